@@ -28,7 +28,10 @@ fn main() {
 
     // Versions before 8 lack one function that the crate refers to and Rutter never calls. A linker
     // script with the library's name defines it.
-    let script = format!("INPUT({})\nPROVIDE(rocksdb_write_buffer_manager_destroy = 0);\n", library.display());
+    let script = format!(
+        "INPUT({})\nPROVIDE(rocksdb_write_buffer_manager_destroy = 0);\n",
+        library.display()
+    );
     let output = PathBuf::from(env::var_os("OUT_DIR").expect("cargo sets OUT_DIR"));
     std::fs::write(output.join(LIBRARY), script).expect("OUT_DIR is writable");
     println!("cargo::rustc-link-search=native={}", output.display());

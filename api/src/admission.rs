@@ -1,7 +1,7 @@
 //! The pure admission plug-ins, and the mutating and validating passes that run them.
 //!
-//! A plug-in is a function of the request, the object and one view. It reads no clock and changes only the object.
-//! Plug-ins that depend on the user are in the API server.
+//! A plug-in is a function of the request, the object and one view. It reads no clock and changes
+//! only the object. Plug-ins that depend on the user are in the API server.
 pub mod default_ingress_class;
 pub mod default_storage_class;
 pub mod default_toleration_seconds;
@@ -43,13 +43,18 @@ pub const SHARED: [&Plugin; 9] = [
     &pod_topology_labels::PLUGIN,
 ];
 
-static CONTROLLER_MANAGER: LazyLock<UserInfo> = LazyLock::new(|| UserInfo::new("system:kube-controller-manager", &[]));
+static CONTROLLER_MANAGER: LazyLock<UserInfo> =
+    LazyLock::new(|| UserInfo::new("system:kube-controller-manager", &[]));
 
 /// Runs the mutating pass.
 ///
 /// # Errors
 /// The first rejection.
-pub fn admit(order: &[&Plugin], request: &AdmissionRequest<'_>, object: &mut Value) -> Result<(), Status> {
+pub fn admit(
+    order: &[&Plugin],
+    request: &AdmissionRequest<'_>,
+    object: &mut Value,
+) -> Result<(), Status> {
     order.iter().filter_map(|plugin| plugin.admit).try_for_each(|admit| admit(request, object))
 }
 
@@ -69,9 +74,9 @@ pub fn validate(
     Ok(response)
 }
 
-/// Takes an object that a controller creates through its strategy's `reset_fields`, defaults and `prepare`, and through
-/// both admission passes. Every authorization check succeeds. Errors name the object `called`, because a generated name
-/// would make the message different on each attempt.
+/// Takes an object that a controller creates through its strategy's `reset_fields`, defaults and
+/// `prepare`, and through both admission passes. Every authorization check succeeds. Errors name
+/// the object `called`, because a generated name would make the message different on each attempt.
 ///
 /// # Errors
 /// The first rejection, as a client would receive it.

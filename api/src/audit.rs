@@ -1,4 +1,5 @@
-//! Parses and evaluates an audit policy (audit.k8s.io/v1 `Policy`). The API server writes the audit log.
+//! Parses and evaluates an audit policy (audit.k8s.io/v1 `Policy`). The API server writes the audit
+//! log.
 use crate::authorization::AuthorizationAttributes;
 use crate::codec::yaml;
 use serde_json::Value;
@@ -36,7 +37,8 @@ pub struct AuditAttributes<'a> {
 /// Pod subresources that give access to a running pod and leave no entry in the Raft log.
 const ALWAYS_AUDITED: [&str; 3] = ["exec", "attach", "portforward"];
 
-/// The first matching rule decides. Unmatched requests are not logged, except exec, attach and port-forward.
+/// The first matching rule decides. Unmatched requests are not logged, except exec, attach and
+/// port-forward.
 #[derive(Clone, Debug, Default)]
 pub struct Policy {
     rules: Vec<AuditRule>,
@@ -81,7 +83,8 @@ impl Level {
 }
 
 impl Stage {
-    const ALL: [Self; 4] = [Self::RequestReceived, Self::ResponseStarted, Self::ResponseComplete, Self::Panic];
+    const ALL: [Self; 4] =
+        [Self::RequestReceived, Self::ResponseStarted, Self::ResponseComplete, Self::Panic];
 
     #[must_use]
     pub fn text(self) -> &'static str {
@@ -104,21 +107,29 @@ impl Policy {
         if value["apiVersion"] != "audit.k8s.io/v1" || value["kind"] != "Policy" {
             return Err("the policy must have apiVersion: audit.k8s.io/v1 and kind: Policy".into());
         }
-        let rules = value["rules"].as_array().filter(|rules| !rules.is_empty()).ok_or("it has no rules")?;
-        let read = |(at, rule): (usize, &Value)| AuditRule::read(rule).map_err(|error| format!("rules[{at}]: {error}"));
+        let rules =
+            value["rules"].as_array().filter(|rules| !rules.is_empty()).ok_or("it has no rules")?;
+        let read = |(at, rule): (usize, &Value)| {
+            AuditRule::read(rule).map_err(|error| format!("rules[{at}]: {error}"))
+        };
         let rules = rules.iter().enumerate().map(read).collect::<Result<_, _>>()?;
         Ok(Self { rules, omit_stages: stages(&value["omitStages"])? })
     }
 
-    /// Returns the level of a request at `stage`. Exec, attach and port-forward are logged regardless of the rules.
+    /// Returns the level of a request at `stage`. Exec, attach and port-forward are logged
+    /// regardless of the rules.
     #[must_use]
     pub fn level(&self, attributes: &AuditAttributes<'_>, stage: Stage) -> Level {
         let request = &attributes.request;
-        let within =
-            request.group.is_empty() && request.resource == "pods" && ALWAYS_AUDITED.contains(&request.subresource);
-        let least = if within && stage != Stage::RequestReceived { Level::Metadata } else { Level::None };
+        let within = request.group.is_empty()
+            && request.resource == "pods"
+            && ALWAYS_AUDITED.contains(&request.subresource);
+        let least =
+            if within && stage != Stage::RequestReceived { Level::Metadata } else { Level::None };
         match self.rules.iter().find(|rule| rule.matches(attributes)) {
-            Some(rule) if !self.omit_stages.contains(&stage) && !rule.omit_stages.contains(&stage) => {
+            Some(rule)
+                if !self.omit_stages.contains(&stage) && !rule.omit_stages.contains(&stage) =>
+            {
                 rule.level.max(least)
             }
             _ => least,
@@ -131,7 +142,11 @@ impl AuditRule {
         let level = value["level"].as_str().and_then(Level::parse);
         let resources = value["resources"].as_array().into_iter().flatten().map(|one| {
             let group = one["group"].as_str().unwrap_or_default().to_owned();
-            Ok(GroupResources { group, resources: texts(&one["resources"])?, names: texts(&one["resourceNames"])? })
+            Ok(GroupResources {
+                group,
+                resources: texts(&one["resources"])?,
+                names: texts(&one["resourceNames"])?,
+            })
         });
         let rule = Self {
             level: level.ok_or("level must be None, Metadata, Request or RequestResponse")?,
@@ -151,20 +166,30 @@ impl AuditRule {
 
     fn matches(&self, attributes: &AuditAttributes<'_>) -> bool {
         let request = &attributes.request;
-        let among = |list: &[String], one: &str| list.is_empty() || list.iter().any(|known| known == one);
+        let among =
+            |list: &[String], one: &str| list.is_empty() || list.iter().any(|known| known == one);
         let in_group = || {
             self.groups.is_empty()
-                || self.groups.iter().any(|group| attributes.groups.iter().any(|have| **have == **group))
+                || self
+                    .groups
+                    .iter()
+                    .any(|group| attributes.groups.iter().any(|have| **have == **group))
         };
-        if !(among(&self.users, attributes.user) && in_group() && among(&self.verbs, request.verb)) {
+        if !(among(&self.users, attributes.user) && in_group() && among(&self.verbs, request.verb))
+        {
             return false;
         }
         if !request.path.is_empty() {
             let listed = self.paths.iter().any(|path| path_matches(path, request.path));
-            return listed || self.paths.is_empty() && self.resources.is_empty() && self.namespaces.is_empty();
+            return listed
+                || self.paths.is_empty()
+                    && self.resources.is_empty()
+                    && self.namespaces.is_empty();
         }
-        let of_resource =
-            || self.resources.is_empty() || self.resources.iter().any(|resources| resources.matches(request));
+        let of_resource = || {
+            self.resources.is_empty()
+                || self.resources.iter().any(|resources| resources.matches(request))
+        };
         self.paths.is_empty() && among(&self.namespaces, request.namespace) && of_resource()
     }
 }
@@ -186,7 +211,9 @@ impl GroupResources {
                 || pattern
                     .strip_suffix("/*")
                     .is_some_and(|of| of == request.resource && !request.subresource.is_empty())
-                || pattern.strip_prefix("*/").is_some_and(|of| of == request.subresource && !of.is_empty())
+                || pattern
+                    .strip_prefix("*/")
+                    .is_some_and(|of| of == request.subresource && !of.is_empty())
         };
         named && (self.resources.is_empty() || self.resources.iter().any(resource))
     }
@@ -199,16 +226,27 @@ fn path_matches(pattern: &str, path: &str) -> bool {
 
 fn texts(value: &Value) -> Result<Vec<String>, String> {
     let Some(list) = value.as_array() else {
-        return if value.is_null() { Ok(Vec::new()) } else { Err(format!("{value} must be a list of strings")) };
+        return if value.is_null() {
+            Ok(Vec::new())
+        } else {
+            Err(format!("{value} must be a list of strings"))
+        };
     };
-    list.iter().map(|text| text.as_str().map(str::to_owned).ok_or_else(|| format!("{text} must be a string"))).collect()
+    list.iter()
+        .map(|text| {
+            text.as_str().map(str::to_owned).ok_or_else(|| format!("{text} must be a string"))
+        })
+        .collect()
 }
 
 fn stages(value: &Value) -> Result<Vec<Stage>, String> {
     let known = |text: String| {
         let found = Stage::ALL.into_iter().find(|stage| stage.text() == text);
         found.ok_or_else(|| {
-            format!("{text:?} is not a stage; use RequestReceived, ResponseStarted, ResponseComplete or Panic")
+            format!(
+                "{text:?} is not a stage; use RequestReceived, ResponseStarted, \
+                ResponseComplete or Panic"
+            )
         })
     };
     texts(value)?.into_iter().map(known).collect()
@@ -242,16 +280,22 @@ rules:
   userGroups: [auditors]
 "#;
 
-    /// `text` is `user verb group resource subresource namespace name` or `user verb path`; `-` means empty.
+    /// `text` is `user verb group resource subresource namespace name` or `user verb path`; `-`
+    /// means empty.
     fn level(policy: &Policy, text: &str) -> Level {
-        let words: Vec<&str> = text.split(' ').map(|word| if word == "-" { "" } else { word }).collect();
+        let words: Vec<&str> =
+            text.split(' ').map(|word| if word == "-" { "" } else { word }).collect();
         let groups = [Box::from("auditors")];
         let groups = if words[0] == "ann" { &groups[..] } else { &[] };
         let attributes = match words[..] {
             [user, verb, path] => AuditAttributes {
                 user,
                 groups,
-                request: AuthorizationAttributes { verb, path, ..AuthorizationAttributes::default() },
+                request: AuthorizationAttributes {
+                    verb,
+                    path,
+                    ..AuthorizationAttributes::default()
+                },
             },
             [user, verb, group, resource, subresource, namespace, name] => {
                 let request = AuthorizationAttributes {
@@ -296,10 +340,18 @@ rules:
         }
         let attributes = AuditAttributes {
             user: "bob",
-            request: AuthorizationAttributes { verb: "get", path: "/apis", ..AuthorizationAttributes::default() },
+            request: AuthorizationAttributes {
+                verb: "get",
+                path: "/apis",
+                ..AuthorizationAttributes::default()
+            },
             groups: &[],
         };
-        assert_eq!(policy.level(&attributes, Stage::RequestReceived), Level::None, "the stage is left out");
+        assert_eq!(
+            policy.level(&attributes, Stage::RequestReceived),
+            Level::None,
+            "the stage is left out"
+        );
     }
 
     #[test]
@@ -309,13 +361,24 @@ rules:
             ("kind: Policy", "the policy must have apiVersion"),
             (head, "it has no rules"),
             (&format!("{head}rules: [{{level: Meta}}]"), "rules[0]: level must be"),
-            (&format!("{head}rules: [{{level: None, verbs: get}}]"), "rules[0]: \"get\" must be a list"),
-            (&format!("{head}rules: [{{level: None, omitStages: [Early]}}]"), "rules[0]: \"Early\" is not a stage"),
-            (&format!("{head}rules: [{{level: None, namespaces: [a], nonResourceURLs: [/b]}}]"), "but not both"),
+            (
+                &format!("{head}rules: [{{level: None, verbs: get}}]"),
+                "rules[0]: \"get\" must be a list",
+            ),
+            (
+                &format!("{head}rules: [{{level: None, omitStages: [Early]}}]"),
+                "rules[0]: \"Early\" is not a stage",
+            ),
+            (
+                &format!("{head}rules: [{{level: None, namespaces: [a], nonResourceURLs: [/b]}}]"),
+                "but not both",
+            ),
             ("{", ""),
         ];
         for (text, want) in table {
-            let error = Policy::parse(text.as_bytes()).err().unwrap_or_else(|| panic!("{text} is a policy"));
+            let error = Policy::parse(text.as_bytes())
+                .err()
+                .unwrap_or_else(|| panic!("{text} is a policy"));
             assert!(error.contains(want), "{text}: {error}");
         }
     }

@@ -1,5 +1,5 @@
-//! The attributes of a request (Kubernetes: `authorizer.Attributes`), as used by authorization, admission and the audit
-//! policy.
+//! The attributes of a request (Kubernetes: `authorizer.Attributes`), as used by authorization,
+//! admission and the audit policy.
 
 /// A verb on a resource or on a non-resource URL.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -1,5 +1,6 @@
-//! Builds the Events that controllers record and `kubectl describe` shows. A repeated event increases the count of the
-//! existing Event. Names are derived from the content, so a replay produces the same writes.
+//! Builds the Events that controllers record and `kubectl describe` shows. A repeated event
+//! increases the count of the existing Event. Names are derived from the content, so a replay
+//! produces the same writes.
 use model::object::Object;
 use model::object::key::Key;
 use model::revision::Millis;
@@ -8,8 +9,13 @@ use serde_json::{Value, json};
 /// Returns the fields of `object` that an Event refers to, without decoding the object.
 #[must_use]
 pub fn reference(api_version: &str, kind: &str, object: &Object) -> Value {
-    json!({"apiVersion": api_version, "kind": kind, "metadata": {"name": &*object.key.name,
-        "namespace": &*object.key.namespace, "uid": object.uid.to_string(), "resourceVersion": object.revision.to_string()}})
+    json!({
+        "apiVersion": api_version, "kind": kind,
+        "metadata": {
+            "name": &*object.key.name, "namespace": &*object.key.namespace,
+            "uid": object.uid.to_string(), "resourceVersion": object.revision.to_string(),
+        },
+    })
 }
 
 /// The content of an event about an object.
@@ -24,11 +30,13 @@ pub struct KubernetesEvent<'a> {
 }
 
 impl KubernetesEvent<'_> {
-    /// Returns the Event's key, in the namespace of `about`, or in `default` for a cluster-scoped object.
+    /// Returns the Event's key, in the namespace of `about`, or in `default` for a cluster-scoped
+    /// object.
     #[must_use]
     pub fn key(&self, about: &Value) -> Key {
         let meta = |field: &str| about["metadata"][field].as_str().unwrap_or("");
-        let namespace = Some(meta("namespace")).filter(|name| !name.is_empty()).unwrap_or("default");
+        let namespace =
+            Some(meta("namespace")).filter(|name| !name.is_empty()).unwrap_or("default");
         let mut hasher = blake3::Hasher::new();
         for part in [meta("uid"), self.component, self.reason, self.message] {
             hasher.update(part.as_bytes());
@@ -54,12 +62,16 @@ impl KubernetesEvent<'_> {
         json!({
             "apiVersion": "v1", "kind": "Event",
             "metadata": {"name": &*key.name, "namespace": &*key.namespace},
-            "involvedObject": {"apiVersion": about["apiVersion"], "kind": about["kind"], "name": meta["name"],
-                "namespace": meta["namespace"].as_str().unwrap_or(""), "uid": meta["uid"].as_str().unwrap_or(""),
-                "resourceVersion": meta["resourceVersion"].as_str().unwrap_or("")},
+            "involvedObject": {
+                "apiVersion": about["apiVersion"], "kind": about["kind"], "name": meta["name"],
+                "namespace": meta["namespace"].as_str().unwrap_or(""),
+                "uid": meta["uid"].as_str().unwrap_or(""),
+                "resourceVersion": meta["resourceVersion"].as_str().unwrap_or(""),
+            },
             "reason": self.reason, "message": self.message, "count": 1,
             "type": if self.warning { "Warning" } else { "Normal" },
-            "source": {"component": self.component}, "reportingComponent": self.component, "reportingInstance": "",
+            "source": {"component": self.component},
+            "reportingComponent": self.component, "reportingInstance": "",
             "firstTimestamp": now.rfc3339(), "lastTimestamp": now.rfc3339(), "eventTime": null,
         })
     }
@@ -75,16 +87,30 @@ mod tests {
 
     #[test]
     fn what_is_said_again_is_counted() {
-        let about = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n".repeat(253), "uid": "u"}});
-        let report = KubernetesEvent { component: "c", warning: true, reason: "Gone", message: "it is gone" };
+        let about = json!({
+            "apiVersion": "v1", "kind": "Node",
+            "metadata": {"name": "n".repeat(253), "uid": "u"},
+        });
+        let report = KubernetesEvent {
+            component: "c",
+            warning: true,
+            reason: "Gone",
+            message: "it is gone",
+        };
         let key = report.key(&about);
         assert_eq!((&*key.namespace, key.name.len()), ("default", 253));
         let first = report.value(&about, None, Millis(1_000));
         let body = Body::new(&first, Facet::default()).expect("an event");
         let old = body.join(key, Uid(1), Millis(1_000), Revision(1));
         let again = report.value(&about, Some(&old), Millis(9_000));
-        assert_eq!((&again["count"], &again["firstTimestamp"]), (&json!(2), &json!("1970-01-01T00:00:01Z")));
+        assert_eq!(
+            (&again["count"], &again["firstTimestamp"]),
+            (&json!(2), &json!("1970-01-01T00:00:01Z"))
+        );
         assert_eq!(again["lastTimestamp"], "1970-01-01T00:00:09Z");
-        assert_ne!(KubernetesEvent { message: "another", ..report }.key(&about), report.key(&about));
+        assert_ne!(
+            KubernetesEvent { message: "another", ..report }.key(&about),
+            report.key(&about)
+        );
     }
 }

@@ -1,5 +1,5 @@
-//! API Priority and Fairness (KEP-1040): the default flow schemas and priority levels (`data/flow.txt`), and request
-//! classification. This module does no queuing.
+//! API Priority and Fairness (KEP-1040): the default flow schemas and priority levels
+//! (`data/flow.txt`), and request classification. This module does no queuing.
 mod flow_schema;
 
 pub use flow_schema::{FlowSchema, Requester};
@@ -47,8 +47,11 @@ fn parse_defaults() -> Vec<(&'static str, Value)> {
 
 fn object(kind: &str, name: &str, spec: Value) -> Value {
     let annotations = json!({"apf.kubernetes.io/autoupdate-spec": "true"});
-    json!({"apiVersion": VERSION, "kind": kind, "metadata": {"name": name, "generation": 1, "annotations": annotations},
-        "spec": spec, "status": {}})
+    json!({
+        "apiVersion": VERSION, "kind": kind,
+        "metadata": {"name": name, "generation": 1, "annotations": annotations},
+        "spec": spec, "status": {},
+    })
 }
 
 fn number(text: &str) -> Value {
@@ -63,16 +66,28 @@ fn level(limits: &[&str]) -> Value {
             let queuing = json!({"queues": queues, "handSize": hand, "queueLengthLimit": length});
             (shares, lendable, json!({"type": "Queue", "queuing": queuing}))
         }
-        _ => return json!({"type": "Exempt", "exempt": {"nominalConcurrencyShares": 0, "lendablePercent": 0}}),
+        _ => {
+            return json!({
+                "type": "Exempt",
+                "exempt": {"nominalConcurrencyShares": 0, "lendablePercent": 0},
+            });
+        }
     };
-    let limited = json!({"nominalConcurrencyShares": number(shares), "lendablePercent": number(lendable), "limitResponse": response});
+    let limited = json!({
+        "nominalConcurrencyShares": number(shares), "lendablePercent": number(lendable),
+        "limitResponse": response,
+    });
     json!({"type": "Limited", "limited": limited})
 }
 
 fn schema(level: &str, precedence: &str, method: &str, subjects: &[&str]) -> Value {
-    let subjects: Vec<Value> = subjects.iter().filter_map(|subject| self::subject(subject)).collect();
-    let mut spec = json!({"priorityLevelConfiguration": {"name": level}, "matchingPrecedence": number(precedence),
-        "rules": [{ "subjects": subjects }]});
+    let subjects: Vec<Value> =
+        subjects.iter().filter_map(|subject| self::subject(subject)).collect();
+    let mut spec = json!({
+        "priorityLevelConfiguration": {"name": level},
+        "matchingPrecedence": number(precedence),
+        "rules": [{ "subjects": subjects }],
+    });
     if method != "-" {
         spec["distinguisherMethod"] = json!({ "type": method });
     }
@@ -86,7 +101,10 @@ fn subject(text: &str) -> Option<Value> {
         "group" => json!({"kind": "Group", "group": { "name": name }}),
         _ => {
             let (namespace, name) = name.split_once('/')?;
-            json!({"kind": "ServiceAccount", "serviceAccount": {"namespace": namespace, "name": name}})
+            json!({
+                "kind": "ServiceAccount",
+                "serviceAccount": {"namespace": namespace, "name": name},
+            })
         }
     })
 }
@@ -98,9 +116,14 @@ fn list(text: &str) -> Vec<&str> {
 /// Adds a line's rule to the rules of a schema.
 fn rule(rules: &mut Value, words: &[&str]) {
     let (field, rule) = match *words {
-        [verbs, "url", paths] => ("nonResourceRules", json!({"verbs": list(verbs), "nonResourceURLs": list(paths)})),
+        [verbs, "url", paths] => {
+            ("nonResourceRules", json!({"verbs": list(verbs), "nonResourceURLs": list(paths)}))
+        }
         [verbs, groups, resources, scope] => {
-            let mut rule = json!({"verbs": list(verbs), "apiGroups": list(groups), "resources": list(resources), "namespaces": ["*"]});
+            let mut rule = json!({
+                "verbs": list(verbs), "apiGroups": list(groups), "resources": list(resources),
+                "namespaces": ["*"],
+            });
             if scope == "all" {
                 rule["clusterScope"] = true.into();
             }

@@ -1,5 +1,5 @@
-//! The subset of kubectl's JSONPath that printer columns and scale paths use: `.a.b`, `['a.b']`, `[0]`, `[-1]`, `[*]`,
-//! `[?(@.type=="Ready")]`, and `\.` in a name.
+//! The subset of kubectl's JSONPath that printer columns and scale paths use: `.a.b`, `['a.b']`,
+//! `[0]`, `[-1]`, `[*]`, `[?(@.type=="Ready")]`, and `\.` in a name.
 use serde_json::Value;
 
 /// Returns the matches of `path` in order. An invalid path has no matches.
@@ -26,8 +26,8 @@ pub fn is_valid(path: &str) -> bool {
     path.starts_with('.') && steps(path).is_some()
 }
 
-/// Writes `new` at a path of field names (`.spec.replicas`), creating missing objects. Returns false for any other
-/// path, or if a parent is not an object.
+/// Writes `new` at a path of field names (`.spec.replicas`), creating missing objects. Returns
+/// false for any other path, or if a parent is not an object.
 pub fn set(path: &str, value: &mut Value, new: Value) -> bool {
     let Some(steps) = steps(path) else { return false };
     let mut at = value;
@@ -54,7 +54,9 @@ enum PathSegment {
 
 fn select<'a>(step: &PathSegment, value: &'a Value) -> Vec<&'a Value> {
     match (step, value) {
-        (PathSegment::Name(name), Value::Object(members)) => members.get(name).into_iter().collect(),
+        (PathSegment::Name(name), Value::Object(members)) => {
+            members.get(name).into_iter().collect()
+        }
         (PathSegment::Index(at), Value::Array(items)) => {
             let length = i64::try_from(items.len()).unwrap_or(i64::MAX);
             let at = if *at < 0 { length + at } else { *at };
@@ -67,7 +69,10 @@ fn select<'a>(step: &PathSegment, value: &'a Value) -> Vec<&'a Value> {
                 let found = names.iter().try_fold(item, |at, name| at.get(name))?;
                 Some(found.as_str().map_or_else(|| found.to_string(), str::to_owned))
             };
-            items.iter().filter(|item| text(item).is_some_and(|text| (text == *wanted) == *equal)).collect()
+            items
+                .iter()
+                .filter(|item| text(item).is_some_and(|text| (text == *wanted) == *equal))
+                .collect()
         }
         _ => Vec::new(),
     }
@@ -144,8 +149,9 @@ fn parse_bracket(text: &str) -> Option<PathSegment> {
             (None, None) => return None,
         };
         let path = path.trim().strip_prefix('@')?;
-        let names =
-            steps(path)?.into_iter().map(|step| if let PathSegment::Name(name) = step { Some(name) } else { None });
+        let names = steps(path)?
+            .into_iter()
+            .map(|step| if let PathSegment::Name(name) = step { Some(name) } else { None });
         let value = value.trim();
         return Some(PathSegment::Where(
             names.collect::<Option<_>>()?,
@@ -168,8 +174,15 @@ mod tests {
 
     #[test]
     fn paths_find_what_they_name() {
-        let value = json!({"spec": {"replicas": 3, "a.b/c": "x", "list": [{"n": 1}, {"n": 2}]},
-            "status": {"conditions": [{"type": "Ready", "status": "True"}, {"type": "Synced", "status": "False"}]}});
+        let value = json!({
+            "spec": {"replicas": 3, "a.b/c": "x", "list": [{"n": 1}, {"n": 2}]},
+            "status": {
+                "conditions": [
+                    {"type": "Ready", "status": "True"},
+                    {"type": "Synced", "status": "False"},
+                ]
+            },
+        });
         let table = [
             (".spec.replicas", json!([3])),
             ("{.spec.replicas}", json!([3])),
@@ -192,7 +205,9 @@ mod tests {
         let mut value = json!({});
         assert!(set(".spec.replicas", &mut value, json!(2)));
         assert_eq!(value, json!({"spec": {"replicas": 2}}));
-        assert!(!set(".spec.replicas.x", &mut value, json!(1)) && !set(".a[0]", &mut value, json!(1)));
+        assert!(
+            !set(".spec.replicas.x", &mut value, json!(1)) && !set(".a[0]", &mut value, json!(1))
+        );
         assert!(is_valid(".a.b") && !is_valid("a") && !is_valid(".a[") && !is_valid(".a..b"));
     }
 

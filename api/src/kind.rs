@@ -1,5 +1,5 @@
-//! `Kind` describes a built-in or custom kind as data: names, scope, verbs, subresources and schema. The behavior of a
-//! kind is its `kinds::strategy::Strategy`.
+//! `Kind` describes a built-in or custom kind as data: names, scope, verbs, subresources and
+//! schema. The behavior of a kind is its `kinds::strategy::Strategy`.
 use crate::schema::structural::Structural;
 use crate::status::{Status, qualified};
 use std::sync::Arc;
@@ -17,13 +17,14 @@ pub struct Kind {
     pub short_names: Vec<Box<str>>,
     pub categories: Vec<Box<str>>,
     pub namespaced: bool,
-    /// The supported verbs, in this order: `create`, `delete`, `deletecollection`, `get`, `list`, `patch`, `update`,
-    /// `watch`.
+    /// The supported verbs, in this order: `create`, `delete`, `deletecollection`, `get`, `list`,
+    /// `patch`, `update`, `watch`.
     pub verbs: Vec<Box<str>>,
     pub subresources: Vec<Subresource>,
     /// The response to a successful DELETE: the object, or a Status.
     pub delete_returns: DeleteReturns,
-    /// The storage resource (`Key::resource`). All versions of a kind share it, and so do the Events of both groups.
+    /// The storage resource (`Key::resource`). All versions of a kind share it, and so do the
+    /// Events of both groups.
     pub resource: Box<str>,
     pub schema: Schema,
     /// The printer columns of a custom kind. Built-in kinds have their columns in their strategy.
@@ -36,7 +37,8 @@ pub struct Kind {
     pub deprecated: Option<Box<str>>,
     /// The storage version of a custom kind, if that version is served.
     pub stored_in: Option<Box<str>>,
-    /// The revision of the CustomResourceDefinition, or 0 for a built-in kind. Newer objects have passed this schema.
+    /// The revision of the CustomResourceDefinition, or 0 for a built-in kind. Newer objects have
+    /// passed this schema.
     pub defined: u64,
 }
 
@@ -91,7 +93,11 @@ impl Kind {
     /// `apps/v1`, or `v1` for the core group.
     #[must_use]
     pub fn api_version(&self) -> String {
-        if self.group.is_empty() { self.version.to_string() } else { format!("{}/{}", self.group, self.version) }
+        if self.group.is_empty() {
+            self.version.to_string()
+        } else {
+            format!("{}/{}", self.group, self.version)
+        }
     }
 
     /// `deployments.apps`, as messages name a resource.

@@ -1,8 +1,9 @@
-//! The index of kinds. The behavior of a built-in kind is in `kinds/<group>/<kind>.rs`, behind one `Strategy`.
+//! The index of kinds. The behavior of a built-in kind is in `kinds/<group>/<kind>.rs`, behind one
+//! `Strategy`.
 //!
-//! A new built-in kind needs that file, its `mod` line and its entry in `STRATEGIES` here, a row in `data/kinds.tsv`, and
-//! its messages in `data/fields.txt`. The test `every_builtin_kind_is_complete` names the missing parts.
-//! A kind's file never calls this file.
+//! A new built-in kind needs that file, its `mod` line and its entry in `STRATEGIES` here, a row in
+//! `data/kinds.tsv`, and its messages in `data/fields.txt`. The test
+//! `every_builtin_kind_is_complete` names the missing parts. A kind's file never calls this file.
 pub mod conditions;
 pub mod custom;
 pub mod deletion;
@@ -199,13 +200,15 @@ pub fn strategy(kind: &Kind) -> &'static Strategy {
     BY_RESOURCE.get(&*kind.resource).copied().unwrap_or(&Strategy::NONE)
 }
 
-/// Returns the strategy of a storage resource (`pods`, `deployments.apps`). An unknown resource is a custom one.
+/// Returns the strategy of a storage resource (`pods`, `deployments.apps`). An unknown resource is
+/// a custom one.
 #[must_use]
 pub fn strategy_of(resource: &str) -> &'static Strategy {
     BY_RESOURCE.get(resource).copied().unwrap_or(&custom::STRATEGY)
 }
 
-/// Fills in missing fields, as Kubernetes does when it decodes an object. A built-in kind with `/status` always gets a status.
+/// Fills in missing fields, as Kubernetes does when it decodes an object. A built-in kind with
+/// `/status` always gets a status.
 pub fn default(kind: &Kind, object: &mut Value) {
     let strategy = strategy(kind);
     if !kind.custom() && kind.subresource("status").is_some() {
@@ -217,7 +220,8 @@ pub fn default(kind: &Kind, object: &mut Value) {
     (strategy.default)(kind, object);
 }
 
-/// Returns the conversion that objects of `kind` need, or `None` if they are stored with the same fields.
+/// Returns the conversion that objects of `kind` need, or `None` if they are stored with the same
+/// fields.
 #[must_use]
 pub fn conversion(kind: &Kind) -> Option<&'static Conversion> {
     strategy(kind).conversion.as_ref().filter(|conversion| conversion.applies_to(kind))
@@ -226,7 +230,8 @@ pub fn conversion(kind: &Kind) -> Option<&'static Conversion> {
 /// Converts an object of `kind` to the storage version.
 #[must_use]
 pub fn to_storage<'a>(kind: &Kind, object: &'a Value) -> Cow<'a, Value> {
-    conversion(kind).map_or(Cow::Borrowed(object), |conversion| conversion.storage_form(kind, object))
+    conversion(kind)
+        .map_or(Cow::Borrowed(object), |conversion| conversion.storage_form(kind, object))
 }
 
 /// Converts a stored object to the version of `kind`.
@@ -249,16 +254,22 @@ pub fn selectable_paths(resource: &str) -> Vec<&'static str> {
 pub fn field_labels(kind: &Kind) -> Vec<(&'static str, &'static str)> {
     match conversion(kind) {
         Some(conversion) => conversion.field_labels.to_vec(),
-        None => strategy(kind).selectable_fields.iter().map(|field| (field.path, field.path)).collect(),
+        None => {
+            strategy(kind).selectable_fields.iter().map(|field| (field.path, field.path)).collect()
+        }
     }
 }
 
-/// Computes the facet of an object in the storage version. Values that are missing or of the wrong type are left out.
+/// Computes the facet of an object in the storage version. Values that are missing or of the wrong
+/// type are left out.
 #[must_use]
 pub fn facet(resource: &str, object: &Value) -> Facet {
     let strategy = strategy_of(resource);
     Facet {
-        fields: selectable_fields::values(strategy.selectable_fields.iter().chain(strategy.internal_fields), object),
+        fields: selectable_fields::values(
+            strategy.selectable_fields.iter().chain(strategy.internal_fields),
+            object,
+        ),
         amounts: (strategy.amounts)(object),
         ..Facet::from_metadata(&object["metadata"])
     }

@@ -1,5 +1,5 @@
-//! The Kubernetes API as data and pure functions: objects, kinds, validation, admission, patches and codecs.
-//! This crate uses no clock, random numbers or I/O.
+//! The Kubernetes API as data and pure functions: objects, kinds, validation, admission, patches
+//! and codecs. This crate uses no clock, random numbers or I/O.
 pub mod admission;
 pub mod as_of;
 pub mod audit;

@@ -1,5 +1,5 @@
-//! Builds OpenAPI documents from the kinds and their schemas: one v3 document per group version, and one v2 document
-//! for all groups. The API server serves and caches them.
+//! Builds OpenAPI documents from the kinds and their schemas: one v3 document per group version,
+//! and one v2 document for all groups. The API server serves and caches them.
 mod gnostic;
 mod paths;
 mod schemas;
@@ -9,7 +9,8 @@ use crate::kind::{Kind, Schema};
 use crate::kinds::registry::KindRegistry;
 use serde_json::{Map, Value, json};
 
-/// Builds `GET /openapi/v3`. Each URL contains a content hash, so clients may cache the document forever.
+/// Builds `GET /openapi/v3`. Each URL contains a content hash, so clients may cache the document
+/// forever.
 #[must_use]
 pub fn index(kinds: &KindRegistry) -> Value {
     let mut paths = Map::new();
@@ -24,8 +25,8 @@ pub fn index(kinds: &KindRegistry) -> Value {
     json!({ "paths": paths })
 }
 
-/// Builds `GET /openapi/v3/apis/GROUP/VERSION`, which is several hundred kilobytes for the core group. Returns `None`
-/// if the group version is not served.
+/// Builds `GET /openapi/v3/apis/GROUP/VERSION`, which is several hundred kilobytes for the core
+/// group. Returns `None` if the group version is not served.
 #[must_use]
 pub fn document(kinds: &KindRegistry, group: &str, version: &str) -> Option<Value> {
     let own: Vec<&Kind> = kinds.by_group_version(group, version).map(|kind| &**kind).collect();

@@ -1,4 +1,5 @@
-//! The ConfigMap `kube-system/parts`, which turns each interchangeable part on or off, or names another implementation.
+//! The ConfigMap `kube-system/parts`, which turns each interchangeable part on or off, or names
+//! another implementation.
 use crate::unstructured::text;
 use crate::validation::checks::members;
 use crate::validation::errors::FieldErrors;
@@ -12,9 +13,12 @@ use std::sync::Arc;
 
 /// The one key that is not a part: the container image of the ingress proxy.
 pub const INGRESS_IMAGE: &str = "ingress-image";
-/// Values that look like a switch or like the default. They would otherwise count as the names of other implementations.
-const AMBIGUOUS: [&str; 11] =
-    ["true", "false", "yes", "no", "enabled", "disabled", "none", "default", "built-in", "embedded", "rutter"];
+/// Values that look like a switch or like the default. They would otherwise count as the names of
+/// other implementations.
+const AMBIGUOUS: [&str; 11] = [
+    "true", "false", "yes", "no", "enabled", "disabled", "none", "default", "built-in", "embedded",
+    "rutter",
+];
 
 /// A part of the cluster that a user can replace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -51,8 +55,15 @@ pub fn is_key(key: &Key) -> bool {
 }
 
 impl Part {
-    pub const ALL: [Self; 7] =
-        [Self::Dns, Self::Storage, Self::LoadBalancer, Self::Ingress, Self::Metrics, Self::Autoscaler, Self::StateFile];
+    pub const ALL: [Self; 7] = [
+        Self::Dns,
+        Self::Storage,
+        Self::LoadBalancer,
+        Self::Ingress,
+        Self::Metrics,
+        Self::Autoscaler,
+        Self::StateFile,
+    ];
 
     /// Returns the part's key in the ConfigMap.
     #[must_use]
@@ -95,7 +106,9 @@ impl FromStr for Part {
 
     fn from_str(name: &str) -> Result<Self, String> {
         let part = Self::ALL.into_iter().find(|part| part.name() == name);
-        part.ok_or_else(|| format!("there is no such part: choose from {}", Self::ALL.map(Self::name).join(", ")))
+        part.ok_or_else(|| {
+            format!("there is no such part: choose from {}", Self::ALL.map(Self::name).join(", "))
+        })
     }
 }
 
@@ -112,15 +125,21 @@ impl fmt::Display for Choice {
 /// Returns the ConfigMap of a new cluster, which lists every part as `builtin`.
 #[must_use]
 pub fn initial() -> Value {
-    let data: Map<String, Value> = Part::ALL.iter().map(|part| (part.name().into(), "builtin".into())).collect();
-    let description =
-        r#"Set each part to builtin, to "off" (with the quotes), or to the name of another implementation."#;
-    json!({"apiVersion": "v1", "kind": "ConfigMap", "data": data,
-        "metadata": {"namespace": "kube-system", "name": "parts", "annotations": {"kubernetes.io/description": description}}})
+    let data: Map<String, Value> =
+        Part::ALL.iter().map(|part| (part.name().into(), "builtin".into())).collect();
+    let description = r#"Set each part to builtin, to "off" (with the quotes), or to the name of another implementation."#;
+    json!({
+        "apiVersion": "v1", "kind": "ConfigMap", "data": data,
+        "metadata": {
+            "namespace": "kube-system", "name": "parts",
+            "annotations": {"kubernetes.io/description": description},
+        },
+    })
 }
 
 fn selects_parts(config_map: &Value) -> bool {
-    config_map["metadata"]["name"] == "parts" && text(config_map, "/metadata/namespace") == "kube-system"
+    config_map["metadata"]["name"] == "parts"
+        && text(config_map, "/metadata/namespace") == "kube-system"
 }
 
 /// Refuses unknown parts and malformed values. Ignores every other ConfigMap.
@@ -159,7 +178,8 @@ pub(crate) fn warnings(config_map: &Value) -> Vec<String> {
     }
     let warning = |part: Part| match part.choice_in(config_map) {
         Choice::Named(name) if !part.alternatives().contains(&&*name) => Some(format!(
-            "data[{}]: Rutter stops the built-in implementation and does not run {name}: install it yourself, or choose from {}",
+            "data[{}]: Rutter stops the built-in implementation and does not run {name}: install \
+             it yourself, or choose from {}",
             part.name(),
             [&["builtin", "off"], part.alternatives()].concat().join(", ")
         )),

@@ -1,5 +1,5 @@
-//! Resource quantities such as `500m`, `1Gi` and `2e3`, with exact integer arithmetic in billionths. Grammar and
-//! canonical form are those of Kubernetes' `resource.Quantity`.
+//! Resource quantities such as `500m`, `1Gi` and `2e3`, with exact integer arithmetic in
+//! billionths. Grammar and canonical form are those of Kubernetes' `resource.Quantity`.
 use std::collections::BTreeMap;
 
 /// A ResourceList: quantities by name, such as `cpu`, `requests.memory` or `count/jobs.batch`.
@@ -32,7 +32,8 @@ impl std::fmt::Display for QuantityError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(match self {
             Self::Format => {
-                "quantities must match the regular expression '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'"
+                "quantities must match the regular expression \
+                 '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'"
             }
             Self::Suffix => "unable to parse quantity's suffix",
         })
@@ -44,9 +45,20 @@ impl std::error::Error for QuantityError {}
 const NANOS: i128 = 1_000_000_000;
 /// Amounts are capped here, as in Kubernetes.
 const MAX: i128 = i64::MAX as i128 * NANOS;
-const DECIMAL: [(&str, u32); 10] =
-    [("E", 27), ("P", 24), ("T", 21), ("G", 18), ("M", 15), ("k", 12), ("", 9), ("m", 6), ("u", 3), ("n", 0)];
-const BINARY: [(&str, u32); 6] = [("Ei", 60), ("Pi", 50), ("Ti", 40), ("Gi", 30), ("Mi", 20), ("Ki", 10)];
+const DECIMAL: [(&str, u32); 10] = [
+    ("E", 27),
+    ("P", 24),
+    ("T", 21),
+    ("G", 18),
+    ("M", 15),
+    ("k", 12),
+    ("", 9),
+    ("m", 6),
+    ("u", 3),
+    ("n", 0),
+];
+const BINARY: [(&str, u32); 6] =
+    [("Ei", 60), ("Pi", 50), ("Ti", 40), ("Gi", 30), ("Mi", 20), ("Ki", 10)];
 /// Digits beyond these cannot matter: the cap has 19, billionths have 9.
 const DIGITS_MAX: usize = 128;
 
@@ -62,7 +74,10 @@ impl Quantity {
         let end = rest.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(rest.len());
         let (number, suffix) = rest.split_at(end);
         let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
-        if (whole.is_empty() && fraction.is_empty()) || fraction.contains('.') || number.len() > DIGITS_MAX {
+        if (whole.is_empty() && fraction.is_empty())
+            || fraction.contains('.')
+            || number.len() > DIGITS_MAX
+        {
             return Err(QuantityError::Format);
         }
         let (style, tens, twos) = unit(suffix)?;
@@ -226,14 +241,16 @@ fn scaled(whole: &str, fraction: &str, tens: i32, twos: u32) -> i128 {
     let mut digits = whole.bytes().chain(fraction.bytes()).map(|digit| i128::from(digit - b'0'));
     for digit in &mut digits {
         if value > MAX {
-            // Further digits are beyond the cap or finer than billionths, so they affect only scale and rounding.
+            // Further digits are beyond the cap or finer than billionths, so they affect only scale
+            // and rounding.
             places -= 1;
             lost |= digit != 0;
             continue;
         }
         value = value * 10 + digit;
     }
-    // Multiply by the power of two before dividing, to keep the fraction. 2^60 × 2^93 would overflow.
+    // Multiply by the power of two before dividing, to keep the fraction. 2^60 × 2^93 would
+    // overflow.
     let Some(grown) = value.checked_mul(1 << twos) else { return MAX };
     value = grown;
     for _ in 0..places.max(0) {

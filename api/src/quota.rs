@@ -1,7 +1,7 @@
 //! ResourceQuota accounting: computes usage and the writes that charge it.
 //!
-//! The charge is part of the command that writes the object, and is conditional on the quota's revision. Concurrent
-//! writers therefore cannot exceed a quota.
+//! The charge is part of the command that writes the object, and is conditional on the quota's
+//! revision. Concurrent writers therefore cannot exceed a quota.
 pub mod scope;
 #[cfg(test)]
 mod tests;
@@ -56,7 +56,8 @@ impl Quota {
     #[must_use]
     pub fn counts(&self, resource: &str) -> bool {
         (self.scopes.is_empty()
-            || usage::evaluator(resource).is_some_and(|evaluator| evaluator.matches_scope.is_some()))
+            || usage::evaluator(resource)
+                .is_some_and(|evaluator| evaluator.matches_scope.is_some()))
             && self.hard.keys().any(|name| usage::resource(name) == Some(resource))
     }
 
@@ -74,13 +75,16 @@ impl Quota {
     /// Recomputes the usage from all objects.
     #[must_use]
     pub fn compute_usage(&self, list: ListObjects<'_>) -> Amounts {
-        let mut used: Amounts = self.hard.keys().map(|name| (name.clone(), Quantity::ZERO)).collect();
-        let resources: BTreeSet<&str> = self.hard.keys().filter_map(|name| usage::resource(name)).collect();
+        let mut used: Amounts =
+            self.hard.keys().map(|name| (name.clone(), Quantity::ZERO)).collect();
+        let resources: BTreeSet<&str> =
+            self.hard.keys().filter_map(|name| usage::resource(name)).collect();
         for resource in resources.into_iter().filter(|resource| self.counts(resource)) {
             // Decode the objects only if their content matters.
             let evaluator = usage::evaluator(resource);
-            let from_facet =
-                evaluator.and_then(|evaluator| evaluator.from_facet).filter(|_| self.limits_only_count(resource));
+            let from_facet = evaluator
+                .and_then(|evaluator| evaluator.from_facet)
+                .filter(|_| self.limits_only_count(resource));
             for object in list(resource) {
                 let value = match from_facet {
                     Some(from_facet) => from_facet(&object.facet),
@@ -94,21 +98,29 @@ impl Quota {
 
     fn limits_only_count(&self, resource: &str) -> bool {
         let mut names = self.hard.keys().filter(|name| usage::resource(name) == Some(resource));
-        self.scopes.is_empty() && names.all(|name| name.strip_prefix("count/").unwrap_or(name) == resource)
+        self.scopes.is_empty()
+            && names.all(|name| name.strip_prefix("count/").unwrap_or(name) == resource)
     }
 
     /// Whether the quota counts the resource, and the object is in all its scopes.
     fn applies_to(&self, resource: &str, object: &Value) -> bool {
         let matches = usage::evaluator(resource).and_then(|evaluator| evaluator.matches_scope);
-        self.counts(resource) && self.scopes.iter().all(|scope| matches.is_some_and(|matches| matches(scope, object)))
+        self.counts(resource)
+            && self.scopes.iter().all(|scope| matches.is_some_and(|matches| matches(scope, object)))
     }
 
     /// Checks that a new object specifies the resources that the quota limits.
     fn check_specified(&self, object: &ChargedObject<'_>) -> Result<(), String> {
-        let evaluator = usage::evaluator(object.resource).filter(|_| self.applies_to(object.resource, object.new));
-        let missing =
-            evaluator.map(|evaluator| (evaluator.missing_resources)(&self.hard, object.new)).unwrap_or_default();
-        if missing.is_empty() { Ok(()) } else { Err(format!("failed quota: {}: must specify {missing}", self.name)) }
+        let evaluator = usage::evaluator(object.resource)
+            .filter(|_| self.applies_to(object.resource, object.new));
+        let missing = evaluator
+            .map(|evaluator| (evaluator.missing_resources)(&self.hard, object.new))
+            .unwrap_or_default();
+        if missing.is_empty() {
+            Ok(())
+        } else {
+            Err(format!("failed quota: {}: must specify {missing}", self.name))
+        }
     }
 
     /// Returns `status.used`, or recomputes the usage if the status is incomplete.
@@ -116,14 +128,18 @@ impl Quota {
         if self.hard.keys().any(|name| !self.recorded.contains_key(name)) {
             return self.compute_usage(list);
         }
-        self.hard.keys().filter_map(|name| Some((name.clone(), *self.recorded.get(name)?))).collect()
+        self.hard
+            .keys()
+            .filter_map(|name| Some((name.clone(), *self.recorded.get(name)?)))
+            .collect()
     }
 
     /// Returns the increase in usage that the changes cause.
     fn increase(&self, objects: &[ChargedObject<'_>]) -> Amounts {
         let mut increase = Amounts::new();
         for change in objects.iter().filter(|change| self.counts(change.resource)) {
-            let before = change.old.map(|old| self.usage_of(change.resource, old)).unwrap_or_default();
+            let before =
+                change.old.map(|old| self.usage_of(change.resource, old)).unwrap_or_default();
             for (name, amount) in self.usage_of(change.resource, change.new) {
                 let grown = amount.minus(before.get(&name).copied().unwrap_or(Quantity::ZERO));
                 if !grown.is_negative() && !grown.is_zero() {
@@ -137,18 +153,24 @@ impl Quota {
     fn check_limits(&self, used: &Amounts, increase: &Amounts) -> Result<Amounts, String> {
         let mut sum = used.clone();
         add(&mut sum, increase);
-        let over =
-            |name: &&String| sum.get(*name).zip(self.hard.get(*name)).is_some_and(|(sum, hard)| sum.exceeds(hard));
+        let over = |name: &&String| {
+            sum.get(*name).zip(self.hard.get(*name)).is_some_and(|(sum, hard)| sum.exceeds(hard))
+        };
         let over: Vec<&String> = increase.keys().filter(over).collect();
         if over.is_empty() {
             return Ok(sum);
         }
         let describe = |amounts: &Amounts| {
-            let one = |name: &&String| format!("{name}={}", amounts.get(*name).map_or("0".into(), Quantity::canonical));
+            let one = |name: &&String| {
+                format!("{name}={}", amounts.get(*name).map_or("0".into(), Quantity::canonical))
+            };
             over.iter().map(one).collect::<Vec<_>>().join(",")
         };
-        let (name, requested, used, limited) = (&self.name, describe(increase), describe(used), describe(&self.hard));
-        Err(format!("exceeded quota: {name}, requested: {requested}, used: {used}, limited: {limited}"))
+        let (name, requested, used, limited) =
+            (&self.name, describe(increase), describe(used), describe(&self.hard));
+        Err(format!(
+            "exceeded quota: {name}, requested: {requested}, used: {used}, limited: {limited}"
+        ))
     }
 }
 
@@ -172,8 +194,8 @@ pub fn charge(
         if increase.is_empty() {
             continue;
         }
-        // Add to the recorded usage, so that every charge changes the quota. An unchanged quota would keep its
-        // revision, and a concurrent recount at that revision could undo the charge.
+        // Add to the recorded usage, so that every charge changes the quota. An unchanged quota
+        // would keep its revision, and a concurrent recount at that revision could undo the charge.
         let used = quota.check_limits(&quota.used(list), &increase)?;
         set_status(&mut value, &used);
         if let Ok(body) = crate::kinds::body(RESOURCE, &value) {
@@ -184,8 +206,8 @@ pub fn charge(
     Ok(writes)
 }
 
-/// Recomputes usage and returns a write for each quota whose status is wrong. This releases the usage of deleted
-/// objects.
+/// Recomputes usage and returns a write for each quota whose status is wrong. This releases the
+/// usage of deleted objects.
 #[must_use]
 pub fn recount(quotas: &[Arc<Object>], list: ListObjects<'_>) -> Vec<Write> {
     let one = |object: &Arc<Object>| {
@@ -200,7 +222,8 @@ pub fn recount(quotas: &[Arc<Object>], list: ListObjects<'_>) -> Vec<Write> {
     quotas.iter().filter_map(one).collect()
 }
 
-/// Returns how many objects like `new` the quotas allow, up to `wanted`, and the reason if they allow fewer.
+/// Returns how many objects like `new` the quotas allow, up to `wanted`, and the reason if they
+/// allow fewer.
 #[must_use]
 pub fn capacity(
     quotas: &[Arc<Object>],
@@ -238,7 +261,8 @@ fn multiply(each: &Amounts, count: usize) -> Amounts {
     each.iter().map(|(name, amount)| (name.clone(), amount.by(count))).collect()
 }
 
-/// Whether the usage of a resource depends on the content of its objects, so that an update can change it.
+/// Whether the usage of a resource depends on the content of its objects, so that an update can
+/// change it.
 #[must_use]
 pub fn depends_on_content(resource: &str) -> bool {
     usage::evaluator(resource).is_some()

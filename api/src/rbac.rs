@@ -1,5 +1,5 @@
-//! RBAC (rbac.authorization.k8s.io/v1): policy rules, ClusterRole aggregation and the bootstrap policy. The authorizer
-//! that applies them to a user is in the API server.
+//! RBAC (rbac.authorization.k8s.io/v1): policy rules, ClusterRole aggregation and the bootstrap
+//! policy. The authorizer that applies them to a user is in the API server.
 pub mod aggregation;
 pub mod bootstrap_policy;
 pub mod rule;

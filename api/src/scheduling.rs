@@ -1,5 +1,5 @@
-//! Scheduling constraints that several crates check: `nodeSelector`, required node affinity, taints and host ports.
-//! Resource fit and scoring are in the scheduler.
+//! Scheduling constraints that several crates check: `nodeSelector`, required node affinity, taints
+//! and host ports. Resource fit and scoring are in the scheduler.
 use serde_json::Value;
 
 /// The labels of a facet.
@@ -31,7 +31,8 @@ pub fn label<'a>(labels: &'a Labels, key: &str) -> Option<&'a str> {
     labels.iter().find(|(name, _)| &**name == key).map(|(_, value)| &**value)
 }
 
-/// Evaluates one `{key, operator, values}` requirement of a label or node selector. A malformed one matches nothing.
+/// Evaluates one `{key, operator, values}` requirement of a label or node selector. A malformed one
+/// matches nothing.
 #[must_use]
 pub fn requirement_matches(requirement: &Value, labels: &Labels) -> bool {
     let label = label(labels, text(requirement, "key"));
@@ -53,11 +54,14 @@ pub fn requirement_matches(requirement: &Value, labels: &Labels) -> bool {
     }
 }
 
-/// Whether all requirements of a node selector term hold for the node `name`; an empty term matches nothing.
+/// Whether all requirements of a node selector term hold for the node `name`; an empty term matches
+/// nothing.
 #[must_use]
 pub fn term_matches(term: &Value, name: &str, labels: &Labels) -> bool {
     let (expressions, fields) = (list(term, "matchExpressions"), list(term, "matchFields"));
-    let known = |field: &Value| text(field, "key") == NAME && requirement_matches(field, &[(NAME.into(), name.into())]);
+    let known = |field: &Value| {
+        text(field, "key") == NAME && requirement_matches(field, &[(NAME.into(), name.into())])
+    };
     (!expressions.is_empty() || !fields.is_empty())
         && expressions.iter().all(|requirement| requirement_matches(requirement, labels))
         && fields.iter().all(known)
@@ -71,9 +75,11 @@ pub const NAME: &str = "metadata.name";
 pub fn matches_node_selector(spec: &Value, name: &str, labels: &Labels) -> bool {
     let selector = spec["nodeSelector"].as_object().into_iter().flatten();
     let mut selector = selector.map(|(key, value)| label(labels, key) == value.as_str());
-    let required = &spec["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"];
+    let required =
+        &spec["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"];
     let mut terms = list(required, "nodeSelectorTerms").iter();
-    selector.all(|holds| holds) && (required.is_null() || terms.any(|term| term_matches(term, name, labels)))
+    selector.all(|holds| holds)
+        && (required.is_null() || terms.any(|term| term_matches(term, name, labels)))
 }
 
 /// The taints of a decoded node.
@@ -127,8 +133,13 @@ pub fn host_ports(pod: &Value) -> Vec<HostPort> {
     let containers = containers.chain(list(&pod["spec"], "initContainers").iter().filter(sidecar));
     let port = |port: &Value| {
         let number = port.get("hostPort").and_then(Value::as_i64).filter(|number| *number > 0)?;
-        let protocol = Some(text(port, "protocol")).filter(|name| !name.is_empty()).unwrap_or("TCP");
-        Some(HostPort { protocol: protocol.into(), address: text(port, "hostIP").into(), port: number })
+        let protocol =
+            Some(text(port, "protocol")).filter(|name| !name.is_empty()).unwrap_or("TCP");
+        Some(HostPort {
+            protocol: protocol.into(),
+            address: text(port, "hostIP").into(),
+            port: number,
+        })
     };
     containers.flat_map(|container| list(container, "ports").iter().filter_map(port)).collect()
 }
@@ -140,7 +151,8 @@ mod tests {
 
     #[test]
     fn requirements_hold_as_kubernetes_has_it() {
-        let labels: Vec<(Box<str>, Box<str>)> = vec![("cores".into(), "8".into()), ("zone".into(), "a".into())];
+        let labels: Vec<(Box<str>, Box<str>)> =
+            vec![("cores".into(), "8".into()), ("zone".into(), "a".into())];
         for (requirement, want) in [
             (json!({"key": "zone", "operator": "In", "values": ["a", "b"]}), true),
             (json!({"key": "zone", "operator": "NotIn", "values": ["a"]}), false),
@@ -160,7 +172,11 @@ mod tests {
         let labels: Vec<(Box<str>, Box<str>)> = vec![("zone".into(), "a".into())];
         let terms = |terms: Value| {
             let required = json!({"nodeSelectorTerms": terms});
-            json!({"affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": required}}})
+            json!({
+                "affinity": {
+                    "nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": required}
+                }
+            })
         };
         let named = |key: &str, operator: &str, name: &str| {
             terms(json!([{"matchFields": [{"key": key, "operator": operator, "values": [name]}]}]))
@@ -176,7 +192,12 @@ mod tests {
             (named("metadata.uid", "NotIn", "n2"), false),
             (terms(json!([])), false),
             (terms(json!([{}])), false),
-            (terms(json!([{"matchExpressions": [zone("b")]}, {"matchExpressions": [zone("a")]}])), true),
+            (
+                terms(
+                    json!([{"matchExpressions": [zone("b")]}, {"matchExpressions": [zone("a")]}]),
+                ),
+                true,
+            ),
             (terms(json!([{"matchExpressions": [zone("a"), zone("b")]}])), false),
         ] {
             assert_eq!(matches_node_selector(&spec, "n1", &labels), want, "{spec}");
@@ -201,7 +222,11 @@ mod tests {
 
     #[test]
     fn host_ports_clash_on_one_address_or_all() {
-        let port = |address: &str, port| HostPort { protocol: "TCP".into(), address: address.into(), port };
+        let port = |address: &str, port| HostPort {
+            protocol: "TCP".into(),
+            address: address.into(),
+            port,
+        };
         assert!(port("", 80).clashes(&port("10.0.0.1", 80)));
         assert!(!port("10.0.0.2", 80).clashes(&port("10.0.0.1", 80)));
         assert!(!port("", 80).clashes(&port("", 81)));

@@ -1,4 +1,5 @@
-//! The fields that objects of a kind may have: messages for built-in kinds, structural schemas for custom kinds.
+//! The fields that objects of a kind may have: messages for built-in kinds, structural schemas for
+//! custom kinds.
 pub mod fields;
 pub mod structural;
 pub mod structure;
@@ -7,8 +8,9 @@ use crate::kind::{Kind, Schema};
 use crate::status::Status;
 use serde_json::Value;
 
-/// Removes unknown fields and returns a message for each (`unknown field "spec.foo"`). Normalizes the rest, so that
-/// equal objects have equal bytes: canonical quantities and times, no nulls, no zeros that mean unset.
+/// Removes unknown fields and returns a message for each (`unknown field "spec.foo"`). Normalizes
+/// the rest, so that equal objects have equal bytes: canonical quantities and times, no nulls, no
+/// zeros that mean unset.
 ///
 /// # Errors
 /// 400 for a value of the wrong type.
@@ -23,8 +25,10 @@ pub fn check_fields(kind: &Kind, value: &mut Value) -> Result<Vec<String>, Statu
 /// 400 for a value of the wrong type.
 pub fn unknown_fields(kind: &Kind, value: &mut Value) -> Result<Vec<String>, Status> {
     read_fields(kind, value).map_err(|error| {
-        let message =
-            format!("{} in version {:?} cannot be handled as a {}: {error}", kind.kind, kind.version, kind.kind);
+        let message = format!(
+            "{} in version {:?} cannot be handled as a {}: {error}",
+            kind.kind, kind.version, kind.kind
+        );
         Status::bad_request(message)
     })
 }
@@ -41,7 +45,8 @@ pub fn read_fields(kind: &Kind, value: &mut Value) -> Result<Vec<String>, String
         },
         Schema::Custom(schema) => {
             let mut unknown = schema.prune(value);
-            if let (Some(message), Some(meta)) = (structure::message(structure::OBJECT_META), value.get_mut("metadata"))
+            if let (Some(message), Some(meta)) =
+                (structure::message(structure::OBJECT_META), value.get_mut("metadata"))
                 && !meta.is_null()
             {
                 let removed = fields::check(message, meta)?;

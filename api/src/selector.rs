@@ -1,5 +1,5 @@
-//! Parses label and field selectors, from query strings and LabelSelector objects. Matching reads an object's facet and
-//! does not decode its JSON.
+//! Parses label and field selectors, from query strings and LabelSelector objects. Matching reads
+//! an object's facet and does not decode its JSON.
 use crate::status::Status;
 use crate::validation::names;
 use model::object::facet::Facet;
@@ -44,8 +44,9 @@ impl LabelSelector {
             match parser.peek() {
                 Token::End if requirements.is_empty() => break,
                 Token::Bang | Token::Word(_) => {
-                    let wrong =
-                        |detail: Status| bad_request(format!("unable to parse requirement: {}", detail.message));
+                    let wrong = |detail: Status| {
+                        bad_request(format!("unable to parse requirement: {}", detail.message))
+                    };
                     requirements.push(parser.requirement().map_err(wrong)?);
                 }
                 found => {
@@ -65,34 +66,56 @@ impl LabelSelector {
                 }
                 Token::Comma => {}
                 found => {
-                    return Err(bad_request(format!("found '{}', expected: ',' or 'end of string'", found.text())));
+                    return Err(bad_request(format!(
+                        "found '{}', expected: ',' or 'end of string'",
+                        found.text()
+                    )));
                 }
             }
         }
         Ok(Self { requirements, nothing: false })
     }
 
-    /// Reads a LabelSelector: `{"matchLabels": …, "matchExpressions": …}`. Null selects nothing, `{}` everything.
+    /// Reads a LabelSelector: `{"matchLabels": …, "matchExpressions": …}`. Null selects nothing,
+    /// `{}` everything.
     ///
     /// # Errors
     /// 400 if an operator is unknown or has the wrong number of values.
     pub fn of(selector: &Value) -> Result<Self, Status> {
-        let Some(members) = selector.as_object() else { return Ok(Self { requirements: Vec::new(), nothing: true }) };
+        let Some(members) = selector.as_object() else {
+            return Ok(Self { requirements: Vec::new(), nothing: true });
+        };
         let mut requirements = Vec::new();
-        for (key, value) in members.get("matchLabels").and_then(Value::as_object).into_iter().flatten() {
-            requirements.push(Requirement::new(key, Operator::In, vec![value.as_str().unwrap_or_default().into()])?);
+        for (key, value) in
+            members.get("matchLabels").and_then(Value::as_object).into_iter().flatten()
+        {
+            requirements.push(Requirement::new(
+                key,
+                Operator::In,
+                vec![value.as_str().unwrap_or_default().into()],
+            )?);
         }
-        for expression in members.get("matchExpressions").and_then(Value::as_array).into_iter().flatten() {
+        for expression in
+            members.get("matchExpressions").and_then(Value::as_array).into_iter().flatten()
+        {
             let operator = match expression["operator"].as_str().unwrap_or_default() {
                 "In" => Operator::In,
                 "NotIn" => Operator::NotIn,
                 "Exists" => Operator::Exists,
                 "DoesNotExist" => Operator::DoesNotExist,
-                other => return Err(bad_request(format!("\"{other}\" is not a valid label selector operator"))),
+                other => {
+                    return Err(bad_request(format!(
+                        "\"{other}\" is not a valid label selector operator"
+                    )));
+                }
             };
             let values = expression["values"].as_array().into_iter().flatten();
             let values = values.filter_map(Value::as_str).map(Into::into).collect();
-            requirements.push(Requirement::new(expression["key"].as_str().unwrap_or_default(), operator, values)?);
+            requirements.push(Requirement::new(
+                expression["key"].as_str().unwrap_or_default(),
+                operator,
+                values,
+            )?);
         }
         Ok(Self { requirements, nothing: false })
     }
@@ -116,14 +139,22 @@ impl LabelSelector {
 
     #[must_use]
     pub fn matches(&self, facet: &Facet) -> bool {
-        !self.nothing && self.requirements.iter().all(|requirement| requirement.holds(facet.label(&requirement.key)))
+        !self.nothing
+            && self
+                .requirements
+                .iter()
+                .all(|requirement| requirement.holds(facet.label(&requirement.key)))
     }
 
     /// Like `matches`, for a JSON map of labels, such as a pod template's.
     #[must_use]
     pub fn matches_map(&self, labels: &Value) -> bool {
         let label = |key: &str| labels.get(key).and_then(Value::as_str);
-        !self.nothing && self.requirements.iter().all(|requirement| requirement.holds(label(&requirement.key)))
+        !self.nothing
+            && self
+                .requirements
+                .iter()
+                .all(|requirement| requirement.holds(label(&requirement.key)))
     }
 }
 
@@ -136,7 +167,8 @@ impl Requirement {
         match operator {
             Operator::In | Operator::NotIn if count == 0 => {
                 return Err(bad_request(
-                    "values: Invalid value: []: for 'in', 'notin' operators, values set can't be empty",
+                    "values: Invalid value: []: for 'in', 'notin' operators, values set can't be \
+                     empty",
                 ));
             }
             Operator::Exists | Operator::DoesNotExist if count > 0 => {
@@ -147,7 +179,8 @@ impl Requirement {
             Operator::GreaterThan | Operator::LessThan => {
                 if values.first().is_none_or(|value| value.parse::<i64>().is_err()) {
                     return Err(bad_request(
-                        "values[0]: Invalid value: for 'Gt', 'Lt' operators, the value must be an integer",
+                        "values[0]: Invalid value: for 'Gt', 'Lt' operators, the value must be an \
+                         integer",
                     ));
                 }
             }
@@ -155,7 +188,9 @@ impl Requirement {
         }
         for (at, value) in values.iter().enumerate() {
             if let Some(problem) = names::label_value(value).first() {
-                return Err(bad_request(format!("values[{at}][{key}]: Invalid value: \"{value}\": {problem}")));
+                return Err(bad_request(format!(
+                    "values[{at}][{key}]: Invalid value: \"{value}\": {problem}"
+                )));
             }
         }
         values.sort();
@@ -165,10 +200,14 @@ impl Requirement {
     /// Whether the requirement matches this label value. `None` means that the label is absent.
     #[must_use]
     pub fn holds(&self, label: Option<&str>) -> bool {
-        let listed = |value: &str| self.values.binary_search_by(|known| (**known).cmp(value)).is_ok();
+        let listed =
+            |value: &str| self.values.binary_search_by(|known| (**known).cmp(value)).is_ok();
         let compared = |value: Option<&str>, way: fn(i64, i64) -> bool| {
             let limit = self.values.first().and_then(|limit| limit.parse().ok());
-            value.and_then(|value| value.parse().ok()).zip(limit).is_some_and(|(value, limit)| way(value, limit))
+            value
+                .and_then(|value| value.parse().ok())
+                .zip(limit)
+                .is_some_and(|(value, limit)| way(value, limit))
         };
         match self.operator {
             Operator::In => label.is_some_and(listed),
@@ -195,8 +234,8 @@ pub struct Term {
 }
 
 impl FieldSelector {
-    /// Parses a field selector. `known` lists the kind's selectable fields other than `metadata.name` and
-    /// `metadata.namespace`.
+    /// Parses a field selector. `known` lists the kind's selectable fields other than
+    /// `metadata.name` and `metadata.namespace`.
     ///
     /// # Errors
     /// 400 if a term is malformed or names an unknown field.
@@ -204,10 +243,13 @@ impl FieldSelector {
         let mut terms = Vec::new();
         for part in split_terms(text) {
             let term = term(part)?;
-            if !matches!(&*term.path, "metadata.name" | "metadata.namespace") && !known.contains(&&*term.path) {
+            if !matches!(&*term.path, "metadata.name" | "metadata.namespace")
+                && !known.contains(&&*term.path)
+            {
                 return Err(bad_request(if known.is_empty() {
                     format!(
-                        "\"{}\" is not a known field selector: only \"metadata.name\", \"metadata.namespace\"",
+                        "\"{}\" is not a known field selector: only \"metadata.name\", \
+                         \"metadata.namespace\"",
                         term.path
                     )
                 } else {
@@ -263,9 +305,9 @@ fn split_terms(text: &str) -> Vec<&str> {
 }
 
 fn term(part: &str) -> Result<Term, Status> {
-    let at = part
-        .find(['=', '!'])
-        .ok_or_else(|| bad_request(format!("invalid selector: '{part}'; can't understand '{part}'")))?;
+    let at = part.find(['=', '!']).ok_or_else(|| {
+        bad_request(format!("invalid selector: '{part}'; can't understand '{part}'"))
+    })?;
     let (path, rest) = part.split_at(at);
     let (equal, value) = if let Some(value) = rest.strip_prefix("!=") {
         (false, value)
@@ -278,12 +320,18 @@ fn term(part: &str) -> Result<Term, Status> {
     for c in value.chars() {
         match c {
             ',' | '=' | '\\' if escaped => plain.push(c),
-            _ if escaped => return Err(bad_request(format!("invalid field selector: invalid escape sequence: \\{c}"))),
+            _ if escaped => {
+                return Err(bad_request(format!(
+                    "invalid field selector: invalid escape sequence: \\{c}"
+                )));
+            }
             '\\' => {
                 escaped = true;
                 continue;
             }
-            '=' => return Err(bad_request(format!("invalid field selector: unescaped = in {value}"))),
+            '=' => {
+                return Err(bad_request(format!("invalid field selector: unescaped = in {value}")));
+            }
             _ => plain.push(c),
         }
         escaped = false;
@@ -344,9 +392,9 @@ fn tokens(text: &str) -> Vec<Token> {
             '=' => Token::Equal("="),
             _ => {
                 let mut word = String::from(c);
-                while let Some(c) =
-                    chars.next_if(|c| !matches!(c, ' ' | '\t' | '\r' | '\n' | ',' | '(' | ')' | '>' | '<' | '!' | '='))
-                {
+                while let Some(c) = chars.next_if(|c| {
+                    !matches!(c, ' ' | '\t' | '\r' | '\n' | ',' | '(' | ')' | '>' | '<' | '!' | '=')
+                }) {
                     word.push(c);
                 }
                 Token::Word(word.into())
@@ -379,7 +427,9 @@ impl Parser {
         }
         let key = match self.next() {
             Token::Word(key) => key,
-            found => return Err(bad_request(format!("found '{}', expected: identifier", found.text()))),
+            found => {
+                return Err(bad_request(format!("found '{}', expected: identifier", found.text())));
+            }
         };
         if absent {
             return Requirement::new(&key, Operator::DoesNotExist, Vec::new());
@@ -408,7 +458,9 @@ impl Parser {
             }
             // `a=` asks for an empty value.
             Token::End | Token::Comma => "".into(),
-            found => return Err(bad_request(format!("found '{}', expected: identifier", found.text()))),
+            found => {
+                return Err(bad_request(format!("found '{}', expected: identifier", found.text())));
+            }
         };
         Requirement::new(key, operator, vec![value])
     }
@@ -428,13 +480,21 @@ impl Parser {
                         Token::Comma if self.peek() == Token::Close => values.push("".into()),
                         Token::Comma => {}
                         Token::Close => break,
-                        found => return Err(bad_request(format!("found '{}', expected: ',' or ')'", found.text()))),
+                        found => {
+                            return Err(bad_request(format!(
+                                "found '{}', expected: ',' or ')'",
+                                found.text()
+                            )));
+                        }
                     }
                 }
                 Token::Comma => values.push("".into()),
                 Token::Close => break,
                 found => {
-                    return Err(bad_request(format!("found '{}', expected: ',', ')' or identifier", found.text())));
+                    return Err(bad_request(format!(
+                        "found '{}', expected: ',', ')' or identifier",
+                        found.text()
+                    )));
                 }
             }
         }

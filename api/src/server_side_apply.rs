@@ -1,7 +1,9 @@
-//! Server-side apply (KEP-555): merges an applied configuration and tracks which manager owns each field.
+//! Server-side apply (KEP-555): merges an applied configuration and tracks which manager owns each
+//! field.
 //!
-//! An applier sends all fields that it wants. A field that it stops sending is removed, unless another manager owns it.
-//! Changing another manager's field needs `force`. The rules are those of `structured-merge-diff` v6.
+//! An applier sends all fields that it wants. A field that it stops sending is removed, unless
+//! another manager owns it. Changing another manager's field needs `force`. The rules are those of
+//! `structured-merge-diff` v6.
 pub mod field_set;
 mod last_applied;
 mod list_order;
@@ -18,7 +20,8 @@ use schema_path::SchemaPath;
 use serde_json::{Value, json};
 use unowned::{UNOWNED, strip};
 
-/// Applies `config` to `live` and returns the result with updated managed fields. The caller sets defaults.
+/// Applies `config` to `live` and returns the result with updated managed fields. The caller sets
+/// defaults.
 ///
 /// # Errors
 /// 409 listing each changed field that another manager owns, unless the apply is forced.
@@ -58,11 +61,17 @@ pub fn apply(
 }
 
 /// Updates the managed fields of `new` after a write that is not an apply.
-pub fn record_update(schema: SchemaPath<'_>, old: Option<&Value>, new: &mut Value, writer: FieldManager<'_>) {
+pub fn record_update(
+    schema: SchemaPath<'_>,
+    old: Option<&Value>,
+    new: &mut Value,
+    writer: FieldManager<'_>,
+) {
     let unset = json!({});
     let old = old.unwrap_or(&unset);
     // Omitted managed fields are kept; one empty entry clears them. A subresource cannot set them.
-    let sent = if writer.subresource.is_empty() { ManagedFields::from_request(new, old) } else { None };
+    let sent =
+        if writer.subresource.is_empty() { ManagedFields::from_request(new, old) } else { None };
     let mut managers = sent.unwrap_or_else(|| ManagedFields::of(old));
     if managers.is_empty() && old.get("metadata").is_some() {
         // The object is not tracked. Tracking starts with the next apply.
@@ -82,11 +91,18 @@ pub fn check(schema: SchemaPath<'_>, config: &Value) -> Result<(), String> {
 }
 
 /// Removes the fields of the previous configuration that no manager owns now.
-fn prune(schema: SchemaPath<'_>, merged: Value, last: &FieldSet, managers: &ManagedFields<'_>) -> Value {
+fn prune(
+    schema: SchemaPath<'_>,
+    merged: Value,
+    last: &FieldSet,
+    managers: &ManagedFields<'_>,
+) -> Value {
     // Keep unowned fields: removing the last applied label must not remove `metadata`.
     let mut managed = FieldSet::default();
     for path in UNOWNED {
-        path.iter().fold(&mut managed, |set, name| set.at(PathElement::Field((*name).to_owned()))).member = true;
+        path.iter()
+            .fold(&mut managed, |set, name| set.at(PathElement::Field((*name).to_owned())))
+            .member = true;
     }
     for set in managers.sets() {
         managed = managed.union(set);
@@ -100,7 +116,9 @@ fn prune(schema: SchemaPath<'_>, merged: Value, last: &FieldSet, managers: &Mana
 }
 
 fn without_unowned(mut difference: Difference) -> Difference {
-    [&mut difference.added, &mut difference.modified, &mut difference.removed].into_iter().for_each(strip);
+    [&mut difference.added, &mut difference.modified, &mut difference.removed]
+        .into_iter()
+        .for_each(strip);
     difference
 }
 

@@ -1,5 +1,5 @@
-//! Kubernetes' `Status`, the error response of the API. Reasons and codes are those of `metav1.StatusReason`; clients
-//! depend on them.
+//! Kubernetes' `Status`, the error response of the API. Reasons and codes are those of
+//! `metav1.StatusReason`; clients depend on them.
 use serde_json::{Value, json};
 
 /// An error for a client. It is boxed to keep `Result` small.
@@ -93,13 +93,20 @@ impl Status {
 
     #[must_use]
     pub fn already_exists(group: &str, plural: &str, name: &str) -> Self {
-        Self::new(409, "AlreadyExists", format!("{} \"{name}\" already exists", qualified(group, plural)))
-            .about(group, plural, name)
+        Self::new(
+            409,
+            "AlreadyExists",
+            format!("{} \"{name}\" already exists", qualified(group, plural)),
+        )
+        .about(group, plural, name)
     }
 
     #[must_use]
     pub fn conflict(group: &str, plural: &str, name: &str, detail: &str) -> Self {
-        let message = format!("Operation cannot be fulfilled on {} \"{name}\": {detail}", qualified(group, plural));
+        let message = format!(
+            "Operation cannot be fulfilled on {} \"{name}\": {detail}",
+            qualified(group, plural)
+        );
         Self::new(409, "Conflict", message).about(group, plural, name)
     }
 
@@ -132,7 +139,9 @@ impl Status {
     #[must_use]
     pub fn to_value(&self) -> Value {
         let mut details = serde_json::Map::new();
-        for (member, text) in [("group", &self.group), ("kind", &self.kind), ("name", &self.name), ("uid", &self.uid)] {
+        for (member, text) in
+            [("group", &self.group), ("kind", &self.kind), ("name", &self.name), ("uid", &self.uid)]
+        {
             if !text.is_empty() {
                 details.insert(member.into(), text.as_str().into());
             }
@@ -143,8 +152,10 @@ impl Status {
         if self.retry_after_seconds > 0 {
             details.insert("retryAfterSeconds".into(), self.retry_after_seconds.into());
         }
-        let mut status = json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure",
-            "message": self.message, "code": self.code});
+        let mut status = json!({
+            "kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure",
+            "message": self.message, "code": self.code,
+        });
         if !self.reason.is_empty() {
             status["reason"] = self.reason.into();
         }

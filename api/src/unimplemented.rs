@@ -1,9 +1,9 @@
 //! Warnings for fields that Rutter accepts and stores, but does not implement yet.
 //!
-//! `data/unimplemented.tsv` has a line for each: storage resource, field and warning. The field is `spec.list[].field`,
-//! empty for the whole kind, or `spec.field=A,B` for certain values or, in an object, certain fields. Lines for `pods`
-//! also apply to pod templates, and lines for `containers` to `initContainers`. Remove a line when you implement its
-//! feature.
+//! `data/unimplemented.tsv` has a line for each: storage resource, field and warning. The field is
+//! `spec.list[].field`, empty for the whole kind, or `spec.field=A,B` for certain values or, in an
+//! object, certain fields. Lines for `pods` also apply to pod templates, and lines for `containers`
+//! to `initContainers`. Remove a line when you implement its feature.
 use crate::kind::Kind;
 use crate::kinds;
 use model::field_path;
@@ -48,20 +48,25 @@ pub fn warnings(kind: &Kind, object: &Value) -> Vec<String> {
 
 /// Returns the unimplemented fields of a resource, each as `spec.list[].field`.
 pub fn fields(resource: &str) -> impl Iterator<Item = &'static str> {
-    ROWS.iter().filter(move |row| row.resource == resource && !row.field.is_empty()).map(|row| row.field)
+    ROWS.iter()
+        .filter(move |row| row.resource == resource && !row.field.is_empty())
+        .map(|row| row.field)
 }
 
-/// Returns the row's warning if `object` uses its field. `path` is the position of `object` in the request body.
+/// Returns the row's warning if `object` uses its field. `path` is the position of `object` in the
+/// request body.
 fn warning_for(row: &UnimplementedField, object: &Value, path: &str) -> Option<String> {
     if row.field.is_empty() {
         return Some(row.warning.to_owned());
     }
     let init = row.field.replace("spec.containers[]", "spec.initContainers[]");
-    let place = [row.field, &init].into_iter().find_map(|field| find_use(object, field, row.values, path));
+    let place =
+        [row.field, &init].into_iter().find_map(|field| find_use(object, field, row.values, path));
     place.map(|place| format!("{place}: {}", row.warning))
 }
 
-/// Returns the path of the first occurrence of `field` that has one of `values`, or is set if `values` is empty.
+/// Returns the path of the first occurrence of `field` that has one of `values`, or is set if
+/// `values` is empty.
 fn find_use(value: &Value, field: &str, values: &str, path: &str) -> Option<String> {
     if field.is_empty() {
         if let Some(members) = value.as_object().filter(|_| !values.is_empty()) {
@@ -71,7 +76,11 @@ fn find_use(value: &Value, field: &str, values: &str, path: &str) -> Option<Stri
                 .map(|name| field_path::member(path, name));
         }
         let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-        let named = if values.is_empty() { is_set(value) } else { values.split(',').any(|named| named == text) };
+        let named = if values.is_empty() {
+            is_set(value)
+        } else {
+            values.split(',').any(|named| named == text)
+        };
         return named.then(|| path.to_owned());
     }
     let (name, rest) = field.split_once('.').unwrap_or((field, ""));
@@ -80,7 +89,10 @@ fn find_use(value: &Value, field: &str, values: &str, path: &str) -> Option<Stri
     };
     let here = field_path::member(path, list);
     let items = value.get(list)?.as_array()?;
-    items.iter().enumerate().find_map(|(at, item)| find_use(item, rest, values, &field_path::item(&here, at)))
+    items
+        .iter()
+        .enumerate()
+        .find_map(|(at, item)| find_use(item, rest, values, &field_path::item(&here, at)))
 }
 
 fn is_set(value: &Value) -> bool {
@@ -112,26 +124,48 @@ mod tests {
             let mut at = kind(row.resource).message().and_then(message);
             for name in row.field.split('.').filter(|name| !name.is_empty()) {
                 let field = at.and_then(|message| message.field(name.trim_end_matches("[]")));
-                at = field.unwrap_or_else(|| panic!("{} has no {}", row.resource, row.field)).message();
+                at = field
+                    .unwrap_or_else(|| panic!("{} has no {}", row.resource, row.field))
+                    .message();
             }
         }
     }
 
     #[test]
     fn only_what_is_used_is_warned_of() {
-        let row = UnimplementedField::read("pods\tspec.containers[].volumeDevices\tnot yet").expect("a row");
-        let with = |devices: Value| json!({"spec": {"containers": [{"name": "a"}, {"volumeDevices": devices}]}});
+        let row = UnimplementedField::read("pods\tspec.containers[].volumeDevices\tnot yet")
+            .expect("a row");
+        let with = |devices: Value| {
+            json!({
+                "spec": {"containers": [{"name": "a"}, {"volumeDevices": devices}]}
+            })
+        };
         assert_eq!(warning_for(&row, &with(json!([])), ""), None);
         let place = "spec.template.spec.containers[1].volumeDevices: not yet";
-        assert_eq!(warning_for(&row, &with(json!([{"name": "d"}])), "spec.template").as_deref(), Some(place));
+        assert_eq!(
+            warning_for(&row, &with(json!([{"name": "d"}])), "spec.template").as_deref(),
+            Some(place)
+        );
         let users = UnimplementedField::read("pods\tspec.hostUsers=false\tnot yet").expect("a row");
-        let told_of = |users_of_host: bool| warning_for(&users, &json!({"spec": {"hostUsers": users_of_host}}), "");
-        assert_eq!((told_of(true), told_of(false).as_deref()), (None, Some("spec.hostUsers: not yet")));
-        let services =
-            warnings(kind("apiservices.apiregistration.k8s.io"), &json!({"spec": {"service": {"name": "s"}}}));
+        let told_of = |users_of_host: bool| {
+            warning_for(&users, &json!({"spec": {"hostUsers": users_of_host}}), "")
+        };
+        assert_eq!(
+            (told_of(true), told_of(false).as_deref()),
+            (None, Some("spec.hostUsers: not yet"))
+        );
+        let services = warnings(
+            kind("apiservices.apiregistration.k8s.io"),
+            &json!({"spec": {"service": {"name": "s"}}}),
+        );
         assert!(services[0].starts_with("spec.service: "), "{services:?}");
-        let volumes = json!({"spec": {"volumes": [{"name": "nfs", "emptyDir": {}}, {"name": "b", "nfs": {}}]}});
-        assert!(warnings(kind("pods"), &volumes)[0].starts_with("spec.volumes[1].nfs: nodes cannot mount"));
+        let volumes = json!({
+            "spec": {"volumes": [{"name": "nfs", "emptyDir": {}}, {"name": "b", "nfs": {}}]}
+        });
+        assert!(
+            warnings(kind("pods"), &volumes)[0]
+                .starts_with("spec.volumes[1].nfs: nodes cannot mount")
+        );
         assert!(warnings(kind("configmaps"), &json!({"data": {"a": "b"}})).is_empty());
     }
 }

@@ -1,4 +1,5 @@
-//! Reads and sets fields of JSON objects by path (upstream: `unstructured`). A missing field reads as empty.
+//! Reads and sets fields of JSON objects by path (upstream: `unstructured`). A missing field reads
+//! as empty.
 use serde_json::{Map, Value};
 
 static NULL: Value = Value::Null;
@@ -71,7 +72,11 @@ pub fn share(value: &Value, whole: i64, up: bool) -> Option<i64> {
         Value::String(text) => {
             let percent: i64 = text.strip_suffix('%')?.parse().ok()?;
             let parts = percent.checked_mul(whole)?;
-            Some(if up { parts.div_euclid(100) + i64::from(parts.rem_euclid(100) != 0) } else { parts.div_euclid(100) })
+            Some(if up {
+                parts.div_euclid(100) + i64::from(parts.rem_euclid(100) != 0)
+            } else {
+                parts.div_euclid(100)
+            })
         }
         _ => None,
     }

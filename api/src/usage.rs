@@ -6,22 +6,40 @@ use serde_json::{Value, json};
 /// The API group of NodeMetrics and PodMetrics.
 pub const GROUP: &str = "metrics.k8s.io";
 
-/// Returns NodeMetrics and PodMetrics. They are defined like custom kinds, because a cluster serves them only while the part `metrics`
-/// is on.
+/// Returns NodeMetrics and PodMetrics. They are defined like custom kinds, because a cluster serves
+/// them only while the part `metrics` is on.
 #[must_use]
 pub fn kinds() -> Vec<Kind> {
     let text = |description: &str| json!({"type": "string", "description": description});
-    let usage = json!({"type": "object", "additionalProperties": {"type": "string"},
-        "description": "The average CPU usage during the window, and the memory working set at its end."});
-    let containers = json!({"type": "array", "description": "The pod's running containers.",
-        "items": {"type": "object", "properties": {"name": text("The container's name."), "usage": usage}}});
+    let usage = json!({
+        "type": "object",
+        "additionalProperties": {"type": "string"},
+        "description": "The average CPU usage during the window, and the memory working set at its \
+            end.",
+    });
+    let containers = json!({
+        "type": "array", "description": "The pod's running containers.",
+        "items": {
+            "type": "object",
+            "properties": {"name": text("The container's name."), "usage": usage},
+        },
+    });
     let columns = [("cpu", ".usage.cpu"), ("memory", ".usage.memory"), ("Window", ".window")]
         .map(|(name, path)| json!({"name": name, "type": "string", "jsonPath": path}));
     let define = |kind: &str, plural: &str, scope: &str, field: &str, schema: Value| {
-        let properties = json!({"timestamp": text("The end of the window."), "window": text("The length of the window."), field: schema});
+        let properties = json!({
+            "timestamp": text("The end of the window."),
+            "window": text("The length of the window."), field: schema,
+        });
         let version = json!({"name": "v1beta1", "served": true, "additionalPrinterColumns": columns,
             "schema": {"openAPIV3Schema": {"type": "object", "properties": properties}}});
-        json!({"spec": {"group": GROUP, "scope": scope, "names": {"kind": kind, "plural": plural}, "versions": [version]}})
+        json!({
+            "spec": {
+                "group": GROUP, "scope": scope,
+                "names": {"kind": kind, "plural": plural},
+                "versions": [version],
+            }
+        })
     };
     let definitions = [
         define("NodeMetrics", "nodes", "Cluster", "usage", usage),

@@ -15,8 +15,8 @@ pub struct UserInfo {
 
 /// The group that bypasses authorization.
 pub const MASTERS: &str = "system:masters";
-/// The group of the administrator certificates that members write. Its permissions come from a ClusterRoleBinding,
-/// which can be deleted.
+/// The group of the administrator certificates that members write. Its permissions come from a
+/// ClusterRoleBinding, which can be deleted.
 pub const ADMINISTRATORS: &str = "rutter:cluster-admins";
 /// The group of node agents and kubelets.
 pub const NODES: &str = "system:nodes";
@@ -26,7 +26,8 @@ pub const AUTHENTICATED: &str = "system:authenticated";
 pub const UNAUTHENTICATED: &str = "system:unauthenticated";
 /// The key in `extra` that identifies the credential.
 pub const CREDENTIAL: &str = "authentication.kubernetes.io/credential-id";
-/// The key in `extra` that marks a Rutter node agent, which creates its Node over link and not over HTTPS.
+/// The key in `extra` that marks a Rutter node agent, which creates its Node over link and not over
+/// HTTPS.
 pub const AGENT: &str = "rutter.dev/agent";
 /// The user name of anonymous requests.
 pub const ANONYMOUS: &str = "system:anonymous";
@@ -57,13 +58,15 @@ impl UserInfo {
     /// The user as a `UserInfo` of authentication.k8s.io/v1.
     #[must_use]
     pub fn to_value(&self) -> Value {
-        let texts = |list: &[Box<str>]| list.iter().map(|text| Value::from(&**text)).collect::<Vec<_>>();
+        let texts =
+            |list: &[Box<str>]| list.iter().map(|text| Value::from(&**text)).collect::<Vec<_>>();
         let mut value = json!({"username": &*self.name, "groups": texts(&self.groups)});
         if !self.uid.is_empty() {
             value["uid"] = (&*self.uid).into();
         }
         if !self.extra.is_empty() {
-            let extra = self.extra.iter().map(|(name, values)| (name.to_string(), texts(values).into()));
+            let extra =
+                self.extra.iter().map(|(name, values)| (name.to_string(), texts(values).into()));
             value["extra"] = Value::Object(extra.collect());
         }
         value

@@ -1,5 +1,6 @@
-//! Validates an object of any kind: first its metadata, then the rules of its strategy. Errors use Kubernetes' messages.
-//! Objects arrive decoded, pruned and defaulted. Where Kubernetes' rule is not known, the object is accepted.
+//! Validates an object of any kind: first its metadata, then the rules of its strategy. Errors use
+//! Kubernetes' messages. Objects arrive decoded, pruned and defaulted. Where Kubernetes' rule is
+//! not known, the object is accepted.
 pub(crate) mod checks;
 pub mod errors;
 pub mod invalid;
@@ -31,7 +32,8 @@ pub fn create(kind: &Kind, object: &Value) -> Result<(), Status> {
     errors.into_result(kind, checks::text(&object["metadata"], "name"))
 }
 
-/// Validates the change from `old` to `new`. `subresource` is empty for an update of the object itself.
+/// Validates the change from `old` to `new`. `subresource` is empty for an update of the object
+/// itself.
 ///
 /// # Errors
 /// 422 with all field errors.
@@ -56,7 +58,8 @@ pub fn update(kind: &Kind, old: &Value, new: &Value, subresource: &str) -> Resul
 /// Whether the objects differ in more than metadata and status.
 fn content_differs(old: &Value, new: &Value) -> bool {
     let (Some(old), Some(new)) = (old.as_object(), new.as_object()) else { return true };
-    let is_content = |name: &&String| !matches!(name.as_str(), "metadata" | "status" | "apiVersion" | "kind");
+    let is_content =
+        |name: &&String| !matches!(name.as_str(), "metadata" | "status" | "apiVersion" | "kind");
     old.keys().chain(new.keys()).filter(is_content).any(|name| old.get(name) != new.get(name))
 }
 

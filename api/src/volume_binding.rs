@@ -1,8 +1,9 @@
-//! Decides on which nodes a pod can have its volumes, and builds the writes that bind them (upstream: the scheduler
-//! plug-ins `VolumeBinding` and `VolumeZone`).
+//! Decides on which nodes a pod can have its volumes, and builds the writes that bind them
+//! (upstream: the scheduler plug-ins `VolumeBinding` and `VolumeZone`).
 //!
-//! The scheduler puts these writes into the command that binds the pod, so nothing is ever half bound. The volume
-//! controller uses the submodules for the claims that no scheduling decision binds.
+//! The scheduler puts these writes into the command that binds the pod, so nothing is ever half
+//! bound. The volume controller uses the submodules for the claims that no scheduling decision
+//! binds.
 pub mod local_path;
 pub mod objects;
 
@@ -17,7 +18,8 @@ use objects::{CLAIMS, CLASSES, Claim, Class, SELECTED_NODE, VOLUMES, Volume};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The resources that decide where a pod can have its volumes, besides pods and the ConfigMap of parts.
+/// The resources that decide where a pod can have its volumes, besides pods and the ConfigMap of
+/// parts.
 pub const INPUTS: [&str; 4] = [CLAIMS, VOLUMES, CLASSES, CSI_NODES];
 pub const CSI_NODES: &str = "csinodes.storage.k8s.io";
 
@@ -25,7 +27,8 @@ const UNBOUND: &str = "pod has unbound immediate PersistentVolumeClaims";
 const NO_VOLUME: &str = "node(s) didn't find available persistent volumes to bind";
 const WRONG_NODE: &str = "node(s) didn't match PersistentVolume's node affinity";
 pub const WRONG_ZONE: &str = "node(s) had no available volume zone";
-const MISSING_VOLUME: &str = "node(s) unavailable due to one or more pvc(s) bound to non-existent pv(s)";
+const MISSING_VOLUME: &str =
+    "node(s) unavailable due to one or more pvc(s) bound to non-existent pv(s)";
 
 /// The volumes and claims of earlier pods in the same decision, which the view does not show yet.
 #[derive(Clone, Debug, Default)]
@@ -35,12 +38,14 @@ pub struct Taken {
     claims: BTreeSet<Key>,
     /// The bound claims that the current command already depends on.
     guarded: BTreeSet<Key>,
-    /// The new volume of each unbound claim of the current command, or `None` if a provisioner must create it.
+    /// The new volume of each unbound claim of the current command, or `None` if a provisioner must
+    /// create it.
     shared: BTreeMap<Key, Option<Value>>,
 }
 
 impl Taken {
-    /// Starts the next command. Its pods cannot rely on the writes of earlier commands, which may fail.
+    /// Starts the next command. Its pods cannot rely on the writes of earlier commands, which may
+    /// fail.
     pub fn begin_command(&mut self) {
         self.guarded.clear();
         self.shared.clear();
@@ -52,7 +57,8 @@ impl Taken {
 pub enum Blocked {
     /// The message for the pod's `PodScheduled` condition.
     Unschedulable(String),
-    /// Another command of this decision writes one of the pod's claims. The next decision sees the result.
+    /// Another command of this decision writes one of the pod's claims. The next decision sees the
+    /// result.
     Later,
 }
 
@@ -60,7 +66,8 @@ pub enum Blocked {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Binding {
     pub writes: Vec<Write>,
-    /// Whether the pod can be bound in the same command. Otherwise an external provisioner must act first.
+    /// Whether the pod can be bound in the same command. Otherwise an external provisioner must act
+    /// first.
     pub ready: bool,
 }
 
@@ -80,23 +87,29 @@ struct DelayedClaim {
 pub struct PodVolumes {
     claims: Vec<Key>,
     bound: Vec<Value>,
-    /// Writes of the bound claims that change nothing. They refuse the pod's binding if a claim has been deleted
-    /// meanwhile, because storage protection does not wait for a pod without a node.
+    /// Writes of the bound claims that change nothing. They refuse the pod's binding if a claim has
+    /// been deleted meanwhile, because storage protection does not wait for a pod without a node.
     guards: Vec<Write>,
     delayed: Vec<DelayedClaim>,
-    /// The classes of the claims whose volumes are provisioned for an earlier pod of the same command.
+    /// The classes of the claims whose volumes are provisioned for an earlier pod of the same
+    /// command.
     awaited: Vec<Class>,
     /// A reason that applies to every node.
     refusal: Option<&'static str>,
 }
 
 impl PodVolumes {
-    /// Reads the claims of `pod`, whose decoded form is `value`. An unbound claim costs one pass over the facets of all
-    /// volumes.
+    /// Reads the claims of `pod`, whose decoded form is `value`. An unbound claim costs one pass
+    /// over the facets of all volumes.
     ///
     /// # Errors
     /// If a claim is missing, lost, being deleted, or waits for a controller.
-    pub fn prepare(reader: &dyn ObjectReader, pod: &Object, value: &Value, taken: &Taken) -> Result<Self, Blocked> {
+    pub fn prepare(
+        reader: &dyn ObjectReader,
+        pod: &Object,
+        value: &Value,
+        taken: &Taken,
+    ) -> Result<Self, Blocked> {
         let mut volumes = Self::default();
         for reference in volume_claims(value) {
             let claim = usable_claim(reader, pod, &reference).map_err(Blocked::Unschedulable)?;
@@ -109,23 +122,33 @@ impl PodVolumes {
         Ok(volumes)
     }
 
-    fn add(&mut self, reader: &dyn ObjectReader, claim: Claim, taken: &Taken) -> Result<(), Blocked> {
+    fn add(
+        &mut self,
+        reader: &dyn ObjectReader,
+        claim: Claim,
+        taken: &Taken,
+    ) -> Result<(), Blocked> {
         let key = &claim.object.key;
         self.claims.push(key.clone());
         // The pods of a gang share a command, which may write a key only once.
         if claim.phase() == "Bound" && !taken.guarded.contains(key) {
-            let (condition, change) = (Condition::Revision(claim.object.revision), Change::Put(claim.object.body()));
+            let (condition, change) =
+                (Condition::Revision(claim.object.revision), Change::Put(claim.object.body()));
             self.guards.push(Write { key: key.clone(), condition, change });
         }
         match taken.shared.get(key) {
             Some(Some(volume)) => self.bound.push(volume.clone()),
             Some(None) => self.awaited.extend(Class::read(reader, claim.class_name())),
             None if taken.claims.contains(key) => return Err(Blocked::Later),
-            None if claim.phase() == "Bound" => match reader.get(VOLUMES, "", claim.volume_name()) {
-                Some(volume) => self.bound.push(volume.value()),
-                None => self.refusal = Some(MISSING_VOLUME),
-            },
-            None => self.delayed.push(DelayedClaim::new(reader, claim, taken).map_err(Blocked::Unschedulable)?),
+            None if claim.phase() == "Bound" => {
+                match reader.get(VOLUMES, "", claim.volume_name()) {
+                    Some(volume) => self.bound.push(volume.value()),
+                    None => self.refusal = Some(MISSING_VOLUME),
+                }
+            }
+            None => self
+                .delayed
+                .push(DelayedClaim::new(reader, claim, taken).map_err(Blocked::Unschedulable)?),
         }
         Ok(())
     }
@@ -166,23 +189,32 @@ impl PodVolumes {
         }
     }
 
-    /// Returns the reason if an unbound claim can get no volume on `node`. kube-scheduler reports it even if a bound
-    /// claim refuses the node too.
+    /// Returns the reason if an unbound claim can get no volume on `node`. kube-scheduler reports
+    /// it even if a bound claim refuses the node too.
     #[must_use]
     pub fn unbound_refusal(&self, node: &Object) -> Option<&'static str> {
         self.choose(node).is_none().then_some(NO_VOLUME)
     }
 
-    /// Returns an existing volume for each delayed claim, or `None` for a claim that gets a new one.
+    /// Returns an existing volume for each delayed claim, or `None` for a claim that gets a new
+    /// one.
     fn choose(&self, node: &Object) -> Option<Vec<Option<&Volume>>> {
         let mut chosen: Vec<Option<&Volume>> = Vec::new();
         for delayed in &self.delayed {
-            let free = |volume: &&Volume| chosen.iter().flatten().all(|other| other.object.key != volume.object.key);
+            let free = |volume: &&Volume| {
+                chosen.iter().flatten().all(|other| other.object.key != volume.object.key)
+            };
             // As in kube-scheduler, zone labels count only once a volume is bound.
-            let existing =
-                delayed.candidates.iter().filter(free).find(|volume| objects::affinity_allows(&volume.value, node));
-            let selectable = delayed.claim.selected_node().is_none_or(|selected| *selected == *node.key.name);
-            if existing.is_none() && !(selectable && delayed.provisions && delayed.class.allows(node)) {
+            let existing = delayed
+                .candidates
+                .iter()
+                .filter(free)
+                .find(|volume| objects::affinity_allows(&volume.value, node));
+            let selectable =
+                delayed.claim.selected_node().is_none_or(|selected| *selected == *node.key.name);
+            if existing.is_none()
+                && !(selectable && delayed.provisions && delayed.class.allows(node))
+            {
                 return None;
             }
             chosen.push(existing);
@@ -190,9 +222,12 @@ impl PodVolumes {
         self.awaited.iter().all(|class| class.allows(node)).then_some(chosen)
     }
 
-    /// Binds the pod's unbound claims for a node that [`PodVolumes::check`] accepted, and records them in `taken`.
+    /// Binds the pod's unbound claims for a node that [`PodVolumes::check`] accepted, and records
+    /// them in `taken`.
     pub fn bind(&self, node: &Object, now: Millis, taken: &mut Taken) -> Binding {
-        let Some(chosen) = self.choose(node) else { return Binding { writes: Vec::new(), ready: false } };
+        let Some(chosen) = self.choose(node) else {
+            return Binding { writes: Vec::new(), ready: false };
+        };
         let mut binding = Binding { writes: Vec::new(), ready: self.awaited.is_empty() };
         for (DelayedClaim { claim, class, .. }, existing) in self.delayed.iter().zip(chosen) {
             if claim.selected_node().is_some() {
@@ -208,7 +243,9 @@ impl PodVolumes {
             let old = existing.map(|volume| &*volume.object);
             let writes = volume.clone().and_then(|volume| claim.bind(old, volume, now));
             binding.ready &= writes.is_some();
-            binding.writes.extend(writes.unwrap_or_else(|| select_node(claim, node).into_iter().collect()));
+            binding
+                .writes
+                .extend(writes.unwrap_or_else(|| select_node(claim, node).into_iter().collect()));
             taken.claims.insert(claim.object.key.clone());
             taken.shared.insert(claim.object.key.clone(), volume);
         }
@@ -225,25 +262,40 @@ impl DelayedClaim {
         let class = Class::read(reader, claim.class_name()).filter(Class::waits_for_consumer);
         let class = class.filter(|_| claim.volume_name().is_empty()).ok_or(UNBOUND)?;
         // A provisioner is already at work on a claim with a selected node.
-        let mut candidates = if claim.selected_node().is_some() { Vec::new() } else { claim.candidates(reader) };
+        let mut candidates =
+            if claim.selected_node().is_some() { Vec::new() } else { claim.candidates(reader) };
         if candidates.first().is_some_and(Volume::is_claimed) {
             // The controller binds a reserved volume without waiting for a pod.
             return Err(UNBOUND.into());
         }
         candidates.retain(|volume| !taken.volumes.contains(&volume.object.key));
-        let provisions = if class.builtin { local_path::check(&claim).is_ok() } else { class.has_provisioner() };
+        let provisions =
+            if class.builtin { local_path::check(&claim).is_ok() } else { class.has_provisioner() };
         Ok(Self { claim, class, candidates, provisions })
     }
 }
 
-fn usable_claim(reader: &dyn ObjectReader, pod: &Object, reference: &VolumeClaim<'_>) -> Result<Claim, String> {
+fn usable_claim(
+    reader: &dyn ObjectReader,
+    pod: &Object,
+    reference: &VolumeClaim<'_>,
+) -> Result<Claim, String> {
     let (namespace, name) = (&pod.key.namespace, &reference.name);
-    let claim = reader.get(CLAIMS, namespace, name).map(Claim::new).ok_or_else(|| match reference.ephemeral {
-        true => format!("waiting for ephemeral volume controller to create the persistentvolumeclaim {name:?}"),
-        false => format!("persistentvolumeclaim {name:?} not found"),
-    })?;
+    let claim =
+        reader.get(CLAIMS, namespace, name).map(Claim::new).ok_or_else(|| {
+            match reference.ephemeral {
+                true => format!(
+                    "waiting for ephemeral volume controller to create the \
+            persistentvolumeclaim {name:?}"
+                ),
+                false => format!("persistentvolumeclaim {name:?} not found"),
+            }
+        })?;
     if claim.phase() == "Lost" {
-        Err(format!("persistentvolumeclaim {name:?} bound to non-existent persistentvolume {:?}", claim.volume_name()))
+        Err(format!(
+            "persistentvolumeclaim {name:?} bound to non-existent persistentvolume {:?}",
+            claim.volume_name()
+        ))
     } else if claim.object.facet.deleting.is_some() {
         Err(format!("persistentvolumeclaim {name:?} is being deleted"))
     } else if reference.ephemeral {
@@ -262,7 +314,9 @@ pub fn check_owner(pod: &Object, claim: &Object) -> Result<(), String> {
         return Ok(());
     }
     let (namespace, claim, pod) = (&pod.key.namespace, &claim.key.name, &pod.key.name);
-    Err(format!("PVC {namespace}/{claim} was not created for pod {namespace}/{pod} (pod is not owner)"))
+    Err(format!(
+        "PVC {namespace}/{claim} was not created for pod {namespace}/{pod} (pod is not owner)"
+    ))
 }
 
 /// Asks the claim's provisioner for a volume that `node` can reach.

@@ -1,5 +1,6 @@
-//! Compares server-side apply with a simple model in which content and ownership are sets of fields. Several appliers
-//! and one updater write to a built-in kind and to a custom kind of the same shape.
+//! Compares server-side apply with a simple model in which content and ownership are sets of
+//! fields. Several appliers and one updater write to a built-in kind and to a custom kind of the
+//! same shape.
 use api::kind::Kind;
 use api::server_side_apply::field_set::FieldSet;
 use api::server_side_apply::schema_path::SchemaPath;
@@ -27,7 +28,11 @@ struct Shape {
 }
 
 fn builtin() -> Shape {
-    let kind = api::kinds::builtin().iter().find(|kind| &*kind.plural == "deployments").expect("built in").clone();
+    let kind = api::kinds::builtin()
+        .iter()
+        .find(|kind| &*kind.plural == "deployments")
+        .expect("built in")
+        .clone();
     Shape {
         kind,
         texts: ["/spec/template/spec/hostname", "/spec/template/spec/nodeName"],
@@ -44,23 +49,44 @@ fn custom() -> Shape {
     let text = json!({"type": "string"});
     let list = |more: Value| {
         let mut list = json!({"type": "array", "items": text});
-        list.as_object_mut().expect("an object").extend(more.as_object().expect("an object").clone());
+        list.as_object_mut()
+            .expect("an object")
+            .extend(more.as_object().expect("an object").clone());
         list
     };
     let item = json!({"type": "object", "properties": {"name": text, "v": text, "w": text}});
-    let keyed = json!({"x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["name"], "items": item});
-    let spec = json!({"type": "object", "properties": {"a": text, "b": text, "items": list(keyed), "whole": list(json!({})),
-        "m": {"type": "object", "additionalProperties": text}, "set": list(json!({"x-kubernetes-list-type": "set"}))}});
-    let definition = json!({"metadata": {"name": "boats.rutter.dev"}, "spec": {"group": "rutter.dev", "scope": "Namespaced",
-        "names": {"plural": "boats", "kind": "Boat"}, "versions": [{"name": "v1", "served": true, "storage": true,
-        "schema": {"openAPIV3Schema": {"type": "object", "properties": {"spec": spec}}}}]}});
+    let keyed = json!({
+        "x-kubernetes-list-type": "map",
+        "x-kubernetes-list-map-keys": ["name"],
+        "items": item,
+    });
+    let spec = json!({
+        "type": "object",
+        "properties": {
+            "a": text, "b": text, "items": list(keyed), "whole": list(json!({})),
+            "m": {"type": "object", "additionalProperties": text},
+            "set": list(json!({"x-kubernetes-list-type": "set"})),
+        },
+    });
+    let definition = json!({
+        "metadata": {"name": "boats.rutter.dev"},
+        "spec": {
+            "group": "rutter.dev", "scope": "Namespaced",
+            "names": {"plural": "boats", "kind": "Boat"},
+            "versions": [{
+                "name": "v1", "served": true, "storage": true,
+                "schema": {"openAPIV3Schema": {"type": "object", "properties": {"spec": spec}}},
+            }],
+        },
+    });
     let kind = api::kinds::custom::from_crd(&definition).expect("it is sound").remove(0);
     let (texts, one): (_, fn(&str) -> Value) = (["/spec/a", "/spec/b"], |text| json!(text));
     let (map, items, of_item) = ("/spec/m", "/spec/items", ["v", "w"]);
     Shape { kind, texts, map, items, of_item, set: "/spec/set", whole: "/spec/whole", one }
 }
 
-/// The model's fields and their values: `t0`, `t1`, `m:x`, `i:n` (an item), `i:n:0` (a string in it), `s:x`, `w`.
+/// The model's fields and their values: `t0`, `t1`, `m:x`, `i:n` (an item), `i:n:0` (a string in
+/// it), `s:x`, `w`.
 type Fields = BTreeMap<String, String>;
 
 /// Sets the value at a pointer, creating missing parents.
@@ -78,8 +104,10 @@ fn push(object: &mut Value, pointer: &str, item: Value) {
 }
 
 fn built(shape: &Shape, paths: &Fields) -> Value {
-    let mut object =
-        json!({"apiVersion": shape.kind.api_version(), "kind": &*shape.kind.kind, "metadata": {"name": "x"}});
+    let mut object = json!({
+        "apiVersion": shape.kind.api_version(), "kind": &*shape.kind.kind,
+        "metadata": {"name": "x"},
+    });
     for (place, value) in paths {
         match place.split(':').collect::<Vec<_>>()[..] {
             ["t0"] => put(&mut object, shape.texts[0], json!(value)),
@@ -104,7 +132,9 @@ fn built(shape: &Shape, paths: &Fields) -> Value {
 
 fn read(shape: &Shape, object: &Value) -> Fields {
     let text = |value: &Value| value.as_str().expect("a text").to_owned();
-    let list = |pointer: &str| object.pointer(pointer).and_then(Value::as_array).cloned().unwrap_or_default();
+    let list = |pointer: &str| {
+        object.pointer(pointer).and_then(Value::as_array).cloned().unwrap_or_default()
+    };
     let mut paths = Fields::new();
     for (at, pointer) in shape.texts.iter().enumerate() {
         paths.extend(object.pointer(pointer).map(|value| (format!("t{at}"), text(value))));
@@ -117,7 +147,10 @@ fn read(shape: &Shape, object: &Value) -> Fields {
         for (at, member) in shape.of_item.iter().enumerate() {
             paths.extend(item.get(*member).map(|value| (format!("i:{name}:{at}"), text(value))));
         }
-        assert!(paths.insert(format!("i:{name}"), String::new()).is_none(), "an item is there twice");
+        assert!(
+            paths.insert(format!("i:{name}"), String::new()).is_none(),
+            "an item is there twice"
+        );
     }
     let whole = list(shape.whole);
     paths.extend(whole.first().map(|item| ("w".to_owned(), text(item.get("key").unwrap_or(item)))));
@@ -134,8 +167,17 @@ fn owned(shape: &Shape, fields: &Value) -> BTreeSet<String> {
     let below = |pointer: &str| at(pointer).and_then(Value::as_object).cloned().unwrap_or_default();
     let quoted = |text: &str| serde_json::from_str::<Value>(text).expect("JSON");
     let mut paths = BTreeSet::new();
-    paths.extend(shape.texts.iter().enumerate().filter(|(_, path)| at(path).is_some()).map(|(n, _)| format!("t{n}")));
-    paths.extend(below(shape.map).keys().filter_map(|key| Some(format!("m:{}", key.strip_prefix("f:")?))));
+    paths.extend(
+        shape
+            .texts
+            .iter()
+            .enumerate()
+            .filter(|(_, path)| at(path).is_some())
+            .map(|(n, _)| format!("t{n}")),
+    );
+    paths.extend(
+        below(shape.map).keys().filter_map(|key| Some(format!("m:{}", key.strip_prefix("f:")?))),
+    );
     let items = below(shape.set);
     let items = items.keys().filter_map(|key| key.strip_prefix("v:"));
     paths.extend(items.map(|item| format!("s:{}", quoted(item).as_str().expect("a text"))));
@@ -143,7 +185,10 @@ fn owned(shape: &Shape, fields: &Value) -> BTreeSet<String> {
     for (key, below) in below(shape.items) {
         let Some(key) = key.strip_prefix("k:") else { continue };
         let name = quoted(key)["name"].as_str().expect("a name").to_owned();
-        assert!(below.get(".").is_some() && below.get("f:name").is_some(), "who owns an item owns its name: {below}");
+        assert!(
+            below.get(".").is_some() && below.get("f:name").is_some(),
+            "who owns an item owns its name: {below}"
+        );
         let texts = shape.of_item.iter().enumerate();
         paths.extend(
             texts
@@ -167,7 +212,8 @@ struct Model {
 
 impl Model {
     fn others_own(&self, own: &str, place: &str) -> Vec<String> {
-        let others = self.owned.iter().filter(|(name, paths)| *name != own && paths.contains(place));
+        let others =
+            self.owned.iter().filter(|(name, paths)| *name != own && paths.contains(place));
         others.map(|(name, _)| name.clone()).collect()
     }
 
@@ -175,7 +221,9 @@ impl Model {
     fn taken(&mut self, own: &str, changed: &BTreeSet<String>) {
         let live = self.live.clone();
         for (name, paths) in &mut self.owned {
-            paths.retain(|place| live.contains_key(place) && (name == own || !changed.contains(place)));
+            paths.retain(|place| {
+                live.contains_key(place) && (name == own || !changed.contains(place))
+            });
         }
     }
 
@@ -196,19 +244,24 @@ impl Model {
     }
 
     fn applied(&mut self, own: &str, config: &Fields, force: bool) -> Result<(), Vec<String>> {
-        let differs = |place: &&String| self.live.get(*place).is_some_and(|value| config[*place] != *value);
+        let differs =
+            |place: &&String| self.live.get(*place).is_some_and(|value| config[*place] != *value);
         let changed: BTreeSet<String> = config.keys().filter(differs).cloned().collect();
-        let conflicts: Vec<String> = changed.iter().flat_map(|place| self.others_own(own, place)).collect();
+        let conflicts: Vec<String> =
+            changed.iter().flat_map(|place| self.others_own(own, place)).collect();
         if !force && !conflicts.is_empty() {
             return Err(conflicts);
         }
-        let last = self.owned.insert(own.to_owned(), config.keys().cloned().collect()).unwrap_or_default();
+        let last =
+            self.owned.insert(own.to_owned(), config.keys().cloned().collect()).unwrap_or_default();
         self.live.extend(config.clone());
         for place in last.iter().filter(|place| !config.contains_key(*place)) {
             if self.others_own(own, place).is_empty() {
                 // Removing an item removes its fields too.
                 let inside = format!("{place}:");
-                self.live.retain(|other, _| other != place && !(place.starts_with("i:") && other.starts_with(&inside)));
+                self.live.retain(|other, _| {
+                    other != place && !(place.starts_with("i:") && other.starts_with(&inside))
+                });
             }
         }
         self.taken(own, &changed);
@@ -240,33 +293,53 @@ enum Operation {
 }
 
 fn operations() -> impl Strategy<Value = Vec<Operation>> {
-    const ALL: [&str; 13] =
-        ["t0", "t1", "m:x", "m:y", "i:n", "i:n:0", "i:n:1", "i:o", "i:o:0", "s:x", "s:y", "s:z", "w"];
+    const ALL: [&str; 13] = [
+        "t0", "t1", "m:x", "m:y", "i:n", "i:n:0", "i:n:1", "i:o", "i:o:0", "s:x", "s:y", "s:z", "w",
+    ];
     let text = || prop_oneof![Just("x".to_owned()), Just("y".to_owned())];
-    let config = proptest::collection::vec(proptest::option::of(text()), ALL.len()).prop_map(|values| {
-        let said: Fields =
-            ALL.iter().zip(values).filter_map(|(place, value)| Some(((*place).to_owned(), value?))).collect();
-        let has = |place: &str| place.len() < 4 || said.contains_key(&place[..3]);
-        let bare = |place: &str| place.starts_with("s:") || (place.starts_with("i:") && place.len() == 3);
-        let each = said.iter().filter(|(place, _)| has(place));
-        each.map(|(place, value)| (place.clone(), if bare(place) { String::new() } else { value.clone() })).collect()
-    });
-    let apply =
-        (0..3_usize, config, any::<bool>()).prop_map(|(own, config, force)| Operation::Apply { own, config, force });
+    let config =
+        proptest::collection::vec(proptest::option::of(text()), ALL.len()).prop_map(|values| {
+            let said: Fields = ALL
+                .iter()
+                .zip(values)
+                .filter_map(|(place, value)| Some(((*place).to_owned(), value?)))
+                .collect();
+            let has = |place: &str| place.len() < 4 || said.contains_key(&place[..3]);
+            let bare = |place: &str| {
+                place.starts_with("s:") || (place.starts_with("i:") && place.len() == 3)
+            };
+            let each = said.iter().filter(|(place, _)| has(place));
+            each.map(|(place, value)| {
+                (place.clone(), if bare(place) { String::new() } else { value.clone() })
+            })
+            .collect()
+        });
+    let apply = (0..3_usize, config, any::<bool>())
+        .prop_map(|(own, config, force)| Operation::Apply { own, config, force });
     let place = prop_oneof![Just("t0"), Just("t1"), Just("m:x"), Just("w")];
-    let update = (place, proptest::option::of(text())).prop_map(|(place, value)| Operation::Update { place, value });
+    let update = (place, proptest::option::of(text()))
+        .prop_map(|(place, value)| Operation::Update { place, value });
     proptest::collection::vec(prop_oneof![3 => apply, 1 => update], 1..12)
 }
 
 fn writer<'a>(name: &'a str, version: &'a str, force: bool) -> FieldManager<'a> {
-    FieldManager { name, api_version: version, subresource: "", time: "2026-01-01T00:00:00Z", force }
+    FieldManager {
+        name,
+        api_version: version,
+        subresource: "",
+        time: "2026-01-01T00:00:00Z",
+        force,
+    }
 }
 
 /// Converts a real object to the model.
 fn seen(shape: &Shape, object: &Value) -> Model {
     let managers = object["metadata"]["managedFields"].as_array().into_iter().flatten();
     let owned = managers.map(|entry| {
-        assert_eq!(entry["operation"] == "Update", entry["manager"] == "updater" || entry["manager"] == BEFORE);
+        assert_eq!(
+            entry["operation"] == "Update",
+            entry["manager"] == "updater" || entry["manager"] == BEFORE
+        );
         (entry["manager"].as_str().expect("a name").to_owned(), owned(shape, &entry["fieldsV1"]))
     });
     let mut world = Model { live: read(shape, object), owned: owned.collect() };
@@ -282,13 +355,21 @@ fn follow(shape: &Shape, operations: Vec<Operation>) {
         match &operation {
             Operation::Apply { own, config, force } => {
                 let own = format!("m{own}");
-                let done = apply(place, Some(&live), &built(shape, config), writer(&own, &version, *force));
+                let done = apply(
+                    place,
+                    Some(&live),
+                    &built(shape, config),
+                    writer(&own, &version, *force),
+                );
                 match (done, model.apply(&own, config, *force)) {
                     (Ok(new), Ok(())) => live = new,
                     (Err(status), Err(mut expected)) => {
                         assert_eq!(status.code, 409);
-                        let named = |message: &str| message.split('"').nth(1).unwrap_or_default().to_owned();
-                        let mut told: Vec<String> = status.causes.iter().map(|cause| named(&cause.message)).collect();
+                        let named = |message: &str| {
+                            message.split('"').nth(1).unwrap_or_default().to_owned()
+                        };
+                        let mut told: Vec<String> =
+                            status.causes.iter().map(|cause| named(&cause.message)).collect();
                         told.sort();
                         expected.sort();
                         assert_eq!(told, expected, "{operation:?}: {}", status.message);

@@ -1,4 +1,5 @@
-//! The examples of RFC 7396 (appendix A) and RFC 6902 (appendix A), and that a merge patch of two objects gives the second.
+//! The examples of RFC 7396 (appendix A) and RFC 6902 (appendix A), and that a merge patch of two
+//! objects gives the second.
 use api::patch::{json, merge};
 use proptest::prelude::*;
 use serde_json::{Map, Value, json};
@@ -24,7 +25,11 @@ fn merge_patches_as_in_the_rfc() {
         assert_eq!(merge::apply(&read(target), &read(patch)), Ok(read(result)), "{target} {patch}");
     }
     for patch in [r#"["c"]"#, "null", r#""bar""#, "7"] {
-        assert_eq!(merge::apply(&read(r#"{"a":"foo"}"#), &read(patch)).expect_err("no object").code, 400, "{patch}");
+        assert_eq!(
+            merge::apply(&read(r#"{"a":"foo"}"#), &read(patch)).expect_err("no object").code,
+            400,
+            "{patch}"
+        );
     }
 }
 
@@ -42,7 +47,11 @@ fn json_patches_as_in_the_rfc() {
             json!([{"op": "add", "path": "/foo/1", "value": "qux"}]),
             Some(json!({"foo": ["bar", "qux", "baz"]})),
         ),
-        (json!({"baz": "qux", "foo": "bar"}), json!([{"op": "remove", "path": "/baz"}]), Some(json!({"foo": "bar"}))),
+        (
+            json!({"baz": "qux", "foo": "bar"}),
+            json!([{"op": "remove", "path": "/baz"}]),
+            Some(json!({"foo": "bar"})),
+        ),
         (
             json!({"foo": ["bar", "qux", "baz"]}),
             json!([{"op": "remove", "path": "/foo/1"}]),
@@ -65,7 +74,10 @@ fn json_patches_as_in_the_rfc() {
         ),
         (
             json!({"baz": "qux", "foo": ["a", 2, "c"]}),
-            json!([{"op": "test", "path": "/baz", "value": "qux"}, {"op": "test", "path": "/foo/1", "value": 2}]),
+            json!([
+                {"op": "test", "path": "/baz", "value": "qux"},
+                {"op": "test", "path": "/foo/1", "value": 2},
+            ]),
             Some(json!({"baz": "qux", "foo": ["a", 2, "c"]})),
         ),
         (json!({"baz": "qux"}), json!([{"op": "test", "path": "/baz", "value": "bar"}]), None),
@@ -91,11 +103,15 @@ fn json_patches_as_in_the_rfc() {
             json!([{"op": "add", "path": "/foo/-", "value": ["abc", "def"]}]),
             Some(json!({"foo": ["bar", ["abc", "def"]]})),
         ),
-        // From the RFC's main text: the target must exist, the root can be replaced, and a value cannot move into
-        // itself.
+        // From the RFC's main text: the target must exist, the root can be replaced, and a value
+        // cannot move into itself.
         (json!({"foo": [1, 2]}), json!([{"op": "add", "path": "/foo/3", "value": 3}]), None),
         (json!({"foo": [1, 2]}), json!([{"op": "add", "path": "/foo/01", "value": 3}]), None),
-        (json!({"foo": 1}), json!([{"op": "replace", "path": "", "value": {"a": 1}}]), Some(json!({"a": 1}))),
+        (
+            json!({"foo": 1}),
+            json!([{"op": "replace", "path": "", "value": {"a": 1}}]),
+            Some(json!({"a": 1})),
+        ),
         (json!({"foo": {"a": 1}}), json!([{"op": "move", "from": "/foo", "path": "/foo/b"}]), None),
         (
             json!({"foo": {"a": 1}}),
@@ -129,8 +145,11 @@ fn object(value: Value) -> Value {
 }
 
 fn merging(old: &Map<String, Value>, new: &Map<String, Value>) -> Value {
-    let mut patch: Map<String, Value> =
-        old.keys().filter(|name| !new.contains_key(*name)).map(|name| (name.clone(), Value::Null)).collect();
+    let mut patch: Map<String, Value> = old
+        .keys()
+        .filter(|name| !new.contains_key(*name))
+        .map(|name| (name.clone(), Value::Null))
+        .collect();
     for (name, after) in new.iter().filter(|(name, after)| old.get(*name) != Some(after)) {
         let change = match (old.get(name).and_then(Value::as_object), after.as_object()) {
             (Some(old), Some(new)) => merging(old, new),
@@ -143,15 +162,22 @@ fn merging(old: &Map<String, Value>, new: &Map<String, Value>) -> Value {
 
 /// Follows a JSON pointer in which, as in Kubernetes, the index -1 is the last item of a list.
 fn value_at<'a>(document: &'a Value, path: &str) -> Option<&'a Value> {
-    path.split('/').skip(1).try_fold(document, |value, part| match (value, part.strip_prefix('-')) {
-        (Value::Array(items), Some(back)) => items.iter().nth_back(back.parse::<usize>().ok()?.checked_sub(1)?),
-        _ => value.pointer(&format!("/{part}")),
+    path.split('/').skip(1).try_fold(document, |value, part| {
+        match (value, part.strip_prefix('-')) {
+            (Value::Array(items), Some(back)) => {
+                items.iter().nth_back(back.parse::<usize>().ok()?.checked_sub(1)?)
+            }
+            _ => value.pointer(&format!("/{part}")),
+        }
     })
 }
 
 #[test]
 fn a_negative_index_names_the_added_item_afterwards() {
-    let patch = json!([{"op": "add", "path": "/a/-1", "value": 2}, {"op": "test", "path": "/a/-1", "value": 2}]);
+    let patch = json!([
+        {"op": "add", "path": "/a/-1", "value": 2},
+        {"op": "test", "path": "/a/-1", "value": 2},
+    ]);
     let new = json::apply(&json!({"a": [1]}), &patch).expect("applies");
     assert_eq!(new, json!({"a": [1, 2]}));
     assert_eq!(value_at(&new, "/a/-1"), Some(&json!(2)));
@@ -169,7 +195,10 @@ proptest! {
     fn a_json_patch_is_carried_out_as_a_whole_or_not(old in values(), value in values(), path in "(/[a-c0-2~-]{1,2}){0,3}") {
         let old = object(old);
         for op in ["add", "replace", "remove", "test"] {
-            let twice = json!([{"op": op, "path": path, "value": value}, {"op": "test", "path": path, "value": value}]);
+            let twice = json!([
+                {"op": op, "path": path, "value": value},
+                {"op": "test", "path": path, "value": value},
+            ]);
             match (json::apply(&old, &twice), op) {
                 (Ok(new), "add" | "replace") => prop_assert_eq!(value_at(&new, &path), Some(&value)),
                 (Ok(new), "test") => prop_assert_eq!(&new, &old),

@@ -1,4 +1,5 @@
-//! Compares parsing, addition and formatting of quantities with arbitrary-precision integer arithmetic.
+//! Compares parsing, addition and formatting of quantities with arbitrary-precision integer
+//! arithmetic.
 use api::quantity::Quantity;
 use proptest::prelude::*;
 use std::cmp::Ordering;
@@ -84,7 +85,8 @@ const UNITS: [(&str, u32, u32); 16] = [
 /// Returns the value in billionths as Kubernetes stores it: rounded up, and capped at 2^63-1 units.
 fn worth(whole: &str, fraction: &str, unit: (u32, u32)) -> BigUint {
     let all = BigUint::of(&format!("{whole}{fraction}")).power(10, unit.0).power(2, unit.1);
-    let (exact, most) = (all.shifted_up(fraction.len()), BigUint::of("9223372036854775807").power(10, 9));
+    let (exact, most) =
+        (all.shifted_up(fraction.len()), BigUint::of("9223372036854775807").power(10, 9));
     if exact.compared(&most) == Ordering::Greater { most } else { exact }
 }
 
@@ -92,7 +94,8 @@ fn worth(whole: &str, fraction: &str, unit: (u32, u32)) -> BigUint {
 fn read(canonical: &str) -> BigUint {
     let end = canonical.find(|c: char| !c.is_ascii_digit()).unwrap_or(canonical.len());
     let (digits, suffix) = canonical.split_at(end);
-    let (_, tens, twos) = UNITS.iter().find(|(known, ..)| *known == suffix).unwrap_or_else(|| panic!("{canonical}"));
+    let (_, tens, twos) =
+        UNITS.iter().find(|(known, ..)| *known == suffix).unwrap_or_else(|| panic!("{canonical}"));
     worth(digits, "", (*tens, *twos))
 }
 
@@ -117,7 +120,10 @@ proptest! {
         let thousandths = BigUint::of(&quantity.thousandths().to_string());
         let most = BigUint::of(&i64::MAX.to_string());
         let exact = worth.shifted_up(6);
-        prop_assert_eq!(thousandths, if exact.compared(&most) == Ordering::Greater { most } else { exact });
+        prop_assert_eq!(
+            thousandths,
+            if exact.compared(&most) == Ordering::Greater { most } else { exact }
+        );
         prop_assert_eq!(quantity.is_zero(), worth.0.is_empty());
     }
 

@@ -1,4 +1,5 @@
-//! Property tests of selectors: random requirements are formatted, parsed, and matched against random labels.
+//! Property tests of selectors: random requirements are formatted, parsed, and matched against
+//! random labels.
 use api::selector::{FieldSelector, LabelSelector};
 use model::object::key::Key;
 use proptest::prelude::*;
@@ -112,10 +113,16 @@ proptest! {
             .map(|(path, value, equal)| format!("{}{}{}", PATHS[*path], if *equal { "=" } else { "!=" }, escaped(value)))
             .collect();
         let text = text.join(",");
-        let object = json!({"metadata": {"name": name, "namespace": "a"}, "spec": {"nodeName": node}});
+        let object = json!({
+            "metadata": {"name": name, "namespace": "a"},
+            "spec": {"nodeName": node},
+        });
         let has = [name.as_str(), "a", node.as_str(), ""];
         let expected = terms.iter().all(|(path, value, equal)| (has[*path] == value) == *equal);
         let fields = FieldSelector::parse(&text, &api::kinds::selectable_paths("pods")).expect(&text);
-        prop_assert_eq!(fields.matches(&Key::new("pods", "a", &name), &api::kinds::facet("pods", &object)), expected, "{}", text);
+        prop_assert_eq!(
+            fields.matches(&Key::new("pods", "a", &name), &api::kinds::facet("pods", &object)),
+            expected, "{}", text
+        );
     }
 }

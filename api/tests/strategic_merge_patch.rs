@@ -1,5 +1,5 @@
-//! Compares strategic merge patch with a simple model of Kubernetes' documentation. Also checks that the diff of two
-//! objects, computed as `kubectl apply` does, turns the first into the second.
+//! Compares strategic merge patch with a simple model of Kubernetes' documentation. Also checks
+//! that the diff of two objects, computed as `kubectl apply` does, turns the first into the second.
 use api::patch::strategic::apply;
 use api::schema::structure::message;
 use proptest::prelude::*;
@@ -49,7 +49,9 @@ fn plain(value: &Value) -> Value {
             let kept = members.iter().filter(|(name, value)| !directive(name) && !value.is_null());
             Value::Object(kept.map(|(name, value)| (name.clone(), plain(value))).collect())
         }
-        Value::Array(items) => items.iter().filter(|item| item["$patch"].is_null()).map(plain).collect(),
+        Value::Array(items) => {
+            items.iter().filter(|item| item["$patch"].is_null()).map(plain).collect()
+        }
         other => other.clone(),
     }
 }
@@ -71,9 +73,13 @@ fn merged(old: &Map<String, Value>, patch: &Map<String, Value>) -> Value {
                 new.remove(name);
                 continue;
             }
-            (Some(old), value) if old.is_object() && value.is_object() => merged(object(old), object(value)),
+            (Some(old), value) if old.is_object() && value.is_object() => {
+                merged(object(old), object(value))
+            }
             (Some(old), value) if how(name) == PatchStrategy::Set => union(list(old), list(value)),
-            (Some(old), value) if matches!(how(name), PatchStrategy::Named(_)) => named(list(old), list(value)),
+            (Some(old), value) if matches!(how(name), PatchStrategy::Named(_)) => {
+                named(list(old), list(value))
+            }
             (_, value) => plain(value),
         };
         new.insert(name.clone(), value);
@@ -100,7 +106,9 @@ fn named(old: &[Value], patch: &[Value]) -> Value {
         return plain(&Value::Array(patch.to_vec()));
     }
     let mut all = old.to_vec();
-    all.retain(|item| !patch.iter().any(|change| says(change, "delete") && change["name"] == item["name"]));
+    all.retain(|item| {
+        !patch.iter().any(|change| says(change, "delete") && change["name"] == item["name"])
+    });
     for change in patch.iter().filter(|change| !says(change, "delete")) {
         match all.iter_mut().find(|item| item["name"] == change["name"]) {
             Some(item) => *item = merged(object(item), object(change)),
@@ -113,9 +121,9 @@ fn named(old: &[Value], patch: &[Value]) -> Value {
 /// Sorts all merged lists, for comparison.
 fn unordered(name: &str, value: &Value) -> Value {
     match value {
-        Value::Object(members) => {
-            Value::Object(members.iter().map(|(name, value)| (name.clone(), unordered(name, value))).collect())
-        }
+        Value::Object(members) => Value::Object(
+            members.iter().map(|(name, value)| (name.clone(), unordered(name, value))).collect(),
+        ),
         Value::Array(items) => {
             let mut items: Vec<Value> = items.iter().map(|item| unordered("", item)).collect();
             if matches!(how(name), PatchStrategy::Named(_) | PatchStrategy::Set) {
@@ -127,17 +135,27 @@ fn unordered(name: &str, value: &Value) -> Value {
     }
 }
 
-/// Computes the patch from `old` to `new`. Like kubectl, it writes null for a removed field even next to `$retainKeys`.
-fn difference(old: &Map<String, Value>, new: &Map<String, Value>, retains: bool) -> Map<String, Value> {
+/// Computes the patch from `old` to `new`. Like kubectl, it writes null for a removed field even
+/// next to `$retainKeys`.
+fn difference(
+    old: &Map<String, Value>,
+    new: &Map<String, Value>,
+    retains: bool,
+) -> Map<String, Value> {
     let mut patch = Map::new();
     for (name, after) in new {
         match old.get(name) {
             Some(before) if before == after => {}
             Some(before) => match how(name) {
-                PatchStrategy::Named(retains) => lists(name, list(before), list(after), retains, &mut patch),
+                PatchStrategy::Named(retains) => {
+                    lists(name, list(before), list(after), retains, &mut patch)
+                }
                 PatchStrategy::Set => sets(name, list(before), list(after), &mut patch),
                 PatchStrategy::Map(retains) if before.is_object() && after.is_object() => {
-                    patch.insert(name.clone(), difference(object(before), object(after), retains).into());
+                    patch.insert(
+                        name.clone(),
+                        difference(object(before), object(after), retains).into(),
+                    );
                 }
                 _ => drop(patch.insert(name.clone(), after.clone())),
             },
@@ -194,7 +212,10 @@ fn word() -> impl Strategy<Value = Value> {
 }
 
 /// Generates an object with some of these fields. With `nulls`, some are null.
-fn members(all: Vec<(&'static str, BoxedStrategy<Value>)>, nulls: bool) -> BoxedStrategy<Map<String, Value>> {
+fn members(
+    all: Vec<(&'static str, BoxedStrategy<Value>)>,
+    nulls: bool,
+) -> BoxedStrategy<Map<String, Value>> {
     let each: Vec<_> = all
         .into_iter()
         .map(|(name, value)| {
@@ -236,8 +257,11 @@ fn spec(nulls: bool) -> BoxedStrategy<Value> {
         ("hostPath", some(vec![("path", word().boxed())]).prop_map(Value::from).boxed()),
     ]);
     let toleration = members(vec![("key", word().boxed()), ("value", word().boxed())], false);
-    let tolerations = proptest::collection::vec(toleration.prop_map(Value::from), 0..3).prop_map(Value::from).boxed();
-    let selector = some(vec![("k", word().boxed()), ("l", word().boxed())]).prop_map(Value::from).boxed();
+    let tolerations = proptest::collection::vec(toleration.prop_map(Value::from), 0..3)
+        .prop_map(Value::from)
+        .boxed();
+    let selector =
+        some(vec![("k", word().boxed()), ("l", word().boxed())]).prop_map(Value::from).boxed();
     some(vec![
         ("containers", items(container)),
         ("volumes", items(source)),
@@ -253,9 +277,17 @@ fn deployment(nulls: bool) -> impl Strategy<Value = Value> {
     let rolling = some(vec![("maxSurge", word().boxed()), ("maxUnavailable", word().boxed())]);
     let strategy = some(vec![("type", word().boxed()), ("rollingUpdate", rolling)]);
     let labels = some(vec![("a", word().boxed()), ("b", word().boxed())]);
-    (some(vec![("labels", labels), ("finalizers", set())]), strategy, proptest::option::of(0..9_u32), spec(nulls))
+    (
+        some(vec![("labels", labels), ("finalizers", set())]),
+        strategy,
+        proptest::option::of(0..9_u32),
+        spec(nulls),
+    )
         .prop_map(|(meta, strategy, replicas, spec)| {
-            let mut all = json!({"metadata": meta, "spec": {"strategy": strategy, "template": {"spec": spec}}});
+            let mut all = json!({
+                "metadata": meta,
+                "spec": {"strategy": strategy, "template": {"spec": spec}},
+            });
             if let Some(replicas) = replicas {
                 all["spec"]["replicas"] = replicas.into();
             }
@@ -282,7 +314,10 @@ fn directed(name: &str, value: Value, draw: &mut Random) -> Value {
             for (name, value) in members {
                 let order = draw.below(3) == 0;
                 let value = directed(&name, value, draw);
-                if order && value.is_array() && matches!(how(&name), PatchStrategy::Named(_) | PatchStrategy::Set) {
+                if order
+                    && value.is_array()
+                    && matches!(how(&name), PatchStrategy::Named(_) | PatchStrategy::Set)
+                {
                     new.insert(format!("$setElementOrder/{name}"), ordered(&value));
                 }
                 // Adding and deleting the same item is undefined.
@@ -293,10 +328,15 @@ fn directed(name: &str, value: Value, draw: &mut Random) -> Value {
                 new.insert(name, value);
             }
             match (name, choice) {
-                ("nodeSelector" | "labels" | "strategy", 0) => drop(new.insert("$patch".into(), "replace".into())),
-                ("nodeSelector" | "labels", 1) => drop(new.insert("$patch".into(), "delete".into())),
+                ("nodeSelector" | "labels" | "strategy", 0) => {
+                    drop(new.insert("$patch".into(), "replace".into()))
+                }
+                ("nodeSelector" | "labels", 1) => {
+                    drop(new.insert("$patch".into(), "delete".into()))
+                }
                 ("strategy", 2 | 3) => {
-                    let set = new.iter().filter(|(name, value)| !directive(name) && !value.is_null());
+                    let set =
+                        new.iter().filter(|(name, value)| !directive(name) && !value.is_null());
                     let names = set.map(|(name, _)| name.clone()).collect();
                     new.insert("$retainKeys".into(), names);
                 }
@@ -326,10 +366,12 @@ fn directed(name: &str, value: Value, draw: &mut Random) -> Value {
 /// An order that names every item of the patch, and one more.
 fn ordered(items: &Value) -> Value {
     let named = list(items).iter().filter(|item| item["$patch"] != "replace");
-    let mut order: Vec<Value> =
-        named.map(|item| item.get("name").map_or(item.clone(), |name| json!({"name": name}))).collect();
+    let mut order: Vec<Value> = named
+        .map(|item| item.get("name").map_or(item.clone(), |name| json!({"name": name})))
+        .collect();
     order.reverse();
-    let more = if order.first().is_some_and(Value::is_object) { json!({"name": "d"}) } else { json!("h") };
+    let more =
+        if order.first().is_some_and(Value::is_object) { json!({"name": "d"}) } else { json!("h") };
     if !order.is_empty() && !order.contains(&more) {
         order.push(more);
     }
@@ -341,22 +383,38 @@ fn patched(old: &Value, patch: &Value) -> Value {
     apply(message, old, patch).unwrap_or_else(|why| panic!("{why:?}: {patch}"))
 }
 
-/// Asserts that items named by `$setElementOrder` have that order, and that the others keep the live order.
+/// Asserts that items named by `$setElementOrder` have that order, and that the others keep the
+/// live order.
 fn order_holds(old: &Value, patch: &Value, new: &Value) {
     let (Some(patch), Some(new)) = (patch.as_object(), new.as_object()) else { return };
     for (name, after) in new {
         let id = |item: &Value| item.get("name").unwrap_or(item).to_string();
-        if let (Some(order), Some(items)) = (patch.get(&format!("$setElementOrder/{name}")), after.as_array()) {
+        if let (Some(order), Some(items)) =
+            (patch.get(&format!("$setElementOrder/{name}")), after.as_array())
+        {
             let order: Vec<String> = list(order).iter().map(id).collect();
             let live: Vec<String> = old[name].as_array().into_iter().flatten().map(id).collect();
             let items: Vec<String> = items.iter().map(id).collect();
             let among = |of: &[String], all: &[String]| -> Vec<String> {
                 all.iter().filter(|item| of.contains(item)).cloned().collect()
             };
-            let others: Vec<String> = items.iter().filter(|item| !order.contains(item)).cloned().collect();
-            assert_eq!(among(&order, &items), among(&items, &order), "{name}: named items stand in the order");
-            assert_eq!(among(&live, &others), among(&others, &live), "{name}: the others as they stood");
-            assert_eq!(items.len(), items.iter().collect::<BTreeSet<_>>().len(), "{name}: nobody is there twice");
+            let others: Vec<String> =
+                items.iter().filter(|item| !order.contains(item)).cloned().collect();
+            assert_eq!(
+                among(&order, &items),
+                among(&items, &order),
+                "{name}: named items stand in the order"
+            );
+            assert_eq!(
+                among(&live, &others),
+                among(&others, &live),
+                "{name}: the others as they stood"
+            );
+            assert_eq!(
+                items.len(),
+                items.iter().collect::<BTreeSet<_>>().len(),
+                "{name}: nobody is there twice"
+            );
         }
         if let (Some(inner), true) = (patch.get(name), after.is_object()) {
             order_holds(&old[name], inner, after);

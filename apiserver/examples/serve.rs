@@ -1,5 +1,5 @@
-//! A standalone in-memory API server for trying clients by hand. Prints the path of its kubeconfig and serves until
-//! killed.
+//! A standalone in-memory API server for trying clients by hand. Prints the path of its kubeconfig
+//! and serves until killed.
 #[path = "../tests/serve/mod.rs"]
 mod serve;
 

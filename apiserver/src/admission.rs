@@ -1,5 +1,6 @@
-//! The admission chain. Every write passes the plug-ins twice: the mutating pass may change the object, and the validating pass sees
-//! the final, valid object. Most plug-ins are in `api::admission`; those here parse certificates or may read the log.
+//! The admission chain. Every write passes the plug-ins twice: the mutating pass may change the
+//! object, and the validating pass sees the final, valid object. Most plug-ins are in
+//! `api::admission`; those here parse certificates or may read the log.
 pub mod certificates;
 pub mod namespace_lifecycle;
 pub mod node_restriction;
@@ -10,8 +11,8 @@ use crate::write::metadata;
 use api::admission::request::{AdmissionRequest, Operation, Plugin};
 use api::admission::{
     default_ingress_class, default_storage_class, default_toleration_seconds, limit_ranger,
-    persistent_volume_claim_resize, pod_security, pod_topology_labels, priority, runtime_class, service_account,
-    storage_object_in_use_protection, taint_nodes_by_condition,
+    persistent_volume_claim_resize, pod_security, pod_topology_labels, priority, runtime_class,
+    service_account, storage_object_in_use_protection, taint_nodes_by_condition,
 };
 use api::authorization::AuthorizationAttributes;
 use api::status::Status;
@@ -19,9 +20,10 @@ use model::revision::Millis;
 use serde_json::Value;
 use store::view::View;
 
-/// The plug-ins that Kubernetes 1.35 enables, in its order (`kubeapiserver/options/plugins.go`), and NodeRestriction, which comes early
-/// so that it sees an object before any plug-in changes it. ResourceQuota runs last and is not listed, because its charges are part of
-/// the command (`write/quota.rs`). Policies and webhooks belong at the end of each pass.
+/// The plug-ins that Kubernetes 1.35 enables, in its order (`kubeapiserver/options/plugins.go`),
+/// and NodeRestriction, which comes early so that it sees an object before any plug-in changes it.
+/// ResourceQuota runs last and is not listed, because its charges are part of the command
+/// (`write/quota.rs`). Policies and webhooks belong at the end of each pass.
 const ORDER: &[&Plugin] = &[
     &namespace_lifecycle::PLUGIN,
     &node_restriction::PLUGIN,
@@ -55,7 +57,12 @@ pub struct AdmissionChain<'a> {
 impl<'a> AdmissionChain<'a> {
     /// The chain for an update of `old`, or for a create if there is none.
     #[must_use]
-    pub fn new(request: &'a ResourceRequest, view: &'a View, dry_run: bool, old: Option<&'a Value>) -> Self {
+    pub fn new(
+        request: &'a ResourceRequest,
+        view: &'a View,
+        dry_run: bool,
+        old: Option<&'a Value>,
+    ) -> Self {
         let operation = if old.is_some() { Operation::Update } else { Operation::Create };
         Self { request, view, operation, dry_run, old }
     }
@@ -68,18 +75,24 @@ impl<'a> AdmissionChain<'a> {
         self.run(|admission, object| api::admission::admit(ORDER, admission, object), object)
     }
 
-    /// Runs the validating pass and returns its warnings. For a deletion, `object` is the stored object.
+    /// Runs the validating pass and returns its warnings. For a deletion, `object` is the stored
+    /// object.
     ///
     /// # Errors
     /// The first plug-in's rejection.
     pub fn validate(&self, object: &Value) -> Result<Vec<String>, Status> {
-        let response =
-            self.with_request(self.name(object), |admission| api::admission::validate(ORDER, admission, object));
+        let response = self.with_request(self.name(object), |admission| {
+            api::admission::validate(ORDER, admission, object)
+        });
         Ok(response?.warnings)
     }
 
     /// Runs one step that changes the object, such as a function of its strategy.
-    pub fn run<T>(&self, step: impl FnOnce(&AdmissionRequest<'_>, &mut Value) -> T, object: &mut Value) -> T {
+    pub fn run<T>(
+        &self,
+        step: impl FnOnce(&AdmissionRequest<'_>, &mut Value) -> T,
+        object: &mut Value,
+    ) -> T {
         let name = self.name(object).to_owned();
         self.with_request(&name, |admission| step(admission, object))
     }
@@ -92,7 +105,8 @@ impl<'a> AdmissionChain<'a> {
     fn with_request<T>(&self, name: &str, step: impl FnOnce(&AdmissionRequest<'_>) -> T) -> T {
         let request = self.request;
         let authorize = |attributes: &AuthorizationAttributes<'_>| {
-            authorization::authorize_at(&request.state, self.view, &request.user, attributes).is_ok()
+            authorization::authorize_at(&request.state, self.view, &request.user, attributes)
+                .is_ok()
         };
         step(&AdmissionRequest {
             operation: self.operation,

@@ -1,7 +1,8 @@
-//! Audit logging (audit.k8s.io/v1): sends a JSON line to the sink for each request that the policy selects.
+//! Audit logging (audit.k8s.io/v1): sends a JSON line to the sink for each request that the policy
+//! selects.
 //!
-//! The Raft log already records writes; this adds reads and exec sessions. A full sink either delays new requests or
-//! drops events and counts them.
+//! The Raft log already records writes; this adds reads and exec sessions. A full sink either
+//! delays new requests or drops events and counts them.
 mod event;
 pub mod sink;
 
@@ -31,7 +32,8 @@ pub fn request_received(state: &ServerState, context: &RequestContext) {
 
 /// Waits until the sink has capacity, if the request is audited.
 pub async fn wait_for_sink(state: &ServerState, context: &RequestContext) {
-    let sink = state.config.audit.as_ref().filter(|_| is_audited(state, context)).map(|audit| &audit.sink);
+    let sink =
+        state.config.audit.as_ref().filter(|_| is_audited(state, context)).map(|audit| &audit.sink);
     if let Some(waiting) = sink.and_then(|sink| sink.wait_for_capacity()) {
         waiting.await;
     }
@@ -41,20 +43,30 @@ pub async fn wait_for_sink(state: &ServerState, context: &RequestContext) {
 fn is_audited(state: &ServerState, context: &RequestContext) -> bool {
     let stages = [Stage::RequestReceived, Stage::ResponseStarted, Stage::ResponseComplete];
     let policy = state.config.audit.as_ref().map(|audit| &audit.policy);
-    policy.is_some_and(|policy| stages.iter().any(|stage| policy.level(&context.facts(), *stage) != Level::None))
+    policy.is_some_and(|policy| {
+        stages.iter().any(|stage| policy.level(&context.facts(), *stage) != Level::None)
+    })
 }
 
-/// Emits ResponseComplete. For a streaming response, emits ResponseStarted now and ResponseComplete when the stream
-/// ends.
+/// Emits ResponseComplete. For a streaming response, emits ResponseStarted now and ResponseComplete
+/// when the stream ends.
 #[must_use]
-pub fn record_response(state: &Arc<ServerState>, context: RequestContext, mut response: Response) -> Response {
+pub fn record_response(
+    state: &Arc<ServerState>,
+    context: RequestContext,
+    mut response: Response,
+) -> Response {
     if !is_audited(state, &context) {
         return response;
     }
     let code = response.code.as_u16();
     response.content = match response.content {
         Content::Whole(bytes) => {
-            let media = response.headers.get(CONTENT_TYPE).and_then(|media| media.to_str().ok()).unwrap_or_default();
+            let media = response
+                .headers
+                .get(CONTENT_TYPE)
+                .and_then(|media| media.to_str().ok())
+                .unwrap_or_default();
             emit(state, &context, Stage::ResponseComplete, code, Some((media, &bytes)));
             Content::Whole(bytes)
         }
@@ -100,7 +112,13 @@ impl Drop for CompletionGuard {
     }
 }
 
-fn emit(state: &ServerState, context: &RequestContext, stage: Stage, code: u16, response_body: Option<(&str, &Bytes)>) {
+fn emit(
+    state: &ServerState,
+    context: &RequestContext,
+    stage: Stage,
+    code: u16,
+    response_body: Option<(&str, &Bytes)>,
+) {
     let Some(audit) = &state.config.audit else { return };
     let level = audit.policy.level(&context.facts(), stage);
     if level == Level::None {
@@ -122,11 +140,15 @@ fn emit(state: &ServerState, context: &RequestContext, stage: Stage, code: u16, 
     state.metrics.count_audit_event(audit.sink.take(event.line()));
 }
 
-/// Fills the fields of `objectRef` that the URL lacks (name, uid, resource version) from the request body.
+/// Fills the fields of `objectRef` that the URL lacks (name, uid, resource version) from the
+/// request body.
 fn complete_object_ref(event: &mut AuditEvent<'_>, context: &RequestContext) {
     let writes = matches!(context.verb, "create" | "update");
     // The body of an unauthorized request was never read.
-    let Some(reference) = event.object_ref.as_mut().filter(|_| writes && context.rule.is_some()) else { return };
+    let Some(reference) = event.object_ref.as_mut().filter(|_| writes && context.rule.is_some())
+    else {
+        return;
+    };
     let Some(named) = body_identity(context) else { return };
     let parts = [
         (&mut reference.namespace, named.namespace),
@@ -176,7 +198,10 @@ fn body_identity(context: &RequestContext) -> Option<ObjectIdentity> {
 /// Copies a Status response into the event, at every audit level.
 fn copy_status(event: &mut AuditEvent<'_>, code: u16, media: &str, bytes: &Bytes) {
     let mark: &[u8] = b"Status";
-    if code < 400 && (bytes.len() > STATUS_BYTES_MAX || !bytes.windows(mark.len()).any(|window| window == mark)) {
+    if code < 400
+        && (bytes.len() > STATUS_BYTES_MAX
+            || !bytes.windows(mark.len()).any(|window| window == mark))
+    {
         return;
     }
     let Some(mut response_body) = decode_body(Some(media), bytes) else { return };
@@ -192,7 +217,8 @@ fn copy_status(event: &mut AuditEvent<'_>, code: u16, media: &str, bytes: &Bytes
     }
 }
 
-/// Decodes a body for the event. A body that is too large is omitted and the event is marked as truncated.
+/// Decodes a body for the event. A body that is too large is omitted and the event is marked as
+/// truncated.
 fn object(event: &mut AuditEvent<'_>, media: Option<&str>, bytes: &Bytes) -> Option<Value> {
     if bytes.len() > AUDIT_OBJECT_BYTES_MAX {
         event.annotations.insert(TRUNCATED, "true");

@@ -25,8 +25,8 @@ use hyper::HeaderMap;
 use hyper::header::{AUTHORIZATION, SEC_WEBSOCKET_PROTOCOL};
 use union::TokenAuthenticators;
 
-/// Returns the user of the client certificate, or else of the bearer token, or else the anonymous user if the path is
-/// public.
+/// Returns the user of the client certificate, or else of the bearer token, or else the anonymous
+/// user if the path is public.
 ///
 /// # Errors
 /// 400 for an unreadable credential header, 401 for missing or invalid credentials.

@@ -1,5 +1,5 @@
-//! Authorization. The authorizers run in this order: the group `system:masters`, Node, RBAC. Access reviews use the
-//! same functions as requests.
+//! Authorization. The authorizers run in this order: the group `system:masters`, Node, RBAC. Access
+//! reviews use the same functions as requests.
 pub mod attributes;
 pub mod history;
 pub mod node;
@@ -16,7 +16,8 @@ use store::view::View;
 /// Health checks are always allowed, even before any role exists.
 const HEALTH_PATHS: [&str; 3] = ["/healthz", "/livez", "/readyz"];
 
-/// Whether an unauthenticated client may request `path`. The request is then authorized as `system:unauthenticated`.
+/// Whether an unauthenticated client may request `path`. The request is then authorized as
+/// `system:unauthenticated`.
 #[must_use]
 pub fn allows_anonymous(path: &str) -> bool {
     is_health_check(path) || path.trim_end_matches('/') == "/version"
@@ -24,7 +25,9 @@ pub fn allows_anonymous(path: &str) -> bool {
 
 #[must_use]
 pub fn is_health_check(path: &str) -> bool {
-    let under = |top: &&str| path.strip_prefix(*top).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
+    let under = |top: &&str| {
+        path.strip_prefix(*top).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+    };
     HEALTH_PATHS.iter().any(|top| under(top))
 }
 
@@ -40,8 +43,8 @@ pub async fn authorize(
     evaluate(state, user, attributes).await?.map_err(|reason| forbidden(user, attributes, &reason))
 }
 
-/// Returns the reason for allowing or denying. A follower confirms a denial with a linearizable read, because its view
-/// may lack a new binding.
+/// Returns the reason for allowing or denying. A follower confirms a denial with a linearizable
+/// read, because its view may lack a new binding.
 ///
 /// # Errors
 /// 503 if that read fails.
@@ -75,20 +78,28 @@ pub fn authorize_at(
         Ok(false) => String::new(),
         Err(reason) => reason,
     };
-    state.rbac.authorize(view, user, attributes).map_err(|reason| match (node.as_str(), reason.as_str()) {
-        ("", _) => reason,
-        (_, "") => node,
-        _ => format!("{node}\n{reason}"),
+    state.rbac.authorize(view, user, attributes).map_err(|reason| {
+        match (node.as_str(), reason.as_str()) {
+            ("", _) => reason,
+            (_, "") => node,
+            _ => format!("{node}\n{reason}"),
+        }
     })
 }
 
 /// 403 with Kubernetes' message.
 #[must_use]
-pub fn forbidden(user: &UserInfo, attributes: &AuthorizationAttributes<'_>, reason: &str) -> Status {
+pub fn forbidden(
+    user: &UserInfo,
+    attributes: &AuthorizationAttributes<'_>,
+    reason: &str,
+) -> Status {
     let more = if reason.is_empty() { String::new() } else { format!(": {reason}") };
     if !attributes.path.is_empty() {
-        let message =
-            format!("forbidden: User {:?} cannot {} path {:?}{more}", user.name, attributes.verb, attributes.path);
+        let message = format!(
+            "forbidden: User {:?} cannot {} path {:?}{more}",
+            user.name, attributes.verb, attributes.path
+        );
         return Status::new(403, "Forbidden", message).detailed();
     }
     let mut resource = attributes.resource.to_owned();
@@ -104,7 +115,8 @@ pub fn forbidden(user: &UserInfo, attributes: &AuthorizationAttributes<'_>, reas
         user.name, attributes.verb, attributes.group
     );
     let what = qualified(attributes.group, attributes.resource);
-    let subject = if attributes.name.is_empty() { what } else { format!("{what} {:?}", attributes.name) };
+    let subject =
+        if attributes.name.is_empty() { what } else { format!("{what} {:?}", attributes.name) };
     Status::new(403, "Forbidden", format!("{subject} is forbidden: {detail}")).about(
         attributes.group,
         attributes.resource,
@@ -119,12 +131,20 @@ mod tests {
     #[test]
     fn refusals_are_in_the_words_of_kubernetes() {
         let bob = UserInfo::new("bob", &[]);
-        let list =
-            AuthorizationAttributes { verb: "list", resource: "namespaces", ..AuthorizationAttributes::default() };
+        let list = AuthorizationAttributes {
+            verb: "list",
+            resource: "namespaces",
+            ..AuthorizationAttributes::default()
+        };
         let status = forbidden(&bob, &list, "");
-        let want = "namespaces is forbidden: User \"bob\" cannot list resource \"namespaces\" in API group \"\" at the cluster scope";
+        let want = "namespaces is forbidden: User \"bob\" cannot list resource \"namespaces\" in \
+            API group \"\" at the cluster scope";
         assert_eq!((status.code, status.message.as_str()), (403, want));
-        let path = AuthorizationAttributes { verb: "get", path: "/metrics", ..AuthorizationAttributes::default() };
+        let path = AuthorizationAttributes {
+            verb: "get",
+            path: "/metrics",
+            ..AuthorizationAttributes::default()
+        };
         let want = "forbidden: User \"bob\" cannot get path \"/metrics\": RBAC: x";
         assert_eq!(forbidden(&bob, &path, "RBAC: x").message, want);
         assert!(

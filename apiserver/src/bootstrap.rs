@@ -1,5 +1,6 @@
-//! Creates the objects that every cluster starts with: RBAC roles and bindings, flow schemas, priority levels,
-//! namespaces, the Service `kubernetes`, priority classes and the ServiceCIDR. All functions are idempotent.
+//! Creates the objects that every cluster starts with: RBAC roles and bindings, flow schemas,
+//! priority levels, namespaces, the Service `kubernetes`, priority classes and the ServiceCIDR. All
+//! functions are idempotent.
 use crate::http::request::{Content, Request};
 use crate::limits::WRITE_ATTEMPTS;
 use crate::read::consistency;
@@ -28,21 +29,23 @@ pub async fn bootstrap(server: &ApiServer, port: u16) -> Result<(), Status> {
     Ok(())
 }
 
-/// Publishes the cluster's CA certificate in kube-system, for copying into each namespace and for extension API
-/// servers. Call it after `bootstrap`.
+/// Publishes the cluster's CA certificate in kube-system, for copying into each namespace and for
+/// extension API servers. Call it after `bootstrap`.
 ///
 /// # Errors
 /// As `bootstrap`.
 pub async fn publish_authority(server: &ApiServer, pem: &str) -> Result<(), Status> {
-    for (name, member) in [("cluster-ca", "ca.crt"), ("extension-apiserver-authentication", "client-ca-file")] {
+    for (name, member) in
+        [("cluster-ca", "ca.crt"), ("extension-apiserver-authentication", "client-ca-file")]
+    {
         let map = json!({"metadata": {"name": name}, "data": {member: pem}});
         post(server, "/api/v1/namespaces/kube-system/configmaps", &map).await?;
     }
     Ok(())
 }
 
-/// Creates or reconciles the default roles, bindings and flow control objects in one command. Each new leader does
-/// this, as kube-apiserver does at startup.
+/// Creates or reconciles the default roles, bindings and flow control objects in one command. Each
+/// new leader does this, as kube-apiserver does at startup.
 ///
 /// # Errors
 /// If the write fails; 409 after too many conflicts.
@@ -65,7 +68,8 @@ pub async fn ensure_default_policy(server: &ApiServer) -> Result<(), Status> {
 /// Binds `cluster-admin` to the group of the kubeconfigs that members write.
 fn administrators() -> Value {
     json!({
-        "apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRoleBinding", "metadata": {"name": ADMINISTRATORS},
+        "apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRoleBinding",
+        "metadata": {"name": ADMINISTRATORS},
         "roleRef": {"apiGroup": GROUP, "kind": "ClusterRole", "name": "cluster-admin"},
         "subjects": [{"apiGroup": GROUP, "kind": "Group", "name": ADMINISTRATORS}],
     })
@@ -85,18 +89,21 @@ fn missing_policy_writes(view: &View) -> Result<Vec<Write>, Status> {
         let key = Key::new(resource, text("namespace"), text("name"));
         let (condition, value) = match view.get_key(&key) {
             None => (Condition::Absent, Some(expected.clone())),
-            Some(object) => {
-                (Condition::Revision(object.revision), bootstrap_policy::reconcile(expected, &object.value()))
-            }
+            Some(object) => (
+                Condition::Revision(object.revision),
+                bootstrap_policy::reconcile(expected, &object.value()),
+            ),
         };
         let Some(value) = value else { continue };
-        let body = api::kinds::body(resource, &value).map_err(|error| Status::internal(error.to_string()))?;
+        let body = api::kinds::body(resource, &value)
+            .map_err(|error| Status::internal(error.to_string()))?;
         writes.push(Write { key, condition, change: Change::Put(body) });
     }
     for (resource, expected) in api::flow_control::objects() {
         let key = Key::new(resource, "", expected["metadata"]["name"].as_str().unwrap_or_default());
         if view.get_key(&key).is_none() {
-            let body = api::kinds::body(resource, expected).map_err(|error| Status::internal(error.to_string()))?;
+            let body = api::kinds::body(resource, expected)
+                .map_err(|error| Status::internal(error.to_string()))?;
             writes.push(Write { key, condition: Condition::Absent, change: Change::Put(body) });
         }
     }
@@ -137,15 +144,21 @@ fn objects(port: u16) -> Vec<(&'static str, Value)> {
         ),
     ];
     for (name, value, description) in classes {
-        let class = json!({"metadata": {"name": name}, "value": value, "description": description, "preemptionPolicy": "PreemptLowerPriority"});
+        let class = json!({
+            "metadata": {"name": name},
+            "value": value, "description": description, "preemptionPolicy": "PreemptLowerPriority",
+        });
         objects.push(("/apis/scheduling.k8s.io/v1/priorityclasses", class));
     }
-    let network = json!({"metadata": {"name": "kubernetes"}, "spec": {"cidrs": [format!("{NETWORK}/16")]}});
+    let network =
+        json!({"metadata": {"name": "kubernetes"}, "spec": {"cidrs": [format!("{NETWORK}/16")]}});
     objects.push(("/apis/networking.k8s.io/v1/servicecidrs", network));
     let labels = json!({"component": "apiserver", "provider": "kubernetes"});
     let ports = json!([{"name": "https", "port": 443, "protocol": "TCP", "targetPort": port}]);
-    let service =
-        json!({"metadata": {"name": "kubernetes", "labels": labels}, "spec": {"type": "ClusterIP", "ports": ports}});
+    let service = json!({
+        "metadata": {"name": "kubernetes", "labels": labels},
+        "spec": {"type": "ClusterIP", "ports": ports},
+    });
     objects.push(("/api/v1/namespaces/default/services", service));
     objects
 }

@@ -1,4 +1,5 @@
-//! API discovery: the legacy documents and the aggregated one (KEP-3352), computed from the kind registry.
+//! API discovery: the legacy documents and the aggregated one (KEP-3352), computed from the kind
+//! registry.
 pub mod openapi;
 
 use api::kind::{Kind, Subresource};
@@ -7,7 +8,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
-/// Kubernetes' group priority order. Clients use it to resolve a resource name that several groups have.
+/// Kubernetes' group priority order. Clients use it to resolve a resource name that several groups
+/// have.
 const GROUPS: [&str; 21] = [
     "",
     "apiregistration.k8s.io",
@@ -35,7 +37,9 @@ const GROUPS: [&str; 21] = [
 /// The built-in groups by priority, then the others by name.
 fn ordered(kinds: &KindRegistry) -> Vec<&str> {
     let mut groups = kinds.groups();
-    groups.sort_by_key(|name| (GROUPS.iter().position(|known| known == name).unwrap_or(GROUPS.len()), *name));
+    groups.sort_by_key(|name| {
+        (GROUPS.iter().position(|known| known == name).unwrap_or(GROUPS.len()), *name)
+    });
     groups
 }
 
@@ -50,7 +54,10 @@ pub fn core_versions(address: &str) -> Value {
 /// `GET /apis`.
 #[must_use]
 pub fn groups(kinds: &KindRegistry) -> Value {
-    let groups = ordered(kinds).into_iter().filter(|group| !group.is_empty()).filter_map(|name| group(kinds, name));
+    let groups = ordered(kinds)
+        .into_iter()
+        .filter(|group| !group.is_empty())
+        .filter_map(|name| group(kinds, name));
     let groups: Vec<Value> = groups
         .map(|mut group| {
             if let Some(group) = group.as_object_mut() {
@@ -72,9 +79,10 @@ pub fn group(kinds: &KindRegistry, name: &str) -> Option<Value> {
         .map(|version| json!({"groupVersion": format!("{name}/{version}"), "version": version}))
         .collect();
     let preferred = versions.first()?.clone();
-    Some(
-        json!({"kind": "APIGroup", "apiVersion": "v1", "name": name, "versions": versions, "preferredVersion": preferred}),
-    )
+    Some(json!({
+        "kind": "APIGroup", "apiVersion": "v1", "name": name, "versions": versions,
+        "preferredVersion": preferred,
+    }))
 }
 
 /// `GET /api/v1`, `GET /apis/GROUP/VERSION`; `None` if the version is not served.
@@ -82,16 +90,20 @@ pub fn group(kinds: &KindRegistry, name: &str) -> Option<Value> {
 pub fn resources(kinds: &KindRegistry, group: &str, version: &str) -> Option<Value> {
     let mut list = Vec::new();
     for kind in kinds.by_group_version(group, version) {
-        let mut entry = json!({"name": &*kind.plural, "singularName": &*kind.singular, "namespaced": kind.namespaced,
-            "kind": &*kind.kind, "verbs": texts(&kind.verbs)});
+        let mut entry = json!({
+            "name": &*kind.plural, "singularName": &*kind.singular, "namespaced": kind.namespaced,
+            "kind": &*kind.kind, "verbs": texts(&kind.verbs),
+        });
         add_aliases(&mut entry, kind);
         if let Some(hash) = storage_hash(kinds, kind) {
             entry["storageVersionHash"] = hash.into();
         }
         list.push(entry);
         for sub in &kind.subresources {
-            let mut entry = json!({"name": format!("{}/{}", kind.plural, sub.name), "singularName": "",
-                "namespaced": kind.namespaced, "kind": &*sub.kind, "verbs": verbs(sub)});
+            let mut entry = json!({
+                "name": format!("{}/{}", kind.plural, sub.name), "singularName": "",
+                "namespaced": kind.namespaced, "kind": &*sub.kind, "verbs": verbs(sub),
+            });
             if (&*sub.group, &*sub.version) != (group, version) {
                 entry["group"] = (*sub.group).into();
                 entry["version"] = (*sub.version).into();
@@ -100,12 +112,15 @@ pub fn resources(kinds: &KindRegistry, group: &str, version: &str) -> Option<Val
         }
     }
     let name = if group.is_empty() { version.to_owned() } else { format!("{group}/{version}") };
-    (!list.is_empty())
-        .then(|| json!({"kind": "APIResourceList", "apiVersion": "v1", "groupVersion": name, "resources": list}))
+    (!list.is_empty()).then(|| {
+        json!({
+            "kind": "APIResourceList", "apiVersion": "v1", "groupVersion": name, "resources": list,
+        })
+    })
 }
 
-/// The `storageVersionHash` of legacy discovery: the first bytes of the SHA-256 of the stored group, version and kind.
-/// `None` if the kind is not stored or its storage version is not served.
+/// The `storageVersionHash` of legacy discovery: the first bytes of the SHA-256 of the stored
+/// group, version and kind. `None` if the kind is not stored or its storage version is not served.
 fn storage_hash(kinds: &KindRegistry, kind: &Kind) -> Option<String> {
     // ComponentStatus can be read but is not stored.
     if !kind.stored() || !kind.has("create") {
@@ -133,7 +148,8 @@ pub fn aggregated(kinds: &KindRegistry, core: bool, version: &str) -> Value {
             .versions(group)
             .into_iter()
             .map(|version| {
-                let resources: Vec<Value> = kinds.by_group_version(group, version).map(|kind| entry(kind)).collect();
+                let resources: Vec<Value> =
+                    kinds.by_group_version(group, version).map(|kind| entry(kind)).collect();
                 json!({"version": version, "freshness": "Current", "resources": resources})
             })
             .collect();
@@ -145,7 +161,9 @@ pub fn aggregated(kinds: &KindRegistry, core: bool, version: &str) -> Value {
         items.push(json!({"metadata": meta, "versions": versions}));
     }
     let api_version = format!("apidiscovery.k8s.io/{version}");
-    json!({"kind": "APIGroupDiscoveryList", "apiVersion": api_version, "metadata": {}, "items": items})
+    json!({
+        "kind": "APIGroupDiscoveryList", "apiVersion": api_version, "metadata": {}, "items": items,
+    })
 }
 
 fn entry(kind: &Kind) -> Value {
@@ -158,11 +176,18 @@ fn entry(kind: &Kind) -> Value {
     let subresources: Vec<Value> = kind
         .subresources
         .iter()
-        .map(|sub| json!({"subresource": &*sub.name, "responseKind": response(&sub.group, &sub.version, &sub.kind), "verbs": verbs(sub)}))
+        .map(|sub| {
+            json!({
+                "subresource": &*sub.name,
+                "responseKind": response(&sub.group, &sub.version, &sub.kind), "verbs": verbs(sub),
+            })
+        })
         .collect();
-    let mut entry = json!({"resource": &*kind.plural, "responseKind": response(&kind.group, &kind.version, &kind.kind),
-        "scope": if kind.namespaced { "Namespaced" } else { "Cluster" }, "singularResource": &*kind.singular,
-        "verbs": texts(&kind.verbs)});
+    let mut entry = json!({
+        "resource": &*kind.plural, "responseKind": response(&kind.group, &kind.version, &kind.kind),
+        "scope": if kind.namespaced { "Namespaced" } else { "Cluster" },
+        "singularResource": &*kind.singular, "verbs": texts(&kind.verbs),
+    });
     add_aliases(&mut entry, kind);
     if !subresources.is_empty() {
         entry["subresources"] = subresources.into();

@@ -1,4 +1,5 @@
-//! The choice of a handler (`dispatch`), and the handlers other than those in `read`, `write` and `streams`.
+//! The choice of a handler (`dispatch`), and the handlers other than those in `read`, `write` and
+//! `streams`.
 pub mod binding;
 pub mod component_status;
 pub mod dispatch;

@@ -1,5 +1,5 @@
-//! The HTTPS listener: HTTP/1.1 and HTTP/2 on one port. It verifies client certificates, limits request sizes and
-//! times, and passes each request to `ApiServer`.
+//! The HTTPS listener: HTTP/1.1 and HTTP/2 on one port. It verifies client certificates, limits
+//! request sizes and times, and passes each request to `ApiServer`.
 pub(crate) mod coalesce;
 pub mod request;
 pub mod websocket;
@@ -7,9 +7,9 @@ pub mod websocket;
 use crate::authentication::x509;
 use crate::http::request::{Chunks, Content, Duplex, Request, Response};
 use crate::limits::{
-    ANONYMOUS_DISCARD_BYTES_MAX, ANONYMOUS_DISCARD_TIMEOUT, BODY_READ_TIMEOUT, CONNECTIONS_MAX, DISCARD_BYTES_MAX,
-    DISCARD_TIMEOUT, GZIP_BYTES_MIN, HANDSHAKE_TIMEOUT, HEADER_BYTES_MAX, HEADER_READ_TIMEOUT, IDLE_TIMEOUT,
-    SHUTDOWN_MAX, STREAMS_MAX,
+    ANONYMOUS_DISCARD_BYTES_MAX, ANONYMOUS_DISCARD_TIMEOUT, BODY_READ_TIMEOUT, CONNECTIONS_MAX,
+    DISCARD_BYTES_MAX, DISCARD_TIMEOUT, GZIP_BYTES_MIN, HANDSHAKE_TIMEOUT, HEADER_BYTES_MAX,
+    HEADER_READ_TIMEOUT, IDLE_TIMEOUT, SHUTDOWN_MAX, STREAMS_MAX,
 };
 use crate::server::ApiServer;
 use api::status::Status;
@@ -20,7 +20,9 @@ use futures::future::{BoxFuture, Either, select};
 use http_body_util::{BodyExt, Limited};
 use hyper::StatusCode;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
-use hyper::header::{ACCEPT_ENCODING, AUTHORIZATION, CACHE_CONTROL, CONTENT_ENCODING, HeaderValue, VARY};
+use hyper::header::{
+    ACCEPT_ENCODING, AUTHORIZATION, CACHE_CONTROL, CONTENT_ENCODING, HeaderValue, VARY,
+};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use model::limits::REQUEST_BYTES_MAX;
@@ -65,7 +67,9 @@ impl std::fmt::Display for HttpError {
             Self::Listen(address, error) => {
                 write!(f, "cannot listen on {address}: {error}; is another server running there?")
             }
-            Self::Certificate(error) => write!(f, "the API server's certificates are not usable: {error}"),
+            Self::Certificate(error) => {
+                write!(f, "the API server's certificates are not usable: {error}")
+            }
         }
     }
 }
@@ -93,10 +97,16 @@ impl Server {
     ) -> BoxFuture<'_, Result<Self, HttpError>> {
         Box::pin(async move {
             let tls = Arc::new(ArcSwap::from_pointee(server_config(identity)?));
-            let listener = TcpListener::bind(address).await.map_err(|error| HttpError::Listen(address, error))?;
-            let address = listener.local_addr().map_err(|error| HttpError::Listen(address, error))?;
+            let listener = TcpListener::bind(address)
+                .await
+                .map_err(|error| HttpError::Listen(address, error))?;
+            let address =
+                listener.local_addr().map_err(|error| HttpError::Listen(address, error))?;
             let stop = Arc::new(Notify::new());
-            let done = rt::spawn("apiserver accepts", accept(listener, tls.clone(), stop.clone(), api.clone()));
+            let done = rt::spawn(
+                "apiserver accepts",
+                accept(listener, tls.clone(), stop.clone(), api.clone()),
+            );
             Ok(Self { address, tls, stop, done, api })
         })
     }
@@ -116,7 +126,8 @@ impl Server {
         Ok(())
     }
 
-    /// Stops accepting, ends watches and streams, and waits up to `SHUTDOWN_MAX` for requests in flight.
+    /// Stops accepting, ends watches and streams, and waits up to `SHUTDOWN_MAX` for requests in
+    /// flight.
     pub async fn stop(self) {
         self.stop.notify_one();
         self.api.end_streams();
@@ -126,9 +137,12 @@ impl Server {
 }
 
 fn server_config(identity: &ServerIdentity) -> Result<ServerConfig, HttpError> {
-    let bad = |what: &str, error: &dyn std::fmt::Display| HttpError::Certificate(format!("{what}: {error}"));
+    let bad = |what: &str, error: &dyn std::fmt::Display| {
+        HttpError::Certificate(format!("{what}: {error}"))
+    };
     let certificates = |pem: &[u8], what: &str| {
-        let list: Result<Vec<CertificateDer<'static>>, _> = CertificateDer::pem_slice_iter(pem).collect();
+        let list: Result<Vec<CertificateDer<'static>>, _> =
+            CertificateDer::pem_slice_iter(pem).collect();
         list.map_err(|error| bad(what, &error))
     };
     let provider = Arc::new(rustls::crypto::ring::default_provider());
@@ -165,7 +179,12 @@ where
     }
 }
 
-async fn accept(listener: TcpListener, tls: Arc<ArcSwap<ServerConfig>>, stop: Arc<Notify>, api: ApiServer) {
+async fn accept(
+    listener: TcpListener,
+    tls: Arc<ArcSwap<ServerConfig>>,
+    stop: Arc<Notify>,
+    api: ApiServer,
+) {
     let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     loop {
         let next = async {
@@ -174,7 +193,8 @@ async fn accept(listener: TcpListener, tls: Arc<ArcSwap<ServerConfig>>, stop: Ar
             (listener.accept().await, permit)
         };
         let stopped = std::pin::pin!(stop.notified());
-        let (accepted, permit) = match futures::future::select(stopped, std::pin::pin!(next)).await {
+        let (accepted, permit) = match futures::future::select(stopped, std::pin::pin!(next)).await
+        {
             futures::future::Either::Left(_) => break,
             futures::future::Either::Right((next, _)) => next,
         };
@@ -215,29 +235,41 @@ async fn connection(socket: TcpStream, peer: SocketAddr, acceptor: TlsAcceptor, 
     if stream.get_ref().1.alpn_protocol() != Some(b"h2") {
         return serve_http(Box::new(stream), peer, user, &api).await;
     }
-    if let Err(error) = coalesce::run(stream, |stream| serve_http(Box::new(stream), peer, user, &api)).await {
+    if let Err(error) =
+        coalesce::run(stream, |stream| serve_http(Box::new(stream), peer, user, &api)).await
+    {
         tracing::debug!(%peer, %error, "connection ended");
     }
 }
 
 /// Serves one connection until the client closes it, the server stops, or it is idle for too long.
-async fn serve_http(stream: Box<dyn Duplex>, peer: SocketAddr, user: Option<UserInfo>, api: &ApiServer) {
+async fn serve_http(
+    stream: Box<dyn Duplex>,
+    peer: SocketAddr,
+    user: Option<UserInfo>,
+    api: &ApiServer,
+) {
     let activity = Arc::new(ConnectionActivity::default());
     let (server, counted) = (api.clone(), activity.clone());
     let service = hyper::service::service_fn(move |request: hyper::Request<Incoming>| {
         let (api, user, open) = (server.clone(), user.clone(), counted.open());
-        // hyper reserves memory for this future for the life of the connection or stream. A box is freed with the
-        // response.
+        // hyper reserves memory for this future for the life of the connection or stream. A box is
+        // freed with the response.
         Box::pin(async move {
             let response = serve(&api, user, peer, request).await;
             Ok::<_, Infallible>(response.map(|content| TrackedBody { content, open }))
         })
     });
     let mut builder = auto::Builder::new(RtExecutor);
-    builder.http1().timer(TokioTimer::new()).header_read_timeout(HEADER_READ_TIMEOUT).max_buf_size(HEADER_BYTES_MAX);
+    builder
+        .http1()
+        .timer(TokioTimer::new())
+        .header_read_timeout(HEADER_READ_TIMEOUT)
+        .max_buf_size(HEADER_BYTES_MAX);
     builder.http2().timer(TokioTimer::new()).max_concurrent_streams(STREAMS_MAX);
     builder.http2().max_header_list_size(u32::try_from(HEADER_BYTES_MAX).unwrap_or(u32::MAX));
-    let mut serving = std::pin::pin!(builder.serve_connection_with_upgrades(TokioIo::new(stream), service));
+    let mut serving =
+        std::pin::pin!(builder.serve_connection_with_upgrades(TokioIo::new(stream), service));
     let (stopped, idle) = (std::pin::pin!(api.state().stopped()), std::pin::pin!(activity.idle()));
     let mut done = match select(serving.as_mut(), select(stopped, idle)).await {
         Either::Left((done, _)) => Some(done),
@@ -277,7 +309,8 @@ impl ConnectionActivity {
         Arc::strong_count(&self.open) - 1
     }
 
-    /// Returns when the connection has been idle for too long. The timeout is shorter before the first request.
+    /// Returns when the connection has been idle for too long. The timeout is shorter before the
+    /// first request.
     async fn idle(&self) {
         let mut timeout = HEADER_READ_TIMEOUT;
         loop {
@@ -297,7 +330,10 @@ async fn serve(
     peer: SocketAddr,
     mut incoming: hyper::Request<Incoming>,
 ) -> hyper::Response<ResponseBody> {
-    let upgrade = incoming.headers().contains_key(hyper::header::UPGRADE).then(|| hyper::upgrade::on(&mut incoming));
+    let upgrade = incoming
+        .headers()
+        .contains_key(hyper::header::UPGRADE)
+        .then(|| hyper::upgrade::on(&mut incoming));
     let (head, mut body) = incoming.into_parts();
     let gzip = head
         .headers
@@ -325,19 +361,23 @@ async fn read_body(body: &mut Incoming) -> Result<Bytes, Status> {
     if body.is_end_stream() {
         return Ok(Bytes::new());
     }
-    let read = rt::timeout(BODY_READ_TIMEOUT, Limited::new(body, REQUEST_BYTES_MAX).collect()).await;
+    let read =
+        rt::timeout(BODY_READ_TIMEOUT, Limited::new(body, REQUEST_BYTES_MAX).collect()).await;
     match read {
         Some(Ok(collected)) => Ok(collected.to_bytes()),
         Some(Err(error)) if error.is::<http_body_util::LengthLimitError>() => {
             let message = format!("Request entity too large: limit is {REQUEST_BYTES_MAX}");
             Err(Status::new(413, "RequestEntityTooLarge", message))
         }
-        Some(Err(error)) => Err(Status::bad_request(format!("the body of the request could not be read: {error}"))),
+        Some(Err(error)) => {
+            Err(Status::bad_request(format!("the body of the request could not be read: {error}")))
+        }
         None => Err(Status::new(408, "Timeout", "timed out reading the request body")),
     }
 }
 
-/// Discards the unread rest of a body, within limits. A client that is still sending may not read the response.
+/// Discards the unread rest of a body, within limits. A client that is still sending may not read
+/// the response.
 async fn discard_body(mut body: Incoming, bytes_max: usize, time_max: Duration) {
     let reading = async {
         let mut discarded = 0;
@@ -388,7 +428,10 @@ fn to_hyper_response(
 }
 
 fn compress(bytes: &[u8]) -> Option<Bytes> {
-    let mut encoder = flate2::write::GzEncoder::new(Vec::with_capacity(bytes.len() / 4), flate2::Compression::new(1));
+    let mut encoder = flate2::write::GzEncoder::new(
+        Vec::with_capacity(bytes.len() / 4),
+        flate2::Compression::new(1),
+    );
     encoder.write_all(bytes).ok()?;
     encoder.finish().ok().map(Bytes::from)
 }
@@ -415,22 +458,27 @@ impl Body for TrackedBody {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
         match &mut self.content {
-            ResponseBody::Whole(bytes) => {
-                Poll::Ready(bytes.take().filter(|bytes| !bytes.is_empty()).map(|bytes| Ok(Frame::data(bytes))))
-            }
-            ResponseBody::Chunks(chunks) => {
-                chunks.as_mut().poll_next(context).map(|chunk| chunk.map(|bytes| Ok(Frame::data(bytes))))
-            }
+            ResponseBody::Whole(bytes) => Poll::Ready(
+                bytes.take().filter(|bytes| !bytes.is_empty()).map(|bytes| Ok(Frame::data(bytes))),
+            ),
+            ResponseBody::Chunks(chunks) => chunks
+                .as_mut()
+                .poll_next(context)
+                .map(|chunk| chunk.map(|bytes| Ok(Frame::data(bytes)))),
         }
     }
 
     fn is_end_stream(&self) -> bool {
-        matches!(&self.content, ResponseBody::Whole(bytes) if bytes.as_ref().is_none_or(Bytes::is_empty))
+        matches!(
+            &self.content, ResponseBody::Whole(bytes) if bytes.as_ref().is_none_or(Bytes::is_empty)
+        )
     }
 
     fn size_hint(&self) -> SizeHint {
         match &self.content {
-            ResponseBody::Whole(bytes) => SizeHint::with_exact(bytes.as_ref().map_or(0, |bytes| bytes.len() as u64)),
+            ResponseBody::Whole(bytes) => {
+                SizeHint::with_exact(bytes.as_ref().map_or(0, |bytes| bytes.len() as u64))
+            }
             ResponseBody::Chunks(_) => SizeHint::default(),
         }
     }

@@ -1,5 +1,5 @@
-//! The Kubernetes API over HTTPS. Reads are served from a view of the state, and writes become commands in the log. The
-//! server has no persistent state of its own. Start reading at `server`.
+//! The Kubernetes API over HTTPS. Reads are served from a view of the state, and writes become
+//! commands in the log. The server has no persistent state of its own. Start reading at `server`.
 pub mod admission;
 pub mod audit;
 pub mod authentication;

@@ -9,7 +9,8 @@ pub const WATCHES_MAX: usize = 65_536;
 pub const HEADER_BYTES_MAX: usize = 64 * 1024;
 /// Streams of one HTTP/2 connection, as in kube-apiserver.
 pub const STREAMS_MAX: u32 = 250;
-/// Bytes of HTTP/2 frames that are joined into one write: three TLS records, which fit into the buffer of the TLS library.
+/// Bytes of HTTP/2 frames that are joined into one write: three TLS records, which fit into the
+/// buffer of the TLS library.
 pub const COALESCED_BYTES_MAX: usize = 48 * 1024;
 /// A TLS handshake that takes longer is dropped.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -25,10 +26,11 @@ pub const IDLE_TIMEOUT: Duration = Duration::from_secs(90);
 pub const SHUTDOWN_MAX: Duration = Duration::from_secs(5);
 /// Approximate size of the chunks in which lists and watches are sent.
 pub const CHUNK_BYTES: usize = 64 * 1024;
-/// Non-streaming responses of at least this size are compressed if the client accepts gzip, as in kube-apiserver.
+/// Non-streaming responses of at least this size are compressed if the client accepts gzip, as in
+/// kube-apiserver.
 pub const GZIP_BYTES_MIN: usize = 128 * 1024;
-/// Conflicts after which a read-modify-write fails with 409. Each conflict means that another write succeeded, and a
-/// member has only a few hundred writes in flight.
+/// Conflicts after which a read-modify-write fails with 409. Each conflict means that another write
+/// succeeded, and a member has only a few hundred writes in flight.
 pub const WRITE_ATTEMPTS: usize = 1_024;
 /// Conflicts on a ResourceQuota after which a write fails with 503.
 pub const QUOTA_ATTEMPTS: usize = 64;
@@ -38,9 +40,11 @@ pub const DRAW_ATTEMPTS: usize = 16;
 pub const BOOKMARK_EVERY: Duration = Duration::from_secs(60);
 /// The last bookmark is sent this long before a watch times out, as in kube-apiserver.
 pub const BOOKMARK_BEFORE_END: Duration = Duration::from_secs(2);
-/// A watch without timeoutSeconds ends at random between this and twice this, so that clients spread over the members.
+/// A watch without timeoutSeconds ends at random between this and twice this, so that clients
+/// spread over the members.
 pub const WATCH_SECONDS_MIN: u64 = 1_800;
-/// Lifetime of a continue token. After it, the client gets 410 and a token that continues at the current revision.
+/// Lifetime of a continue token. After it, the client gets 410 and a token that continues at the
+/// current revision.
 pub const CONTINUE_MILLIS_MAX: u64 = 5 * 60 * 1_000;
 /// How far back lists and watches may start for users without permission to read history.
 pub const UNRESTRICTED_HISTORY: Duration = Duration::from_secs(60 * 60);
@@ -50,17 +54,20 @@ pub const SECRET_HISTORY: Duration = Duration::from_secs(5 * 60);
 pub const REVISION_WAIT_MAX: Duration = Duration::from_secs(3);
 /// Objects that deletecollection deletes in one command.
 pub const DELETE_BATCH: usize = 256;
-/// Total size of a response's `Warning` headers, as in kube-apiserver. Further warnings are dropped.
+/// Total size of a response's `Warning` headers, as in kube-apiserver. Further warnings are
+/// dropped.
 pub const WARNINGS_BYTES_MAX: usize = 4 * 1024;
 /// Each warning is truncated to this size if the total is too large.
 pub const WARNING_BYTES: usize = 256;
 /// Cached kind registries: the current one, and those of recently read past revisions.
 pub const KIND_REGISTRIES_MAX: usize = 8;
-/// Total size of the objects that deletecollection deletes in one command. A single object may exceed it.
+/// Total size of the objects that deletecollection deletes in one command. A single object may
+/// exceed it.
 pub const DELETE_BATCH_BYTES: usize = 4 * 1024 * 1024;
 /// Parameters in one query string.
 pub const QUERY_PARAMETERS_MAX: usize = 256;
-/// Views kept for clients that page through a list; each shares most of its memory with the present.
+/// Views kept for clients that page through a list; each shares most of its memory with the
+/// present.
 pub const PAGED_VIEWS_MAX: usize = 128;
 /// The user agent is truncated to this size.
 pub const AGENT_BYTES_MAX: usize = 128;
@@ -75,9 +82,11 @@ pub const DISCARD_TIMEOUT: Duration = Duration::from_secs(3);
 pub const TOKEN_BYTES_MAX: usize = 32 * 1024;
 /// Entries in a token cache.
 pub const CACHED_TOKENS_MAX: usize = 4_096;
-/// How long a verified signature is cached. Expiry and bound objects are still checked on every request.
+/// How long a verified signature is cached. Expiry and bound objects are still checked on every
+/// request.
 pub const SIGNATURE_CACHE_TTL: Duration = Duration::from_secs(10 * 60);
-/// Allowed clock skew, and how long a token outlives the deletion time of its bound object, as in Kubernetes.
+/// Allowed clock skew, and how long a token outlives the deletion time of its bound object, as in
+/// Kubernetes.
 pub const TOKEN_LEEWAY: Duration = Duration::from_secs(60);
 /// Default lifetime of a requested token, as in Kubernetes.
 pub const TOKEN_SECONDS: i64 = 3_600;
@@ -89,7 +98,8 @@ pub const OUTBOUND_RESPONSE_BYTES_MAX: usize = 1024 * 1024;
 pub const ISSUER_KEYS_TTL: Duration = Duration::from_secs(60 * 60);
 /// Minimum interval between refreshes of an OIDC issuer's keys.
 pub const ISSUER_REFRESH_MIN: Duration = Duration::from_secs(10);
-/// How long a token webhook's result is cached: for an accepted token (as in Kubernetes), and for a rejected one.
+/// How long a token webhook's result is cached: for an accepted token (as in Kubernetes), and for a
+/// rejected one.
 pub const WEBHOOK_ACCEPTED_TTL: Duration = Duration::from_secs(2 * 60);
 pub const WEBHOOK_REJECTED_TTL: Duration = Duration::from_secs(10);
 /// Attempts to call a token webhook, and the delay between them.
@@ -103,7 +113,8 @@ pub const ANONYMOUS_DISCARD_TIMEOUT: Duration = Duration::from_millis(200);
 pub const ENCODED_EVENTS_MAX: usize = 1_024;
 /// Total size of those events.
 pub const ENCODED_EVENTS_BYTES_MAX: usize = 2 * 1024 * 1024;
-/// Timeout for reading a watch's last events from the log after its CustomResourceDefinition was changed or deleted.
+/// Timeout for reading a watch's last events from the log after its CustomResourceDefinition was
+/// changed or deleted.
 pub const WATCH_END_MAX: Duration = Duration::from_secs(5);
 /// Lock shards of the table of open watches; a power of two.
 pub const WATCH_SHARDS: usize = 16;

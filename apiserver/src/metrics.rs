@@ -10,13 +10,14 @@ use std::time::Duration;
 
 /// Upper bounds of `apiserver_request_duration_seconds` in milliseconds, as in Kubernetes.
 const BOUNDS: [u64; 22] = [
-    5, 25, 50, 100, 200, 400, 600, 800, 1_000, 1_250, 1_500, 2_000, 3_000, 4_000, 5_000, 6_000, 8_000, 10_000, 15_000,
-    20_000, 30_000, 60_000,
+    5, 25, 50, 100, 200, 400, 600, 800, 1_000, 1_250, 1_500, 2_000, 3_000, 4_000, 5_000, 6_000,
+    8_000, 10_000, 15_000, 20_000, 30_000, 60_000,
 ];
 
 type LabelHasher = BuildHasherDefault<DefaultHasher>;
 
-/// The counters of one server. Only served kinds appear in labels, so clients cannot create unbounded series.
+/// The counters of one server. Only served kinds appear in labels, so clients cannot create
+/// unbounded series.
 pub struct Metrics {
     /// Keyed by the formatted labels.
     requests: DashMap<String, AtomicU64, LabelHasher>,
@@ -77,7 +78,8 @@ impl Histogram {
             bucket.fetch_add(1, Ordering::Relaxed);
         }
         self.count.fetch_add(1, Ordering::Relaxed);
-        self.micros.fetch_add(u64::try_from(took.as_micros()).unwrap_or(u64::MAX), Ordering::Relaxed);
+        self.micros
+            .fetch_add(u64::try_from(took.as_micros()).unwrap_or(u64::MAX), Ordering::Relaxed);
     }
 }
 
@@ -93,14 +95,15 @@ fn count(counts: &DashMap<String, AtomicU64, LabelHasher>, labels: String) {
 fn labels(context: &RequestContext) -> String {
     let dry_run = if context.dry_run { "All" } else { "" };
     let target = context.target.as_ref().filter(|_| context.kind_served);
-    let (group, resource, subresource, version, scope) = target.map_or(("", "", "", "", ""), |target| {
-        let scope = match (target.name.is_empty(), target.namespace.is_empty()) {
-            (false, _) => "resource",
-            (true, false) => "namespace",
-            (true, true) => "cluster",
-        };
-        (&*target.group, &*target.resource, &*target.subresource, &*target.version, scope)
-    });
+    let (group, resource, subresource, version, scope) =
+        target.map_or(("", "", "", "", ""), |target| {
+            let scope = match (target.name.is_empty(), target.namespace.is_empty()) {
+                (false, _) => "resource",
+                (true, false) => "namespace",
+                (true, true) => "cluster",
+            };
+            (&*target.group, &*target.resource, &*target.subresource, &*target.version, scope)
+        });
     format!(
         "component=\"apiserver\",dry_run={dry_run:?},group={group:?},resource={resource:?},scope={scope:?},\
          subresource={subresource:?},verb={:?},version={version:?}",
@@ -117,7 +120,13 @@ fn verb(context: &RequestContext) -> &'static str {
         "create" if context.long_running() => "CONNECT",
         "create" | "post" => "POST",
         "update" => "PUT",
-        "patch" if context.content_type().is_some_and(|media| media.starts_with("application/apply-patch")) => "APPLY",
+        "patch"
+            if context
+                .content_type()
+                .is_some_and(|media| media.starts_with("application/apply-patch")) =>
+        {
+            "APPLY"
+        }
         "patch" => "PATCH",
         "delete" => "DELETE",
         "deletecollection" => "DELETECOLLECTION",

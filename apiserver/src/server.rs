@@ -2,10 +2,12 @@
 //!
 //! A request for a resource passes these steps, in the order of this file:
 //!
-//! 1. `handle_with`: panic recovery; on the way back indentation, metrics, flow control headers and the audit event.
+//! 1. `handle_with`: panic recovery; on the way back indentation, metrics, flow control headers and
+//!    the audit event.
 //! 2. `serve`: authentication, impersonation, parsing of path and query.
 //! 3. `serve_resource`: timeout.
-//! 4. `filter`: audit, the member's health, authorization, max-in-flight; then the past view, the body and the kind.
+//! 4. `filter`: audit, the member's health, authorization, max-in-flight; then the past view, the
+//!    body and the kind.
 //! 5. `handlers::dispatch`: the handler of the verb.
 use crate::authorization::{self, attributes, history};
 use crate::encoding::{object, pretty};
@@ -53,8 +55,13 @@ impl ApiServer {
         self.handle_with(request, ready(Ok(body)).boxed()).await
     }
 
-    /// As `handle`, but reads `body` only after the request is authorized and within the in-flight limit.
-    pub fn handle_with<'a>(&'a self, request: Request, body: PendingBody<'a>) -> BoxFuture<'a, Response> {
+    /// As `handle`, but reads `body` only after the request is authorized and within the in-flight
+    /// limit.
+    pub fn handle_with<'a>(
+        &'a self,
+        request: Request,
+        body: PendingBody<'a>,
+    ) -> BoxFuture<'a, Response> {
         Box::pin(async move {
             let state = &self.state;
             let mut context = RequestContext::new(&request);
@@ -62,19 +69,27 @@ impl ApiServer {
             let accept = accept.as_ref().and_then(|value| value.to_str().ok());
             let indent = pretty::is_requested(&request);
             // A panic must not abort the other requests on the connection.
-            let result = AssertUnwindSafe(serve(state, &mut context, request, body)).catch_unwind().await;
+            let result =
+                AssertUnwindSafe(serve(state, &mut context, request, body)).catch_unwind().await;
             let response = match result {
                 Ok(Ok(response)) if indent && can_indent(&context) => pretty::indent(response),
                 Ok(Ok(response)) => response,
                 Ok(Err(status)) if indent => pretty::indent(object::respond_error(accept, status)),
                 Ok(Err(status)) => object::respond_error(accept, status),
                 Err(_) => {
-                    tracing::error!(path = context.uri(), "the request handler panicked; responding with 500");
+                    tracing::error!(
+                        path = context.uri(),
+                        "the request handler panicked; responding with 500"
+                    );
                     audit::record_panic(state, &context);
                     Status::internal("the request handler panicked; see the server's log").into()
                 }
             };
-            state.metrics.count_request(&context, response.code.as_u16(), rt::now().since(context.began));
+            state.metrics.count_request(
+                &context,
+                response.code.as_u16(),
+                rt::now().since(context.began),
+            );
             let response = response.with(AUDIT_ID, &context.audit_id);
             let response = state.flows.add_headers(&state.member().view(), &context, response);
             audit::record_response(state, context, response)
@@ -83,7 +98,12 @@ impl ApiServer {
 
     /// Runs the authorizers on `view`, for callers outside of a request.
     #[must_use]
-    pub fn is_authorized(&self, view: &View, user: &UserInfo, attributes: &AuthorizationAttributes<'_>) -> bool {
+    pub fn is_authorized(
+        &self,
+        view: &View,
+        user: &UserInfo,
+        attributes: &AuthorizationAttributes<'_>,
+    ) -> bool {
         authorization::authorize_at(&self.state, view, user, attributes).is_ok()
     }
 
@@ -115,23 +135,29 @@ async fn serve(
     body: PendingBody<'_>,
 ) -> Result<Response, Status> {
     let full_path = http.uri.path().to_owned();
-    let (as_of, path) = info::split_as_of(&full_path).map_err(|text| info::invalid_moment(&text))?;
+    let (as_of, path) =
+        info::split_as_of(&full_path).map_err(|text| info::invalid_moment(&text))?;
 
-    let authenticated = context.user.insert(authentication::authenticate(&state.authenticators, &http, path).await?);
+    let authenticated = context
+        .user
+        .insert(authentication::authenticate(&state.authenticators, &http, path).await?);
     context.impersonated = impersonation::impersonated_user(state, authenticated, &http).await?;
     let user = context.impersonated.as_ref().unwrap_or(authenticated).clone();
     if let Some(response) = impersonation::reject_without_user(&http) {
         return Ok(response);
     }
 
-    let route = info::parse(path).ok_or_else(|| Status::new(404, "NotFound", format!("no such path: {path}")))?;
+    let route = info::parse(path)
+        .ok_or_else(|| Status::new(404, "NotFound", format!("no such path: {path}")))?;
     let query = Parameters::parse(http.uri.query())?;
     if as_of.is_some() {
         history::check_read_only(&http.method, &route)?;
     }
     let request = ParsedRequest { http, user, path, query, as_of };
     match route {
-        Route::Resource(target) => serve_resource(state, context, request, Arc::new(target), body).await,
+        Route::Resource(target) => {
+            serve_resource(state, context, request, Arc::new(target), body).await
+        }
         route => serve_non_resource(state, context, request, route, body).await,
     }
 }
@@ -150,8 +176,10 @@ async fn serve_resource(
         return timeout::within(limit, serve_moment(state, context, &request, &target)).await;
     }
     if context.long_running() {
-        // For watches and streams, the timeout and the in-flight limit end before the handler starts.
-        let (request, _) = timeout::within(limit, filter(state, context, request, target, body)).await?;
+        // For watches and streams, the timeout and the in-flight limit end before the handler
+        // starts.
+        let (request, _) =
+            timeout::within(limit, filter(state, context, request, target, body)).await?;
         return dispatch(request, context.verb).await;
     }
     let serving = async {
@@ -161,7 +189,8 @@ async fn serve_resource(
     timeout::within(limit, serving).await
 }
 
-/// Runs the filters. The expensive steps, rebuilding a past view and reading the body, come after authorization.
+/// Runs the filters. The expensive steps, rebuilding a past view and reading the body, come after
+/// authorization.
 async fn filter(
     state: &Arc<ServerState>,
     context: &mut RequestContext,
@@ -171,7 +200,8 @@ async fn filter(
 ) -> Result<(ResourceRequest, Option<InFlightGuard>), Status> {
     let ParsedRequest { mut http, user, path, query, as_of } = request;
     audit::request_received(state, context);
-    // An unhealthy member does not even serve stale reads: its state may be wrong, or may never advance.
+    // An unhealthy member does not even serve stale reads: its state may be wrong, or may never
+    // advance.
     if let Some(reason) = state.member().unhealthy_reason() {
         return Err(Status::unavailable(reason));
     }
@@ -180,9 +210,17 @@ async fn filter(
     let fields = attributes::required_fields(query.get("fieldSelector"));
     let attributes = attributes::of(&target, context.verb, &fields);
     context.rule = Some(authorization::authorize(state, &user, &attributes).await?);
-    if context.verb == "get" && matches!(target.subresource.as_str(), "exec" | "attach" | "portforward") {
-        // A WebSocket upgrade is a GET but not a read (Kubernetes' AuthorizePodWebsocketUpgradeCreatePermission).
-        authorization::authorize(state, &user, &AuthorizationAttributes { verb: "create", ..attributes }).await?;
+    if context.verb == "get"
+        && matches!(target.subresource.as_str(), "exec" | "attach" | "portforward")
+    {
+        // A WebSocket upgrade is a GET but not a read (Kubernetes'
+        // AuthorizePodWebsocketUpgradeCreatePermission).
+        authorization::authorize(
+            state,
+            &user,
+            &AuthorizationAttributes { verb: "create", ..attributes },
+        )
+        .await?;
     }
     // Reviews use the current permissions even under `/asof/`, so they need no past view.
     let reads_history = as_of.is_some() && !history::is_review(&http.method, &target);
@@ -193,7 +231,9 @@ async fn filter(
     let in_flight = limit_in_flight(state, context, path, &user, reads_history).await?;
 
     let past = match &as_of {
-        Some(moment) if reads_history => Some(history::view_at(state, moment, &user, &attributes).await?),
+        Some(moment) if reads_history => {
+            Some(history::view_at(state, moment, &user, &attributes).await?)
+        }
         Some(_) => Some(state.member().view()),
         None => None,
     };
@@ -204,7 +244,20 @@ async fn filter(
     let format = resolve::response_format(&http, &kind, &target, context.verb)?;
     resolve::check_path(&kind, &target, context.verb)?;
     let origin = context.origin();
-    Ok((ResourceRequest { state: state.clone(), http, user, target, kind, query, format, past, origin }, in_flight))
+    Ok((
+        ResourceRequest {
+            state: state.clone(),
+            http,
+            user,
+            target,
+            kind,
+            query,
+            format,
+            past,
+            origin,
+        },
+        in_flight,
+    ))
 }
 
 /// Counts the request as in flight. A long-running request counts only if it rebuilds a past view.
@@ -216,9 +269,13 @@ async fn limit_in_flight(
     reads_history: bool,
 ) -> Result<Option<InFlightGuard>, Status> {
     // Health checks are exempt, so that an overloaded server is not reported as dead.
-    let counted = (reads_history || !context.long_running()) && !authorization::allows_anonymous(path);
-    let guard = counted.then(|| state.in_flight.enter(context.mutating(), user.is_administrator())).transpose()?;
-    // Wait with the guard held, so that the limit also bounds the requests that wait for the audit log.
+    let counted =
+        (reads_history || !context.long_running()) && !authorization::allows_anonymous(path);
+    let guard = counted
+        .then(|| state.in_flight.enter(context.mutating(), user.is_administrator()))
+        .transpose()?;
+    // Wait with the guard held, so that the limit also bounds the requests that wait for the audit
+    // log.
     audit::wait_for_sink(state, context).await;
     Ok(guard)
 }
@@ -237,10 +294,13 @@ async fn serve_non_resource(
     audit::request_received(state, context);
     context.rule = Some(non_resource::authorize(state, &user, &http.method, path).await?);
     let _in_flight = limit_in_flight(state, context, path, &user, false).await?;
-    // If the past view is forbidden or unavailable, discovery shows the current kinds. The client then continues to its
-    // real request, which reports the reason.
+    // If the past view is forbidden or unavailable, discovery shows the current kinds. The client
+    // then continues to its real request, which reports the reason.
     let past = match &as_of {
-        Some(moment) if !authorization::allows_anonymous(path) && history::allowed_in_any_namespace(state, &user) => {
+        Some(moment)
+            if !authorization::allows_anonymous(path)
+                && history::allowed_in_any_namespace(state, &user) =>
+        {
             timeout::within(limit, consistency::past(state, moment)).await.ok()
         }
         _ => None,
@@ -249,10 +309,16 @@ async fn serve_non_resource(
         http.body = body.await?;
         context.body = http.body.clone();
     }
-    non_resource::serve(state, route, NonResourceRequest { http: &http, user: &user, path, query: &query, past }).await
+    non_resource::serve(
+        state,
+        route,
+        NonResourceRequest { http: &http, user: &user, path, query: &query, past },
+    )
+    .await
 }
 
-/// The chain of `moments.history.rutter.dev`, which resolves a time to a revision and is not a registered kind.
+/// The chain of `moments.history.rutter.dev`, which resolves a time to a revision and is not a
+/// registered kind.
 async fn serve_moment(
     state: &ServerState,
     context: &mut RequestContext,
@@ -261,10 +327,14 @@ async fn serve_moment(
 ) -> Result<Response, Status> {
     let user = &request.user;
     audit::request_received(state, context);
-    let authorized = authorization::authorize(state, user, &attributes::of(target, context.verb, &[])).await;
+    let authorized =
+        authorization::authorize(state, user, &attributes::of(target, context.verb, &[])).await;
     context.rule = Some(match authorized {
-        // The client may intend to read another namespace than that of its context. Each read is authorized again.
-        Err(_) if history::allowed_in_any_namespace(state, user) => "may read the past of a namespace".into(),
+        // The client may intend to read another namespace than that of its context. Each read is
+        // authorized again.
+        Err(_) if history::allowed_in_any_namespace(state, user) => {
+            "may read the past of a namespace".into()
+        }
         authorized => authorized?,
     });
     if context.verb != "get" || request.as_of.is_some() {
@@ -277,5 +347,6 @@ async fn serve_moment(
 /// Watches, streams and fixed documents are never reformatted.
 fn can_indent(context: &RequestContext) -> bool {
     let path = context.uri.path();
-    !context.long_running() && pretty::applies_to(info::split_as_of(path).map_or(path, |(_, path)| path))
+    !context.long_running()
+        && pretty::applies_to(info::split_as_of(path).map_or(path, |(_, path)| path))
 }

@@ -90,7 +90,8 @@ pub struct WatchInfo {
     pub user: Box<str>,
 }
 
-/// The kinds for one set of CustomResourceDefinitions, with their cached discovery and OpenAPI documents.
+/// The kinds for one set of CustomResourceDefinitions, with their cached discovery and OpenAPI
+/// documents.
 pub struct ServedKinds {
     /// Revisions of the definitions that `kinds` was made from, hashed.
     fingerprint: u64,
@@ -104,18 +105,27 @@ impl ServedKinds {
     }
 
     /// Returns the JSON document `name`, building it on first use.
-    pub fn document(&self, name: &str, make: impl FnOnce(&KindRegistry) -> Option<Value>) -> Option<Bytes> {
+    pub fn document(
+        &self,
+        name: &str,
+        make: impl FnOnce(&KindRegistry) -> Option<Value>,
+    ) -> Option<Bytes> {
         self.cached_bytes(name, |kinds| make(kinds).map(|value| json_line(&value)))
     }
 
     /// As `document`, for any format.
-    pub fn cached_bytes(&self, name: &str, make: impl FnOnce(&KindRegistry) -> Option<Bytes>) -> Option<Bytes> {
+    pub fn cached_bytes(
+        &self,
+        name: &str,
+        make: impl FnOnce(&KindRegistry) -> Option<Bytes>,
+    ) -> Option<Bytes> {
         let documents = || self.documents.lock().unwrap_or_else(PoisonError::into_inner);
         let known = documents().get(name).cloned();
         if known.is_some() {
             return known;
         }
-        // Building can be slow, so do it without the lock. If two requests race, the first result is kept.
+        // Building can be slow, so do it without the lock. If two requests race, the first result
+        // is kept.
         let made = make(&self.kinds)?;
         Some(documents().entry(name.to_owned()).or_insert(made).clone())
     }
@@ -152,22 +162,24 @@ impl ServerState {
         self.served(view).kinds.clone()
     }
 
-    /// The kinds served in `view`. They are rebuilt when a definition changes, so a new kind is available as soon as
-    /// its write is applied.
+    /// The kinds served in `view`. They are rebuilt when a definition changes, so a new kind is
+    /// available as soon as its write is applied.
     #[must_use]
     pub fn served(&self, view: &View) -> Arc<ServedKinds> {
         static PARTS: LazyLock<Key> = LazyLock::new(parts::key);
         let parts = view.get_key(&PARTS);
         let fingerprint = fingerprint(view, parts);
-        let find =
-            |cached: &[Arc<ServedKinds>]| cached.iter().find(|served| served.fingerprint == fingerprint).cloned();
+        let find = |cached: &[Arc<ServedKinds>]| {
+            cached.iter().find(|served| served.fingerprint == fingerprint).cloned()
+        };
         if let Some(known) = find(&self.served.read().unwrap_or_else(PoisonError::into_inner)) {
             return known;
         }
         let custom = view.list(DEFINITIONS, None).flat_map(|definition| {
             let definition = definition.value();
             // Skip definitions that are invalid or not established (their names conflict).
-            let kinds = names::established(&definition).then(|| api::kinds::custom::from_crd(&definition));
+            let kinds =
+                names::established(&definition).then(|| api::kinds::custom::from_crd(&definition));
             kinds.and_then(Result::ok).unwrap_or_default()
         });
         let mut kinds: Vec<_> = custom.collect();
@@ -175,7 +187,10 @@ impl ServerState {
             kinds.retain(|kind| &*kind.group != api::usage::GROUP);
             kinds.extend(api::usage::kinds());
         }
-        let made = Arc::new(ServedKinds::new(fingerprint, KindRegistry::new(kinds.into_iter().map(Arc::new))));
+        let made = Arc::new(ServedKinds::new(
+            fingerprint,
+            KindRegistry::new(kinds.into_iter().map(Arc::new)),
+        ));
         let mut cached = self.served.write().unwrap_or_else(PoisonError::into_inner);
         if let Some(known) = find(&cached) {
             // Another request was faster; its documents are kept.
@@ -190,7 +205,10 @@ impl ServerState {
     pub fn keep_page(&self, view: &Arc<View>) {
         let mut pages = self.pages.lock().unwrap_or_else(PoisonError::into_inner);
         pages.insert(view.revision(), (rt::now(), view.clone()));
-        let oldest = pages.iter().min_by_key(|(_, (last_used, _))| *last_used).map(|(revision, _)| *revision);
+        let oldest = pages
+            .iter()
+            .min_by_key(|(_, (last_used, _))| *last_used)
+            .map(|(revision, _)| *revision);
         if let Some(oldest) = oldest.filter(|_| pages.len() > PAGED_VIEWS_MAX) {
             pages.remove(&oldest);
         }
@@ -210,8 +228,11 @@ impl ServerState {
     /// 429 if there are too many.
     pub fn enter_watch(self: &Arc<Self>, info: WatchInfo) -> Result<WatchGuard, Status> {
         if self.watches.len() >= WATCHES_MAX {
-            let mut status =
-                Status::new(429, "TooManyRequests", format!("this member already serves {WATCHES_MAX} watches"));
+            let mut status = Status::new(
+                429,
+                "TooManyRequests",
+                format!("this member already serves {WATCHES_MAX} watches"),
+            );
             status.retry_after_seconds = 1;
             return Err(status);
         }
@@ -267,11 +288,12 @@ impl Drop for WatchGuard {
 
 const FINGERPRINT_START: u64 = 0xcbf2_9ce4_8422_2325;
 
-/// FNV-1a over the revisions of all definitions and of the ConfigMap `parts`: a revision belongs to one change of one object.
+/// FNV-1a over the revisions of all definitions and of the ConfigMap `parts`: a revision belongs to
+/// one change of one object.
 fn fingerprint(view: &View, parts: Option<&Arc<Object>>) -> u64 {
-    view.list(DEFINITIONS, None)
-        .chain(parts)
-        .fold(FINGERPRINT_START, |hash, definition| (hash ^ definition.revision.0).wrapping_mul(0x0100_0000_01b3))
+    view.list(DEFINITIONS, None).chain(parts).fold(FINGERPRINT_START, |hash, definition| {
+        (hash ^ definition.revision.0).wrapping_mul(0x0100_0000_01b3)
+    })
 }
 
 #[cfg(test)]
@@ -284,17 +306,25 @@ mod tests {
     async fn the_past_and_the_present_are_both_kept() {
         let state = ServerState::new(ServerConfig::new(Member::standalone()));
         let past = state.member().view();
-        let definition = json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
-            "metadata": {"name": "boats.rutter.dev"}});
+        let definition = json!({
+            "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+            "metadata": {"name": "boats.rutter.dev"},
+        });
         let body = api::kinds::body(DEFINITIONS, &definition).expect("a body");
         let key = model::object::key::Key::new(DEFINITIONS, "", "boats.rutter.dev");
         let writes = vec![Write { key, condition: Condition::Absent, change: Change::Put(body) }];
         let (actor, agent, note) = ("test".into(), "test".into(), "".into());
         let (cause, read, id) = (Revision(0), Revision(0), CommandId(1));
-        state.member().submit(Command { id, actor, agent, cause, read, note, writes }).await.expect("it is written");
+        state
+            .member()
+            .submit(Command { id, actor, agent, cause, read, note, writes })
+            .await
+            .expect("it is written");
         let present = state.member().view();
         let (old, new) = (state.served(&past), state.served(&present));
         assert!(!Arc::ptr_eq(&old, &new));
-        assert!(Arc::ptr_eq(&old, &state.served(&past)) && Arc::ptr_eq(&new, &state.served(&present)));
+        assert!(
+            Arc::ptr_eq(&old, &state.served(&past)) && Arc::ptr_eq(&new, &state.served(&present))
+        );
     }
 }

@@ -1,5 +1,5 @@
-//! Streaming subresources: log, exec, attach, port-forward and proxy. They reach the pod's node through the `nodes`
-//! interface and write nothing to the Raft log.
+//! Streaming subresources: log, exec, attach, port-forward and proxy. They reach the pod's node
+//! through the `nodes` interface and write nothing to the Raft log.
 mod exec;
 mod exec_spdy;
 mod exec_websocket;
@@ -30,7 +30,8 @@ pub fn is_stream(target: &RequestInfo) -> bool {
     target.group.is_empty()
         && matches!(
             (target.resource.as_str(), target.subresource.as_str()),
-            ("pods", "log" | "exec" | "attach" | "portforward" | "proxy") | ("services" | "nodes", "proxy")
+            ("pods", "log" | "exec" | "attach" | "portforward" | "proxy")
+                | ("services" | "nodes", "proxy")
         )
 }
 

@@ -1,7 +1,9 @@
-//! The write path: create, update, patch, apply and delete (Kubernetes' `endpoints/handlers` and `registry/store.go`).
+//! The write path: create, update, patch, apply and delete (Kubernetes' `endpoints/handlers` and
+//! `registry/store.go`).
 //!
-//! A request arrives here authenticated and authorized. Each verb decodes the body, runs admission and validation, and commits one
-//! command. The rules of a single kind come from its `Strategy` in `api::kinds`.
+//! A request arrives here authenticated and authorized. Each verb decodes the body, runs admission
+//! and validation, and commits one command. The rules of a single kind come from its `Strategy` in
+//! `api::kinds`.
 pub mod commit;
 pub mod delete_collection;
 pub mod deletion;
@@ -43,17 +45,23 @@ pub type Warnings = Vec<String>;
 /// 400 for the body, 403 from admission, 422 from validation, 409 if the name is in use.
 pub async fn create(request: &ResourceRequest) -> Result<Response, Status> {
     let options = write_options("CreateOptions", &request.query)?;
-    let Decoded { value: mut object, mut warnings } = decode::object(request, options.validation).await?;
+    let Decoded { value: mut object, mut warnings } =
+        decode::object(request, options.validation).await?;
     if metadata::has_resource_version(&object) {
         // Kubernetes reports this as an internal error.
-        return Err(Status::new(500, "", "resourceVersion should not be set on objects to be created"));
+        return Err(Status::new(
+            500,
+            "",
+            "resourceVersion should not be set on objects to be created",
+        ));
     }
     metadata::set_namespace(request, &mut object)?;
     let mut retries = if metadata::needs_generated_name(&object) { DRAW_ATTEMPTS - 1 } else { 0 };
     let (written, create_warnings) = loop {
         let attempt = if retries > 0 { object.clone() } else { object.take() };
         match create_object(request, &options, attempt).await {
-            // The generated name is in use. All steps run again, because some of them depend on the name.
+            // The generated name is in use. All steps run again, because some of them depend on the
+            // name.
             Err(status) if status.reason == "AlreadyExists" && retries > 0 => retries -= 1,
             result => break result?,
         }
@@ -71,7 +79,8 @@ async fn create_object(
     let (kind, strategy) = (&request.kind, kinds::strategy(&request.kind));
     metadata::reset_for_create(kind, &mut object)?;
     let view = consistency::for_write(&request.state).await?;
-    namespace_lifecycle::check_namespace_active(request, &view, metadata::text(&object, "name")).await?;
+    namespace_lifecycle::check_namespace_active(request, &view, metadata::text(&object, "name"))
+        .await?;
 
     let admission = AdmissionChain::new(request, &view, options.dry_run, None);
     admission.run(strategy.reset_fields, &mut object);
@@ -102,7 +111,10 @@ async fn create_object(
         return Ok((Written::NotStored(object), warnings));
     }
     let stored = commit::create(request, &view, object).await?;
-    Ok((Written::Stored(if hide_token { token_secret::without_token(&stored)? } else { stored }), warnings))
+    Ok((
+        Written::Stored(if hide_token { token_secret::without_token(&stored)? } else { stored }),
+        warnings,
+    ))
 }
 
 /// PUT of an object or of a subresource such as `/status`.
@@ -111,7 +123,8 @@ async fn create_object(
 /// 400 for the body; otherwise as `guaranteed_update`.
 pub async fn update(request: &ResourceRequest) -> Result<Response, Status> {
     let options = write_options("UpdateOptions", &request.query)?;
-    let Decoded { value: mut object, warnings: body_warnings } = decode::object(request, options.validation).await?;
+    let Decoded { value: mut object, warnings: body_warnings } =
+        decode::object(request, options.validation).await?;
     metadata::set_namespace(request, &mut object)?;
     metadata::require_name(request, &object)?;
     metadata::check_name(request, &object)?;
@@ -121,9 +134,13 @@ pub async fn update(request: &ResourceRequest) -> Result<Response, Status> {
         Ok((object.clone(), Vec::new()))
     };
     match guaranteed_update(request, &options, conditional, change).await {
-        Ok((written, warnings)) => return Ok(written.respond(request, 200)?.warn(&warnings).warn(&body_warnings)),
+        Ok((written, warnings)) => {
+            return Ok(written.respond(request, 200)?.warn(&warnings).warn(&body_warnings));
+        }
         Err(status)
-            if is_missing(request, &status) && !conditional && kinds::strategy(&request.kind).create_on_update => {}
+            if is_missing(request, &status)
+                && !conditional
+                && kinds::strategy(&request.kind).create_on_update => {}
         Err(status) => return Err(status),
     }
     authorize_create(request).await?;
@@ -133,8 +150,9 @@ pub async fn update(request: &ResourceRequest) -> Result<Response, Status> {
 
 /// The read-modify-write loop of PUT, PATCH, apply and `/scale` (Kubernetes' `GuaranteedUpdate`).
 ///
-/// `change` gets the stored object and its decoded form, and returns the object that the client requests. After a conflict the loop
-/// starts again, unless the update is `conditional`: the client named a `resourceVersion`.
+/// `change` gets the stored object and its decoded form, and returns the object that the client
+/// requests. After a conflict the loop starts again, unless the update is `conditional`: the client
+/// named a `resourceVersion`.
 ///
 /// # Errors
 /// 404, the error of `change`, 403 from admission, 422 from validation, 409 for a conflict.
@@ -153,14 +171,22 @@ pub async fn guaranteed_update(
         kinds::default(&request.kind, &mut old);
         let (mut new, mut warnings) = change(&current, &old)?;
         warnings.extend(before_update(request, &view, options, &old, &mut new)?);
-        let attempt = UpdateAttempt { number, conditional, dry_run: options.dry_run, view: &view, current, old: &old };
+        let attempt = UpdateAttempt {
+            number,
+            conditional,
+            dry_run: options.dry_run,
+            view: &view,
+            current,
+            old: &old,
+        };
         if let Some(written) = commit::update(request, attempt, new).await? {
             return Ok((written, warnings));
         }
     }
 }
 
-/// Turns the requested object into the object to store (Kubernetes' `BeforeUpdate`, with both admission passes).
+/// Turns the requested object into the object to store (Kubernetes' `BeforeUpdate`, with both
+/// admission passes).
 fn before_update(
     request: &ResourceRequest,
     view: &View,
@@ -210,41 +236,50 @@ fn before_update(
 /// PATCH of an object or of a subresource such as `/status`.
 ///
 /// # Errors
-/// 415 for an unknown patch type, 422 for a patch that cannot be applied; otherwise as `guaranteed_update`.
+/// 415 for an unknown patch type, 422 for a patch that cannot be applied; otherwise as
+/// `guaranteed_update`.
 pub async fn patch(request: &ResourceRequest) -> Result<Response, Status> {
     let patch = patch::read(request).await?;
     if patch.patch_type == PatchType::Apply {
         return apply(request, patch).await;
     }
     let change = |current: &Object, old: &Value| patch.patch_object(request, current, old);
-    let (written, warnings) = guaranteed_update(request, &patch.options, patch.is_conditional(), change).await?;
+    let (written, warnings) =
+        guaranteed_update(request, &patch.options, patch.is_conditional(), change).await?;
     Ok(written.respond(request, 200)?.warn(&warnings))
 }
 
 /// Server-side apply: updates the object, or creates it if it does not exist.
 async fn apply(request: &ResourceRequest, mut patch: PatchRequest) -> Result<Response, Status> {
     let body_warnings = patch.check_configuration(request)?;
-    let (configuration, options, conditional) = (&patch.document, &patch.options, patch.is_conditional());
+    let (configuration, options, conditional) =
+        (&patch.document, &patch.options, patch.is_conditional());
     let change = |current: &Object, old: &Value| {
         metadata::check_uid_unchanged(request, current, configuration)?;
         Ok((managed_fields::apply(request, Some(old), configuration, options)?, Vec::new()))
     };
     for _ in 0..WRITE_ATTEMPTS {
         match guaranteed_update(request, options, conditional, change).await {
-            Ok((written, warnings)) => return Ok(written.respond(request, 200)?.warn(&warnings).warn(&body_warnings)),
+            Ok((written, warnings)) => {
+                return Ok(written.respond(request, 200)?.warn(&warnings).warn(&body_warnings));
+            }
             Err(status) if is_missing(request, &status) && !conditional => {}
             Err(status) => return Err(status),
         }
         authorize_create(request).await?;
         let uid = metadata::text(configuration, "uid");
         if !uid.is_empty() {
-            let reason =
-                format!("uid mismatch: the provided object specified uid {uid}, and no existing object was found");
+            let reason = format!(
+                "uid mismatch: the provided object specified uid {uid}, and no existing object was \
+                 found"
+            );
             return Err(request.conflict(&reason));
         }
         let object = managed_fields::apply(request, None, configuration, options)?;
         match create_object(request, options, object).await {
-            Ok((written, warnings)) => return Ok(written.respond(request, 201)?.warn(&body_warnings).warn(&warnings)),
+            Ok((written, warnings)) => {
+                return Ok(written.respond(request, 201)?.warn(&body_warnings).warn(&warnings));
+            }
             // Another client created the object first: apply to that one.
             Err(status) if status.reason == "AlreadyExists" => {}
             Err(status) => return Err(status),
@@ -256,18 +291,23 @@ async fn apply(request: &ResourceRequest, mut patch: PatchRequest) -> Result<Res
 /// DELETE of one object. An object with finalizers or a grace period is only marked for deletion.
 ///
 /// # Errors
-/// 422 for the options, 403 for a protected object or from admission, 404, 409 for a failed precondition.
+/// 422 for the options, 403 for a protected object or from admission, 404, 409 for a failed
+/// precondition.
 pub async fn delete(request: &ResourceRequest) -> Result<Response, Status> {
     let (kind, strategy) = (&request.kind, &kinds::strategy(&request.kind).delete);
     let options = deletion::read_options(request)?;
     if let Some(reason) = (strategy.protection)(&request.target.name) {
         return Err(Status::forbidden(&kind.group, &kind.plural, &request.target.name, reason));
     }
-    let warning = strategy.propagation_warning.filter(|_| options.propagation.is_none()).map(str::to_owned);
+    let warning =
+        strategy.propagation_warning.filter(|_| options.propagation.is_none()).map(str::to_owned);
     Ok(delete_object(request, &options).await?.warn(warning.as_slice()))
 }
 
-async fn delete_object(request: &ResourceRequest, options: &DeleteOptions) -> Result<Response, Status> {
+async fn delete_object(
+    request: &ResourceRequest,
+    options: &DeleteOptions,
+) -> Result<Response, Status> {
     for attempt in 1..=WRITE_ATTEMPTS {
         let (view, current) = read_current(request, attempt).await?;
         deletion::check_preconditions(request, options, &current)?;
@@ -275,7 +315,8 @@ async fn delete_object(request: &ResourceRequest, options: &DeleteOptions) -> Re
         let removed = matches!(outcome, DeleteOutcome::Removed(_));
         let writes = match outcome {
             DeleteOutcome::Marked(object) if options.dry_run => {
-                return Written::NotStored(object).respond(request, deletion::pending_code(options));
+                return Written::NotStored(object)
+                    .respond(request, deletion::pending_code(options));
             }
             outcome => outcome.into_writes(request, &current)?,
         };
@@ -283,7 +324,14 @@ async fn delete_object(request: &ResourceRequest, options: &DeleteOptions) -> Re
             return deletion::respond(request, options, &current, removed);
         }
         match submit::submit(request, view.revision(), writes).await? {
-            Ok(objects) => return deletion::respond(request, options, objects.first().unwrap_or(&current), removed),
+            Ok(objects) => {
+                return deletion::respond(
+                    request,
+                    options,
+                    objects.first().unwrap_or(&current),
+                    removed,
+                );
+            }
             Err(refused) if refused.write == 0 && refused.refusal == Refusal::NotFound => {
                 return Err(request.not_found());
             }
@@ -294,7 +342,10 @@ async fn delete_object(request: &ResourceRequest, options: &DeleteOptions) -> Re
 }
 
 /// Reads the object of the URL. A retry and a 404 always rest on a linearizable read.
-async fn read_current(request: &ResourceRequest, attempt: usize) -> Result<(Arc<View>, Arc<Object>), Status> {
+async fn read_current(
+    request: &ResourceRequest,
+    attempt: usize,
+) -> Result<(Arc<View>, Arc<Object>), Status> {
     let key = request.key(&request.target.name);
     if attempt == 1 {
         let view = consistency::for_write(&request.state).await?;
@@ -309,10 +360,14 @@ async fn read_current(request: &ResourceRequest, attempt: usize) -> Result<(Arc<
 
 /// Whether an update of the main resource failed because its object does not exist.
 fn is_missing(request: &ResourceRequest, status: &Status) -> bool {
-    status.code == 404 && status.name == request.target.name && request.target.subresource.is_empty()
+    status.code == 404
+        && status.name == request.target.name
+        && request.target.subresource.is_empty()
 }
 
 /// Authorizes `create` for a PUT or apply whose object does not exist.
 async fn authorize_create(request: &ResourceRequest) -> Result<(), Status> {
-    authorize(&request.state, &request.user, &attributes::of(&request.target, "create", &[])).await.map(|_| ())
+    authorize(&request.state, &request.user, &attributes::of(&request.target, "create", &[]))
+        .await
+        .map(|_| ())
 }

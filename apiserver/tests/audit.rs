@@ -28,7 +28,11 @@ impl RecordingSink {
         let events = std::mem::take(&mut *self.0.lock().expect("unpoisoned"));
         let text = |value: &Value| value.as_str().unwrap_or("-").to_owned();
         let line = |event: &Value| {
-            let what = if event["objectRef"].is_object() { &event["objectRef"]["name"] } else { &event["requestURI"] };
+            let what = if event["objectRef"].is_object() {
+                &event["objectRef"]["name"]
+            } else {
+                &event["requestURI"]
+            };
             let code = &event["responseStatus"]["code"];
             format!(
                 "{} {} {} {} {code}",
@@ -49,10 +53,14 @@ impl RecordingSink {
 async fn server(policy: &str) -> (ApiServer, Arc<RecordingSink>) {
     let recorded = Arc::new(RecordingSink::default());
     let policy = format!("apiVersion: audit.k8s.io/v1\nkind: Policy\nrules: {policy}");
-    let audit =
-        AuditConfig { policy: Arc::new(Policy::parse(policy.as_bytes()).expect("a policy")), sink: recorded.clone() };
-    let server =
-        ApiServer::new(ServerConfig { audit: Some(audit), ..ServerConfig::new(consensus::Member::standalone()) });
+    let audit = AuditConfig {
+        policy: Arc::new(Policy::parse(policy.as_bytes()).expect("a policy")),
+        sink: recorded.clone(),
+    };
+    let server = ApiServer::new(ServerConfig {
+        audit: Some(audit),
+        ..ServerConfig::new(consensus::Member::standalone())
+    });
     apiserver::bootstrap::bootstrap(&server, 6443).await.expect("a cluster is founded");
     recorded.summaries();
     (server, recorded)
@@ -74,19 +82,33 @@ async fn the_policy_selects_the_events() {
         &server,
         "POST",
         MAPS,
-        &["Audit-Id: mine", "User-Agent: t/1", "Impersonate-User: ann", "Impersonate-Group: system:masters"],
+        &[
+            "Audit-Id: mine",
+            "User-Agent: t/1",
+            "Impersonate-User: ann",
+            "Impersonate-Group: system:masters",
+        ],
         map,
     )
     .await;
-    assert_eq!((made.code, made.headers.get("audit-id").and_then(|id| id.to_str().ok())), (201, Some("mine")));
+    assert_eq!(
+        (made.code, made.headers.get("audit-id").and_then(|id| id.to_str().ok())),
+        (201, Some("mine"))
+    );
     let event = recorded.last();
     assert_eq!(recorded.summaries(), ["ResponseComplete RequestResponse create a 201"]);
     assert_eq!(event["responseStatus"], json!({"metadata": {}, "code": 201}));
     assert_eq!(event["requestObject"]["data"]["k"], "v");
     assert_eq!(event["responseObject"]["metadata"]["name"], "a");
-    assert_eq!((&event["impersonatedUser"]["username"], &event["auditID"]), (&json!("ann"), &json!("mine")));
+    assert_eq!(
+        (&event["impersonatedUser"]["username"], &event["auditID"]),
+        (&json!("ann"), &json!("mine"))
+    );
     assert_eq!(event["annotations"]["authorization.k8s.io/decision"], "allow");
-    assert_eq!((&event["userAgent"], &event["objectRef"]["resource"]), (&json!("t/1"), &json!("configmaps")));
+    assert_eq!(
+        (&event["userAgent"], &event["objectRef"]["resource"]),
+        (&json!("t/1"), &json!("configmaps"))
+    );
 
     ask(&server, "GET", &format!("{MAPS}/a"), &[], "").await;
     ask(&server, "GET", &format!("{MAPS}/none"), &[], "").await;
@@ -115,21 +137,36 @@ async fn the_policy_selects_the_events() {
     assert_eq!(recorded.last()["requestObject"], Value::Null);
 
     ask(&server, "GET", &format!("{MAPS}/none"), &[], "").await;
-    let want = json!({"metadata": {}, "code": 404, "status": "Failure", "reason": "NotFound",
-        "message": "configmaps \"none\" not found", "details": {"name": "none", "kind": "configmaps"}});
+    let want = json!({
+        "metadata": {}, "code": 404, "status": "Failure", "reason": "NotFound",
+        "message": "configmaps \"none\" not found",
+        "details": {"name": "none", "kind": "configmaps"},
+    });
     assert_eq!(recorded.last()["responseStatus"], want);
     ask(&server, "DELETE", &format!("{MAPS}/a?dryRun=All"), &[], "").await;
     assert_eq!(recorded.last()["responseStatus"]["status"], "Success");
 
     let unnamed = json!({"metadata": {"name": "b"}}).to_string();
     let bob = ask_as(&server, Some(UserInfo::new("bob", &[])), "POST", MAPS, &[], unnamed).await;
-    assert_eq!((bob.code, &recorded.last()["objectRef"]["name"]), (403, &Value::Null), "its body was not read");
-    let bob = ask_as(&server, Some(UserInfo::new("bob", &[])), "GET", &format!("{MAPS}/a"), &[], "").await;
-    assert_eq!((bob.code, &recorded.last()["annotations"]["authorization.k8s.io/decision"]), (403, &json!("forbid")));
+    assert_eq!(
+        (bob.code, &recorded.last()["objectRef"]["name"]),
+        (403, &Value::Null),
+        "its body was not read"
+    );
+    let bob =
+        ask_as(&server, Some(UserInfo::new("bob", &[])), "GET", &format!("{MAPS}/a"), &[], "")
+            .await;
+    assert_eq!(
+        (bob.code, &recorded.last()["annotations"]["authorization.k8s.io/decision"]),
+        (403, &json!("forbid"))
+    );
     let status = &recorded.last()["responseStatus"];
     assert_eq!((&status["status"], &status["reason"]), (&json!("Failure"), &json!("Forbidden")));
     let message = status["message"].as_str().unwrap_or_default();
-    assert!(message.starts_with("configmaps \"a\" is forbidden: User \"bob\" cannot get resource"), "{message}");
+    assert!(
+        message.starts_with("configmaps \"a\" is forbidden: User \"bob\" cannot get resource"),
+        "{message}"
+    );
 }
 
 #[tokio::test]
@@ -138,7 +175,8 @@ async fn exec_is_audited_regardless_of_the_policy() {
     for path in ["exec?command=ls", "attach", "portforward", "log"] {
         ask(&server, "POST", &format!("/api/v1/namespaces/default/pods/p/{path}"), &[], "").await;
     }
-    let summaries = ["404", "404", "400"].map(|code| format!("ResponseComplete Metadata create p {code}"));
+    let summaries =
+        ["404", "404", "400"].map(|code| format!("ResponseComplete Metadata create p {code}"));
     assert_eq!(recorded.summaries(), summaries);
 }
 
@@ -159,15 +197,23 @@ impl Sink for FullSink {
 #[tokio::test]
 async fn a_full_sink_delays_audited_requests() {
     let full = Arc::new(FullSink::default());
-    let policy = "apiVersion: audit.k8s.io/v1\nkind: Policy\nrules: [{level: Metadata, verbs: [create]}]";
+    let policy =
+        "apiVersion: audit.k8s.io/v1\nkind: Policy\nrules: [{level: Metadata, verbs: [create]}]";
     let policy = Arc::new(Policy::parse(policy.as_bytes()).expect("a policy"));
     let audit = AuditConfig { policy, sink: full.clone() };
-    let server =
-        ApiServer::new(ServerConfig { audit: Some(audit), ..ServerConfig::new(consensus::Member::standalone()) });
+    let server = ApiServer::new(ServerConfig {
+        audit: Some(audit),
+        ..ServerConfig::new(consensus::Member::standalone())
+    });
     assert_eq!(ask(&server, "GET", "/version", &[], "").await.code, 200);
-    let mut held = Box::pin(ask(&server, "POST", "/api/v1/namespaces", &[], r#"{"metadata": {"name": "a"}}"#));
+    let mut held =
+        Box::pin(ask(&server, "POST", "/api/v1/namespaces", &[], r#"{"metadata": {"name": "a"}}"#));
     assert!(futures::FutureExt::now_or_never(&mut held).is_none());
-    assert_eq!(ask(&server, "GET", "/api/v1/namespaces/a", &[], "").await.code, 404, "it has not begun");
+    assert_eq!(
+        ask(&server, "GET", "/api/v1/namespaces/a", &[], "").await.code,
+        404,
+        "it has not begun"
+    );
     full.0.notify_one();
     assert_eq!(held.await.code, 201);
 }
@@ -175,7 +221,8 @@ async fn a_full_sink_delays_audited_requests() {
 #[tokio::test]
 async fn a_watch_is_audited_at_its_start_and_end() {
     let (server, recorded) = server(r#"[{"level": "Metadata", "verbs": ["watch"]}]"#).await;
-    let watched = ask(&server, "GET", &format!("{MAPS}?watch=true&timeoutSeconds=1"), &[], "").await;
+    let watched =
+        ask(&server, "GET", &format!("{MAPS}?watch=true&timeoutSeconds=1"), &[], "").await;
     assert_eq!(watched.code, 200);
     let want = [
         "RequestReceived Metadata watch - null",
@@ -213,7 +260,8 @@ async fn metrics_have_the_names_of_kubernetes() {
     }
     assert!(!page.contains("no.group"), "unknown resources create no series");
     let mut buckets = page.lines().filter(|line| {
-        line.starts_with("apiserver_request_duration_seconds_bucket") && line.contains("verb=\"GET\",version=\"v1\"")
+        line.starts_with("apiserver_request_duration_seconds_bucket")
+            && line.contains("verb=\"GET\",version=\"v1\"")
     });
     assert_eq!(buckets.next_back().map(|line| line.ends_with("le=\"+Inf\"} 1")), Some(true));
 }

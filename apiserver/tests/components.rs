@@ -1,5 +1,6 @@
 //! Replays the startup requests of kube-scheduler, kube-controller-manager, kubelet and kube-proxy
-//! (`components/requests.txt`) under their own user names. The default roles must allow each request.
+//! (`components/requests.txt`) under their own user names. The default roles must allow each
+//! request.
 
 use crate::serve;
 use api::user::UserInfo;
@@ -7,7 +8,8 @@ use apiserver::http::request::Request;
 use apiserver::server::ApiServer;
 use hyper::{HeaderMap, Method};
 
-const METADATA: &str = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1, application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1";
+const METADATA: &str = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1, \
+    application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1";
 
 /// Replaces `$NAME` of a node or pod with its uid.
 async fn with_uids(server: &ApiServer, body: &str) -> String {
@@ -15,7 +17,8 @@ async fn with_uids(server: &ApiServer, body: &str) -> String {
     for (mark, path) in [("$n1", "/api/v1/nodes/n1"), ("$p", "/api/v1/namespaces/default/pods/p")] {
         if text.contains(&format!("\"{mark}\"")) {
             let object = serve::ask(server, "GET", path, &[], "").await.json();
-            let uid = object.pointer("/metadata/uid").and_then(serde_json::Value::as_str).expect("a uid");
+            let uid =
+                object.pointer("/metadata/uid").and_then(serde_json::Value::as_str).expect("a uid");
             text = text.replace(mark, uid);
         }
     }
@@ -27,12 +30,14 @@ async fn kubernetes_own_programs_get_what_they_ask() {
     let server = serve::standalone().await;
     apiserver::bootstrap::publish_authority(&server, "the authority").await.expect("published");
     let (mut user, mut wrong, mut asked) = (None, Vec::new(), 0);
-    for line in
-        include_str!("components/requests.txt").lines().filter(|line| !line.is_empty() && !line.starts_with('#'))
+    for line in include_str!("components/requests.txt")
+        .lines()
+        .filter(|line| !line.is_empty() && !line.starts_with('#'))
     {
         if let Some(who) = line.strip_prefix("as ") {
             let names: Vec<&str> = who.split(' ').collect();
-            let groups: Vec<&str> = names[1..].iter().copied().chain(["system:authenticated"]).collect();
+            let groups: Vec<&str> =
+                names[1..].iter().copied().chain(["system:authenticated"]).collect();
             user = Some(UserInfo::new(names[0], &groups));
             continue;
         }
@@ -62,7 +67,10 @@ async fn kubernetes_own_programs_get_what_they_ask() {
         asked += 1;
         if response.code.as_u16().to_string() != code {
             let said = if method == "WATCH" { String::new() } else { said(response).await };
-            wrong.push(format!("{:?}: {method} {path}: not {code}: {said}", user.as_ref().map(|user| &user.name)));
+            wrong.push(format!(
+                "{:?}: {method} {path}: not {code}: {said}",
+                user.as_ref().map(|user| &user.name)
+            ));
         }
     }
     assert!(asked > 90, "the table was read");

@@ -11,7 +11,8 @@ fn every_input_that_is_kept_is_taken() {
     let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tools/fuzz/corpus");
     for (name, run) in targets::TARGETS {
         let folder = corpus.join(name);
-        let inputs = std::fs::read_dir(&folder).unwrap_or_else(|why| panic!("{}: {why}", folder.display()));
+        let inputs =
+            std::fs::read_dir(&folder).unwrap_or_else(|why| panic!("{}: {why}", folder.display()));
         let mut files: Vec<_> = inputs.map(|input| input.expect("a file").path()).collect();
         files.sort();
         assert!(!files.is_empty(), "{name} has nothing to begin with");

@@ -1,5 +1,5 @@
-//! Custom resources: validating and establishing definitions; pruning, defaulting, validating and selecting objects;
-//! multiple versions; name conflicts; deleting a definition.
+//! Custom resources: validating and establishing definitions; pruning, defaulting, validating and
+//! selecting objects; multiple versions; name conflicts; deleting a definition.
 
 use crate::serve::{Reply, ask, standalone};
 use apiserver::server::ApiServer;
@@ -12,24 +12,54 @@ const APPLY: &str = "Content-Type: application/apply-patch+yaml";
 
 fn version(name: &str, storage: bool, spec: Value) -> Value {
     let status = json!({"type": "object", "x-kubernetes-preserve-unknown-fields": true});
-    json!({"name": name, "served": true, "storage": storage, "schema": {"openAPIV3Schema": {"type": "object",
-        "properties": {"spec": spec, "status": status}}}})
+    json!({
+        "name": name, "served": true, "storage": storage,
+        "schema": {
+            "openAPIV3Schema": {"type": "object", "properties": {"spec": spec, "status": status}}
+        },
+    })
 }
 
 fn spec() -> Value {
-    json!({"type": "object", "properties": {
-        "masts": {"type": "integer", "minimum": 1, "default": 2},
-        "rig": {"type": "string", "enum": ["sloop", "ketch"]},
-        "built": {"type": "string", "format": "date-time"},
-        "hull": {"type": "object", "x-kubernetes-embedded-resource": true, "x-kubernetes-preserve-unknown-fields": true},
-        "sails": {"type": "array", "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["id"], "items": {"type": "object",
-            "required": ["id"], "properties": {"id": {"type": "string"}, "area": {"type": "integer", "maximum": 100}}}}}})
+    json!({
+        "type": "object",
+        "properties": {
+            "masts": {"type": "integer", "minimum": 1, "default": 2},
+            "rig": {"type": "string", "enum": ["sloop", "ketch"]},
+            "built": {"type": "string", "format": "date-time"},
+            "hull": {
+                "type": "object", "x-kubernetes-embedded-resource": true,
+                "x-kubernetes-preserve-unknown-fields": true,
+            },
+            "sails": {
+                "type": "array", "x-kubernetes-list-type": "map",
+                "x-kubernetes-list-map-keys": ["id"],
+                "items": {
+                    "type": "object",
+                    "required": ["id"],
+                    "properties": {
+                        "id": {"type": "string"},
+                        "area": {"type": "integer", "maximum": 100},
+                    },
+                },
+            },
+        },
+    })
 }
 
 fn definition(versions: Vec<Value>) -> Value {
-    json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", "metadata": {"name": "boats.rutter.dev"},
-        "spec": {"group": "rutter.dev", "scope": "Namespaced", "versions": versions,
-            "names": {"plural": "boats", "kind": "Boat", "shortNames": ["bt"], "categories": ["fleet"]}}})
+    json!({
+        "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+        "metadata": {"name": "boats.rutter.dev"},
+        "spec": {
+            "group": "rutter.dev", "scope": "Namespaced", "versions": versions,
+            "names": {
+                "plural": "boats", "kind": "Boat",
+                "shortNames": ["bt"],
+                "categories": ["fleet"],
+            },
+        },
+    })
 }
 
 async fn post(server: &ApiServer, path: &str, body: &Value) -> Reply {
@@ -60,7 +90,9 @@ async fn get(server: &ApiServer, path: &str) -> Value {
 
 fn condition(definition: &Value, kind: &str) -> String {
     let list = definition["status"]["conditions"].as_array().into_iter().flatten();
-    let found = list.filter(|one| one["type"] == kind).map(|one| format!("{} {}", one["status"], one["reason"]));
+    let found = list
+        .filter(|one| one["type"] == kind)
+        .map(|one| format!("{} {}", one["status"], one["reason"]));
     found.collect::<String>().replace('"', "")
 }
 
@@ -89,11 +121,13 @@ async fn invalid_definitions_are_rejected() {
     let rows: [(Spoil, &str); 14] = [
         (
             |d| d["metadata"]["name"] = "x.rutter.dev".into(),
-            "metadata.name: Invalid value: \"x.rutter.dev\": must be spec.names.plural+\".\"+spec.group",
+            "metadata.name: Invalid value: \"x.rutter.dev\": must be \
+             spec.names.plural+\".\"+spec.group",
         ),
         (
             |d| d["spec"]["scope"] = "World".into(),
-            "spec.scope: Unsupported value: \"World\": supported values: \"Cluster\", \"Namespaced\"",
+            "spec.scope: Unsupported value: \"World\": supported values: \"Cluster\", \
+             \"Namespaced\"",
         ),
         (
             |d| d["spec"]["versions"][0]["storage"] = false.into(),
@@ -116,11 +150,13 @@ async fn invalid_definitions_are_rejected() {
         ),
         (
             |d| d["spec"]["preserveUnknownFields"] = true.into(),
-            "cannot set to true, set x-kubernetes-preserve-unknown-fields to true in spec.versions[*].schema instead",
+            "cannot set to true, set x-kubernetes-preserve-unknown-fields to true in \
+             spec.versions[*].schema instead",
         ),
         (
             |d| d["spec"]["versions"][0]["deprecationWarning"] = "old".into(),
-            "spec.versions[0].deprecationWarning: Invalid value: \"old\": can only be set for deprecated versions",
+            "spec.versions[0].deprecationWarning: Invalid value: \"old\": can only be set for \
+             deprecated versions",
         ),
         (
             |d| {
@@ -134,17 +170,27 @@ async fn invalid_definitions_are_rejected() {
                 d["spec"]["versions"][0]["additionalPrinterColumns"] =
                     json!([{"name": "a", "type": "colour", "jsonPath": ".a"}])
             },
-            "additionalPrinterColumns[0].type: Invalid value: \"colour\": must be one of boolean,date,integer,number,string",
+            "additionalPrinterColumns[0].type: Invalid value: \"colour\": must be one of \
+             boolean,date,integer,number,string",
         ),
-        (|d| d["spec"]["versions"][0]["selectableFields"] = json!([{"jsonPath": ".spec.none"}]), "is an invalid path"),
+        (
+            |d| d["spec"]["versions"][0]["selectableFields"] = json!([{"jsonPath": ".spec.none"}]),
+            "is an invalid path",
+        ),
         (
             |d| d["spec"]["conversion"] = json!({"strategy": "Webhook"}),
-            "spec.conversion.webhookClientConfig: Required value: required when strategy is set to Webhook",
+            "spec.conversion.webhookClientConfig: Required value: required when strategy is set to \
+             Webhook",
         ),
         (
             |d| {
-                d["spec"]["conversion"] = json!({"strategy": "Webhook", "webhook": {"conversionReviewVersions": ["v1"],
-            "clientConfig": {"url": "https://a.example/c"}}})
+                d["spec"]["conversion"] = json!({
+                    "strategy": "Webhook",
+                    "webhook": {
+                        "conversionReviewVersions": ["v1"],
+                        "clientConfig": {"url": "https://a.example/c"},
+                    },
+                })
             },
             "spec.conversion.strategy: Forbidden: conversion by webhook is not supported",
         ),
@@ -153,7 +199,8 @@ async fn invalid_definitions_are_rejected() {
                 d["metadata"]["name"] = "boats.a.k8s.io".into();
                 d["spec"]["group"] = "a.k8s.io".into();
             },
-            "metadata.annotations[api-approved.kubernetes.io]: Required value: protected groups must have approval annotation",
+            "metadata.annotations[api-approved.kubernetes.io]: Required value: protected groups \
+             must have approval annotation",
         ),
     ];
     for (spoil, want) in rows {
@@ -165,18 +212,24 @@ async fn invalid_definitions_are_rejected() {
         assert!(message.contains(want), "{want}\n{message}");
     }
     let mut approved = sound();
-    approved["metadata"] =
-        json!({"name": "boats.a.k8s.io", "annotations": {"api-approved.kubernetes.io": "unapproved, a test"}});
+    approved["metadata"] = json!({
+        "name": "boats.a.k8s.io",
+        "annotations": {"api-approved.kubernetes.io": "unapproved, a test"},
+    });
     approved["spec"]["group"] = "a.k8s.io".into();
     let made = define(&server, &approved).await;
-    assert_eq!(condition(&made, "KubernetesAPIApprovalPolicyConformant"), "False UnapprovedAnnotation");
+    assert_eq!(
+        condition(&made, "KubernetesAPIApprovalPolicyConformant"),
+        "False UnapprovedAnnotation"
+    );
 }
 
 #[tokio::test]
 async fn stored_versions_stay_until_they_are_taken_off() {
     let server = boats().await;
     let path = format!("{DEFINITIONS}/boats.rutter.dev");
-    let both = json!({"spec": {"versions": [version("v1", false, spec()), version("v2", true, spec())]}});
+    let both =
+        json!({"spec": {"versions": [version("v1", false, spec()), version("v2", true, spec())]}});
     let changed = ask(&server, "PATCH", &path, &[MERGE], both.to_string()).await;
     assert_eq!(changed.json()["status"]["storedVersions"], json!(["v1", "v2"]), "{}", changed.body);
     let only = json!({"spec": {"versions": [version("v2", true, spec())]}}).to_string();
@@ -184,7 +237,8 @@ async fn stored_versions_stay_until_they_are_taken_off() {
     assert_eq!(refused.code, 422);
     assert!(
         refused.body.contains(
-            "status.storedVersions[0]: Invalid value: \\\"v1\\\": missing from spec.versions; v1 was previously"
+            "status.storedVersions[0]: Invalid value: \\\"v1\\\": missing from spec.versions; v1 \
+             was previously"
         ),
         "{}",
         refused.body
@@ -195,7 +249,11 @@ async fn stored_versions_stay_until_they_are_taken_off() {
     assert_eq!(changed.code, 200, "{}", changed.body);
     assert_eq!(ask(&server, "GET", BOATS, &[], "").await.code, 404, "v1 is served no more");
     let scope = ask(&server, "PATCH", &path, &[MERGE], r#"{"spec": {"scope": "Cluster"}}"#).await;
-    assert!(scope.body.contains("spec.scope: Invalid value: \\\"Cluster\\\": field is immutable"), "{}", scope.body);
+    assert!(
+        scope.body.contains("spec.scope: Invalid value: \\\"Cluster\\\": field is immutable"),
+        "{}",
+        scope.body
+    );
 }
 
 #[tokio::test]
@@ -205,21 +263,37 @@ async fn objects_are_pruned_defaulted_and_judged() {
     assert_eq!(made.code, 201, "{}", made.body);
     assert_eq!(made.json()["spec"], json!({"masts": 2, "rig": "ketch"}));
     for (spec, want) in [
-        (json!({"rig": "brig"}), "spec.rig: Unsupported value: \"brig\": supported values: \"sloop\", \"ketch\""),
-        (json!({"masts": 0}), "spec.masts: Invalid value: 0: spec.masts in body should be greater than or equal to 1"),
+        (
+            json!({"rig": "brig"}),
+            "spec.rig: Unsupported value: \"brig\": supported values: \"sloop\", \"ketch\"",
+        ),
+        (
+            json!({"masts": 0}),
+            "spec.masts: Invalid value: 0: spec.masts in body should be greater than or equal to 1",
+        ),
         (
             json!({"masts": "two"}),
-            "spec.masts: Invalid value: \"string\": spec.masts in body must be of type integer: \"string\"",
+            "spec.masts: Invalid value: \"string\": spec.masts in body must be of type integer: \
+             \"string\"",
         ),
         (
             json!({"built": "now"}),
-            "spec.built: Invalid value: \"now\": spec.built in body must be of type date-time: \"now\"",
+            "spec.built: Invalid value: \"now\": spec.built in body must be of type date-time: \
+             \"now\"",
         ),
         (json!({"sails": [{"area": 1}]}), "spec.sails[0].id: Required value"),
-        (json!({"sails": [{"id": "a"}, {"id": "a"}]}), "spec.sails[1]: Duplicate value: {\"id\":\"a\"}"),
-        (json!({"hull": {"kind": "Hull"}}), "spec.hull.apiVersion: Required value: must not be empty"),
         (
-            json!({"hull": {"apiVersion": "v1", "kind": "Hull", "metadata": {"labels": {"a b": "c"}}}}),
+            json!({"sails": [{"id": "a"}, {"id": "a"}]}),
+            "spec.sails[1]: Duplicate value: {\"id\":\"a\"}",
+        ),
+        (
+            json!({"hull": {"kind": "Hull"}}),
+            "spec.hull.apiVersion: Required value: must not be empty",
+        ),
+        (
+            json!({
+                "hull": {"apiVersion": "v1", "kind": "Hull", "metadata": {"labels": {"a b": "c"}}}
+            }),
             "spec.hull.metadata.labels: Invalid value",
         ),
     ] {
@@ -248,7 +322,12 @@ async fn unknown_and_duplicate_fields_are_reported() {
         assert!(returned.body.contains(part), "{part}: {}", returned.body);
     }
     let warned = ask(&server, "POST", BOATS, &[], body).await;
-    assert_eq!((warned.code, warned.headers.get_all("warning").iter().count()), (201, 4), "{:?}", warned.headers);
+    assert_eq!(
+        (warned.code, warned.headers.get_all("warning").iter().count()),
+        (201, 4),
+        "{:?}",
+        warned.headers
+    );
     assert_eq!(warned.json()["spec"]["hull"]["metadata"], json!({}));
     // Server-side apply rejects them with another message.
     let applied = |body: &'static str| {
@@ -258,23 +337,45 @@ async fn unknown_and_duplicate_fields_are_reported() {
     };
     let head = "\napiVersion: rutter.dev/v1\nkind: Boat\nmetadata:\n  name: b\n";
     assert_eq!(head.lines().count(), 5);
-    let returned = applied("\napiVersion: rutter.dev/v1\nkind: Boat\nmetadata:\n  name: b\nodd: 1\n").await;
-    let want =
-        "failed to create typed patch object (default/b; rutter.dev/v1, Kind=Boat): .odd: field not declared in schema";
-    assert_eq!((returned.code, returned.json()["message"].as_str()), (500, Some(want)), "{}", returned.body);
-    let returned = applied("\napiVersion: rutter.dev/v1\nkind: Boat\nmetadata:\n  name: b\n  odd: 1\n").await;
-    assert!(returned.body.contains(".metadata.odd: field not declared in schema"), "{}", returned.body);
     let returned =
-        applied("\napiVersion: rutter.dev/v1\nkind: Boat\nmetadata:\n  name: b\nspec:\n  masts: 1\n  masts: 2\n").await;
+        applied("\napiVersion: rutter.dev/v1\nkind: Boat\nmetadata:\n  name: b\nodd: 1\n").await;
+    let want = "failed to create typed patch object (default/b; rutter.dev/v1, Kind=Boat): .odd: \
+        field not declared in schema";
+    assert_eq!(
+        (returned.code, returned.json()["message"].as_str()),
+        (500, Some(want)),
+        "{}",
+        returned.body
+    );
+    let returned =
+        applied("\napiVersion: rutter.dev/v1\nkind: Boat\nmetadata:\n  name: b\n  odd: 1\n").await;
+    assert!(
+        returned.body.contains(".metadata.odd: field not declared in schema"),
+        "{}",
+        returned.body
+    );
+    let returned = applied(
+        "\napiVersion: rutter.dev/v1\nkind: Boat\nmetadata:\n  name: b\nspec:\n  masts: \
+            1\n  masts: 2\n",
+    )
+    .await;
     assert_eq!(returned.code, 400);
-    assert!(returned.body.contains(r#"line 8: key \"masts\" already set in map"#), "{}", returned.body);
+    assert!(
+        returned.body.contains(r#"line 8: key \"masts\" already set in map"#),
+        "{}",
+        returned.body
+    );
 }
 
 #[tokio::test]
 async fn validation_ratchets_unchanged_fields() {
     let server = boats().await;
-    let made =
-        post(&server, BOATS, &boat("a", &json!({"sails": [{"id": "m", "area": 90}, {"id": "j", "area": 10}]}))).await;
+    let made = post(
+        &server,
+        BOATS,
+        &boat("a", &json!({"sails": [{"id": "m", "area": 90}, {"id": "j", "area": 10}]})),
+    )
+    .await;
     assert_eq!(made.code, 201, "{}", made.body);
     let mut tighter = spec();
     tighter["properties"]["sails"]["items"]["properties"]["area"]["maximum"] = 50.into();
@@ -288,20 +389,30 @@ async fn validation_ratchets_unchanged_fields() {
     assert_eq!(get(&server, BOATS).await["items"][0]["spec"]["crew"], 3);
     let watched = ask(&server, "GET", &format!("{BOATS}?watch=1&timeoutSeconds=1"), &[], "").await;
     assert!(watched.body.contains("\"crew\":3"), "{}", watched.body);
-    let moved = json!({"spec": {"sails": [{"id": "j", "area": 20}, {"id": "m", "area": 90}]}}).to_string();
+    let moved =
+        json!({"spec": {"sails": [{"id": "j", "area": 20}, {"id": "m", "area": 90}]}}).to_string();
     let moved = ask(&server, "PATCH", &one, &[MERGE], moved).await;
     assert_eq!(moved.code, 200, "{}", moved.body);
     let worse = json!({"spec": {"sails": [{"id": "m", "area": 91}]}}).to_string();
     let worse = ask(&server, "PATCH", &one, &[MERGE], worse).await;
-    assert!(worse.body.contains("spec.sails[0].area in body should be less than or equal to 50"), "{}", worse.body);
+    assert!(
+        worse.body.contains("spec.sails[0].area in body should be less than or equal to 50"),
+        "{}",
+        worse.body
+    );
 }
 
 #[tokio::test]
 async fn a_kind_has_its_subresources_and_columns() {
     let server = standalone().await;
     let mut one = version("v1", true, spec());
-    one["subresources"] = json!({"status": {}, "scale": {"specReplicasPath": ".spec.masts", "statusReplicasPath": ".status.masts",
-        "labelSelectorPath": ".status.selector"}});
+    one["subresources"] = json!({
+        "status": {},
+        "scale": {
+            "specReplicasPath": ".spec.masts", "statusReplicasPath": ".status.masts",
+            "labelSelectorPath": ".status.selector",
+        },
+    });
     one["additionalPrinterColumns"] =
         json!([{"name": "Masts", "type": "integer", "jsonPath": ".spec.masts", "priority": 1}]);
     one["selectableFields"] = json!([{"jsonPath": ".spec.rig"}]);
@@ -311,34 +422,56 @@ async fn a_kind_has_its_subresources_and_columns() {
     let made = post(&server, BOATS, &body).await.json();
     assert_eq!((&made["status"], &made["metadata"]["generation"]), (&Value::Null, &json!(1)));
     let path = format!("{BOATS}/a");
-    let patch = json!({"status": {"masts": 1, "selector": "a=b"}, "spec": {"rig": "ketch"}}).to_string();
-    let done = ask(&server, "PATCH", &format!("{path}/status"), &[MERGE], patch.clone()).await.json();
-    assert_eq!((&done["spec"]["rig"], &done["metadata"]["generation"]), (&json!("sloop"), &json!(1)));
+    let patch =
+        json!({"status": {"masts": 1, "selector": "a=b"}, "spec": {"rig": "ketch"}}).to_string();
     let done =
-        ask(&server, "PATCH", &path, &[MERGE], r#"{"status": {"masts": 5}, "metadata": {"labels": {"a": "b"}}}"#)
-            .await
-            .json();
+        ask(&server, "PATCH", &format!("{path}/status"), &[MERGE], patch.clone()).await.json();
+    assert_eq!(
+        (&done["spec"]["rig"], &done["metadata"]["generation"]),
+        (&json!("sloop"), &json!(1))
+    );
+    let done = ask(
+        &server,
+        "PATCH",
+        &path,
+        &[MERGE],
+        r#"{"status": {"masts": 5}, "metadata": {"labels": {"a": "b"}}}"#,
+    )
+    .await
+    .json();
     assert_eq!((&done["status"]["masts"], &done["metadata"]["generation"]), (&json!(1), &json!(1)));
     let scale = get(&server, &format!("{path}/scale")).await;
     assert_eq!(
         (&scale["spec"], &scale["status"]),
         (&json!({"replicas": 2}), &json!({"replicas": 1, "selector": "a=b"}))
     );
-    let scaled = ask(&server, "PATCH", &format!("{path}/scale"), &[MERGE], r#"{"spec": {"replicas": 4}}"#).await;
+    let scaled =
+        ask(&server, "PATCH", &format!("{path}/scale"), &[MERGE], r#"{"spec": {"replicas": 4}}"#)
+            .await;
     assert_eq!(scaled.json()["spec"]["replicas"], 4, "{}", scaled.body);
     let now = get(&server, &path).await;
     assert_eq!((&now["spec"]["masts"], &now["metadata"]["generation"]), (&json!(4), &json!(2)));
     post(&server, BOATS, &boat("b", &json!({"rig": "ketch"}))).await;
     let found = get(&server, &format!("{BOATS}?fieldSelector=spec.rig%3Dketch")).await;
     assert_eq!(found["items"].as_array().map(Vec::len), Some(1));
-    assert_eq!(ask(&server, "GET", &format!("{BOATS}?fieldSelector=spec.masts%3D2"), &[], "").await.code, 400);
-    let table = ask(&server, "GET", BOATS, &["Accept: application/json;as=Table;v=v1;g=meta.k8s.io"], "").await.json();
+    assert_eq!(
+        ask(&server, "GET", &format!("{BOATS}?fieldSelector=spec.masts%3D2"), &[], "").await.code,
+        400
+    );
+    let table =
+        ask(&server, "GET", BOATS, &["Accept: application/json;as=Table;v=v1;g=meta.k8s.io"], "")
+            .await
+            .json();
     assert_eq!(table["columnDefinitions"][1]["name"], "Masts");
-    assert_eq!((&table["columnDefinitions"][1]["priority"], &table["rows"][0]["cells"]), (&json!(1), &json!(["a", 4])));
+    assert_eq!(
+        (&table["columnDefinitions"][1]["priority"], &table["rows"][0]["cells"]),
+        (&json!(1), &json!(["a", 4]))
+    );
     let strategic = ["Content-Type: application/strategic-merge-patch+json"];
     let refused = ask(&server, "PATCH", &path, &strategic, "{}").await;
     let want = "the body of the request was in an unknown format - accepted media types include: \
-                application/json-patch+json, application/merge-patch+json, application/apply-patch+yaml";
+                application/json-patch+json, application/merge-patch+json, \
+                application/apply-patch+yaml";
     assert_eq!((refused.code, refused.json()["message"].as_str()), (415, Some(want)));
 }
 
@@ -353,13 +486,27 @@ async fn versions_stand_side_by_side() {
     let made = post(&server, BOATS, &boat("a", &json!({"masts": 1}))).await.json();
     let seen = ask(&server, "GET", &format!("{beta}/a"), &[], "").await;
     let warning = seen.headers.get("warning").and_then(|value| value.to_str().ok());
-    assert_eq!(warning, Some("299 - \"rutter.dev/v1beta1 Boat is deprecated; use rutter.dev/v1 Boat\""));
+    assert_eq!(
+        warning,
+        Some("299 - \"rutter.dev/v1beta1 Boat is deprecated; use rutter.dev/v1 Boat\"")
+    );
     assert_eq!(seen.json()["apiVersion"], "rutter.dev/v1beta1");
     assert_eq!(seen.json()["metadata"]["uid"], made["metadata"]["uid"]);
-    let changed =
-        ask(&server, "PATCH", &format!("{beta}/a?fieldManager=m"), &[MERGE], r#"{"spec": {"masts": 3}}"#).await.json();
-    let managers: Vec<&Value> =
-        changed["metadata"]["managedFields"].as_array().into_iter().flatten().map(|one| &one["apiVersion"]).collect();
+    let changed = ask(
+        &server,
+        "PATCH",
+        &format!("{beta}/a?fieldManager=m"),
+        &[MERGE],
+        r#"{"spec": {"masts": 3}}"#,
+    )
+    .await
+    .json();
+    let managers: Vec<&Value> = changed["metadata"]["managedFields"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .map(|one| &one["apiVersion"])
+        .collect();
     assert!(managers.contains(&&json!("rutter.dev/v1beta1")), "{managers:?}");
     assert_eq!(get(&server, &format!("{BOATS}/a")).await["spec"]["masts"], 3);
 }
@@ -375,7 +522,10 @@ async fn names_are_given_once() {
     assert_eq!(condition(&made, "Established"), "False NotAccepted");
     assert_eq!(ask(&server, "GET", "/apis/rutter.dev/v1/ships", &[], "").await.code, 404);
     let path = format!("{DEFINITIONS}/ships.rutter.dev");
-    let solved = ask(&server, "PATCH", &path, &[MERGE], r#"{"spec": {"names": {"shortNames": ["sh"]}}}"#).await.json();
+    let solved =
+        ask(&server, "PATCH", &path, &[MERGE], r#"{"spec": {"names": {"shortNames": ["sh"]}}}"#)
+            .await
+            .json();
     assert_eq!(condition(&solved, "Established"), "True InitialNamesAccepted");
     assert_eq!(ask(&server, "GET", "/apis/rutter.dev/v1/ships", &[], "").await.code, 200);
 }
@@ -386,15 +536,23 @@ async fn many_kinds_are_created_and_deleted() {
     for number in 0..70 {
         let mut one = definition(vec![version("v1", true, spec())]);
         one["metadata"]["name"] = format!("b{number}s.rutter.dev").into();
-        one["spec"]["names"] = json!({"plural": format!("b{number}s"), "kind": format!("B{number}")});
+        one["spec"]["names"] =
+            json!({"plural": format!("b{number}s"), "kind": format!("B{number}")});
         define(&server, &one).await;
     }
-    assert_eq!(get(&server, "/apis/rutter.dev/v1").await["resources"].as_array().map(Vec::len), Some(70));
+    assert_eq!(
+        get(&server, "/apis/rutter.dev/v1").await["resources"].as_array().map(Vec::len),
+        Some(70)
+    );
     let path = format!("{DEFINITIONS}/b0s.rutter.dev");
     let going = ask(&server, "DELETE", &path, &[], "").await.json();
     assert_eq!(condition(&going, "Terminating"), "True InstanceDeletionInProgress");
-    let refused =
-        post(&server, "/apis/rutter.dev/v1/namespaces/default/b0s", &json!({"metadata": {"name": "x"}})).await;
+    let refused = post(
+        &server,
+        "/apis/rutter.dev/v1/namespaces/default/b0s",
+        &json!({"metadata": {"name": "x"}}),
+    )
+    .await;
     assert_eq!(refused.code, 405, "{}", refused.body);
     // No controller runs here, so the test removes the finalizer.
     for number in 0..70 {
@@ -420,7 +578,8 @@ async fn unevaluated_rules_are_stored_with_a_warning() {
     ruled["schema"]["openAPIV3Schema"]["x-kubernetes-validations"] = json!([{"rule": "true"}]);
     let made = post(&server, DEFINITIONS, &definition(vec![ruled])).await;
     assert_eq!(made.code, 201, "{}", made.body);
-    let warning = made.headers.get("warning").and_then(|text| text.to_str().ok()).unwrap_or_default();
+    let warning =
+        made.headers.get("warning").and_then(|text| text.to_str().ok()).unwrap_or_default();
     assert!(warning.contains("not evaluated by this server yet"), "{warning}");
     assert!(made.body.contains("x-kubernetes-validations"), "they are kept");
 }

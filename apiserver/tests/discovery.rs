@@ -1,4 +1,5 @@
-//! Legacy and aggregated discovery, compared with Kubernetes' resource table; and the OpenAPI endpoints.
+//! Legacy and aggregated discovery, compared with Kubernetes' resource table; and the OpenAPI
+//! endpoints.
 
 use crate::serve;
 use crate::serve::{ask, ask_as, standalone};
@@ -11,12 +12,17 @@ const VERBS: &str = "create,delete,deletecollection,get,list,patch,update,watch"
 /// The expected legacy discovery entry of each resource and subresource, by group version and name.
 fn expected_resources() -> BTreeMap<(String, String), Value> {
     let (mut found, mut at) = (BTreeMap::new(), (String::new(), String::new(), false));
-    let list = |text: &str| Value::from(text.split(',').filter(|word| *word != "-").collect::<Vec<_>>());
-    for line in include_str!("discovery/resources.txt").lines().filter(|line| !line.starts_with('#')) {
+    let list =
+        |text: &str| Value::from(text.split(',').filter(|word| *word != "-").collect::<Vec<_>>());
+    for line in
+        include_str!("discovery/resources.txt").lines().filter(|line| !line.starts_with('#'))
+    {
         let words: Vec<&str> = line.split_whitespace().collect();
         if line.starts_with(' ') {
-            let mut entry = json!({"name": format!("{}/{}", at.1, words[0]), "singularName": "", "namespaced": at.2,
-                "kind": words[2], "verbs": list(words[3])});
+            let mut entry = json!({
+                "name": format!("{}/{}", at.1, words[0]), "singularName": "", "namespaced": at.2,
+                "kind": words[2], "verbs": list(words[3]),
+            });
             if words[1] != at.0 {
                 let (group, version) = words[1].split_once('/').unwrap_or(("", words[1]));
                 entry["group"] = group.into();
@@ -27,7 +33,10 @@ fn expected_resources() -> BTreeMap<(String, String), Value> {
         }
         at = (words[0].to_owned(), words[1].to_owned(), words[4] == "Namespaced");
         let verbs = if words[5] == "*" { VERBS } else { words[5] };
-        let mut entry = json!({"name": words[1], "singularName": words[3], "namespaced": at.2, "kind": words[2], "verbs": list(verbs)});
+        let mut entry = json!({
+            "name": words[1], "singularName": words[3], "namespaced": at.2, "kind": words[2],
+            "verbs": list(verbs),
+        });
         for (member, text) in [("shortNames", words[6]), ("categories", words[7])] {
             if text != "-" {
                 entry[member] = list(text);
@@ -66,18 +75,31 @@ async fn legacy_discovery_says_what_kubernetes_says() {
     for version in versions {
         let root = if version.contains('/') { "/apis" } else { "/api" };
         let returned = get(&server, &format!("{root}/{version}"), "application/json").await.json();
-        assert_eq!((&returned["kind"], &returned["groupVersion"]), (&json!("APIResourceList"), &json!(version)));
-        let names: Vec<&str> = list(&returned["resources"]).iter().filter_map(|entry| entry["name"].as_str()).collect();
+        assert_eq!(
+            (&returned["kind"], &returned["groupVersion"]),
+            (&json!("APIResourceList"), &json!(version))
+        );
+        let names: Vec<&str> = list(&returned["resources"])
+            .iter()
+            .filter_map(|entry| entry["name"].as_str())
+            .collect();
         assert!(names.is_sorted(), "{names:?}");
-        let ours: BTreeMap<&str, &Value> =
-            list(&returned["resources"]).iter().zip(names).map(|(entry, name)| (name, entry)).collect();
+        let ours: BTreeMap<&str, &Value> = list(&returned["resources"])
+            .iter()
+            .zip(names)
+            .map(|(entry, name)| (name, entry))
+            .collect();
         let theirs = wanted.iter().filter(|((known, _), _)| known == version);
         for ((_, name), entry) in theirs.clone() {
-            let mut here = (*ours.get(&**name).unwrap_or_else(|| panic!("{version} {name} is missing"))).clone();
+            let mut here =
+                (*ours.get(&**name).unwrap_or_else(|| panic!("{version} {name} is missing")))
+                    .clone();
             let hash = here.as_object_mut().and_then(|here| here.remove("storageVersionHash"));
             let stored = list(&entry["verbs"]).len() >= 7 && !name.contains('/');
             assert_eq!(hash.is_some(), stored, "{version} {name}: {hash:?}");
-            if let Some((.., known)) = HASHES.iter().find(|(of, named, _)| *of == version && *named == name) {
+            if let Some((.., known)) =
+                HASHES.iter().find(|(of, named, _)| *of == version && *named == name)
+            {
                 assert_eq!(hash, Some(json!(known)), "{version} {name}");
             }
             assert_eq!(&here, entry, "{version}");
@@ -90,8 +112,9 @@ async fn legacy_discovery_says_what_kubernetes_says() {
 async fn aggregated_discovery_says_the_same() {
     let server = standalone().await;
     for form in ["v2", "v2beta1"] {
-        let accept =
-            format!("application/json;g=apidiscovery.k8s.io;v={form};as=APIGroupDiscoveryList,application/json");
+        let accept = format!(
+            "application/json;g=apidiscovery.k8s.io;v={form};as=APIGroupDiscoveryList,application/json"
+        );
         let mut returned = BTreeMap::new();
         let mut groups = Vec::new();
         for path in ["/api", "/apis"] {
@@ -99,8 +122,14 @@ async fn aggregated_discovery_says_the_same() {
             assert_eq!(reply.headers["cache-control"], "public");
             assert_eq!(reply.headers["vary"], "Accept");
             let tag = reply.headers["etag"].to_str().expect("text").to_owned();
-            let again =
-                ask(&server, "GET", path, &[&format!("Accept: {accept}"), &format!("If-None-Match: {tag}")], "").await;
+            let again = ask(
+                &server,
+                "GET",
+                path,
+                &[&format!("Accept: {accept}"), &format!("If-None-Match: {tag}")],
+                "",
+            )
+            .await;
             assert_eq!((again.code, again.body.len()), (304, 0));
             let value = reply.json();
             assert_eq!(value["apiVersion"], format!("apidiscovery.k8s.io/{form}"));
@@ -110,10 +139,17 @@ async fn aggregated_discovery_says_the_same() {
                 for version in list(&group["versions"]) {
                     assert_eq!(version["freshness"], "Current");
                     let number = version["version"].as_str().expect("a version");
-                    let version_of = if name.is_empty() { number.to_owned() } else { format!("{name}/{number}") };
+                    let version_of = if name.is_empty() {
+                        number.to_owned()
+                    } else {
+                        format!("{name}/{number}")
+                    };
                     for entry in list(&version["resources"]) {
                         returned.insert(
-                            (version_of.clone(), entry["resource"].as_str().expect("a name").to_owned()),
+                            (
+                                version_of.clone(),
+                                entry["resource"].as_str().expect("a name").to_owned(),
+                            ),
                             entry.clone(),
                         );
                     }
@@ -123,12 +159,18 @@ async fn aggregated_discovery_says_the_same() {
         assert_eq!(groups[..4], ["", "apiregistration.k8s.io", "apps", "events.k8s.io"]);
         for ((version, name), entry) in expected_resources() {
             let plural = name.split('/').next().unwrap_or_default().to_owned();
-            let here =
-                returned.get(&(version.clone(), plural)).unwrap_or_else(|| panic!("{version} {name} is missing"));
-            let kind = json!({"group": entry.get("group").unwrap_or(&json!("")), "version": entry.get("version").unwrap_or(&json!("")), "kind": entry["kind"]});
+            let here = returned
+                .get(&(version.clone(), plural))
+                .unwrap_or_else(|| panic!("{version} {name} is missing"));
+            let kind = json!({
+                "group": entry.get("group").unwrap_or(&json!("")),
+                "version": entry.get("version").unwrap_or(&json!("")), "kind": entry["kind"],
+            });
             if let Some((_, below)) = name.split_once('/') {
-                let sub =
-                    list(&here["subresources"]).iter().find(|sub| sub["subresource"] == below).expect("a subresource");
+                let sub = list(&here["subresources"])
+                    .iter()
+                    .find(|sub| sub["subresource"] == below)
+                    .expect("a subresource");
                 assert_eq!(
                     sub,
                     &json!({"subresource": below, "responseKind": kind, "verbs": entry["verbs"]}),
@@ -149,16 +191,56 @@ async fn aggregated_discovery_says_the_same() {
 }
 
 fn definition(property: &str) -> String {
-    let schema = json!({"type": "object", "properties": {"spec": {"type": "object", "required": ["n", "m"], "properties": {
-        property: {"type": "string", "nullable": true}, "n": {"type": "integer", "minimum": 1.0}, "m": {"type": "string", "nullable": true},
-        "any": {"type": "object", "x-kubernetes-preserve-unknown-fields": true, "properties": {"a": {"type": "string"}}},
-        "list": {"type": "array", "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["k"],
-            "items": {"type": "object", "required": ["k"], "properties": {"k": {"type": "string", "enum": ["a", "b"], "default": "a"}}}},
-        "port": {"x-kubernetes-int-or-string": true, "anyOf": [{"type": "integer"}, {"type": "string"}]},
-        "pod": {"type": "object", "x-kubernetes-embedded-resource": true, "x-kubernetes-preserve-unknown-fields": true}}}}});
-    json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", "metadata": {"name": "widgets.example.com"},
-        "spec": {"group": "example.com", "scope": "Namespaced", "names": {"plural": "widgets", "kind": "Widget"},
-        "versions": [{"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": schema}, "subresources": {"status": {}}}]}})
+    let schema = json!({
+        "type": "object",
+        "properties": {
+            "spec": {
+                "type": "object",
+                "required": ["n", "m"],
+                "properties": {
+                    property: {"type": "string", "nullable": true},
+                    "n": {"type": "integer", "minimum": 1.0},
+                    "m": {"type": "string", "nullable": true},
+                    "any": {
+                        "type": "object", "x-kubernetes-preserve-unknown-fields": true,
+                        "properties": {"a": {"type": "string"}},
+                    },
+                    "list": {
+                        "type": "array", "x-kubernetes-list-type": "map",
+                        "x-kubernetes-list-map-keys": ["k"],
+                        "items": {
+                            "type": "object",
+                            "required": ["k"],
+                            "properties": {
+                                "k": {"type": "string", "enum": ["a", "b"], "default": "a"}
+                            },
+                        },
+                    },
+                    "port": {
+                        "x-kubernetes-int-or-string": true,
+                        "anyOf": [{"type": "integer"}, {"type": "string"}],
+                    },
+                    "pod": {
+                        "type": "object", "x-kubernetes-embedded-resource": true,
+                        "x-kubernetes-preserve-unknown-fields": true,
+                    },
+                },
+            }
+        },
+    });
+    json!({
+        "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+        "metadata": {"name": "widgets.example.com"},
+        "spec": {
+            "group": "example.com", "scope": "Namespaced",
+            "names": {"plural": "widgets", "kind": "Widget"},
+            "versions": [{
+                "name": "v1", "served": true, "storage": true,
+                "schema": {"openAPIV3Schema": schema},
+                "subresources": {"status": {}},
+            }],
+        },
+    })
     .to_string()
 }
 
@@ -173,7 +255,10 @@ async fn openapi_v2_has_custom_kinds_as_long_as_they_are_there() {
     assert_eq!((before.code, same.code), (200, 304));
     assert_eq!(ask(&server, "POST", DEFINITIONS, &[], definition("p")).await.code, 201);
     let after = ask(&server, "GET", "/openapi/v2", &[&format!("If-None-Match: {tag}")], "").await;
-    assert_eq!((after.code, &after.headers["content-type"]), (200, &"application/json".parse().expect("a value")));
+    assert_eq!(
+        (after.code, &after.headers["content-type"]),
+        (200, &"application/json".parse().expect("a value"))
+    );
     let after = after.json();
     let widget = &after["definitions"]["com.example.v1.Widget"];
     assert_eq!(
@@ -194,7 +279,8 @@ async fn openapi_v2_has_custom_kinds_as_long_as_they_are_there() {
         spec["properties"]["list"]["items"]["properties"]["k"],
         json!({"type": "string", "enum": ["a", "b"], "default": "a"})
     );
-    let path = &after["paths"]["/apis/example.com/v1/namespaces/{namespace}/widgets/{name}"]["patch"];
+    let path =
+        &after["paths"]["/apis/example.com/v1/namespaces/{namespace}/widgets/{name}"]["patch"];
     assert_eq!(path["operationId"], "patchExampleComV1NamespacedWidget");
     assert!(!list(&path["consumes"]).contains(&json!("application/strategic-merge-patch+json")));
     let merge = ["Content-Type: application/merge-patch+json"];
@@ -214,9 +300,13 @@ async fn openapi_v2_has_custom_kinds_as_long_as_they_are_there() {
 async fn openapi_v3_is_kept_by_its_hash() {
     let server = standalone().await;
     let index = get(&server, "/openapi/v3", "application/json").await.json();
-    let url = index["paths"]["apis/apps/v1"]["serverRelativeURL"].as_str().expect("served").to_owned();
+    let url =
+        index["paths"]["apis/apps/v1"]["serverRelativeURL"].as_str().expect("served").to_owned();
     let reply = get(&server, &url, "application/json").await;
-    assert_eq!((reply.code, &reply.headers["cache-control"]), (200, &"public, immutable".parse().expect("a value")));
+    assert_eq!(
+        (reply.code, &reply.headers["cache-control"]),
+        (200, &"public, immutable".parse().expect("a value"))
+    );
     assert!(reply.headers["expires"].to_str().expect("text").ends_with("GMT"));
     let tag = reply.headers["etag"].to_str().expect("text").trim_matches('"').to_owned();
     assert!(url.ends_with(&tag), "{url} {tag}");
@@ -229,13 +319,20 @@ async fn openapi_v3_is_kept_by_its_hash() {
     for form in ["spec.v3.v1.0", "spec.v3@v1.0"] {
         let protobuf = format!("application/com.github.proto-openapi.{form}+protobuf");
         assert_eq!(get(&server, "/openapi/v3/apis/apps/v1", &protobuf).await.code, 406);
-        let either = get(&server, "/openapi/v3/apis/apps/v1", &format!("{protobuf},application/json")).await;
-        assert_eq!((either.code, &either.headers["content-type"]), (200, &plain.headers["content-type"]));
+        let either =
+            get(&server, "/openapi/v3/apis/apps/v1", &format!("{protobuf},application/json")).await;
+        assert_eq!(
+            (either.code, &either.headers["content-type"]),
+            (200, &plain.headers["content-type"])
+        );
         assert_eq!(either.json()["openapi"], "3.0.0");
     }
     assert_eq!(ask(&server, "POST", DEFINITIONS, &[], definition("p")).await.code, 201);
     let index = get(&server, "/openapi/v3", "application/json").await.json();
-    let widgets = index["paths"]["apis/example.com/v1"]["serverRelativeURL"].as_str().expect("served").to_owned();
+    let widgets = index["paths"]["apis/example.com/v1"]["serverRelativeURL"]
+        .as_str()
+        .expect("served")
+        .to_owned();
     let document = get(&server, &widgets, "application/json").await.json();
     let spec = &document["components"]["schemas"]["com.example.v1.Widget"]["properties"]["spec"]["properties"];
     assert_eq!(spec["p"]["nullable"], true);
@@ -251,5 +348,8 @@ fn discovery_has_the_address_of_the_member() {
     let known = apiserver::discovery::core_versions("10.0.0.1:6443");
     let want = serde_json::json!([{"clientCIDR": "0.0.0.0/0", "serverAddress": "10.0.0.1:6443"}]);
     assert_eq!(known["serverAddressByClientCIDRs"], want);
-    assert_eq!(apiserver::discovery::core_versions("")["serverAddressByClientCIDRs"], serde_json::json!([]));
+    assert_eq!(
+        apiserver::discovery::core_versions("")["serverAddressByClientCIDRs"],
+        serde_json::json!([])
+    );
 }

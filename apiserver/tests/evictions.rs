@@ -10,7 +10,8 @@ const BUDGETS: &str = "/apis/policy/v1/namespaces/default/poddisruptionbudgets";
 
 async fn send(server: &ApiServer, method: &str, path: &str, body: Value) -> Reply {
     let kind = if method == "PATCH" { "merge-patch+json" } else { "json" };
-    ask(server, method, path, &[&format!("Content-Type: application/{kind}")], body.to_string()).await
+    ask(server, method, path, &[&format!("Content-Type: application/{kind}")], body.to_string())
+        .await
 }
 
 async fn get(server: &ApiServer, path: &str) -> Value {
@@ -23,7 +24,9 @@ async fn evict(server: &ApiServer, name: &str) -> Reply {
 
 async fn evict_with(server: &ApiServer, name: &str, options: Value) -> Reply {
     let meta = json!({"name": name, "namespace": "default"});
-    let body = json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": meta, "deleteOptions": options});
+    let body = json!({
+        "apiVersion": "policy/v1", "kind": "Eviction", "metadata": meta, "deleteOptions": options,
+    });
     send(server, "POST", &format!("{PODS}/{name}/eviction"), body).await
 }
 
@@ -47,18 +50,24 @@ async fn state(server: &ApiServer, name: &str, ready: bool) {
 
 /// Creates a budget with the status that its controller would write: healthy, desired, allowed.
 async fn budget(server: &ApiServer, spec: Value, counts: [i64; 3]) {
-    let mut body = json!({"metadata": {"name": "b"}, "spec": {"selector": {"matchLabels": {"app": "a"}}}});
+    let mut body =
+        json!({"metadata": {"name": "b"}, "spec": {"selector": {"matchLabels": {"app": "a"}}}});
     for (member, value) in spec.as_object().expect("members") {
         body["spec"][member] = value.clone();
     }
     let made = send(server, "POST", BUDGETS, body).await;
     assert_eq!(made.code, 201, "{}", made.body);
     let [healthy, desired, allowed] = counts;
-    let status = json!({"currentHealthy": healthy, "desiredHealthy": desired, "disruptionsAllowed": allowed,
+    let status = json!({
+        "currentHealthy": healthy, "desiredHealthy": desired, "disruptionsAllowed": allowed,
         "expectedPods": healthy, "observedGeneration": made.json()["metadata"]["generation"],
-        "conditions": [{"type": "DisruptionAllowed", "status": "True", "reason": "SufficientPods", "message": "",
-            "lastTransitionTime": "2026-01-01T00:00:00Z"}]});
-    let counted = send(server, "PATCH", &format!("{BUDGETS}/b/status"), json!({"status": status})).await;
+        "conditions": [{
+            "type": "DisruptionAllowed", "status": "True", "reason": "SufficientPods",
+            "message": "", "lastTransitionTime": "2026-01-01T00:00:00Z",
+        }],
+    });
+    let counted =
+        send(server, "PATCH", &format!("{BUDGETS}/b/status"), json!({"status": status})).await;
     assert_eq!(counted.code, 200, "{}", counted.body);
 }
 
@@ -74,23 +83,36 @@ async fn an_eviction_spends_and_ends_in_one_command() {
     assert_eq!(tried.code, 201, "{}", tried.body);
     assert_eq!(get(&server, &format!("{BUDGETS}/b")).await, before, "a dry run spends nothing");
     assert_eq!(evict(&server, "p").await.code, 201);
-    let (pod, spent) = (get(&server, &format!("{PODS}/p")).await, get(&server, &format!("{BUDGETS}/b")).await);
+    let (pod, spent) =
+        (get(&server, &format!("{PODS}/p")).await, get(&server, &format!("{BUDGETS}/b")).await);
     assert!(pod["metadata"]["deletionTimestamp"].is_string());
     let disrupted = &pod["status"]["conditions"][1];
     assert_eq!(
         (&disrupted["type"], &disrupted["status"], &disrupted["reason"], &disrupted["message"]),
-        (&json!("DisruptionTarget"), &json!("True"), &json!("EvictionByEvictionAPI"), &json!("Eviction API: evicting"))
+        (
+            &json!("DisruptionTarget"),
+            &json!("True"),
+            &json!("EvictionByEvictionAPI"),
+            &json!("Eviction API: evicting")
+        )
     );
     assert_eq!(disrupted["observedGeneration"], pod["metadata"]["generation"]);
     assert_eq!(spent["status"]["disruptionsAllowed"], 0);
     assert!(spent["status"]["disruptedPods"]["p"].is_string());
     assert_eq!(spent["status"]["conditions"][0]["reason"], "InsufficientPods");
     let revision = |object: &Value| -> u64 {
-        object["metadata"]["resourceVersion"].as_str().expect("a revision").parse().expect("a number")
+        object["metadata"]["resourceVersion"]
+            .as_str()
+            .expect("a revision")
+            .parse()
+            .expect("a number")
     };
     assert_eq!(revision(&pod) + 1, revision(&spent), "one command writes both");
     let second = evict(&server, "q").await;
-    assert_eq!((second.code, &second.json()["details"]["causes"][0]["reason"]), (429, &json!("DisruptionBudget")));
+    assert_eq!(
+        (second.code, &second.json()["details"]["causes"][0]["reason"]),
+        (429, &json!("DisruptionBudget"))
+    );
     let cause = second.json()["details"]["causes"][0]["message"].clone();
     assert_eq!(cause, "The disruption budget b needs 1 healthy pods and has 1 currently");
     assert_eq!(evict(&server, "p").await.code, 201, "what ends already costs nothing");
@@ -109,7 +131,8 @@ async fn of_many_evictions_at_once_as_many_are_granted_as_are_allowed() {
     assert_eq!(granted, 2, "{codes:?}");
     let pods = get(&server, PODS).await;
     let ending = pods["items"].as_array().expect("items");
-    let ending = ending.iter().filter(|pod| pod["metadata"]["deletionTimestamp"].is_string()).count();
+    let ending =
+        ending.iter().filter(|pod| pod["metadata"]["deletionTimestamp"].is_string()).count();
     assert_eq!(ending, 2);
 }
 
@@ -147,6 +170,10 @@ async fn unhealthy_pods_are_evicted_according_to_the_policy() {
         let before = get(&server, &format!("{BUDGETS}/b")).await;
         let reply = evict(&server, "ill").await;
         assert_eq!(reply.code, want, "{policy}: {}", reply.body);
-        assert_eq!(get(&server, &format!("{BUDGETS}/b")).await, before, "{policy}: it costs nothing");
+        assert_eq!(
+            get(&server, &format!("{BUDGETS}/b")).await,
+            before,
+            "{policy}: it costs nothing"
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! External authenticators: an OIDC issuer and a token webhook, both served over HTTPS in this process.
+//! External authenticators: an OIDC issuer and a token webhook, both served over HTTPS in this
+//! process.
 
 use crate::serve::ask_as;
 use apiserver::authentication::config;
@@ -46,19 +47,23 @@ async fn serve(answer: impl Fn(&str) -> Answer) -> (String, String) {
             let (acceptor, answer) = (acceptor.clone(), answer.clone());
             drop(rt::spawn("a connection", async move {
                 let Ok(stream) = acceptor.accept(socket).await else { return };
-                let service = hyper::service::service_fn(move |request: hyper::Request<hyper::body::Incoming>| {
-                    let answer = answer.clone();
-                    async move {
-                        let path = request.uri().path().to_owned();
-                        let body = request.into_body().collect().await.expect("a body").to_bytes();
-                        let body = serde_json::from_slice(&body).unwrap_or_default();
-                        let (code, value) = answer(&path, &body);
-                        let answer = hyper::Response::builder().status(code);
-                        answer.body(Full::new(bytes::Bytes::from(value.to_string())))
-                    }
-                });
-                let _ =
-                    hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(stream), service).await;
+                let service = hyper::service::service_fn(
+                    move |request: hyper::Request<hyper::body::Incoming>| {
+                        let answer = answer.clone();
+                        async move {
+                            let path = request.uri().path().to_owned();
+                            let body =
+                                request.into_body().collect().await.expect("a body").to_bytes();
+                            let body = serde_json::from_slice(&body).unwrap_or_default();
+                            let (code, value) = answer(&path, &body);
+                            let answer = hyper::Response::builder().status(code);
+                            answer.body(Full::new(bytes::Bytes::from(value.to_string())))
+                        }
+                    },
+                );
+                let _ = hyper::server::conn::http1::Builder::new()
+                    .serve_connection(TokioIo::new(stream), service)
+                    .await;
             }));
         }
     }));
@@ -85,14 +90,17 @@ fn indented(pem: &str) -> String {
 
 #[tokio::test]
 async fn an_issuer_authenticates_its_tokens() {
-    let signers: [Arc<Signer>; 2] = [Arc::new(Signer::from_seed(&[1; 32])), Arc::new(Signer::from_seed(&[2; 32]))];
+    let signers: [Arc<Signer>; 2] =
+        [Arc::new(Signer::from_seed(&[1; 32])), Arc::new(Signer::from_seed(&[2; 32]))];
     let keys = Arc::new(Mutex::new(vec![signers[0].key().to_jwk()]));
     let fetched = Arc::new(AtomicUsize::new(0));
     let (shown, counted) = (keys.clone(), fetched.clone());
     let (url, authority) = serve(move |url| {
         let (url, shown, counted) = (url.to_owned(), shown.clone(), counted.clone());
         Arc::new(move |path, _| match path {
-            "/.well-known/openid-configuration" => (200, json!({"issuer": url, "jwks_uri": format!("{url}/keys")})),
+            "/.well-known/openid-configuration" => {
+                (200, json!({"issuer": url, "jwks_uri": format!("{url}/keys")}))
+            }
             "/keys" => {
                 counted.fetch_add(1, Ordering::SeqCst);
                 (200, json!({"keys": *shown.lock().expect("unpoisoned")}))
@@ -102,8 +110,10 @@ async fn an_issuer_authenticates_its_tokens() {
     })
     .await;
     let text = format!(
-        "apiVersion: apiserver.config.k8s.io/v1\nkind: AuthenticationConfiguration\njwt:\n- issuer:\n    url: {url}\n    audiences: [app]\n    \
-         certificateAuthority: |\n{}  claimMappings:\n    username: {{claim: sub, prefix: 'oidc:'}}\n    groups: {{claim: groups, prefix: ''}}\n  \
+        "apiVersion: apiserver.config.k8s.io/v1\nkind: AuthenticationConfiguration\njwt:\n- \
+         issuer:\n    url: {url}\n    audiences: [app]\n    \
+         certificateAuthority: |\n{}  claimMappings:\n    username: {{claim: sub, prefix: \
+         'oidc:'}}\n    groups: {{claim: groups, prefix: ''}}\n  \
          claimValidationRules: [{{claim: hd, requiredValue: example.org}}]\n",
         indented(&authority)
     );
@@ -113,7 +123,11 @@ async fn an_issuer_authenticates_its_tokens() {
     })
     .await;
     let now = rt::wall() / 1_000;
-    let good = json!({"iss": url, "aud": "app", "sub": "jane", "groups": ["dev", "ops"], "hd": "example.org", "exp": now + 60});
+    let good = json!({
+        "iss": url, "aud": "app", "sub": "jane",
+        "groups": ["dev", "ops"],
+        "hd": "example.org", "exp": now + 60,
+    });
     let want = json!({"username": "oidc:jane", "groups": ["dev", "ops", "system:authenticated"]});
     assert_eq!(who(&server, &signers[0].sign(&good)).await, Ok(want.clone()));
     for (member, bad) in [
@@ -127,11 +141,20 @@ async fn an_issuer_authenticates_its_tokens() {
     ] {
         let mut claims = good.clone();
         claims[member] = bad;
-        assert_eq!(who(&server, &signers[0].sign(&claims)).await, Err(401), "{member}: {}", claims[member]);
+        assert_eq!(
+            who(&server, &signers[0].sign(&claims)).await,
+            Err(401),
+            "{member}: {}",
+            claims[member]
+        );
     }
     assert_eq!(fetched.load(Ordering::SeqCst), 1, "the keys are kept");
     keys.lock().expect("unpoisoned").push(signers[1].key().to_jwk());
-    assert_eq!(who(&server, &signers[1].sign(&good)).await, Err(401), "an issuer is not asked at every strange token");
+    assert_eq!(
+        who(&server, &signers[1].sign(&good)).await,
+        Err(401),
+        "an issuer is not asked at every strange token"
+    );
     assert_eq!(fetched.load(Ordering::SeqCst), 1);
     assert_eq!(who(&server, &signers[0].sign(&good)).await, Ok(want));
 }
@@ -146,24 +169,42 @@ async fn a_webhook_authenticates_its_tokens() {
             counted.fetch_add(1, Ordering::SeqCst);
             let audiences = review["spec"]["audiences"].clone();
             let status = match review["spec"]["token"].as_str().unwrap_or_default() {
-                "good" => json!({"authenticated": true, "audiences": audiences,
-                    "user": {"username": "hook", "uid": "7", "groups": ["g"], "extra": {"k": ["v"]}}}),
+                "good" => json!({
+                    "authenticated": true, "audiences": audiences,
+                    "user": {
+                        "username": "hook", "uid": "7",
+                        "groups": ["g"],
+                        "extra": {"k": ["v"]},
+                    },
+                }),
                 "broken" => return (500, json!({})),
                 "late" => json!({"authenticated": false, "error": "it is too late"}),
                 _ => json!({"authenticated": false}),
             };
-            (200, json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "status": status}))
+            (200, json!({
+                "apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "status": status,
+            }))
         })
     })
     .await;
     let file = format!(
-        "apiVersion: v1\nkind: Config\nclusters: [{{name: hook, cluster: {{server: '{url}/ask', certificate-authority: /ca.pem}}}}]\n\
-         users: [{{name: me, user: {{token: secret}}}}]\ncurrent-context: c\ncontexts: [{{name: c, context: {{cluster: hook, user: me}}}}]\n"
+        "apiVersion: v1\nkind: Config\nclusters: [{{name: hook, cluster: {{server: '{url}/ask', \
+         certificate-authority: /ca.pem}}}}]\n\
+         users: [{{name: me, user: {{token: secret}}}}]\ncurrent-context: c\ncontexts: [{{name: c, \
+         context: {{cluster: hook, user: me}}}}]\n"
     );
-    let read = |path: &str| if path == "/ca.pem" { Ok(authority.clone()) } else { Err(format!("no {path}")) };
+    let read = |path: &str| {
+        if path == "/ca.pem" { Ok(authority.clone()) } else { Err(format!("no {path}")) }
+    };
     let hook = config::webhook(&file, b"", &read).expect("read");
-    let server = server(AuthenticationConfig { others: vec![hook], ..AuthenticationConfig::default() }).await;
-    let want = json!({"username": "hook", "uid": "7", "groups": ["g", "system:authenticated"], "extra": {"k": ["v"]}});
+    let server =
+        server(AuthenticationConfig { others: vec![hook], ..AuthenticationConfig::default() })
+            .await;
+    let want = json!({
+        "username": "hook", "uid": "7",
+        "groups": ["g", "system:authenticated"],
+        "extra": {"k": ["v"]},
+    });
     for _ in 0..3 {
         assert_eq!(who(&server, "good").await, Ok(want.clone()));
         assert_eq!(who(&server, "bad").await, Err(401));
@@ -183,8 +224,14 @@ fn invalid_configuration_is_reported() {
         (file("{issuer: {url: 'http://a', audiences: [x]}}"), "https://"),
         (file("{issuer: {url: 'https://a'}}"), "issuer.audiences"),
         (file(&format!("{{{issuer}}}")), "claimMappings.username.claim is required"),
-        (file(&format!("{{{issuer}, claimMappings: {{username: {{claim: sub}}}}}}")), "prefix is required"),
-        (file(&format!("{{{issuer}, claimMappings: {{username: {{expression: x}}}}}}")), "not supported"),
+        (
+            file(&format!("{{{issuer}, claimMappings: {{username: {{claim: sub}}}}}}")),
+            "prefix is required",
+        ),
+        (
+            file(&format!("{{{issuer}, claimMappings: {{username: {{expression: x}}}}}}")),
+            "not supported",
+        ),
         (
             file(&format!("{{{issuer}, claimMappings: {{username: {{claim: sub, prefix: ''}}}}}}")),
             "no certificate authority",
@@ -194,5 +241,12 @@ fn invalid_configuration_is_reported() {
         let why = config::issuers(&text, b"").err().unwrap_or_else(|| panic!("{text} was taken"));
         assert!(why.contains(words), "{why}");
     }
-    assert!(config::webhook("clusters: [{cluster: {server: 'http://a'}}]", b"", &|_| Err(String::new())).is_err());
+    assert!(
+        config::webhook(
+            "clusters: [{cluster: {server: 'http://a'}}]",
+            b"",
+            &|_| Err(String::new())
+        )
+        .is_err()
+    );
 }

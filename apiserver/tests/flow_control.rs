@@ -1,4 +1,5 @@
-//! Flow schemas and priority levels: the defaults, their verbs, and the response headers that classify a request.
+//! Flow schemas and priority levels: the defaults, their verbs, and the response headers that
+//! classify a request.
 
 use crate::serve::{Reply, ask, ask_as, standalone};
 use api::user::UserInfo;
@@ -28,7 +29,8 @@ async fn a_response_names_its_schema_and_level() {
             uid(&api, &format!("prioritylevelconfigurations/{level}")).await,
         )
     };
-    let (exempt, other) = (pair("exempt", "exempt").await, pair("global-default", "global-default").await);
+    let (exempt, other) =
+        (pair("exempt", "exempt").await, pair("global-default", "global-default").await);
     fn both((schema, level): &(String, String)) -> (Option<&str>, Option<&str>) {
         (Some(schema), Some(level))
     }
@@ -44,33 +46,80 @@ async fn a_response_names_its_schema_and_level() {
     let watch = ask(&api, "GET", "/api/v1/pods?watch=1&timeoutSeconds=1", &[], "").await;
     assert_eq!(classification(&watch), both(&exempt));
     // A custom schema applies from its creation until its deletion.
-    let level = json!({"metadata": {"name": "own"}, "spec": {"type": "Limited", "limited": {"limitResponse": {"type": "Reject"}}}});
-    let schema = json!({"metadata": {"name": "own"}, "spec": {"matchingPrecedence": 9, "priorityLevelConfiguration": {"name": "own"},
-        "rules": [{"subjects": [{"kind": "User", "user": {"name": "ann"}}], "resourceRules": [
-            {"verbs": ["list"], "apiGroups": [""], "resources": ["pods"], "clusterScope": true}]}]}});
+    let level = json!({
+        "metadata": {"name": "own"},
+        "spec": {"type": "Limited", "limited": {"limitResponse": {"type": "Reject"}}},
+    });
+    let schema = json!({
+        "metadata": {"name": "own"},
+        "spec": {
+            "matchingPrecedence": 9,
+            "priorityLevelConfiguration": {"name": "own"},
+            "rules": [{
+                "subjects": [{"kind": "User", "user": {"name": "ann"}}],
+                "resourceRules": [{
+                    "verbs": ["list"],
+                    "apiGroups": [""],
+                    "resources": ["pods"],
+                    "clusterScope": true,
+                }],
+            }],
+        },
+    });
     for (path, body) in [("flowschemas", &schema), ("prioritylevelconfigurations", &level)] {
         let reply = ask_as(&api, ann(), "GET", "/api/v1/pods", &[], "").await;
-        assert_eq!(classification(&reply), both(&other), "a schema without its level takes nothing");
+        assert_eq!(
+            classification(&reply),
+            both(&other),
+            "a schema without its level takes nothing"
+        );
         let made = ask(&api, "POST", &format!("{GROUP}/{path}"), &[], body.to_string()).await;
         assert_eq!(made.code, 201, "{}", made.body);
     }
     let own = pair("own", "own").await;
-    assert_eq!(classification(&ask_as(&api, ann(), "GET", "/api/v1/pods", &[], "").await), both(&own));
-    assert_eq!(classification(&ask_as(&api, ann(), "GET", "/api/v1/nodes", &[], "").await), both(&other));
+    assert_eq!(
+        classification(&ask_as(&api, ann(), "GET", "/api/v1/pods", &[], "").await),
+        both(&own)
+    );
+    assert_eq!(
+        classification(&ask_as(&api, ann(), "GET", "/api/v1/nodes", &[], "").await),
+        both(&other)
+    );
     assert_eq!(ask(&api, "DELETE", &format!("{GROUP}/flowschemas/own"), &[], "").await.code, 200);
-    assert_eq!(classification(&ask_as(&api, ann(), "GET", "/api/v1/pods", &[], "").await), both(&other));
+    assert_eq!(
+        classification(&ask_as(&api, ann(), "GET", "/api/v1/pods", &[], "").await),
+        both(&other)
+    );
 }
 
 #[tokio::test]
 async fn both_kinds_have_every_verb_and_a_status() {
     let api = standalone().await;
-    let level = json!({"metadata": {"name": "e2e", "labels": {"t": "x"}}, "spec": {"type": "Limited",
-        "limited": {"nominalConcurrencyShares": 2, "limitResponse": {"type": "Reject"}}}});
-    let schema = json!({"metadata": {"name": "e2e", "labels": {"t": "x"}}, "spec": {"matchingPrecedence": 10_000,
-        "priorityLevelConfiguration": {"name": "global-default"}, "distinguisherMethod": {"type": "ByUser"},
-        "rules": [{"subjects": [{"kind": "User", "user": {"name": "u"}}], "nonResourceRules": [{"verbs": ["get"], "nonResourceURLs": ["*"]}]}]}});
+    let level = json!({
+        "metadata": {"name": "e2e", "labels": {"t": "x"}},
+        "spec": {
+            "type": "Limited",
+            "limited": {"nominalConcurrencyShares": 2, "limitResponse": {"type": "Reject"}},
+        },
+    });
+    let schema = json!({
+        "metadata": {"name": "e2e", "labels": {"t": "x"}},
+        "spec": {
+            "matchingPrecedence": 10_000,
+            "priorityLevelConfiguration": {"name": "global-default"},
+            "distinguisherMethod": {"type": "ByUser"},
+            "rules": [{
+                "subjects": [{"kind": "User", "user": {"name": "u"}}],
+                "nonResourceRules": [{"verbs": ["get"], "nonResourceURLs": ["*"]}],
+            }],
+        },
+    });
     for (plural, body, change) in [
-        ("prioritylevelconfigurations", level, json!({"spec": {"limited": {"nominalConcurrencyShares": 4}}})),
+        (
+            "prioritylevelconfigurations",
+            level,
+            json!({"spec": {"limited": {"nominalConcurrencyShares": 4}}}),
+        ),
         ("flowschemas", schema, json!({"spec": {"matchingPrecedence": 9_999}})),
     ] {
         let (all, one) = (format!("{GROUP}/{plural}"), format!("{GROUP}/{plural}/e2e"));
@@ -80,10 +129,22 @@ async fn both_kinds_have_every_verb_and_a_status() {
         assert_eq!(listed["items"].as_array().map(Vec::len), Some(1), "{listed}");
         let changed = ask(&api, "PATCH", &one, &[MERGE], change.to_string()).await.json();
         assert_eq!(changed["metadata"]["generation"], 2, "{changed}");
-        let condition = json!({"status": {"conditions": [{"type": "T", "status": "False", "reason": "R", "message": "m",
-            "lastTransitionTime": "2026-01-01T00:00:00Z"}]}});
-        let status = ask(&api, "PATCH", &format!("{one}/status"), &[MERGE], condition.to_string()).await;
-        assert_eq!((status.code, &status.json()["status"]), (200, &condition["status"]), "{}", status.body);
+        let condition = json!({
+            "status": {
+                "conditions": [{
+                    "type": "T", "status": "False", "reason": "R", "message": "m",
+                    "lastTransitionTime": "2026-01-01T00:00:00Z",
+                }]
+            }
+        });
+        let status =
+            ask(&api, "PATCH", &format!("{one}/status"), &[MERGE], condition.to_string()).await;
+        assert_eq!(
+            (status.code, &status.json()["status"]),
+            (200, &condition["status"]),
+            "{}",
+            status.body
+        );
         let read: Value = ask(&api, "GET", &format!("{one}/status"), &[], "").await.json();
         let put = ask(&api, "PUT", &format!("{one}/status"), &[], read.to_string()).await;
         assert_eq!(put.code, 200, "{}", put.body);

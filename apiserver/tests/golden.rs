@@ -1,5 +1,6 @@
-//! Replays requests that were recorded from kube-apiserver 1.28 and compares the responses. Generated values (uids,
-//! revisions, times, names) are ignored. Every remaining difference must be listed with its reason.
+//! Replays requests that were recorded from kube-apiserver 1.28 and compares the responses.
+//! Generated values (uids, revisions, times, names) are ignored. Every remaining difference must be
+//! listed with its reason.
 
 use crate::serve::{Reply, ask, ask_as, standalone};
 use api::user::UserInfo;
@@ -36,7 +37,8 @@ const DIFFERS: &[(&str, &str)] = &[
     ("list deployments Table", "no controllers run here"),
     (
         "pod create defaults",
-        "pods have a generation, as in later versions; the name of the token volume; the field manager of a list that Go always writes",
+        "pods have a generation, as in later versions; the name of the token volume; the field \
+         manager of a list that Go always writes",
     ),
     ("pod after bind", "as it was created"),
     ("pod log no node", "no nodes are here"),
@@ -73,17 +75,23 @@ impl GeneratedValues {
         let mut known: Vec<_> = self.known.iter().collect();
         // Replace the longest first, because it may contain a shorter one.
         known.sort_by_key(|(theirs, _)| usize::MAX - theirs.len());
-        known.into_iter().fold(text.to_owned(), |text, (theirs, ours)| text.replace(theirs.as_str(), ours))
+        known
+            .into_iter()
+            .fold(text.to_owned(), |text, (theirs, ours)| text.replace(theirs.as_str(), ours))
     }
 
-    /// Records the generated values of both responses and removes them. Translates such values inside messages.
+    /// Records the generated values of both responses and removes them. Translates such values
+    /// inside messages.
     fn learn(&mut self, theirs: &mut Value, ours: &mut Value) {
         match (theirs, ours) {
             (Value::Object(theirs), Value::Object(ours)) => {
                 for (name, theirs) in theirs.iter_mut() {
                     let Some(ours) = ours.get_mut(name) else { continue };
-                    let generated = name == "name" && ours.as_str().is_some_and(|name| name.starts_with("gn-"));
-                    if generated || GENERATED_FIELDS.contains(&name.as_str()) && same_form(theirs, ours) {
+                    let generated =
+                        name == "name" && ours.as_str().is_some_and(|name| name.starts_with("gn-"));
+                    if generated
+                        || GENERATED_FIELDS.contains(&name.as_str()) && same_form(theirs, ours)
+                    {
                         self.note(name, theirs, ours);
                     } else {
                         self.learn(theirs, ours);
@@ -136,7 +144,8 @@ const GENERATED_FIELDS: [&str; 13] = [
 
 /// Parses a body as JSON or as watch lines; otherwise returns it as a string.
 fn values(text: &str) -> Vec<Value> {
-    let lines: Result<Vec<Value>, _> = serde_json::Deserializer::from_str(text).into_iter::<Value>().collect();
+    let lines: Result<Vec<Value>, _> =
+        serde_json::Deserializer::from_str(text).into_iter::<Value>().collect();
     match lines {
         Ok(lines) if !lines.is_empty() => lines,
         _ => vec![Value::from(text.trim_end())],
@@ -151,9 +160,13 @@ fn is_truncated(exchange: &Exchange) -> bool {
 fn differences(at: &str, theirs: &Value, ours: &Value, found: &mut Vec<String>) {
     match (theirs, ours) {
         (Value::Object(left), Value::Object(right)) => {
-            let names: std::collections::BTreeSet<&String> = left.keys().chain(right.keys()).collect();
+            let names: std::collections::BTreeSet<&String> =
+                left.keys().chain(right.keys()).collect();
             for name in names {
-                let (theirs, ours) = (left.get(name).unwrap_or(&Value::Null), right.get(name).unwrap_or(&Value::Null));
+                let (theirs, ours) = (
+                    left.get(name).unwrap_or(&Value::Null),
+                    right.get(name).unwrap_or(&Value::Null),
+                );
                 differences(&format!("{at}.{name}"), theirs, ours, found);
             }
         }
@@ -171,7 +184,9 @@ fn differences(at: &str, theirs: &Value, ours: &Value, found: &mut Vec<String>) 
 fn user(label: &str) -> Option<UserInfo> {
     match label {
         "anonymous" => None,
-        _ if label.starts_with("impersonate forbidden") => Some(UserInfo::new("bob", &["system:authenticated"])),
+        _ if label.starts_with("impersonate forbidden") => {
+            Some(UserInfo::new("bob", &["system:authenticated"]))
+        }
         _ => Some(UserInfo::new("admin", &["system:masters"])),
     }
 }
@@ -200,7 +215,8 @@ fn compare(exchange: &Exchange, reply: &Reply, given: &mut GeneratedValues) -> V
     if is_truncated(exchange) {
         return found;
     }
-    let (mut theirs, mut ours) = (Value::from(values(&exchange.response)), Value::from(values(&reply.body)));
+    let (mut theirs, mut ours) =
+        (Value::from(values(&exchange.response)), Value::from(values(&reply.body)));
     given.learn(&mut theirs, &mut ours);
     differences("", &theirs, &ours, &mut found);
     found
@@ -210,10 +226,13 @@ fn compare(exchange: &Exchange, reply: &Reply, given: &mut GeneratedValues) -> V
 async fn every_recorded_exchange_goes_as_recorded() {
     let server = standalone().await;
     let text = include_str!("golden/exchanges.jsonl");
-    let (mut given, mut wrong, mut differing) = (GeneratedValues::default(), Vec::new(), Vec::new());
+    let (mut given, mut wrong, mut differing) =
+        (GeneratedValues::default(), Vec::new(), Vec::new());
     for (number, line) in text.lines().enumerate() {
-        let exchange: Exchange = serde_json::from_str(line).unwrap_or_else(|why| panic!("line {number}: {why}"));
-        let mut headers: Vec<String> = exchange.accept.iter().map(|accept| format!("Accept: {accept}")).collect();
+        let exchange: Exchange =
+            serde_json::from_str(line).unwrap_or_else(|why| panic!("line {number}: {why}"));
+        let mut headers: Vec<String> =
+            exchange.accept.iter().map(|accept| format!("Accept: {accept}")).collect();
         headers.extend(exchange.content_type.iter().map(|form| format!("Content-Type: {form}")));
         let headers: Vec<&str> = headers.iter().map(String::as_str).collect();
         let body = match &exchange.body {
@@ -222,14 +241,18 @@ async fn every_recorded_exchange_goes_as_recorded() {
             value => value.to_string(),
         };
         let (url, body) = (given.translate(&exchange.url), given.translate(&body));
-        let reply = ask_as(&server, user(&exchange.label), &exchange.method, &url, &headers, body).await;
+        let reply =
+            ask_as(&server, user(&exchange.label), &exchange.method, &url, &headers, body).await;
         if exchange.label == "create namespace" {
             as_controllers_do(&server).await;
         }
         let found = compare(&exchange, &reply, &mut given);
         let listed = DIFFERS.iter().any(|(label, _)| *label == exchange.label);
         if found.is_empty() && listed {
-            wrong.push(format!("{number} {}: matches the recording: remove it from DIFFERS", exchange.label));
+            wrong.push(format!(
+                "{number} {}: matches the recording: remove it from DIFFERS",
+                exchange.label
+            ));
         }
         if !found.is_empty() && !listed {
             wrong.push(format!("{number} {}\n    {}", exchange.label, found.join("\n    ")));

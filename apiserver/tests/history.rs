@@ -26,12 +26,16 @@ async fn made(api: &ApiServer, path: &str, body: Value) -> Value {
 
 /// Binds the ClusterRole `role` in `namespace` to a user of the same name.
 async fn bind(api: &ApiServer, namespace: &str, role: &str) {
-    let body = json!({"metadata": {"name": role}, "subjects": [{"kind": "User", "apiGroup": "rbac.authorization.k8s.io", "name": role}],
-        "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": role}});
+    let body = json!({
+        "metadata": {"name": role},
+        "subjects": [{"kind": "User", "apiGroup": "rbac.authorization.k8s.io", "name": role}],
+        "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": role},
+    });
     made(api, &format!("{RBAC}/namespaces/{namespace}/rolebindings"), body).await;
 }
 
-/// A server where the users `view`, `edit` and `admin` have the roles of those names in namespace `a`.
+/// A server where the users `view`, `edit` and `admin` have the roles of those names in namespace
+/// `a`.
 async fn with_roles() -> ApiServer {
     let api = standalone().await;
     made(&api, "/api/v1/namespaces", json!({"metadata": {"name": "a"}})).await;
@@ -55,7 +59,10 @@ async fn get(api: &ApiServer, name: &str, path: &str) -> Reply {
 }
 
 fn revision(object: &Value) -> u64 {
-    object["metadata"]["resourceVersion"].as_str().and_then(|text| text.parse().ok()).expect("a revision")
+    object["metadata"]["resourceVersion"]
+        .as_str()
+        .and_then(|text| text.parse().ok())
+        .expect("a revision")
 }
 
 async fn now(api: &ApiServer) -> u64 {
@@ -86,11 +93,15 @@ async fn the_past_needs_a_permission_of_its_own() {
     assert_eq!(get(&api, "view", MAPS).await.code, 200, "the present is theirs to read");
     let exact = format!("{MAPS}?resourceVersion={then}&resourceVersionMatch=Exact");
     let exact = get(&api, "view", &exact).await.json();
-    assert_eq!((revision(&exact), exact["items"].as_array().map(Vec::len)), (then, Some(0)), "and so is the last hour");
+    assert_eq!(
+        (revision(&exact), exact["items"].as_array().map(Vec::len)),
+        (then, Some(0)),
+        "and so is the last hour"
+    );
 }
 
-/// A denied request neither rebuilds a past view (which would reveal that the revision is in the future) nor reads the
-/// body.
+/// A denied request neither rebuilds a past view (which would reveal that the revision is in the
+/// future) nor reads the body.
 #[tokio::test]
 async fn a_request_is_authorized_before_anything_is_done_for_it() {
     let api = with_roles().await;
@@ -104,7 +115,8 @@ async fn a_request_is_authorized_before_anything_is_done_for_it() {
             Ok(Bytes::from_static(br#"{"metadata": {"name": "m"}}"#))
         };
         let user = Some(UserInfo::new(name, &["system:authenticated"]));
-        let (method, uri, headers) = (Method::POST, MAPS.parse().expect("a path"), HeaderMap::new());
+        let (method, uri, headers) =
+            (Method::POST, MAPS.parse().expect("a path"), HeaderMap::new());
         let request = Request { method, uri, headers, body: Bytes::new(), user, from: None };
         assert_eq!(api.handle_with(request, body.boxed()).await.code.as_u16(), code);
         assert_eq!(read.load(std::sync::atomic::Ordering::SeqCst), code == 201, "{name}");
@@ -124,21 +136,36 @@ fn what_is_older_than_an_hour_is_for_those_who_may_read_the_past() {
         // A continue token contains a revision. Forging one must not bypass the check.
         let token = |then: u64| {
             use base64::Engine as _;
-            let text = json!({"v": "meta.k8s.io/v1", "rv": then, "start": "a\u{0}b\u{0}", "t": u64::MAX}).to_string();
+            let text =
+                json!({"v": "meta.k8s.io/v1", "rv": then, "start": "a\u{0}b\u{0}", "t": u64::MAX})
+                    .to_string();
             base64::engine::general_purpose::URL_SAFE_NO_PAD.encode(text)
         };
-        for (name, then, code, events) in
-            [("view", old, 410, "ERROR"), ("edit", old, 200, "ADDED"), ("view", young, 200, "ADDED")]
-        {
+        for (name, then, code, events) in [
+            ("view", old, 410, "ERROR"),
+            ("edit", old, 200, "ADDED"),
+            ("view", young, 200, "ADDED"),
+        ] {
             let exact = format!("{MAPS}?resourceVersion={then}&resourceVersionMatch=Exact");
             assert_eq!(get(&api, name, &exact).await.code, code, "{name} {then}");
-            assert_eq!(get(&api, name, &format!("{MAPS}?continue={}", token(then))).await.code, code, "{name} {then}");
+            assert_eq!(
+                get(&api, name, &format!("{MAPS}?continue={}", token(then))).await.code,
+                code,
+                "{name} {then}"
+            );
             let watch = format!("{MAPS}?watch=1&timeoutSeconds=1&resourceVersion={then}");
             let watch = get(&api, name, &watch).await;
-            let first = watch.body.lines().next().map(|line| serde_json::from_str::<Value>(line).expect("an event"));
+            let first = watch
+                .body
+                .lines()
+                .next()
+                .map(|line| serde_json::from_str::<Value>(line).expect("an event"));
             let first = first.expect("something is told");
             assert_eq!(first["type"], events, "{name} {then}");
-            assert!(events != "ERROR" || first["object"]["code"] == 410, "an informer lists anew: {first}");
+            assert!(
+                events != "ERROR" || first["object"]["code"] == 410,
+                "an informer lists anew: {first}"
+            );
         }
     });
 }
@@ -148,41 +175,80 @@ fn values_of_old_secrets_are_not_shown() {
     with_clock(async |later| {
         let api = with_roles().await;
         let applied = json!({LAST_APPLIED: "{\"data\": {\"password\": \"b2xk\"}}"});
-        let secret =
-            |value: &str| json!({"metadata": {"name": "s", "annotations": applied}, "data": {"password": value}});
+        let secret = |value: &str| {
+            json!({
+                "metadata": {"name": "s", "annotations": applied},
+                "data": {"password": value},
+            })
+        };
         made(&api, SECRETS, secret("b2xk")).await;
-        made(&api, SECRETS, json!({"metadata": {"name": "same"}, "data": {"password": "c2FtZQ=="}})).await;
+        made(
+            &api,
+            SECRETS,
+            json!({"metadata": {"name": "same"}, "data": {"password": "c2FtZQ=="}}),
+        )
+        .await;
         let then = now(&api).await;
-        let changed = ask(&api, "PATCH", &format!("{SECRETS}/s"), &[MERGE], secret("bmV3").to_string()).await;
+        let changed =
+            ask(&api, "PATCH", &format!("{SECRETS}/s"), &[MERGE], secret("bmV3").to_string()).await;
         assert_eq!(changed.code, 200, "{}", changed.body);
         let one = format!("/asof/{then}{SECRETS}/s");
-        assert!(get(&api, "root", &one).await.body.contains("b2xk"), "what Kubernetes would still serve is shown");
+        assert!(
+            get(&api, "root", &one).await.body.contains("b2xk"),
+            "what Kubernetes would still serve is shown"
+        );
         later.advance(HOUR / 4);
         made(&api, MAPS, json!({"metadata": {"name": "m"}})).await;
         let found = get(&api, "root", &one).await.json();
         assert_eq!(found["data"], json!({"password": ""}));
         assert_eq!(revision(&found), then - 1, "it is the version of then");
         let exact = format!("{SECRETS}?resourceVersion={then}&resourceVersionMatch=Exact");
-        for path in
-            [one, format!("/asof/{then}{SECRETS}"), format!("/asof/{then}{SECRETS}?watch=1&timeoutSeconds=1"), exact]
-        {
-            for accept in ["application/json", "application/json;as=Table;v=v1;g=meta.k8s.io", "application/yaml"] {
+        for path in [
+            one,
+            format!("/asof/{then}{SECRETS}"),
+            format!("/asof/{then}{SECRETS}?watch=1&timeoutSeconds=1"),
+            exact,
+        ] {
+            for accept in [
+                "application/json",
+                "application/json;as=Table;v=v1;g=meta.k8s.io",
+                "application/yaml",
+            ] {
                 let shown = ask(&api, "GET", &path, &[&format!("Accept: {accept}")], "").await.body;
                 assert!(!shown.contains("b2xk"), "{path} {accept}: {shown}");
             }
         }
         let list = get(&api, "edit", &format!("/asof/{then}{SECRETS}")).await.body;
-        assert!(list.contains("c2FtZQ=="), "a version that is still the present one is shown: {list}");
-        let watch = get(&api, "root", &format!("{SECRETS}?watch=1&timeoutSeconds=1&resourceVersion={then}")).await;
-        assert!(watch.body.contains(r#""type":"ERROR""#) && watch.body.contains("410"), "{}", watch.body);
+        assert!(
+            list.contains("c2FtZQ=="),
+            "a version that is still the present one is shown: {list}"
+        );
+        let watch = get(
+            &api,
+            "root",
+            &format!("{SECRETS}?watch=1&timeoutSeconds=1&resourceVersion={then}"),
+        )
+        .await;
+        assert!(
+            watch.body.contains(r#""type":"ERROR""#) && watch.body.contains("410"),
+            "{}",
+            watch.body
+        );
         // Writing the redacted Secret back would erase its values.
         let mut back = found;
         back["metadata"]["resourceVersion"].take();
         let refused = by(&api, "root", "PUT", &format!("{SECRETS}/s"), &back).await;
-        assert!(refused.code == 422 && refused.body.contains("without its values"), "{}", refused.body);
+        assert!(
+            refused.code == 422 && refused.body.contains("without its values"),
+            "{}",
+            refused.body
+        );
         back["metadata"]["name"] = "t".into();
         assert_eq!(by(&api, "root", "POST", SECRETS, &back).await.code, 422);
-        assert!(get(&api, "root", &format!("{SECRETS}/s")).await.body.contains("bmV3"), "it is as it was");
+        assert!(
+            get(&api, "root", &format!("{SECRETS}/s")).await.body.contains("bmV3"),
+            "it is as it was"
+        );
     });
 }
 
@@ -193,13 +259,19 @@ async fn a_namespace_that_was_created_again_does_not_show_its_predecessor() {
     let api = with_roles().await;
     made(&api, MAPS, json!({"metadata": {"name": "theirs"}})).await;
     let then = now(&api).await;
-    for collection in
-        [MAPS.to_owned(), format!("{RBAC}/namespaces/a/rolebindings"), "/api/v1/namespaces/a/serviceaccounts".into()]
-    {
+    for collection in [
+        MAPS.to_owned(),
+        format!("{RBAC}/namespaces/a/rolebindings"),
+        "/api/v1/namespaces/a/serviceaccounts".into(),
+    ] {
         assert_eq!(ask(&api, "DELETE", &collection, &[], "").await.code, 200);
     }
     assert_eq!(ask(&api, "DELETE", "/api/v1/namespaces/a", &[], "").await.code, 200);
-    let last = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "a"}, "spec": {"finalizers": []}});
+    let last = json!({
+        "apiVersion": "v1", "kind": "Namespace",
+        "metadata": {"name": "a"},
+        "spec": {"finalizers": []},
+    });
     let ended = ask(&api, "PUT", "/api/v1/namespaces/a/finalize", &[], last.to_string()).await;
     assert_eq!(ended.code, 200, "{}", ended.body);
     // Creation times have millisecond resolution.
@@ -217,13 +289,18 @@ async fn a_namespace_that_was_created_again_does_not_show_its_predecessor() {
         assert_eq!(events.contains("\"ERROR\""), !returned, "{name}: {events}");
     }
     let new = now(&api).await;
-    assert_eq!(get(&api, "edit", &format!("/asof/{new}{MAPS}")).await.code, 200, "its own past is shown");
+    assert_eq!(
+        get(&api, "edit", &format!("/asof/{new}{MAPS}")).await.code,
+        200,
+        "its own past is shown"
+    );
 }
 
 async fn open(api: &ApiServer, path: &str) -> Chunks {
     let user = Some(UserInfo::new("root", &["system:masters"]));
     let (method, uri, headers) = (Method::GET, path.parse().expect("a path"), HeaderMap::new());
-    let response = api.handle(Request { method, uri, headers, body: Bytes::new(), user, from: None }).await;
+    let response =
+        api.handle(Request { method, uri, headers, body: Bytes::new(), user, from: None }).await;
     assert_eq!(response.code, 200, "{path}");
     let Content::Chunks(chunks) = response.content else { panic!("a watch is pieces") };
     chunks
@@ -236,7 +313,8 @@ async fn a_watch_of_the_past_gives_its_state_and_then_nothing() {
     made(&api, MAPS, json!({"metadata": {"name": "m"}})).await;
     let then = now(&api).await;
     assert_eq!(ask(&api, "DELETE", &format!("{MAPS}/m"), &[], "").await.code, 200);
-    let initial = "sendInitialEvents=true&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=true";
+    let initial =
+        "sendInitialEvents=true&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=true";
     let end = "BOOKMARK true";
     for (query, want) in [
         (String::new(), vec!["ADDED m"]),
@@ -256,17 +334,26 @@ async fn a_watch_of_the_past_gives_its_state_and_then_nothing() {
             for line in chunk.split(|byte| *byte == b'\n').filter(|line| !line.is_empty()) {
                 let event: Value = serde_json::from_slice(line).expect("an event");
                 let meta = &event["object"]["metadata"];
-                let name = meta["name"].as_str().or(meta["annotations"]["k8s.io/initial-events-end"].as_str());
-                returned.push(format!("{} {}", event["type"].as_str().expect("a type"), name.unwrap_or_default()));
+                let name = meta["name"]
+                    .as_str()
+                    .or(meta["annotations"]["k8s.io/initial-events-end"].as_str());
+                returned.push(format!(
+                    "{} {}",
+                    event["type"].as_str().expect("a type"),
+                    name.unwrap_or_default()
+                ));
             }
         }
         assert_eq!(returned, want, "{query}");
     }
-    let future = get(&api, "root", &format!("/asof/{then}{MAPS}?watch=1&resourceVersion={}", then + 2)).await;
+    let future =
+        get(&api, "root", &format!("/asof/{then}{MAPS}?watch=1&resourceVersion={}", then + 2))
+            .await;
     assert_eq!(future.code, 504, "{}", future.body);
 }
 
-/// k9s, Headlamp and `kubectl auth` start with access reviews. Under `/asof/` these must allow only reads.
+/// k9s, Headlamp and `kubectl auth` start with access reviews. Under `/asof/` these must allow only
+/// reads.
 #[tokio::test]
 async fn access_reviews_are_answered_for_the_past() {
     let api = with_roles().await;
@@ -280,45 +367,79 @@ async fn access_reviews_are_answered_for_the_past() {
         ("root", "watch", "secrets", "", true),
         ("root", "*", "*", "", false),
     ] {
-        let attributes = json!({"namespace": "a", "verb": verb, "resource": resource, "subresource": subresource});
+        let attributes = json!({
+            "namespace": "a", "verb": verb, "resource": resource, "subresource": subresource,
+        });
         let body = json!({"spec": {"resourceAttributes": attributes}});
-        let reply = by(&api, name, "POST", &format!("{reviews}/selfsubjectaccessreviews"), &body).await;
+        let reply =
+            by(&api, name, "POST", &format!("{reviews}/selfsubjectaccessreviews"), &body).await;
         assert_eq!(reply.code, 201, "{}", reply.body);
-        assert_eq!(reply.json()["status"]["allowed"], allowed, "{name} {verb} {resource}: {}", reply.body);
+        assert_eq!(
+            reply.json()["status"]["allowed"],
+            allowed,
+            "{name} {verb} {resource}: {}",
+            reply.body
+        );
     }
     let body = json!({"spec": {"namespace": "a"}});
-    let rules = by(&api, "edit", "POST", &format!("{reviews}/selfsubjectrulesreviews"), &body).await.json();
+    let rules =
+        by(&api, "edit", "POST", &format!("{reviews}/selfsubjectrulesreviews"), &body).await.json();
     let rules = rules["status"]["resourceRules"].as_array().expect("rules").clone();
-    let changes = |rule: &&Value| rule["apiGroups"] == json!([""]) && rule["verbs"].to_string().contains("delete");
+    let changes = |rule: &&Value| {
+        rule["apiGroups"] == json!([""]) && rule["verbs"].to_string().contains("delete")
+    };
     assert!(!rules.is_empty() && !rules.iter().any(|rule| changes(&rule)), "{rules:?}");
     let who = format!("/asof/{then}/apis/authentication.k8s.io/v1/selfsubjectreviews");
-    assert_eq!(by(&api, "view", "POST", &who, &json!({})).await.json()["status"]["userInfo"]["username"], "view");
-    let refused = by(&api, "root", "POST", &format!("/asof/{then}{MAPS}"), &json!({"metadata": {"name": "x"}})).await;
+    assert_eq!(
+        by(&api, "view", "POST", &who, &json!({})).await.json()["status"]["userInfo"]["username"],
+        "view"
+    );
+    let refused = by(
+        &api,
+        "root",
+        "POST",
+        &format!("/asof/{then}{MAPS}"),
+        &json!({"metadata": {"name": "x"}}),
+    )
+    .await;
     assert_eq!(refused.code, 405);
 }
 
-/// Past kinds are served in every format to users who may read the history of at least one namespace.
+/// Past kinds are served in every format to users who may read the history of at least one
+/// namespace.
 #[tokio::test]
 async fn forms_and_kinds_are_those_of_the_past() {
     let api = with_roles().await;
-    let kind = json!({"metadata": {"name": "boats.rutter.dev"}, "spec": {"group": "rutter.dev", "scope": "Namespaced",
-        "names": {"plural": "boats", "kind": "Boat"}, "versions": [{"name": "v1", "served": true, "storage": true,
-            "schema": {"openAPIV3Schema": {"type": "object"}}}]}});
+    let kind = json!({
+        "metadata": {"name": "boats.rutter.dev"},
+        "spec": {
+            "group": "rutter.dev", "scope": "Namespaced",
+            "names": {"plural": "boats", "kind": "Boat"},
+            "versions": [{
+                "name": "v1", "served": true, "storage": true,
+                "schema": {"openAPIV3Schema": {"type": "object"}},
+            }],
+        },
+    });
     let definitions = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
     let before = now(&api).await;
     made(&api, definitions, kind).await;
-    for (name, at, code) in [("edit", before, 404), ("edit", now(&api).await, 200), ("view", before, 200)] {
+    for (name, at, code) in
+        [("edit", before, 404), ("edit", now(&api).await, 200), ("view", before, 200)]
+    {
         let found = get(&api, name, &format!("/asof/{at}/apis/rutter.dev/v1")).await;
         assert_eq!(found.code, code, "{name} as of {at}: {}", found.body);
     }
     let table = "Accept: application/json;as=Table;v=v1;g=meta.k8s.io";
-    let found = ask(&api, "GET", &format!("/asof/{before}/api/v1/namespaces"), &[table], "").await.json();
+    let found =
+        ask(&api, "GET", &format!("/asof/{before}/api/v1/namespaces"), &[table], "").await.json();
     assert_eq!((&found["kind"], revision(&found)), (&json!("Table"), before));
     let mut headers = HeaderMap::new();
     headers.insert("accept", "application/vnd.kubernetes.protobuf".parse().expect("a value"));
     let uri = format!("/asof/{before}/api/v1/namespaces").parse().expect("a path");
     let user = Some(UserInfo::new("root", &["system:masters"]));
-    let request = Request { method: Method::GET, uri, headers, body: Bytes::new(), user, from: None };
+    let request =
+        Request { method: Method::GET, uri, headers, body: Bytes::new(), user, from: None };
     let (code, _, body) = serve::read_response(api.handle(request).await).await;
     assert!(code == 200 && body.starts_with(b"k8s\0"), "{code}");
 }

@@ -1,5 +1,5 @@
-//! TLS, HTTP and WebSocket over real sockets. On malformed input the server must respond or disconnect, and keep
-//! serving.
+//! TLS, HTTP and WebSocket over real sockets. On malformed input the server must respond or
+//! disconnect, and keep serving.
 
 use crate::serve;
 use crate::serve::clock::with_clock;
@@ -13,25 +13,38 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio_tungstenite::tungstenite::Message;
 
-async fn tls(https: &serve::Https, known: bool) -> tokio_rustls::client::TlsStream<tokio::net::TcpStream> {
+async fn tls(
+    https: &serve::Https,
+    known: bool,
+) -> tokio_rustls::client::TlsStream<tokio::net::TcpStream> {
     let read = |name: &str| std::fs::read(https.directory.path().join(name)).expect("written");
     let mut roots = rustls::RootCertStore::empty();
-    roots.add(CertificateDer::from_pem_slice(&read("ca.pem")).expect("a certificate")).expect("an authority");
+    roots
+        .add(CertificateDer::from_pem_slice(&read("ca.pem")).expect("a certificate"))
+        .expect("an authority");
     let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let builder =
-        rustls::ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions().expect("versions");
+    let builder = rustls::ClientConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .expect("versions");
     let builder = builder.with_root_certificates(roots);
     let config = if known {
-        let chain = vec![CertificateDer::from_pem_slice(&read("client.pem")).expect("a certificate")];
+        let chain =
+            vec![CertificateDer::from_pem_slice(&read("client.pem")).expect("a certificate")];
         builder
-            .with_client_auth_cert(chain, PrivateKeyDer::from_pem_slice(&read("client.key")).expect("a key"))
+            .with_client_auth_cert(
+                chain,
+                PrivateKeyDer::from_pem_slice(&read("client.key")).expect("a key"),
+            )
             .expect("an identity")
     } else {
         builder.with_no_client_auth()
     };
     let socket = tokio::net::TcpStream::connect(https.server.address()).await.expect("it connects");
     let name = ServerName::try_from("localhost").expect("a name");
-    tokio_rustls::TlsConnector::from(Arc::new(config)).connect(name, socket).await.expect("a handshake")
+    tokio_rustls::TlsConnector::from(Arc::new(config))
+        .connect(name, socket)
+        .await
+        .expect("a handshake")
 }
 
 /// Timeout for expected responses, long enough for a busy machine.
@@ -50,7 +63,8 @@ async fn raw(https: &serve::Https, known: bool, bytes: &[u8], time: Duration) ->
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn malformed_requests_do_no_harm() {
     let https = serve::https(serve::standalone().await).await;
-    let mut plain = tokio::net::TcpStream::connect(https.server.address()).await.expect("it connects");
+    let mut plain =
+        tokio::net::TcpStream::connect(https.server.address()).await.expect("it connects");
     plain.write_all(b"GET / HTTP/1.1\r\n\r\n\0\0\0").await.expect("written");
     drop(plain);
     let close = "Host: x\r\nConnection: close\r\n";
@@ -61,22 +75,47 @@ async fn malformed_requests_do_no_harm() {
         (format!("GET /api/v1/pods HTTP/1.1\r\n{close}\r\n"), true, "HTTP/1.1 200"),
         ("GARBAGE\r\n\r\n".to_owned(), true, "HTTP/1.1 400"),
         (format!("GET /{} HTTP/1.1\r\n{close}\r\n", "x".repeat(200_000)), true, "HTTP/1.1 4"),
-        (format!("GET /api HTTP/1.1\r\n{close}X: {}\r\n\r\n", "x".repeat(200_000)), true, "HTTP/1.1 4"),
+        (
+            format!("GET /api HTTP/1.1\r\n{close}X: {}\r\n\r\n", "x".repeat(200_000)),
+            true,
+            "HTTP/1.1 4",
+        ),
         (format!("GET /api/v1/pods/%zz HTTP/1.1\r\n{close}\r\n"), true, "HTTP/1.1 404"),
         (format!("GET /api/v1/pods?a=%zz HTTP/1.1\r\n{close}\r\n"), true, "HTTP/1.1 400"),
-        (format!("POST /api/v1/namespaces HTTP/1.1\r\n{close}Content-Length: 9999999999\r\n\r\n"), true, ""),
-        // The server does not wait for the body of an unauthenticated request.
-        (format!("POST /api/v1/namespaces HTTP/1.1\r\n{close}Content-Length: 1000\r\n\r\n"), false, "HTTP/1.1 401"),
         (
-            format!("POST /api/v1/namespaces HTTP/1.1\r\n{close}Content-Length: 9999999999\r\n\r\n"),
+            format!(
+                "POST /api/v1/namespaces HTTP/1.1\r\n{close}Content-Length: 9999999999\r\n\r\n"
+            ),
+            true,
+            "",
+        ),
+        // The server does not wait for the body of an unauthenticated request.
+        (
+            format!("POST /api/v1/namespaces HTTP/1.1\r\n{close}Content-Length: 1000\r\n\r\n"),
             false,
             "HTTP/1.1 401",
         ),
-        (format!("POST /api/v1/namespaces HTTP/1.1\r\n{close}{}", body(&"[".repeat(100_000))), true, "HTTP/1.1 400"),
-        (format!("POST /api/v1/namespaces HTTP/1.1\r\n{close}{}", body(&"x".repeat(4_000_000))), true, "HTTP/1.1 413"),
         (
             format!(
-                "POST /api/v1/namespaces HTTP/1.1\r\n{close}Content-Type: application/vnd.kubernetes.protobuf\r\n{}",
+                "POST /api/v1/namespaces HTTP/1.1\r\n{close}Content-Length: 9999999999\r\n\r\n"
+            ),
+            false,
+            "HTTP/1.1 401",
+        ),
+        (
+            format!("POST /api/v1/namespaces HTTP/1.1\r\n{close}{}", body(&"[".repeat(100_000))),
+            true,
+            "HTTP/1.1 400",
+        ),
+        (
+            format!("POST /api/v1/namespaces HTTP/1.1\r\n{close}{}", body(&"x".repeat(4_000_000))),
+            true,
+            "HTTP/1.1 413",
+        ),
+        (
+            format!(
+                "POST /api/v1/namespaces HTTP/1.1\r\n{close}Content-Type: \
+                 application/vnd.kubernetes.protobuf\r\n{}",
                 body("k8s\0\u{7f}\u{7f}")
             ),
             true,
@@ -84,7 +123,9 @@ async fn malformed_requests_do_no_harm() {
         ),
         (format!("BREW /api/v1/namespaces HTTP/1.1\r\n{close}\r\n"), true, "HTTP/1.1 405"),
         (
-            format!("GET /api/v1/namespaces/default/pods/none/exec?command=x HTTP/1.1\r\n{close}\r\n"),
+            format!(
+                "GET /api/v1/namespaces/default/pods/none/exec?command=x HTTP/1.1\r\n{close}\r\n"
+            ),
             true,
             "HTTP/1.1 404",
         ),
@@ -92,10 +133,16 @@ async fn malformed_requests_do_no_harm() {
     for (text, known, want) in table {
         let time = if want.is_empty() { Duration::from_millis(1_500) } else { LONG };
         let answer = raw(&https, known, text.as_bytes(), time).await;
-        assert!(answer.starts_with(want), "{}: {}", &text[..text.len().min(80)], &answer[..answer.len().min(200)]);
+        assert!(
+            answer.starts_with(want),
+            "{}: {}",
+            &text[..text.len().min(80)],
+            &answer[..answer.len().min(200)]
+        );
     }
     assert!(raw(&https, true, &[0xff; 4_096], LONG).await.len() < 1_000);
-    let well = raw(&https, true, format!("GET /readyz HTTP/1.1\r\n{close}\r\n").as_bytes(), LONG).await;
+    let well =
+        raw(&https, true, format!("GET /readyz HTTP/1.1\r\n{close}\r\n").as_bytes(), LONG).await;
     assert!(well.starts_with("HTTP/1.1 200") && well.ends_with("ok"), "{well}");
     https.server.stop().await;
 }
@@ -108,9 +155,20 @@ async fn what_is_too_large_is_said_to_be_so_over_every_http() {
     let url = format!("https://localhost:{}/api/v1/namespaces", https.server.address().port());
     for version in ["--http1.1", "--http2"] {
         let mut curl = std::process::Command::new("curl");
-        curl.current_dir(&directory).args(["-s", version, "-m", "20", "-H", "Content-Type: application/json", &url]);
-        curl.args("--cacert ca.pem --cert client.pem --key client.key --data-binary @large".split(' '));
-        let answer = rt::blocking("curl", move || curl.output()).await.expect("it ends").expect("curl runs");
+        curl.current_dir(&directory).args([
+            "-s",
+            version,
+            "-m",
+            "20",
+            "-H",
+            "Content-Type: application/json",
+            &url,
+        ]);
+        curl.args(
+            "--cacert ca.pem --cert client.pem --key client.key --data-binary @large".split(' '),
+        );
+        let answer =
+            rt::blocking("curl", move || curl.output()).await.expect("it ends").expect("curl runs");
         let said: serde_json::Value = serde_json::from_slice(&answer.stdout).unwrap_or_default();
         assert_eq!(
             (&said["code"], &said["reason"]),
@@ -127,11 +185,25 @@ async fn logs_and_commands_reach_the_node() {
     let https = serve::https(api).await;
     let head = "Host: x\r\nConnection: close\r\n\r\n";
     let path = "/api/v1/namespaces/default/pods/p";
-    let log =
-        raw(&https, true, format!("GET {path}/log?follow=true&tailLines=5 HTTP/1.1\r\n{head}").as_bytes(), LONG).await;
+    let log = raw(
+        &https,
+        true,
+        format!("GET {path}/log?follow=true&tailLines=5 HTTP/1.1\r\n{head}").as_bytes(),
+        LONG,
+    )
+    .await;
     assert!(log.contains("one\ntwo\n"), "{log}");
-    let bad = raw(&https, true, format!("GET {path}/log?container=nope HTTP/1.1\r\n{head}").as_bytes(), LONG).await;
-    assert!(bad.starts_with("HTTP/1.1 400") && bad.contains("container nope is not valid for pod p"), "{bad}");
+    let bad = raw(
+        &https,
+        true,
+        format!("GET {path}/log?container=nope HTTP/1.1\r\n{head}").as_bytes(),
+        LONG,
+    )
+    .await;
+    assert!(
+        bad.starts_with("HTTP/1.1 400") && bad.contains("container nope is not valid for pod p"),
+        "{bad}"
+    );
     let stream = tls(&https, true).await;
     let request = hyper::Request::builder()
         .uri(format!("wss://localhost{path}/exec?command=fail&stdin=true&stdout=true"))
@@ -143,7 +215,8 @@ async fn logs_and_commands_reach_the_node() {
         .header("Sec-WebSocket-Protocol", "v5.channel.k8s.io")
         .body(())
         .expect("a request");
-    let (mut socket, response) = tokio_tungstenite::client_async(request, stream).await.expect("an upgrade");
+    let (mut socket, response) =
+        tokio_tungstenite::client_async(request, stream).await.expect("an upgrade");
     assert_eq!(response.headers()["sec-websocket-protocol"], "v5.channel.k8s.io");
     socket.send(Message::Binary(b"\0hello".to_vec().into())).await.expect("sent");
     socket.send(Message::Binary(vec![255, 0].into())).await.expect("sent");
@@ -158,14 +231,25 @@ async fn logs_and_commands_reach_the_node() {
     }
     assert_eq!(channels[0], (1, "hello".to_owned()));
     let status: serde_json::Value = serde_json::from_str(&channels[1].1).expect("a status");
-    assert_eq!((channels[1].0, &status["details"]["causes"][0]["message"]), (3, &serde_json::json!("7")));
+    assert_eq!(
+        (channels[1].0, &status["details"]["causes"][0]["message"]),
+        (3, &serde_json::json!("7"))
+    );
     let asked = asked.lock().expect("unpoisoned").clone();
     assert!(
-        matches!(&asked[0].what, StreamKind::Logs { follow: true, tail_lines: Some(5), container, .. } if container == "c"),
+        matches!(
+            &asked[0].what,
+            StreamKind::Logs {
+                follow: true, tail_lines: Some(5), container, ..
+            } if container == "c"
+        ),
         "{asked:?}"
     );
     assert!(
-        matches!(&asked[1].what, StreamKind::Exec { stdin: true, command, .. } if *command == ["fail"]),
+        matches!(
+            &asked[1].what,
+            StreamKind::Exec { stdin: true, command, .. } if *command == ["fail"]
+        ),
         "{asked:?}"
     );
     https.server.stop().await;
@@ -176,7 +260,10 @@ async fn a_watch_sends_its_head_at_once_and_ends_with_the_server() {
     let https = serve::https(serve::standalone().await).await;
     let mut stream = tls(&https, true).await;
     let path = "/api/v1/namespaces/default/configmaps?watch=1";
-    stream.write_all(format!("GET {path} HTTP/1.1\r\nHost: x\r\n\r\n").as_bytes()).await.expect("written");
+    stream
+        .write_all(format!("GET {path} HTTP/1.1\r\nHost: x\r\n\r\n").as_bytes())
+        .await
+        .expect("written");
     let mut head = [0; 12];
     let read = rt::timeout(Duration::from_secs(5), stream.read_exact(&mut head)).await;
     read.expect("the head comes before any event").expect("it is read");
@@ -227,7 +314,9 @@ fn idle_connections_end() {
             let (mut ended, mut waited) = (false, Duration::ZERO);
             while !ended && waited < Duration::from_secs(600) {
                 // The server looks at the clock between two steps.
-                let read = async { while stream.read(&mut [0; 1_024]).await.is_ok_and(|read| read > 0) {} };
+                let read = async {
+                    while stream.read(&mut [0; 1_024]).await.is_ok_and(|read| read > 0) {}
+                };
                 ended = matches!(
                     select(std::pin::pin!(read), std::pin::pin!(clock.yield_to_server())).await,
                     Either::Left(_)

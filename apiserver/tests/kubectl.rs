@@ -1,5 +1,5 @@
-//! Transcripts of stock kubectl: each `$ ` line is run, and its output must match the following lines. `[..]` matches
-//! any text within a line, and a line `...` matches any lines.
+//! Transcripts of stock kubectl: each `$ ` line is run, and its output must match the following
+//! lines. `[..]` matches any text within a line, and a line `...` matches any lines.
 
 use crate::serve;
 use std::path::{Path, PathBuf};
@@ -10,7 +10,9 @@ use std::time::Duration;
 const KUBECTLS: [&str; 2] = ["1.32", "1.35"];
 
 fn kubectl(version: &str) -> PathBuf {
-    let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent().expect("it lies in the directory of what is built");
+    let target = Path::new(env!("CARGO_TARGET_TMPDIR"))
+        .parent()
+        .expect("it lies in the directory of what is built");
     let path = target.join("tools").join(format!("kubectl-{version}"));
     assert!(
         path.exists(),
@@ -29,7 +31,9 @@ async fn run(kubectl: &Path, https: &serve::Https, line: &str, input: &str) -> S
     command.arg("--kubeconfig").arg(&https.kubeconfig).arg("--cache-dir").arg(cache);
     command.args(&words[settings.count() + 1..]);
     command.current_dir(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/transcripts"));
-    command.env("KUBE_EDITOR", "sed -i s/edit-me/edited/").env("KUBECTL_EXTERNAL_DIFF", "diff -u -N");
+    command
+        .env("KUBE_EDITOR", "sed -i s/edit-me/edited/")
+        .env("KUBECTL_EXTERNAL_DIFF", "diff -u -N");
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
     let mut child = command.spawn().expect("kubectl starts");
     if let Some(mut stdin) = child.stdin.take() {
@@ -38,7 +42,9 @@ async fn run(kubectl: &Path, https: &serve::Https, line: &str, input: &str) -> S
         let _ = stdin.write_all(input.as_bytes()).await;
     }
     let output = rt::timeout(Duration::from_secs(60), child.wait_with_output()).await;
-    let output = output.unwrap_or_else(|| panic!("{line}: took longer than a minute")).expect("kubectl ends");
+    let output = output
+        .unwrap_or_else(|| panic!("{line}: took longer than a minute"))
+        .expect("kubectl ends");
     let mut text = String::from_utf8_lossy(&output.stdout).into_owned();
     text.push_str(&String::from_utf8_lossy(&output.stderr));
     if !output.status.success() {
@@ -87,7 +93,8 @@ fn lines_match(want: &[&str], have: &[&str]) -> bool {
 }
 
 async fn transcript(name: &str) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/transcripts").join(format!("{name}.txt"));
+    let path =
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/transcripts").join(format!("{name}.txt"));
     let text = std::fs::read_to_string(&path).expect("a transcript");
     for version in KUBECTLS {
         let kubectl = kubectl(version);
@@ -142,8 +149,9 @@ async fn streams() {
         assert_eq!(run(&kubectl, &https, "kubectl logs p --tail=5", "").await, "one\ntwo\n");
         assert_eq!(run(&kubectl, &https, "kubectl logs -f p", "").await, "one\ntwo\n");
         for over in ["", "KUBECTL_REMOTE_COMMAND_WEBSOCKETS=false "] {
-            let exec =
-                async |line: &str, input| run(&kubectl, &https, &format!("{over}kubectl exec {line}"), input).await;
+            let exec = async |line: &str, input| {
+                run(&kubectl, &https, &format!("{over}kubectl exec {line}"), input).await
+            };
             assert_eq!(exec("p -- echo a b", "").await, "a b\n");
             assert_eq!(exec("-i p -- cat", "some input").await, "some input");
             assert_eq!(exec("p -- fail", "").await, "command terminated with exit code 7\nrc=7\n");
@@ -151,15 +159,24 @@ async fn streams() {
             assert!(refused.contains("container none is not valid for pod p"), "{refused}");
         }
         let mut command = tokio::process::Command::new(&kubectl);
-        command.arg("--kubeconfig").arg(&https.kubeconfig).arg("--cache-dir").arg(https.directory.path().join("cache"));
+        command
+            .arg("--kubeconfig")
+            .arg(&https.kubeconfig)
+            .arg("--cache-dir")
+            .arg(https.directory.path().join("cache"));
         command.args(["port-forward", "p", ":80"]).stdout(Stdio::piped()).kill_on_drop(true);
         let mut child = command.spawn().expect("kubectl starts");
         let mut lines = tokio::io::BufReader::new(child.stdout.take().expect("piped")).lines();
         let line = rt::timeout(Duration::from_secs(20), lines.next_line()).await.expect("in time");
         let line = line.expect("text").expect("a line");
-        let port: u16 = line.split(':').nth(1).and_then(|rest| rest.split(' ').next()?.parse().ok()).expect("a port");
+        let port: u16 = line
+            .split(':')
+            .nth(1)
+            .and_then(|rest| rest.split(' ').next()?.parse().ok())
+            .expect("a port");
         let connections = (0..4_u8).map(|number| async move {
-            let mut socket = tokio::net::TcpStream::connect(("127.0.0.1", port)).await.expect("it connects");
+            let mut socket =
+                tokio::net::TcpStream::connect(("127.0.0.1", port)).await.expect("it connects");
             let sent = vec![number; 300_000];
             let (mut read, mut write) = socket.split();
             let mut got = Vec::new();
@@ -180,7 +197,17 @@ async fn streams() {
 
 #[test]
 fn the_wildcards_of_transcripts_can_fail() {
-    assert!(line_matches("a [..] c", "a b c") && !line_matches("a [..] c", "a b d") && !line_matches("a", "ab"));
-    assert!(lines_match(&["a", "...", "d"], &["a", "b", "c", "d"]) && !lines_match(&["a", "...", "e"], &["a", "b"]));
-    assert_eq!(shell_words("kubectl patch -p '{\"a\": 1}'"), ["kubectl", "patch", "-p", "{\"a\": 1}"]);
+    assert!(
+        line_matches("a [..] c", "a b c")
+            && !line_matches("a [..] c", "a b d")
+            && !line_matches("a", "ab")
+    );
+    assert!(
+        lines_match(&["a", "...", "d"], &["a", "b", "c", "d"])
+            && !lines_match(&["a", "...", "e"], &["a", "b"])
+    );
+    assert_eq!(
+        shell_words("kubectl patch -p '{\"a\": 1}'"),
+        ["kubectl", "patch", "-p", "{\"a\": 1}"]
+    );
 }

@@ -1,5 +1,5 @@
-//! Request limits: a request at the limit succeeds, and one above it is rejected with a clear Status. `tests/https.rs`
-//! covers the total body size.
+//! Request limits: a request at the limit succeeds, and one above it is rejected with a clear
+//! Status. `tests/https.rs` covers the total body size.
 
 use crate::serve;
 use crate::serve::{ask, standalone};
@@ -34,18 +34,25 @@ fn aliases(count: usize) -> String {
 }
 
 fn pod(bytes: usize) -> String {
-    json!({"metadata": {"name": "p"}, "spec": {"containers": [{"name": "c", "image": "i", "command": ["x".repeat(bytes)]}]}})
-        .to_string()
+    json!({
+        "metadata": {"name": "p"},
+        "spec": {"containers": [{"name": "c", "image": "i", "command": ["x".repeat(bytes)]}]},
+    })
+    .to_string()
 }
 
 fn options(bytes: usize) -> String {
-    json!({"kind": "DeleteOptions", "dryRun": ["All"], "preconditions": {"uid": "x".repeat(bytes)}}).to_string()
+    json!({"kind": "DeleteOptions", "dryRun": ["All"], "preconditions": {"uid": "x".repeat(bytes)}})
+        .to_string()
 }
 
 fn rows() -> Vec<Row> {
-    let noted = |bytes: usize| map(json!({"name": "noted", "annotations": {"a": "x".repeat(bytes - 1)}}), json!({}));
+    let noted = |bytes: usize| {
+        map(json!({"name": "noted", "annotations": {"a": "x".repeat(bytes - 1)}}), json!({}))
+    };
     let named = |bytes: usize| map(json!({"name": "n".repeat(bytes)}), json!({}));
-    let labelled = |bytes: usize| map(json!({"name": "l", "labels": {"a": "x".repeat(bytes)}}), json!({}));
+    let labelled =
+        |bytes: usize| map(json!({"name": "l", "labels": {"a": "x".repeat(bytes)}}), json!({}));
     let data = |bytes: usize| map(json!({"name": "d"}), json!({"k": "x".repeat(bytes)}));
     let dry = || format!("{MAPS}?dryRun=All");
     let query = |count: usize| format!("{MAPS}?{}", vec!["a=b"; count].join("&"));
@@ -76,9 +83,25 @@ fn rows() -> Vec<Row> {
             "error converting YAML to JSON",
         ),
         ("POST", "aliases of YAML", dry(), YAML, aliases(99), 201, ""),
-        ("POST", "aliases of YAML", dry(), YAML, aliases(100), 400, "error converting YAML to JSON"),
+        (
+            "POST",
+            "aliases of YAML",
+            dry(),
+            YAML,
+            aliases(100),
+            400,
+            "error converting YAML to JSON",
+        ),
         ("POST", "object", format!("{PODS}?dryRun=All"), "", pod(1_500_000), 201, ""),
-        ("POST", "object", PODS.into(), "", pod(1_536 * 1024), 413, "an object may have at most 1572864 bytes"),
+        (
+            "POST",
+            "object",
+            PODS.into(),
+            "",
+            pod(1_536 * 1024),
+            413,
+            "an object may have at most 1572864 bytes",
+        ),
         ("PATCH", "operations", ONE.into(), JSON_PATCH, tests(10_000), 200, ""),
         (
             "PATCH",
@@ -92,7 +115,15 @@ fn rows() -> Vec<Row> {
         ("GET", "parameters", query(256), "", String::new(), 200, ""),
         ("GET", "parameters", query(257), "", String::new(), 400, "more than 256 query parameters"),
         ("DELETE", "options", ONE.into(), "", options(60_000), 409, "precondition"),
-        ("DELETE", "options", ONE.into(), "", options(64 * 1024), 413, "for options and subresources"),
+        (
+            "DELETE",
+            "options",
+            ONE.into(),
+            "",
+            options(64 * 1024),
+            413,
+            "for options and subresources",
+        ),
     ]
 }
 
@@ -102,12 +133,16 @@ async fn what_is_too_much_is_refused_and_said() {
     assert_eq!(ask(&api, "POST", MAPS, &[], map(json!({"name": "a"}), json!({}))).await.code, 201);
     let mut wrong = Vec::new();
     for (method, what, path, header, body, code, says) in rows() {
-        let headers: Vec<&str> = Some(header).filter(|header| !header.is_empty()).into_iter().collect();
+        let headers: Vec<&str> =
+            Some(header).filter(|header| !header.is_empty()).into_iter().collect();
         let size = body.len();
         let reply = ask(&api, method, &path, &headers, body).await;
         let returned = &reply.body[..reply.body.len().min(400)];
         if reply.code != code || !reply.body.contains(says) {
-            wrong.push(format!("{what} of {size} bytes: {} {returned}, and should be {code} {says}", reply.code));
+            wrong.push(format!(
+                "{what} of {size} bytes: {} {returned}, and should be {code} {says}",
+                reply.code
+            ));
         }
         if code >= 400 && reply.json()["kind"] != "Status" {
             wrong.push(format!("{what}: no Status: {returned}"));
@@ -122,19 +157,23 @@ async fn unknown_field_warnings_are_limited() {
     let api = standalone().await;
     let members: Vec<String> = (0..500).map(|at| format!(r#""m{at}":0"#)).collect();
     let body = format!(r#"{{"metadata":{{"name":"c"}},{}}}"#, members.join(","));
-    let strict = ask(&api, "POST", &format!("{MAPS}?fieldValidation=Strict"), &[], body.clone()).await;
+    let strict =
+        ask(&api, "POST", &format!("{MAPS}?fieldValidation=Strict"), &[], body.clone()).await;
     assert_eq!((strict.code, strict.body.matches("unknown field").count()), (400, 100));
     let warned = ask(&api, "POST", &format!("{MAPS}?dryRun=All"), &[], body).await;
-    let warnings: usize = warned.headers.get_all("warning").iter().map(|warning| warning.len()).sum();
+    let warnings: usize =
+        warned.headers.get_all("warning").iter().map(|warning| warning.len()).sum();
     assert!(warned.code == 201 && warnings > 1_000 && warnings < 8 * 1024, "{warnings}");
 }
 
-/// A custom object of maximum depth, including its managed fields, needs at most half of a server thread's stack.
+/// A custom object of maximum depth, including its managed fields, needs at most half of a server
+/// thread's stack.
 #[test]
 fn depth_fits_the_stack() {
     const STACK: usize = 1024 * 1024;
     let run = || {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+        let runtime =
+            tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
         runtime.block_on(Box::pin(deepest()));
         runtime.block_on(Box::pin(deep_built_in()));
     };
@@ -145,16 +184,29 @@ fn depth_fits_the_stack() {
 async fn deepest() {
     let server = standalone().await;
     let free = json!({"type": "object", "x-kubernetes-preserve-unknown-fields": true});
-    let kind = json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", "metadata": {"name": "wells.rutter.dev"},
-        "spec": {"group": "rutter.dev", "scope": "Namespaced", "names": {"plural": "wells", "kind": "Well"},
-            "versions": [{"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": {"type": "object", "properties": {"spec": free}}}}]}});
+    let kind = json!({
+        "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+        "metadata": {"name": "wells.rutter.dev"},
+        "spec": {
+            "group": "rutter.dev", "scope": "Namespaced",
+            "names": {"plural": "wells", "kind": "Well"},
+            "versions": [{
+                "name": "v1", "served": true, "storage": true,
+                "schema": {"openAPIV3Schema": {"type": "object", "properties": {"spec": free}}},
+            }],
+        },
+    });
     let definitions = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
     assert_eq!(ask(&server, "POST", definitions, &[], kind.to_string()).await.code, 201);
-    let (wells, well) =
-        ("/apis/rutter.dev/v1/namespaces/default/wells", "/apis/rutter.dev/v1/namespaces/default/wells/w");
+    let (wells, well) = (
+        "/apis/rutter.dev/v1/namespaces/default/wells",
+        "/apis/rutter.dev/v1/namespaces/default/wells/w",
+    );
     let body = |levels: usize, bottom: u32| {
         let spec = "{\"a\":".repeat(levels) + &bottom.to_string() + &"}".repeat(levels);
-        format!(r#"{{"apiVersion":"rutter.dev/v1","kind":"Well","metadata":{{"name":"w"}},"spec":{spec}}}"#)
+        format!(
+            r#"{{"apiVersion":"rutter.dev/v1","kind":"Well","metadata":{{"name":"w"}},"spec":{spec}}}"#
+        )
     };
     // Managed fields are nested a little deeper than the fields that they describe.
     let levels = JSON_DEPTH_MAX - 7;
@@ -163,7 +215,9 @@ async fn deepest() {
     let made = ask(&server, "POST", wells, &[], body(levels, 1)).await;
     assert_eq!(made.code, 201, "{}", &made.body[..200.min(made.body.len())]);
     let deep = "{\"a\":".repeat(levels) + "1";
-    for accept in ["application/json", "application/yaml", "application/json;as=Table;v=v1;g=meta.k8s.io"] {
+    for accept in
+        ["application/json", "application/yaml", "application/json;as=Table;v=v1;g=meta.k8s.io"]
+    {
         let header = format!("Accept: {accept}");
         for path in [wells, well] {
             let found = ask(&server, "GET", path, &[&header], "").await;
@@ -182,21 +236,25 @@ async fn deepest() {
         let changed = ask(&server, method, well, &[header], body).await;
         assert_eq!(changed.code, 200, "{header} {}", &changed.body[..200.min(changed.body.len())]);
     }
-    let applied = r#"{"apiVersion":"rutter.dev/v1","kind":"Well","metadata":{"name":"w"},"spec":{"b":1}}"#;
+    let applied =
+        r#"{"apiVersion":"rutter.dev/v1","kind":"Well","metadata":{"name":"w"},"spec":{"b":1}}"#;
     let header = "Content-Type: application/apply-patch+yaml";
-    let applied = ask(&server, "PATCH", &format!("{well}?fieldManager=t"), &[header], applied).await;
+    let applied =
+        ask(&server, "PATCH", &format!("{well}?fieldManager=t"), &[header], applied).await;
     assert_eq!(applied.code, 200, "{}", &applied.body[..200.min(applied.body.len())]);
     let last = ask(&server, "GET", well, &[], "").await;
     assert!(last.body.contains("{\"a\":4}"));
     assert_eq!(ask(&server, "DELETE", well, &[], "").await.code, 200);
 }
 
-/// Built-in kinds with arbitrary nesting: CustomResourceDefinition schemas and ControllerRevision data.
+/// Built-in kinds with arbitrary nesting: CustomResourceDefinition schemas and ControllerRevision
+/// data.
 async fn deep_built_in() {
     let server = standalone().await;
     let definition = |levels: usize| {
-        let schema =
-            r#"{"type":"object","properties":{"a":"#.repeat(levels) + r#"{"type":"string"}"# + &"}}".repeat(levels);
+        let schema = r#"{"type":"object","properties":{"a":"#.repeat(levels)
+            + r#"{"type":"string"}"#
+            + &"}}".repeat(levels);
         format!(
             r#"{{"apiVersion":"apiextensions.k8s.io/v1","kind":"CustomResourceDefinition","metadata":{{"name":"wells.rutter.dev"}},
             "spec":{{"group":"rutter.dev","scope":"Namespaced","names":{{"plural":"wells","kind":"Well"}},"versions":[{{"name":"v1",
@@ -206,14 +264,18 @@ async fn deep_built_in() {
     let (definitions, levels) = ("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", 60);
     let refused = ask(&server, "POST", definitions, &[], definition(JSON_DEPTH_MAX / 2 - 10)).await;
     assert!(
-        refused.code == 422 && refused.body.contains("schemas may be nested at most 64 levels deep"),
+        refused.code == 422
+            && refused.body.contains("schemas may be nested at most 64 levels deep"),
         "{}",
         refused.code
     );
     let made = ask(&server, "POST", definitions, &[], definition(levels)).await;
     assert_eq!(made.code, 201, "{}", &made.body[..300.min(made.body.len())]);
     let spec = "{\"a\":".repeat(levels) + "\"x\"" + &"}".repeat(levels);
-    let well = format!(r#"{{"apiVersion":"rutter.dev/v1","kind":"Well","metadata":{{"name":"w"}},{}"#, &spec[1..]);
+    let well = format!(
+        r#"{{"apiVersion":"rutter.dev/v1","kind":"Well","metadata":{{"name":"w"}},{}"#,
+        &spec[1..]
+    );
     let wells = "/apis/rutter.dev/v1/namespaces/default/wells";
     let made = ask(&server, "POST", wells, &[], well).await;
     assert_eq!(made.code, 201, "{}", &made.body[..300.min(made.body.len())]);
@@ -240,9 +302,16 @@ async fn deep_built_in() {
 }
 
 /// The status code of a binary response.
-async fn code_of(server: &apiserver::server::ApiServer, path: &str, headers: &[(&'static str, &'static str)]) -> u16 {
+async fn code_of(
+    server: &apiserver::server::ApiServer,
+    path: &str,
+    headers: &[(&'static str, &'static str)],
+) -> u16 {
     let headers = headers.iter().map(|(name, value)| {
-        (hyper::header::HeaderName::from_static(name), hyper::header::HeaderValue::from_static(value))
+        (
+            hyper::header::HeaderName::from_static(name),
+            hyper::header::HeaderValue::from_static(value),
+        )
     });
     let request = apiserver::http::request::Request {
         method: hyper::Method::GET,

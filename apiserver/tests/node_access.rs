@@ -14,7 +14,8 @@ fn node(name: &str) -> UserInfo {
 }
 
 async fn admin(server: &ApiServer, method: &str, path: &str, body: Value) -> Reply {
-    let reply = ask(server, method, path, &["Content-Type: application/json"], body.to_string()).await;
+    let reply =
+        ask(server, method, path, &["Content-Type: application/json"], body.to_string()).await;
     assert!(reply.code < 300, "{method} {path}: {}", reply.body);
     reply
 }
@@ -22,15 +23,26 @@ async fn admin(server: &ApiServer, method: &str, path: &str, body: Value) -> Rep
 async fn by(server: &ApiServer, who: &UserInfo, method: &str, path: &str, body: &Value) -> Reply {
     let media = if method == "PATCH" { "application/merge-patch+json" } else { "application/json" };
     let body = if body.is_null() { String::new() } else { body.to_string() };
-    ask_as(server, Some(who.clone()), method, path, &[&format!("Content-Type: {media}")], body).await
+    ask_as(server, Some(who.clone()), method, path, &[&format!("Content-Type: {media}")], body)
+        .await
 }
 
 fn pod(name: &str, node: &str, volumes: Value) -> Value {
-    json!({"metadata": {"name": name}, "spec": {"nodeName": node, "serviceAccountName": format!("account-{node}"), "volumes": volumes,
-        "containers": [{"name": "c", "image": "i",
-            "envFrom": [{"secretRef": {"name": format!("env-{node}")}}],
-            "env": [{"name": "E", "valueFrom": {"configMapKeyRef": {"name": format!("key-{node}"), "key": "k"}}}]}],
-        "imagePullSecrets": [{"name": format!("pull-{node}")}]}})
+    json!({
+        "metadata": {"name": name},
+        "spec": {
+            "nodeName": node, "serviceAccountName": format!("account-{node}"), "volumes": volumes,
+            "containers": [{
+                "name": "c", "image": "i",
+                "envFrom": [{"secretRef": {"name": format!("env-{node}")}}],
+                "env": [{
+                    "name": "E",
+                    "valueFrom": {"configMapKeyRef": {"name": format!("key-{node}"), "key": "k"}},
+                }],
+            }],
+            "imagePullSecrets": [{"name": format!("pull-{node}")}],
+        },
+    })
 }
 
 /// Two nodes with one pod each, and the objects that the pods refer to.
@@ -42,7 +54,15 @@ async fn cluster() -> ApiServer {
         admin(&server, "POST", "/api/v1/namespaces/default/serviceaccounts", account).await;
         let volumes = json!([
             {"name": "s", "secret": {"secretName": format!("volume-{name}")}},
-            {"name": "p", "projected": {"sources": [{"configMap": {"name": format!("part-{name}")}}, {"secret": {"name": format!("part-{name}")}}]}},
+            {
+                "name": "p",
+                "projected": {
+                    "sources": [
+                        {"configMap": {"name": format!("part-{name}")}},
+                        {"secret": {"name": format!("part-{name}")}},
+                    ]
+                },
+            },
             {"name": "d", "persistentVolumeClaim": {"claimName": format!("claim-{name}")}},
         ]);
         admin(&server, "POST", PODS, pod(&format!("pod-{name}"), name, volumes)).await;
@@ -54,12 +74,29 @@ async fn cluster() -> ApiServer {
             let map = json!({"metadata": {"name": format!("{kind}-{name}")}});
             admin(&server, "POST", "/api/v1/namespaces/default/configmaps", map).await;
         }
-        let claim = json!({"metadata": {"name": format!("claim-{name}")}, "spec": {"accessModes": ["ReadWriteOnce"],
-            "volumeName": format!("disk-{name}"), "resources": {"requests": {"storage": "1Gi"}}}});
+        let claim = json!({
+            "metadata": {"name": format!("claim-{name}")},
+            "spec": {
+                "accessModes": ["ReadWriteOnce"],
+                "volumeName": format!("disk-{name}"),
+                "resources": {"requests": {"storage": "1Gi"}},
+            },
+        });
         admin(&server, "POST", "/api/v1/namespaces/default/persistentvolumeclaims", claim).await;
-        let volume = json!({"metadata": {"name": format!("disk-{name}")}, "spec": {"capacity": {"storage": "1Gi"},
-            "accessModes": ["ReadWriteOnce"], "claimRef": {"namespace": "default", "name": format!("claim-{name}")},
-            "csi": {"driver": "d", "volumeHandle": "h", "nodeStageSecretRef": {"name": format!("disk-{name}"), "namespace": "kube-system"}}}});
+        let volume = json!({
+            "metadata": {"name": format!("disk-{name}")},
+            "spec": {
+                "capacity": {"storage": "1Gi"},
+                "accessModes": ["ReadWriteOnce"],
+                "claimRef": {"namespace": "default", "name": format!("claim-{name}")},
+                "csi": {
+                    "driver": "d", "volumeHandle": "h",
+                    "nodeStageSecretRef": {
+                        "name": format!("disk-{name}"), "namespace": "kube-system",
+                    },
+                },
+            },
+        });
         admin(&server, "POST", "/api/v1/persistentvolumes", volume).await;
         admin(
             &server,
@@ -68,7 +105,13 @@ async fn cluster() -> ApiServer {
             json!({"metadata": {"name": format!("disk-{name}")}}),
         )
         .await;
-        admin(&server, "POST", LEASES, json!({"metadata": {"name": name}, "spec": {"holderIdentity": name}})).await;
+        admin(
+            &server,
+            "POST",
+            LEASES,
+            json!({"metadata": {"name": name}, "spec": {"holderIdentity": name}}),
+        )
+        .await;
         admin(
             &server,
             "POST",
@@ -95,7 +138,10 @@ async fn a_node_reads_what_its_pods_refer_to() {
         ("/api/v1/namespaces/default/secrets?fieldSelector=metadata.name%3Denv-n1", ""),
         ("/api/v1/namespaces/default/configmaps/key-n1", ""),
         ("/api/v1/namespaces/default/configmaps/part-n1", ""),
-        ("/api/v1/namespaces/default/configmaps?watch=1&timeoutSeconds=1&fieldSelector=metadata.name%3Dkey-n1", ""),
+        (
+            "/api/v1/namespaces/default/configmaps?watch=1&timeoutSeconds=1&fieldSelector=metadata.name%3Dkey-n1",
+            "",
+        ),
         ("/api/v1/namespaces/default/persistentvolumeclaims/claim-n1", ""),
         ("/api/v1/persistentvolumes/disk-n1", ""),
         ("/api/v1/namespaces/default/pods/pod-n1", ""),
@@ -118,7 +164,10 @@ async fn a_node_reads_what_its_pods_refer_to() {
         ("/api/v1/namespaces/default/configmaps/env-n1", unrelated),
         ("/api/v1/namespaces/default/configmaps/key-n2", unrelated),
         ("/api/v1/namespaces/default/persistentvolumeclaims/claim-n2", unrelated),
-        ("/api/v1/namespaces/default/persistentvolumeclaims", "can only get individual resources of this type"),
+        (
+            "/api/v1/namespaces/default/persistentvolumeclaims",
+            "can only get individual resources of this type",
+        ),
         ("/api/v1/persistentvolumes/disk-n2", unrelated),
         ("/api/v1/namespaces/default/pods/pod-n2", unrelated),
         ("/api/v1/pods", selects),
@@ -126,8 +175,14 @@ async fn a_node_reads_what_its_pods_refer_to() {
         ("/api/v1/pods?fieldSelector=spec.nodeName!%3Dn1", selects),
         ("/api/v1/nodes", "node 'n1' cannot read all nodes, only its own Node object"),
         ("/api/v1/nodes/n2", "node 'n1' cannot read 'n2', only its own Node object"),
-        ("/api/v1/namespaces/default/serviceaccounts", "can only create tokens for individual service accounts"),
-        ("/apis/storage.k8s.io/v1/csinodes/n2", "can only access CSINode with the same name as the requesting node"),
+        (
+            "/api/v1/namespaces/default/serviceaccounts",
+            "can only create tokens for individual service accounts",
+        ),
+        (
+            "/apis/storage.k8s.io/v1/csinodes/n2",
+            "can only access CSINode with the same name as the requesting node",
+        ),
         (
             "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases/n2",
             "can only access node lease with the same name",
@@ -145,24 +200,37 @@ async fn a_node_reads_what_its_pods_refer_to() {
             assert_eq!(reply.code, 200, "{path}: {}", reply.body);
         } else {
             let returned = reply.json()["message"].as_str().unwrap_or_default().to_owned();
-            assert!(reply.code == 403 && returned.contains(why), "{path}: {} {returned}", reply.code);
+            assert!(
+                reply.code == 403 && returned.contains(why),
+                "{path}: {} {returned}",
+                reply.code
+            );
         }
     }
     let stranger = UserInfo::new("system:node:n1", &[]);
-    let reply = by(&server, &stranger, "GET", "/api/v1/namespaces/default/secrets/env-n1", &Value::Null).await;
+    let reply =
+        by(&server, &stranger, "GET", "/api/v1/namespaces/default/secrets/env-n1", &Value::Null)
+            .await;
     assert_eq!(reply.code, 403, "a name without the group is no node");
 }
 
 fn mirror(change: impl FnOnce(&mut Value), uid: &Value) -> Value {
-    let mut pod = json!({"metadata": {"name": "mirror", "annotations": {"kubernetes.io/config.mirror": "x"},
-        "ownerReferences": [{"apiVersion": "v1", "kind": "Node", "name": "n1", "uid": uid, "controller": true}]},
-        "spec": {"nodeName": "n1", "containers": [{"name": "c", "image": "i"}]}});
+    let mut pod = json!({
+        "metadata": {
+            "name": "mirror",
+            "annotations": {"kubernetes.io/config.mirror": "x"},
+            "ownerReferences": [{
+                "apiVersion": "v1", "kind": "Node", "name": "n1", "uid": uid, "controller": true,
+            }],
+        },
+        "spec": {"nodeName": "n1", "containers": [{"name": "c", "image": "i"}]},
+    });
     change(&mut pod);
     pod
 }
 
-/// A kubelet creates its Node through the API. Rutter's agent registers over link, and must not recreate a deleted
-/// Node.
+/// A kubelet creates its Node through the API. Rutter's agent registers over link, and must not
+/// recreate a deleted Node.
 #[tokio::test]
 async fn an_agent_makes_no_node_over_https() {
     let server = standalone().await;
@@ -180,11 +248,17 @@ async fn a_node_writes_itself_and_its_pods() {
     let one = node("n1");
     let none = Value::Null;
     let labels = |label: &str| json!({"metadata": {"labels": {label: "x"}}});
-    let named = |name: &str, label: &str| json!({"metadata": {"name": name, "labels": {label: "x"}}});
+    let named =
+        |name: &str, label: &str| json!({"metadata": {"name": name, "labels": {label: "x"}}});
     let status = json!({"status": {"phase": "Running"}});
     let own = format!("{NODE_PATH}/n1");
     let other = format!("{NODE_PATH}/n2");
-    let eviction = |name: &str| json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": name, "namespace": "default"}});
+    let eviction = |name: &str| {
+        json!({
+            "apiVersion": "policy/v1", "kind": "Eviction",
+            "metadata": {"name": name, "namespace": "default"},
+        })
+    };
     let lease = |name: &str| json!({"metadata": {"name": name}, "spec": {"holderIdentity": name}});
     let table: Vec<(&str, String, Value, u16, &str)> = vec![
         ("PATCH", own.clone(), labels("example.com/x"), 200, ""),
@@ -218,10 +292,28 @@ async fn a_node_writes_itself_and_its_pods() {
             "node \"n1\" is not allowed to set podCIDR: the cluster chooses the range of its pods",
         ),
         ("PATCH", format!("{own}/status"), json!({"status": {"phase": "Running"}}), 200, ""),
-        ("PATCH", other.clone(), labels("x"), 403, "node \"n1\" is not allowed to modify node \"n2\""),
-        ("PATCH", format!("{other}/status"), status.clone(), 403, "node \"n1\" is not allowed to modify node \"n2\""),
+        (
+            "PATCH",
+            other.clone(),
+            labels("x"),
+            403,
+            "node \"n1\" is not allowed to modify node \"n2\"",
+        ),
+        (
+            "PATCH",
+            format!("{other}/status"),
+            status.clone(),
+            403,
+            "node \"n1\" is not allowed to modify node \"n2\"",
+        ),
         ("DELETE", own.clone(), none.clone(), 403, "cannot delete resource \"nodes\""),
-        ("POST", NODE_PATH.into(), named("n3", "x"), 403, "node \"n1\" is not allowed to modify node \"n3\""),
+        (
+            "POST",
+            NODE_PATH.into(),
+            named("n3", "x"),
+            403,
+            "node \"n1\" is not allowed to modify node \"n3\"",
+        ),
         ("PATCH", format!("{PODS}/pod-n1/status"), status.clone(), 200, ""),
         (
             "PATCH",
@@ -271,7 +363,13 @@ async fn a_node_writes_itself_and_its_pods() {
         ),
         ("DELETE", format!("{LEASES}/n1"), none.clone(), 200, ""),
         ("POST", LEASES.into(), lease("n1"), 201, ""),
-        ("PATCH", format!("{LEASES}/n2"), json!({"spec": {"holderIdentity": "n1"}}), 403, "can only access node lease"),
+        (
+            "PATCH",
+            format!("{LEASES}/n2"),
+            json!({"spec": {"holderIdentity": "n1"}}),
+            403,
+            "can only access node lease",
+        ),
         (
             "POST",
             "/apis/storage.k8s.io/v1/csinodes".into(),
@@ -293,7 +391,13 @@ async fn a_node_writes_itself_and_its_pods() {
             403,
             "cannot create resource \"deployments\"",
         ),
-        ("POST", format!("{PODS}/pod-n2/binding"), json!({}), 403, "cannot create resource \"pods/binding\""),
+        (
+            "POST",
+            format!("{PODS}/pod-n2/binding"),
+            json!({}),
+            403,
+            "cannot create resource \"pods/binding\"",
+        ),
         (
             "PATCH",
             "/api/v1/namespaces/default/persistentvolumeclaims/claim-n2".into(),
@@ -309,13 +413,22 @@ async fn a_node_writes_itself_and_its_pods() {
         } else {
             reply.json()["message"].as_str().unwrap_or_default().to_owned()
         };
-        assert!(reply.code == code && returned.contains(why), "{method} {path} {body}: {} {}", reply.code, reply.body);
+        assert!(
+            reply.code == code && returned.contains(why),
+            "{method} {path} {body}: {} {}",
+            reply.code,
+            reply.body
+        );
     }
     let three = node("n3");
     let refused = by(&server, &three, "POST", NODE_PATH, &named("n3", "kubernetes.io/x")).await;
-    let want = "nodes \"n3\" is forbidden: node \"n3\" is not allowed to set the following labels: kubernetes.io/x";
+    let want = "nodes \"n3\" is forbidden: node \"n3\" is not allowed to set the following labels: \
+        kubernetes.io/x";
     assert_eq!((refused.code, refused.json()["message"].as_str()), (403, Some(want)));
-    assert_eq!(by(&server, &three, "POST", NODE_PATH, &named("n3", "kubernetes.io/hostname")).await.code, 201);
+    assert_eq!(
+        by(&server, &three, "POST", NODE_PATH, &named("n3", "kubernetes.io/hostname")).await.code,
+        201
+    );
 }
 
 #[tokio::test]
@@ -327,16 +440,24 @@ async fn a_node_makes_only_mirrors_of_what_it_runs() {
     let table: [(Change, &str); 13] = [
         (
             |pod| {
-                let spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
-                pod["spec"]["volumes"] = json!([{"name": "v", "ephemeral": {"volumeClaimTemplate": {"spec": spec}}}]);
+                let spec = json!({
+                    "accessModes": ["ReadWriteOnce"],
+                    "resources": {"requests": {"storage": "1Gi"}},
+                });
+                pod["spec"]["volumes"] =
+                    json!([{"name": "v", "ephemeral": {"volumeClaimTemplate": {"spec": spec}}}]);
             },
             "can not create pods that reference persistentvolumeclaims",
         ),
         (
             |pod| pod["metadata"]["annotations"] = json!({}),
-            "pod does not have \"kubernetes.io/config.mirror\" annotation, node \"n1\" can only create mirror pods",
+            "pod does not have \"kubernetes.io/config.mirror\" annotation, node \"n1\" can only \
+             create mirror pods",
         ),
-        (|pod| pod["spec"]["nodeName"] = "n2".into(), "can only create pods with spec.nodeName set to itself"),
+        (
+            |pod| pod["spec"]["nodeName"] = "n2".into(),
+            "can only create pods with spec.nodeName set to itself",
+        ),
         (
             |pod| pod["metadata"]["ownerReferences"] = json!([]),
             "can only create pods with an owner reference set to itself",
@@ -353,7 +474,10 @@ async fn a_node_makes_only_mirrors_of_what_it_runs() {
             |pod| pod["metadata"]["ownerReferences"][0]["blockOwnerDeletion"] = true.into(),
             "must not set blockOwnerDeletion on an owner reference",
         ),
-        (|pod| pod["metadata"]["ownerReferences"][0]["uid"] = "u".into(), "node n1 UID mismatch: expected u got "),
+        (
+            |pod| pod["metadata"]["ownerReferences"][0]["uid"] = "u".into(),
+            "node n1 UID mismatch: expected u got ",
+        ),
         (
             |pod| pod["spec"]["serviceAccountName"] = "default".into(),
             "can not create pods that reference a service account",
@@ -363,16 +487,24 @@ async fn a_node_makes_only_mirrors_of_what_it_runs() {
             "can not create pods that reference secrets",
         ),
         (
-            |pod| pod["spec"]["containers"][0]["envFrom"] = json!([{"configMapRef": {"name": "c"}}]),
+            |pod| {
+                pod["spec"]["containers"][0]["envFrom"] = json!([{"configMapRef": {"name": "c"}}])
+            },
             "can not create pods that reference configmaps",
         ),
         (
-            |pod| pod["spec"]["volumes"] = json!([{"name": "v", "persistentVolumeClaim": {"claimName": "c"}}]),
+            |pod| {
+                pod["spec"]["volumes"] =
+                    json!([{"name": "v", "persistentVolumeClaim": {"claimName": "c"}}])
+            },
             "can not create pods that reference persistentvolumeclaims",
         ),
         (
             |pod| {
-                pod["spec"]["volumes"] = json!([{"name": "v", "projected": {"sources": [{"clusterTrustBundle": {"name": "b", "path": "p"}}]}}])
+                pod["spec"]["volumes"] = json!([{
+                    "name": "v",
+                    "projected": {"sources": [{"clusterTrustBundle": {"name": "b", "path": "p"}}]},
+                }])
             },
             "can not create pods that reference clustertrustbundles",
         ),
@@ -385,7 +517,13 @@ async fn a_node_makes_only_mirrors_of_what_it_runs() {
     let made = by(&server, &one, "POST", PODS, &mirror(|_| {}, &uid)).await;
     assert_eq!(made.code, 201, "{}", made.body);
     // The node gets no token for a service account that admission added to its mirror pod.
-    let stolen =
-        by(&server, &one, "POST", "/api/v1/namespaces/default/serviceaccounts/default/token", &json!({})).await;
+    let stolen = by(
+        &server,
+        &one,
+        "POST",
+        "/api/v1/namespaces/default/serviceaccounts/default/token",
+        &json!({}),
+    )
+    .await;
     assert_eq!(stolen.code, 403, "{}", stolen.body);
 }

@@ -1,5 +1,5 @@
-//! Every query parameter that changes a request's meaning must be honoured or rejected. Each parameter in the OpenAPI
-//! document needs a row in the tables here, or a reason why it has none.
+//! Every query parameter that changes a request's meaning must be honoured or rejected. Each
+//! parameter in the OpenAPI document needs a row in the tables here, or a reason why it has none.
 
 use crate::serve::{Reply, ask, standalone, with_pod};
 use apiserver::server::ApiServer;
@@ -14,17 +14,36 @@ const JSON_PATCH: &str = "Content-Type: application/json-patch+json";
 const APPLY: &str = "Content-Type: application/apply-patch+yaml";
 const TABLE: &str = "Accept: application/json;as=Table;v=v1;g=meta.k8s.io";
 
-/// A server with config maps `a` to `d`, of which `a` and `b` have the label `l=1`, and a deployment of two.
+/// A server with config maps `a` to `d`, of which `a` and `b` have the label `l=1`, and a
+/// deployment of two.
 async fn world() -> ApiServer {
     let api = standalone().await;
     for (name, label) in [("a", "1"), ("b", "1"), ("c", "2"), ("d", "2")] {
-        let map =
-            json!({"metadata": {"name": name, "labels": {"l": label}, "finalizers": ["x/y"]}, "data": {"k": "v"}});
+        let map = json!({
+            "metadata": {"name": name, "labels": {"l": label}, "finalizers": ["x/y"]},
+            "data": {"k": "v"},
+        });
         assert_eq!(ask(&api, "POST", MAPS, &[], map.to_string()).await.code, 201);
     }
-    let deployment = json!({"metadata": {"name": "d"}, "spec": {"replicas": 2, "selector": {"matchLabels": {"a": "b"}},
-        "template": {"metadata": {"labels": {"a": "b"}}, "spec": {"containers": [{"name": "c", "image": "i"}]}}}});
-    let made = ask(&api, "POST", "/apis/apps/v1/namespaces/default/deployments", &[], deployment.to_string()).await;
+    let deployment = json!({
+        "metadata": {"name": "d"},
+        "spec": {
+            "replicas": 2,
+            "selector": {"matchLabels": {"a": "b"}},
+            "template": {
+                "metadata": {"labels": {"a": "b"}},
+                "spec": {"containers": [{"name": "c", "image": "i"}]},
+            },
+        },
+    });
+    let made = ask(
+        &api,
+        "POST",
+        "/apis/apps/v1/namespaces/default/deployments",
+        &[],
+        deployment.to_string(),
+    )
+    .await;
     assert_eq!(made.code, 201, "{}", made.body);
     api
 }
@@ -65,7 +84,8 @@ fn dry(mut row: Row) -> Row {
 
 /// Parameters of create, update and patch.
 fn writes() -> Vec<Row> {
-    let (map, one, scale) = (r#"{"metadata":{"name":"n"}}"#, format!("{MAPS}/a"), format!("{DEPLOYMENT}/scale"));
+    let (map, one, scale) =
+        (r#"{"metadata":{"name":"n"}}"#, format!("{MAPS}/a"), format!("{DEPLOYMENT}/scale"));
     let unknown = r#"{"metadata":{"name":"n"},"dta":{}}"#;
     vec![
         dry(row("POST", &format!("{MAPS}?dryRun=All"), "", map, 201, r#""name":"n""#)),
@@ -78,7 +98,14 @@ fn writes() -> Vec<Row> {
             200,
             r#""k":"w""#,
         )),
-        dry(row("PATCH", &format!("{one}?dryRun=All"), MERGE, r#"{"data":{"k":"w"}}"#, 200, r#""k":"w""#)),
+        dry(row(
+            "PATCH",
+            &format!("{one}?dryRun=All"),
+            MERGE,
+            r#"{"data":{"k":"w"}}"#,
+            200,
+            r#""k":"w""#,
+        )),
         dry(row(
             "PATCH",
             &format!("{one}?dryRun=All&fieldManager=m"),
@@ -90,12 +117,40 @@ fn writes() -> Vec<Row> {
         dry(row("DELETE", &format!("{one}?dryRun=All"), "", "", 200, "deletionTimestamp")),
         dry(row("DELETE", &one, "", r#"{"dryRun":["All"]}"#, 200, "deletionTimestamp")),
         dry(row("DELETE", &format!("{MAPS}?dryRun=All"), "", "", 200, r#""name":"d""#)),
-        dry(row("PUT", &format!("{scale}?dryRun=All"), "", r#"{"spec":{"replicas":7}}"#, 200, r#""replicas":7"#)),
+        dry(row(
+            "PUT",
+            &format!("{scale}?dryRun=All"),
+            "",
+            r#"{"spec":{"replicas":7}}"#,
+            200,
+            r#""replicas":7"#,
+        )),
         row("POST", &format!("{MAPS}?fieldValidation=Strict"), "", unknown, 400, "unknown field"),
-        dry(row("POST", &format!("{MAPS}?fieldValidation=Ignore&dryRun=All"), "", unknown, 201, r#""name":"n""#)),
+        dry(row(
+            "POST",
+            &format!("{MAPS}?fieldValidation=Ignore&dryRun=All"),
+            "",
+            unknown,
+            201,
+            r#""name":"n""#,
+        )),
         row("POST", &format!("{MAPS}?fieldValidation=Loud"), "", map, 422, "fieldValidation"),
-        row("PUT", &format!("{one}?fieldValidation=Strict"), "", r#"{"dta":1}"#, 400, r#"unknown field \"dta\""#),
-        row("PATCH", &format!("{one}?fieldValidation=Strict"), MERGE, r#"{"dta":1}"#, 400, r#"unknown field \"dta\""#),
+        row(
+            "PUT",
+            &format!("{one}?fieldValidation=Strict"),
+            "",
+            r#"{"dta":1}"#,
+            400,
+            r#"unknown field \"dta\""#,
+        ),
+        row(
+            "PATCH",
+            &format!("{one}?fieldValidation=Strict"),
+            MERGE,
+            r#"{"dta":1}"#,
+            400,
+            r#"unknown field \"dta\""#,
+        ),
         row(
             "PATCH",
             &format!("{one}?fieldValidation=Strict"),
@@ -135,7 +190,8 @@ fn writes() -> Vec<Row> {
             "",
             "{",
             400,
-            "(must be of type ConfigMap): couldn't get version/kind; json parse error: unexpected end of JSON input ({)",
+            "(must be of type ConfigMap): couldn't get version/kind; json parse error: unexpected \
+             end of JSON input ({)",
         ),
         row(
             "POST",
@@ -159,7 +215,8 @@ fn writes() -> Vec<Row> {
             MERGE,
             "[]",
             400,
-            "\"error decoding patch: json: cannot unmarshal array into Go value of type map[string]interface {}\"",
+            "\"error decoding patch: json: cannot unmarshal array into Go value of type \
+             map[string]interface {}\"",
         ),
         row(
             "PATCH",
@@ -167,7 +224,8 @@ fn writes() -> Vec<Row> {
             MERGE,
             "{x",
             400,
-            "\"error decoding patch: invalid character 'x' looking for beginning of object key string\"",
+            "\"error decoding patch: invalid character 'x' looking for beginning of object key \
+             string\"",
         ),
         row("PUT", &scale, "", r#"{"spec":7}"#, 400, "cannot be handled as a Scale"),
         row("PUT", &scale, "", "", 400, "a Scale is required"),
@@ -195,8 +253,22 @@ fn writes() -> Vec<Row> {
             201,
             r#""manager":"someone""#,
         )),
-        row("POST", &format!("{MAPS}?fieldManager=a%0Ab"), "", map, 422, "invalid character U+000A (at position 1)"),
-        row("POST", &format!("{MAPS}?fieldManager=a%01"), "", map, 422, r#"\"a\\x01\": invalid character U+0001"#),
+        row(
+            "POST",
+            &format!("{MAPS}?fieldManager=a%0Ab"),
+            "",
+            map,
+            422,
+            "invalid character U+000A (at position 1)",
+        ),
+        row(
+            "POST",
+            &format!("{MAPS}?fieldManager=a%01"),
+            "",
+            map,
+            422,
+            r#"\"a\\x01\": invalid character U+0001"#,
+        ),
         row(
             "POST",
             &format!("{MAPS}?fieldManager={}", "m".repeat(129)),
@@ -205,7 +277,14 @@ fn writes() -> Vec<Row> {
             422,
             "may not be more than 128 bytes",
         ),
-        row("PATCH", &format!("{one}?force=true"), MERGE, "{}", 422, "may not be specified for non-apply patch"),
+        row(
+            "PATCH",
+            &format!("{one}?force=true"),
+            MERGE,
+            "{}",
+            422,
+            "may not be specified for non-apply patch",
+        ),
         row("PATCH", &one, APPLY, "{}", 422, "is required for apply patch"),
         row("POST", &format!("{MAPS}?dryRun=%zz"), "", map, 400, "invalid URL escape"),
     ]
@@ -214,10 +293,15 @@ fn writes() -> Vec<Row> {
 /// Delete options, in the query or the body.
 fn deletes() -> Vec<Row> {
     let one = format!("{MAPS}/a");
-    let query = |query: &str, code, says| row("DELETE", &format!("{MAPS}/a?{query}"), "", "", code, says);
+    let query =
+        |query: &str, code, says| row("DELETE", &format!("{MAPS}/a?{query}"), "", "", code, says);
     vec![
         query("propagationPolicy=Sideways", 422, "propagationPolicy"),
-        query("gracePeriodSeconds=soon", 400, "strconv.ParseInt: parsing \\\"soon\\\": invalid syntax"),
+        query(
+            "gracePeriodSeconds=soon",
+            400,
+            "strconv.ParseInt: parsing \\\"soon\\\": invalid syntax",
+        ),
         query(
             "orphanDependents=true&propagationPolicy=Orphan",
             422,
@@ -228,7 +312,14 @@ fn deletes() -> Vec<Row> {
         dry(query("dryRun=All&orphanDependents=false", 202, "deletionTimestamp")),
         row("DELETE", &one, "", r#"{"dryRun":"All"}"#, 400, "dryRun"),
         row("DELETE", &one, "", r#"{"preconditions":{"uid":5}}"#, 400, "uid"),
-        row("DELETE", &one, "", r#"{"preconditions":{"uid":"other"}}"#, 409, "UID in the precondition"),
+        row(
+            "DELETE",
+            &one,
+            "",
+            r#"{"preconditions":{"uid":"other"}}"#,
+            409,
+            "UID in the precondition",
+        ),
         row(
             "DELETE",
             &one,
@@ -243,11 +334,25 @@ fn deletes() -> Vec<Row> {
         row("DELETE", &one, "", r#"{"gracePeriodSeconds":"soon"}"#, 400, "gracePeriodSeconds"),
         row("DELETE", &one, "", r#"{"apiVersion":"v1","kind":"Pod"}"#, 400, "DeleteOptions"),
         row("DELETE", &one, "", "[]", 400, "not a JSON object"),
-        dry(row("DELETE", &format!("{MAPS}?dryRun=All&limit=1&labelSelector=l%3D2"), "", "", 200, r#""name":"c""#)),
+        dry(row(
+            "DELETE",
+            &format!("{MAPS}?dryRun=All&limit=1&labelSelector=l%3D2"),
+            "",
+            "",
+            200,
+            r#""name":"c""#,
+        )),
         row("DELETE", &format!("{MAPS}?labelSelector=%3D"), "", "", 400, ""),
         row("DELETE", &format!("{MAPS}?fieldSelector=data.k%3Dv"), "", "", 400, "data.k"),
         row("DELETE", &format!("{MAPS}?continue=x"), "", "", 400, "continue"),
-        row("DELETE", &format!("{MAPS}?resourceVersionMatch=Exact"), "", "", 422, "resourceVersionMatch"),
+        row(
+            "DELETE",
+            &format!("{MAPS}?resourceVersionMatch=Exact"),
+            "",
+            "",
+            422,
+            "resourceVersionMatch",
+        ),
     ]
 }
 
@@ -281,20 +386,66 @@ fn reads() -> Vec<Row> {
         list("resourceVersion=new", 500, "resourceVersion"),
         list("sendInitialEvents=true", 422, "sendInitialEvents is forbidden for list"),
         list("watch=1&sendInitialEvents=true", 422, "NotOlderThan"),
-        list("watch=1&resourceVersionMatch=NotOlderThan", 422, "unless sendInitialEvents is provided"),
+        list(
+            "watch=1&resourceVersionMatch=NotOlderThan",
+            422,
+            "unless sendInitialEvents is provided",
+        ),
         list("watch=1&timeoutSeconds=long", 400, "strconv.ParseInt"),
         list("watch=true&timeoutSeconds=1&resourceVersion=new", 500, "resourceVersion"),
         row("GET", &format!("{MAPS}?includeObject=None"), TABLE, "", 200, r#""cells":["a""#),
         row("GET", &format!("{MAPS}?includeObject=All"), TABLE, "", 400, "includeObject"),
         row("GET", &format!("{MAPS}/a?resourceVersion=99999999"), "", "", 504, ""),
         row("GET", &format!("{MAPS}/a?resourceVersion=new"), "", "", 500, "resourceVersion"),
-        row("GET", &format!("{MAPS}/.."), "", "", 400, r#"Name parameter invalid: \"..\": may not be '..'"#),
-        row("GET", &format!("{MAPS}/%2e%2e"), "", "", 400, r#"Name parameter invalid: \"..\": may not be '..'"#),
-        row("DELETE", &format!("{MAPS}/a%25"), "", "", 400, r#"Name parameter invalid: \"a%\": may not contain '%'"#),
+        row(
+            "GET",
+            &format!("{MAPS}/.."),
+            "",
+            "",
+            400,
+            r#"Name parameter invalid: \"..\": may not be '..'"#,
+        ),
+        row(
+            "GET",
+            &format!("{MAPS}/%2e%2e"),
+            "",
+            "",
+            400,
+            r#"Name parameter invalid: \"..\": may not be '..'"#,
+        ),
+        row(
+            "DELETE",
+            &format!("{MAPS}/a%25"),
+            "",
+            "",
+            400,
+            r#"Name parameter invalid: \"a%\": may not contain '%'"#,
+        ),
         row("GET", &format!("{MAPS}/a?pretty=true"), "", "", 200, "{\n  \"apiVersion\": \"v1\",\n"),
-        row("GET", &format!("{MAPS}/z?pretty=true"), "", "", 404, "{\n  \"apiVersion\": \"v1\",\n  \"code\": 404,\n"),
-        row("GET", &format!("{MAPS}/a?pretty=maybe"), "User-Agent: curl/8", "", 200, "{\"apiVersion\":\"v1\","),
-        row("GET", &format!("{MAPS}/a"), "User-Agent: curl/8", "", 200, "{\n  \"apiVersion\": \"v1\",\n"),
+        row(
+            "GET",
+            &format!("{MAPS}/z?pretty=true"),
+            "",
+            "",
+            404,
+            "{\n  \"apiVersion\": \"v1\",\n  \"code\": 404,\n",
+        ),
+        row(
+            "GET",
+            &format!("{MAPS}/a?pretty=maybe"),
+            "User-Agent: curl/8",
+            "",
+            200,
+            "{\"apiVersion\":\"v1\",",
+        ),
+        row(
+            "GET",
+            &format!("{MAPS}/a"),
+            "User-Agent: curl/8",
+            "",
+            200,
+            "{\n  \"apiVersion\": \"v1\",\n",
+        ),
         row(
             "GET",
             "/apis/apps",
@@ -305,8 +456,16 @@ fn reads() -> Vec<Row> {
         ),
         row("GET", "/openapi/v3", "User-Agent: curl/8", "", 200, "{\"paths\":{"),
         row("GET", "/version", "", "", 200, "{\n  \""),
-        list("watch=1&timeoutSeconds=1&pretty=true", 200, "{\"type\":\"ADDED\",\"object\":{\"apiVersion\":"),
-        list("timeout=soon", 400, "invalid timeout specified in the request URL - time: invalid duration \\\"soon\\\""),
+        list(
+            "watch=1&timeoutSeconds=1&pretty=true",
+            200,
+            "{\"type\":\"ADDED\",\"object\":{\"apiVersion\":",
+        ),
+        list(
+            "timeout=soon",
+            400,
+            "invalid timeout specified in the request URL - time: invalid duration \\\"soon\\\"",
+        ),
         list("timeout=10", 400, "time: missing unit in duration"),
         list("timeout=30s&limit=1", 200, r#""remainingItemCount":3"#),
         list("watch=1&timeoutSeconds=1&timeout=soon", 200, "ADDED"),
@@ -317,7 +476,8 @@ async fn check_rows(api: &ApiServer, rows: Vec<Row>) -> Vec<String> {
     let mut wrong = Vec::new();
     for Row { method, path, header, body, code, says, harmless } in rows {
         let before = state(api).await;
-        let headers: Vec<&str> = Some(header).filter(|header| !header.is_empty()).into_iter().collect();
+        let headers: Vec<&str> =
+            Some(header).filter(|header| !header.is_empty()).into_iter().collect();
         let reply = ask(api, method, &path, &headers, body).await;
         if reply.code != code || !reply.body.contains(says) {
             wrong.push(format!("{method} {path} {body}: {} {}", reply.code, reply.body));
@@ -364,13 +524,19 @@ async fn a_collection_is_deleted_as_far_as_its_page() {
 #[tokio::test]
 async fn parameters_of_pods_are_honoured_or_refused() {
     let (api, asked) = with_pod().await;
-    let log = |query: &str, code, says| row("GET", &format!("{PODS}/p/log?{query}"), "", "", code, says);
-    let upgrade =
-        |query: &str, code, says| row("GET", &format!("{PODS}/p/exec?{query}"), "Upgrade: websocket", "", code, says);
+    let log =
+        |query: &str, code, says| row("GET", &format!("{PODS}/p/log?{query}"), "", "", code, says);
+    let upgrade = |query: &str, code, says| {
+        row("GET", &format!("{PODS}/p/exec?{query}"), "Upgrade: websocket", "", code, says)
+    };
     let (eviction, binding) = (format!("{PODS}/p/eviction"), format!("{PODS}/p/binding"));
     let rows = vec![
         log("container=z", 400, "container z is not valid"),
-        log("tailLines=-1", 422, "tailLines: Invalid value: -1: must be greater than or equal to 0"),
+        log(
+            "tailLines=-1",
+            422,
+            "tailLines: Invalid value: -1: must be greater than or equal to 0",
+        ),
         log("tailLines=x", 400, "strconv.ParseInt: parsing \\\"x\\\": invalid syntax"),
         log("limitBytes=-2", 422, "limitBytes: Invalid value: -2: must be greater than 0"),
         log("sinceSeconds=0", 422, "must be greater than 0"),
@@ -381,12 +547,47 @@ async fn parameters_of_pods_are_honoured_or_refused() {
         log("tailLines=3&follow=true&timestamps=true&previous=true&limitBytes=9", 200, "one"),
         upgrade("command=ls&stdout=true", 400, "Upgrade request required"),
         row("POST", &eviction, "", r#"{"deleteOptions":{"dryRun":"All"}}"#, 400, "dryRun"),
-        row("POST", &eviction, "", r#"{"deleteOptions":{"preconditions":{"uid":"other"}}}"#, 409, "UID"),
-        row("POST", &format!("{eviction}?fieldValidation=Strict"), "", r#"{"deleteOption":{}}"#, 400, "unknown field"),
-        dry(row("POST", &format!("{eviction}?dryRun=All"), "", r#"{"metadata":{"name":"p"}}"#, 201, "Success")),
+        row(
+            "POST",
+            &eviction,
+            "",
+            r#"{"deleteOptions":{"preconditions":{"uid":"other"}}}"#,
+            409,
+            "UID",
+        ),
+        row(
+            "POST",
+            &format!("{eviction}?fieldValidation=Strict"),
+            "",
+            r#"{"deleteOption":{}}"#,
+            400,
+            "unknown field",
+        ),
+        dry(row(
+            "POST",
+            &format!("{eviction}?dryRun=All"),
+            "",
+            r#"{"metadata":{"name":"p"}}"#,
+            201,
+            "Success",
+        )),
         dry(row("POST", &eviction, "", r#"{"deleteOptions":{"dryRun":["All"]}}"#, 201, "Success")),
-        row("POST", &binding, "", r#"{"metadata":{"labels":{"a":5}},"target":{"name":"n1"}}"#, 400, "labels"),
-        row("POST", &format!("{binding}?dryRun=Some"), "", r#"{"target":{"name":"n1"}}"#, 422, "dryRun"),
+        row(
+            "POST",
+            &binding,
+            "",
+            r#"{"metadata":{"labels":{"a":5}},"target":{"name":"n1"}}"#,
+            400,
+            "labels",
+        ),
+        row(
+            "POST",
+            &format!("{binding}?dryRun=Some"),
+            "",
+            r#"{"target":{"name":"n1"}}"#,
+            422,
+            "dryRun",
+        ),
     ];
     let wrong = check_rows(&api, rows).await;
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
@@ -395,9 +596,13 @@ async fn parameters_of_pods_are_honoured_or_refused() {
         Value::Null
     );
     let asked = format!("{:?}", asked.lock().expect("unpoisoned"));
-    for documented in
-        ["follow: true", "previous: true", "timestamps: true", "tail_lines: Some(3)", "limit_bytes: Some(9)"]
-    {
+    for documented in [
+        "follow: true",
+        "previous: true",
+        "timestamps: true",
+        "tail_lines: Some(3)",
+        "limit_bytes: Some(9)",
+    ] {
         assert!(asked.contains(documented), "{documented}: {asked}");
     }
 }
@@ -422,18 +627,32 @@ async fn every_documented_parameter_is_tested() {
         parameters(&document["paths"], &mut documented);
     }
     assert!(documented.len() > 15, "{documented:?}");
-    let rows: String = [writes(), deletes(), reads()].into_iter().flatten().map(|row| row.path + " ").collect();
+    let rows: String =
+        [writes(), deletes(), reads()].into_iter().flatten().map(|row| row.path + " ").collect();
     let own = include_str!("parameters.rs");
     for name in documented {
         let known = rows.contains(&format!("{name}=")) || own.contains(&format!("{name}="));
-        assert!(known || WITHOUT_A_ROW.iter().any(|(without, _)| *without == name), "{name} has no row");
+        assert!(
+            known || WITHOUT_A_ROW.iter().any(|(without, _)| *without == name),
+            "{name} has no row"
+        );
     }
 }
 
 fn parameters(paths: &Value, documented: &mut BTreeSet<String>) {
-    for item in paths.as_object().into_iter().flatten().flat_map(|(_, item)| item.as_object().into_iter().flatten()) {
+    for item in paths
+        .as_object()
+        .into_iter()
+        .flatten()
+        .flat_map(|(_, item)| item.as_object().into_iter().flatten())
+    {
         let (of_path, of_verb) = (item.1.as_array(), item.1["parameters"].as_array());
-        for parameter in of_path.into_iter().chain(of_verb).flatten().filter(|parameter| parameter["in"] == "query") {
+        for parameter in of_path
+            .into_iter()
+            .chain(of_verb)
+            .flatten()
+            .filter(|parameter| parameter["in"] == "query")
+        {
             documented.insert(parameter["name"].as_str().expect("a name").to_owned());
         }
     }

@@ -1,5 +1,6 @@
-//! Property tests over random histories and selectors: a list plus a watch from its revision equals the current list;
-//! the pages of a list add up to the whole list; past revisions read as they were.
+//! Property tests over random histories and selectors: a list plus a watch from its revision equals
+//! the current list; the pages of a list add up to the whole list; past revisions read as they
+//! were.
 
 use crate::serve::{ask, standalone};
 use api::user::UserInfo;
@@ -63,17 +64,30 @@ async fn act(api: &ApiServer, (namespace, name, action): &(usize, usize, Action)
             ask(api, "POST", &all, &[], pod.to_string()).await
         }
         Action::Label { labels } => {
-            ask(api, "PATCH", &one, &MERGE, json!({"metadata": {"labels": labels}}).to_string()).await
+            ask(api, "PATCH", &one, &MERGE, json!({"metadata": {"labels": labels}}).to_string())
+                .await
         }
         Action::Phase(phase) => {
-            ask(api, "PATCH", &format!("{one}/status"), &MERGE, json!({"status": {"phase": phase}}).to_string()).await
+            ask(
+                api,
+                "PATCH",
+                &format!("{one}/status"),
+                &MERGE,
+                json!({"status": {"phase": phase}}).to_string(),
+            )
+            .await
         }
         Action::Delete => ask(api, "DELETE", &one, &[], "").await,
         Action::DeleteSelected(selector) => {
             ask(api, "DELETE", &format!("{all}?labelSelector={selector}"), &[], "").await
         }
     };
-    assert!(matches!(reply.code, 200 | 201 | 404 | 409), "{action:?}: {} {}", reply.code, reply.body);
+    assert!(
+        matches!(reply.code, 200 | 201 | 404 | 409),
+        "{action:?}: {} {}",
+        reply.code,
+        reply.body
+    );
 }
 
 /// A list's revision, and its objects by namespace and name.
@@ -84,7 +98,10 @@ fn place(object: &Value) -> String {
 }
 
 fn revision(object: &Value) -> u64 {
-    object["metadata"]["resourceVersion"].as_str().and_then(|text| text.parse().ok()).expect("a revision")
+    object["metadata"]["resourceVersion"]
+        .as_str()
+        .and_then(|text| text.parse().ok())
+        .expect("a revision")
 }
 
 async fn list(api: &ApiServer, path: &str) -> List {
@@ -92,7 +109,8 @@ async fn list(api: &ApiServer, path: &str) -> List {
     assert_eq!(reply.code, 200, "{path}: {}", reply.body);
     let list = reply.json();
     let items = list["items"].as_array().expect("items");
-    let objects: BTreeMap<String, Value> = items.iter().map(|item| (place(item), item.clone())).collect();
+    let objects: BTreeMap<String, Value> =
+        items.iter().map(|item| (place(item), item.clone())).collect();
     assert_eq!(objects.len(), items.len(), "{path}: an object is there twice");
     assert!(items.is_sorted_by_key(place), "{path}: lists are in order");
     (revision(&list), objects)
@@ -108,16 +126,26 @@ async fn watch_events(api: &ApiServer, path: &str) -> Vec<Value> {
         user: Some(UserInfo::new("admin", &["system:masters"])),
         from: None,
     };
-    let Content::Chunks(mut chunks) = api.handle(request).await.content else { panic!("{path} is not a watch") };
+    let Content::Chunks(mut chunks) = api.handle(request).await.content else {
+        panic!("{path} is not a watch")
+    };
     let mut text = Vec::new();
     while let Some(Some(chunk)) = chunks.next().now_or_never() {
         text.extend_from_slice(&chunk);
     }
-    serde_json::Deserializer::from_slice(&text).into_iter().map(|frame| frame.expect("a frame")).collect()
+    serde_json::Deserializer::from_slice(&text)
+        .into_iter()
+        .map(|frame| frame.expect("a frame"))
+        .collect()
 }
 
-/// Applies watch events to a list as an informer would, and checks that each event is consistent with the state so far.
-fn apply_events(path: &str, (mut at, mut objects): List, frames: Vec<Value>) -> BTreeMap<String, Value> {
+/// Applies watch events to a list as an informer would, and checks that each event is consistent
+/// with the state so far.
+fn apply_events(
+    path: &str,
+    (mut at, mut objects): List,
+    frames: Vec<Value>,
+) -> BTreeMap<String, Value> {
     for frame in frames {
         let object = &frame["object"];
         let had = match frame["type"].as_str().expect("a type") {
@@ -136,7 +164,8 @@ fn apply_events(path: &str, (mut at, mut objects): List, frames: Vec<Value>) -> 
 async fn pages_join(api: &ApiServer, path: &str, limit: usize, whole: &List) {
     let (mut joined, mut continuing, mut count) = (BTreeMap::new(), String::new(), 0);
     loop {
-        let reply = ask(api, "GET", &format!("{path}&limit={limit}&continue={continuing}"), &[], "").await;
+        let reply =
+            ask(api, "GET", &format!("{path}&limit={limit}&continue={continuing}"), &[], "").await;
         assert_eq!(reply.code, 200, "{path}: {}", reply.body);
         let page = reply.json();
         let items = page["items"].as_array().expect("items");
@@ -145,7 +174,11 @@ async fn pages_join(api: &ApiServer, path: &str, limit: usize, whole: &List) {
         count += items.len();
         joined.extend(items.iter().map(|item| (place(item), item.clone())));
         if let Some(left) = page["metadata"]["remainingItemCount"].as_u64() {
-            assert_eq!(count as u64 + left, whole.1.len() as u64, "{path}: what remains is counted");
+            assert_eq!(
+                count as u64 + left,
+                whole.1.len() as u64,
+                "{path}: what remains is counted"
+            );
         }
         // Write between the pages.
         act(api, &(0, 3, Action::Create { labels: json!({"a": "1"}) })).await;
@@ -155,7 +188,11 @@ async fn pages_join(api: &ApiServer, path: &str, limit: usize, whole: &List) {
             None => break,
         }
     }
-    assert_eq!((joined.len(), count, &joined), (whole.1.len(), count, &whole.1), "{path} by {limit}");
+    assert_eq!(
+        (joined.len(), count, &joined),
+        (whole.1.len(), count, &whole.1),
+        "{path} by {limit}"
+    );
 }
 
 async fn holds(actions: Vec<(usize, usize, Action)>, limit: usize) {
@@ -172,16 +209,35 @@ async fn holds(actions: Vec<(usize, usize, Action)>, limit: usize) {
     for (at, path) in SELECTIONS.iter().enumerate() {
         let now = list(&api, path).await;
         for before in lists.iter().map(|lists| &lists[at]) {
-            let frames = watch_events(&api, &format!("{path}&watch=1&resourceVersion={}", before.0)).await;
-            assert_eq!(apply_events(path, before.clone(), frames), now.1, "{path} from {}", before.0);
-            let past = list(&api, &format!("{path}&resourceVersion={}&resourceVersionMatch=Exact", before.0)).await;
+            let frames =
+                watch_events(&api, &format!("{path}&watch=1&resourceVersion={}", before.0)).await;
+            assert_eq!(
+                apply_events(path, before.clone(), frames),
+                now.1,
+                "{path} from {}",
+                before.0
+            );
+            let past = list(
+                &api,
+                &format!("{path}&resourceVersion={}&resourceVersionMatch=Exact", before.0),
+            )
+            .await;
             assert_eq!(&past, before, "{path}: the past is as it was");
         }
-        let all = "sendInitialEvents=true&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=true";
+        let all =
+            "sendInitialEvents=true&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=true";
         let mut frames = watch_events(&api, &format!("{path}&watch=1&{all}")).await;
         let mark = frames.pop().expect("a mark");
-        assert_eq!((mark["type"].as_str(), revision(&mark["object"])), (Some("BOOKMARK"), now.0), "{path}");
-        assert_eq!(apply_events(path, (0, BTreeMap::new()), sorted(frames)), now.1, "{path} from nothing");
+        assert_eq!(
+            (mark["type"].as_str(), revision(&mark["object"])),
+            (Some("BOOKMARK"), now.0),
+            "{path}"
+        );
+        assert_eq!(
+            apply_events(path, (0, BTreeMap::new()), sorted(frames)),
+            now.1,
+            "{path} from nothing"
+        );
         pages_join(&api, path, limit, &now).await;
     }
 }

@@ -21,7 +21,14 @@ struct Answer {
     body: Vec<u8>,
 }
 
-async fn send(server: &ApiServer, method: &str, path: &str, accept: &str, content: &str, body: &str) -> Answer {
+async fn send(
+    server: &ApiServer,
+    method: &str,
+    path: &str,
+    accept: &str,
+    content: &str,
+    body: &str,
+) -> Answer {
     let mut headers = HeaderMap::new();
     for (name, value) in [(hyper::header::ACCEPT, accept), (hyper::header::CONTENT_TYPE, content)] {
         if !value.is_empty() {
@@ -37,7 +44,9 @@ async fn send(server: &ApiServer, method: &str, path: &str, accept: &str, conten
         from: None,
     };
     let (code, headers, body) = read_response(server.handle(request).await).await;
-    let media = headers.get(hyper::header::CONTENT_TYPE).map(|value| value.to_str().expect("text").to_owned());
+    let media = headers
+        .get(hyper::header::CONTENT_TYPE)
+        .map(|value| value.to_str().expect("text").to_owned());
     Answer { code, media: media.unwrap_or_default(), body }
 }
 
@@ -101,8 +110,9 @@ fn listed(body: &[u8]) -> (String, Vec<Vec<u8>>) {
 fn plain(value: &Value) -> Value {
     match value {
         Value::Object(members) => {
-            let kept =
-                members.iter().filter(|(_, member)| !member.is_null() && **member != json!([]) && **member != "");
+            let kept = members
+                .iter()
+                .filter(|(_, member)| !member.is_null() && **member != json!([]) && **member != "");
             Value::Object(kept.map(|(name, member)| (name.clone(), plain(member))).collect())
         }
         Value::Array(items) => items.iter().map(plain).collect(),
@@ -122,13 +132,15 @@ async fn every_verb_responds_in_protobuf() {
     let made = send(&server, "POST", path, TYPED, "", body).await;
     assert_eq!((made.code, &*made.media), (201, PROTOBUF));
     let one = format!("{path}/d");
-    let (read, known) = (get(&server, &one, TYPED).await, ask(&server, "GET", &one, &[], "").await.json());
+    let (read, known) =
+        (get(&server, &one, TYPED).await, ask(&server, "GET", &one, &[], "").await.json());
     assert_eq!((read.code, &*read.media, read.body == made.body), (200, PROTOBUF, true));
     assert_eq!(plain(&parse(&read.body).expect("readable")), plain(&known));
     assert_eq!(parse(&read.body).expect("readable")["spec"]["replicas"], 0);
 
     let merge = "application/merge-patch+json";
-    let patched = send(&server, "PATCH", &one, TYPED, merge, r#"{"metadata": {"labels": {"x": "y"}}}"#).await;
+    let patched =
+        send(&server, "PATCH", &one, TYPED, merge, r#"{"metadata": {"labels": {"x": "y"}}}"#).await;
     assert_eq!((patched.code, &*patched.media), (200, PROTOBUF));
     let put = parse(&patched.body).expect("readable");
     assert_eq!(put["metadata"]["labels"]["x"], "y");
@@ -136,7 +148,15 @@ async fn every_verb_responds_in_protobuf() {
     assert_eq!((put.code, &*put.media), (200, PROTOBUF));
     let scale = get(&server, &format!("{one}/scale"), TYPED).await;
     assert_eq!((&*opened(&scale.body).0, &*opened(&scale.body).1), ("autoscaling/v1", "Scale"));
-    let scaled = send(&server, "PATCH", &format!("{one}/scale"), TYPED, merge, r#"{"spec": {"replicas": 3}}"#).await;
+    let scaled = send(
+        &server,
+        "PATCH",
+        &format!("{one}/scale"),
+        TYPED,
+        merge,
+        r#"{"spec": {"replicas": 3}}"#,
+    )
+    .await;
     assert_eq!(parse(&scaled.body).expect("readable")["spec"], json!({"replicas": 3}));
     let deleted = send(&server, "DELETE", &one, TYPED, "", "").await;
     let deleted = parse(&deleted.body).expect("readable");
@@ -167,7 +187,8 @@ async fn lists_and_watches_respond_in_protobuf() {
     let page = listed(&get(&server, &format!("{path}?limit=2"), TYPED).await.body);
     assert_eq!(page.1.len(), 2);
     // A list that is large enough to be encoded on a blocking thread.
-    let text = json!({"metadata": {"generateName": "n"}, "data": {"k": "x".repeat(100_000)}}).to_string();
+    let text =
+        json!({"metadata": {"generateName": "n"}, "data": {"k": "x".repeat(100_000)}}).to_string();
     for _ in 0..4 {
         assert_eq!(ask(&server, "POST", path, &[], text.clone()).await.code, 201);
     }
@@ -175,7 +196,10 @@ async fn lists_and_watches_respond_in_protobuf() {
 
     let query = "resourceVersionMatch=NotOlderThan&sendInitialEvents=true&allowWatchBookmarks=true&timeoutSeconds=1";
     let watch = get(&server, &format!("{path}?watch=1&labelSelector=!x&{query}"), TYPED).await;
-    assert_eq!((watch.code, &*watch.media), (200, "application/vnd.kubernetes.protobuf;stream=watch"));
+    assert_eq!(
+        (watch.code, &*watch.media),
+        (200, "application/vnd.kubernetes.protobuf;stream=watch")
+    );
     let (mut rest, mut seen) = (&watch.body[..], Vec::new());
     while let Some((length, tail)) = rest.split_first_chunk::<4>() {
         let (frame, tail) = tail.split_at(u32::from_be_bytes(*length) as usize);
@@ -187,10 +211,15 @@ async fn lists_and_watches_respond_in_protobuf() {
     }
     let names: Vec<&str> = seen.iter().map(|(what, _)| &**what).collect();
     assert_eq!(names, [&["ADDED"; 7][..], &["BOOKMARK"]].concat());
-    assert_eq!((&seen[0].1["kind"], &seen[0].1["metadata"]["name"]), (&json!("ConfigMap"), &json!("a")));
+    assert_eq!(
+        (&seen[0].1["kind"], &seen[0].1["metadata"]["name"]),
+        (&json!("ConfigMap"), &json!("a"))
+    );
     assert_eq!(seen[7].1["metadata"]["annotations"]["k8s.io/initial-events-end"], "true");
     assert_eq!(get(&server, &format!("{path}?watch=1"), "application/yaml").await.code, 406);
-    let deleted = send(&server, "DELETE", &format!("{path}?fieldSelector=metadata.name=a"), TYPED, "", "").await;
+    let deleted =
+        send(&server, "DELETE", &format!("{path}?fieldSelector=metadata.name=a"), TYPED, "", "")
+            .await;
     assert_eq!((&*listed(&deleted.body).0, listed(&deleted.body).1.len()), ("ConfigMapList", 1));
 }
 
@@ -198,9 +227,19 @@ async fn lists_and_watches_respond_in_protobuf() {
 async fn metadata_of_custom_kinds_too_and_tables_never() {
     let server = standalone().await;
     let schema = json!({"type": "object", "x-kubernetes-preserve-unknown-fields": true});
-    let definition = json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", "metadata": {"name": "widgets.example.com"},
-        "spec": {"group": "example.com", "scope": "Namespaced", "names": {"plural": "widgets", "kind": "Widget"},
-        "versions": [{"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": schema}, "subresources": {"status": {}}}]}});
+    let definition = json!({
+        "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+        "metadata": {"name": "widgets.example.com"},
+        "spec": {
+            "group": "example.com", "scope": "Namespaced",
+            "names": {"plural": "widgets", "kind": "Widget"},
+            "versions": [{
+                "name": "v1", "served": true, "storage": true,
+                "schema": {"openAPIV3Schema": schema},
+                "subresources": {"status": {}},
+            }],
+        },
+    });
     let path = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
     let made = send(&server, "POST", path, TYPED, "", &definition.to_string()).await;
     assert_eq!((made.code, &*made.media), (201, PROTOBUF));
@@ -212,10 +251,17 @@ async fn metadata_of_custom_kinds_too_and_tables_never() {
     assert_eq!(ask(&server, "POST", path, &[], body).await.code, 201);
     let list = get(&server, path, METADATA).await;
     assert_eq!((list.code, &*list.media), (200, PROTOBUF));
-    assert_eq!((&*opened(&list.body).0, &*opened(&list.body).1), ("meta.k8s.io/v1", "PartialObjectMetadataList"));
+    assert_eq!(
+        (&*opened(&list.body).0, &*opened(&list.body).1),
+        ("meta.k8s.io/v1", "PartialObjectMetadataList")
+    );
     let items = listed(&list.body).1;
     assert_eq!(items.len(), 1);
-    assert_eq!(parts(&items[0]).iter().map(|(number, _)| *number).collect::<Vec<_>>(), [1], "its metadata alone");
+    assert_eq!(
+        parts(&items[0]).iter().map(|(number, _)| *number).collect::<Vec<_>>(),
+        [1],
+        "its metadata alone"
+    );
     assert_eq!(texts(&parts(&items[0])[0].1, 1), ["w"]);
     let one = METADATA.replace("MetadataList", "Metadata");
     let one = get(&server, &format!("{path}/w"), &one).await;
@@ -227,8 +273,7 @@ async fn metadata_of_custom_kinds_too_and_tables_never() {
         (refused.code, &*refused.media, parse(&refused.body).expect("readable")["reason"].clone()),
         (406, PROTOBUF, json!("NotAcceptable"))
     );
-    let table =
-        "application/vnd.kubernetes.protobuf;as=Table;g=meta.k8s.io;v=v1,application/json;as=Table;g=meta.k8s.io;v=v1";
+    let table = "application/vnd.kubernetes.protobuf;as=Table;g=meta.k8s.io;v=v1,application/json;as=Table;g=meta.k8s.io;v=v1";
     let table = get(&server, "/api/v1/namespaces", table).await;
     assert_eq!(serde_json::from_slice::<Value>(&table.body).expect("JSON")["kind"], "Table");
 }
@@ -237,16 +282,28 @@ async fn metadata_of_custom_kinds_too_and_tables_never() {
 async fn kinds_that_are_not_stored_respond_in_protobuf() {
     let (server, _) = with_pod().await;
     let review = r#"{"spec": {"resourceAttributes": {"verb": "get", "resource": "pods"}}}"#;
-    let answer =
-        send(&server, "POST", "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews", TYPED, "", review).await;
+    let answer = send(
+        &server,
+        "POST",
+        "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews",
+        TYPED,
+        "",
+        review,
+    )
+    .await;
     assert_eq!((answer.code, &*answer.media), (201, PROTOBUF));
     assert_eq!(parse(&answer.body).expect("readable")["status"]["allowed"], true);
-    let answer = send(&server, "POST", "/apis/authentication.k8s.io/v1/selfsubjectreviews", TYPED, "", "{}").await;
+    let answer =
+        send(&server, "POST", "/apis/authentication.k8s.io/v1/selfsubjectreviews", TYPED, "", "{}")
+            .await;
     assert_eq!(parse(&answer.body).expect("readable")["status"]["userInfo"]["username"], "admin");
     let pods = "/api/v1/namespaces/default/pods";
     let eviction = r#"{"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "p"}}"#;
     let evicted = send(&server, "POST", &format!("{pods}/p/eviction"), TYPED, "", eviction).await;
-    assert_eq!((evicted.code, &*evicted.media, &*opened(&evicted.body).1), (201, PROTOBUF, "Status"));
+    assert_eq!(
+        (evicted.code, &*evicted.media, &*opened(&evicted.body).1),
+        (201, PROTOBUF, "Status")
+    );
     let again = r#"{"metadata": {"name": "p"}, "target": {"kind": "Node", "name": "n1"}}"#;
     let bound = send(&server, "POST", &format!("{pods}/p/binding"), TYPED, "", again).await;
     assert_eq!(
@@ -260,9 +317,13 @@ async fn every_kind_is_listed_in_protobuf() {
     let server = standalone().await;
     for kind in api::kinds::builtin().iter().filter(|kind| kind.has("list")) {
         let root = if kind.group.is_empty() { "/api" } else { "/apis" };
-        let list = get(&server, &format!("{root}/{}/{}", kind.api_version(), kind.plural), TYPED).await;
+        let list =
+            get(&server, &format!("{root}/{}/{}", kind.api_version(), kind.plural), TYPED).await;
         assert_eq!((list.code, &*list.media), (200, PROTOBUF), "{}", kind.plural);
-        assert_eq!((opened(&list.body).0, &*opened(&list.body).1), (kind.api_version(), &*kind.list_kind));
+        assert_eq!(
+            (opened(&list.body).0, &*opened(&list.body).1),
+            (kind.api_version(), &*kind.list_kind)
+        );
         for item in listed(&list.body).1 {
             assert_eq!(parts(&item)[0].0, 1, "{}", kind.plural);
         }

@@ -1,4 +1,5 @@
-//! The pod, service and node proxies, and port-forward over WebSocket channels, against a fake node.
+//! The pod, service and node proxies, and port-forward over WebSocket channels, against a fake
+//! node.
 
 use crate::serve::{Reply, ask};
 use apiserver::http::request::Duplex;
@@ -16,11 +17,16 @@ use std::sync::Arc;
 use tokio::io::AsyncWriteExt as _;
 use tokio_tungstenite::tungstenite::Message;
 
-/// Each pod port is a web server that echoes its request, with TLS on 8443. Port 7 echoes raw bytes.
+/// Each pod port is a web server that echoes its request, with TLS on 8443. Port 7 echoes raw
+/// bytes.
 struct WebNode;
 
 impl Nodes for WebNode {
-    fn open(&self, _: &str, stream: PodStream) -> BoxFuture<'static, Result<Box<dyn Duplex>, api::status::Status>> {
+    fn open(
+        &self,
+        _: &str,
+        stream: PodStream,
+    ) -> BoxFuture<'static, Result<Box<dyn Duplex>, api::status::Status>> {
         async move {
             let (ours, mut theirs) = tokio::io::duplex(64 * 1024);
             let StreamKind::Forward { port } = stream.what else {
@@ -35,12 +41,16 @@ impl Nodes for WebNode {
                     let _ = theirs.shutdown().await;
                 } else if port == 8443 {
                     let Ok(theirs) = acceptor().accept(theirs).await else { return };
-                    let service = hyper::service::service_fn(move |request| answer(stream.pod.clone(), port, request));
+                    let service = hyper::service::service_fn(move |request| {
+                        answer(stream.pod.clone(), port, request)
+                    });
                     let _ = hyper::server::conn::http1::Builder::new()
                         .serve_connection(TokioIo::new(theirs), service)
                         .await;
                 } else {
-                    let service = hyper::service::service_fn(move |request| answer(stream.pod.clone(), port, request));
+                    let service = hyper::service::service_fn(move |request| {
+                        answer(stream.pod.clone(), port, request)
+                    });
                     let _ = hyper::server::conn::http1::Builder::new()
                         .serve_connection(TokioIo::new(theirs), service)
                         .await;
@@ -58,12 +68,14 @@ fn acceptor() -> tokio_rustls::TlsAcceptor {
     let params = rcgen::CertificateParams::new(vec!["elsewhere".to_owned()]).expect("names");
     let certificate = params.self_signed(&key).expect("a certificate").der().clone();
     let key = rustls_pki_types::PrivateKeyDer::try_from(key.serialize_der()).expect("a key");
-    let config = rustls::ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-        .with_safe_default_protocol_versions()
-        .expect("versions")
-        .with_no_client_auth()
-        .with_single_cert(vec![certificate], key)
-        .expect("an identity");
+    let config = rustls::ServerConfig::builder_with_provider(Arc::new(
+        rustls::crypto::ring::default_provider(),
+    ))
+    .with_safe_default_protocol_versions()
+    .expect("versions")
+    .with_no_client_auth()
+    .with_single_cert(vec![certificate], key)
+    .expect("an identity");
     Arc::new(config).into()
 }
 
@@ -74,20 +86,28 @@ async fn answer(
 ) -> Result<hyper::Response<Full<Bytes>>, Infallible> {
     let (head, body) = request.into_parts();
     let body = body.collect().await.expect("a body").to_bytes();
-    let secret = head.headers.contains_key("authorization") || head.headers.contains_key("impersonate-user");
+    let secret =
+        head.headers.contains_key("authorization") || head.headers.contains_key("impersonate-user");
     let header = |name: &str| head.headers.get(name).and_then(|value| value.to_str().ok());
-    let forwarded = ["uri", "host", "proto", "for"].map(|name| header(&format!("x-forwarded-{name}")));
-    let said = json!({"pod": pod, "port": port, "method": head.method.as_str(), "uri": head.uri.to_string(),
+    let forwarded =
+        ["uri", "host", "proto", "for"].map(|name| header(&format!("x-forwarded-{name}")));
+    let said = json!({
+        "pod": pod, "port": port, "method": head.method.as_str(), "uri": head.uri.to_string(),
         "body": String::from_utf8_lossy(&body), "x": header("x-own"), "secret": secret,
-        "protocols": header("sec-websocket-protocol"), "forwarded": forwarded});
-    let said = if head.uri.path() == "/page" { r#"<a href="/x">x</a>"#.to_owned() } else { said.to_string() };
+        "protocols": header("sec-websocket-protocol"), "forwarded": forwarded,
+    });
+    let said = if head.uri.path() == "/page" {
+        r#"<a href="/x">x</a>"#.to_owned()
+    } else {
+        said.to_string()
+    };
     let response = hyper::Response::builder().header("X-Pod", "yes").header("Connection", "close");
     let response = match head.uri.path() {
         "/missing" => response.status(404),
         "/elsewhere" => response.status(302).header("Location", "/there"),
-        "/page" => {
-            response.header("Content-Type", "text/html; charset=utf-8").header("Access-Control-Allow-Origin", "*")
-        }
+        "/page" => response
+            .header("Content-Type", "text/html; charset=utf-8")
+            .header("Access-Control-Allow-Origin", "*"),
         _ => response,
     };
     Ok(response.body(Full::from(said)).expect("a response"))
@@ -105,17 +125,37 @@ async fn server() -> ApiServer {
         {"name": "c", "image": "i", "ports": [{"containerPort": 8080}]}]}});
     made(ask(&api, "POST", &format!("{NAMESPACE}/pods"), &[], pod.to_string()).await);
     let merge = ["Content-Type: application/merge-patch+json"];
-    let running =
-        ask(&api, "PATCH", &format!("{NAMESPACE}/pods/p/status"), &merge, r#"{"status": {"phase": "Running"}}"#).await;
+    let running = ask(
+        &api,
+        "PATCH",
+        &format!("{NAMESPACE}/pods/p/status"),
+        &merge,
+        r#"{"status": {"phase": "Running"}}"#,
+    )
+    .await;
     assert_eq!(running.code, 200, "{}", running.body);
-    let ports = json!([{"name": "http", "port": 80, "targetPort": 8081}, {"name": "other", "port": 81, "targetPort": 8082},
-            {"name": "secret", "port": 443, "targetPort": 8443}]);
-    let service = json!({"metadata": {"name": "web"}, "spec": {"selector": {"a": "b"}, "ports": ports}});
+    let ports = json!([
+        {"name": "http", "port": 80, "targetPort": 8081},
+        {"name": "other", "port": 81, "targetPort": 8082},
+        {"name": "secret", "port": 443, "targetPort": 8443},
+    ]);
+    let service =
+        json!({"metadata": {"name": "web"}, "spec": {"selector": {"a": "b"}, "ports": ports}});
     made(ask(&api, "POST", &format!("{NAMESPACE}/services"), &[], service.to_string()).await);
-    let slice = json!({"metadata": {"name": "web-1", "labels": {"kubernetes.io/service-name": "web"}}, "addressType": "IPv4",
-        "endpoints": [{"addresses": ["10.0.0.1"], "conditions": {"ready": true}, "targetRef": {"kind": "Pod", "name": "p", "namespace": "default"}}],
-        "ports": [{"name": "http", "port": 8081, "protocol": "TCP"}, {"name": "other", "port": 8082, "protocol": "TCP"},
-            {"name": "secret", "port": 8443, "protocol": "TCP"}]});
+    let slice = json!({
+        "metadata": {"name": "web-1", "labels": {"kubernetes.io/service-name": "web"}},
+        "addressType": "IPv4",
+        "endpoints": [{
+            "addresses": ["10.0.0.1"],
+            "conditions": {"ready": true},
+            "targetRef": {"kind": "Pod", "name": "p", "namespace": "default"},
+        }],
+        "ports": [
+            {"name": "http", "port": 8081, "protocol": "TCP"},
+            {"name": "other", "port": 8082, "protocol": "TCP"},
+            {"name": "secret", "port": 8443, "protocol": "TCP"},
+        ],
+    });
     let slices = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslices";
     made(ask(&api, "POST", slices, &[], slice.to_string()).await);
     api
@@ -152,7 +192,9 @@ async fn requests_reach_the_port_that_is_meant() {
     }
     for method in ["POST", "PUT", "DELETE", "PATCH", "OPTIONS"] {
         let headers = ["X-Own: mine", "Authorization: Bearer secret"];
-        let said = ask(&api, method, &format!("{NAMESPACE}/pods/p/proxy/do"), &headers, "words").await.json();
+        let said = ask(&api, method, &format!("{NAMESPACE}/pods/p/proxy/do"), &headers, "words")
+            .await
+            .json();
         assert_eq!(
             (&said["method"], &said["body"], &said["x"], &said["secret"]),
             (&json!(method), &json!("words"), &json!("mine"), &json!(false))
@@ -163,23 +205,43 @@ async fn requests_reach_the_port_that_is_meant() {
 #[tokio::test]
 async fn a_pod_gets_forwarding_headers_and_no_credentials() {
     let api = server().await;
-    made(ask(&api, "POST", "/api/v1/namespaces", &[], r#"{"metadata": {"name": "proxy-1"}}"#).await);
+    made(
+        ask(&api, "POST", "/api/v1/namespaces", &[], r#"{"metadata": {"name": "proxy-1"}}"#).await,
+    );
     let pods = "/api/v1/namespaces/proxy-1/pods";
-    let pod =
-        json!({"metadata": {"name": "proxy"}, "spec": {"nodeName": "n1", "containers": [{"name": "c", "image": "i"}]}});
+    let pod = json!({
+        "metadata": {"name": "proxy"},
+        "spec": {"nodeName": "n1", "containers": [{"name": "c", "image": "i"}]},
+    });
     made(ask(&api, "POST", pods, &[], pod.to_string()).await);
     let merge = ["Content-Type: application/merge-patch+json"];
-    let running =
-        ask(&api, "PATCH", &format!("{pods}/proxy/status"), &merge, r#"{"status": {"phase": "Running"}}"#).await;
+    let running = ask(
+        &api,
+        "PATCH",
+        &format!("{pods}/proxy/status"),
+        &merge,
+        r#"{"status": {"phase": "Running"}}"#,
+    )
+    .await;
     assert_eq!(running.code, 200, "{}", running.body);
-    let headers = ["Host: api:6443", "Sec-WebSocket-Protocol: chat, base64url.bearer.authorization.k8s.io.YWJj, other"];
-    let said = ask(&api, "GET", &format!("{pods}/proxy/proxy/proxy/a%2Fb/"), &headers, "").await.json();
-    assert_eq!((&said["uri"], &said["protocols"]), (&json!("/proxy/a%2Fb/"), &json!("chat, other")));
+    let headers = [
+        "Host: api:6443",
+        "Sec-WebSocket-Protocol: chat, base64url.bearer.authorization.k8s.io.YWJj, other",
+    ];
+    let said =
+        ask(&api, "GET", &format!("{pods}/proxy/proxy/proxy/a%2Fb/"), &headers, "").await.json();
+    assert_eq!(
+        (&said["uri"], &said["protocols"]),
+        (&json!("/proxy/a%2Fb/"), &json!("chat, other"))
+    );
     let uri = format!("{pods}/proxy/proxy/proxy/a%2Fb/");
     assert_eq!(said["forwarded"], json!([uri, "api:6443", "https", null]));
     let page = ask(&api, "GET", &format!("{pods}/proxy/proxy/page"), &headers, "").await;
     assert_eq!(page.body, format!(r#"<a href="{pods}/proxy/proxy/x">x</a>"#));
-    assert!(!page.headers.contains_key("content-length") && !page.headers.contains_key("access-control-allow-origin"));
+    assert!(
+        !page.headers.contains_key("content-length")
+            && !page.headers.contains_key("access-control-allow-origin")
+    );
 }
 
 #[tokio::test]
@@ -230,7 +292,11 @@ async fn what_is_asked_of_a_kubelet_is_answered_or_refused() {
         ("https:n1:10250/proxy/pods", 200, r#""kind":"PodList""#),
         ("n1/proxy/pods", 200, r#""name":"p""#),
         ("n1/proxy/runningpods/", 200, r#""name":"p""#),
-        ("n1/proxy/containerLogs/default/p/c?tailLines=3&container=other", 200, "tail_lines: Some(3)"),
+        (
+            "n1/proxy/containerLogs/default/p/c?tailLines=3&container=other",
+            200,
+            "tail_lines: Some(3)",
+        ),
         ("n1/proxy/containerLogs/default/p/none", 400, "container none is not valid for pod p"),
         ("n1/proxy/containerLogs/default/q/c", 404, "pods \\\"q\\\" not found"),
         ("n1/proxy/stats/summary", 404, "does not serve"),
@@ -239,9 +305,17 @@ async fn what_is_asked_of_a_kubelet_is_answered_or_refused() {
         ("n2/proxy/pods", 404, "nodes \\\"n2\\\" not found"),
     ] {
         let reply = get(path).await;
-        assert!(reply.code == code && reply.body.contains(says), "{path}: {} {}", reply.code, reply.body);
+        assert!(
+            reply.code == code && reply.body.contains(says),
+            "{path}: {} {}",
+            reply.code,
+            reply.body
+        );
     }
-    assert_eq!(ask(&api, "POST", "/api/v1/nodes/n1/proxy/run/default/p/c", &[], "").await.code, 405);
+    assert_eq!(
+        ask(&api, "POST", "/api/v1/nodes/n1/proxy/run/default/p/c", &[], "").await.code,
+        405
+    );
 }
 
 #[tokio::test]
@@ -272,7 +346,9 @@ async fn ports_are_carried_over_channels() {
         (response.code.as_u16(), &response.headers["sec-websocket-protocol"]),
         (101, &"v4.channel.k8s.io".parse().expect("text"))
     );
-    let apiserver::http::request::Content::Upgrade(run) = response.content else { panic!("it is an upgrade") };
+    let apiserver::http::request::Content::Upgrade(run) = response.content else {
+        panic!("it is an upgrade")
+    };
     let (near, far) = tokio::io::duplex(64 * 1024);
     rt::spawn("server", run(Box::new(far)));
     let role = tokio_tungstenite::tungstenite::protocol::Role::Client;
@@ -286,5 +362,8 @@ async fn ports_are_carried_over_channels() {
         }
     }
     heard.sort();
-    assert_eq!(heard, [&b"\x00\x07\x00"[..], b"\x00hello", b"\x01\x07\x00", b"\x02\x09\x00", b"\x03\x09\x00"]);
+    assert_eq!(
+        heard,
+        [&b"\x00\x07\x00"[..], b"\x00hello", b"\x01\x07\x00", b"\x02\x09\x00", b"\x03\x09\x00"]
+    );
 }

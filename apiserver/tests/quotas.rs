@@ -9,7 +9,8 @@ const ALL: &str = "/api/v1/namespaces/default";
 
 async fn send(server: &ApiServer, method: &str, path: &str, body: Value) -> Reply {
     let kind = if method == "PATCH" { "merge-patch+json" } else { "json" };
-    ask(server, method, path, &[&format!("Content-Type: application/{kind}")], body.to_string()).await
+    ask(server, method, path, &[&format!("Content-Type: application/{kind}")], body.to_string())
+        .await
 }
 
 async fn quota(server: &ApiServer, hard: Value) {
@@ -19,11 +20,15 @@ async fn quota(server: &ApiServer, hard: Value) {
 }
 
 async fn used(server: &ApiServer) -> Value {
-    ask(server, "GET", &format!("{ALL}/resourcequotas/q"), &[], "").await.json()["status"]["used"].clone()
+    ask(server, "GET", &format!("{ALL}/resourcequotas/q"), &[], "").await.json()["status"]["used"]
+        .clone()
 }
 
 fn pod(name: &str, resources: Value) -> Value {
-    json!({"metadata": {"name": name}, "spec": {"containers": [{"name": "c", "image": "i", "resources": resources}]}})
+    json!({
+        "metadata": {"name": name},
+        "spec": {"containers": [{"name": "c", "image": "i", "resources": resources}]},
+    })
 }
 
 async fn create(server: &ApiServer, name: &str) -> Reply {
@@ -39,13 +44,15 @@ async fn what_is_too_much_is_refused_in_kubernetes_words() {
     assert_eq!(made.code, 201, "{}", made.body);
     assert_eq!(used(&server).await, json!({"pods": "2"}), "what was there already counts");
     let refused = create(&server, "p2").await;
-    let want = "pods \"p2\" is forbidden: exceeded quota: q, requested: pods=1, used: pods=2, limited: pods=2";
+    let want = "pods \"p2\" is forbidden: exceeded quota: q, requested: pods=1, used: pods=2, \
+        limited: pods=2";
     assert_eq!((refused.code, refused.json()["message"].as_str()), (403, Some(want)));
     assert_eq!(refused.json()["reason"], "Forbidden");
     let status = json!({"status": {"phase": "Succeeded"}});
     assert_eq!(send(&server, "PATCH", &format!("{ALL}/pods/p0/status"), status).await.code, 200);
     assert_eq!(create(&server, "p2").await.code, 201, "a finished pod is not counted");
-    let tried = send(&server, "POST", &format!("{ALL}/pods?dryRun=All"), pod("p3", json!({}))).await;
+    let tried =
+        send(&server, "POST", &format!("{ALL}/pods?dryRun=All"), pod("p3", json!({}))).await;
     assert_eq!(tried.code, 403);
 }
 
@@ -60,7 +67,11 @@ async fn a_dry_run_charges_nothing_and_a_charge_is_part_of_the_command() {
     let made = send(&server, "POST", &maps, map("m")).await.json();
     let quota = ask(&server, "GET", &format!("{ALL}/resourcequotas/q"), &[], "").await.json();
     let revision = |object: &Value| -> u64 {
-        object["metadata"]["resourceVersion"].as_str().expect("a revision").parse().expect("a number")
+        object["metadata"]["resourceVersion"]
+            .as_str()
+            .expect("a revision")
+            .parse()
+            .expect("a number")
     };
     assert_eq!(revision(&made) + 1, revision(&quota), "one command writes both");
     assert_eq!(quota["status"], json!({"hard": {"configmaps": "2"}, "used": {"configmaps": "1"}}));
@@ -73,8 +84,11 @@ async fn concurrent_writes_share_the_quota_without_conflicts() {
     let server = standalone().await;
     quota(&server, json!({"pods": "5"})).await;
     let names: Vec<String> = (0..20).map(|number| format!("p{number}")).collect();
-    let codes: Vec<u16> =
-        join_all(names.iter().map(|name| create(&server, name))).await.iter().map(|reply| reply.code).collect();
+    let codes: Vec<u16> = join_all(names.iter().map(|name| create(&server, name)))
+        .await
+        .iter()
+        .map(|reply| reply.code)
+        .collect();
     let count = |code: u16| codes.iter().filter(|found| **found == code).count();
     assert_eq!((count(201), count(403)), (5, 15), "{codes:?}");
     assert_eq!(used(&server).await, json!({"pods": "5"}));
@@ -85,13 +99,18 @@ async fn a_pod_must_say_what_is_counted() {
     let server = standalone().await;
     quota(&server, json!({"limits.cpu": "1", "requests.memory": "1Gi"})).await;
     let refused = create(&server, "p").await;
-    let want = "pods \"p\" is forbidden: failed quota: q: must specify limits.cpu for: c; requests.memory for: c";
+    let want = "pods \"p\" is forbidden: failed quota: q: must specify limits.cpu for: c; \
+        requests.memory for: c";
     assert_eq!((refused.code, refused.json()["message"].as_str()), (403, Some(want)));
     let says = json!({"limits": {"cpu": "600m"}, "requests": {"memory": "256Mi"}});
-    assert_eq!(send(&server, "POST", &format!("{ALL}/pods"), pod("p", says.clone())).await.code, 201);
+    assert_eq!(
+        send(&server, "POST", &format!("{ALL}/pods"), pod("p", says.clone())).await.code,
+        201
+    );
     assert_eq!(used(&server).await, json!({"limits.cpu": "600m", "requests.memory": "256Mi"}));
     let refused = send(&server, "POST", &format!("{ALL}/pods"), pod("q", says)).await;
-    let want = "exceeded quota: q, requested: limits.cpu=600m, used: limits.cpu=600m, limited: limits.cpu=1";
+    let want = "exceeded quota: q, requested: limits.cpu=600m, used: limits.cpu=600m, limited: \
+        limits.cpu=1";
     assert!(refused.body.contains(want), "{}", refused.body);
 }
 
@@ -101,8 +120,10 @@ async fn a_service_that_becomes_more_is_charged() {
     let own = ask(&server, "GET", &format!("{ALL}/services"), &[], "").await.json();
     let there = own["items"].as_array().map_or(0, Vec::len);
     quota(&server, json!({"services": (there + 1).to_string(), "services.nodeports": "1"})).await;
-    let service = json!({"metadata": {"name": "s"}, "spec": {"ports": [{"port": 80}, {"port": 81, "name": "b"}],
-        "selector": {"a": "b"}}});
+    let service = json!({
+        "metadata": {"name": "s"},
+        "spec": {"ports": [{"port": 80}, {"port": 81, "name": "b"}], "selector": {"a": "b"}},
+    });
     let mut service = service;
     service["spec"]["ports"][0]["name"] = "a".into();
     let made = send(&server, "POST", &format!("{ALL}/services"), service).await;
@@ -110,7 +131,11 @@ async fn a_service_that_becomes_more_is_charged() {
     let one = format!("{ALL}/services/s");
     let refused = send(&server, "PATCH", &one, json!({"spec": {"type": "NodePort"}})).await;
     assert_eq!(refused.code, 403, "{}", refused.body);
-    assert!(refused.body.contains("requested: services.nodeports=2, used: services.nodeports=0"), "{}", refused.body);
+    assert!(
+        refused.body.contains("requested: services.nodeports=2, used: services.nodeports=0"),
+        "{}",
+        refused.body
+    );
     let fewer = json!({"spec": {"type": "NodePort", "ports": [{"port": 80, "name": "a"}]}});
     assert_eq!(send(&server, "PATCH", &one, fewer).await.code, 200);
     assert_eq!(used(&server).await["services.nodeports"], "1");

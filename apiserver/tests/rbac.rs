@@ -1,4 +1,5 @@
-//! RBAC through the API, and a comparison of the indexed authorizer with a simple reference implementation.
+//! RBAC through the API, and a comparison of the indexed authorizer with a simple reference
+//! implementation.
 
 use crate::serve::{Reply, ask, ask_as, standalone};
 use api::authorization::AuthorizationAttributes;
@@ -65,10 +66,22 @@ async fn with_editor() -> ApiServer {
 async fn an_editor_of_one_namespace_edits_there_and_nowhere_else() {
     let server = with_editor().await;
     let ann = user("ann");
-    let deployment = json!({"metadata": {"name": "d"}, "spec": {"selector": {"matchLabels": {"x": "y"}}, "template":
-        {"metadata": {"labels": {"x": "y"}}, "spec": {"containers": [{"name": "c", "image": "i"}]}}}});
+    let deployment = json!({
+        "metadata": {"name": "d"},
+        "spec": {
+            "selector": {"matchLabels": {"x": "y"}},
+            "template": {
+                "metadata": {"labels": {"x": "y"}},
+                "spec": {"containers": [{"name": "c", "image": "i"}]},
+            },
+        },
+    });
     let secret = json!({"metadata": {"name": "s"}, "stringData": {"k": "v"}});
-    let event = json!({"metadata": {"name": "e"}, "involvedObject": {"kind": "Pod", "namespace": "a", "name": "p"}, "reason": "r", "message": "m"});
+    let event = json!({
+        "metadata": {"name": "e"},
+        "involvedObject": {"kind": "Pod", "namespace": "a", "name": "p"},
+        "reason": "r", "message": "m",
+    });
     let none = Value::Null;
     let scale = json!({"spec": {"replicas": 3}});
     let table = [
@@ -78,9 +91,19 @@ async fn an_editor_of_one_namespace_edits_there_and_nowhere_else() {
         ("GET", "/version", none.clone(), 200),
         ("GET", "/api/v1/namespaces/a", none.clone(), 200),
         ("POST", "/apis/apps/v1/namespaces/a/deployments", deployment.clone(), 201),
-        ("PATCH", "/apis/apps/v1/namespaces/a/deployments/d", json!({"metadata": {"labels": {"l": "1"}}}), 200),
+        (
+            "PATCH",
+            "/apis/apps/v1/namespaces/a/deployments/d",
+            json!({"metadata": {"labels": {"l": "1"}}}),
+            200,
+        ),
         ("PATCH", "/apis/apps/v1/namespaces/a/deployments/d/scale", scale.clone(), 200),
-        ("GET", "/apis/apps/v1/namespaces/a/deployments?watch=1&timeoutSeconds=1", none.clone(), 200),
+        (
+            "GET",
+            "/apis/apps/v1/namespaces/a/deployments?watch=1&timeoutSeconds=1",
+            none.clone(),
+            200,
+        ),
         ("POST", "/api/v1/namespaces/a/secrets", secret.clone(), 201),
         ("GET", "/api/v1/namespaces/a/secrets/s", none.clone(), 200),
         ("POST", "/api/v1/namespaces/a/events", event, 201),
@@ -89,7 +112,12 @@ async fn an_editor_of_one_namespace_edits_there_and_nowhere_else() {
         // Requests that an editor may not make at all, or not in other namespaces.
         ("POST", "/api/v1/namespaces/a/resourcequotas", json!({"metadata": {"name": "q"}}), 403),
         ("PATCH", "/api/v1/namespaces/a/pods/p/status", json!({}), 403),
-        ("POST", "/apis/rbac.authorization.k8s.io/v1/namespaces/a/roles", role("r", json!([])), 403),
+        (
+            "POST",
+            "/apis/rbac.authorization.k8s.io/v1/namespaces/a/roles",
+            role("r", json!([])),
+            403,
+        ),
         ("GET", "/apis/rbac.authorization.k8s.io/v1/namespaces/a/rolebindings", none.clone(), 403),
         ("GET", "/api/v1/namespaces", none.clone(), 403),
         ("GET", "/api/v1/namespaces/b", none.clone(), 403),
@@ -123,12 +151,21 @@ async fn a_change_of_a_role_holds_for_the_very_next_request() {
     let list = "/api/v1/namespaces/default/configmaps";
     let roles = format!("{RBAC}/namespaces/default/roles");
     let bindings = format!("{RBAC}/namespaces/default/rolebindings");
-    let rule = |verbs: Value, names: Value| json!([{"verbs": verbs, "apiGroups": [""], "resources": ["configmaps"], "resourceNames": names}]);
+    let rule = |verbs: Value, names: Value| {
+        json!([{
+            "verbs": verbs,
+            "apiGroups": [""],
+            "resources": ["configmaps"],
+            "resourceNames": names,
+        }])
+    };
     let code = async || by(&server, &bob, "GET", list, Value::Null).await.code;
     assert_eq!(code().await, 403);
     made(&server, &bindings, binding("b", ("Role", "r"), subject("bob"))).await;
     let refused = by(&server, &bob, "GET", list, Value::Null).await;
-    let want = "configmaps is forbidden: User \"bob\" cannot list resource \"configmaps\" in API group \"\" in the namespace \"default\": RBAC: role.rbac.authorization.k8s.io \"r\" not found";
+    let want = "configmaps is forbidden: User \"bob\" cannot list resource \"configmaps\" in API \
+        group \"\" in the namespace \"default\": RBAC: role.rbac.authorization.k8s.io \"r\" not \
+        found";
     assert_eq!(message(&refused), want);
     made(&server, &roles, role("r", rule(json!(["list"]), json!([])))).await;
     assert_eq!(code().await, 200);
@@ -143,9 +180,23 @@ async fn a_change_of_a_role_holds_for_the_very_next_request() {
     };
     assert_eq!(patch(rule(json!(["get", "list"]), json!(["only"]))).await.code, 200);
     assert_eq!(code().await, 403);
-    let named = by(&server, &bob, "GET", &format!("{list}?fieldSelector=metadata.name%3Donly"), Value::Null).await;
+    let named = by(
+        &server,
+        &bob,
+        "GET",
+        &format!("{list}?fieldSelector=metadata.name%3Donly"),
+        Value::Null,
+    )
+    .await;
     assert_eq!(named.code, 200, "a selected name is a name: {}", named.body);
-    let named = by(&server, &bob, "GET", &format!("{list}?fieldSelector=metadata.name%3Dother"), Value::Null).await;
+    let named = by(
+        &server,
+        &bob,
+        "GET",
+        &format!("{list}?fieldSelector=metadata.name%3Dother"),
+        Value::Null,
+    )
+    .await;
     assert_eq!(named.code, 403);
     assert_eq!(patch(rule(json!(["*"]), json!([]))).await.code, 200);
     assert_eq!(code().await, 200);
@@ -162,14 +213,21 @@ async fn nobody_grants_what_they_do_not_have() {
         binding("admins", ("ClusterRole", "admin"), subject("adam")),
     )
     .await;
-    let (adam, roles, bindings) =
-        (user("adam"), format!("{RBAC}/namespaces/a/roles"), format!("{RBAC}/namespaces/a/rolebindings"));
+    let (adam, roles, bindings) = (
+        user("adam"),
+        format!("{RBAC}/namespaces/a/roles"),
+        format!("{RBAC}/namespaces/a/rolebindings"),
+    );
     let pods = json!([{"verbs": ["get", "delete"], "apiGroups": [""], "resources": ["pods"]}]);
     assert_eq!(by(&server, &adam, "POST", &roles, role("own", pods.clone())).await.code, 201);
-    let more = json!([{"verbs": ["get", "update"], "apiGroups": [""], "resources": ["resourcequotas", "nodes"]},
-        {"verbs": ["use"], "apiGroups": ["x.io"], "resources": ["things"], "resourceNames": ["t"]}]);
+    let more = json!([
+        {"verbs": ["get", "update"], "apiGroups": [""], "resources": ["resourcequotas", "nodes"]},
+        {"verbs": ["use"], "apiGroups": ["x.io"], "resources": ["things"], "resourceNames": ["t"]},
+    ]);
     let refused = by(&server, &adam, "POST", &roles, role("more", more.clone())).await;
-    let want = "roles.rbac.authorization.k8s.io \"more\" is forbidden: user \"adam\" (groups=[\"system:authenticated\"]) is attempting to grant RBAC permissions not currently held:\n\
+    let want = "roles.rbac.authorization.k8s.io \"more\" is forbidden: user \"adam\" \
+        (groups=[\"system:authenticated\"]) is attempting to grant RBAC permissions not currently \
+        held:\n\
         {APIGroups:[\"\"], Resources:[\"nodes\"], Verbs:[\"get\" \"update\"]}\n\
         {APIGroups:[\"\"], Resources:[\"resourcequotas\"], Verbs:[\"update\"]}\n\
         {APIGroups:[\"x.io\"], Resources:[\"things\"], ResourceNames:[\"t\"], Verbs:[\"use\"]}";
@@ -177,40 +235,84 @@ async fn nobody_grants_what_they_do_not_have() {
     let own = format!("{roles}/own");
     let refused = by(&server, &adam, "PATCH", &own, json!({ "rules": more })).await;
     assert_eq!(refused.code, 403, "{}", refused.body);
-    assert_eq!(by(&server, &adam, "PATCH", &own, json!({"metadata": {"labels": {"x": "y"}}})).await.code, 200);
+    assert_eq!(
+        by(&server, &adam, "PATCH", &own, json!({"metadata": {"labels": {"x": "y"}}})).await.code,
+        200
+    );
     let table = [
         (("Role", "own"), 201, ""),
         (("ClusterRole", "view"), 201, ""),
-        (("ClusterRole", "cluster-admin"), 403, "is attempting to grant RBAC permissions not currently held"),
+        (
+            ("ClusterRole", "cluster-admin"),
+            403,
+            "is attempting to grant RBAC permissions not currently held",
+        ),
         (("ClusterRole", "system:node"), 403, "is attempting to grant"),
         (("ClusterRole", "none"), 404, "clusterroles.rbac.authorization.k8s.io \"none\" not found"),
         (("Role", "none"), 404, "roles.rbac.authorization.k8s.io \"none\" not found"),
     ];
     for (at, (of, code, want)) in table.into_iter().enumerate() {
-        let reply = by(&server, &adam, "POST", &bindings, binding(&format!("b{at}"), of, subject("eve"))).await;
-        assert!(reply.code == code && message(&reply).contains(want), "{of:?}: {} {}", reply.code, reply.body);
+        let reply =
+            by(&server, &adam, "POST", &bindings, binding(&format!("b{at}"), of, subject("eve")))
+                .await;
+        assert!(
+            reply.code == code && message(&reply).contains(want),
+            "{of:?}: {} {}",
+            reply.code,
+            reply.body
+        );
     }
     // `bind` and `escalate` can be granted for specific resource names.
-    let rules = json!([{"verbs": ["bind"], "apiGroups": ["rbac.authorization.k8s.io"], "resources": ["clusterroles"], "resourceNames": ["cluster-admin"]},
-        {"verbs": ["escalate"], "apiGroups": ["rbac.authorization.k8s.io"], "resources": ["roles"], "resourceNames": ["own"]}]);
+    let rules = json!([
+        {
+            "verbs": ["bind"],
+            "apiGroups": ["rbac.authorization.k8s.io"],
+            "resources": ["clusterroles"],
+            "resourceNames": ["cluster-admin"],
+        },
+        {
+            "verbs": ["escalate"],
+            "apiGroups": ["rbac.authorization.k8s.io"],
+            "resources": ["roles"],
+            "resourceNames": ["own"],
+        },
+    ]);
     made(&server, &roles, role("binder", rules)).await;
     made(&server, &bindings, binding("binder", ("Role", "binder"), subject("adam"))).await;
-    let reply =
-        by(&server, &adam, "POST", &bindings, binding("c", ("ClusterRole", "cluster-admin"), subject("eve"))).await;
+    let reply = by(
+        &server,
+        &adam,
+        "POST",
+        &bindings,
+        binding("c", ("ClusterRole", "cluster-admin"), subject("eve")),
+    )
+    .await;
     assert_eq!(reply.code, 201, "{}", reply.body);
     let all = json!([{"verbs": ["*"], "apiGroups": ["*"], "resources": ["*"]}]);
     assert_eq!(by(&server, &adam, "PATCH", &own, json!({ "rules": all })).await.code, 200);
     let refused = by(&server, &adam, "POST", &roles, role("new", all)).await;
-    assert_eq!(refused.code, 403, "he may escalate only that one, and is not bound to it: {}", refused.body);
+    assert_eq!(
+        refused.code, 403,
+        "he may escalate only that one, and is not bound to it: {}",
+        refused.body
+    );
 }
 
 #[tokio::test]
 async fn an_aggregation_rule_needs_cluster_admin() {
     let server = standalone().await;
-    let rules = json!([{"verbs": ["create", "update", "patch"], "apiGroups": ["rbac.authorization.k8s.io"], "resources": ["clusterroles"]}]);
+    let rules = json!([{
+        "verbs": ["create", "update", "patch"],
+        "apiGroups": ["rbac.authorization.k8s.io"],
+        "resources": ["clusterroles"],
+    }]);
     made(&server, &format!("{RBAC}/clusterroles"), role("writer", rules)).await;
-    made(&server, &format!("{RBAC}/clusterrolebindings"), binding("writer", ("ClusterRole", "writer"), subject("bob")))
-        .await;
+    made(
+        &server,
+        &format!("{RBAC}/clusterrolebindings"),
+        binding("writer", ("ClusterRole", "writer"), subject("bob")),
+    )
+    .await;
     made(
         &server,
         &format!("{RBAC}/clusterrolebindings"),
@@ -221,50 +323,100 @@ async fn an_aggregation_rule_needs_cluster_admin() {
     aggregate["aggregationRule"] = json!({"clusterRoleSelectors": [{"matchLabels": {"a": "b"}}]});
     let path = format!("{RBAC}/clusterroles");
     let refused = by(&server, &user("bob"), "POST", &path, aggregate.clone()).await;
-    let want = "clusterroles.rbac.authorization.k8s.io \"all\" is forbidden: must have cluster-admin privileges to use an aggregationRule";
+    let want = "clusterroles.rbac.authorization.k8s.io \"all\" is forbidden: must have \
+        cluster-admin privileges to use an aggregationRule";
     assert_eq!((refused.code, message(&refused).as_str()), (403, want));
     assert_eq!(by(&server, &user("root"), "POST", &path, aggregate).await.code, 201);
-    let refused = by(&server, &user("bob"), "PATCH", &format!("{path}/all"), json!({"aggregationRule": null})).await;
+    let refused = by(
+        &server,
+        &user("bob"),
+        "PATCH",
+        &format!("{path}/all"),
+        json!({"aggregationRule": null}),
+    )
+    .await;
     assert_eq!((refused.code, message(&refused).as_str()), (403, want));
 }
 
 #[tokio::test]
 async fn each_part_of_an_impersonated_identity_is_authorized() {
     let server = standalone().await;
-    let rules = json!([{"verbs": ["impersonate"], "apiGroups": [""], "resources": ["users"], "resourceNames": ["jane"]},
-        {"verbs": ["impersonate"], "apiGroups": [""], "resources": ["groups"], "resourceNames": ["devs"]},
+    let rules = json!([
+        {
+            "verbs": ["impersonate"],
+            "apiGroups": [""],
+            "resources": ["users"],
+            "resourceNames": ["jane"],
+        },
+        {
+            "verbs": ["impersonate"],
+            "apiGroups": [""],
+            "resources": ["groups"],
+            "resourceNames": ["devs"],
+        },
         {"verbs": ["impersonate"], "apiGroups": [""], "resources": ["serviceaccounts"]},
-        {"verbs": ["impersonate"], "apiGroups": ["authentication.k8s.io"], "resources": ["uids"], "resourceNames": ["u1"]},
-        {"verbs": ["impersonate"], "apiGroups": ["authentication.k8s.io"], "resources": ["userextras/scopes"], "resourceNames": ["view"]}]);
+        {
+            "verbs": ["impersonate"],
+            "apiGroups": ["authentication.k8s.io"],
+            "resources": ["uids"],
+            "resourceNames": ["u1"],
+        },
+        {
+            "verbs": ["impersonate"],
+            "apiGroups": ["authentication.k8s.io"],
+            "resources": ["userextras/scopes"],
+            "resourceNames": ["view"],
+        },
+    ]);
     made(&server, &format!("{RBAC}/clusterroles"), role("actor", rules)).await;
-    made(&server, &format!("{RBAC}/clusterrolebindings"), binding("actor", ("ClusterRole", "actor"), subject("bob")))
-        .await;
+    made(
+        &server,
+        &format!("{RBAC}/clusterrolebindings"),
+        binding("actor", ("ClusterRole", "actor"), subject("bob")),
+    )
+    .await;
     let path = "/apis/authentication.k8s.io/v1/selfsubjectreviews";
     let jane = "Impersonate-User: jane";
     let cannot = |what: &str, resource: &str, group: &str| {
         format!(
-            "{what} is forbidden: User \"bob\" cannot impersonate resource \"{resource}\" in API group \"{group}\" at the cluster scope"
+            "{what} is forbidden: User \"bob\" cannot impersonate resource \"{resource}\" in API \
+             group \"{group}\" at the cluster scope"
         )
     };
     let table: Vec<(Vec<&str>, u16, Value)> = vec![
         (vec![jane], 201, json!({"username": "jane", "groups": ["system:authenticated"]})),
         (
-            vec![jane, "Impersonate-Group: devs", "Impersonate-Uid: u1", "Impersonate-Extra-Scopes: view"],
+            vec![
+                jane,
+                "Impersonate-Group: devs",
+                "Impersonate-Uid: u1",
+                "Impersonate-Extra-Scopes: view",
+            ],
             201,
-            json!({"username": "jane", "uid": "u1", "groups": ["devs", "system:authenticated"], "extra": {"scopes": ["view"]}}),
+            json!({
+                "username": "jane", "uid": "u1",
+                "groups": ["devs", "system:authenticated"],
+                "extra": {"scopes": ["view"]},
+            }),
         ),
         (
             vec!["Impersonate-User: system:serviceaccount:default:x"],
             201,
-            json!({"username": "system:serviceaccount:default:x",
-                "groups": ["system:serviceaccounts", "system:serviceaccounts:default", "system:authenticated"]}),
+            json!({
+                "username": "system:serviceaccount:default:x",
+                "groups": [
+                    "system:serviceaccounts", "system:serviceaccounts:default",
+                    "system:authenticated",
+                ],
+            }),
         ),
         (vec!["Impersonate-User: joe"], 403, cannot("users \"joe\"", "users", "").into()),
         (vec!["Impersonate-User: Jörg"], 403, cannot("users \"Jörg\"", "users", "").into()),
         (
             vec!["Impersonate-User: "],
             400,
-            "the request has Impersonate- headers, but they name no user, group, uid or extra".into(),
+            "the request has Impersonate- headers, but they name no user, group, uid or extra"
+                .into(),
         ),
         (
             vec![jane, "Impersonate-Group: system:masters"],
@@ -279,23 +431,41 @@ async fn each_part_of_an_impersonated_identity_is_authorized() {
         (
             vec![jane, "Impersonate-Extra-Scopes: edit"],
             403,
-            cannot("userextras.authentication.k8s.io \"edit\"", "userextras/scopes", "authentication.k8s.io").into(),
+            cannot(
+                "userextras.authentication.k8s.io \"edit\"",
+                "userextras/scopes",
+                "authentication.k8s.io",
+            )
+            .into(),
         ),
     ];
     for (headers, code, want) in table {
         let all = [&headers[..], &JSON[..]].concat();
         let reply = ask_as(&server, Some(user("bob")), "POST", path, &all, "{}").await;
-        let returned = if code == 201 { reply.json()["status"]["userInfo"].clone() } else { message(&reply).into() };
+        let returned = if code == 201 {
+            reply.json()["status"]["userInfo"].clone()
+        } else {
+            message(&reply).into()
+        };
         assert_eq!((reply.code, returned), (code, want), "{headers:?}");
     }
-    let reply = ask_as(&server, Some(user("eve")), "GET", "/api", &["Impersonate-User: eve"], "").await;
-    assert_eq!(reply.code, 403, "not even oneself");
     let reply =
-        ask_as(&server, Some(user("bob")), "GET", "https://h:1/api?a=b&c", &["Impersonate-Group: devs"], "").await;
-    let want =
-        "Internal Server Error: \"/api?a=b&amp;c\": requested [{Group  devs    }] without impersonating a user\n";
+        ask_as(&server, Some(user("eve")), "GET", "/api", &["Impersonate-User: eve"], "").await;
+    assert_eq!(reply.code, 403, "not even oneself");
+    let reply = ask_as(
+        &server,
+        Some(user("bob")),
+        "GET",
+        "https://h:1/api?a=b&c",
+        &["Impersonate-Group: devs"],
+        "",
+    )
+    .await;
+    let want = "Internal Server Error: \"/api?a=b&amp;c\": requested [{Group  devs    }] without \
+        impersonating a user\n";
     assert_eq!((reply.code, reply.body.as_str()), (500, want));
-    let media = reply.headers.get(hyper::header::CONTENT_TYPE).and_then(|media| media.to_str().ok());
+    let media =
+        reply.headers.get(hyper::header::CONTENT_TYPE).and_then(|media| media.to_str().ok());
     assert_eq!(media, Some("text/plain; charset=utf-8"));
 }
 
@@ -303,11 +473,19 @@ async fn each_part_of_an_impersonated_identity_is_authorized() {
 #[tokio::test]
 async fn identity_headers_must_be_readable() {
     let server = standalone().await;
-    for name in
-        ["impersonate-user", "impersonate-group", "impersonate-uid", "impersonate-extra-scopes", "authorization"]
-    {
+    for name in [
+        "impersonate-user",
+        "impersonate-group",
+        "impersonate-uid",
+        "impersonate-extra-scopes",
+        "authorization",
+    ] {
         let latin = hyper::header::HeaderValue::from_bytes(b"J\xf6rg").expect("a header value");
-        let (head, ()) = hyper::Request::get("/version").header(name, latin).body(()).expect("a request").into_parts();
+        let (head, ()) = hyper::Request::get("/version")
+            .header(name, latin)
+            .body(())
+            .expect("a request")
+            .into_parts();
         let request = apiserver::http::request::Request {
             method: head.method,
             uri: head.uri,
@@ -324,20 +502,32 @@ async fn identity_headers_must_be_readable() {
 async fn reviews_answer_as_requests_are_answered() {
     let server = with_editor().await;
     let review = |attributes: Value| json!({ "spec": attributes });
-    let resource = |verb: &str, namespace: &str| json!({"resourceAttributes": {"verb": verb, "resource": "pods", "namespace": namespace}});
+    let resource = |verb: &str, namespace: &str| {
+        json!({
+            "resourceAttributes": {"verb": verb, "resource": "pods", "namespace": namespace}
+        })
+    };
     let own = format!("{REVIEWS}/selfsubjectaccessreviews");
     let reply = by(&server, &user("ann"), "POST", &own, review(resource("delete", "a"))).await;
-    let want = json!({"allowed": true, "reason": "RBAC: allowed by RoleBinding \"editors/a\" of ClusterRole \"edit\" to User \"ann\""});
+    let want = json!({
+        "allowed": true,
+        "reason": "RBAC: allowed by RoleBinding \"editors/a\" of ClusterRole \"edit\" to User \
+            \"ann\"",
+    });
     assert_eq!((reply.code, &reply.json()["status"]), (201, &want));
     let reply = by(&server, &user("ann"), "POST", &own, review(resource("delete", "b"))).await;
     assert_eq!(reply.json()["status"], json!({"allowed": false}));
     let path = json!({"nonResourceAttributes": {"verb": "get", "path": "/openapi/v3"}});
     let reply = by(&server, &user("ann"), "POST", &own, review(path.clone())).await;
-    let want = "RBAC: allowed by ClusterRoleBinding \"system:discovery\" of ClusterRole \"system:discovery\" to Group \"system:authenticated\"";
+    let want = "RBAC: allowed by ClusterRoleBinding \"system:discovery\" of ClusterRole \
+        \"system:discovery\" to Group \"system:authenticated\"";
     assert_eq!(reply.json()["status"]["reason"], want);
 
     let of_others = format!("{REVIEWS}/subjectaccessreviews");
-    assert_eq!(by(&server, &user("ann"), "POST", &of_others, review(resource("get", "a"))).await.code, 403);
+    assert_eq!(
+        by(&server, &user("ann"), "POST", &of_others, review(resource("get", "a"))).await.code,
+        403
+    );
     let mut asked = resource("get", "a");
     asked["user"] = "ann".into();
     asked["groups"] = json!(["x"]);
@@ -346,9 +536,17 @@ async fn reviews_answer_as_requests_are_answered() {
     asked["resourceAttributes"]["fieldSelector"] =
         json!({"requirements": [{"key": "spec.nodeName", "operator": "In", "values": ["n1"]}]});
     let reply = admin(&server, "POST", &of_others, review(asked.clone())).await;
-    assert_eq!((reply.code, &reply.json()["status"]["allowed"]), (201, &json!(true)), "{}", reply.body);
+    assert_eq!(
+        (reply.code, &reply.json()["status"]["allowed"]),
+        (201, &json!(true)),
+        "{}",
+        reply.body
+    );
     let local = format!("{REVIEWS}/namespaces/a/localsubjectaccessreviews");
-    assert_eq!(admin(&server, "POST", &local, review(asked.clone())).await.json()["status"]["allowed"], true);
+    assert_eq!(
+        admin(&server, "POST", &local, review(asked.clone())).await.json()["status"]["allowed"],
+        true
+    );
 
     let mut both = resource("get", "a");
     both["nonResourceAttributes"] = path["nonResourceAttributes"].clone();
@@ -370,12 +568,18 @@ async fn reviews_answer_as_requests_are_answered() {
         (
             &local,
             review(elsewhere),
-            "spec.resourceAttributes.namespace: Invalid value: \"b\": must match metadata.namespace",
+            "spec.resourceAttributes.namespace: Invalid value: \"b\": must match \
+             metadata.namespace",
         ),
     ];
     for (path, body, want) in table {
         let reply = admin(&server, "POST", path, body.clone()).await;
-        assert!(reply.code == 422 && message(&reply).contains(want), "{body}: {} {}", reply.code, reply.body);
+        assert!(
+            reply.code == 422 && message(&reply).contains(want),
+            "{body}: {} {}",
+            reply.code,
+            reply.body
+        );
     }
 }
 
@@ -395,7 +599,10 @@ async fn rules_reviews_tell_what_roles_give() {
             .iter()
             .any(|rule| lists(rule, "verbs", verb) && lists(rule, "resources", resource))
     };
-    assert!(has(&status, "delete", "deployments") && has(&status, "create", "selfsubjectreviews"), "{status}");
+    assert!(
+        has(&status, "delete", "deployments") && has(&status, "create", "selfsubjectreviews"),
+        "{status}"
+    );
     assert_eq!((&status["incomplete"], status.get("evaluationError")), (&json!(false), None));
     assert!(status["nonResourceRules"].to_string().contains("/openapi/*"), "{status}");
     let reply = by(&server, &user("ann"), "POST", &path, json!({"spec": {"namespace": "b"}})).await;
@@ -413,9 +620,14 @@ async fn rules_reviews_tell_what_roles_give() {
 async fn a_cluster_begins_with_its_roles_and_completes_them() {
     let server = standalone().await;
     let count = async |resource: &str| {
-        admin(&server, "GET", &format!("{RBAC}/{resource}"), Value::Null).await.json()["items"].as_array().map(Vec::len)
+        admin(&server, "GET", &format!("{RBAC}/{resource}"), Value::Null).await.json()["items"]
+            .as_array()
+            .map(Vec::len)
     };
-    assert_eq!((count("clusterroles").await, count("clusterrolebindings").await), (Some(68), Some(50)));
+    assert_eq!(
+        (count("clusterroles").await, count("clusterrolebindings").await),
+        (Some(68), Some(50))
+    );
     assert_eq!((count("roles").await, count("rolebindings").await), (Some(7), Some(7)));
     let revision = async || {
         admin(&server, "GET", "/api/v1/namespaces", Value::Null).await.json()["metadata"]["resourceVersion"].clone()
@@ -438,14 +650,18 @@ async fn a_cluster_begins_with_its_roles_and_completes_them() {
 async fn without_any_roles_the_masters_may_do_everything() {
     let parts = apiserver::state::ServerConfig::new(consensus::Member::standalone());
     let server = ApiServer::new(parts);
-    assert_eq!(admin(&server, "POST", "/api/v1/namespaces", json!({"metadata": {"name": "x"}})).await.code, 201);
+    assert_eq!(
+        admin(&server, "POST", "/api/v1/namespaces", json!({"metadata": {"name": "x"}})).await.code,
+        201
+    );
     assert_eq!(admin(&server, "GET", "/apis", Value::Null).await.code, 200);
     assert_eq!(by(&server, &user("bob"), "GET", "/apis", Value::Null).await.code, 403);
     assert_eq!(ask_as(&server, None, "GET", "/livez", &[], "").await.code, 200);
 }
 
 mod compiled {
-    //! After any sequence of changes, the indexed authorizer agrees with one that reads every object for each decision.
+    //! After any sequence of changes, the indexed authorizer agrees with one that reads every
+    //! object for each decision.
     use super::*;
     use api::rbac::{CLUSTER_ROLE_BINDINGS, CLUSTER_ROLES, ROLE_BINDINGS, ROLES};
     use model::command::{Change, Command, CommandId, Condition, Write};
@@ -479,14 +695,18 @@ mod compiled {
             paths,
         );
         lists.prop_map(|(verbs, groups, resources, names, paths)| {
-            json!({"verbs": verbs, "apiGroups": groups, "resources": resources, "resourceNames": names, "nonResourceURLs": paths})
+            json!({
+                "verbs": verbs, "apiGroups": groups, "resources": resources, "resourceNames": names,
+                "nonResourceURLs": paths,
+            })
         })
     }
 
     fn subject() -> impl Strategy<Value = Value> {
         let kinds = pick(&["User", "Group", "ServiceAccount"]);
-        (kinds, pick(&["u", "v", "g"]), pick(&["", "n", "m"]))
-            .prop_map(|(kind, name, namespace)| json!({"kind": kind, "name": name, "namespace": namespace}))
+        (kinds, pick(&["u", "v", "g"]), pick(&["", "n", "m"])).prop_map(
+            |(kind, name, namespace)| json!({"kind": kind, "name": name, "namespace": namespace}),
+        )
     }
 
     fn place() -> impl Strategy<Value = (&'static str, &'static str)> {
@@ -503,17 +723,32 @@ mod compiled {
 
     fn step() -> impl Strategy<Value = Step> {
         let name = || pick(&["one", "two"]);
-        let content =
-            (prop::collection::vec(rule(), 0..3), prop::collection::vec(subject(), 0..3), name(), any::<bool>());
-        let put = (place(), name(), content).prop_map(|((resource, namespace), name, (rules, subjects, role, cluster))| {
-            let kind = if cluster || namespace.is_empty() { "ClusterRole" } else { "Role" };
-            let value = json!({"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "X", "metadata": {"name": name, "namespace": namespace},
-                "rules": rules, "subjects": subjects, "roleRef": {"kind": kind, "name": role}});
-            Step::Put(resource, namespace, name, value)
-        });
+        let content = (
+            prop::collection::vec(rule(), 0..3),
+            prop::collection::vec(subject(), 0..3),
+            name(),
+            any::<bool>(),
+        );
+        let put = (place(), name(), content).prop_map(
+            |((resource, namespace), name, (rules, subjects, role, cluster))| {
+                let kind = if cluster || namespace.is_empty() { "ClusterRole" } else { "Role" };
+                let value = json!({
+                    "apiVersion": "rbac.authorization.k8s.io/v1", "kind": "X",
+                    "metadata": {"name": name, "namespace": namespace},
+                    "rules": rules, "subjects": subjects,
+                    "roleRef": {"kind": kind, "name": role},
+                });
+                Step::Put(resource, namespace, name, value)
+            },
+        );
         let users = pick(&["u", "v", "system:serviceaccount:n:u", "system:serviceaccount:m:v"]);
-        let what =
-            (pick(&["get", "list"]), pick(&["", "g"]), pick(&["r", "q"]), pick(&["", "s"]), pick(&["", "x", "y"]));
+        let what = (
+            pick(&["get", "list"]),
+            pick(&["", "g"]),
+            pick(&["r", "q"]),
+            pick(&["", "s"]),
+            pick(&["", "x", "y"]),
+        );
         let asks = (
             users,
             picks(&["g", "h"]),
@@ -523,13 +758,16 @@ mod compiled {
         );
         let ask = asks.prop_map(|(user, groups, what, namespace, path)| {
             let (verb, group, resource, subresource, name) = what;
-            let user = UserInfo { groups: groups.into_iter().map(Into::into).collect(), ..UserInfo::new(user, &[]) };
+            let user = UserInfo {
+                groups: groups.into_iter().map(Into::into).collect(),
+                ..UserInfo::new(user, &[])
+            };
             let mut words = [verb, group, resource, subresource, name].map(str::to_owned);
             words[1] = format!("{group}|{namespace}");
             Step::Ask(Box::new(user), words, path.map(str::to_owned))
         });
-        let remove =
-            (place(), name()).prop_map(|((resource, namespace), name)| Step::Remove(resource, namespace, name));
+        let remove = (place(), name())
+            .prop_map(|((resource, namespace), name)| Step::Remove(resource, namespace, name));
         prop_oneof![4 => put, 1 => remove, 4 => ask]
     }
 
@@ -538,7 +776,11 @@ mod compiled {
     }
 
     /// The reference implementation: scans every binding, subject and rule.
-    fn reference_authorize(view: &View, user: &UserInfo, attempt: &AuthorizationAttributes<'_>) -> bool {
+    fn reference_authorize(
+        view: &View,
+        user: &UserInfo,
+        attempt: &AuthorizationAttributes<'_>,
+    ) -> bool {
         let bound = |binding: &Value, namespace: &str| {
             binding["subjects"].as_array().into_iter().flatten().any(|subject| {
                 let name = subject["name"].as_str().unwrap_or_default();
@@ -548,20 +790,26 @@ mod compiled {
                     Some("ServiceAccount") => {
                         let own = subject["namespace"].as_str().unwrap_or_default();
                         let at = if own.is_empty() { namespace } else { own };
-                        !at.is_empty() && *user.name == *format!("system:serviceaccount:{at}:{name}")
+                        !at.is_empty()
+                            && *user.name == *format!("system:serviceaccount:{at}:{name}")
                     }
                     _ => false,
                 }
             })
         };
         let allows = |rule: &Value| {
-            let any = |member: &str, text: &str| list(rule, member).iter().any(|item| *item == "*" || *item == text);
+            let any = |member: &str, text: &str| {
+                list(rule, member).iter().any(|item| *item == "*" || *item == text)
+            };
             if !attempt.path.is_empty() {
                 let fits = |known: &str| {
                     known == attempt.path
-                        || known.strip_suffix('*').is_some_and(|start| attempt.path.starts_with(start))
+                        || known
+                            .strip_suffix('*')
+                            .is_some_and(|start| attempt.path.starts_with(start))
                 };
-                return any("verbs", attempt.verb) && list(rule, "nonResourceURLs").into_iter().any(fits);
+                return any("verbs", attempt.verb)
+                    && list(rule, "nonResourceURLs").into_iter().any(fits);
             }
             let whole = match attempt.subresource {
                 "" => attempt.resource.to_owned(),
@@ -571,9 +819,11 @@ mod compiled {
             let names = list(rule, "resourceNames");
             any("verbs", attempt.verb)
                 && any("apiGroups", attempt.group)
-                && list(rule, "resources")
-                    .iter()
-                    .any(|item| *item == "*" || *item == whole || !attempt.subresource.is_empty() && *item == every)
+                && list(rule, "resources").iter().any(|item| {
+                    *item == "*"
+                        || *item == whole
+                        || !attempt.subresource.is_empty() && *item == every
+                })
                 && (names.is_empty() || names.contains(&attempt.name))
         };
         let given = |binding: &Value, namespace: &str| {
@@ -585,7 +835,8 @@ mod compiled {
             let role = role.map(|role| role.value()).unwrap_or_default();
             bound(binding, namespace) && role["rules"].as_array().into_iter().flatten().any(allows)
         };
-        let everywhere = view.list(CLUSTER_ROLE_BINDINGS, None).any(|binding| given(&binding.value(), ""));
+        let everywhere =
+            view.list(CLUSTER_ROLE_BINDINGS, None).any(|binding| given(&binding.value(), ""));
         let here = !attempt.namespace.is_empty()
             && view
                 .list(ROLE_BINDINGS, Some(attempt.namespace))
@@ -602,7 +853,15 @@ mod compiled {
         };
         let writes = vec![Write { key, condition, change }];
         let (cause, read, id) = (Revision(0), Revision(0), CommandId(id as u128 + 1));
-        let command = Command { id, actor: "t".into(), agent: "t".into(), cause, read, note: "".into(), writes };
+        let command = Command {
+            id,
+            actor: "t".into(),
+            agent: "t".into(),
+            cause,
+            read,
+            note: "".into(),
+            writes,
+        };
         member.submit(command).await.expect("it is written");
     }
 
@@ -633,7 +892,8 @@ mod compiled {
                             let view = member.view();
                             assert_eq!(policies.authorize(&view, &user, &attempt).is_ok(), reference_authorize(&view, &user, &attempt), "{user:?} {attempt:?}");
                             if at % 7 == 0 {
-                                // A decision on an old view must not corrupt the index for the current one.
+                                // A decision on an old view must not corrupt the index for the
+                                // current one.
                                 assert!(policies.authorize(&first, &user, &attempt).is_err());
                             }
                         }

@@ -11,7 +11,11 @@ async fn post(server: &apiserver::server::ApiServer, path: &str, body: &Value) -
 }
 
 fn config_map(name: &str, labels: &Value) -> Value {
-    json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "labels": labels}, "data": {"k": "v"}})
+    json!({
+        "apiVersion": "v1", "kind": "ConfigMap",
+        "metadata": {"name": name, "labels": labels},
+        "data": {"k": "v"},
+    })
 }
 
 /// Code, reason and a part of the message.
@@ -28,7 +32,9 @@ async fn an_object_lives_and_dies() {
     assert_eq!(made.code, 201, "{}", made.body);
     let object = made.json();
     assert_eq!(object["metadata"]["namespace"], "default");
-    assert!(object["metadata"]["uid"].is_string() && object["metadata"]["resourceVersion"].is_string());
+    assert!(
+        object["metadata"]["uid"].is_string() && object["metadata"]["resourceVersion"].is_string()
+    );
     let got = ask(&server, "GET", &format!("{CM}/c0"), &[], "").await;
     assert_eq!((got.code, got.json()), (200, object.clone()));
     let deleted = ask(&server, "DELETE", &format!("{CM}/c0"), &[], "").await.json();
@@ -51,7 +57,14 @@ async fn refusals_are_those_of_kubernetes() {
     };
     let one = format!("{CM}/c0");
     let table: Vec<(&str, String, String, u16, &str, &str)> = vec![
-        ("POST", CM.into(), with("name", "c0"), 409, "AlreadyExists", "configmaps \"c0\" already exists"),
+        (
+            "POST",
+            CM.into(),
+            with("name", "c0"),
+            409,
+            "AlreadyExists",
+            "configmaps \"c0\" already exists",
+        ),
         (
             "POST",
             CM.into(),
@@ -82,7 +95,14 @@ async fn refusals_are_those_of_kubernetes() {
             "Invalid",
             "CreateOptions.meta.k8s.io \"\" is invalid: dryRun",
         ),
-        ("POST", format!("{CM}?fieldValidation=Foo"), with("name", "x"), 422, "Invalid", "CreateOptions.meta.k8s.io"),
+        (
+            "POST",
+            format!("{CM}?fieldValidation=Foo"),
+            with("name", "x"),
+            422,
+            "Invalid",
+            "CreateOptions.meta.k8s.io",
+        ),
         (
             "POST",
             "/api/v1/namespaces/none/configmaps".into(),
@@ -99,7 +119,14 @@ async fn refusals_are_those_of_kubernetes() {
             "Conflict",
             "Operation cannot be fulfilled on configmaps \"c0\": the object has been modified",
         ),
-        ("PUT", one.clone(), with("uid", "123"), 409, "Conflict", "Precondition failed: UID in precondition: 123"),
+        (
+            "PUT",
+            one.clone(),
+            with("uid", "123"),
+            409,
+            "Conflict",
+            "Precondition failed: UID in precondition: 123",
+        ),
         (
             "PUT",
             one.clone(),
@@ -116,7 +143,14 @@ async fn refusals_are_those_of_kubernetes() {
             "BadRequest",
             "the name of the object (c0 based on URL) was undeterminable: name must be provided",
         ),
-        ("PUT", format!("{CM}/none"), with("name", "none"), 404, "NotFound", "configmaps \"none\" not found"),
+        (
+            "PUT",
+            format!("{CM}/none"),
+            with("name", "none"),
+            404,
+            "NotFound",
+            "configmaps \"none\" not found",
+        ),
         ("PUT", CM.into(), with("name", "c0"), 405, "MethodNotAllowed", ""),
         ("POST", one.clone(), with("name", "c0"), 405, "MethodNotAllowed", ""),
         ("PATCH", one.clone(), "{}".into(), 415, "UnsupportedMediaType", "415"),
@@ -126,7 +160,8 @@ async fn refusals_are_those_of_kubernetes() {
             r#"{"preconditions":{"uid":"123"}}"#.into(),
             409,
             "Conflict",
-            "Operation cannot be fulfilled on ConfigMap \"c0\": the UID in the precondition (123) does not match",
+            "Operation cannot be fulfilled on ConfigMap \"c0\": the UID in the precondition (123) \
+             does not match",
         ),
         (
             "DELETE",
@@ -142,7 +177,8 @@ async fn refusals_are_those_of_kubernetes() {
             String::new(),
             422,
             "Invalid",
-            "DeleteOptions.meta.k8s.io \"\" is invalid: propagationPolicy: Unsupported value: \"Foo\"",
+            "DeleteOptions.meta.k8s.io \"\" is invalid: propagationPolicy: Unsupported value: \
+             \"Foo\"",
         ),
         ("DELETE", format!("{CM}/none"), String::new(), 404, "NotFound", ""),
         ("DELETE", "/api/v1/namespaces/default".into(), String::new(), 403, "Forbidden", ""),
@@ -164,7 +200,14 @@ async fn refusals_are_those_of_kubernetes() {
             "BadRequest",
             "\"data.k\" is not a known field selector",
         ),
-        ("GET", format!("{CM}?continue=abc"), String::new(), 400, "BadRequest", "invalid continue token"),
+        (
+            "GET",
+            format!("{CM}?continue=abc"),
+            String::new(),
+            400,
+            "BadRequest",
+            "invalid continue token",
+        ),
         (
             "GET",
             "/api/v1/namespaces/default/nopes".into(),
@@ -174,8 +217,22 @@ async fn refusals_are_those_of_kubernetes() {
             "the server could not find the requested resource",
         ),
         ("GET", "/api/v1/namespaces/default/nodes".into(), String::new(), 404, "NotFound", ""),
-        ("GET", "/asof/yesterday/api/v1/pods".into(), String::new(), 400, "BadRequest", "invalid moment"),
-        ("GET", "/asof/999999/api/v1/pods".into(), String::new(), 400, "BadRequest", "is in the future"),
+        (
+            "GET",
+            "/asof/yesterday/api/v1/pods".into(),
+            String::new(),
+            400,
+            "BadRequest",
+            "invalid moment",
+        ),
+        (
+            "GET",
+            "/asof/999999/api/v1/pods".into(),
+            String::new(),
+            400,
+            "BadRequest",
+            "is in the future",
+        ),
         ("POST", "/asof/-1m/api/v1/namespaces".into(), "{}".into(), 405, "MethodNotAllowed", ""),
     ];
     for (method, path, body, code, reason, message) in table {
@@ -194,24 +251,44 @@ async fn refusals_are_those_of_kubernetes() {
 async fn lists_are_paged_over_one_view() {
     let server = standalone().await;
     for number in 0..7 {
-        post(&server, CM, &config_map(&format!("c{number}"), &json!({"odd": (number % 2).to_string()}))).await;
+        post(
+            &server,
+            CM,
+            &config_map(&format!("c{number}"), &json!({"odd": (number % 2).to_string()})),
+        )
+        .await;
     }
     let first = ask(&server, "GET", &format!("{CM}?limit=3"), &[], "").await.json();
     assert_eq!(first["metadata"]["remainingItemCount"], 4);
     post(&server, CM, &config_map("c1b", &json!({}))).await;
-    let mut names: Vec<Value> =
-        first["items"].as_array().expect("items").iter().map(|item| item["metadata"]["name"].clone()).collect();
+    let mut names: Vec<Value> = first["items"]
+        .as_array()
+        .expect("items")
+        .iter()
+        .map(|item| item["metadata"]["name"].clone())
+        .collect();
     let mut token = first["metadata"]["continue"].clone();
     while let Some(text) = token.as_str().map(str::to_owned) {
-        let page = ask(&server, "GET", &format!("{CM}?limit=3&continue={text}"), &[], "").await.json();
+        let page =
+            ask(&server, "GET", &format!("{CM}?limit=3&continue={text}"), &[], "").await.json();
         assert_eq!(page["metadata"]["resourceVersion"], first["metadata"]["resourceVersion"]);
-        names.extend(page["items"].as_array().expect("items").iter().map(|item| item["metadata"]["name"].clone()));
+        names.extend(
+            page["items"]
+                .as_array()
+                .expect("items")
+                .iter()
+                .map(|item| item["metadata"]["name"].clone()),
+        );
         token = page["metadata"]["continue"].clone();
     }
     assert_eq!(json!(names), json!(["c0", "c1", "c2", "c3", "c4", "c5", "c6"]));
-    let odd = ask(&server, "GET", &format!("{CM}?labelSelector=odd%20in%20(1),odd"), &[], "").await.json();
+    let odd = ask(&server, "GET", &format!("{CM}?labelSelector=odd%20in%20(1),odd"), &[], "")
+        .await
+        .json();
     assert_eq!(odd["items"].as_array().map(Vec::len), Some(3));
-    let named = ask(&server, "GET", &format!("{CM}?fieldSelector=metadata.name%3Dc3"), &[], "").await.json();
+    let named = ask(&server, "GET", &format!("{CM}?fieldSelector=metadata.name%3Dc3"), &[], "")
+        .await
+        .json();
     assert_eq!(named["items"].as_array().map(Vec::len), Some(1));
     assert_eq!(named["kind"], "ConfigMapList");
 }
@@ -226,11 +303,18 @@ async fn a_long_list_comes_in_pieces_and_whole() {
     }
     let list = ask(&server, "GET", CM, &[], "").await.json();
     assert_eq!(list["items"].as_array().map(Vec::len), Some(40));
-    assert!(list["items"].as_array().expect("items").iter().all(|item| item["data"]["k"] == filler.as_str()));
+    assert!(
+        list["items"]
+            .as_array()
+            .expect("items")
+            .iter()
+            .all(|item| item["data"]["k"] == filler.as_str())
+    );
 }
 
 fn frames(reply: &Reply) -> Vec<(String, String)> {
-    let lines = reply.body.lines().map(|line| serde_json::from_str::<Value>(line).expect("a frame"));
+    let lines =
+        reply.body.lines().map(|line| serde_json::from_str::<Value>(line).expect("a frame"));
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     lines.map(|frame| (text(&frame["type"]), text(&frame["object"]["metadata"]["name"]))).collect()
 }
@@ -246,21 +330,29 @@ async fn watches_begin_at_the_requested_revision() {
     let since = first["metadata"]["resourceVersion"].as_str().expect("a revision").to_owned();
     post(&server, CM, &config_map("b", &json!({"x": "2"}))).await;
     // The label changes: a watch on x=1 sees DELETED, and a watch on x=2 sees ADDED.
-    ask(&server, "PUT", &format!("{CM}/a"), &[], config_map("a", &json!({"x": "2"})).to_string()).await;
+    ask(&server, "PUT", &format!("{CM}/a"), &[], config_map("a", &json!({"x": "2"})).to_string())
+        .await;
     ask(&server, "DELETE", &format!("{CM}/b"), &[], "").await;
     let watch = |query: &str| format!("{CM}?watch=1&timeoutSeconds=1&{query}");
     let table = [
-        (format!("resourceVersion={since}"), vec![("ADDED", "b"), ("MODIFIED", "a"), ("DELETED", "b")]),
+        (
+            format!("resourceVersion={since}"),
+            vec![("ADDED", "b"), ("MODIFIED", "a"), ("DELETED", "b")],
+        ),
         (format!("resourceVersion={since}&labelSelector=x%3D1"), vec![("DELETED", "a")]),
         (
             format!("resourceVersion={since}&labelSelector=x%3D2"),
             vec![("ADDED", "b"), ("ADDED", "a"), ("DELETED", "b")],
         ),
-        (format!("resourceVersion={since}&fieldSelector=metadata.name%3Db"), vec![("ADDED", "b"), ("DELETED", "b")]),
+        (
+            format!("resourceVersion={since}&fieldSelector=metadata.name%3Db"),
+            vec![("ADDED", "b"), ("DELETED", "b")],
+        ),
         (String::new(), vec![("ADDED", "a")]),
         ("resourceVersion=0".to_owned(), vec![("ADDED", "a")]),
         (
-            "sendInitialEvents=true&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=true".to_owned(),
+            "sendInitialEvents=true&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=true"
+                .to_owned(),
             vec![("ADDED", "a"), ("BOOKMARK", "")],
         ),
     ];
@@ -273,7 +365,10 @@ async fn watches_begin_at_the_requested_revision() {
     assert_eq!(reply["object"]["kind"], "PartialObjectMetadata");
     let table = ["Accept: application/json;as=Table;v=v1;g=meta.k8s.io"];
     let reply = ask(&server, "GET", &watch(""), &table, "").await.json();
-    assert_eq!((&reply["object"]["kind"], &reply["object"]["rows"][0]["cells"][0]), (&json!("Table"), &json!("a")));
+    assert_eq!(
+        (&reply["object"]["kind"], &reply["object"]["rows"][0]["cells"][0]),
+        (&json!("Table"), &json!("a"))
+    );
 }
 
 #[tokio::test]
@@ -285,7 +380,11 @@ async fn finalizers_hold_and_policies_become_finalizers() {
     let one = format!("{CM}/fin");
     let begun = ask(&server, "DELETE", &one, &[], "").await.json();
     assert!(begun["metadata"]["deletionTimestamp"].is_string());
-    assert_eq!(ask(&server, "DELETE", &one, &[], "").await.json(), begun, "a second delete changes nothing");
+    assert_eq!(
+        ask(&server, "DELETE", &one, &[], "").await.json(),
+        begun,
+        "a second delete changes nothing"
+    );
     let mut more = begun.clone();
     more["metadata"]["finalizers"] = json!(["x.example.com/f", "y.example.com/g"]);
     assert_eq!(ask(&server, "PUT", &one, &[], more.to_string()).await.code, 422);
@@ -293,10 +392,16 @@ async fn finalizers_hold_and_policies_become_finalizers() {
     free["metadata"]["finalizers"] = json!([]);
     let last = ask(&server, "PUT", &one, &[], free.to_string()).await;
     let under = last.json()["metadata"]["resourceVersion"].clone();
-    assert_eq!((last.code, under), (200, free["metadata"]["resourceVersion"].clone()), "it never was under another");
+    assert_eq!(
+        (last.code, under),
+        (200, free["metadata"]["resourceVersion"].clone()),
+        "it never was under another"
+    );
     assert_eq!(ask(&server, "GET", &one, &[], "").await.code, 404);
     post(&server, CM, &config_map("fg", &json!({}))).await;
-    let held = ask(&server, "DELETE", &format!("{CM}/fg?propagationPolicy=Foreground"), &[], "").await.json();
+    let held = ask(&server, "DELETE", &format!("{CM}/fg?propagationPolicy=Foreground"), &[], "")
+        .await
+        .json();
     assert_eq!(held["metadata"]["finalizers"], json!(["foregroundDeletion"]));
 }
 
@@ -305,23 +410,31 @@ async fn a_write_that_changes_nothing_takes_no_revision() {
     let server = standalone().await;
     let made = post(&server, CM, &config_map("same", &json!({}))).await.json();
     let again =
-        ask(&server, "PUT", &format!("{CM}/same"), &[], config_map("same", &json!({})).to_string()).await.json();
+        ask(&server, "PUT", &format!("{CM}/same"), &[], config_map("same", &json!({})).to_string())
+            .await
+            .json();
     assert_eq!(again["metadata"]["resourceVersion"], made["metadata"]["resourceVersion"]);
 }
 
 #[tokio::test]
 async fn namespaces_terminate_and_are_deleted() {
     let server = standalone().await;
-    let made = post(&server, "/api/v1/namespaces", &json!({"metadata": {"name": "g"}})).await.json();
+    let made =
+        post(&server, "/api/v1/namespaces", &json!({"metadata": {"name": "g"}})).await.json();
     assert_eq!(made["metadata"]["labels"]["kubernetes.io/metadata.name"], "g");
-    assert_eq!((&made["spec"]["finalizers"], &made["status"]["phase"]), (&json!(["kubernetes"]), &json!("Active")));
+    assert_eq!(
+        (&made["spec"]["finalizers"], &made["status"]["phase"]),
+        (&json!(["kubernetes"]), &json!("Active"))
+    );
     let deleted = ask(&server, "DELETE", "/api/v1/namespaces/g", &[], "").await.json();
     assert_eq!(deleted["status"]["phase"], "Terminating");
-    let late = post(&server, "/api/v1/namespaces/g/configmaps", &config_map("late", &json!({}))).await;
+    let late =
+        post(&server, "/api/v1/namespaces/g/configmaps", &config_map("late", &json!({}))).await;
     let (code, _, message) = status_of(&late);
     assert_eq!(code, 403);
     assert!(
-        message.contains("unable to create new content in namespace g because it is being terminated"),
+        message
+            .contains("unable to create new content in namespace g because it is being terminated"),
         "{message}"
     );
     let mut open = deleted;
@@ -334,14 +447,25 @@ async fn namespaces_terminate_and_are_deleted() {
 #[tokio::test]
 async fn an_explicit_zero_is_not_defaulted() {
     let server = standalone().await;
-    let template = json!({"metadata": {"labels": {"a": "b"}}, "spec": {"containers": [{"name": "c", "image": "i"}]}});
+    let template = json!({
+        "metadata": {"labels": {"a": "b"}},
+        "spec": {"containers": [{"name": "c", "image": "i"}]},
+    });
     let selector = json!({"matchLabels": {"a": "b"}});
     let rolling = |kind: &str, member: &str, rolling: &Value| {
-        json!({"metadata": {"generateName": "z-"}, "spec": {"selector": selector, "template": template,
-            member: {"type": "RollingUpdate", "rollingUpdate": rolling}}, "kind": kind})
+        json!({
+            "metadata": {"generateName": "z-"},
+            "spec": {
+                "selector": selector, "template": template,
+                member: {"type": "RollingUpdate", "rollingUpdate": rolling},
+            },
+            "kind": kind,
+        })
     };
-    let (deployments, sets) =
-        ("/apis/apps/v1/namespaces/default/deployments", "/apis/apps/v1/namespaces/default/daemonsets");
+    let (deployments, sets) = (
+        "/apis/apps/v1/namespaces/default/deployments",
+        "/apis/apps/v1/namespaces/default/daemonsets",
+    );
     for (path, kind, member, said) in [
         (deployments, "Deployment", "strategy", json!({"maxSurge": 0, "maxUnavailable": 1})),
         (deployments, "Deployment", "strategy", json!({"maxSurge": 1, "maxUnavailable": 0})),
@@ -357,7 +481,9 @@ async fn an_explicit_zero_is_not_defaulted() {
     for said in [json!({"maxUnavailable": 0}), json!({"minAvailable": 0})] {
         let mut spec = said.clone();
         spec["selector"] = selector.clone();
-        let made = post(&server, budgets, &json!({"metadata": {"generateName": "z-"}, "spec": spec})).await;
+        let made =
+            post(&server, budgets, &json!({"metadata": {"generateName": "z-"}, "spec": spec}))
+                .await;
         let kept = made.json()["spec"].clone();
         for member in ["maxUnavailable", "minAvailable"] {
             assert_eq!(kept.get(member), said.get(member), "{}", made.body);
@@ -371,17 +497,23 @@ async fn addresses_are_claimed_and_freed_with_their_services() {
     let services = "/api/v1/namespaces/default/services";
     let spec = |extra: Value| {
         let mut spec = json!({"selector": {"a": "b"}, "ports": [{"port": 80, "protocol": "TCP"}]});
-        spec.as_object_mut().expect("an object").extend(extra.as_object().cloned().expect("an object"));
+        spec.as_object_mut()
+            .expect("an object")
+            .extend(extra.as_object().cloned().expect("an object"));
         spec
     };
-    let service = |name: &str, extra: Value| json!({"metadata": {"name": name}, "spec": spec(extra)});
+    let service =
+        |name: &str, extra: Value| json!({"metadata": {"name": name}, "spec": spec(extra)});
     let own = ask(&server, "GET", &format!("{services}/kubernetes"), &[], "").await.json();
     assert_eq!(own["spec"]["clusterIP"], "10.96.0.1");
     let made = post(&server, services, &service("s", json!({"type": "NodePort"}))).await.json();
     let address = made["spec"]["clusterIP"].as_str().expect("an address").to_owned();
     let port = made["spec"]["ports"][0]["nodePort"].as_u64().expect("a node port");
     assert!(address.starts_with("10.96.") && (30_000..32_768).contains(&port), "{made}");
-    let claim = ask(&server, "GET", &format!("/apis/networking.k8s.io/v1/ipaddresses/{address}"), &[], "").await.json();
+    let claim =
+        ask(&server, "GET", &format!("/apis/networking.k8s.io/v1/ipaddresses/{address}"), &[], "")
+            .await
+            .json();
     assert_eq!(claim["spec"]["parentRef"]["name"], "s");
     for taken in [
         json!({"clusterIP": address}),
@@ -392,15 +524,23 @@ async fn addresses_are_claimed_and_freed_with_their_services() {
         assert!(refused.body.contains("already allocated"), "{}", refused.body);
     }
     for (asked, why) in [
-        (json!({"clusterIP": "192.168.1.1"}), "is not in the valid range. The range of valid IPs is 10.96.0.0/16"),
-        (json!({"clusterIP": "10.96.0.1"}), "failed to allocate IP 10.96.0.1: provided IP is already allocated"),
+        (
+            json!({"clusterIP": "192.168.1.1"}),
+            "is not in the valid range. The range of valid IPs is 10.96.0.0/16",
+        ),
+        (
+            json!({"clusterIP": "10.96.0.1"}),
+            "failed to allocate IP 10.96.0.1: provided IP is already allocated",
+        ),
         (
             json!({"type": "NodePort", "ports": [{"port": 1, "protocol": "TCP", "nodePort": 80}]}),
-            "Invalid value: 80: provided port is not in the valid range. The range of valid ports is 30000-32767",
+            "Invalid value: 80: provided port is not in the valid range. The range of valid ports \
+             is 30000-32767",
         ),
         (
             json!({"ipFamilyPolicy": "RequireDualStack"}),
-            "Service \\\"out\\\" is invalid: spec.ipFamilyPolicy: Invalid value: \\\"RequireDualStack\\\": this cluster is not configured for dual-stack services",
+            "Service \\\"out\\\" is invalid: spec.ipFamilyPolicy: Invalid value: \
+             \\\"RequireDualStack\\\": this cluster is not configured for dual-stack services",
         ),
         (
             json!({"ipFamilies": ["IPv6"], "clusterIP": "None"}),
@@ -410,29 +550,58 @@ async fn addresses_are_claimed_and_freed_with_their_services() {
         let refused = post(&server, services, &service("out", asked)).await;
         assert!(refused.code == 422 && refused.body.contains(why), "{}", refused.body);
     }
-    let one = post(&server, services, &service("soft", json!({"ipFamilyPolicy": "PreferDualStack"}))).await.json();
+    let one =
+        post(&server, services, &service("soft", json!({"ipFamilyPolicy": "PreferDualStack"})))
+            .await
+            .json();
     assert_eq!(one["spec"]["ipFamilies"], json!(["IPv4"]));
     let others = service("others", json!({"clusterIP": "None", "selector": {}}));
     let others = post(&server, services, &others).await.json();
     assert_eq!(others["spec"]["ipFamilies"], json!(["IPv4", "IPv6"]), "{others}");
     assert_eq!(others["spec"]["ipFamilyPolicy"], "RequireDualStack");
     // A PUT that omits allocated addresses and ports keeps them.
-    let kept =
-        ask(&server, "PUT", &format!("{services}/s"), &[], service("s", json!({"type": "NodePort"})).to_string())
-            .await
-            .json();
-    assert_eq!((&kept["spec"]["clusterIP"], &kept["spec"]["ports"][0]["nodePort"]), (&json!(address), &json!(port)));
-    let narrowed =
-        ask(&server, "PUT", &format!("{services}/s"), &[], service("s", json!({"type": "ClusterIP"})).to_string())
-            .await
-            .json();
+    let kept = ask(
+        &server,
+        "PUT",
+        &format!("{services}/s"),
+        &[],
+        service("s", json!({"type": "NodePort"})).to_string(),
+    )
+    .await
+    .json();
+    assert_eq!(
+        (&kept["spec"]["clusterIP"], &kept["spec"]["ports"][0]["nodePort"]),
+        (&json!(address), &json!(port))
+    );
+    let narrowed = ask(
+        &server,
+        "PUT",
+        &format!("{services}/s"),
+        &[],
+        service("s", json!({"type": "ClusterIP"})).to_string(),
+    )
+    .await
+    .json();
     assert!(narrowed["spec"]["ports"][0]["nodePort"].is_null(), "{narrowed}");
     assert_eq!(ask(&server, "DELETE", &format!("{services}/s"), &[], "").await.code, 200);
     assert_eq!(
-        ask(&server, "GET", &format!("/apis/networking.k8s.io/v1/ipaddresses/{address}"), &[], "").await.code,
+        ask(&server, "GET", &format!("/apis/networking.k8s.io/v1/ipaddresses/{address}"), &[], "")
+            .await
+            .code,
         404
     );
-    let again = post(&server, services, &service("u", json!({"clusterIP": address, "type": "NodePort", "ports": [{"port": 1, "protocol": "TCP", "nodePort": port}]}))).await;
+    let again = post(
+        &server,
+        services,
+        &service(
+            "u",
+            json!({
+                "clusterIP": address, "type": "NodePort",
+                "ports": [{"port": 1, "protocol": "TCP", "nodePort": port}],
+            }),
+        ),
+    )
+    .await;
     assert_eq!(again.code, 201, "{}", again.body);
 }
 
@@ -440,10 +609,19 @@ async fn addresses_are_claimed_and_freed_with_their_services() {
 async fn deletecollection_takes_what_is_selected() {
     let server = standalone().await;
     for number in 0..5 {
-        post(&server, CM, &config_map(&format!("c{number}"), &json!({"l": (number % 2).to_string()}))).await;
+        post(
+            &server,
+            CM,
+            &config_map(&format!("c{number}"), &json!({"l": (number % 2).to_string()})),
+        )
+        .await;
     }
-    let deleted = ask(&server, "DELETE", &format!("{CM}?labelSelector=l%3D1"), &[], "").await.json();
-    assert_eq!((deleted["items"].as_array().map(Vec::len), &deleted["kind"]), (Some(2), &json!("ConfigMapList")));
+    let deleted =
+        ask(&server, "DELETE", &format!("{CM}?labelSelector=l%3D1"), &[], "").await.json();
+    assert_eq!(
+        (deleted["items"].as_array().map(Vec::len), &deleted["kind"]),
+        (Some(2), &json!("ConfigMapList"))
+    );
     let left = ask(&server, "GET", CM, &[], "").await.json();
     assert_eq!(left["items"].as_array().map(Vec::len), Some(3));
 }
@@ -479,32 +657,66 @@ async fn server_side_apply_creates_merges_conflicts_and_takes_away() {
     let server = standalone().await;
     let apply = ["Content-Type: application/apply-patch+yaml"];
     let config = |data: &Value| {
-        json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "c"}, "data": data}).to_string()
+        json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "c"}, "data": data})
+            .to_string()
     };
-    let path = |manager: &str| format!("/api/v1/namespaces/default/configmaps/c?fieldManager={manager}");
-    let made = ask(&server, "PATCH", &path("one"), &apply, config(&json!({"a": "1", "b": "1"}))).await;
+    let path =
+        |manager: &str| format!("/api/v1/namespaces/default/configmaps/c?fieldManager={manager}");
+    let made =
+        ask(&server, "PATCH", &path("one"), &apply, config(&json!({"a": "1", "b": "1"}))).await;
     assert_eq!((made.code, &made.json()["data"]), (201, &json!({"a": "1", "b": "1"})));
     let entry = &made.json()["metadata"]["managedFields"][0];
     assert_eq!((&entry["manager"], &entry["operation"]), (&json!("one"), &json!("Apply")));
     assert_eq!(entry["fieldsV1"], json!({"f:data": {"f:a": {}, "f:b": {}}}));
-    let again = ask(&server, "PATCH", &path("one"), &apply, config(&json!({"a": "1", "b": "1"}))).await;
-    assert_eq!((again.code, again.json()), (200, made.json()), "nothing changes, no revision is taken");
+    let again =
+        ask(&server, "PATCH", &path("one"), &apply, config(&json!({"a": "1", "b": "1"}))).await;
+    assert_eq!(
+        (again.code, again.json()),
+        (200, made.json()),
+        "nothing changes, no revision is taken"
+    );
     let taken = ask(&server, "PATCH", &path("two"), &apply, config(&json!({"b": "2"}))).await;
-    assert_eq!((taken.code, taken.json()["reason"].as_str().map(str::to_owned)), (409, Some("Conflict".into())));
+    assert_eq!(
+        (taken.code, taken.json()["reason"].as_str().map(str::to_owned)),
+        (409, Some("Conflict".into()))
+    );
     assert_eq!(taken.json()["details"]["causes"][0]["field"], ".data.b");
-    let forced =
-        ask(&server, "PATCH", &format!("{}&force=true", path("two")), &apply, config(&json!({"b": "2"}))).await;
+    let forced = ask(
+        &server,
+        "PATCH",
+        &format!("{}&force=true", path("two")),
+        &apply,
+        config(&json!({"b": "2"})),
+    )
+    .await;
     assert_eq!((forced.code, &forced.json()["data"]), (200, &json!({"a": "1", "b": "2"})));
     let less = ask(&server, "PATCH", &path("one"), &apply, config(&json!({}))).await;
     assert_eq!((less.code, &less.json()["data"]), (200, &json!({"b": "2"})));
     let merge = ["Content-Type: application/merge-patch+json", "User-Agent: kubectl/v1.35"];
-    let edited =
-        ask(&server, "PATCH", "/api/v1/namespaces/default/configmaps/c", &merge, r#"{"data": {"c": "3"}}"#).await;
+    let edited = ask(
+        &server,
+        "PATCH",
+        "/api/v1/namespaces/default/configmaps/c",
+        &merge,
+        r#"{"data": {"c": "3"}}"#,
+    )
+    .await;
     let managers = edited.json()["metadata"]["managedFields"].clone();
-    let names: Vec<&str> =
-        managers.as_array().into_iter().flatten().filter_map(|entry| entry["manager"].as_str()).collect();
+    let names: Vec<&str> = managers
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(|entry| entry["manager"].as_str())
+        .collect();
     assert_eq!(names, ["two", "kubectl"], "{managers}");
-    let dry = ask(&server, "PATCH", &format!("{}&dryRun=All", path("two")), &apply, config(&json!({"b": "4"}))).await;
+    let dry = ask(
+        &server,
+        "PATCH",
+        &format!("{}&dryRun=All", path("two")),
+        &apply,
+        config(&json!({"b": "4"})),
+    )
+    .await;
     assert_eq!((dry.code, &dry.json()["data"]["b"]), (200, &json!("4")));
     let now = ask(&server, "GET", "/api/v1/namespaces/default/configmaps/c", &[], "").await;
     assert_eq!(now.json()["data"], json!({"b": "2", "c": "3"}));
@@ -513,16 +725,20 @@ async fn server_side_apply_creates_merges_conflicts_and_takes_away() {
 #[tokio::test]
 async fn a_node_touches_only_its_own_pods() {
     let (server, _) = serve::with_pod().await;
-    let request = |node: &str, method: hyper::Method, path: &str| apiserver::http::request::Request {
-        method,
-        uri: format!("/api/v1/namespaces/default/{path}").parse().expect("a path"),
-        headers: [(hyper::header::CONTENT_TYPE, "application/merge-patch+json".parse().expect("a type"))]
+    let request =
+        |node: &str, method: hyper::Method, path: &str| apiserver::http::request::Request {
+            method,
+            uri: format!("/api/v1/namespaces/default/{path}").parse().expect("a path"),
+            headers: [(
+                hyper::header::CONTENT_TYPE,
+                "application/merge-patch+json".parse().expect("a type"),
+            )]
             .into_iter()
             .collect(),
-        body: r#"{"status": {"message": "m"}}"#.into(),
-        user: Some(api::user::UserInfo::new(&format!("system:node:{node}"), &["system:nodes"])),
-        from: None,
-    };
+            body: r#"{"status": {"message": "m"}}"#.into(),
+            user: Some(api::user::UserInfo::new(&format!("system:node:{node}"), &["system:nodes"])),
+            from: None,
+        };
     let (patch, delete) = (hyper::Method::PATCH, hyper::Method::DELETE);
     for (node, method, path, code) in [
         ("n2", &patch, "pods/p/status", 403),
@@ -543,18 +759,41 @@ async fn a_node_touches_only_its_own_pods() {
 #[tokio::test]
 async fn a_terminating_definition_rejects_new_objects() {
     let server = standalone().await;
-    let definition = json!({"metadata": {"name": "boats.rutter.dev"}, "spec": {"group": "rutter.dev", "scope": "Namespaced",
-        "names": {"plural": "boats", "kind": "Boat"}, "versions": [{"name": "v1", "served": true, "storage": true,
-            "schema": {"openAPIV3Schema": {"type": "object"}}}]}});
+    let definition = json!({
+        "metadata": {"name": "boats.rutter.dev"},
+        "spec": {
+            "group": "rutter.dev", "scope": "Namespaced",
+            "names": {"plural": "boats", "kind": "Boat"},
+            "versions": [{
+                "name": "v1", "served": true, "storage": true,
+                "schema": {"openAPIV3Schema": {"type": "object"}},
+            }],
+        },
+    });
     let definitions = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
     let made = post(&server, definitions, &definition).await;
     assert_eq!(made.code, 201, "{}", made.body);
-    assert_eq!(made.json()["metadata"]["finalizers"], json!(["customresourcecleanup.apiextensions.k8s.io"]));
+    assert_eq!(
+        made.json()["metadata"]["finalizers"],
+        json!(["customresourcecleanup.apiextensions.k8s.io"])
+    );
     let boats = "/apis/rutter.dev/v1/namespaces/default/boats";
-    let boat = |name: &str| json!({"apiVersion": "rutter.dev/v1", "kind": "Boat", "metadata": {"name": name}});
+    let boat = |name: &str| {
+        json!({
+            "apiVersion": "rutter.dev/v1", "kind": "Boat",
+            "metadata": {"name": name},
+        })
+    };
     assert_eq!(post(&server, boats, &boat("b1")).await.code, 201);
-    assert_eq!(ask(&server, "DELETE", &format!("{definitions}/boats.rutter.dev"), &[], "").await.code, 200);
-    assert_eq!(ask(&server, "GET", &format!("{boats}/b1"), &[], "").await.code, 200, "its objects are still served");
+    assert_eq!(
+        ask(&server, "DELETE", &format!("{definitions}/boats.rutter.dev"), &[], "").await.code,
+        200
+    );
+    assert_eq!(
+        ask(&server, "GET", &format!("{boats}/b1"), &[], "").await.code,
+        200,
+        "its objects are still served"
+    );
     assert_eq!(post(&server, boats, &boat("b2")).await.code, 405);
 }
 
@@ -565,7 +804,8 @@ async fn warnings_end_somewhere() {
     for number in 0..500 {
         map[format!("unknown{number}{}", "x".repeat(500))] = 1.into();
     }
-    let made = post(&server, "/api/v1/namespaces/default/configmaps?fieldValidation=Warn", &map).await;
+    let made =
+        post(&server, "/api/v1/namespaces/default/configmaps?fieldValidation=Warn", &map).await;
     let returned: usize = made.headers.get_all("warning").iter().map(|text| text.len()).sum();
     assert!(made.code == 201 && returned > 1_000 && returned < 8_000, "{} {returned}", made.code);
 }

@@ -1,4 +1,5 @@
-//! Exec over SPDY and each WebSocket protocol, and logs and watches over WebSocket, against a fake node.
+//! Exec over SPDY and each WebSocket protocol, and logs and watches over WebSocket, against a fake
+//! node.
 
 use crate::serve;
 use crate::serve::ask;
@@ -23,12 +24,16 @@ use tokio_tungstenite::tungstenite::protocol::Role;
 const POD: &str = "/api/v1/namespaces/default/pods/p";
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 
-/// A fake node with these commands: `both` writes to stdout and stderr, `cat` echoes stdin, `sizes` echoes resize
-/// messages, `fail` exits with 7, `refuse` fails to start.
+/// A fake node with these commands: `both` writes to stdout and stderr, `cat` echoes stdin, `sizes`
+/// echoes resize messages, `fail` exits with 7, `refuse` fails to start.
 struct ScriptedNode;
 
 impl Nodes for ScriptedNode {
-    fn open(&self, _: &str, stream: PodStream) -> BoxFuture<'static, Result<Box<dyn Duplex>, api::status::Status>> {
+    fn open(
+        &self,
+        _: &str,
+        stream: PodStream,
+    ) -> BoxFuture<'static, Result<Box<dyn Duplex>, api::status::Status>> {
         async move {
             let (ours, mut theirs) = tokio::io::duplex(64 * 1024);
             let command = match stream.what {
@@ -38,7 +43,9 @@ impl Nodes for ScriptedNode {
                 StreamKind::Exec { command, .. } => command,
                 StreamKind::Attach { .. } => vec!["both".to_owned()],
                 StreamKind::Logs { .. } => {
-                    rt::spawn("log", async move { theirs.write_all(b"one\ntwo\n").await.expect("written") });
+                    rt::spawn("log", async move {
+                        theirs.write_all(b"one\ntwo\n").await.expect("written")
+                    });
                     return Ok(Box::new(ours) as Box<dyn Duplex>);
                 }
                 StreamKind::Forward { .. } => {
@@ -86,12 +93,15 @@ async fn server() -> ApiServer {
         ..ServerConfig::new(consensus::Member::standalone())
     });
     apiserver::bootstrap::bootstrap(&api, 6443).await.expect("founded");
-    let pod =
-        json!({"metadata": {"name": "p"}, "spec": {"nodeName": "n1", "containers": [{"name": "c", "image": "i"}]}});
+    let pod = json!({
+        "metadata": {"name": "p"},
+        "spec": {"nodeName": "n1", "containers": [{"name": "c", "image": "i"}]},
+    });
     let made = ask(&api, "POST", "/api/v1/namespaces/default/pods", &[], pod.to_string()).await;
     assert_eq!(made.code, 201, "{}", made.body);
     let merge = ["Content-Type: application/merge-patch+json"];
-    ask(&api, "PATCH", &format!("{POD}/status"), &merge, r#"{"status": {"phase": "Running"}}"#).await;
+    ask(&api, "PATCH", &format!("{POD}/status"), &merge, r#"{"status": {"phase": "Running"}}"#)
+        .await;
     api
 }
 
@@ -131,7 +141,8 @@ async fn begin(
     }
 }
 
-/// A minimal SPDY client like client-go's `remotecommand`. It compresses headers without the dictionary.
+/// A minimal SPDY client like client-go's `remotecommand`. It compresses headers without the
+/// dictionary.
 struct Spdy {
     socket: DuplexStream,
     deflate: Compress,
@@ -168,7 +179,8 @@ impl Spdy {
 
     /// Reads each stream until the server closes, and checks that every stream with data was ended.
     async fn received(mut self) -> BTreeMap<String, String> {
-        let (mut received, mut ended, mut replies) = (BTreeMap::<String, Vec<u8>>::new(), Vec::new(), 0);
+        let (mut received, mut ended, mut replies) =
+            (BTreeMap::<String, Vec<u8>>::new(), Vec::new(), 0);
         while let Ok(first) = self.socket.read_u32().await {
             let second = self.socket.read_u32().await.expect("a head");
             let mut body = vec![0; (second & 0xff_ffff) as usize];
@@ -190,7 +202,10 @@ impl Spdy {
         let outputs = self.streams.values().filter(|kind| *kind != "resize");
         assert_eq!(ended.len(), outputs.count(), "{ended:?}");
         received.retain(|_, bytes| !bytes.is_empty());
-        received.into_iter().map(|(kind, bytes)| (kind, String::from_utf8(bytes).expect("text"))).collect()
+        received
+            .into_iter()
+            .map(|(kind, bytes)| (kind, String::from_utf8(bytes).expect("text")))
+            .collect()
     }
 }
 
@@ -214,15 +229,35 @@ async fn commands_run_over_spdy() {
     type Row<'a> = (&'a str, &'a str, &'a [&'a str], &'a [(&'a str, &'a str)]);
     let both = "exec?command=both&stdout=1&stderr=1";
     let rows: [Row<'_>; 10] = [
-        ("v5.channel.k8s.io", both, &["stdout", "stderr"], &[("error", success), ("stderr", "err"), ("stdout", "out")]),
-        ("v4.channel.k8s.io", both, &["stdout", "stderr"], &[("error", success), ("stderr", "err"), ("stdout", "out")]),
+        (
+            "v5.channel.k8s.io",
+            both,
+            &["stdout", "stderr"],
+            &[("error", success), ("stderr", "err"), ("stdout", "out")],
+        ),
+        (
+            "v4.channel.k8s.io",
+            both,
+            &["stdout", "stderr"],
+            &[("error", success), ("stderr", "err"), ("stdout", "out")],
+        ),
         ("v3.channel.k8s.io", both, &["stdout", "stderr"], &[("stderr", "err"), ("stdout", "out")]),
         ("channel.k8s.io", both, &["stdout", "stderr"], &[("stderr", "err"), ("stdout", "out")]),
         ("", both, &["stdout", "stderr"], &[("stderr", "err"), ("stdout", "out")]),
-        ("v4.channel.k8s.io", "exec?command=both&stderr=true", &["stderr"], &[("error", success), ("stderr", "err")]),
+        (
+            "v4.channel.k8s.io",
+            "exec?command=both&stderr=true",
+            &["stderr"],
+            &[("error", success), ("stderr", "err")],
+        ),
         ("v4.channel.k8s.io", "exec?command=fail&stdout=1", &["stdout"], &[("error", failure)]),
         ("v2.channel.k8s.io", "exec?command=fail&stdout=1", &["stdout"], &[("error", plain)]),
-        ("v4.channel.k8s.io", "attach?stdout=1", &["stdout"], &[("error", success), ("stdout", "out")]),
+        (
+            "v4.channel.k8s.io",
+            "attach?stdout=1",
+            &["stdout"],
+            &[("error", success), ("stdout", "out")],
+        ),
         (
             "v4.channel.k8s.io",
             "exec?command=sizes&stdin=1&stdout=1&stderr=1&tty=1",
@@ -234,9 +269,12 @@ async fn commands_run_over_spdy() {
         let mut headers = UPGRADE.to_vec();
         headers.extend((!version.is_empty()).then_some(("x-stream-protocol-version", version)));
         let method = if at % 2 == 0 { Method::POST } else { Method::GET };
-        let (code, answered, socket) = begin(&api, method, &format!("{POD}/{path}"), &headers).await;
+        let (code, answered, socket) =
+            begin(&api, method, &format!("{POD}/{path}"), &headers).await;
         assert_eq!(code, 101, "{path}: {socket:?}");
-        let spoken = answered.get("x-stream-protocol-version").map_or("", |value| value.to_str().expect("text"));
+        let spoken = answered
+            .get("x-stream-protocol-version")
+            .map_or("", |value| value.to_str().expect("text"));
         assert_eq!((spoken, &answered["upgrade"]), (version, &"SPDY/3.1".parse().expect("text")));
         let mut spdy = Spdy::new(socket.expect("a connection"));
         let error = spdy.open("error").await;
@@ -259,7 +297,11 @@ async fn commands_run_over_spdy() {
 #[tokio::test]
 async fn stdin_and_its_end_reach_the_command() {
     let api = server().await;
-    let headers = [&UPGRADE[..], &[("x-stream-protocol-version", "v9, v4.channel.k8s.io, v3.channel.k8s.io")]].concat();
+    let headers = [
+        &UPGRADE[..],
+        &[("x-stream-protocol-version", "v9, v4.channel.k8s.io, v3.channel.k8s.io")],
+    ]
+    .concat();
     let path = format!("{POD}/exec?command=cat&stdin=1&stdout=1&stderr=1");
     let (_, answered, socket) = begin(&api, Method::POST, &path, &headers).await;
     assert_eq!(answered["x-stream-protocol-version"], "v4.channel.k8s.io");
@@ -274,7 +316,9 @@ async fn stdin_and_its_end_reach_the_command() {
     }
     spdy.say(stdin, b"and an end", true).await;
     let received = spdy.received().await;
-    assert!(received["stdout"] == format!("{words}and an end") && received["error"].contains("Success"));
+    assert!(
+        received["stdout"] == format!("{words}and an end") && received["error"].contains("Success")
+    );
 }
 
 #[tokio::test]
@@ -282,22 +326,36 @@ async fn what_is_no_stream_is_refused_in_words() {
     let api = server().await;
     let version = |name| [&UPGRADE[..], &[("x-stream-protocol-version", name)]].concat();
     let exec = "exec?command=both&stdout=1";
-    let socket =
-        [("connection", "Upgrade"), ("upgrade", "websocket"), ("sec-websocket-key", "dGhlIHNhbXBsZSBub25jZQ==")];
+    let socket = [
+        ("connection", "Upgrade"),
+        ("upgrade", "websocket"),
+        ("sec-websocket-key", "dGhlIHNhbXBsZSBub25jZQ=="),
+    ];
     let with = |protocol| [&socket[..], &[("sec-websocket-protocol", protocol)]].concat();
     let rows: [(&str, Vec<(&str, &str)>, u16, &str); 9] = [
         (exec, Vec::new(), 400, "Upgrade request required"),
         (exec, vec![UPGRADE[1]], 400, "Upgrade request required"),
         (exec, version("v9.channel.k8s.io"), 403, "unable to negotiate protocol"),
-        ("exec?command=both", version("v4.channel.k8s.io"), 400, "at least 1 of stdin, stdout, stderr"),
+        (
+            "exec?command=both",
+            version("v4.channel.k8s.io"),
+            400,
+            "at least 1 of stdin, stdout, stderr",
+        ),
         ("exec?stdout=1", version("v4.channel.k8s.io"), 400, "at least one command"),
-        ("exec?command=both&stdout=1&container=z", version("v4.channel.k8s.io"), 400, "container z is not valid"),
+        (
+            "exec?command=both&stdout=1&container=z",
+            version("v4.channel.k8s.io"),
+            400,
+            "container z is not valid",
+        ),
         ("exec?command=refuse&stdout=1", version("v4.channel.k8s.io"), 400, "container not found"),
         (exec, with("v3.channel.k8s.io"), 403, "requested protocol(s) are not supported"),
         ("log", with("channel.k8s.io"), 403, "requested protocol(s) are not supported"),
     ];
     for (path, headers, code, says) in rows {
-        let (answered, received, body) = begin(&api, Method::GET, &format!("{POD}/{path}"), &headers).await;
+        let (answered, received, body) =
+            begin(&api, Method::GET, &format!("{POD}/{path}"), &headers).await;
         let body = body.expect_err("no connection");
         assert_eq!((answered, body.contains(says)), (code, true), "{path}: {body}");
         let accepted = received.get_all("x-accepted-stream-protocol-versions").iter().count();
@@ -311,14 +369,20 @@ async fn websocket(
     protocol: &str,
     more: &[(&str, &str)],
 ) -> (HeaderMap, WebSocketStream<DuplexStream>) {
-    let mut headers =
-        vec![("connection", "Upgrade"), ("upgrade", "websocket"), ("sec-websocket-key", "dGhlIHNhbXBsZSBub25jZQ==")];
+    let mut headers = vec![
+        ("connection", "Upgrade"),
+        ("upgrade", "websocket"),
+        ("sec-websocket-key", "dGhlIHNhbXBsZSBub25jZQ=="),
+    ];
     headers.extend((!protocol.is_empty()).then_some(("sec-websocket-protocol", protocol)));
     headers.extend_from_slice(more);
     let (code, answered, socket) = begin(api, Method::GET, path, &headers).await;
     assert_eq!(code, 101, "{path}: {socket:?}");
     assert_eq!(answered["sec-websocket-accept"], "s3pPLMBiTxaQ9kYGzzhZRbK+xOo=");
-    (answered, WebSocketStream::from_raw_socket(socket.expect("a connection"), Role::Client, None).await)
+    (
+        answered,
+        WebSocketStream::from_raw_socket(socket.expect("a connection"), Role::Client, None).await,
+    )
 }
 
 fn binary(text: &str) -> Message {
@@ -349,34 +413,54 @@ async fn commands_run_over_each_websocket_protocol() {
         ("", false, false),
     ] {
         let message = |channel: u8, text: &str| match base64 {
-            true => Message::Text(format!("{channel}{}", api::format::base64::encode(text.as_bytes())).into()),
+            true => Message::Text(
+                format!("{channel}{}", api::format::base64::encode(text.as_bytes())).into(),
+            ),
             false => Message::Binary([&[channel], text.as_bytes()].concat().into()),
         };
         let success = json.then(|| message(3, r#"{"metadata":{},"status":"Success"}"#));
         let rows = [
-            ("command=both&stdout=1&stderr=1", vec![message(1, ""), message(1, "out"), message(2, "err")], &success),
+            (
+                "command=both&stdout=1&stderr=1",
+                vec![message(1, ""), message(1, "out"), message(2, "err")],
+                &success,
+            ),
             ("command=both&stderr=1", vec![message(2, ""), message(2, "err")], &success),
             ("command=both&stdout=1", vec![message(1, ""), message(1, "out")], &success),
-            ("command=both&stdout=1&stderr=1&tty=1", vec![message(1, ""), message(1, "out")], &success),
+            (
+                "command=both&stdout=1&stderr=1&tty=1",
+                vec![message(1, ""), message(1, "out")],
+                &success,
+            ),
             ("command=both&stdin=1", vec![message(3, "")], &success),
         ];
         for (query, mut want, end) in rows {
-            let (answered, socket) = websocket(&api, &format!("{POD}/exec?{query}"), protocol, &[]).await;
-            let spoken = answered.get("sec-websocket-protocol").map_or("", |value| value.to_str().expect("text"));
+            let (answered, socket) =
+                websocket(&api, &format!("{POD}/exec?{query}"), protocol, &[]).await;
+            let spoken = answered
+                .get("sec-websocket-protocol")
+                .map_or("", |value| value.to_str().expect("text"));
             assert_eq!(spoken, protocol);
             want.extend(end.clone());
             assert_eq!(until_closed(socket).await, want, "{protocol} {query}");
         }
-        let (_, socket) = websocket(&api, &format!("{POD}/exec?command=fail&stdout=1"), protocol, &[]).await;
+        let (_, socket) =
+            websocket(&api, &format!("{POD}/exec?command=fail&stdout=1"), protocol, &[]).await;
         let received = until_closed(socket).await;
         match json {
             true => assert!(received.len() == 2 && received[1] != message(3, words)),
             false => assert_eq!(received[1], message(3, words)),
         }
-        let (_, mut socket) = websocket(&api, &format!("{POD}/exec?command=cat&stdin=1&stdout=1"), protocol, &[]).await;
+        let (_, mut socket) =
+            websocket(&api, &format!("{POD}/exec?command=cat&stdin=1&stdout=1"), protocol, &[])
+                .await;
         socket.send(message(0, "in")).await.expect("sent");
         assert_eq!(socket.next().await.expect("more").expect("a message"), message(1, ""));
-        assert_eq!(socket.next().await.expect("more").expect("a message"), message(1, "in"), "{protocol}");
+        assert_eq!(
+            socket.next().await.expect("more").expect("a message"),
+            message(1, "in"),
+            "{protocol}"
+        );
         if protocol.starts_with("v5") {
             socket.send(Message::Binary(vec![255, 0].into())).await.expect("sent");
             assert_eq!(until_closed(socket).await, Vec::from_iter(success));
@@ -384,7 +468,8 @@ async fn commands_run_over_each_websocket_protocol() {
     }
     // v5 is chosen regardless of the client's order, and a token is not treated as a subprotocol.
     let offered = "base64url.bearer.authorization.k8s.io.YWJj, channel.k8s.io, v5.channel.k8s.io";
-    let (answered, _) = websocket(&api, &format!("{POD}/exec?command=both&stdout=1"), offered, &[]).await;
+    let (answered, _) =
+        websocket(&api, &format!("{POD}/exec?command=both&stdout=1"), offered, &[]).await;
     assert_eq!(answered["sec-websocket-protocol"], "v5.channel.k8s.io");
 }
 
@@ -393,10 +478,13 @@ async fn ports_are_carried_in_each_coding() {
     let api = server().await;
     for protocol in ["", "v4.channel.k8s.io", "v4.base64.channel.k8s.io"] {
         let message = |channel: u8, bytes: &[u8]| match protocol.contains("base64") {
-            true => Message::Text(format!("{channel}{}", api::format::base64::encode(bytes)).into()),
+            true => {
+                Message::Text(format!("{channel}{}", api::format::base64::encode(bytes)).into())
+            }
             false => Message::Binary([&[channel], bytes].concat().into()),
         };
-        let (_, mut socket) = websocket(&api, &format!("{POD}/portforward?ports=80"), protocol, &[]).await;
+        let (_, mut socket) =
+            websocket(&api, &format!("{POD}/portforward?ports=80"), protocol, &[]).await;
         socket.send(message(0, b"hello")).await.expect("sent");
         for want in [message(0, &[80, 0]), message(1, &[80, 0]), message(0, b"hello")] {
             assert_eq!(socket.next().await.expect("more").expect("a message"), want, "{protocol}");
@@ -410,7 +498,10 @@ async fn logs_come_as_messages() {
     for (protocol, want) in [
         ("", vec![binary(""), binary("one\ntwo\n")]),
         ("binary.k8s.io", vec![binary(""), binary("one\ntwo\n")]),
-        ("base64.binary.k8s.io", vec![Message::Text("".into()), Message::Text("b25lCnR3bwo=".into())]),
+        (
+            "base64.binary.k8s.io",
+            vec![Message::Text("".into()), Message::Text("b25lCnR3bwo=".into())],
+        ),
     ] {
         let (answered, socket) = websocket(&api, &format!("{POD}/log"), protocol, &[]).await;
         assert_eq!(answered.get("sec-websocket-protocol").is_some(), !protocol.is_empty());
@@ -422,27 +513,46 @@ async fn logs_come_as_messages() {
 async fn each_event_of_a_watch_is_a_message() {
     let api = server().await;
     for name in ["a", "b"] {
-        ask(&api, "POST", MAPS, &[], json!({"metadata": {"name": name, "labels": {"own": ""}}}).to_string()).await;
+        ask(
+            &api,
+            "POST",
+            MAPS,
+            &[],
+            json!({"metadata": {"name": name, "labels": {"own": ""}}}).to_string(),
+        )
+        .await;
     }
     let path = format!("{MAPS}?watch=1&labelSelector=own&timeoutSeconds=60");
     let (_, mut socket) = websocket(&api, &path, "", &[]).await;
     for want in ["a", "b", "c"] {
         if want == "c" {
-            ask(&api, "POST", MAPS, &[], r#"{"metadata": {"name": "c", "labels": {"own": ""}}}"#).await;
+            ask(&api, "POST", MAPS, &[], r#"{"metadata": {"name": "c", "labels": {"own": ""}}}"#)
+                .await;
         }
         let message = rt::timeout(Duration::from_secs(10), socket.next()).await.expect("in time");
-        let Message::Text(text) = message.expect("more").expect("a message") else { panic!("it is text") };
+        let Message::Text(text) = message.expect("more").expect("a message") else {
+            panic!("it is text")
+        };
         let event: Value = serde_json::from_str(&text).expect("one event");
-        assert_eq!((&event["type"], &event["object"]["metadata"]["name"]), (&json!("ADDED"), &json!(want)));
+        assert_eq!(
+            (&event["type"], &event["object"]["metadata"]["name"]),
+            (&json!("ADDED"), &json!(want))
+        );
     }
     let protobuf = [("accept", "application/vnd.kubernetes.protobuf")];
     let (_, mut socket) = websocket(&api, &path, "", &protobuf).await;
     for _ in 0..3 {
         let message = rt::timeout(Duration::from_secs(10), socket.next()).await.expect("in time");
-        let Message::Binary(bytes) = message.expect("more").expect("a message") else { panic!("it is binary") };
+        let Message::Binary(bytes) = message.expect("more").expect("a message") else {
+            panic!("it is binary")
+        };
         // Field 1 of a WatchEvent is its type, field 2 the object in its envelope.
         assert!(bytes.starts_with(b"\x0a\x05ADDED\x12"), "{bytes:?}");
-        assert_eq!(bytes.windows(4).filter(|window| window == b"k8s\0").count(), 1, "one event a message");
+        assert_eq!(
+            bytes.windows(4).filter(|window| window == b"k8s\0").count(),
+            1,
+            "one event a message"
+        );
     }
     // A client that closes ends its watch.
     socket.close(None).await.expect("closed");

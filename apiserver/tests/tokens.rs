@@ -1,4 +1,5 @@
-//! Service account and bootstrap tokens: issuing, authentication, binding to objects, and rejection.
+//! Service account and bootstrap tokens: issuing, authentication, binding to objects, and
+//! rejection.
 
 use crate::serve;
 use crate::serve::{Reply, ask, ask_as, standalone};
@@ -23,7 +24,8 @@ async fn made(server: &ApiServer, path: &str, object: Value) -> Value {
 
 /// A token with this `spec`.
 async fn token(server: &ApiServer, account: &str, spec: Value) -> Reply {
-    let request = json!({"kind": "TokenRequest", "apiVersion": "authentication.k8s.io/v1", "spec": spec});
+    let request =
+        json!({"kind": "TokenRequest", "apiVersion": "authentication.k8s.io/v1", "spec": spec});
     ask(server, "POST", &format!("{ACCOUNTS}/{account}/token"), &[], request.to_string()).await
 }
 
@@ -42,7 +44,10 @@ async fn who(server: &ApiServer, token: &str) -> Result<Value, u16> {
 }
 
 async fn review(server: &ApiServer, token: &str, audiences: &[&str]) -> Value {
-    let review = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": {"token": token, "audiences": audiences}});
+    let review = json!({
+        "apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview",
+        "spec": {"token": token, "audiences": audiences},
+    });
     made(server, REVIEWS, review).await["status"].clone()
 }
 
@@ -52,7 +57,10 @@ fn claims(token: &str) -> Value {
 }
 
 fn pod(name: &str) -> Value {
-    json!({"metadata": {"name": name}, "spec": {"nodeName": "n1", "containers": [{"name": "c", "image": "i"}]}})
+    json!({
+        "metadata": {"name": name},
+        "spec": {"nodeName": "n1", "containers": [{"name": "c", "image": "i"}]},
+    })
 }
 
 #[tokio::test]
@@ -60,28 +68,42 @@ async fn an_account_asks_with_its_token() {
     let server = standalone().await;
     let reply = token(&server, "default", json!({"expirationSeconds": 600})).await;
     let (token, answer) = (text(&reply), reply.json());
-    assert_eq!((&answer["metadata"]["name"], &answer["metadata"]["namespace"]), (&json!("default"), &json!("default")));
+    assert_eq!(
+        (&answer["metadata"]["name"], &answer["metadata"]["namespace"]),
+        (&json!("default"), &json!("default"))
+    );
     let want = json!({"audiences": [ISSUER], "expirationSeconds": 600, "boundObjectRef": null});
     assert_eq!(answer["spec"], want);
     let said = claims(&token);
     assert_eq!(said["exp"].as_u64(), said["iat"].as_u64().map(|at| at + 600));
     let account = ask(&server, "GET", &format!("{ACCOUNTS}/default"), &[], "").await.json();
     let uid = account["metadata"]["uid"].clone();
-    let want = json!({"username": "system:serviceaccount:default:default", "uid": uid,
-        "groups": ["system:serviceaccounts", "system:serviceaccounts:default", "system:authenticated"],
-        "extra": {"authentication.kubernetes.io/credential-id": [format!("JTI={}", said["jti"].as_str().expect("an id"))]}});
+    let want = json!({
+        "username": "system:serviceaccount:default:default", "uid": uid,
+        "groups": [
+            "system:serviceaccounts", "system:serviceaccounts:default", "system:authenticated",
+        ],
+        "extra": {
+            "authentication.kubernetes.io/credential-id": [
+                format!("JTI={}", said["jti"].as_str().expect("an id"))
+            ]
+        },
+    });
     assert_eq!(who(&server, &token).await, Ok(want.clone()));
     let status = review(&server, &token, &[]).await;
     assert_eq!(status, json!({"authenticated": true, "user": want, "audiences": [ISSUER]}));
     let headers = [format!("Authorization: Bearer {token}")];
-    let secrets = ask_as(&server, None, "GET", "/api/v1/namespaces/default/secrets", &[&headers[0]], "").await;
+    let secrets =
+        ask_as(&server, None, "GET", "/api/v1/namespaces/default/secrets", &[&headers[0]], "")
+            .await;
     assert_eq!(secrets.code, 403, "known, and not allowed: {}", secrets.body);
     assert!(secrets.body.contains("system:serviceaccount:default:default"));
     let protocol = format!(
         "Sec-WebSocket-Protocol: base64url.bearer.authorization.k8s.io.{}, v5.channel.k8s.io",
         URL_SAFE_NO_PAD.encode(&token)
     );
-    let secrets = ask_as(&server, None, "GET", "/api/v1/namespaces/default/secrets", &[&protocol], "").await;
+    let secrets =
+        ask_as(&server, None, "GET", "/api/v1/namespaces/default/secrets", &[&protocol], "").await;
     assert_eq!(secrets.code, 403, "{}", secrets.body);
 }
 
@@ -105,33 +127,71 @@ async fn a_token_is_bound_to_its_pod() {
     let server = standalone().await;
     let node = made(&server, "/api/v1/nodes", json!({"metadata": {"name": "n1"}})).await;
     let pod = made(&server, PODS, pod("p")).await;
-    let bound = |kind: &str, name: &str, uid: &str| json!({"boundObjectRef": {"apiVersion": "v1", "kind": kind, "name": name, "uid": uid}});
+    let bound = |kind: &str, name: &str, uid: &str| {
+        json!({
+            "boundObjectRef": {"apiVersion": "v1", "kind": kind, "name": name, "uid": uid}
+        })
+    };
     let uid = pod["metadata"]["uid"].as_str().expect("a uid");
     let good = text(&token(&server, "default", bound("Pod", "p", uid)).await);
     let user = who(&server, &good).await.expect("known");
-    let extra = |name: &str| user["extra"][format!("authentication.kubernetes.io/{name}")][0].clone();
+    let extra =
+        |name: &str| user["extra"][format!("authentication.kubernetes.io/{name}")][0].clone();
     let want = [json!("p"), json!(uid), json!("n1"), node["metadata"]["uid"].clone()];
     assert_eq!(["pod-name", "pod-uid", "node-name", "node-uid"].map(extra), want);
     made(&server, ACCOUNTS, json!({"metadata": {"name": "other"}})).await;
     let secrets = "/api/v1/namespaces/default/secrets";
     made(&server, secrets, json!({"metadata": {"name": "s"}})).await;
     let table = [
-        ("other", bound("Pod", "p", uid), 400, "to pod running with different serviceaccount name."),
+        (
+            "other",
+            bound("Pod", "p", uid),
+            400,
+            "to pod running with different serviceaccount name.",
+        ),
         ("default", bound("Pod", "q", ""), 404, "pods \"q\" not found"),
-        ("default", bound("Pod", "p", "00000000-0000-0000-0000-000000000001"), 409, "does not match the UID in record"),
-        ("default", bound("Service", "kubernetes", ""), 400, "cannot bind token to object of type /v1, Kind=Service"),
+        (
+            "default",
+            bound("Pod", "p", "00000000-0000-0000-0000-000000000001"),
+            409,
+            "does not match the UID in record",
+        ),
+        (
+            "default",
+            bound("Service", "kubernetes", ""),
+            400,
+            "cannot bind token to object of type /v1, Kind=Service",
+        ),
         ("none", json!({}), 404, "serviceaccounts \"none\" not found"),
-        ("default", json!({"expirationSeconds": 599}), 422, "may not specify a duration less than 10 minutes"),
-        ("default", json!({"expirationSeconds": 4_294_967_297_i64}), 422, "larger than 2^32 seconds"),
+        (
+            "default",
+            json!({"expirationSeconds": 599}),
+            422,
+            "may not specify a duration less than 10 minutes",
+        ),
+        (
+            "default",
+            json!({"expirationSeconds": 4_294_967_297_i64}),
+            422,
+            "larger than 2^32 seconds",
+        ),
     ];
     for (account, spec, code, words) in table {
         let reply = token(&server, account, spec).await;
-        assert!(reply.code == code && reply.json()["message"].as_str().expect("why").contains(words), "{}", reply.body);
+        assert!(
+            reply.code == code && reply.json()["message"].as_str().expect("why").contains(words),
+            "{}",
+            reply.body
+        );
     }
     let to_secret = text(&token(&server, "default", bound("Secret", "s", "")).await);
     let to_node = text(&token(&server, "default", bound("Node", "n1", "")).await);
     assert!(who(&server, &to_secret).await.is_ok() && who(&server, &to_node).await.is_ok());
-    for path in [format!("{secrets}/s"), format!("{PODS}/p?gracePeriodSeconds=0"), "/api/v1/nodes/n1".to_owned()] {
+    for path in [
+        format!("{secrets}/s"),
+        format!("{PODS}/p?gracePeriodSeconds=0"),
+        "/api/v1/nodes/n1".to_owned(),
+    ] {
         assert_eq!(ask(&server, "DELETE", &path, &[], "").await.code, 200, "{path}");
     }
     for deleted in [good, to_secret, to_node] {
@@ -147,7 +207,9 @@ async fn a_token_for_others_is_not_for_the_api() {
     let status = review(&server, &other, &["vault", "nobody"]).await;
     assert_eq!((&status["authenticated"], &status["audiences"]), (&json!(true), &json!(["vault"])));
     let status = review(&server, &other, &[]).await;
-    let want = format!("token audiences [\"vault\", \"else\"] is invalid for the target audiences [\"{ISSUER}\"]");
+    let want = format!(
+        "token audiences [\"vault\", \"else\"] is invalid for the target audiences [\"{ISSUER}\"]"
+    );
     assert_eq!(status, json!({"user": {}, "error": want}));
     let empty = ask(&server, "POST", REVIEWS, &[], r#"{"spec": {}}"#).await;
     assert_eq!(empty.code, 400, "{}", empty.body);
@@ -157,7 +219,10 @@ async fn a_token_for_others_is_not_for_the_api() {
 async fn forged_and_late_tokens_are_refused() {
     let authentication = AuthenticationConfig::default();
     let member = consensus::Member::standalone();
-    let server = ApiServer::new(ServerConfig { authentication: authentication.clone(), ..ServerConfig::new(member) });
+    let server = ApiServer::new(ServerConfig {
+        authentication: authentication.clone(),
+        ..ServerConfig::new(member)
+    });
     apiserver::bootstrap::bootstrap(&server, 6443).await.expect("founded");
     let account = ask(&server, "GET", &format!("{ACCOUNTS}/default"), &[], "").await.json();
     let uid = account["metadata"]["uid"].as_str().expect("a uid").to_owned();
@@ -190,7 +255,10 @@ async fn forged_and_late_tokens_are_refused() {
     let header = format!("Authorization: Bearer {late}");
     let reply = ask_as(&server, None, "GET", "/version", &[&header], "").await;
     assert_eq!(reply.code, 401, "an invalid token is not anonymous");
-    let want = json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure", "message": "Unauthorized", "reason": "Unauthorized", "code": 401});
+    let want = json!({
+        "kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure",
+        "message": "Unauthorized", "reason": "Unauthorized", "code": 401,
+    });
     assert_eq!(reply.json(), want);
 }
 
@@ -199,11 +267,17 @@ async fn the_keys_are_published() {
     let server = standalone().await;
     let reply = ask(&server, "GET", "/.well-known/openid-configuration", &[], "").await;
     assert_eq!(
-        (reply.json()["issuer"].clone(), reply.json()["id_token_signing_alg_values_supported"].clone()),
+        (
+            reply.json()["issuer"].clone(),
+            reply.json()["id_token_signing_alg_values_supported"].clone()
+        ),
         (json!(ISSUER), json!(["ES256"]))
     );
     let reply = ask(&server, "GET", "/openid/v1/jwks", &[], "").await;
-    assert!(reply.code == 200 && reply.headers["content-type"] == "application/jwk-set+json", "{reply:?}");
+    assert!(
+        reply.code == 200 && reply.headers["content-type"] == "application/jwk-set+json",
+        "{reply:?}"
+    );
     let token = text(&token(&server, "default", json!({})).await);
     let keys = apiserver::authentication::keys::PublicKey::from_jwks(&reply.json());
     let read = apiserver::authentication::jwt::Jwt::read(&token).expect("a token");
@@ -215,9 +289,13 @@ async fn a_secret_of_the_type_holds_a_token_as_long_as_it_is_there() {
     let server = standalone().await;
     let secrets = "/api/v1/namespaces/default/secrets";
     let annotations = json!({"kubernetes.io/service-account.name": "default"});
-    let secret =
-        json!({"metadata": {"name": "old", "annotations": annotations}, "type": "kubernetes.io/service-account-token"});
-    let tried = ask(&server, "POST", &format!("{secrets}?dryRun=All"), &[], secret.to_string()).await.json();
+    let secret = json!({
+        "metadata": {"name": "old", "annotations": annotations},
+        "type": "kubernetes.io/service-account-token",
+    });
+    let tried = ask(&server, "POST", &format!("{secrets}?dryRun=All"), &[], secret.to_string())
+        .await
+        .json();
     let shown = made(&server, secrets, secret).await;
     assert_eq!(
         (&tried["data"]["token"], &shown["data"]["token"]),
@@ -226,13 +304,18 @@ async fn a_secret_of_the_type_holds_a_token_as_long_as_it_is_there() {
     );
     let secret = ask(&server, "GET", &format!("{secrets}/old"), &[], "").await.json();
     let data = |member: &str| {
-        String::from_utf8(STANDARD.decode(secret["data"][member].as_str().expect("there")).expect("base64"))
-            .expect("text")
+        String::from_utf8(
+            STANDARD.decode(secret["data"][member].as_str().expect("there")).expect("base64"),
+        )
+        .expect("text")
     };
     assert_eq!(data("namespace"), "default");
     let token = data("token");
     assert_eq!(claims(&token)["iss"], "kubernetes/serviceaccount");
-    assert_eq!(who(&server, &token).await.expect("known")["username"], "system:serviceaccount:default:default");
+    assert_eq!(
+        who(&server, &token).await.expect("known")["username"],
+        "system:serviceaccount:default:default"
+    );
     let merge = ["Content-Type: application/merge-patch+json"];
     let other = json!({"data": {"token": STANDARD.encode("other")}}).to_string();
     assert_eq!(ask(&server, "PATCH", &format!("{secrets}/old"), &merge, other).await.code, 200);
@@ -249,12 +332,17 @@ async fn a_bootstrap_token_proves_its_machine() {
     let server = standalone().await;
     let secrets = "/api/v1/namespaces/kube-system/secrets";
     let secret = |id: &str, more: Value| {
-        let mut data =
-            json!({"token-id": id, "token-secret": "0123456789abcdef", "usage-bootstrap-authentication": "true"});
+        let mut data = json!({
+            "token-id": id, "token-secret": "0123456789abcdef",
+            "usage-bootstrap-authentication": "true",
+        });
         for (name, value) in more.as_object().expect("an object") {
             data[name] = value.clone();
         }
-        json!({"metadata": {"name": format!("bootstrap-token-{id}")}, "type": "bootstrap.kubernetes.io/token", "stringData": data})
+        json!({
+            "metadata": {"name": format!("bootstrap-token-{id}")},
+            "type": "bootstrap.kubernetes.io/token", "stringData": data,
+        })
     };
     let groups = "system:bootstrappers:kubeadm:default-node-token";
     for (id, more) in [
@@ -266,7 +354,10 @@ async fn a_bootstrap_token_proves_its_machine() {
     ] {
         made(&server, secrets, secret(id, more)).await;
     }
-    let want = json!({"username": "system:bootstrap:aaaaaa", "groups": ["system:bootstrappers", groups, "system:authenticated"]});
+    let want = json!({
+        "username": "system:bootstrap:aaaaaa",
+        "groups": ["system:bootstrappers", groups, "system:authenticated"],
+    });
     assert_eq!(who(&server, "aaaaaa.0123456789abcdef").await, Ok(want));
     for bad in [
         "aaaaaa.0123456789abcdee",
@@ -290,23 +381,51 @@ async fn a_new_namespace_has_an_account_that_its_pods_use() {
     apiserver::bootstrap::publish_authority(&server, "PEM").await.expect("published");
     made(&server, "/api/v1/namespaces", json!({"metadata": {"name": "new"}})).await;
     let pods = "/api/v1/namespaces/new/pods";
-    let first =
-        made(&server, pods, json!({"metadata": {"name": "p"}, "spec": {"containers": [{"name": "c", "image": "i"}]}}))
-            .await;
+    let first = made(
+        &server,
+        pods,
+        json!({"metadata": {"name": "p"}, "spec": {"containers": [{"name": "c", "image": "i"}]}}),
+    )
+    .await;
     let volume = &first["spec"]["volumes"][0];
     assert!(volume["name"].as_str().expect("a name").starts_with("kube-api-access-"));
-    let want = json!({"defaultMode": 420, "sources": [{"serviceAccountToken": {"expirationSeconds": 3607, "path": "token"}},
-        {"configMap": {"name": "kube-root-ca.crt", "items": [{"key": "ca.crt", "path": "ca.crt"}]}},
-        {"downwardAPI": {"items": [{"path": "namespace", "fieldRef": {"apiVersion": "v1", "fieldPath": "metadata.namespace"}}]}}]});
+    let want = json!({
+        "defaultMode": 420,
+        "sources": [
+            {"serviceAccountToken": {"expirationSeconds": 3607, "path": "token"}},
+            {
+                "configMap": {
+                    "name": "kube-root-ca.crt",
+                    "items": [{"key": "ca.crt", "path": "ca.crt"}],
+                }
+            },
+            {
+                "downwardAPI": {
+                    "items": [{
+                        "path": "namespace",
+                        "fieldRef": {"apiVersion": "v1", "fieldPath": "metadata.namespace"},
+                    }]
+                }
+            },
+        ],
+    });
     assert_eq!(volume["projected"], want);
-    let mount = json!([{"name": volume["name"], "readOnly": true, "mountPath": "/var/run/secrets/kubernetes.io/serviceaccount"}]);
+    let mount = json!([{
+        "name": volume["name"], "readOnly": true,
+        "mountPath": "/var/run/secrets/kubernetes.io/serviceaccount",
+    }]);
     assert_eq!(first["spec"]["containers"][0]["volumeMounts"], mount);
-    let map = ask(&server, "GET", "/api/v1/namespaces/new/configmaps/kube-root-ca.crt", &[], "").await.json();
+    let map = ask(&server, "GET", "/api/v1/namespaces/new/configmaps/kube-root-ca.crt", &[], "")
+        .await
+        .json();
     assert_eq!(map["data"]["ca.crt"], "PEM");
-    let other = json!({"metadata": {"name": "q"}, "spec": {"serviceAccountName": "robot", "containers": [{"name": "c", "image": "i"}]}});
+    let other = json!({
+        "metadata": {"name": "q"},
+        "spec": {"serviceAccountName": "robot", "containers": [{"name": "c", "image": "i"}]},
+    });
     let refused = ask(&server, "POST", pods, &[], other.to_string()).await;
-    let want =
-        "pods \"q\" is forbidden: error looking up service account new/robot: serviceaccount \"robot\" not found";
+    let want = "pods \"q\" is forbidden: error looking up service account new/robot: \
+        serviceaccount \"robot\" not found";
     assert_eq!((refused.code, refused.json()["message"].as_str()), (403, Some(want)));
 }
 
@@ -315,13 +434,19 @@ async fn the_body_is_read_after_token_authentication() {
     let api = standalone().await;
     let token = text(&token(&api, "default", json!({})).await);
     let https = serve::https(api).await;
-    let url = format!("https://{}/apis/authentication.k8s.io/v1/selfsubjectreviews", https.server.address());
+    let url = format!(
+        "https://{}/apis/authentication.k8s.io/v1/selfsubjectreviews",
+        https.server.address()
+    );
     let authority = https.directory.path().join("ca.pem");
     let ask = |token: String| {
         let (url, authority) = (url.clone(), authority.clone());
         async move {
             let mut curl = tokio::process::Command::new("curl");
-            curl.arg("-s").arg("--cacert").arg(authority).args(["-H", &format!("Authorization: Bearer {token}")]);
+            curl.arg("-s")
+                .arg("--cacert")
+                .arg(authority)
+                .args(["-H", &format!("Authorization: Bearer {token}")]);
             curl.args([
                 "-H",
                 "Content-Type: application/json",
@@ -333,9 +458,16 @@ async fn the_body_is_read_after_token_authentication() {
             serde_json::from_slice::<Value>(&done.stdout).expect("JSON")
         }
     };
-    assert_eq!(ask(token.clone()).await["status"]["userInfo"]["username"], "system:serviceaccount:default:default");
+    assert_eq!(
+        ask(token.clone()).await["status"]["userInfo"]["username"],
+        "system:serviceaccount:default:default"
+    );
     for _ in 0..20 {
-        assert_eq!(ask(format!("{token}x")).await["code"], 401, "the answer comes, though the body is not read");
+        assert_eq!(
+            ask(format!("{token}x")).await["code"],
+            401,
+            "the answer comes, though the body is not read"
+        );
     }
     https.server.stop().await;
 }
@@ -343,16 +475,32 @@ async fn the_body_is_read_after_token_authentication() {
 #[tokio::test]
 async fn the_rules_for_token_secrets_see_a_generated_name() {
     let server = standalone().await;
-    let forged = json!({"metadata": {"generateName": "bootstrap-token-a"}, "stringData": {"secret-hash": "x"}});
-    let refused = ask(&server, "POST", "/api/v1/namespaces/kube-system/secrets", &[], forged.to_string()).await;
+    let forged = json!({
+        "metadata": {"generateName": "bootstrap-token-a"},
+        "stringData": {"secret-hash": "x"},
+    });
+    let refused =
+        ask(&server, "POST", "/api/v1/namespaces/kube-system/secrets", &[], forged.to_string())
+            .await;
     assert_eq!(refused.code, 422, "only the cluster writes join tokens: {refused:?}");
 
     let secrets = "/api/v1/namespaces/default/secrets";
-    let metadata = json!({"generateName": "old-", "annotations": {"kubernetes.io/service-account.name": "default"}});
-    let created =
-        made(&server, secrets, json!({"metadata": metadata, "type": "kubernetes.io/service-account-token"})).await;
+    let metadata = json!({
+        "generateName": "old-",
+        "annotations": {"kubernetes.io/service-account.name": "default"},
+    });
+    let created = made(
+        &server,
+        secrets,
+        json!({"metadata": metadata, "type": "kubernetes.io/service-account-token"}),
+    )
+    .await;
     let name = created["metadata"]["name"].as_str().expect("a name");
     let secret = ask(&server, "GET", &format!("{secrets}/{name}"), &[], "").await.json();
-    let token = STANDARD.decode(secret["data"]["token"].as_str().expect("a token")).expect("base64");
-    assert!(who(&server, &String::from_utf8_lossy(&token)).await.is_ok(), "the token names its Secret");
+    let token =
+        STANDARD.decode(secret["data"]["token"].as_str().expect("a token")).expect("base64");
+    assert!(
+        who(&server, &String::from_utf8_lossy(&token)).await.is_ok(),
+        "the token names its Secret"
+    );
 }

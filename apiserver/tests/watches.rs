@@ -76,7 +76,8 @@ async fn a_frame_is_made_once_for_all_who_watch_in_its_form() {
         next(chunks).await.expect("a frame");
     }
     post(&api, MAPS, &json!({"metadata": {"name": "second", "labels": {"a": "b"}}})).await;
-    let mut at: Vec<(&str, BTreeSet<*const u8>)> = FORMS.map(|form| (form, BTreeSet::new())).to_vec();
+    let mut at: Vec<(&str, BTreeSet<*const u8>)> =
+        FORMS.map(|form| (form, BTreeSet::new())).to_vec();
     let mut kept = Vec::new();
     for (accept, chunks) in &mut watchers {
         let frame = next(chunks).await.expect("a frame");
@@ -86,7 +87,11 @@ async fn a_frame_is_made_once_for_all_who_watch_in_its_form() {
     }
     for (form, places) in at {
         // Table events are cached per second, and the second may change between two watchers.
-        assert!(places.len() == 1 || places.len() == 2 && form.contains("Table"), "{form}: {} copies", places.len());
+        assert!(
+            places.len() == 1 || places.len() == 2 && form.contains("Table"),
+            "{form}: {} copies",
+            places.len()
+        );
     }
 }
 
@@ -104,11 +109,17 @@ async fn what_is_shared_says_the_same() {
             let path = format!("{MAPS}?watch=1&timeoutSeconds=1&resourceVersion={from}{query}");
             let said = |chunks: Vec<Bytes>| -> Vec<u8> {
                 // Ignore digits in tables, because ages change.
-                chunks.concat().into_iter().filter(|byte| !accept.contains("Table") || !byte.is_ascii_digit()).collect()
+                chunks
+                    .concat()
+                    .into_iter()
+                    .filter(|byte| !accept.contains("Table") || !byte.is_ascii_digit())
+                    .collect()
             };
             let alone = said(to_the_end(open(&api, &path, accept).await).await);
-            let (first, second) = (open(&api, &path, accept).await, open(&api, &path, accept).await);
-            let (first, second) = futures::future::join(to_the_end(first), to_the_end(second)).await;
+            let (first, second) =
+                (open(&api, &path, accept).await, open(&api, &path, accept).await);
+            let (first, second) =
+                futures::future::join(to_the_end(first), to_the_end(second)).await;
             assert!(alone == said(first) && alone == said(second), "{accept} {query}");
             assert!(!alone.is_empty());
         }
@@ -116,16 +127,30 @@ async fn what_is_shared_says_the_same() {
 }
 
 fn definition(versions: &[(&str, bool)]) -> Value {
-    let version = |(at, (name, served)): (usize, &(&str, bool))| json!({"name": name, "served": served, "storage": at == 0, "schema": {"openAPIV3Schema": {"type": "object"}}});
+    let version = |(at, (name, served)): (usize, &(&str, bool))| {
+        json!({
+            "name": name, "served": served, "storage": at == 0,
+            "schema": {"openAPIV3Schema": {"type": "object"}},
+        })
+    };
     let versions: Vec<Value> = versions.iter().enumerate().map(version).collect();
-    json!({"metadata": {"name": "boats.rutter.dev"}, "spec": {"group": "rutter.dev", "scope": "Namespaced",
-        "versions": versions, "names": {"plural": "boats", "kind": "Boat"}}})
+    json!({
+        "metadata": {"name": "boats.rutter.dev"},
+        "spec": {
+            "group": "rutter.dev", "scope": "Namespaced", "versions": versions,
+            "names": {"plural": "boats", "kind": "Boat"},
+        },
+    })
 }
 
 fn frames(chunks: &[Bytes]) -> Vec<String> {
     let text = String::from_utf8(chunks.concat()).expect("text");
     let frames = text.lines().map(|line| serde_json::from_str::<Value>(line).expect("a frame"));
-    frames.map(|frame| format!("{} {}", frame["type"], frame["object"]["metadata"]["name"]).replace('"', "")).collect()
+    frames
+        .map(|frame| {
+            format!("{} {}", frame["type"], frame["object"]["metadata"]["name"]).replace('"', "")
+        })
+        .collect()
 }
 
 async fn to_the_end(mut chunks: Chunks) -> Vec<Bytes> {
@@ -140,7 +165,12 @@ async fn to_the_end(mut chunks: Chunks) -> Vec<Bytes> {
 async fn a_watch_ends_with_its_kind() {
     let api = standalone().await;
     post(&api, DEFINITIONS, &definition(&[("v1", true)])).await;
-    post(&api, BOATS, &json!({"apiVersion": "rutter.dev/v1", "kind": "Boat", "metadata": {"name": "b"}})).await;
+    post(
+        &api,
+        BOATS,
+        &json!({"apiVersion": "rutter.dev/v1", "kind": "Boat", "metadata": {"name": "b"}}),
+    )
+    .await;
     let chunks = open(&api, &format!("{BOATS}?watch=1"), FORMS[0]).await;
     let metadata = open(&api, &format!("{BOATS}?watch=1"), FORMS[4]).await;
     let mut maps = open(&api, &format!("{MAPS}?watch=1"), FORMS[0]).await;
@@ -166,7 +196,10 @@ async fn a_watch_ends_when_its_definition_says_something_else() {
     let second = open(&api, &format!("{v2}?watch=1"), FORMS[0]).await;
     let one = format!("{DEFINITIONS}/boats.rutter.dev");
     // A label on the definition does not change the kind.
-    assert_eq!(ask(&api, "PATCH", &one, &[MERGE], r#"{"metadata": {"labels": {"a": "b"}}}"#).await.code, 200);
+    assert_eq!(
+        ask(&api, "PATCH", &one, &[MERGE], r#"{"metadata": {"labels": {"a": "b"}}}"#).await.code,
+        200
+    );
     assert!(first.next().now_or_never().is_none(), "the watch continues");
     let less = definition(&[("v1", true), ("v2", false)]).to_string();
     let changed = ask(&api, "PATCH", &one, &[MERGE], less).await;
@@ -183,7 +216,8 @@ async fn a_stalled_watcher_blocks_no_writer_and_misses_no_event() {
     let api = standalone().await;
     for accept in [FORMS[0], FORMS[1]] {
         let path = format!("{MAPS}?watch=1&resourceVersion={}", now(&api, MAPS).await);
-        let (mut slow, mut quick) = (open(&api, &path, accept).await, open(&api, &path, accept).await);
+        let (mut slow, mut quick) =
+            (open(&api, &path, accept).await, open(&api, &path, accept).await);
         // More than the in-memory event buffer holds.
         let data = "x".repeat(1_000_000);
         let mut received = Vec::new();
@@ -193,7 +227,11 @@ async fn a_stalled_watcher_blocks_no_writer_and_misses_no_event() {
             assert_eq!(ask(&api, "DELETE", &format!("{MAPS}/{name}"), &[], "").await.code, 200);
             for _ in 0..2 {
                 let frame = next(&mut quick).await.expect("a frame");
-                assert!(frame.len() > data.len() && frame.len() < data.len() + 4_096, "{}", frame.len());
+                assert!(
+                    frame.len() > data.len() && frame.len() < data.len() + 4_096,
+                    "{}",
+                    frame.len()
+                );
                 received.push(fingerprint(&frame));
             }
         }

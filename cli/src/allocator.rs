@@ -7,8 +7,9 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 /// `mi_option_purge_delay`, for which the bindings have no constant.
 const PURGE_DELAY: mi_option_t = 15;
 
-/// Keeps freed memory for a second instead of 10 ms, unless `MIMALLOC_PURGE_DELAY` is set. A busy member would otherwise
-/// return the buffers of each entry to the kernel, and take page faults for the next entry.
+/// Keeps freed memory for a second instead of 10 ms, unless `MIMALLOC_PURGE_DELAY` is set. A busy
+/// member would otherwise return the buffers of each entry to the kernel, and take page faults for
+/// the next entry.
 ///
 /// # Safety
 /// No other thread may run, because mimalloc's options have no lock.

@@ -1,5 +1,5 @@
-//! The HTTPS client of the commands and benchmarks. A `Connection` sends one request at a time, over its own HTTP/1.1
-//! connection or over a shared HTTP/2 connection.
+//! The HTTPS client of the commands and benchmarks. A `Connection` sends one request at a time,
+//! over its own HTTP/1.1 connection or over a shared HTTP/2 connection.
 use crate::failure::Failure;
 use crate::kubeconfig::Kubeconfig;
 use bytes::Bytes;
@@ -50,7 +50,8 @@ trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
 
-const NEXT: &str = "start the cluster with `rutter up`, or select another with --dir, --kubeconfig or $KUBECONFIG";
+const NEXT: &str =
+    "start the cluster with `rutter up`, or select another with --dir, --kubeconfig or $KUBECONFIG";
 
 impl ApiClient {
     pub(crate) fn new(config: &Kubeconfig) -> Result<Self, Failure> {
@@ -60,7 +61,10 @@ impl ApiClient {
         let (host, port) = match authority.rsplit_once(':') {
             Some((host, port)) => {
                 let port = port.parse().map_err(|_| {
-                    Failure::new(format!("{}: invalid port", config.server), "fix the server URL in the kubeconfig")
+                    Failure::new(
+                        format!("{}: invalid port", config.server),
+                        "fix the server URL in the kubeconfig",
+                    )
                 })?;
                 (host.trim_matches(['[', ']']).to_owned(), port)
             }
@@ -77,7 +81,8 @@ impl ApiClient {
         })
     }
 
-    /// The same server over `count` HTTP/2 connections, which all callers of `connect` share, as client-go's callers do.
+    /// The same server over `count` HTTP/2 connections, which all callers of `connect` share, as
+    /// client-go's callers do.
     pub(crate) async fn multiplexed(mut self, count: usize) -> Result<Self, Failure> {
         if let Some(tls) = &mut self.tls {
             Arc::make_mut(tls).alpn_protocols = vec![b"h2".to_vec()];
@@ -89,7 +94,10 @@ impl ApiClient {
             rt::spawn("http connection", connection);
             connections.push(send);
         }
-        Ok(Self { shared: Some(Arc::new(ConnectionPool { connections, next: AtomicUsize::new(0) })), ..self })
+        Ok(Self {
+            shared: Some(Arc::new(ConnectionPool { connections, next: AtomicUsize::new(0) })),
+            ..self
+        })
     }
 
     pub(crate) async fn connect(&self) -> Result<Connection, Failure> {
@@ -97,8 +105,9 @@ impl ApiClient {
             let index = shared.next.fetch_add(1, Ordering::Relaxed) % shared.connections.len();
             Sender::Http2(shared.connections[index].clone())
         } else {
-            let (send, connection) =
-                http1::handshake(self.dial().await?).await.map_err(|error| self.unreachable(&error))?;
+            let (send, connection) = http1::handshake(self.dial().await?)
+                .await
+                .map_err(|error| self.unreachable(&error))?;
             // The pending request reports any connection error.
             rt::spawn("http connection", connection);
             Sender::Http1(send)
@@ -107,11 +116,13 @@ impl ApiClient {
     }
 
     async fn dial(&self) -> Result<TokioIo<Box<dyn Stream>>, Failure> {
-        let tcp =
-            TcpStream::connect((self.host.as_str(), self.port)).await.map_err(|error| self.unreachable(&error))?;
+        let tcp = TcpStream::connect((self.host.as_str(), self.port))
+            .await
+            .map_err(|error| self.unreachable(&error))?;
         tcp.set_nodelay(true).map_err(|error| self.unreachable(&error))?;
         let Some(tls) = &self.tls else { return Ok(TokioIo::new(Box::new(tcp))) };
-        let name = ServerName::try_from(self.host.clone()).map_err(|error| self.unreachable(&error))?;
+        let name =
+            ServerName::try_from(self.host.clone()).map_err(|error| self.unreachable(&error))?;
         let stream = tokio_rustls::TlsConnector::from(tls.clone()).connect(name, tcp).await;
         Ok(TokioIo::new(Box::new(stream.map_err(|error| self.unreachable(&error))?)))
     }
@@ -142,7 +153,9 @@ fn tls(config: &Kubeconfig) -> Result<rustls::ClientConfig, Failure> {
         builder.dangerous().with_custom_certificate_verifier(NoServerVerification::verifier())
     } else {
         let mut roots = rustls::RootCertStore::empty();
-        for certificate in CertificateDer::pem_slice_iter(config.authority.as_deref().unwrap_or_default()) {
+        for certificate in
+            CertificateDer::pem_slice_iter(config.authority.as_deref().unwrap_or_default())
+        {
             roots.add(certificate.map_err(|error| bad(&error))?).map_err(|error| bad(&error))?;
         }
         builder.with_root_certificates(roots)
@@ -150,8 +163,9 @@ fn tls(config: &Kubeconfig) -> Result<rustls::ClientConfig, Failure> {
     let (Some(certificate), Some(key)) = (&config.certificate, &config.key) else {
         return Ok(builder.with_no_client_auth());
     };
-    let chain =
-        CertificateDer::pem_slice_iter(certificate).collect::<Result<Vec<_>, _>>().map_err(|error| bad(&error))?;
+    let chain = CertificateDer::pem_slice_iter(certificate)
+        .collect::<Result<Vec<_>, _>>()
+        .map_err(|error| bad(&error))?;
     let key = PrivateKeyDer::from_pem_slice(key).map_err(|error| bad(&error))?;
     builder.with_client_auth_cert(chain, key).map_err(|error| bad(&error))
 }
@@ -177,8 +191,12 @@ impl Connection {
         let (authority, base) = (self.target.authority(), &self.target.base);
         let scheme = if self.target.tls.is_some() { "https" } else { "http" };
         let mut request = match self.send {
-            Sender::Http1(_) => Request::builder().uri(format!("{base}{path}")).header("host", &authority),
-            Sender::Http2(_) => Request::builder().uri(format!("{scheme}://{authority}{base}{path}")),
+            Sender::Http1(_) => {
+                Request::builder().uri(format!("{base}{path}")).header("host", &authority)
+            }
+            Sender::Http2(_) => {
+                Request::builder().uri(format!("{scheme}://{authority}{base}{path}"))
+            }
         };
         request = request
             .method(method)
@@ -193,7 +211,9 @@ impl Connection {
         let request = request
             .body(Full::new(body.unwrap_or_default()))
             .map_err(|error| Failure::new(error, "fix the server URL in the kubeconfig"))?;
-        let failed = |error: hyper::Error| Failure::new(format!("the connection to {authority} failed: {error}"), NEXT);
+        let failed = |error: hyper::Error| {
+            Failure::new(format!("the connection to {authority} failed: {error}"), NEXT)
+        };
         match &mut self.send {
             Sender::Http1(send) => {
                 send.ready().await.map_err(failed)?;
@@ -223,23 +243,30 @@ impl Connection {
     ) -> Result<(u16, Bytes), Failure> {
         let response = self.open_with(method, path, body, content_type).await?;
         let status = response.status().as_u16();
-        let whole = response
-            .into_body()
-            .collect()
-            .await
-            .map_err(|error| Failure::new(format!("cannot read the response: {error}"), NEXT))?;
+        let whole =
+            response.into_body().collect().await.map_err(|error| {
+                Failure::new(format!("cannot read the response: {error}"), NEXT)
+            })?;
         Ok((status, whole.to_bytes()))
     }
 
     /// As `call`, but a JSON value in and out, and a Kubernetes `Status` becomes a failure.
-    pub(crate) async fn json(&mut self, method: Method, path: &str, body: Option<&Value>) -> Result<Value, Failure> {
-        let (status, bytes) = self.call(method, path, body.map(|body| Bytes::from(body.to_string()))).await?;
+    pub(crate) async fn json(
+        &mut self,
+        method: Method,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<Value, Failure> {
+        let (status, bytes) =
+            self.call(method, path, body.map(|body| Bytes::from(body.to_string()))).await?;
         let value: Value = serde_json::from_slice(&bytes).unwrap_or_default();
         if status < 300 {
             return Ok(value);
         }
-        let message =
-            value.get("message").and_then(Value::as_str).map_or_else(|| format!("HTTP status {status}"), str::to_owned);
+        let message = value
+            .get("message")
+            .and_then(Value::as_str)
+            .map_or_else(|| format!("HTTP status {status}"), str::to_owned);
         let next = match status {
             401 | 403 => "use the kubeconfig that `rutter up` wrote",
             404 => "`rutter status` lists the members and nodes",

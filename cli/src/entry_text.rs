@@ -18,8 +18,9 @@ pub(crate) fn format_entry(entry: &Value) -> String {
     );
     if let Some(members) = entry["members"].as_array() {
         let votes = |member: &Value| if member["voter"] == true { "" } else { ", without a vote" };
-        let named =
-            members.iter().map(|member| format!("{} (id {}{})", field(member, "name"), member["id"], votes(member)));
+        let named = members.iter().map(|member| {
+            format!("{} (id {}{})", field(member, "name"), member["id"], votes(member))
+        });
         lines += &format!("  the members are {}\n", named.collect::<Vec<_>>().join(", "));
     }
     for command in entry["commands"].as_array().into_iter().flatten() {
@@ -27,12 +28,18 @@ pub(crate) fn format_entry(entry: &Value) -> String {
             Some(0) | None => String::new(),
             Some(revision) => format!(", because of revision {revision}"),
         };
-        let (actor, agent, read) = (field(command, "actor"), field(command, "agent"), field(command, "read"));
+        let (actor, agent, read) =
+            (field(command, "actor"), field(command, "agent"), field(command, "read"));
         lines += &format!("  {actor} ({agent}), having read revision {read}{cause}\n");
         for change in command["changes"].as_array().into_iter().flatten() {
-            let changed: Vec<&str> =
-                change["changed"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
-            let (act, key, revision) = (field(change, "act"), field(change, "key"), field(change, "revision"));
+            let changed: Vec<&str> = change["changed"]
+                .as_array()
+                .into_iter()
+                .flatten()
+                .filter_map(Value::as_str)
+                .collect();
+            let (act, key, revision) =
+                (field(change, "act"), field(change, "key"), field(change, "revision"));
             lines += format!("    {revision} {act} {key} {}", changed.join(" ")).trim_end();
             lines.push('\n');
         }
@@ -48,11 +55,14 @@ pub(crate) fn format_entry(entry: &Value) -> String {
     lines
 }
 
-/// Formats the API server's note: the authorizing rule, the source address, the impersonator and the audit id.
+/// Formats the API server's note: the authorizing rule, the source address, the impersonator and
+/// the audit id.
 fn format_origin(note: &str) -> Option<String> {
     let note: serde_json::Value = serde_json::from_str(note).ok()?;
     let mut line = format!("    allowed: {}", note["rule"].as_str()?);
-    for (member, label) in [("from", ", from "), ("by", ", impersonated by "), ("audit", ", audit id ")] {
+    for (member, label) in
+        [("from", ", from "), ("by", ", impersonated by "), ("audit", ", audit id ")]
+    {
         if let Some(text) = note[member].as_str() {
             line += label;
             line += text;
@@ -65,18 +75,38 @@ fn format_origin(note: &str) -> Option<String> {
 mod tests {
     #[test]
     fn an_entry_reads_as_who_why_what() {
-        let entry = serde_json::json!({"index": 9, "term": 2, "time": "T", "kind": "entry", "first": 7, "last": 7, "commands": [
-            {"actor": "kube-scheduler", "agent": "m1", "read": 6, "cause": 6, "note": "fits", "result": "done",
-             "changes": [{"act": "modified", "key": "pods/default/a", "revision": 7, "changed": ["/spec/nodeName"]}]},
-            {"actor": "bob", "agent": "kubectl", "read": 5, "cause": 0, "note": "{\"rule\":\"R\",\"from\":\"::1\",\"audit\":\"A\"}", "result": "refused", "why": "write 0: W", "changes": []},
-        ]});
-        let want = "revision 7 (index 9, term 2) T\n  kube-scheduler (m1), having read revision 6, because of revision 6\n    \
-            7 modified pods/default/a /spec/nodeName\n    note: fits\n  bob (kubectl), having read revision 5\n    refused: write 0: W\n    allowed: R, from ::1, audit id A\n";
+        let entry = serde_json::json!({
+            "index": 9, "term": 2, "time": "T", "kind": "entry", "first": 7, "last": 7,
+            "commands": [
+                {
+                    "actor": "kube-scheduler", "agent": "m1", "read": 6, "cause": 6, "note": "fits",
+                    "result": "done",
+                    "changes": [{
+                        "act": "modified", "key": "pods/default/a", "revision": 7,
+                        "changed": ["/spec/nodeName"],
+                    }],
+                },
+                {
+                    "actor": "bob", "agent": "kubectl", "read": 5, "cause": 0,
+                    "note": "{\"rule\":\"R\",\"from\":\"::1\",\"audit\":\"A\"}",
+                    "result": "refused", "why": "write 0: W", "changes": [],
+                },
+            ],
+        });
+        let want = "revision 7 (index 9, term 2) T\n  kube-scheduler (m1), having read revision 6, \
+            because of revision 6\n    \
+            7 modified pods/default/a /spec/nodeName\n    note: fits\n  bob (kubectl), having read \
+            revision 5\n    refused: write 0: W\n    allowed: R, from ::1, audit id A\n";
         assert_eq!(super::format_entry(&entry), want);
-        let entry = serde_json::json!({"index": 3, "term": 2, "time": "T", "kind": "membership", "members": [
-            {"id": 1, "name": "m1", "voter": true}, {"id": 4, "name": "m4", "voter": false},
-        ]});
-        let want = "membership (index 3, term 2) T\n  the members are m1 (id 1), m4 (id 4, without a vote)\n";
+        let entry = serde_json::json!({
+            "index": 3, "term": 2, "time": "T", "kind": "membership",
+            "members": [
+                {"id": 1, "name": "m1", "voter": true},
+                {"id": 4, "name": "m4", "voter": false},
+            ],
+        });
+        let want = "membership (index 3, term 2) T\n  the members are m1 (id 1), m4 (id 4, without \
+            a vote)\n";
         assert_eq!(super::format_entry(&entry), want);
     }
 }

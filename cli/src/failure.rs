@@ -30,7 +30,11 @@ pub(crate) struct Failure {
 
 impl Failure {
     pub(crate) fn new(what: impl fmt::Display, next: impl fmt::Display) -> Self {
-        Self { what: one_line(&what.to_string()), next: one_line(&next.to_string()), code: EXIT_FAILURE }
+        Self {
+            what: one_line(&what.to_string()),
+            next: one_line(&next.to_string()),
+            code: EXIT_FAILURE,
+        }
     }
 
     pub(crate) fn with_code(self, code: u8) -> Self {
@@ -44,7 +48,10 @@ impl Failure {
         let what = what.split("For more information").next().unwrap_or_default();
         Self::new(
             what,
-            command.map_or_else(|| "see `rutter help`".to_owned(), |command| format!("see `rutter help {command}`")),
+            command.map_or_else(
+                || "see `rutter help`".to_owned(),
+                |command| format!("see `rutter help {command}`"),
+            ),
         )
     }
 

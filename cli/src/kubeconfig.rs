@@ -1,4 +1,5 @@
-//! Reads a kubeconfig as kubectl does: the current context's server, authority and client certificate.
+//! Reads a kubeconfig as kubectl does: the current context's server, authority and client
+//! certificate.
 use crate::failure::Failure;
 use base64::Engine as _;
 use serde_json::{Value, json};
@@ -22,7 +23,8 @@ pub(crate) struct Kubeconfig {
 
 /// The first file of `$KUBECONFIG`.
 pub(crate) fn path_from_environment() -> Option<PathBuf> {
-    std::env::split_paths(&std::env::var_os("KUBECONFIG")?).find(|path| !path.as_os_str().is_empty())
+    std::env::split_paths(&std::env::var_os("KUBECONFIG")?)
+        .find(|path| !path.as_os_str().is_empty())
 }
 
 /// `~/.kube/config`.
@@ -32,8 +34,9 @@ pub(crate) fn path_in_home() -> Option<PathBuf> {
 
 /// Whether the current context's cluster has a name that Rutter generated.
 pub(crate) fn is_rutter_context(path: &Path) -> bool {
-    current(path)
-        .is_ok_and(|current| current.context["cluster"].as_str().is_some_and(|name| name.starts_with("rutter-")))
+    current(path).is_ok_and(|current| {
+        current.context["cluster"].as_str().is_some_and(|name| name.starts_with("rutter-"))
+    })
 }
 
 /// The current context of a file, with its cluster and user.
@@ -56,21 +59,29 @@ fn bad(path: &Path, error: &str) -> Failure {
 fn current(path: &Path) -> Result<CurrentContext, Failure> {
     let text = std::fs::read_to_string(path).map_err(|error| {
         let next = match error.kind() {
-            std::io::ErrorKind::PermissionDenied => "run the command with sudo, or see `rutter help kubeconfig`",
+            std::io::ErrorKind::PermissionDenied => {
+                "run the command with sudo, or see `rutter help kubeconfig`"
+            }
             _ => "start a cluster with `rutter up`, or select one with --dir or --kubeconfig",
         };
         Failure::new(format!("{}: {error}", path.display()), next)
     })?;
-    let file: Value =
-        serde_saphyr::from_str(&text).map_err(|error| bad(path, &format!("not a kubeconfig ({error})")))?;
+    let file: Value = serde_saphyr::from_str(&text)
+        .map_err(|error| bad(path, &format!("not a kubeconfig ({error})")))?;
     let named = |list: &str, name: &Value, part: &str| -> Option<Value> {
         let entries = file.get(list)?.as_array()?;
-        entries.iter().find(|entry| entry.get("name") == Some(name)).and_then(|entry| entry.get(part)).cloned()
+        entries
+            .iter()
+            .find(|entry| entry.get("name") == Some(name))
+            .and_then(|entry| entry.get(part))
+            .cloned()
     };
     let name = file.get("current-context").cloned().unwrap_or_default();
-    let context = named("contexts", &name, "context").ok_or_else(|| bad(path, "it has no current context"))?;
-    let part =
-        |list: &str, member: &str| context.get(member).and_then(|name| named(list, name, member)).unwrap_or_default();
+    let context = named("contexts", &name, "context")
+        .ok_or_else(|| bad(path, "it has no current context"))?;
+    let part = |list: &str, member: &str| {
+        context.get(member).and_then(|name| named(list, name, member)).unwrap_or_default()
+    };
     let (cluster, user) = (part("clusters", "cluster"), part("users", "user"));
     let folder = path.parent().unwrap_or(Path::new(".")).to_owned();
     Ok(CurrentContext { name, context, cluster, user, folder })
@@ -107,11 +118,13 @@ pub(crate) fn without_as_of(server: &str) -> &str {
 pub(crate) fn as_of(path: &Path, revision: &str) -> Result<Value, Failure> {
     let mut config = extract(path)?;
     let server = &mut config["clusters"][0]["cluster"]["server"];
-    *server = format!("{}/asof/{revision}", without_as_of(server.as_str().unwrap_or_default())).into();
+    *server =
+        format!("{}/asof/{revision}", without_as_of(server.as_str().unwrap_or_default())).into();
     Ok(config)
 }
 
-/// The current context of the file as a kubeconfig of its own, with absolute paths: one cluster, one user, one context.
+/// The current context of the file as a kubeconfig of its own, with absolute paths: one cluster,
+/// one user, one context.
 pub(crate) fn extract(path: &Path) -> Result<Value, Failure> {
     let CurrentContext { name, context, mut cluster, mut user, folder } = current(path)?;
     if !cluster["server"].is_string() {
@@ -131,7 +144,9 @@ pub(crate) fn extract(path: &Path) -> Result<Value, Failure> {
     }
     // A command without a slash is looked up in PATH.
     let program = user.pointer_mut("/exec/command");
-    absolute(program.filter(|program| program.as_str().is_some_and(|program| program.contains('/'))));
+    absolute(
+        program.filter(|program| program.as_str().is_some_and(|program| program.contains('/'))),
+    );
     Ok(json!({"apiVersion": "v1", "kind": "Config", "current-context": name,
         "clusters": [{"name": context["cluster"], "cluster": cluster}],
         "users": [{"name": context["user"], "user": user}],
@@ -146,8 +161,10 @@ mod tests {
     fn the_current_context_is_read_and_invalid_files_are_rejected() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("config");
-        let text = "apiVersion: v1\nkind: Config\ncurrent-context: here\ncontexts:\n- name: here\n  context: {cluster: c, user: u}\n\
-            clusters:\n- name: c\n  cluster: {server: 'https://127.0.0.1:6443/', certificate-authority-data: aGk=}\nusers:\n- name: u\n  user: {token: t}\n";
+        let text = "apiVersion: v1\nkind: Config\ncurrent-context: here\ncontexts:\n- name: \
+            here\n  context: {cluster: c, user: u}\n\
+            clusters:\n- name: c\n  cluster: {server: 'https://127.0.0.1:6443/', \
+            certificate-authority-data: aGk=}\nusers:\n- name: u\n  user: {token: t}\n";
         std::fs::write(&path, text).expect("writes");
         let read_back = read(&path).expect("reads");
         assert_eq!(read_back.server, "https://127.0.0.1:6443");
@@ -162,12 +179,16 @@ mod tests {
     fn a_context_is_moved_to_the_past_with_its_files() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("config");
-        let text = "current-context: here\ncontexts:\n- name: here\n  context: {cluster: c, user: u, namespace: shop}\n- name: other\n  context: {}\n\
-            clusters:\n- name: c\n  cluster: {server: 'https://h:1/asof/7', certificate-authority: ca.pem}\n\
+        let text = "current-context: here\ncontexts:\n- name: here\n  context: {cluster: c, user: \
+            u, namespace: shop}\n- name: other\n  context: {}\n\
+            clusters:\n- name: c\n  cluster: {server: 'https://h:1/asof/7', certificate-authority: \
+            ca.pem}\n\
             users:\n- name: u\n  user: {exec: {command: ./login}, client-key: /k.pem}\n";
         std::fs::write(&path, text).expect("writes");
         let moved = as_of(&path, "12").expect("a kubeconfig");
-        let at = |pointer: &str| moved.pointer(pointer).and_then(Value::as_str).unwrap_or_default().to_owned();
+        let at = |pointer: &str| {
+            moved.pointer(pointer).and_then(Value::as_str).unwrap_or_default().to_owned()
+        };
         let here = |name: &str| dir.path().join(name).display().to_string();
         assert_eq!(at("/clusters/0/cluster/server"), "https://h:1/asof/12");
         assert_eq!(at("/clusters/0/cluster/certificate-authority"), here("ca.pem"));

@@ -1,4 +1,5 @@
-//! The `rutter` binary: parses the command line, sets up logging and the runtime, and runs one command.
+//! The `rutter` binary: parses the command line, sets up logging and the runtime, and runs one
+//! command.
 mod allocator;
 mod client;
 mod commands;
@@ -10,7 +11,8 @@ mod operator;
 mod output;
 
 use crate::commands::{
-    asof, bench, control, image, log, manual, member, node, purge, replay, simulate, status, token, up, why,
+    asof, bench, control, image, log, manual, member, node, purge, replay, simulate, status, token,
+    up, why,
 };
 use crate::flags::cluster;
 use clap::{CommandFactory as _, Parser};
@@ -45,15 +47,17 @@ enum Command {
     Status(cluster::ClusterFlags),
     /// Prints the cluster's log: who changed what, and why.
     Log(log::Log),
-    /// Explains why a pod runs on its node, or what would have to change for it to run: `rutter why pod/web-0`.
+    /// Explains why a pod runs on its node, or what would have to change for it to run:
+    /// `rutter why pod/web-0`.
     Why(why::Why),
-    /// Runs a client such as kubectl or k9s against a past state: `rutter asof 15m -- kubectl get pods`.
+    /// Runs a client such as kubectl or k9s against a past state:
+    /// `rutter asof 15m -- kubectl get pods`.
     #[command(name = "asof")]
     AsOf(asof::AsOf),
     /// Prints the administrator's kubeconfig, or merges it into your own.
     ///
-    /// Only root can read the kubeconfig of the systemd service. To merge it into that of another user:
-    /// `sudo rutter kubeconfig | rutter kubeconfig --merge --kubeconfig /dev/stdin`.
+    /// Only root can read the kubeconfig of the systemd service. To merge it into that of another
+    /// user: `sudo rutter kubeconfig | rutter kubeconfig --merge --kubeconfig /dev/stdin`.
     Kubeconfig(commands::kubeconfig::Export),
     /// Replays the log of a stopped member and prints the resulting revision and state hash.
     Replay(replay::Replay),
@@ -83,8 +87,8 @@ enum Command {
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    // These internal commands run without the tokio runtime: the shim forks, the DNS server starts its own, and `hello`
-    // needs none.
+    // These internal commands run without the tokio runtime: the shim forks, the DNS server starts
+    // its own, and `hello` needs none.
     let code = match arguments.first().map(String::as_str) {
         Some("pod-shim") => Some(::node::shim::main(&arguments[1..])),
         Some("node-dns") => Some(::node::dns::server::main(&arguments[1..])),
@@ -135,8 +139,12 @@ fn report_usage_error(error: &clap::Error, arguments: &[String]) -> ExitCode {
         let _ = error.print();
         return ExitCode::SUCCESS;
     }
-    let json = arguments.iter().any(|text| matches!(text.as_str(), "--output=json" | "-o=json" | "-ojson"))
-        || arguments.windows(2).any(|pair| matches!(pair[0].as_str(), "--output" | "-o") && pair[1] == "json");
+    let json = arguments
+        .iter()
+        .any(|text| matches!(text.as_str(), "--output=json" | "-o=json" | "-ojson"))
+        || arguments
+            .windows(2)
+            .any(|pair| matches!(pair[0].as_str(), "--output" | "-o") && pair[1] == "json");
     let output = if json { Output::Json } else { Output::Text };
     if error.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand {
         if output == Output::Text {
@@ -191,18 +199,21 @@ async fn run(cli: &Cli) -> Result<(), Failure> {
 /// Waits for SIGINT or SIGTERM.
 pub(crate) async fn stopped() {
     use tokio::signal::unix::{SignalKind, signal};
-    let (Ok(mut interrupt), Ok(mut terminate)) = (signal(SignalKind::interrupt()), signal(SignalKind::terminate()))
+    let (Ok(mut interrupt), Ok(mut terminate)) =
+        (signal(SignalKind::interrupt()), signal(SignalKind::terminate()))
     else {
         return std::future::pending().await;
     };
-    futures::future::select(std::pin::pin!(interrupt.recv()), std::pin::pin!(terminate.recv())).await;
+    futures::future::select(std::pin::pin!(interrupt.recv()), std::pin::pin!(terminate.recv()))
+        .await;
 }
 
-/// Logs to standard error with the filter in `RUTTER_LOG`. The default is `info`, or `off` for simulations, whose
-/// injected faults would flood the output.
+/// Logs to standard error with the filter in `RUTTER_LOG`. The default is `info`, or `off` for
+/// simulations, whose injected faults would flood the output.
 fn init_logging(simulating: bool) {
     let default = if simulating { "off" } else { "info,openraft=error" };
-    let filter = tracing_subscriber::EnvFilter::try_from_env("RUTTER_LOG").unwrap_or_else(|_| default.into());
+    let filter = tracing_subscriber::EnvFilter::try_from_env("RUTTER_LOG")
+        .unwrap_or_else(|_| default.into());
     let colours = std::io::IsTerminal::is_terminal(&std::io::stderr());
     tracing_subscriber::fmt()
         .with_env_filter(filter)

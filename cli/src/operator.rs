@@ -1,4 +1,5 @@
-//! A client for the administrative API under `/rutter/v1/`, and readiness checks of members and nodes.
+//! A client for the administrative API under `/rutter/v1/`, and readiness checks of members and
+//! nodes.
 use crate::client::ApiClient;
 use crate::failure::Failure;
 use crate::kubeconfig;
@@ -32,7 +33,8 @@ pub(crate) async fn status(target: &ApiClient) -> Result<ClusterStatus, Failure>
 pub(crate) async fn token(target: &ApiClient, role: &str) -> Result<String, Failure> {
     let response = call(target, Method::POST, "token", Some(&json!({"role": role}))).await?;
     let text = response.get("token").and_then(Value::as_str);
-    text.map(str::to_owned).ok_or_else(|| Failure::new("the member returned no token", "see its log"))
+    text.map(str::to_owned)
+        .ok_or_else(|| Failure::new("the member returned no token", "see its log"))
 }
 
 /// Whether `/readyz` succeeds on this local port.
@@ -49,10 +51,9 @@ pub(crate) async fn ready_nodes(target: &ApiClient) -> Result<u16, Failure> {
     let nodes = target.connect().await?.json(Method::GET, "/api/v1/nodes", None).await?;
     let ready = |node: &&Value| {
         let conditions = node.pointer("/status/conditions").and_then(Value::as_array);
-        conditions
-            .into_iter()
-            .flatten()
-            .any(|c| c.get("type") == Some(&"Ready".into()) && c.get("status") == Some(&"True".into()))
+        conditions.into_iter().flatten().any(|c| {
+            c.get("type") == Some(&"Ready".into()) && c.get("status") == Some(&"True".into())
+        })
     };
     let items = nodes.get("items").and_then(Value::as_array);
     Ok(u16::try_from(items.into_iter().flatten().filter(ready).count()).unwrap_or(u16::MAX))

@@ -14,10 +14,15 @@ pub(crate) fn field(value: &Value, name: &str) -> String {
 
 /// Formats rows as aligned columns.
 pub(crate) fn columns(rows: &[Vec<String>]) -> String {
-    let width = |column: usize| rows.iter().filter_map(|row| row.get(column)).map(String::len).max().unwrap_or(0);
+    let width = |column: usize| {
+        rows.iter().filter_map(|row| row.get(column)).map(String::len).max().unwrap_or(0)
+    };
     let line = |row: &Vec<String>| {
-        let cells: Vec<String> =
-            row.iter().enumerate().map(|(at, cell)| format!("{cell:<width$}", width = width(at))).collect();
+        let cells: Vec<String> = row
+            .iter()
+            .enumerate()
+            .map(|(at, cell)| format!("{cell:<width$}", width = width(at)))
+            .collect();
         cells.join("  ").trim_end().to_owned() + "\n"
     };
     rows.iter().map(line).collect()
@@ -31,8 +36,8 @@ pub(crate) fn print(output: Output, value: &Value, text: impl Fn(&Value) -> Stri
     }
 }
 
-/// Writes to standard output. On a closed pipe (`rutter log | head`) the process exits silently; on any other error it
-/// exits with a failure.
+/// Writes to standard output. On a closed pipe (`rutter log | head`) the process exits silently; on
+/// any other error it exits with a failure.
 ///
 /// SIGPIPE stays ignored, because a closed connection would otherwise kill a benchmark.
 pub(crate) fn write(output: Output, text: &str) {
@@ -41,7 +46,8 @@ pub(crate) fn write(output: Output, text: &str) {
         Ok(()) => {}
         Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => std::process::exit(0),
         Err(error) => {
-            let failure = Failure::new(format!("standard output: {error}"), "redirect it to a writable file");
+            let failure =
+                Failure::new(format!("standard output: {error}"), "redirect it to a writable file");
             failure.print(output);
             std::process::exit(failure.code.into());
         }
@@ -52,7 +58,8 @@ pub(crate) fn write(output: Output, text: &str) {
 mod tests {
     #[test]
     fn columns_align() {
-        let rows = [vec!["NAME".to_owned(), "A".to_owned()], vec!["m1".to_owned(), "longer".to_owned()]];
+        let rows =
+            [vec!["NAME".to_owned(), "A".to_owned()], vec!["m1".to_owned(), "longer".to_owned()]];
         assert_eq!(super::columns(&rows), "NAME  A\nm1    longer\n");
     }
 }

@@ -1,4 +1,5 @@
-//! `rutter asof` with stock kubectl on a real cluster, at a revision before the objects were deleted.
+//! `rutter asof` with stock kubectl on a real cluster, at a revision before the objects were
+//! deleted.
 
 use crate::cluster::{Cluster, any_kubectl, rutter, text};
 use std::process::{Command, Output};
@@ -19,7 +20,10 @@ const COMMANDS: &[(&str, i32, &str)] = &[
 fn as_of(cluster: &Cluster, when: &str, command: &[&str]) -> Output {
     let mut rutter = Command::new(rutter());
     rutter.args(["asof", when, "--"]).args(command);
-    rutter.env("KUBECONFIG", cluster.kubeconfig()).env("HOME", cluster.dir.path()).env("TMPDIR", cluster.dir.path());
+    rutter
+        .env("KUBECONFIG", cluster.kubeconfig())
+        .env("HOME", cluster.dir.path())
+        .env("TMPDIR", cluster.dir.path());
     rutter.output().expect("rutter runs")
 }
 
@@ -28,7 +32,8 @@ fn any_client_runs_at_one_moment_of_the_past() {
     let cluster = Cluster::start(18643, &["--members", "1", "--nodes", "0"]);
     cluster.kubectl(&["create", "namespace", "shop"]);
     cluster.kubectl(&["create", "configmap", "was", "--from-literal=a=1"]);
-    let then = cluster.kubectl(&["get", "configmap", "was", "-o", "jsonpath={.metadata.resourceVersion}"]);
+    let then =
+        cluster.kubectl(&["get", "configmap", "was", "-o", "jsonpath={.metadata.resourceVersion}"]);
     cluster.kubectl(&["delete", "configmap/was", "namespace/shop"]);
     let kubectl = any_kubectl().display().to_string();
     for (line, code, expected) in COMMANDS {
@@ -62,10 +67,15 @@ fn any_client_runs_at_one_moment_of_the_past() {
     ] {
         let output = as_of(&cluster, when, &[command]);
         let printed = text(&output.stderr);
-        assert!(output.status.code() == Some(code) && printed.contains(expected), "{when} {command}: {printed}");
+        assert!(
+            output.status.code() == Some(code) && printed.contains(expected),
+            "{when} {command}: {printed}"
+        );
     }
     let left = std::fs::read_dir(cluster.dir.path()).expect("a directory").flatten();
-    let left: Vec<_> = left.filter(|entry| entry.file_name().to_string_lossy().starts_with("rutter-asof")).collect();
+    let left: Vec<_> = left
+        .filter(|entry| entry.file_name().to_string_lossy().starts_with("rutter-asof"))
+        .collect();
     assert!(left.is_empty(), "{left:?}");
 }
 
@@ -77,6 +87,9 @@ fn an_invalid_moment_or_a_missing_cluster_is_reported() {
         command.args(["asof", when, "--", "true"]).current_dir(dir.path()).env_remove("KUBECONFIG");
         let output = command.output().expect("rutter runs");
         let printed = text(&output.stderr);
-        assert!(output.status.code() == Some(code) && printed.contains(expected), "{when}: {printed}");
+        assert!(
+            output.status.code() == Some(code) && printed.contains(expected),
+            "{when}: {printed}"
+        );
     }
 }

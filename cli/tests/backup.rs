@@ -1,4 +1,5 @@
-//! `rutter simulate --from`: simulated clusters start from the log of a real, stopped member and run under faults.
+//! `rutter simulate --from`: simulated clusters start from the log of a real, stopped member and
+//! run under faults.
 #![allow(clippy::disallowed_methods, reason = "a test of real processes waits in real time")]
 
 use crate::cluster::{Cluster, eventually, rutter, text};
@@ -15,13 +16,24 @@ fn simulate(dir: &Path, line: &str) -> Output {
 /// One Deployment that runs, and one that fits on no node.
 fn deployments() -> String {
     let of = |name: &str, cpu: &str| {
-        let container = json!({"name": "c", "image": "rutter.dev/hello", "resources": {"requests": {"cpu": cpu}}});
-        json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name}, "spec": {
-            "selector": {"matchLabels": {"app": name}},
-            "template": {"metadata": {"labels": {"app": name}}, "spec": {"containers": [container]}},
-        }})
+        let container = json!({
+            "name": "c", "image": "rutter.dev/hello",
+            "resources": {"requests": {"cpu": cpu}},
+        });
+        json!({
+            "apiVersion": "apps/v1", "kind": "Deployment",
+            "metadata": {"name": name},
+            "spec": {
+                "selector": {"matchLabels": {"app": name}},
+                "template": {
+                    "metadata": {"labels": {"app": name}},
+                    "spec": {"containers": [container]},
+                },
+            },
+        })
     };
-    json!({"apiVersion": "v1", "kind": "List", "items": [of("runs", "10m"), of("never", "9999")]}).to_string()
+    json!({"apiVersion": "v1", "kind": "List", "items": [of("runs", "10m"), of("never", "9999")]})
+        .to_string()
 }
 
 #[test]
@@ -31,7 +43,9 @@ fn a_simulation_continues_the_log_of_a_real_cluster() {
     std::fs::write(&file, deployments()).expect("writes");
     cluster.kubectl(&["create", "--validate=false", "-f", &file.display().to_string()]);
     eventually("one of them runs", || {
-        let all: Value = serde_json::from_str(&cluster.kubectl(&["get", "deployment", "runs", "-o", "json"])).ok()?;
+        let all: Value =
+            serde_json::from_str(&cluster.kubectl(&["get", "deployment", "runs", "-o", "json"]))
+                .ok()?;
         (all["status"]["availableReplicas"] == 1).then_some(())
     });
     let member = cluster.home().join("members/m2");
@@ -42,7 +56,10 @@ fn a_simulation_continues_the_log_of_a_real_cluster() {
     let output = simulate(&member, "--runs 3 --seed 1 --for 10s --twice --output json");
     let (err, out) = (text(&output.stderr), text(&output.stdout));
     assert!(output.status.success(), "{err}\n{out}");
-    assert!(err.contains("2 nodes; 3 objects had not converged"), "never, its set and its pod: {err}");
+    assert!(
+        err.contains("2 nodes; 3 objects had not converged"),
+        "never, its set and its pod: {err}"
+    );
     let report: Value = serde_json::from_str(&out).expect("JSON");
     assert!(report["seeds"] == 3 && report["faults"].as_u64() > Some(0), "{report}");
 
@@ -50,19 +67,34 @@ fn a_simulation_continues_the_log_of_a_real_cluster() {
     let left = cluster.path("left");
     let output = simulate(&member, &format!("--runs 1 --seed 2 --for 5s --log {}", left.display()));
     assert!(output.status.success(), "{}", text(&output.stderr));
-    let log = Command::new(rutter()).args(["log", "--output", "json", "--dir"]).arg(left.join("m3")).output();
+    let log = Command::new(rutter())
+        .args(["log", "--output", "json", "--dir"])
+        .arg(left.join("m3"))
+        .output();
     let log = text(&log.expect("rutter runs").stdout);
     let made = |line: &&str| {
         let line: Value = serde_json::from_str(line).expect("an entry is JSON");
         let commands = line["commands"].as_array().into_iter().flatten();
-        let mut changes = commands.flat_map(|command| command["changes"].as_array().into_iter().flatten());
-        changes.any(|change| change["key"] == "deployments.apps/default/never" && change["act"] == "added")
+        let mut changes =
+            commands.flat_map(|command| command["changes"].as_array().into_iter().flatten());
+        changes.any(|change| {
+            change["key"] == "deployments.apps/default/never" && change["act"] == "added"
+        })
     };
     assert_eq!(log.lines().filter(made).count(), 1, "the entry that made it, as it was");
     let replay = |dir: &Path| cluster.rutter(&["replay", "--dir", &dir.display().to_string()]);
     let (real, simulated) = (replay(&member), replay(&left.join("m1")));
     assert!(simulated["revision"].as_u64() > real["revision"].as_u64(), "it went on: {simulated}");
     let revision = real["revision"].to_string();
-    let there = cluster.rutter(&["replay", "--dir", &left.join("m3").display().to_string(), "--to", &revision]);
-    assert_eq!(there["hash"], real["hash"], "at the last revision of the backup the state is the backup's");
+    let there = cluster.rutter(&[
+        "replay",
+        "--dir",
+        &left.join("m3").display().to_string(),
+        "--to",
+        &revision,
+    ]);
+    assert_eq!(
+        there["hash"], real["hash"],
+        "at the last revision of the backup the state is the backup's"
+    );
 }

@@ -10,9 +10,19 @@ use std::process::{Child, Command, Stdio};
 fn bench(arguments: &[&str]) -> Value {
     let dir = tempfile::tempdir().expect("a directory");
     let mut command = Command::new(rutter());
-    command.arg("bench").args(arguments).args(["--output", "json"]).current_dir(dir.path()).env_remove("KUBECONFIG");
+    command
+        .arg("bench")
+        .args(arguments)
+        .args(["--output", "json"])
+        .current_dir(dir.path())
+        .env_remove("KUBECONFIG");
     let output = command.output().expect("rutter runs");
-    assert!(output.status.success(), "{arguments:?}: {}{}", text(&output.stdout), text(&output.stderr));
+    assert!(
+        output.status.success(),
+        "{arguments:?}: {}{}",
+        text(&output.stdout),
+        text(&output.stderr)
+    );
     let found: Value = serde_json::from_slice(&output.stdout).expect("JSON");
     println!("{arguments:?}: {found}");
     found
@@ -58,7 +68,8 @@ fn log() {
 
 #[test]
 fn dns() {
-    let found = bench(&["dns", "--seconds", "1", "--rounds", "1", "--clients", "2", "--services", "100"]);
+    let found =
+        bench(&["dns", "--seconds", "1", "--rounds", "1", "--clients", "2", "--services", "100"]);
     assert_numbers(&found["dns"], &SUMMARY);
     assert_eq!(found["dns"]["errors"], 0, "{found}");
 }
@@ -68,16 +79,23 @@ fn api_and_watch() {
     let cluster = Cluster::start(16543, &["--members", "1", "--nodes", "0"]);
     let config = cluster.kubeconfig().display().to_string();
     let words = ["api", "--kubeconfig", &config, "--seconds", "1", "--rounds", "1"];
-    let found = bench(&[&words[..], &["--clients", "4", "--objects", "10", "--watchers", "4"]].concat());
-    let operations = ["create", "get", "list", "page", "update", "patch", "status-patch", "apply", "mixed"];
+    let found =
+        bench(&[&words[..], &["--clients", "4", "--objects", "10", "--watchers", "4"]].concat());
+    let operations =
+        ["create", "get", "list", "page", "update", "patch", "status-patch", "apply", "mixed"];
     for operation in operations {
         assert_numbers(&found[operation], &SUMMARY);
         assert_numbers(&found[operation], &["resident_bytes", "clients", "size"]);
         assert_eq!(found[operation]["errors"], 0, "{operation}: {found}");
     }
-    let shared = ["--http", "2", "--connections", "2", "--operation", "create,watch", "--watchers", "4"];
+    let shared =
+        ["--http", "2", "--connections", "2", "--operation", "create,watch", "--watchers", "4"];
     let shared = bench(&[&words[..], &shared].concat());
-    assert_eq!((&shared["create"]["errors"], &shared["create"]["http"]), (&0.into(), &2.into()), "{shared}");
+    assert_eq!(
+        (&shared["create"]["errors"], &shared["create"]["http"]),
+        (&0.into(), &2.into()),
+        "{shared}"
+    );
     for watch in [&found["watch"], &shared["watch"]] {
         assert_numbers(watch, &SUMMARY);
         assert_numbers(watch, &["resident_per_watcher_bytes"]);
@@ -89,7 +107,10 @@ fn api_and_watch() {
 #[test]
 fn failover() {
     let found = bench(&["failover", "--kills", "1", "--writers", "4", "--api-port", "16643"]);
-    assert_numbers(&found, &["kills", "acknowledged", "lost", "events", "events_missed", "events_twice"]);
+    assert_numbers(
+        &found,
+        &["kills", "acknowledged", "lost", "events", "events_missed", "events_twice"],
+    );
     assert_numbers(&found, &["gap_ms_median", "gap_ms_longest"]);
     assert_eq!((&found["lost"], &found["events_in_order"]), (&0.into(), &true.into()), "{found}");
 }
@@ -97,15 +118,23 @@ fn failover() {
 #[test]
 fn state() {
     let found = bench(&["state", "--objects", "1000", "--api-port", "16743"]);
-    let memory = ["resident_empty_bytes", "resident_bytes_per_object", "resident_after_restart_bytes_per_object"];
+    let memory = [
+        "resident_empty_bytes",
+        "resident_bytes_per_object",
+        "resident_after_restart_bytes_per_object",
+    ];
     assert_numbers(&found, &memory);
-    assert_numbers(&found, &["objects", "written_per_logged_byte", "disk_per_logged_byte", "restart_to_ready_ms"]);
+    assert_numbers(
+        &found,
+        &["objects", "written_per_logged_byte", "disk_per_logged_byte", "restart_to_ready_ms"],
+    );
     assert_eq!(found["objects"], 1000, "{found}");
 }
 
 #[test]
 fn schedule() {
-    let found = bench(&["schedule", "--case", "PreemptionAsync", "--percent", "1", "--api-port", "16843"]);
+    let found =
+        bench(&["schedule", "--case", "PreemptionAsync", "--percent", "1", "--api-port", "16843"]);
     let case = &found["PreemptionAsync"];
     assert_eq!([&case["nodes"], &case["pods"], &case["upstream_threshold"]], [50, 50, 160]);
     for phase in ["creation", "binding"] {
@@ -119,7 +148,9 @@ fn a_benchmark_that_is_interrupted_or_cannot_start_leaves_no_directory() {
     let dir = tempfile::tempdir().expect("a directory");
     let start = |port: &str| {
         let mut command = Command::new(rutter());
-        command.args(["bench", "failover", "--kills", "100", "--api-port", port]).current_dir(dir.path());
+        command
+            .args(["bench", "failover", "--kills", "100", "--api-port", port])
+            .current_dir(dir.path());
         command.stderr(Stdio::piped()).spawn().expect("rutter runs")
     };
     let assert_fails = |child: Child, phrase: &str| {

@@ -1,4 +1,5 @@
-//! The command line: invalid arguments give one line with advice, the right exit code, and no panic.
+//! The command line: invalid arguments give one line with advice, the right exit code, and no
+//! panic.
 
 use crate::cluster::{rutter, text};
 use serde_json::Value;
@@ -7,7 +8,10 @@ use std::process::{Command, Output};
 fn run(line: &str) -> Output {
     let dir = tempfile::tempdir().expect("a directory");
     let mut command = Command::new(rutter());
-    command.args(line.split(' ').filter(|word| !word.is_empty())).current_dir(dir.path()).env_remove("KUBECONFIG");
+    command
+        .args(line.split(' ').filter(|word| !word.is_empty()))
+        .current_dir(dir.path())
+        .env_remove("KUBECONFIG");
     command.env_remove("RUTTER_TOKEN").output().expect("rutter runs")
 }
 
@@ -19,10 +23,18 @@ const INVALID: &[(&str, i32, &str)] = &[
     ("up --api-port 1", 2, "rutter help up"),
     ("up --no-such-flag", 2, "rutter help up"),
     ("control --name m1", 2, "--dir"),
-    ("control --name m1 --dir d --found --join 127.0.0.1:1 --token-file t", 2, "cannot be used with"),
+    (
+        "control --name m1 --dir d --found --join 127.0.0.1:1 --token-file t",
+        2,
+        "cannot be used with",
+    ),
     ("control --name m1 --dir d", 1, "--found"),
     ("control --name M_1 --dir d --found", 1, "M_1"),
-    ("control --name m1 --dir d --join 127.0.0.1:1 --token-file /dev/null", 1, "rutter.ROLE.ID.SECRET.EXPIRY.PIN"),
+    (
+        "control --name m1 --dir d --join 127.0.0.1:1 --token-file /dev/null",
+        1,
+        "rutter.ROLE.ID.SECRET.EXPIRY.PIN",
+    ),
     ("control --name m1 --dir d --join 127.0.0.1:1 --token-file none", 1, "--token-file none"),
     ("control --name m1 --dir d --join 127.0.0.1:1 --token x", 2, "--token"),
     ("control --name m1 --dir d --join 127.0.0.1:1", 1, "--token-file"),
@@ -31,7 +43,11 @@ const INVALID: &[(&str, i32, &str)] = &[
     ("control --name m1 --dir d --found --link [::]:7", 1, "--advertise-link"),
     ("control --name m1 --dir d --found --advertise-api here", 1, "HOST:PORT"),
     ("node --name n1 --dir d", 1, "rutter token --role node"),
-    ("node --name n1 --dir d --join 127.0.0.1:1 --token-file /dev/null", 1, "rutter.ROLE.ID.SECRET.EXPIRY.PIN"),
+    (
+        "node --name n1 --dir d --join 127.0.0.1:1 --token-file /dev/null",
+        1,
+        "rutter.ROLE.ID.SECRET.EXPIRY.PIN",
+    ),
     ("node --name n1 --dir d --runtime docker", 2, "cri=SOCKET"),
     ("up --dir d --nodes 2 --runtime cri=/c.sock", 1, "--nodes"),
     ("member replace", 2, "NAME"),
@@ -83,8 +99,17 @@ fn a_closed_pipe_is_silent_and_a_full_disk_is_an_error() {
     assert_eq!(output.status.code(), Some(0), "nothing went wrong");
     let full = std::fs::File::options().write(true).open("/dev/full").expect("a disk that is full");
     let output = print().stdout(full).output().expect("rutter runs");
-    assert_eq!(output.status.code(), Some(1), "a failed write is reported: {}", text(&output.stderr));
-    assert!(text(&output.stderr).starts_with("rutter: standard output: "), "{}", text(&output.stderr));
+    assert_eq!(
+        output.status.code(),
+        Some(1),
+        "a failed write is reported: {}",
+        text(&output.stderr)
+    );
+    assert!(
+        text(&output.stderr).starts_with("rutter: standard output: "),
+        "{}",
+        text(&output.stderr)
+    );
 }
 
 #[test]
@@ -92,26 +117,43 @@ fn what_simulated_members_leave_is_read_as_real_logs_are() {
     let dir = tempfile::tempdir().expect("a directory");
     let run = |line: &str| {
         let mut command = Command::new(rutter());
-        let output = command.args(line.split(' ')).current_dir(dir.path()).output().expect("rutter runs");
+        let output =
+            command.args(line.split(' ')).current_dir(dir.path()).output().expect("rutter runs");
         assert!(output.status.success(), "rutter {line}: {}", text(&output.stderr));
         text(&output.stdout)
     };
     run("simulate --seed 3 --runs 1 --for 2s --nodes 1 --faults none --log left");
     let lines = |line: &str| -> Vec<Value> {
-        run(line).lines().map(|line| serde_json::from_str(line).expect("an entry is JSON")).collect()
+        run(line)
+            .lines()
+            .map(|line| serde_json::from_str(line).expect("an entry is JSON"))
+            .collect()
     };
     let all = lines("log --dir left/m1 --output json");
-    let replayed: Value = serde_json::from_str(&run("replay --dir left/m1 --output json")).expect("JSON");
-    assert_eq!(all.iter().rev().find_map(|entry| entry["last"].as_u64()), replayed["revision"].as_u64());
+    let replayed: Value =
+        serde_json::from_str(&run("replay --dir left/m1 --output json")).expect("JSON");
+    assert_eq!(
+        all.iter().rev().find_map(|entry| entry["last"].as_u64()),
+        replayed["revision"].as_u64()
+    );
     let some = lines("log --dir left/m1 --from 5 --to 9 --output json");
-    let expected =
-        |entry: &&Value| entry["last"].as_u64() >= Some(5) && entry["first"].as_u64().is_some_and(|at| at <= 9);
+    let expected = |entry: &&Value| {
+        entry["last"].as_u64() >= Some(5) && entry["first"].as_u64().is_some_and(|at| at <= 9)
+    };
     assert_eq!(some, all.iter().filter(expected).cloned().collect::<Vec<_>>());
-    assert!(!some.is_empty() && some.len() < all.len() && run("log --dir left/m1").contains("having read revision"));
-    std::fs::remove_file(dir.path().join("left/m1/log/segment-0000000000000001.log")).expect("the first segment");
+    assert!(
+        !some.is_empty()
+            && some.len() < all.len()
+            && run("log --dir left/m1").contains("having read revision")
+    );
+    std::fs::remove_file(dir.path().join("left/m1/log/segment-0000000000000001.log"))
+        .expect("the first segment");
     for line in ["log --dir left/m1", "replay --dir left/m1", "simulate --from left/m1"] {
-        let output =
-            Command::new(rutter()).args(line.split(' ')).current_dir(dir.path()).output().expect("rutter runs");
+        let output = Command::new(rutter())
+            .args(line.split(' '))
+            .current_dir(dir.path())
+            .output()
+            .expect("rutter runs");
         let printed = text(&output.stderr);
         assert!(
             printed.contains("does not have its beginning") && printed.lines().count() == 1,
@@ -126,7 +168,10 @@ fn invalid_arguments_give_one_line_with_advice() {
         let output = run(line);
         let printed = text(&output.stderr);
         assert_eq!(output.status.code(), Some(*code), "rutter {line}: {printed}");
-        assert!(printed.contains(expected) && printed.starts_with("rutter: "), "rutter {line}: {printed}");
+        assert!(
+            printed.contains(expected) && printed.starts_with("rutter: "),
+            "rutter {line}: {printed}"
+        );
         assert!(
             printed.trim_end().lines().count() == 1 && printed.contains("; "),
             "rutter {line} says one line: {printed}"
@@ -142,7 +187,10 @@ fn invalid_arguments_are_reported_in_json_too() {
             .unwrap_or_else(|error| panic!("rutter {line}: {error}: {}", text(&output.stderr)));
         assert_eq!(output.status.code(), Some(*code), "rutter {line}: {printed}");
         for field in ["error", "next"] {
-            assert!(printed[field].as_str().is_some_and(|text| !text.is_empty()), "rutter {line}: {printed}");
+            assert!(
+                printed[field].as_str().is_some_and(|text| !text.is_empty()),
+                "rutter {line}: {printed}"
+            );
         }
     }
 }
@@ -159,7 +207,10 @@ fn help_and_version_are_no_errors() {
 #[test]
 fn completion_and_manual_pages_know_the_flags() {
     for shell in ["bash", "zsh", "fish"] {
-        assert!(text(&run(&format!("completion {shell}")).stdout).contains("pod-routes"), "{shell}");
+        assert!(
+            text(&run(&format!("completion {shell}")).stdout).contains("pod-routes"),
+            "{shell}"
+        );
     }
     let dir = tempfile::tempdir().expect("a directory");
     assert!(run(&format!("manual {}", dir.path().display())).status.success());
@@ -170,13 +221,19 @@ fn completion_and_manual_pages_know_the_flags() {
 #[test]
 fn a_sweep_goes_on_after_a_failure_and_lists_every_seed() {
     let scenario = tempfile::NamedTempFile::new().expect("a file");
-    let impossible = "members 1\nnodes 1\nfor 1s\nfaults none\nexpect at least 9999 evictions granted\n";
+    let impossible =
+        "members 1\nnodes 1\nfor 1s\nfaults none\nexpect at least 9999 evictions granted\n";
     std::fs::write(&scenario, impossible).expect("writes");
-    let output =
-        run(&format!("simulate --seed 71 --runs 3 --threads 1 --keep-going --scenario {}", scenario.path().display()));
+    let output = run(&format!(
+        "simulate --seed 71 --runs 3 --threads 1 --keep-going --scenario {}",
+        scenario.path().display()
+    ));
     let printed = text(&output.stderr);
     let last = printed.lines().last().unwrap_or_default();
-    assert!(!output.status.success() && ["71", "72", "73"].iter().all(|seed| last.contains(seed)), "{printed}");
+    assert!(
+        !output.status.success() && ["71", "72", "73"].iter().all(|seed| last.contains(seed)),
+        "{printed}"
+    );
 }
 
 #[test]

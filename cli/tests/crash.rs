@@ -1,5 +1,6 @@
-//! Repeated SIGKILL under sixteen writers and a watcher. No acknowledged write may be lost or applied twice, no read
-//! may be stale, the watcher must see each event once and in order, and members and replays must agree.
+//! Repeated SIGKILL under sixteen writers and a watcher. No acknowledged write may be lost or
+//! applied twice, no read may be stale, the watcher must see each event once and in order, and
+//! members and replays must agree.
 
 use crate::cluster;
 use crate::cluster::{Cluster, count_marked_processes, eventually, rutter, text};
@@ -17,7 +18,8 @@ fn run_failover(port: &str, victim: &str, kills: u64) {
     assert!(output.status.success(), "{}{}", text(&output.stdout), text(&output.stderr));
     let found: Value = serde_json::from_slice(&output.stdout).expect("JSON");
     println!("{found}");
-    let number = |name: &str| found[name].as_u64().unwrap_or_else(|| panic!("{name} is missing: {found}"));
+    let number =
+        |name: &str| found[name].as_u64().unwrap_or_else(|| panic!("{name} is missing: {found}"));
     assert_eq!(number("kills"), kills, "{found}");
     assert!(number("acknowledged") > 500, "writers wrote: {found}");
     assert_eq!((number("lost"), number("twice")), (0, 0), "{found}");
@@ -40,8 +42,11 @@ fn ten_kills_of_any_member() {
 
 /// (container id, restarts) of each pod, by name.
 fn containers(cluster: &Cluster) -> Vec<String> {
-    let path = "jsonpath={range .items[*]}{.metadata.name} {.status.containerStatuses[0].containerID} {.status.containerStatuses[0].restartCount}{\"\\n\"}{end}";
-    let mut lines: Vec<String> = cluster.kubectl(&["get", "pods", "-o", path]).lines().map(str::to_owned).collect();
+    let path = "jsonpath={range .items[*]}{.metadata.name} \
+        {.status.containerStatuses[0].containerID} \
+        {.status.containerStatuses[0].restartCount}{\"\\n\"}{end}";
+    let mut lines: Vec<String> =
+        cluster.kubectl(&["get", "pods", "-o", path]).lines().map(str::to_owned).collect();
     lines.sort();
     lines
 }
@@ -54,21 +59,30 @@ fn pods_outlive_whatever_is_killed_beside_them() {
     cluster.kubectl(&["rollout", "status", "deployment/hello", "--timeout=90s"]);
     let before = containers(&cluster);
     assert_eq!(before.len(), 2, "{before:?}");
-    for (turn, verbs) in [&["node"][..], &["up"], &["up", "control", "node"]].into_iter().enumerate() {
+    for (turn, verbs) in
+        [&["node"][..], &["up"], &["up", "control", "node"]].into_iter().enumerate()
+    {
         let made = format!("turn-{turn}");
         cluster.kubectl(&["create", "configmap", &made]);
         let killed = cluster.kill(verbs);
         assert!(killed >= verbs.len(), "{verbs:?}: {killed} processes");
         if verbs.contains(&"up") {
             // The children exit when their parent dies, which releases their directories.
-            eventually("the old processes have exited", || (cluster.kill(&["control", "node"]) == 0).then_some(()));
+            eventually("the old processes have exited", || {
+                (cluster.kill(&["control", "node"]) == 0).then_some(())
+            });
             cluster.up();
         }
         cluster.kubectl(&["get", "configmap", &made]);
         // A new pod shows that the agent has restarted.
         let next = format!("next-{turn}");
         cluster.kubectl(&["run", &next, "--image=rutter.dev/hello"]);
-        cluster.kubectl(&["wait", "--for=condition=Ready", &format!("pod/{next}"), "--timeout=90s"]);
+        cluster.kubectl(&[
+            "wait",
+            "--for=condition=Ready",
+            &format!("pod/{next}"),
+            "--timeout=90s",
+        ]);
         cluster.kubectl(&["delete", "pod", &next, "--wait=true"]);
         assert_eq!(containers(&cluster), before, "after kill -9 of {verbs:?}");
     }
@@ -82,8 +96,11 @@ fn a_lost_shim(port: u16, runtime: &str) {
     cluster.kubectl(&["wait", "--for=condition=Ready", "pod/hello", "--timeout=90s"]);
     assert_eq!(count_marked_processes(&mark), 1);
     assert_eq!(cluster.kill(&["pod-shim"]), 1);
-    let path = "jsonpath={.status.containerStatuses[0].restartCount} {.status.containerStatuses[0].ready}";
-    eventually("it runs again", || (cluster.kubectl(&["get", "pod", "hello", "-o", path]) == "1 true").then_some(()));
+    let path =
+        "jsonpath={.status.containerStatuses[0].restartCount} {.status.containerStatuses[0].ready}";
+    eventually("it runs again", || {
+        (cluster.kubectl(&["get", "pod", "hello", "-o", path]) == "1 true").then_some(())
+    });
     assert_eq!(count_marked_processes(&mark), 1, "the killed shim's container has exited");
     cluster.kubectl(&["delete", "pod", "hello"]);
     eventually("nothing is left", || (count_marked_processes(&mark) == 0).then_some(()));

@@ -1,5 +1,6 @@
-//! Full, read-only and corrupt disks. The member must stop with a one-line error and never serve wrong data. The others
-//! continue, no acknowledged write is lost, and the member recovers or is replaced.
+//! Full, read-only and corrupt disks. The member must stop with a one-line error and never serve
+//! wrong data. The others continue, no acknowledged write is lost, and the member recovers or is
+//! replaced.
 
 use crate::cluster;
 use crate::cluster::is_root;
@@ -13,7 +14,8 @@ fn write_until_it_ends(members: &mut Members, name: &str, prefix: &str) -> (Vec<
         acknowledged.extend(members.create("m1", &format!("{prefix}-{round}"), 25, 20_000));
         if let Some(code) = members.ended(name) {
             let printed = members.printed(name);
-            let message: Vec<&str> = printed.lines().filter(|line| line.starts_with("rutter: ")).collect();
+            let message: Vec<&str> =
+                printed.lines().filter(|line| line.starts_with("rutter: ")).collect();
             assert_eq!((code, message.len()), (1, 1), "{printed}");
             return (acknowledged, message[0].to_owned());
         }
@@ -38,13 +40,16 @@ fn a_full_disk_stops_one_member_and_loses_nothing() {
     members.found();
     let (mut acknowledged, message) = write_until_it_ends(&mut members, "m2", "before");
     println!("{message}");
-    assert!(message.contains("the disk is full") && message.contains("start the member again"), "{message}");
+    assert!(
+        message.contains("the disk is full") && message.contains("start the member again"),
+        "{message}"
+    );
     let more = members.create("m1", "after", 20, 100);
     assert_eq!(more.len(), 20, "the others go on");
     acknowledged.extend(more);
     assert_all_exist(&members, "m3", &acknowledged);
-    // Restarted on the full disk, the member fails again without damage. Truncating its incomplete write frees a little
-    // space first.
+    // Restarted on the full disk, the member fails again without damage. Truncating its incomplete
+    // write frees a little space first.
     members.start("m2");
     let (more, message) = write_until_it_ends(&mut members, "m2", "meanwhile");
     assert!(message.contains("full") || message.contains("No space"), "{message}");
@@ -66,7 +71,8 @@ fn a_disk_that_turns_read_only_stops_one_member_and_loses_nothing() {
     }
     let mut members = Members::new(18_210, &[]);
     let image = members.dir.path().join("image").display().to_string();
-    let made = tool(&["truncate", "-s", "256M", &image]).and_then(|()| tool(&["mkfs.ext4", "-q", "-F", &image]));
+    let made = tool(&["truncate", "-s", "256M", &image])
+        .and_then(|()| tool(&["mkfs.ext4", "-q", "-F", &image]));
     if let Err(error) = made.and_then(|()| members.mount("m2", &["-o", "loop", &image])) {
         eprintln!("SKIPPED: no disk of its own can be made here: {error}");
         return;
@@ -78,7 +84,10 @@ fn a_disk_that_turns_read_only_stops_one_member_and_loses_nothing() {
     tool(&["mount", "-o", "remount,abort", &home]).expect("the file system gives up");
     let (more, message) = write_until_it_ends(&mut members, "m2", "before");
     println!("{message}");
-    assert!(message.contains("read-only") && message.contains("start the member again"), "{message}");
+    assert!(
+        message.contains("read-only") && message.contains("start the member again"),
+        "{message}"
+    );
     acknowledged.extend(more);
     acknowledged.extend(members.create("m1", "after", 20, 100));
     assert_all_exist(&members, "m3", &acknowledged);
@@ -86,7 +95,8 @@ fn a_disk_that_turns_read_only_stops_one_member_and_loses_nothing() {
     let message = members.await_failure("m2", 1);
     assert!(message.to_lowercase().contains("read-only"), "{message}");
     // The read-only directory can still be replayed.
-    let replayed = replay(&members.home("m2"), &[]).expect("replays from a disk that cannot be written");
+    let replayed =
+        replay(&members.home("m2"), &[]).expect("replays from a disk that cannot be written");
     assert!(replayed["revision"].as_u64() > Some(20), "{replayed}");
     tool(&["umount", &home]).expect("unmounts");
     // Clear the error flag in the file system.
@@ -100,8 +110,10 @@ fn a_disk_that_turns_read_only_stops_one_member_and_loses_nothing() {
 
 /// The last segment of a member's log.
 fn segment(home: &Path) -> PathBuf {
-    let entries = std::fs::read_dir(home.join("log")).expect("a log").flatten().map(|entry| entry.path());
-    let segments = entries.filter(|path| path.extension().is_some_and(|extension| extension == "log"));
+    let entries =
+        std::fs::read_dir(home.join("log")).expect("a log").flatten().map(|entry| entry.path());
+    let segments =
+        entries.filter(|path| path.extension().is_some_and(|extension| extension == "log"));
     segments.max().expect("a segment")
 }
 
@@ -128,7 +140,10 @@ fn a_damaged_log_is_refused_and_the_member_replaced() {
         let message = members.await_failure("m2", 4);
         println!("{message}");
         let name = path.file_name().expect("a name").to_string_lossy();
-        assert!(message.contains(&*name) && message.contains("is damaged at byte"), "byte {at}: {message}");
+        assert!(
+            message.contains(&*name) && message.contains("is damaged at byte"),
+            "byte {at}: {message}"
+        );
         assert!(message.contains("rutter member replace m2"), "byte {at}: {message}");
         assert!(!members.printed("m2").contains("serves the API"), "it never served");
         flip(&path, at);
@@ -165,7 +180,8 @@ fn the_checkpoint_can_be_deleted_and_a_directory_replays_however_it_was_left() {
         cluster::eventually(&format!("{name} keeps less"), || {
             let log = members.try_rutter(name, &["log", "--from", "1", "--to", "2"]);
             let printed = cluster::text(&log.stderr);
-            (!log.status.success()).then(|| assert!(printed.contains("the oldest available revision is"), "{printed}"))
+            (!log.status.success())
+                .then(|| assert!(printed.contains("the oldest available revision is"), "{printed}"))
         });
         let log = members.try_rutter(name, &["log"]);
         let lines = cluster::text(&log.stdout);
@@ -196,16 +212,23 @@ fn the_checkpoint_can_be_deleted_and_a_directory_replays_however_it_was_left() {
             "{name}"
         );
         assert!(replayed["from"].as_u64() > Some(0), "from a base: {replayed}");
-        let early = replay(&members.home(name), &["--to", "1"]).expect_err("the revision is not retained");
-        assert!(early.contains("the first revision that is kept is") && early.contains("--to"), "{early}");
-        std::fs::remove_dir_all(members.home(name).join("state")).expect("the checkpoint is deleted");
+        let early =
+            replay(&members.home(name), &["--to", "1"]).expect_err("the revision is not retained");
+        assert!(
+            early.contains("the first revision that is kept is") && early.contains("--to"),
+            "{early}"
+        );
+        std::fs::remove_dir_all(members.home(name).join("state"))
+            .expect("the checkpoint is deleted");
     }
     if is_root() {
         members.mount("copy", &["-t", "tmpfs", "tmpfs"]).expect("mounts");
-        let (from, copy) = (members.home("m1").display().to_string(), members.home("copy").display().to_string());
+        let (from, copy) =
+            (members.home("m1").display().to_string(), members.home("copy").display().to_string());
         tool(&["cp", "-r", &format!("{from}/log"), &copy]).expect("copies");
         tool(&["mount", "-o", "remount,ro", &copy]).expect("remounts");
-        let replayed = replay(&members.home("copy"), &["--to", &to]).expect("replays a copy that cannot be written");
+        let replayed = replay(&members.home("copy"), &["--to", &to])
+            .expect("replays a copy that cannot be written");
         assert_eq!(replayed["hash"].as_str(), Some(&*hash));
     } else {
         eprintln!("SKIPPED: only root can mount a copy that cannot be written");
@@ -223,7 +246,11 @@ fn the_checkpoint_can_be_deleted_and_a_directory_replays_however_it_was_left() {
     println!("hash {hash} before, {after} after");
     // The leader may have changed, but the state at that revision is the same on all members.
     for name in ["m1", "m2", "m4"] {
-        let past = members.try_kubectl(name, &["get", "--raw", &format!("/asof/{to}/api/v1/configmaps")], "");
+        let past = members.try_kubectl(
+            name,
+            &["get", "--raw", &format!("/asof/{to}/api/v1/configmaps")],
+            "",
+        );
         assert!(past.status.success(), "{name}: {}", cluster::text(&past.stderr));
         members.stop(name, false);
         let replayed = replay(&members.home(name), &["--to", &to]).expect("replays");

@@ -1,5 +1,5 @@
-//! Two versions of stock helm against a real cluster: install, upgrade, rollback, test and uninstall of a chart with
-//! hooks. The newer version uses server-side apply.
+//! Two versions of stock helm against a real cluster: install, upgrade, rollback, test and
+//! uninstall of a chart with hooks. The newer version uses server-side apply.
 #![allow(clippy::disallowed_methods, reason = "a test of real processes waits in real time")]
 
 use crate::cluster::{Cluster, rutter, text};
@@ -9,7 +9,11 @@ use std::process::{Command, Stdio};
 fn helm_binary(minor: u32) -> PathBuf {
     let target = rutter().ancestors().nth(2).expect("a target directory").to_owned();
     let path = target.join(format!("tools/helm-for-1.{minor}"));
-    assert!(path.exists(), "{} is missing: run tools/scripts/kubectl-versions (make test does)", path.display());
+    assert!(
+        path.exists(),
+        "{} is missing: run tools/scripts/kubectl-versions (make test does)",
+        path.display()
+    );
     path
 }
 
@@ -32,15 +36,30 @@ fn helm(cluster: &Cluster, minor: u32, line: &str) -> String {
 #[test]
 fn charts_come_change_go_back_and_leave() {
     let cluster = Cluster::start(17983, &["--members", "1"]);
-    let of = |path: &str| cluster.kubectl(&["get", "deployment", "ship", "-o", &format!("jsonpath={path}")]);
+    let of = |path: &str| {
+        cluster.kubectl(&["get", "deployment", "ship", "-o", &format!("jsonpath={path}")])
+    };
     let greeting = "{.spec.template.spec.containers[0].env[0].value}";
     for minor in [35, 32] {
         let installed = helm(&cluster, minor, "install ship chart --wait --timeout 90s");
         assert!(installed.contains("STATUS: deployed"), "{installed}");
         assert_eq!(of("{.status.readyReplicas} {.spec.replicas}"), "1 1");
-        helm(&cluster, minor, "upgrade ship chart --set replicas=2,greeting=hello --wait --timeout 90s");
-        assert_eq!((of("{.status.readyReplicas}"), of(greeting)), ("2".to_owned(), "hello".to_owned()));
-        let hook = cluster.kubectl(&["get", "configmap", "ship-before", "-o", "jsonpath={.data.greeting}"]);
+        helm(
+            &cluster,
+            minor,
+            "upgrade ship chart --set replicas=2,greeting=hello --wait --timeout 90s",
+        );
+        assert_eq!(
+            (of("{.status.readyReplicas}"), of(greeting)),
+            ("2".to_owned(), "hello".to_owned())
+        );
+        let hook = cluster.kubectl(&[
+            "get",
+            "configmap",
+            "ship-before",
+            "-o",
+            "jsonpath={.data.greeting}",
+        ]);
         assert_eq!(hook, "hello", "the hook ran again");
         helm(&cluster, minor, "rollback ship 1 --wait --timeout 90s");
         assert_eq!((of("{.spec.replicas}"), of(greeting)), ("1".to_owned(), "ahoy".to_owned()));

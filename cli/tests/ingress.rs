@@ -1,4 +1,5 @@
-//! Ingress in real clusters: the proxy's pod, a broken certificate, the other proxies, and a node without root.
+//! Ingress in real clusters: the proxy's pod, a broken certificate, the other proxies, and a node
+//! without root.
 use crate::cluster::{Cluster, any_kubectl, eventually, is_root, text};
 use node::ingress::certificate::TlsCertificate;
 use serde_json::json;
@@ -31,24 +32,37 @@ fn deploy(cluster: &Cluster) -> TlsCertificate {
 fn get(cluster: &Cluster, address: &str, certificate: &TlsCertificate) -> Option<String> {
     std::fs::write(cluster.path("web.crt"), &certificate.chain).expect("a file");
     let mut curl = Command::new("curl");
-    curl.args(["-sfi", "-m", "2", "--noproxy", "*", "--connect-to", &format!("::{address}"), "https://web.test/"]);
+    curl.args([
+        "-sfi",
+        "-m",
+        "2",
+        "--noproxy",
+        "*",
+        "--connect-to",
+        &format!("::{address}"),
+        "https://web.test/",
+    ]);
     let output = curl.arg("--cacert").arg(cluster.path("web.crt")).output().expect("curl runs");
     Some(text(&output.stdout)).filter(|page| page.contains("Hello from pod web"))
 }
 
 #[test]
 fn without_root_a_broken_certificate_is_reported_and_the_last_valid_one_is_served() {
-    let cluster = if is_root() { Cluster::start_as_nobody(18_743) } else { Cluster::start(18_743, &[]) };
+    let cluster =
+        if is_root() { Cluster::start_as_nobody(18_743) } else { Cluster::start(18_743, &[]) };
     let (first, address) = (deploy(&cluster), "127.0.0.1:32081");
     eventually("the page is served", || get(&cluster, address, &first));
-    if std::fs::read_to_string("/proc/sys/net/ipv4/ip_unprivileged_port_start").is_ok_and(|port| port == "1024\n") {
+    if std::fs::read_to_string("/proc/sys/net/ipv4/ip_unprivileged_port_start")
+        .is_ok_and(|port| port == "1024\n")
+    {
         await_event(&cluster, "Its node ports also reach the proxy: 32080 for 80, 32081 for 443");
     }
     let second = TlsCertificate::self_signed("web.test").expect("a certificate");
     set_certificate(&cluster, &second.chain, &first.key);
     await_event(
         &cluster,
-        "tls.key does not match the first certificate in tls.crt. Its last valid certificate is served",
+        "tls.key does not match the first certificate in tls.crt. Its last valid certificate is \
+         served",
     );
     assert!(get(&cluster, address, &first).is_some());
     set_certificate(&cluster, &second.chain, &second.key);
@@ -61,8 +75,12 @@ fn without_root_a_broken_certificate_is_reported_and_the_last_valid_one_is_serve
 fn other_proxies_run_in_their_image_and_replace_each_other_without_a_failed_request() {
     let image = tempfile::NamedTempFile::new().expect("a file");
     let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../tools/scripts/ingress-image");
-    if !is_root() || !Command::new(script).arg(image.path()).status().expect("the script runs").success() {
-        return eprintln!("SKIPPED other proxies in a cluster: the test needs root, HAProxy and NGINX");
+    if !is_root()
+        || !Command::new(script).arg(image.path()).status().expect("the script runs").success()
+    {
+        return eprintln!(
+            "SKIPPED other proxies in a cluster: the test needs root, HAProxy and NGINX"
+        );
     }
     let cluster = Cluster::start(18_753, &["--members", "1"]);
     cluster.rutter(&["image", "load", "--dir", "home", &image.path().to_string_lossy()]);
@@ -73,15 +91,22 @@ fn other_proxies_run_in_their_image_and_replace_each_other_without_a_failed_requ
     choose(&cluster, "haproxy");
     let certificate = deploy(&cluster);
     let address = eventually("the Ingress has an address", || {
-        let ip = kubectl(&cluster, "get ingress web -o jsonpath={.status.loadBalancer.ingress[*].ip}");
+        let ip =
+            kubectl(&cluster, "get ingress web -o jsonpath={.status.loadBalancer.ingress[*].ip}");
         (!ip.is_empty()).then(|| format!("{ip}:443"))
     });
     eventually("HAProxy serves the page", || get(&cluster, &address, &certificate));
     choose(&cluster, "nginx");
     eventually("NGINX serves the page", || {
-        get(&cluster, &address, &certificate).expect("no request fails").contains("server: nginx").then_some(())
+        get(&cluster, &address, &certificate)
+            .expect("no request fails")
+            .contains("server: nginx")
+            .then_some(())
     });
-    kubectl(&cluster, r#"-n kube-system patch configmap parts -p {"data":{"ingress-image":"localhost:1/missing"}}"#);
+    kubectl(
+        &cluster,
+        r#"-n kube-system patch configmap parts -p {"data":{"ingress-image":"localhost:1/missing"}}"#,
+    );
     await_event(&cluster, "A pod of the proxy cannot start");
     assert!(get(&cluster, &address, &certificate).is_some(), "the old pod still serves");
 }

@@ -1,5 +1,6 @@
-//! Invalid input to running members: wrong tokens, names, addresses and directories, another cluster's credentials, and
-//! random bytes. Each must give a clear error and the right exit code, without affecting valid clients.
+//! Invalid input to running members: wrong tokens, names, addresses and directories, another
+//! cluster's credentials, and random bytes. Each must give a clear error and the right exit code,
+//! without affecting valid clients.
 #![allow(clippy::disallowed_methods, reason = "a test of real processes waits in real time")]
 
 use crate::cluster::members::Members;
@@ -14,7 +15,8 @@ use std::time::Duration;
 fn run(dir: &Path, line: &str) -> (Option<i32>, String) {
     let mut command = Command::new("timeout");
     command.arg("100").arg(rutter()).args(line.split_whitespace()).current_dir(dir);
-    let output = command.env_remove("KUBECONFIG").stdin(Stdio::null()).output().expect("rutter runs");
+    let output =
+        command.env_remove("KUBECONFIG").stdin(Stdio::null()).output().expect("rutter runs");
     let printed = text(&output.stderr);
     assert!(!printed.contains("panicked"), "rutter {line}: {printed}");
     (output.status.code(), printed.trim_end().lines().last().unwrap_or_default().to_owned())
@@ -91,12 +93,16 @@ fn invalid_input_is_rejected_without_affecting_the_cluster() {
     let dir = ours.dir.path().to_owned();
     let acknowledged = ours.create("m1", "a", 10, 100);
     let before = ours.agree("m1", 3);
-    let (member, node, foreign) =
-        (token(&ours, &["--role", "member"]), token(&ours, &["--role", "node"]), token(&other, &["--role", "member"]));
+    let (member, node, foreign) = (
+        token(&ours, &["--role", "member"]),
+        token(&ours, &["--role", "node"]),
+        token(&other, &["--role", "member"]),
+    );
     let short = token(&ours, &["--role", "node", "--valid-seconds", "1"]);
     let join = |verb: &str, name: &str, token: &str| {
         std::fs::write(dir.join("token"), token).expect("writes");
-        let more = if verb == "control" { "--api 127.0.0.1:18258 --link 127.0.0.1:18358" } else { "" };
+        let more =
+            if verb == "control" { "--api 127.0.0.1:18258 --link 127.0.0.1:18358" } else { "" };
         format!("{verb} --name {name} --dir new --join 127.0.0.1:18351 --token-file token {more}")
     };
     let parts: Vec<&str> = member.split('.').collect();
@@ -104,16 +110,25 @@ fn invalid_input_is_rejected_without_affecting_the_cluster() {
 
     // Tokens.
     assert_fails(&dir, &join("control", "m4", &changed), "knows no token");
-    assert_fails(&dir, &join("control", "m4", &member[..member.len() - 4]), "its last part is truncated or altered");
+    assert_fails(
+        &dir,
+        &join("control", "m4", &member[..member.len() - 4]),
+        "its last part is truncated or altered",
+    );
     assert_fails(&dir, &join("control", "m4", &node), "it is for a node, not for a member");
     assert_fails(&dir, &join("node", "n1", &member), "it is for a member, not for a node");
-    assert_fails(&dir, &join("control", "m4", &node.replace("rutter.node", "rutter.member")), "knows no token");
+    assert_fails(
+        &dir,
+        &join("control", "m4", &node.replace("rutter.node", "rutter.member")),
+        "knows no token",
+    );
     assert_fails(&dir, &join("control", "m4", &foreign), "not valid for this cluster");
     assert_fails(&dir, &join("node", "n1", "nonsense"), "rutter.ROLE.ID.SECRET.EXPIRY.PIN");
     std::thread::sleep(Duration::from_millis(2_500));
     assert_fails(&dir, &join("node", "n1", &short), "expired");
     for seconds in ["0", "99999999999"] {
-        let flags = format!("token --valid-seconds {seconds} --kubeconfig {}", ours.config("m1").display());
+        let flags =
+            format!("token --valid-seconds {seconds} --kubeconfig {}", ours.config("m1").display());
         assert_fails(&dir, &flags, "must be between 1 second and");
     }
 
@@ -121,17 +136,25 @@ fn invalid_input_is_rejected_without_affecting_the_cluster() {
     assert_fails(&dir, &join("control", "m2", &member), "this cluster has a member m2");
     assert_fails(&dir, &join("control", "M_4", &member), "M_4");
     assert_fails(&dir, &join("node", "n_1", &node), "n_1");
-    for (address, expected) in
-        [("127.0.0.1:1", "does not answer"), ("nowhere", "host:port"), ("no.such.host:1", "no.such.host")]
-    {
+    for (address, expected) in [
+        ("127.0.0.1:1", "does not answer"),
+        ("nowhere", "host:port"),
+        ("no.such.host:1", "no.such.host"),
+    ] {
         let line = join("control", "m4", &member).replace("127.0.0.1:18351", address);
         assert_fails(&dir, &line, expected);
     }
-    let found = |link: &str, api: &str| format!("control --name m9 --dir ninth --found --link {link} --api {api}");
+    let found = |link: &str, api: &str| {
+        format!("control --name m9 --dir ninth --found --link {link} --api {api}")
+    };
     assert_fails(&dir, &found("127.0.0.1:18351", "127.0.0.1:18259"), "cannot listen on UDP");
     assert_fails(&dir, &found("127.0.0.1:18359", "127.0.0.1:18251"), "127.0.0.1:18251");
     assert_fails(&dir, &found("0.0.0.0:18359", "127.0.0.1:18259"), "--advertise-link");
-    assert_fails(&dir, &format!("{} --advertise-link x", found("127.0.0.1:18359", "127.0.0.1:18259")), "HOST:PORT");
+    assert_fails(
+        &dir,
+        &format!("{} --advertise-link x", found("127.0.0.1:18359", "127.0.0.1:18259")),
+        "HOST:PORT",
+    );
     for verb in ["remove", "replace"] {
         let line = format!("member {verb} ../m1 --kubeconfig {}", ours.config("m1").display());
         assert_fails(&dir, &line, "there is no member");
@@ -139,15 +162,32 @@ fn invalid_input_is_rejected_without_affecting_the_cluster() {
 
     // Directories that are in use, or belong to another member or cluster.
     let at = "--api 127.0.0.1:18258 --link 127.0.0.1:18358";
-    assert_fails(&dir, &format!("control --name m1 --dir m1 --found {at}"), "another process uses this directory");
+    assert_fails(
+        &dir,
+        &format!("control --name m1 --dir m1 --found {at}"),
+        "another process uses this directory",
+    );
     ours.stop("m2", false);
     let held = std::fs::read(ours.home("m2").join("identity.json")).expect("reads");
-    assert_fails(&dir, &format!("control --name m2 --dir m2 --found {at}"), "it cannot found another");
-    assert_fails(&dir, &format!("control --name m7 --dir m2 --found {at}"), "it belongs to member m2");
+    assert_fails(
+        &dir,
+        &format!("control --name m2 --dir m2 --found {at}"),
+        "it cannot found another",
+    );
+    assert_fails(
+        &dir,
+        &format!("control --name m7 --dir m2 --found {at}"),
+        "it belongs to member m2",
+    );
     std::fs::write(dir.join("token"), &foreign).expect("writes");
-    let elsewhere = format!("control --name m2 --dir m2 --join 127.0.0.1:18371 --token-file token {at}");
+    let elsewhere =
+        format!("control --name m2 --dir m2 --join 127.0.0.1:18371 --token-file token {at}");
     assert_fails(&dir, &elsewhere, "the token is for another cluster");
-    assert_eq!(std::fs::read(ours.home("m2").join("identity.json")).expect("reads"), held, "nothing was changed");
+    assert_eq!(
+        std::fs::read(ours.home("m2").join("identity.json")).expect("reads"),
+        held,
+        "nothing was changed"
+    );
 
     // Random bytes.
     noise_on_link("127.0.0.1:18351");
@@ -165,17 +205,30 @@ fn invalid_input_is_rejected_without_affecting_the_cluster() {
     check_node_directory(&dir, &node, &foreign);
 }
 
-/// Joins a node, and checks that its directory cannot be used concurrently, by another node, or for another cluster.
+/// Joins a node, and checks that its directory cannot be used concurrently, by another node, or for
+/// another cluster.
 fn check_node_directory(dir: &Path, token: &str, foreign: &str) {
     let line = |name: &str, token: &str| {
         std::fs::write(dir.join("token"), token).expect("writes");
-        format!("node --name {name} --dir worker --join 127.0.0.1:18351 --token-file token --runtime process")
+        format!(
+            "node --name {name} --dir worker --join 127.0.0.1:18351 --token-file token --runtime \
+             process"
+        )
     };
     let mut command = Command::new(rutter());
-    command.args(line("n1", token).split(' ')).current_dir(dir).stdin(Stdio::null()).stdout(Stdio::piped());
+    command
+        .args(line("n1", token).split(' '))
+        .current_dir(dir)
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped());
     let mut agent = command.stderr(Stdio::null()).spawn().expect("it starts");
     let mut printed = [0; 7];
-    agent.stdout.as_mut().expect("it was piped").read_exact(&mut printed).expect("it says that it runs");
+    agent
+        .stdout
+        .as_mut()
+        .expect("it was piped")
+        .read_exact(&mut printed)
+        .expect("it says that it runs");
     assert_eq!(&printed, b"node n1");
     assert_fails(dir, &line("n1", token), "in use by another agent");
     agent.kill().expect("it can be killed");

@@ -1,11 +1,12 @@
-//! Everyday commands of each supported kubectl version against a real cluster, with their expected output.
+//! Everyday commands of each supported kubectl version against a real cluster, with their expected
+//! output.
 
 use crate::cluster;
 use crate::cluster::{Cluster, kubectl_binary, text};
 use std::path::Path;
 
-/// A command line and text that its output must contain. `@` is the test's namespace; a leading `!` means that the
-/// command must fail.
+/// A command line and text that its output must contain. `@` is the test's namespace; a leading `!`
+/// means that the command must fail.
 const COMMANDS: &[(&str, &str)] = &[
     ("version", "Server Version: v1."),
     ("api-resources", "deployments"),
@@ -54,7 +55,10 @@ const COMMANDS: &[(&str, &str)] = &[
     ("rollout status deployment/web --timeout=100s", "successfully rolled out"),
     ("scale deployment/web --replicas=3", "scaled"),
     ("wait --for=condition=Available deployment/web --timeout=100s", "condition met"),
-    ("wait --for=jsonpath={.status.readyReplicas}=3 deployment/web --timeout=100s", "condition met"),
+    (
+        "wait --for=jsonpath={.status.readyReplicas}=3 deployment/web --timeout=100s",
+        "condition met",
+    ),
     ("logs deployment/web", "hello"),
     ("logs deployment/web --tail=1 --timestamps", "20"),
     ("exec deployment/web -- rutter --version", "rutter"),
@@ -117,16 +121,26 @@ spec:
   - name: v1
     served: true
     storage: true
-    schema: {openAPIV3Schema: {type: object, properties: {spec: {type: object, properties: {masts: {type: integer}}}}}}
+    schema: {openAPIV3Schema: {type: object, properties: {spec: {type: object, properties: {masts: \
+    {type: integer}}}}}}
 ";
 
 fn files(dir: &Path) {
     let write = |name: &str, text: &str| std::fs::write(dir.join(name), text).expect("writes");
     write("app.yaml", APP);
-    write("app2.yaml", &APP.replace("name: PORT, value: \"0\"", "name: PORT, value: \"0\"}, {name: TURN, value: two"));
+    write(
+        "app2.yaml",
+        &APP.replace(
+            "name: PORT, value: \"0\"",
+            "name: PORT, value: \"0\"}, {name: TURN, value: two",
+        ),
+    );
     write("bad.yaml", "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: bad}\ndta: {a: b}\n");
     write("crd.yaml", CRD);
-    write("boat.yaml", "apiVersion: rutter.dev/v1\nkind: Boat\nmetadata: {name: ann}\nspec: {masts: 2}\n");
+    write(
+        "boat.yaml",
+        "apiVersion: rutter.dev/v1\nkind: Boat\nmetadata: {name: ann}\nspec: {masts: 2}\n",
+    );
 }
 
 fn run_commands(cluster: &Cluster, minor: u32) {
@@ -140,7 +154,8 @@ fn run_commands(cluster: &Cluster, minor: u32) {
     let mut failures = Vec::new();
     for (line, expected) in COMMANDS {
         let (fails, line) = line.strip_prefix('!').map_or((false, *line), |rest| (true, rest));
-        let (fails, expected) = expected.strip_prefix('!').map_or((fails, *expected), |rest| (true, rest));
+        let (fails, expected) =
+            expected.strip_prefix('!').map_or((fails, *expected), |rest| (true, rest));
         let line = line.replace('@', &namespace).replace("FILES", &dir.display().to_string());
         let arguments: Vec<&str> = line.split(' ').collect();
         let output = cluster.try_kubectl(&kubectl, &arguments);
@@ -179,7 +194,11 @@ fn edit(cluster: &Cluster) {
         .args(["edit", "configmap", "edited"])
         .env("KUBECONFIG", cluster.kubeconfig())
         .env("HOME", cluster.dir.path());
-    let output = command.env("KUBE_EDITOR", "sed -i s/before/after/").output().expect("kubectl runs");
+    let output =
+        command.env("KUBE_EDITOR", "sed -i s/before/after/").output().expect("kubectl runs");
     assert!(output.status.success(), "{}{}", text(&output.stdout), text(&output.stderr));
-    assert_eq!(cluster.kubectl(&["get", "configmap", "edited", "-o", "jsonpath={.data.a}"]), "after");
+    assert_eq!(
+        cluster.kubectl(&["get", "configmap", "edited", "-o", "jsonpath={.data.a}"]),
+        "after"
+    );
 }

@@ -1,11 +1,17 @@
-//! Commands find their cluster without flags, `--dir` means the same everywhere, and a merged kubeconfig works with kubectl.
+//! Commands find their cluster without flags, `--dir` means the same everywhere, and a merged
+//! kubeconfig works with kubectl.
 use crate::cluster::{Cluster, any_kubectl, rutter, text};
 use std::process::Command;
 
-/// Runs a shell line as the cluster's user in another terminal: its output, or its error output if it fails.
+/// Runs a shell line as the cluster's user in another terminal: its output, or its error output if
+/// it fails.
 fn shell(cluster: &Cluster, line: &str) -> Result<String, String> {
     let mut command = Command::new("sh");
-    command.args(["-c", line]).current_dir("/").env_remove("KUBECONFIG").env_remove("XDG_STATE_HOME");
+    command
+        .args(["-c", line])
+        .current_dir("/")
+        .env_remove("KUBECONFIG")
+        .env_remove("XDG_STATE_HOME");
     command.env("HOME", cluster.dir.path()).env("rutter", rutter()).env("kubectl", any_kubectl());
     let output = command.output().expect("sh runs");
     if output.status.success() { Ok(text(&output.stdout)) } else { Err(text(&output.stderr)) }
@@ -14,22 +20,31 @@ fn shell(cluster: &Cluster, line: &str) -> Result<String, String> {
 #[track_caller]
 fn prints(cluster: &Cluster, line: &str, expected: &str) {
     let printed = shell(cluster, line);
-    assert!(printed.as_ref().is_ok_and(|printed| printed.contains(expected)), "{line}: {printed:?}");
+    assert!(
+        printed.as_ref().is_ok_and(|printed| printed.contains(expected)),
+        "{line}: {printed:?}"
+    );
 }
 
 #[track_caller]
 fn fails(cluster: &Cluster, line: &str, expected: &str) {
     let printed = shell(cluster, line);
-    assert!(printed.as_ref().is_err_and(|printed| printed.contains(expected)), "{line}: {printed:?}");
+    assert!(
+        printed.as_ref().is_err_and(|printed| printed.contains(expected)),
+        "{line}: {printed:?}"
+    );
 }
 
 #[test]
 fn commands_find_the_cluster_from_any_directory() {
     let mut cluster = Cluster::start(14443, &["--members", "1", "--runtime", "process"]);
     cluster.kubectl(&["create", "configmap", "found"]);
-    for (verb, expected) in
-        [("status", "leader m1"), ("log", "found"), ("image list", "no images"), ("member list", "m1")]
-    {
+    for (verb, expected) in [
+        ("status", "leader m1"),
+        ("log", "found"),
+        ("image list", "no images"),
+        ("member list", "m1"),
+    ] {
         prints(&cluster, &format!("$rutter {verb}"), expected);
         prints(&cluster, &format!("cd; $rutter {verb} --dir home"), expected);
     }
@@ -57,13 +72,24 @@ fn a_merged_kubeconfig_keeps_what_the_user_had() {
     prints(&cluster, own, "Switched");
     prints(&cluster, ". ~/home/env; rutter kubeconfig --merge", "use-context no");
     prints(&cluster, "$kubectl config set-context --current --namespace=kube-system", "modified");
-    prints(&cluster, "$rutter kubeconfig | $rutter kubeconfig --merge --kubeconfig /dev/stdin", ".kube/config");
+    prints(
+        &cluster,
+        "$rutter kubeconfig | $rutter kubeconfig --merge --kubeconfig /dev/stdin",
+        ".kube/config",
+    );
     prints(&cluster, "$kubectl get services", "kube-dns");
     assert_eq!(shell(&cluster, &view(".users[*].user.token")).as_deref(), Ok("0123"));
-    assert_eq!(shell(&cluster, "$kubectl config get-contexts -o name | cut -c 1-7").as_deref(), Ok("no\nrutter-\n"));
+    assert_eq!(
+        shell(&cluster, "$kubectl config get-contexts -o name | cut -c 1-7").as_deref(),
+        Ok("no\nrutter-\n")
+    );
     prints(&cluster, "stat -c %a ~/.kube/config", "600");
 
-    prints(&cluster, "export KUBECONFIG=~/new/file; $rutter kubeconfig --merge && $kubectl get namespaces", "default");
+    prints(
+        &cluster,
+        "export KUBECONFIG=~/new/file; $rutter kubeconfig --merge && $kubectl get namespaces",
+        "default",
+    );
     prints(&cluster, ": >~/empty; KUBECONFIG=~/empty $rutter kubeconfig --merge", "empty");
     for bad in ["{", "- a", "users: 7", "kind: Pod"] {
         std::fs::write(cluster.path("bad"), bad).expect("writes");

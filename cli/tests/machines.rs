@@ -1,4 +1,5 @@
-//! Runs the README's section "More machines" line by line. Each machine is a loopback address with its own directory.
+//! Runs the README's section "More machines" line by line. Each machine is a loopback address with
+//! its own directory.
 
 use crate::cluster::{eventually, rutter, text};
 use serde_json::Value;
@@ -9,10 +10,22 @@ use std::process::{Child, Command, Stdio};
 /// The section's lines, without comments.
 fn lines() -> Vec<String> {
     let readme =
-        std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../README.md")).expect("README.md");
-    let section = readme.split("## More machines").nth(1).expect("the section").split("\n## ").next().expect("its end");
+        std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../README.md"))
+            .expect("README.md");
+    let section = readme
+        .split("## More machines")
+        .nth(1)
+        .expect("the section")
+        .split("\n## ")
+        .next()
+        .expect("its end");
     let block = section.split("```").nth(1).expect("a block of commands");
-    block.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#')).map(str::to_owned).collect()
+    block
+        .lines()
+        .map(str::trim)
+        .filter(|line| !line.is_empty() && !line.starts_with('#'))
+        .map(str::to_owned)
+        .collect()
 }
 
 /// The processes of all machines.
@@ -23,8 +36,12 @@ struct Machines {
 }
 
 /// The addresses for the section's placeholders.
-const ADDRESSES: &[(&str, &str)] =
-    &[("FIRST", "127.0.71.1"), ("SECOND", "127.0.71.2"), ("THIRD", "127.0.71.3"), ("ADDR", "127.0.71.4")];
+const ADDRESSES: &[(&str, &str)] = &[
+    ("FIRST", "127.0.71.1"),
+    ("SECOND", "127.0.71.2"),
+    ("THIRD", "127.0.71.3"),
+    ("ADDR", "127.0.71.4"),
+];
 
 impl Machines {
     fn home(&self, name: &str) -> PathBuf {
@@ -34,7 +51,8 @@ impl Machines {
     /// The arguments of a line, with the placeholders replaced for the machine `name`.
     fn words(&self, line: &str, name: &str) -> Vec<String> {
         let home = self.home(name).display().to_string();
-        let mut line = line.replace("/var/lib/rutter-member", &home).replace("/var/lib/rutter-node", &home);
+        let mut line =
+            line.replace("/var/lib/rutter-member", &home).replace("/var/lib/rutter-node", &home);
         for (word, address) in ADDRESSES {
             line = line.replace(word, address);
         }
@@ -44,21 +62,42 @@ impl Machines {
     /// Runs a command to completion and returns its output.
     fn ask(&self, line: &str) -> String {
         let mut command = Command::new(rutter());
-        command.args(self.words(line, "m1")).env("KUBECONFIG", &self.kubeconfig).current_dir(self.dir.path());
+        command
+            .args(self.words(line, "m1"))
+            .env("KUBECONFIG", &self.kubeconfig)
+            .current_dir(self.dir.path());
         let output = command.output().expect("rutter runs");
-        assert!(output.status.success(), "{line}: {}{}", text(&output.stdout), text(&output.stderr));
+        assert!(
+            output.status.success(),
+            "{line}: {}{}",
+            text(&output.stdout),
+            text(&output.stderr)
+        );
         text(&output.stdout)
     }
 
     /// Starts a member or node and waits until it reports that it is serving.
     fn start(&mut self, line: &str, more: &[&str]) {
-        let name = line.split("--name ").nth(1).and_then(|rest| rest.split(' ').next()).expect("a name").to_owned();
+        let name = line
+            .split("--name ")
+            .nth(1)
+            .and_then(|rest| rest.split(' ').next())
+            .expect("a name")
+            .to_owned();
         let printed = self.dir.path().join(format!("{name}.said"));
         let file = std::fs::File::create(&printed).expect("a file");
         let mut command = Command::new(rutter());
-        command.args(self.words(line, &name)).args(more).env_remove("KUBECONFIG").stdin(Stdio::null());
+        command
+            .args(self.words(line, &name))
+            .args(more)
+            .env_remove("KUBECONFIG")
+            .stdin(Stdio::null());
         command.current_dir(self.dir.path());
-        let child = command.stdout(file.try_clone().expect("a file")).stderr(file).spawn().expect("it starts");
+        let child = command
+            .stdout(file.try_clone().expect("a file"))
+            .stderr(file)
+            .spawn()
+            .expect("it starts");
         self.running.insert(name.clone(), child);
         eventually(&format!("{name} serves"), || {
             let printed = std::fs::read_to_string(&printed).unwrap_or_default();
@@ -81,12 +120,16 @@ impl Machines {
     /// Waits for `many` voters and returns their names and ids.
     fn voters(&self, many: usize) -> Vec<(String, u64)> {
         eventually("the expected members are voters", || {
-            let list: Value = serde_json::from_str(&self.ask("rutter member list --output json")).expect("JSON");
+            let list: Value =
+                serde_json::from_str(&self.ask("rutter member list --output json")).expect("JSON");
             let members = list["members"].as_array().expect("members").iter();
             let voters = members.filter(|member| member["voter"] == true);
             let voters: Vec<(String, u64)> = voters
                 .map(|member| {
-                    (member["name"].as_str().expect("a name").to_owned(), member["id"].as_u64().expect("an id"))
+                    (
+                        member["name"].as_str().expect("a name").to_owned(),
+                        member["id"].as_u64().expect("an id"),
+                    )
                 })
                 .collect();
             (voters.len() == many).then_some(voters)
@@ -115,9 +158,11 @@ impl Drop for Machines {
     }
 }
 
-/// Follows printed join instructions: writes the token file and returns the `rutter control` command for `name`.
+/// Follows printed join instructions: writes the token file and returns the `rutter control`
+/// command for `name`.
 fn join_command(machines: &Machines, text: &str, name: &str) -> String {
-    let token = text.split("echo ").nth(1).and_then(|rest| rest.split(" >token)").next()).expect("a token");
+    let token =
+        text.split("echo ").nth(1).and_then(|rest| rest.split(" >token)").next()).expect("a token");
     machines.write_token(token);
     let command = text.split("  rutter control").nth(1).expect("a command");
     let lines: Vec<&str> = command.lines().take_while(|line| !line.trim().is_empty()).collect();
@@ -136,32 +181,48 @@ fn every_line_of_the_section_does_what_it_says() {
         println!("{line}");
         match line.split_whitespace().collect::<Vec<_>>()[..] {
             ["export", named] => {
-                let path = named.strip_prefix("KUBECONFIG=/var/lib/rutter-member/").expect("the founder's kubeconfig");
+                let path = named
+                    .strip_prefix("KUBECONFIG=/var/lib/rutter-member/")
+                    .expect("the founder's kubeconfig");
                 machines.kubeconfig = machines.home("m1").join(path);
                 assert!(machines.kubeconfig.exists(), "{line}");
             }
             ["umask", "077"] => {}
-            ["rutter", "token", .., ">token"] => machines.write_token(&machines.ask(line.trim_end_matches(" >token"))),
+            ["rutter", "token", .., ">token"] => {
+                machines.write_token(&machines.ask(line.trim_end_matches(" >token")))
+            }
             ["rutter", "control", ..] => machines.start(line, &[]),
             ["rutter", "node", ..] => {
                 // Use plain processes, so that the test does not change this machine's network.
                 machines.start(line, &["--runtime", "process"]);
                 eventually("the node is there", || {
                     let status: Value =
-                        serde_json::from_str(&machines.ask("rutter status --output json")).expect("JSON");
-                    (status["nodes"][0]["name"] == "n1" && status["nodes"][0]["session"].is_object()).then_some(())
+                        serde_json::from_str(&machines.ask("rutter status --output json"))
+                            .expect("JSON");
+                    (status["nodes"][0]["name"] == "n1"
+                        && status["nodes"][0]["session"].is_object())
+                    .then_some(())
                 });
             }
             ["rutter", "member", "list"] => {
-                assert_eq!(machines.voters(3), [("m1".into(), 1), ("m2".into(), 2), ("m3".into(), 3)]);
+                assert_eq!(
+                    machines.voters(3),
+                    [("m1".into(), 1), ("m2".into(), 2), ("m3".into(), 3)]
+                );
                 let list = machines.ask(line);
-                assert!(list.contains("127.0.71.3:6443") && list.contains("127.0.71.3:6543"), "{list}");
+                assert!(
+                    list.contains("127.0.71.3:6443") && list.contains("127.0.71.3:6543"),
+                    "{list}"
+                );
             }
             ["rutter", "member", "replace", name] => {
                 machines.destroy(name);
                 let printed = machines.ask(line);
                 machines.start(&join_command(&machines, &printed, name), &[]);
-                assert_eq!(machines.voters(3), [("m1".into(), 1), ("m2".into(), 2), ("m3".into(), 4)]);
+                assert_eq!(
+                    machines.voters(3),
+                    [("m1".into(), 1), ("m2".into(), 2), ("m3".into(), 4)]
+                );
             }
             ["rutter", "member", "remove", name] => {
                 machines.ask(line);
@@ -172,7 +233,10 @@ fn every_line_of_the_section_does_what_it_says() {
             ["rutter", "member", "add"] => {
                 let printed = machines.ask(line);
                 machines.start(&join_command(&machines, &printed, "m4"), &[]);
-                assert_eq!(machines.voters(3), [("m1".into(), 1), ("m2".into(), 2), ("m4".into(), 5)]);
+                assert_eq!(
+                    machines.voters(3),
+                    [("m1".into(), 1), ("m2".into(), 2), ("m4".into(), 5)]
+                );
             }
             _ => panic!("a line that the test does not know: {line}"),
         }

@@ -1,5 +1,6 @@
-//! Losing, replacing and removing members of a running cluster, by command or automatically by `rutter up`. No write
-//! may be lost, no second cluster may be founded, and a removed member must stop with a message.
+//! Losing, replacing and removing members of a running cluster, by command or automatically by
+//! `rutter up`. No write may be lost, no second cluster may be founded, and a removed member must
+//! stop with a message.
 
 use crate::cluster::{Cluster, agreed, eventually, rutter, text};
 use serde_json::Value;
@@ -9,7 +10,10 @@ use std::process::{Command, Output};
 /// Runs `rutter` without checking its exit code.
 fn run(cluster: &Cluster, line: &str) -> Output {
     let mut command = Command::new(rutter());
-    command.args(line.split(' ')).env("KUBECONFIG", cluster.kubeconfig()).current_dir(cluster.dir.path());
+    command
+        .args(line.split(' '))
+        .env("KUBECONFIG", cluster.kubeconfig())
+        .current_dir(cluster.dir.path());
     command.output().expect("rutter runs")
 }
 
@@ -19,7 +23,10 @@ fn assert_fails(cluster: &Cluster, line: &str, code: i32, expected: &str) {
     let printed = text(&output.stderr);
     assert_eq!(output.status.code(), Some(code), "rutter {line}: {printed}");
     let last = printed.trim_end().lines().last().unwrap_or_default();
-    assert!(last.starts_with("rutter: ") && last.contains(expected) && last.contains("; "), "rutter {line}: {printed}");
+    assert!(
+        last.starts_with("rutter: ") && last.contains(expected) && last.contains("; "),
+        "rutter {line}: {printed}"
+    );
 }
 
 /// The members' ids by name, once `many` vote and all have the same state.
@@ -53,7 +60,9 @@ fn assert_exist(cluster: &Cluster, names: &[&str]) {
 /// Overwrites the middle of the largest log segment.
 fn damage(log: &Path) {
     let segments = std::fs::read_dir(log).expect("a log").flatten().map(|entry| entry.path());
-    let first = segments.filter(|path| path.is_file()).max_by_key(|path| path.metadata().map_or(0, |meta| meta.len()));
+    let first = segments
+        .filter(|path| path.is_file())
+        .max_by_key(|path| path.metadata().map_or(0, |meta| meta.len()));
     let first = first.expect("a segment");
     let length = std::fs::metadata(&first).expect("it is there").len();
     let file = std::fs::OpenOptions::new().write(true).open(&first).expect("opens");
@@ -70,37 +79,54 @@ fn members_are_lost_replaced_and_removed() {
     assert_fails(&cluster, "member remove m9", 1, "m1, m2, m3");
     assert_fails(&cluster, "member replace m2", 1, "--force");
 
-    // The founder loses its disk and is killed. `rutter up` replaces it with a new member of the same cluster.
+    // The founder loses its disk and is killed. `rutter up` replaces it with a new member of the
+    // same cluster.
     let founder = cluster.members().into_iter().find(|(name, ..)| name == "m1").expect("m1").1;
     std::fs::remove_dir_all(cluster.home().join("members/m1")).expect("it was there");
-    nix::sys::signal::kill(nix::unistd::Pid::from_raw(founder), nix::sys::signal::Signal::SIGKILL).expect("killed");
+    nix::sys::signal::kill(nix::unistd::Pid::from_raw(founder), nix::sys::signal::Signal::SIGKILL)
+        .expect("killed");
     eventually("m1 is replaced", || ids(&cluster, 3).contains(&("m1".into(), 4)).then_some(()));
     cluster.kubectl(&["create", "configmap", "two"]);
     assert_exist(&cluster, &["one", "two"]);
 
     // Replace a running member by command.
     let done = cluster.rutter(&["member", "replace", "m2", "--force"]);
-    assert_eq!((&done["replaced"], &done["was"], &done["id"]), (&"m2".into(), &2.into(), &5.into()), "{done}");
+    assert_eq!(
+        (&done["replaced"], &done["was"], &done["id"]),
+        (&"m2".into(), &2.into(), &5.into()),
+        "{done}"
+    );
     assert_eq!(ids(&cluster, 3), named(&[("m1", 4), ("m2", 5), ("m3", 3)]));
-    assert!(cluster.home().join("members/m2.old/identity.json").exists(), "the old directory is kept for inquiry");
+    assert!(
+        cluster.home().join("members/m2.old/identity.json").exists(),
+        "the old directory is kept for inquiry"
+    );
 
     // A member with a corrupt log is replaced automatically when it fails to restart.
     let log = cluster.home().join("members/m3/log");
     damage(&log);
     let pid = cluster.members().into_iter().find(|(name, ..)| name == "m3").expect("m3").1;
-    nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid), nix::sys::signal::Signal::SIGKILL).expect("killed");
+    nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid), nix::sys::signal::Signal::SIGKILL)
+        .expect("killed");
     eventually("m3 is replaced", || ids(&cluster, 3).contains(&("m3".into(), 6)).then_some(()));
     assert_exist(&cluster, &["one", "two"]);
 
     // A removed member stops with a message and is not restarted.
     cluster.rutter(&["member", "remove", "m3"]);
     let printed = || std::fs::read_to_string(cluster.path("up.out")).unwrap_or_default();
-    eventually("m3 has stopped", || printed().contains("m3 was removed from the cluster").then_some(()));
+    eventually("m3 has stopped", || {
+        printed().contains("m3 was removed from the cluster").then_some(())
+    });
     let log = std::fs::read_to_string(cluster.home().join("m3.log")).expect("a log");
-    assert!(log.lines().last().is_some_and(|line| line.contains("was removed from cluster")), "{log}");
+    assert!(
+        log.lines().last().is_some_and(|line| line.contains("was removed from cluster")),
+        "{log}"
+    );
     assert_eq!(ids(&cluster, 2), named(&[("m1", 4), ("m2", 5)]));
     let home = cluster.home().display().to_string();
-    let again = format!("control --name m3 --dir {home}/members/m3 --api 127.0.0.1:17976 --link 127.0.0.1:18076");
+    let again = format!(
+        "control --name m3 --dir {home}/members/m3 --api 127.0.0.1:17976 --link 127.0.0.1:18076"
+    );
     assert_fails(&cluster, &again, 3, "member m3 was removed from cluster");
     assert_exist(&cluster, &["one", "two"]);
 
@@ -121,11 +147,15 @@ fn members_are_lost_replaced_and_removed() {
     // A member that has its identity but lost its log must neither found a cluster nor vote.
     cluster.stop();
     let log = cluster.home().join("members/m2/log");
-    for segment in std::fs::read_dir(&log).expect("a log").flatten().filter(|entry| entry.path().is_file()) {
+    for segment in
+        std::fs::read_dir(&log).expect("a log").flatten().filter(|entry| entry.path().is_file())
+    {
         std::fs::remove_file(segment.path()).expect("it was there");
     }
     let home = cluster.home().display().to_string();
-    let alone = format!("control --name m2 --dir {home}/members/m2 --api 127.0.0.1:17975 --link 127.0.0.1:18075");
+    let alone = format!(
+        "control --name m2 --dir {home}/members/m2 --api 127.0.0.1:17975 --link 127.0.0.1:18075"
+    );
     assert_fails(&cluster, &alone, 4, "the log of this member is missing");
     cluster.up();
     eventually("three members", || (ids(&cluster, 3).len() == 3).then_some(()));
@@ -133,7 +163,8 @@ fn members_are_lost_replaced_and_removed() {
     cluster.stop();
     let (mut revisions, members) = (Vec::new(), cluster.home().join("members"));
     for member in ["m1", "m2", "m3"] {
-        let replay = cluster.rutter(&["replay", "--dir", &members.join(member).display().to_string()]);
+        let replay =
+            cluster.rutter(&["replay", "--dir", &members.join(member).display().to_string()]);
         revisions.push((replay["revision"].clone(), replay["hash"].clone()));
     }
     assert!(revisions.iter().all(|each| *each == revisions[0]), "{revisions:?}");

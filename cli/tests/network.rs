@@ -1,5 +1,5 @@
-//! The pod network across hosts (network namespaces), with the OCI runtime. Pods must reach pods, Services and other
-//! hosts while processes are killed and nodes are replaced.
+//! The pod network across hosts (network namespaces), with the OCI runtime. Pods must reach pods,
+//! Services and other hosts while processes are killed and nodes are replaced.
 #![allow(clippy::disallowed_methods, reason = "a test of real processes waits in real time")]
 
 use crate::client;
@@ -49,15 +49,21 @@ impl Hosts {
     /// Runs kubectl on the member's host; its output if it succeeds.
     fn kubectl(&self, arguments: &str) -> Option<String> {
         let mut command = Command::new(any_kubectl());
-        command.args(arguments.split_whitespace()).env("KUBECONFIG", self.kubeconfig()).env("HOME", self.dir.path());
+        command
+            .args(arguments.split_whitespace())
+            .env("KUBECONFIG", self.kubeconfig())
+            .env("HOME", self.dir.path());
         let output = self.topology.run("m1", move || command.output()).expect("kubectl runs");
         output.status.success().then(|| text(&output.stdout))
     }
 
-    /// Waits for a node condition of this type and an event with this reason that both contain the text.
+    /// Waits for a node condition of this type and an event with this reason that both contain the
+    /// text.
     fn reports(&self, condition: &str, reason: &str, words: &str) {
-        let conditions =
-            format!("get nodes -o jsonpath={{.items[*].status.conditions[?(@.type==\"{condition}\")].message}}");
+        let conditions = format!(
+            "get nodes -o \
+             jsonpath={{.items[*].status.conditions[?(@.type==\"{condition}\")].message}}"
+        );
         for asked in [conditions, format!("get events -A --field-selector reason={reason}")] {
             eventually(&format!("{asked} says {words}"), || {
                 self.kubectl(&asked).filter(|printed| printed.contains(words))
@@ -65,11 +71,15 @@ impl Hosts {
         }
     }
 
-    /// Waits until the host has, or no longer has, a route to another host's pods. Returns the time waited.
+    /// Waits until the host has, or no longer has, a route to another host's pods. Returns the time
+    /// waited.
     fn routed(&self, host: &str, expected: bool) -> Duration {
         let started = Instant::now();
         eventually("the routes change", || {
-            let routes = self.topology.run(host, || Command::new("ip").arg("route").output()).expect("ip runs");
+            let routes = self
+                .topology
+                .run(host, || Command::new("ip").arg("route").output())
+                .expect("ip runs");
             (text(&routes.stdout).contains(" via ") == expected).then(|| started.elapsed())
         })
     }
@@ -91,11 +101,17 @@ impl Hosts {
         let path = self.dir.path().join(format!("{host}.said"));
         let printed = File::options().append(true).create(true).open(path).expect("a file");
         let mut command = Command::new(rutter());
-        command.args(words).arg("--dir").arg(self.home(host)).env_remove("KUBECONFIG").stdin(Stdio::null());
+        command
+            .args(words)
+            .arg("--dir")
+            .arg(self.home(host))
+            .env_remove("KUBECONFIG")
+            .stdin(Stdio::null());
         command.stdout(printed.try_clone().expect("a file")).stderr(printed);
         let mut child = self.topology.run(host, move || command.spawn()).expect("it starts");
         eventually(&format!("{host} serves"), || {
-            let (ended, printed) = (child.try_wait().expect("the child can be polled"), self.printed(host));
+            let (ended, printed) =
+                (child.try_wait().expect("the child can be polled"), self.printed(host));
             assert_eq!(ended, None, "{printed}");
             (printed.contains("serves the API") || printed.contains("runs pods")).then_some(())
         });
@@ -105,18 +121,24 @@ impl Hosts {
     fn member(&mut self, more: &[&str]) {
         let address = self.topology.address("m1").to_owned();
         let (api, link) = (format!("{address}:6443"), format!("{address}:6543"));
-        self.start("m1", &[&["control", "--name", "m1", "--api", &api, "--link", &link], more].concat());
+        self.start(
+            "m1",
+            &[&["control", "--name", "m1", "--api", &api, "--link", &link], more].concat(),
+        );
     }
 
     fn node(&mut self, host: &'static str, name: &str) {
         let mut command = Command::new(rutter());
-        command.args(["token", "--role", "node", "--output", "json", "--kubeconfig"]).arg(self.kubeconfig());
+        command
+            .args(["token", "--role", "node", "--output", "json", "--kubeconfig"])
+            .arg(self.kubeconfig());
         let output = self.topology.run("m1", move || command.output()).expect("rutter runs");
         assert!(output.status.success(), "{}", text(&output.stderr));
         let token: Value = serde_json::from_slice(&output.stdout).expect("JSON");
         let file = self.dir.path().join(format!("{host}.token"));
         std::fs::write(&file, token["token"].as_str().expect("a token")).expect("writes");
-        let (join, file) = (format!("{}:6543", self.topology.address("m1")), file.display().to_string());
+        let (join, file) =
+            (format!("{}:6543", self.topology.address("m1")), file.display().to_string());
         self.start(host, &["node", "--name", name, "--join", &join, "--token-file", &file]);
     }
 
@@ -136,7 +158,10 @@ impl Hosts {
         let config = kubeconfig::read(&self.kubeconfig()).map_err(|error| error.to_string())?;
         let target = client::ApiClient::new(&config).map_err(|error| error.to_string())?;
         self.topology.run("m1", || {
-            let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+            let runtime = tokio::runtime::Builder::new_current_thread()
+                .enable_all()
+                .build()
+                .expect("a runtime");
             let ask = async { target.connect().await?.json(method, path, body).await };
             runtime.block_on(ask).map_err(|error| error.to_string())
         })
@@ -144,8 +169,14 @@ impl Hosts {
 
     /// Runs a pod on the node and starts the test servers in its network namespace.
     fn pod(&mut self, name: &'static str, node: &str, host: &str) {
-        let container = json!({"name": "c", "image": "rutter.dev/hello", "ports": [{"containerPort": 9000, "hostPort": HOST_PORT}]});
-        let spec = json!({"nodeName": node, "terminationGracePeriodSeconds": 1, "containers": [container]});
+        let container = json!({
+            "name": "c", "image": "rutter.dev/hello",
+            "ports": [{"containerPort": 9000, "hostPort": HOST_PORT}],
+        });
+        let spec = json!({
+            "nodeName": node, "terminationGracePeriodSeconds": 1,
+            "containers": [container],
+        });
         let pod = json!({"metadata": {"name": name, "labels": {"app": "web"}}, "spec": spec});
         eventually("the pod is taken", || self.ask(Method::POST, PODS, Some(&pod)).ok());
         let ip = eventually("the pod runs", || {
@@ -156,7 +187,8 @@ impl Hosts {
                 .any(|one| one["type"] == "Ready" && one["status"] == "True");
             ready.then(|| pod["status"]["podIP"].as_str().map(str::to_owned)).flatten()
         });
-        let networks = std::fs::read_dir(self.home(host).join("network/netns")).expect("networks of pods");
+        let networks =
+            std::fs::read_dir(self.home(host).join("network/netns")).expect("networks of pods");
         let network = networks.flatten().next().expect("one pod a node").path();
         let inside = NetworkNamespace::of(File::open(network).expect("the pod's network"));
         inside.run(|| answer(name));
@@ -171,8 +203,8 @@ impl Hosts {
         &self.pods[name].1
     }
 
-    /// Asserts that both pods and their hosts reach the other pod and the Service over TCP and UDP, with the expected
-    /// source addresses.
+    /// Asserts that both pods and their hosts reach the other pod and the Service over TCP and UDP,
+    /// with the expected source addresses.
     fn assert_connectivity(&self, what: &str, pods: [(&str, &str); 2]) {
         for ((from, host), (to, other)) in [(pods[0], pods[1]), (pods[1], pods[0])] {
             let (ip, own) = (self.ip(to), self.ip(from));
@@ -186,19 +218,34 @@ impl Hosts {
                 "{what}: the machine of {from} to {to}"
             );
             let by_host_port = self.in_pod(from, || tcp(self.topology.address(other), HOST_PORT));
-            assert_eq!(by_host_port.map(|answer| answer.0).as_deref(), Ok(to), "{what}: {from} to a host port");
+            assert_eq!(
+                by_host_port.map(|answer| answer.0).as_deref(),
+                Ok(to),
+                "{what}: {from} to a host port"
+            );
             let lookup = ["nslookup", "-type=a", "web.default.svc.cluster.local", &gateway];
-            let found = self.in_pod(from, || Command::new("busybox").args(lookup).output()).expect("busybox runs");
-            assert!(text(&found.stdout).contains(SERVICE), "{what}: {from} asks for the name: {found:?}");
+            let found = self
+                .in_pod(from, || Command::new("busybox").args(lookup).output())
+                .expect("busybox runs");
+            assert!(
+                text(&found.stdout).contains(SERVICE),
+                "{what}: {from} asks for the name: {found:?}"
+            );
             for ask in [tcp, udp] {
-                let answers: BTreeSet<_> =
-                    (0..20).map(|_| self.in_pod(from, || ask(SERVICE, 80)).expect("an answer")).collect();
+                let answers: BTreeSet<_> = (0..20)
+                    .map(|_| self.in_pod(from, || ask(SERVICE, 80)).expect("an answer"))
+                    .collect();
                 assert!(
                     answers.contains(&(to.to_owned(), own.to_owned())) && answers.len() == 2,
                     "{what}: {answers:?}"
                 );
-                let answers = (0..20).map(|_| self.topology.run(host, || ask(SERVICE, 80)).expect("an answer").0);
-                assert_eq!(answers.collect::<BTreeSet<_>>().len(), 2, "{what}: the machine of {from} to the Service");
+                let answers = (0..20)
+                    .map(|_| self.topology.run(host, || ask(SERVICE, 80)).expect("an answer").0);
+                assert_eq!(
+                    answers.collect::<BTreeSet<_>>().len(),
+                    2,
+                    "{what}: the machine of {from} to the Service"
+                );
             }
         }
     }
@@ -221,7 +268,8 @@ impl Drop for Hosts {
     }
 }
 
-/// Serves TCP and UDP on port 9000. Each response has the pod's name, the peer's address, and padding.
+/// Serves TCP and UDP on port 9000. Each response has the pod's name, the peer's address, and
+/// padding.
 fn answer(name: &'static str) {
     let tcp = TcpListener::bind("0.0.0.0:9000").expect("a port");
     let udp = UdpSocket::bind("0.0.0.0:9000").expect("a port");
@@ -233,7 +281,8 @@ fn answer(name: &'static str) {
     std::thread::spawn(move || {
         let mut buffer = [0; 2_000];
         while let Ok((_, peer)) = udp.recv_from(&mut buffer) {
-            let _ = udp.send_to(format!("{name} {}\n{}", peer.ip(), "x".repeat(3_000)).as_bytes(), peer);
+            let _ = udp
+                .send_to(format!("{name} {}\n{}", peer.ip(), "x".repeat(3_000)).as_bytes(), peer);
         }
     });
 }
@@ -244,7 +293,9 @@ fn read(printed: &[u8], rest: usize) -> Answer {
     let printed = text(printed);
     let (line, more) = printed.split_once('\n').ok_or("no line")?;
     assert_eq!(more.len(), rest);
-    line.split_once(' ').map(|(name, peer)| (name.to_owned(), peer.to_owned())).ok_or_else(|| line.to_owned())
+    line.split_once(' ')
+        .map(|(name, peer)| (name.to_owned(), peer.to_owned()))
+        .ok_or_else(|| line.to_owned())
 }
 
 fn tcp(ip: &str, port: u16) -> Answer {
@@ -275,15 +326,25 @@ fn pods_of_all_hosts_share_one_network() {
     machines.node("n1", "n1");
     machines.node("n2", "n2");
     println!("a route to the new node after {:?}", machines.routed("n1", true));
-    let ports = json!([{"name": "tcp", "port": 80, "targetPort": 9000}, {"name": "udp", "port": 80, "targetPort": 9000, "protocol": "UDP"}]);
-    let service = json!({"metadata": {"name": "web"}, "spec": {"clusterIP": SERVICE, "selector": {"app": "web"}, "ports": ports}});
-    machines.ask(Method::POST, "/api/v1/namespaces/default/services", Some(&service)).expect("a Service");
+    let ports = json!([
+        {"name": "tcp", "port": 80, "targetPort": 9000},
+        {"name": "udp", "port": 80, "targetPort": 9000, "protocol": "UDP"},
+    ]);
+    let service = json!({
+        "metadata": {"name": "web"},
+        "spec": {"clusterIP": SERVICE, "selector": {"app": "web"}, "ports": ports},
+    });
+    machines
+        .ask(Method::POST, "/api/v1/namespaces/default/services", Some(&service))
+        .expect("a Service");
     machines.pod("one", "n1", "n1");
     machines.pod("two", "n2", "n2");
     println!("{:?}: two pods run", started.elapsed());
     eventually("the Service leads to both", || {
-        let answers: Vec<Answer> = (0..20).map(|_| machines.in_pod("one", || udp(SERVICE, 80))).collect();
-        let names: BTreeSet<String> = answers.into_iter().flatten().map(|answer| answer.0).collect();
+        let answers: Vec<Answer> =
+            (0..20).map(|_| machines.in_pod("one", || udp(SERVICE, 80))).collect();
+        let names: BTreeSet<String> =
+            answers.into_iter().flatten().map(|answer| answer.0).collect();
         (names.len() == 2).then_some(())
     });
     machines.assert_connectivity("at first", [("one", "n1"), ("two", "n2")]);
@@ -294,19 +355,25 @@ fn pods_of_all_hosts_share_one_network() {
     println!("{:?}: killed, and still reached", started.elapsed());
     machines.member(&[]);
     machines.start("n1", &["node", "--name", "n1"]);
-    // Another host takes over a deleted node's name. The old host's pods still run, but must be cut off.
+    // Another host takes over a deleted node's name. The old host's pods still run, but must be cut
+    // off.
     machines.kill("n2");
-    eventually("the Node is deleted", || machines.ask(Method::DELETE, "/api/v1/nodes/n2", None).ok());
+    eventually("the Node is deleted", || {
+        machines.ask(Method::DELETE, "/api/v1/nodes/n2", None).ok()
+    });
     println!("no route to the deleted node after {:?}", machines.routed("n1", false));
     eventually("the old machine's pod is not heard any more", || {
         machines.in_pod("two", || tcp(machines.ip("one"), 9000)).err()
     });
-    eventually("the pod is deleted", || machines.ask(Method::GET, &format!("{PODS}/two"), None).err());
+    eventually("the pod is deleted", || {
+        machines.ask(Method::GET, &format!("{PODS}/two"), None).err()
+    });
     machines.node("n3", "n2");
     println!("a route to the replaced node after {:?}", machines.routed("n1", true));
     machines.pod("three", "n2", "n3");
     eventually("the Service leads to the new pod", || {
-        let answers: Vec<Answer> = (0..20).map(|_| machines.in_pod("one", || udp(SERVICE, 80))).collect();
+        let answers: Vec<Answer> =
+            (0..20).map(|_| machines.in_pod("one", || udp(SERVICE, 80))).collect();
         answers.into_iter().flatten().any(|answer| answer.0 == "three").then_some(())
     });
     machines.assert_connectivity("on another machine", [("one", "n1"), ("three", "n3")]);
@@ -319,21 +386,28 @@ fn the_application_of_the_readme_answers_from_two_machines() {
     machines.node("n1", "n1");
     machines.node("n2", "n2");
     let taints = "get nodes n1 n2 -o jsonpath={.items[*].spec.taints}";
-    eventually("both nodes take pods", || machines.kubectl(taints).filter(|taints| !taints.contains("key")));
-    let section = include_str!("../../README.md").split("## More machines").nth(1).expect("the section");
+    eventually("both nodes take pods", || {
+        machines.kubectl(taints).filter(|taints| !taints.contains("key"))
+    });
+    let section =
+        include_str!("../../README.md").split("## More machines").nth(1).expect("the section");
     let block = section.split("```").nth(3).expect("its second block");
-    let lines: Vec<&str> = block.lines().filter_map(|line| line.strip_prefix("kubectl ")?.split('#').next()).collect();
+    let lines: Vec<&str> =
+        block.lines().filter_map(|line| line.strip_prefix("kubectl ")?.split('#').next()).collect();
     let (ask, before) = lines.split_last().expect("commands");
     before.iter().for_each(|line| drop(machines.kubectl(line).expect(line)));
     for node in [" n1", " n2"] {
-        eventually(&format!("a pod of{node} answers"), || machines.kubectl(ask).filter(|page| page.contains(node)));
+        eventually(&format!("a pod of{node} answers"), || {
+            machines.kubectl(ask).filter(|page| page.contains(node))
+        });
     }
 }
 
 #[test]
 fn a_node_reports_what_impairs_its_network_in_a_condition_and_an_event() {
     let Some(mut machines) = Hosts::new() else { return };
-    let _taken = machines.topology.run("n1", || UdpSocket::bind("0.0.0.0:53")).expect("the port is free");
+    let _taken =
+        machines.topology.run("n1", || UdpSocket::bind("0.0.0.0:53")).expect("the port is free");
     machines.topology.run("n2", || {
         must("nft add table ip firewall");
         must("nft add chain ip firewall input { type filter hook input priority 0 ; }");
@@ -343,7 +417,9 @@ fn a_node_reports_what_impairs_its_network_in_a_condition_and_an_event() {
     for node in ["n1", "n2", "n3"] {
         machines.node(node, node);
         let range = format!("get node {node} -o jsonpath={{.spec.podCIDR}}");
-        eventually("the node has a range", || machines.kubectl(&range).filter(|range| !range.is_empty()));
+        eventually("the node has a range", || {
+            machines.kubectl(&range).filter(|range| !range.is_empty())
+        });
     }
     machines.reports("DNSUnavailable", "DNSImpaired", "53");
     machines.reports("NetworkUnavailable", "NetworkImpaired", "10.244.2.0/24");
@@ -354,8 +430,15 @@ fn a_node_reports_what_impairs_its_network_in_a_condition_and_an_event() {
 fn purge_leaves_nothing_of_a_node_that_never_ran_a_pod() {
     let Some(mut machines) = Hosts::new() else { return };
     let traces = |machines: &Hosts| {
-        let line = "nft list tables; ip -brief link | cut -d ' ' -f 1; ip -4 address | grep inet; ip route";
-        text(&machines.topology.run("n1", || Command::new("sh").args(["-c", line]).output()).expect("sh runs").stdout)
+        let line = "nft list tables; ip -brief link | cut -d ' ' -f 1; ip -4 address | grep inet; \
+            ip route";
+        text(
+            &machines
+                .topology
+                .run("n1", || Command::new("sh").args(["-c", line]).output())
+                .expect("sh runs")
+                .stdout,
+        )
     };
     let before = traces(&machines);
     machines.node("n1", "n1");

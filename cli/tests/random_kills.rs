@@ -1,5 +1,5 @@
-//! Sends SIGKILL to random processes at random times while stock kubectl writes. No acknowledged write may be lost or
-//! applied twice, and the members and their replays must agree.
+//! Sends SIGKILL to random processes at random times while stock kubectl writes. No acknowledged
+//! write may be lost or applied twice, and the members and their replays must agree.
 #![allow(clippy::disallowed_methods, reason = "a test of real processes waits in real time")]
 
 use crate::cluster::{Cluster, agreed, any_kubectl, eventually, text};
@@ -37,8 +37,8 @@ impl Writer {
         child.wait_with_output().expect("kubectl ends")
     }
 
-    /// Retries until the object exists. The name is unique, so "already exists" means that an earlier attempt
-    /// succeeded.
+    /// Retries until the object exists. The name is unique, so "already exists" means that an
+    /// earlier attempt succeeded.
     fn create(&mut self, name: &str) {
         eventually(&format!("{name} is created"), || {
             let made = self.kubectl(&["create", "configmap", name, "--validate=false"], "");
@@ -50,11 +50,13 @@ impl Writer {
     }
 
     fn counter(&self) -> Option<Value> {
-        let read = self.kubectl(&["get", "configmap", &format!("counter-{}", self.number), "-o", "json"], "");
+        let read = self
+            .kubectl(&["get", "configmap", &format!("counter-{}", self.number), "-o", "json"], "");
         serde_json::from_slice(&read.stdout).ok().filter(|_| read.status.success())
     }
 
-    /// Increments the counter exactly once. Retries are safe, because each is conditional on the revision read.
+    /// Increments the counter exactly once. Retries are safe, because each is conditional on the
+    /// revision read.
     fn increment(&mut self) {
         let expected = self.increments + 1;
         eventually("the counter is raised", || {
@@ -68,7 +70,8 @@ impl Writer {
                 return Some(());
             }
             counter["data"]["value"] = expected.to_string().into();
-            let put = self.kubectl(&["replace", "--validate=false", "-f", "-"], &counter.to_string());
+            let put =
+                self.kubectl(&["replace", "--validate=false", "-f", "-"], &counter.to_string());
             self.unknown_outcomes += u64::from(!put.status.success());
             put.status.success().then_some(())
         });
@@ -97,14 +100,16 @@ struct Random(u64);
 
 impl Random {
     fn below(&mut self, bound: u64) -> u64 {
-        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        self.0 =
+            self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (self.0 >> 33) % bound
     }
 }
 
 /// Kills each kind of process at least once, in random order and at random times.
 fn kill_at_random(cluster: &mut Cluster, random: &mut Random) {
-    let mut kinds = vec!["member", "member", "member", "leader", "leader", "agent", "up", "everything"];
+    let mut kinds =
+        vec!["member", "member", "member", "leader", "leader", "agent", "up", "everything"];
     while !kinds.is_empty() {
         std::thread::sleep(Duration::from_millis(300 + random.below(2_500)));
         let kind = kinds.remove(usize::try_from(random.below(kinds.len() as u64)).expect("small"));
@@ -112,19 +117,24 @@ fn kill_at_random(cluster: &mut Cluster, random: &mut Random) {
         match kind {
             "agent" => assert_eq!(cluster.kill(&["node"]), 1),
             "up" | "everything" => {
-                let verbs: &[&str] = if kind == "up" { &["up"] } else { &["up", "control", "node"] };
+                let verbs: &[&str] =
+                    if kind == "up" { &["up"] } else { &["up", "control", "node"] };
                 assert!(cluster.kill(verbs) >= verbs.len());
                 // The children exit when their parent dies, which releases their directories.
-                eventually("the old processes have exited", || (cluster.kill(&["control", "node"]) == 0).then_some(()));
+                eventually("the old processes have exited", || {
+                    (cluster.kill(&["control", "node"]) == 0).then_some(())
+                });
                 cluster.up();
             }
             _ => {
                 let among: Vec<i32> = eventually("there is a member to kill", || {
                     let status: Value = serde_json::from_slice(&cluster.try_status()?).ok()?;
                     let members = status["members"].as_array()?.iter();
-                    let expected = members.filter(|member| kind == "member" || member["role"] == "leader");
-                    let pids: Vec<i32> =
-                        expected.filter_map(|member| member["pid"].as_i64()?.try_into().ok()).collect();
+                    let expected =
+                        members.filter(|member| kind == "member" || member["role"] == "leader");
+                    let pids: Vec<i32> = expected
+                        .filter_map(|member| member["pid"].as_i64()?.try_into().ok())
+                        .collect();
                     (!pids.is_empty()).then_some(pids)
                 });
                 let chosen = usize::try_from(random.below(among.len() as u64)).expect("small");
@@ -152,14 +162,16 @@ fn any_process_may_be_killed_at_any_moment() {
     };
     let writers: Vec<Writer> = (0..WRITERS).map(writer).collect();
     let writers: Vec<Writer> = std::thread::scope(|scope| {
-        let writing: Vec<_> = writers.into_iter().map(|writer| scope.spawn(|| writer.run(&over))).collect();
+        let writing: Vec<_> =
+            writers.into_iter().map(|writer| scope.spawn(|| writer.run(&over))).collect();
         let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
             kill_at_random(&mut cluster, &mut Random(seed));
             // Let the writers run for a while after the last fault.
             std::thread::sleep(Duration::from_secs(2));
         }));
         over.store(true, Ordering::SeqCst);
-        let written = writing.into_iter().map(|writer| writer.join().expect("a writer ends")).collect();
+        let written =
+            writing.into_iter().map(|writer| writer.join().expect("a writer ends")).collect();
         outcome.unwrap_or_else(|error| std::panic::resume_unwind(error));
         written
     });
@@ -168,7 +180,10 @@ fn any_process_may_be_killed_at_any_moment() {
     let mut total = 0;
     for writer in &writers {
         for name in &writer.acknowledged {
-            assert!(names.contains(&*format!("configmap/{name}")), "{name} was acknowledged and is lost");
+            assert!(
+                names.contains(&*format!("configmap/{name}")),
+                "{name} was acknowledged and is lost"
+            );
         }
         let value = writer.counter().expect("it is there")["data"]["value"].clone();
         assert_eq!(value, writer.increments.to_string(), "each time once");
@@ -185,6 +200,10 @@ fn any_process_may_be_killed_at_any_moment() {
     for member in ["m1", "m2", "m3"] {
         let dir = cluster.home().join("members").join(member).display().to_string();
         let replay = cluster.rutter(&["replay", "--dir", &dir, "--to", &revision.to_string()]);
-        assert_eq!((&replay["revision"], &replay["hash"]), (&revision.into(), &(*hash).into()), "{member}");
+        assert_eq!(
+            (&replay["revision"], &replay["hash"]),
+            (&revision.into(), &(*hash).into()),
+            "{member}"
+        );
     }
 }

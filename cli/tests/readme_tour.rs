@@ -10,9 +10,13 @@ const PORT: u16 = 17443;
 /// The shell lines of README's tour, without the one that names the kubeconfig.
 fn tour() -> Vec<String> {
     let readme =
-        std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../README.md")).expect("README.md");
+        std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../README.md"))
+            .expect("README.md");
     let blocks = readme.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
-    let lines = blocks.flat_map(str::lines).map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
+    let lines = blocks
+        .flat_map(str::lines)
+        .map(str::trim)
+        .filter(|line| !line.is_empty() && !line.starts_with('#'));
     lines.filter(|line| !line.starts_with(". ")).map(str::to_owned).collect()
 }
 
@@ -33,7 +37,13 @@ fn shell(cluster: &Cluster, line: &str) -> String {
         .stdin(Stdio::null())
         .output()
         .expect("bash runs");
-    assert!(output.status.success(), "{line}: {}\n{}{}", output.status, text(&output.stdout), text(&output.stderr));
+    assert!(
+        output.status.success(),
+        "{line}: {}\n{}{}",
+        output.status,
+        text(&output.stdout),
+        text(&output.stderr)
+    );
     text(&output.stdout)
 }
 
@@ -56,7 +66,8 @@ fn the_tour_of_the_readme() {
         if line.contains("kubectl expose") && !is_root() {
             eprintln!("SKIPPED the requests to the Service: cluster IPs need root");
         } else if line.contains("kubectl expose") {
-            let ip = cluster.kubectl(&["get", "service", "hello", "-o", "jsonpath={.spec.clusterIP}"]);
+            let ip =
+                cluster.kubectl(&["get", "service", "hello", "-o", "jsonpath={.spec.clusterIP}"]);
             let page = eventually("the Service answers", || get(&format!("http://{ip}/")));
             assert!(page.contains("hello-"), "the page names its pod: {page}");
             let kubectl = any_kubectl();
@@ -72,7 +83,13 @@ fn the_tour_of_the_readme() {
     cluster.stop();
     for member in ["m1", "m2", "m3"] {
         let dir = cluster.home().join("members").join(member);
-        let replay = cluster.rutter(&["replay", "--dir", &dir.display().to_string(), "--to", &live.0.to_string()]);
+        let replay = cluster.rutter(&[
+            "replay",
+            "--dir",
+            &dir.display().to_string(),
+            "--to",
+            &live.0.to_string(),
+        ]);
         assert_eq!(
             (replay["revision"].as_u64(), replay["hash"].as_str()),
             (Some(live.0), Some(live.1.as_str())),
@@ -106,7 +123,14 @@ fn the_tour_without_root() {
 
 /// How many pods of the tour's deployment run.
 fn running(cluster: &Cluster) -> usize {
-    let phases = cluster.kubectl(&["get", "pods", "-l", "app=hello", "-o", "jsonpath={.items[*].status.phase}"]);
+    let phases = cluster.kubectl(&[
+        "get",
+        "pods",
+        "-l",
+        "app=hello",
+        "-o",
+        "jsonpath={.items[*].status.phase}",
+    ]);
     phases.split_whitespace().filter(|phase| *phase == "Running").count()
 }
 
@@ -118,24 +142,37 @@ fn get(url: &str) -> Option<String> {
 /// Stock kubectl can get and list past objects under `/asof/<revision>`.
 fn assert_past_is_readable(cluster: &Cluster) {
     cluster.kubectl(&["create", "configmap", "was", "--from-literal=a=1"]);
-    let made = cluster.kubectl(&["get", "configmap", "was", "-o", "jsonpath={.metadata.resourceVersion}"]);
+    let made =
+        cluster.kubectl(&["get", "configmap", "was", "-o", "jsonpath={.metadata.resourceVersion}"]);
     cluster.kubectl(&["delete", "configmap", "was"]);
     let server = format!("--server=https://127.0.0.1:{}/asof/{made}", cluster.port);
-    assert_eq!(cluster.kubectl(&[&server, "get", "configmap", "was", "-o", "jsonpath={.data.a}"]), "1");
-    assert!(cluster.kubectl(&[&server, "get", "configmaps", "-o", "name"]).contains("configmap/was"));
+    assert_eq!(
+        cluster.kubectl(&[&server, "get", "configmap", "was", "-o", "jsonpath={.data.a}"]),
+        "1"
+    );
+    assert!(
+        cluster.kubectl(&[&server, "get", "configmaps", "-o", "name"]).contains("configmap/was")
+    );
     assert!(!cluster.kubectl(&["get", "configmaps", "-o", "name"]).contains("configmap/was"));
 }
 
 fn kill_the_leader_and_go_on(cluster: &Cluster) {
-    let (name, pid, _) = eventually("there is a leader", || cluster.members().into_iter().find(|(_, _, leads)| *leads));
+    let (name, pid, _) = eventually("there is a leader", || {
+        cluster.members().into_iter().find(|(_, _, leads)| *leads)
+    });
     nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid), nix::sys::signal::Signal::SIGKILL)
         .expect("it can be killed");
     eventually("kubectl can write again", || {
-        let output = cluster.try_kubectl(&any_kubectl(), &["create", "configmap", "after-the-kill"]);
+        let output =
+            cluster.try_kubectl(&any_kubectl(), &["create", "configmap", "after-the-kill"]);
         (output.status.success() || text(&output.stderr).contains("already exists")).then_some(())
     });
     eventually("the member comes back", || {
-        cluster.members().iter().any(|(other, new, _)| *other == name && *new != pid && *new != 0).then_some(())
+        cluster
+            .members()
+            .iter()
+            .any(|(other, new, _)| *other == name && *new != pid && *new != 0)
+            .then_some(())
     });
 }
 
@@ -162,20 +199,29 @@ fn an_image_from_a_private_registry() {
     let root = cluster.path("registry");
     let users = cluster.path("registry.users");
     // ann, with the password "secret".
-    std::fs::write(&users, "ann:$2b$05$abcdefghijklmnopqrstuuOQiyCxlgf/oeuTqixKmWdcYUh4Hjl0a\n").expect("writes");
+    std::fs::write(&users, "ann:$2b$05$abcdefghijklmnopqrstuuOQiyCxlgf/oeuTqixKmWdcYUh4Hjl0a\n")
+        .expect("writes");
     let text_of = format!(
-        "version: 0.1\nstorage:\n  filesystem:\n    rootdirectory: {}\nhttp:\n  addr: 127.0.0.1:{port}\n  relativeurls: true\n\
+        "version: 0.1\nstorage:\n  filesystem:\n    rootdirectory: {}\nhttp:\n  addr: \
+         127.0.0.1:{port}\n  relativeurls: true\n\
          auth:\n  htpasswd:\n    realm: tests\n    path: {}\n",
         root.display(),
         users.display()
     );
     std::fs::write(&config, text_of).expect("writes");
-    let child =
-        Command::new("docker-registry").arg("serve").arg(&config).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
+    let child = Command::new("docker-registry")
+        .arg("serve")
+        .arg(&config)
+        .stdout(Stdio::null())
+        .stderr(Stdio::null())
+        .spawn();
     let _registry = Registry(child.expect("docker-registry is installed (make test installs it)"));
     eventually("the registry answers", || std::net::TcpStream::connect(("127.0.0.1", port)).ok());
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/push-image.sh");
-    let pushed = Command::new("bash").arg(script).args([&format!("ann:secret@127.0.0.1:{port}"), "web", "1"]).output();
+    let pushed = Command::new("bash")
+        .arg(script)
+        .args([&format!("ann:secret@127.0.0.1:{port}"), "web", "1"])
+        .output();
     let pushed = pushed.expect("bash runs");
     assert!(pushed.status.success(), "{}{}", text(&pushed.stdout), text(&pushed.stderr));
     let server = format!("--docker-server=127.0.0.1:{port}");
@@ -208,10 +254,25 @@ fn an_image_from_a_private_registry() {
 #[test]
 fn a_container_that_cannot_start_fails_its_pod_and_is_not_reported_as_created() {
     let cluster = Cluster::start(14503, &["--members", "1"]);
-    cluster.kubectl(&["run", "x", "--restart=Never", "--image=rutter.dev/hello", "--command", "--", "nosuch"]);
+    cluster.kubectl(&[
+        "run",
+        "x",
+        "--restart=Never",
+        "--image=rutter.dev/hello",
+        "--command",
+        "--",
+        "nosuch",
+    ]);
     cluster.kubectl(&["wait", "pod/x", "--for=jsonpath={.status.phase}=Failed", "--timeout=100s"]);
-    let ask = ["get", "events", "--field-selector=involvedObject.name=x", "-o", "jsonpath={.items[*].reason}"];
+    let ask = [
+        "get",
+        "events",
+        "--field-selector=involvedObject.name=x",
+        "-o",
+        "jsonpath={.items[*].reason}",
+    ];
     let failed = |reasons: &String| reasons.split(' ').any(|reason| reason == "Failed");
-    let reasons = eventually("the failure is an event", || Some(cluster.kubectl(&ask)).filter(failed));
+    let reasons =
+        eventually("the failure is an event", || Some(cluster.kubectl(&ask)).filter(failed));
     assert!(!reasons.contains("Created"), "{reasons}");
 }

@@ -1,6 +1,6 @@
-//! The simulator's faults on real processes: three members and three nodes in separate network namespaces, with real
-//! disks, dropped packets, SIGKILL and SIGSTOP. The simulator's invariants then check the clients' records against the
-//! members' logs.
+//! The simulator's faults on real processes: three members and three nodes in separate network
+//! namespaces, with real disks, dropped packets, SIGKILL and SIGSTOP. The simulator's invariants
+//! then check the clients' records against the members' logs.
 #![allow(clippy::disallowed_methods, reason = "a test of real processes waits in real time")]
 
 use crate::client::ApiClient;
@@ -29,16 +29,23 @@ where
     F::Output: Send,
 {
     topology.run(CLIENTS, || {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+        let runtime =
+            tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
         runtime.block_on(make())
     })
 }
 
-/// Returns the cluster status if all members are healthy and agree, and exactly three pods exist and are ready.
-fn converged_status(processes: &Processes<'_>, targets: &Arc<[ApiClient]>, record: &Arc<Recording>) -> Option<Value> {
+/// Returns the cluster status if all members are healthy and agree, and exactly three pods exist
+/// and are ready.
+fn converged_status(
+    processes: &Processes<'_>,
+    targets: &Arc<[ApiClient]>,
+    record: &Arc<Recording>,
+) -> Option<Value> {
     let status = processes.ask(&["status"])?;
     let well = status["members"].as_array()?.iter().all(|member| member["health"] == "well");
-    let sessions = status["nodes"].as_array()?.iter().filter(|node| node["session"].is_object()).count();
+    let sessions =
+        status["nodes"].as_array()?.iter().filter(|node| node["session"].is_object()).count();
     cluster::agreed(&status, MEMBERS.len()).filter(|_| well && sessions == NODES.len())?;
     let asked = block_on(processes.topology, || async {
         Client::new(targets, 0, record).ask("GET", workload::PODS, Value::Null).await
@@ -47,8 +54,10 @@ fn converged_status(processes: &Processes<'_>, targets: &Arc<[ApiClient]>, recor
     let pods = pods["items"].as_array()?;
     let runs = |pod: &Value| {
         let ready = pod["status"]["conditions"].as_array().into_iter().flatten();
-        let ready =
-            ready.filter(|condition| condition["type"] == "Ready" && condition["status"] == "True").count() == 1;
+        let ready = ready
+            .filter(|condition| condition["type"] == "Ready" && condition["status"] == "True")
+            .count()
+            == 1;
         ready && pod["metadata"]["deletionTimestamp"].is_null()
     };
     (pods.len() == 3 && pods.iter().all(runs)).then_some(status)
@@ -60,15 +69,22 @@ fn containers() -> usize {
     cluster::count_marked_processes(&format!("{name}={value}"))
 }
 
-/// Makes a last write and waits for convergence and a quiet period, so that watches receive every event. Returns the
-/// final status.
-fn await_convergence(processes: &Processes<'_>, targets: &Arc<[ApiClient]>, record: &Arc<Recording>) -> Value {
+/// Makes a last write and waits for convergence and a quiet period, so that watches receive every
+/// event. Returns the final status.
+fn await_convergence(
+    processes: &Processes<'_>,
+    targets: &Arc<[ApiClient]>,
+    record: &Arc<Recording>,
+) -> Value {
     let mut last = Client::new(targets, 1, record);
-    eventually("a last write", || block_on(processes.topology, || workload::replicas(&mut last, 3)).then_some(()));
+    eventually("a last write", || {
+        block_on(processes.topology, || workload::replicas(&mut last, 3)).then_some(())
+    });
     eventually("the cluster has converged", || {
         let before = converged_status(processes, targets, record)?;
         std::thread::sleep(SILENCE);
-        converged_status(processes, targets, record).filter(|status| status["revision"] == before["revision"])
+        converged_status(processes, targets, record)
+            .filter(|status| status["revision"] == before["revision"])
     })
 }
 
@@ -79,17 +95,28 @@ fn the_simulators_invariants_hold_on_real_hosts() {
     let Some(topology) = Topology::open(&names) else { return };
     let mut processes = Processes::found(&topology);
     let config = |name: &str| kubeconfig::read(&processes.kubeconfig(name)).expect("a kubeconfig");
-    let targets: Arc<[ApiClient]> = MEMBERS.map(|name| ApiClient::new(&config(name)).expect("a member")).into();
+    let targets: Arc<[ApiClient]> =
+        MEMBERS.map(|name| ApiClient::new(&config(name)).expect("a member")).into();
     let record = Arc::new(Recording::default());
-    block_on(&topology, || async { workload::prepare(&mut Client::new(&targets, 0, &record)).await });
+    block_on(&topology, || async {
+        workload::prepare(&mut Client::new(&targets, 0, &record)).await
+    });
     println!("{:?}: a cluster of three members and three nodes", started.elapsed());
     let whole = std::thread::scope(|scope| {
-        let clients = scope.spawn(|| block_on(&topology, || workload::run_clients(targets.clone(), record.clone())));
-        let watchers = scope.spawn(|| block_on(&topology, || workload::watch(targets.clone(), record.clone())));
+        let clients = scope.spawn(|| {
+            block_on(&topology, || workload::run_clients(targets.clone(), record.clone()))
+        });
+        let watchers = scope
+            .spawn(|| block_on(&topology, || workload::watch(targets.clone(), record.clone())));
         let outcome = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
-            let mut sequence = FaultSequence { processes: &mut processes, record: &record, phases: 0 };
+            let mut sequence =
+                FaultSequence { processes: &mut processes, record: &record, phases: 0 };
             sequence.run();
-            println!("{:?}: all faults are over after {} phases", started.elapsed(), sequence.phases);
+            println!(
+                "{:?}: all faults are over after {} phases",
+                started.elapsed(),
+                sequence.phases
+            );
             record.stop_clients.store(true, Ordering::SeqCst);
             clients.join().expect("the clients end");
             let status = await_convergence(&processes, &targets, &record);
@@ -115,16 +142,19 @@ fn the_simulators_invariants_hold_on_real_hosts() {
 /// Checks the invariants, and that the run produced enough activity for them to be meaningful.
 fn check_invariants(mut whole: Evidence, processes: &Processes<'_>, record: &Recording) {
     let violations = external_run::judge(&mut whole);
-    let responses =
-        |method: &str, code: u16| whole.api_calls.iter().filter(|one| one.method == method && one.code == code).count();
+    let responses = |method: &str, code: u16| {
+        whole.api_calls.iter().filter(|one| one.method == method && one.code == code).count()
+    };
     let unknown = record.unknown.load(Ordering::SeqCst);
     let acknowledged: u64 = record.acknowledged().iter().sum();
     let events: Vec<usize> = whole.watches.iter().map(|watched| watched.seen.len()).collect();
     let connections: Vec<u32> = whole.watches.iter().map(|watched| watched.connections).collect();
     let reference = &whole.members.reference;
     println!(
-        "{} answers, {acknowledged} writes acknowledged, {unknown} requests unknown; GET 200: {}, GET 404: {}, POST 201: {}, \
-         PUT 200: {}, PUT 409: {}; watches: {events:?} events over {connections:?} connections; log: {} entries, {} revisions",
+        "{} answers, {acknowledged} writes acknowledged, {unknown} requests unknown; GET 200: {}, \
+         GET 404: {}, POST 201: {}, \
+         PUT 200: {}, PUT 409: {}; watches: {events:?} events over {connections:?} connections; \
+         log: {} entries, {} revisions",
         whole.api_calls.len(),
         responses("GET", 200),
         responses("GET", 404),
@@ -138,21 +168,37 @@ fn check_invariants(mut whole: Evidence, processes: &Processes<'_>, record: &Rec
     assert!(violations.is_empty(), "{}", violations.join("\n"));
     for after in &whole.members.recovery.members {
         let fold = reference.at(after.index);
-        assert_eq!((fold.revision().0, fold.hash()), (after.revision, after.hash), "{after:?} is the fold of the log");
+        assert_eq!(
+            (fold.revision().0, fold.hash()),
+            (after.revision, after.hash),
+            "{after:?} is the fold of the log"
+        );
     }
     assert!(acknowledged >= 200 && unknown >= 5, "the clients wrote, and faults affected them");
     assert!(
         responses("GET", 200) >= 200 && responses("GET", 404) >= 10 && responses("PUT", 409) >= 1,
         "the clients read, and had conflicts"
     );
-    assert!(events.len() == 2 && events.iter().all(|events| *events >= 10), "the watches received events");
-    assert!(connections.iter().all(|connections| *connections >= 2), "the watches were interrupted");
-    let counter = reference.at(u64::MAX).get(COUNTER.0, COUNTER.1, COUNTER.2).expect("the counter").value();
-    let count: usize = counter["data"]["count"].as_str().and_then(|count| count.parse().ok()).expect("a count");
+    assert!(
+        events.len() == 2 && events.iter().all(|events| *events >= 10),
+        "the watches received events"
+    );
+    assert!(
+        connections.iter().all(|connections| *connections >= 2),
+        "the watches were interrupted"
+    );
+    let counter =
+        reference.at(u64::MAX).get(COUNTER.0, COUNTER.1, COUNTER.2).expect("the counter").value();
+    let count: usize =
+        counter["data"]["count"].as_str().and_then(|count| count.parse().ok()).expect("a count");
     println!("the counter is {count}");
     assert!(count >= 20, "it was counted");
     for name in MEMBERS.into_iter().chain(NODES) {
-        assert!(!processes.printed(name).contains("panicked"), "{name}: {}", processes.printed(name));
+        assert!(
+            !processes.printed(name).contains("panicked"),
+            "{name}: {}",
+            processes.printed(name)
+        );
     }
     fails_where_one_answer_differs(whole);
 }
@@ -166,13 +212,23 @@ fn fails_where_one_answer_differs(whole: Evidence) {
         assert!(found.iter().any(|violation| violation.invariant == what), "{what}: {found:?}");
     };
     broken("answered", &|whole| {
-        let reads = whole.api_calls.iter_mut().filter(|one| one.code == 200 && one.answer["data"]["count"].is_string());
+        let reads = whole
+            .api_calls
+            .iter_mut()
+            .filter(|one| one.code == 200 && one.answer["data"]["count"].is_string());
         reads.last().expect("a read of the counter").answer["data"]["count"] = "0".into();
     });
     broken("answered", &|whole| {
-        let old = whole.api_calls.iter().find(|one| one.method == "PUT" && one.code == 200).expect("a write").clone();
-        let last =
-            whole.api_calls.iter_mut().rfind(|one| one.method == "PUT" && one.path == old.path && one.code == 200);
+        let old = whole
+            .api_calls
+            .iter()
+            .find(|one| one.method == "PUT" && one.code == 200)
+            .expect("a write")
+            .clone();
+        let last = whole
+            .api_calls
+            .iter_mut()
+            .rfind(|one| one.method == "PUT" && one.path == old.path && one.code == 200);
         last.expect("a later write").answer = old.answer;
     });
     broken("watched", &|whole| _ = whole.watches[0].seen.remove(5));

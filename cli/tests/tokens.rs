@@ -1,5 +1,5 @@
-//! Service account tokens on a real cluster: from `kubectl create token`, and from a pod's projected volume. A pod's
-//! token must become invalid when the pod is deleted.
+//! Service account tokens on a real cluster: from `kubectl create token`, and from a pod's
+//! projected volume. A pod's token must become invalid when the pod is deleted.
 #![allow(clippy::disallowed_methods, reason = "a test of real processes waits in real time")]
 
 use crate::cluster::{Cluster, any_kubectl, eventually, is_root, text};
@@ -28,14 +28,21 @@ spec:
 ";
 
 /// Calls the API as in-cluster client libraries do.
-const IN_CLUSTER_REQUEST: &str = "D=/var/run/secrets/kubernetes.io/serviceaccount; curl -sS --max-time 20 --cacert $D/ca.crt \
+const IN_CLUSTER_REQUEST: &str = "D=/var/run/secrets/kubernetes.io/serviceaccount; curl -sS \
+    --max-time 20 --cacert $D/ca.crt \
     -H \"Authorization: Bearer $(cat $D/token)\" -H 'Content-Type: application/json' \
     -d '{\"apiVersion\":\"authentication.k8s.io/v1\",\"kind\":\"SelfSubjectReview\"}' \
     https://$KUBERNETES_SERVICE_HOST:$KUBERNETES_SERVICE_PORT/apis/authentication.k8s.io/v1/selfsubjectreviews";
 
 /// The SelfSubjectReview for `token`.
 fn review_user(cluster: &Cluster, token: &str) -> Value {
-    let server = cluster.kubectl(&["config", "view", "--minify", "-o", "jsonpath={.clusters[0].cluster.server}"]);
+    let server = cluster.kubectl(&[
+        "config",
+        "view",
+        "--minify",
+        "-o",
+        "jsonpath={.clusters[0].cluster.server}",
+    ]);
     let answer = Command::new("curl")
         .args(["-sk", "--max-time", "20", "-H", &format!("Authorization: Bearer {token}")])
         .args(["-H", "Content-Type: application/json", "-d"])
@@ -43,7 +50,8 @@ fn review_user(cluster: &Cluster, token: &str) -> Value {
         .arg(format!("{server}/apis/authentication.k8s.io/v1/selfsubjectreviews"))
         .output()
         .expect("curl runs");
-    serde_json::from_slice(&answer.stdout).unwrap_or_else(|error| panic!("{error}: {}", text(&answer.stdout)))
+    serde_json::from_slice(&answer.stdout)
+        .unwrap_or_else(|error| panic!("{error}: {}", text(&answer.stdout)))
 }
 
 /// Enters a new network namespace, because all clusters use the same Service and pod addresses.
@@ -63,7 +71,8 @@ fn tokens_prove_pods_and_people() {
     let user = &review_user(&cluster, token.trim())["status"]["userInfo"]["username"];
     assert_eq!(user, "system:serviceaccount:default:default");
     let whoami = ["auth", "whoami", "-o", "jsonpath={.status.userInfo.username}"];
-    let output = cluster.try_kubectl(&any_kubectl(), &[&["--token", token.trim()], &whoami[..]].concat());
+    let output =
+        cluster.try_kubectl(&any_kubectl(), &[&["--token", token.trim()], &whoami[..]].concat());
     assert!(output.status.success(), "{}", text(&output.stderr));
     if !is_root() {
         return eprintln!("SKIPPED the request from a pod: containers need root");
@@ -73,15 +82,18 @@ fn tokens_prove_pods_and_people() {
     cluster.kubectl(&["apply", "-f", &file.display().to_string()]);
     cluster.kubectl(&["wait", "--for=condition=Ready", "pod/client", "--timeout=90s"]);
     let printed = cluster.kubectl(&["exec", "client", "--", "/bin/sh", "-c", IN_CLUSTER_REQUEST]);
-    let review: Value = serde_json::from_str(&printed).unwrap_or_else(|error| panic!("{error}: {printed}"));
+    let review: Value =
+        serde_json::from_str(&printed).unwrap_or_else(|error| panic!("{error}: {printed}"));
     let info = &review["status"]["userInfo"];
     assert_eq!(info["username"], "system:serviceaccount:default:default", "{review}");
     assert_eq!(info["extra"]["authentication.kubernetes.io/pod-name"][0], "client");
     assert_eq!(info["extra"]["authentication.kubernetes.io/node-name"][0], "n1");
     let path = "/var/run/secrets/kubernetes.io/serviceaccount";
-    let namespace = cluster.kubectl(&["exec", "client", "--", "/bin/cat", &format!("{path}/namespace")]);
+    let namespace =
+        cluster.kubectl(&["exec", "client", "--", "/bin/cat", &format!("{path}/namespace")]);
     assert_eq!(namespace, "default");
-    let loopback = "curl -sk --max-time 3 https://10.96.0.1/livez && ! curl -sk --max-time 3 --interface eth0 https://127.0.0.1:18544/livez";
+    let loopback = "curl -sk --max-time 3 https://10.96.0.1/livez && ! curl -sk --max-time 3 \
+        --interface eth0 https://127.0.0.1:18544/livez";
     assert_eq!(cluster.kubectl(&["exec", "client", "--", "/bin/sh", "-c", loopback]), "ok");
     let own = cluster.kubectl(&["exec", "client", "--", "/bin/cat", &format!("{path}/token")]);
     assert_eq!(

@@ -1,7 +1,8 @@
-//! A member's settings. Simulations lower them, so that a short run reaches checkpoints, snapshots and retention.
+//! A member's settings. Simulations lower them, so that a short run reaches checkpoints, snapshots
+//! and retention.
 use crate::limits::{
-    ENTRIES_BEHIND_CHECKPOINT, RETENTION_AGE, RETENTION_BYTES, RETENTION_INTERVAL, SNAPSHOT_CHUNK_BYTES,
-    SNAPSHOT_ENTRIES,
+    ENTRIES_BEHIND_CHECKPOINT, RETENTION_AGE, RETENTION_BYTES, RETENTION_INTERVAL,
+    SNAPSHOT_CHUNK_BYTES, SNAPSHOT_ENTRIES,
 };
 use model::injected_bugs::{self, Bug};
 use std::time::Duration;
@@ -26,9 +27,11 @@ impl Default for RetentionPolicy {
 /// Thresholds of a member's background work. Production uses the defaults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tuning {
-    /// Entries between two checkpoints. If the state has more objects than this, their number applies instead.
+    /// Entries between two checkpoints. If the state has more objects than this, their number
+    /// applies instead.
     pub checkpoint_entries: u64,
-    /// Entries that Raft keeps before a checkpoint. A follower that lags further receives a snapshot.
+    /// Entries that Raft keeps before a checkpoint. A follower that lags further receives a
+    /// snapshot.
     pub entries_behind: u64,
     /// Events kept in memory for watchers. Older events are read from the log.
     pub ring_events: usize,

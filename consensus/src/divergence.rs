@@ -1,5 +1,5 @@
-//! Detects members whose state has diverged. The leader collects the state hashes at one log index, and notifies each
-//! member that differs from the majority. That member stops; nothing is repaired.
+//! Detects members whose state has diverged. The leader collects the state hashes at one log index,
+//! and notifies each member that differs from the majority. That member stops; nothing is repaired.
 pub(crate) mod marker;
 pub(crate) mod state_hashes;
 
@@ -29,7 +29,14 @@ pub(crate) async fn run(me: u64, shared: Arc<MemberState>, raft: Raft, peers: Pe
     }
 }
 
-async fn round(me: u64, shared: &MemberState, raft: &Raft, peers: &Peers, index: u64, own: StateHash) {
+async fn round(
+    me: u64,
+    shared: &MemberState,
+    raft: &Raft,
+    peers: &Peers,
+    index: u64,
+    own: StateHash,
+) {
     let membership = raft.metrics().borrow_watched().membership_config.clone();
     let others: Vec<u64> = membership.nodes().map(|(id, _)| *id).filter(|id| *id != me).collect();
     let asked = others.into_iter().map(|id| {
@@ -50,14 +57,21 @@ async fn round(me: u64, shared: &MemberState, raft: &Raft, peers: &Peers, index:
         Some(right) => {
             for (id, hash) in &hashes {
                 if *hash != right && *id != me {
-                    tracing::error!(member = id, index, %hash, %right, "a member's state differs from the majority's; it will stop and must be replaced");
+                    tracing::error!(
+                        member = id, index, %hash, %right,
+                        "a member's state differs from the majority's; it will stop and must be \
+                         replaced"
+                    );
                     let result = Request::MajorityHash { index, hash: right.0 };
                     // If this message is lost, the next round finds the difference again.
                     let _ = peers.call_id(*id, &result, READ_ROUND_MAX).await;
                 }
             }
             if own != right {
-                shared.mark_unhealthy(Health::Diverged { index, reason: format!("{own} here, {right} on a majority") });
+                shared.mark_unhealthy(Health::Diverged {
+                    index,
+                    reason: format!("{own} here, {right} on a majority"),
+                });
             }
         }
         None => {
@@ -70,7 +84,9 @@ async fn round(me: u64, shared: &MemberState, raft: &Raft, peers: &Peers, index:
 /// The hash that more than half of the voters have.
 fn majority(hashes: &BTreeMap<u64, StateHash>, voters: &[u64]) -> Option<StateHash> {
     let of_voters = || voters.iter().filter_map(|voter| hashes.get(voter));
-    of_voters().find(|hash| of_voters().filter(|other| other == hash).count() * 2 > voters.len()).copied()
+    of_voters()
+        .find(|hash| of_voters().filter(|other| other == hash).count() * 2 > voters.len())
+        .copied()
 }
 
 #[cfg(test)]
@@ -79,7 +95,12 @@ mod tests {
 
     #[test]
     fn a_majority_counts_voters_and_not_answers() {
-        let hashes = BTreeMap::from([(1, StateHash(1)), (2, StateHash(2)), (3, StateHash(2)), (4, StateHash(1))]);
+        let hashes = BTreeMap::from([
+            (1, StateHash(1)),
+            (2, StateHash(2)),
+            (3, StateHash(2)),
+            (4, StateHash(1)),
+        ]);
         assert_eq!(majority(&hashes, &[1, 2, 3]), Some(StateHash(2)));
         assert_eq!(majority(&hashes, &[1, 2, 3, 4]), None);
         assert_eq!(majority(&hashes, &[1, 2, 3, 5, 6]), None);

@@ -1,5 +1,6 @@
-//! Reads the past: views at an old revision or time, and watches that start before the events in memory. It reads the
-//! log on blocking threads, and only up to the applied index, because later entries may still be truncated.
+//! Reads the past: views at an old revision or time, and watches that start before the events in
+//! memory. It reads the log on blocking threads, and only up to the applied index, because later
+//! entries may still be truncated.
 pub(crate) mod entries;
 
 use crate::limits::{REPLAY_BATCH_EVENTS, WATCH_BATCH_EVENTS_MAX};
@@ -33,7 +34,9 @@ async fn read<T: Send + 'static>(
     match rt::blocking("history", move || read(&history)).await {
         Ok(Ok(found)) => Ok(Some(found)),
         // Retention may delete a segment during the read.
-        Ok(Err(HistoryError::NotRetained { .. } | HistoryError::Log(LogError::NotRetained { .. }))) => Ok(None),
+        Ok(Err(
+            HistoryError::NotRetained { .. } | HistoryError::Log(LogError::NotRetained { .. }),
+        )) => Ok(None),
         Ok(Err(error)) => {
             if error.damaged() {
                 shared.mark_unhealthy(Health::Damaged(error.to_string()));
@@ -44,8 +47,8 @@ async fn read<T: Send + 'static>(
     }
 }
 
-/// Like `read`, for work that replays the log from an older state. It waits for a permit, and holds the permit until
-/// the work ends, even if the caller cancels.
+/// Like `read`, for work that replays the log from an older state. It waits for a permit, and holds
+/// the permit until the work ends, even if the caller cancels.
 async fn rebuild<T: Send + 'static>(
     shared: &MemberState,
     history: &History,
@@ -61,7 +64,10 @@ async fn rebuild<T: Send + 'static>(
     read(shared, history, work).await
 }
 
-pub(crate) async fn view_at(shared: &MemberState, revision: Revision) -> Result<Option<Arc<View>>, Unavailable> {
+pub(crate) async fn view_at(
+    shared: &MemberState,
+    revision: Revision,
+) -> Result<Option<Arc<View>>, Unavailable> {
     let now = shared.published.view();
     if revision >= now.revision() {
         return Ok(Some(now).filter(|view| view.revision() == revision));
@@ -71,7 +77,10 @@ pub(crate) async fn view_at(shared: &MemberState, revision: Revision) -> Result<
     Ok(found.flatten().map(Arc::new))
 }
 
-pub(crate) async fn view_at_time(shared: &MemberState, time: Millis) -> Result<Option<Arc<View>>, Unavailable> {
+pub(crate) async fn view_at_time(
+    shared: &MemberState,
+    time: Millis,
+) -> Result<Option<Arc<View>>, Unavailable> {
     let now = shared.published.view();
     // Timestamps never decrease, so no future entry can change the view of an earlier time.
     if time >= now.time() {
@@ -87,7 +96,9 @@ pub(crate) async fn find_change(
     wanted: impl Fn(&WatchEvent) -> bool + Send + 'static,
 ) -> Result<Option<(Arc<WatchEvent>, Command)>, Unavailable> {
     let Some(history) = shared.history() else { return Ok(None) };
-    Ok(rebuild(shared, history, move |history| history.find_change(since, &wanted)).await?.flatten())
+    Ok(rebuild(shared, history, move |history| history.find_change(since, &wanted))
+        .await?
+        .flatten())
 }
 
 /// Returns the first revision whose view and later events can be read.
@@ -95,8 +106,8 @@ pub(crate) fn oldest(shared: &MemberState) -> Revision {
     shared.history().map_or_else(|| shared.published.view().revision(), History::oldest)
 }
 
-/// Returns at most `most` entries, from the one that created revision `span.0` to the one that created `span.1`. With
-/// `after`, starts after that log index instead.
+/// Returns at most `most` entries, from the one that created revision `span.0` to the one that
+/// created `span.1`. With `after`, starts after that log index instead.
 pub(crate) async fn lines(
     shared: &MemberState,
     span: (Revision, Revision),
@@ -115,7 +126,11 @@ pub(crate) async fn lines(
             let begun = match after {
                 Some(after) => line.index > after,
                 // An entry that created no revision is listed together with its predecessor.
-                None => !lines.is_empty() || span.0 <= Revision(1) || made(|(_, last)| last) >= Some(span.0),
+                None => {
+                    !lines.is_empty()
+                        || span.0 <= Revision(1)
+                        || made(|(_, last)| last) >= Some(span.0)
+                }
             };
             if begun {
                 lines.push(line);
@@ -140,8 +155,9 @@ impl Replayed {
     }
 }
 
-/// Reads the events after `cursor` in a task, so that the work goes on while nobody polls the watch. Dropping the
-/// receiver cancels the task. The channel closes without a value if the events cannot be read.
+/// Reads the events after `cursor` in a task, so that the work goes on while nobody polls the
+/// watch. Dropping the receiver cancels the task. The channel closes without a value if the events
+/// cannot be read.
 fn start_replay(
     shared: Arc<MemberState>,
     cursor: Revision,
@@ -151,8 +167,10 @@ fn start_replay(
     let work = Box::pin(async move {
         let Some(history) = shared.history() else { return Ok(None) };
         let Some(mut replay) = replay else {
-            return rebuild(&shared, history, move |history| Replayed::next(history.replay_after(cursor)?.into()))
-                .await;
+            return rebuild(&shared, history, move |history| {
+                Replayed::next(history.replay_after(cursor)?.into())
+            })
+            .await;
         };
         replay.extend(history.applied());
         read(&shared, history, move |_| Replayed::next(replay)).await
@@ -163,7 +181,11 @@ fn start_replay(
             Ok(Some(replayed)) => drop(sender.send(replayed)),
             Ok(None) => {}
             Err(error) => {
-                tracing::warn!(%error, "reading the log for a watch failed; the watch ends and its client must list again");
+                tracing::warn!(
+                    %error,
+                    "reading the log for a watch failed; the watch ends and its client must list \
+                     again"
+                );
             }
         }
     });
@@ -180,14 +202,19 @@ pub struct Watch {
 enum EventSource {
     /// Events come from memory.
     Live(Watcher),
-    /// Events come from the log, and all up to this revision were delivered. The first read creates the replay.
+    /// Events come from the log, and all up to this revision were delivered. The first read creates
+    /// the replay.
     Past(Revision, Option<Box<LogReplay>>),
     /// A task reads the events after this revision from the log.
     Replaying(Revision, oneshot::Receiver<Replayed>),
 }
 
 impl Watch {
-    pub(crate) fn new(shared: Arc<MemberState>, filter: WatchFilter, from: Revision) -> Result<Self, RevisionTooOld> {
+    pub(crate) fn new(
+        shared: Arc<MemberState>,
+        filter: WatchFilter,
+        from: Revision,
+    ) -> Result<Self, RevisionTooOld> {
         let source = match shared.hub.watch(filter.clone(), from) {
             Ok(watcher) => EventSource::Live(watcher),
             Err(_) if shared.history().is_some() => EventSource::Past(from, None),
@@ -196,8 +223,8 @@ impl Watch {
         Ok(Self { shared, filter, source })
     }
 
-    /// Waits for the next events, which arrive in order and without gaps. Cancelling the future loses neither events
-    /// nor progress.
+    /// Waits for the next events, which arrive in order and without gaps. Cancelling the future
+    /// loses neither events nor progress.
     ///
     /// # Errors
     /// `RevisionTooOld` if retention has passed the cursor, or the log cannot be read.
@@ -205,7 +232,10 @@ impl Watch {
         loop {
             match &mut self.source {
                 EventSource::Live(watcher) => {
-                    let next = std::future::poll_fn(|context| watcher.poll(context, WATCH_BATCH_EVENTS_MAX)).await;
+                    let next = std::future::poll_fn(|context| {
+                        watcher.poll(context, WATCH_BATCH_EVENTS_MAX)
+                    })
+                    .await;
                     match next {
                         Ok(batch) => return Ok(batch),
                         Err(behind) if self.shared.history().is_none() => return Err(behind),
@@ -215,9 +245,10 @@ impl Watch {
                 EventSource::Past(cursor, replay) => {
                     self.source = match self.shared.hub.watch(self.filter.clone(), *cursor) {
                         Ok(watcher) => EventSource::Live(watcher),
-                        Err(_) => {
-                            EventSource::Replaying(*cursor, start_replay(self.shared.clone(), *cursor, replay.take()))
-                        }
+                        Err(_) => EventSource::Replaying(
+                            *cursor,
+                            start_replay(self.shared.clone(), *cursor, replay.take()),
+                        ),
                     };
                 }
                 EventSource::Replaying(cursor, replayed) => {
@@ -236,13 +267,15 @@ impl Watch {
         }
     }
 
-    /// Whether the next events are in memory. Otherwise `next` replays the log, which can take seconds.
+    /// Whether the next events are in memory. Otherwise `next` replays the log, which can take
+    /// seconds.
     #[must_use]
     pub fn in_memory(&self) -> bool {
         matches!(self.source, EventSource::Live(_))
     }
 
-    /// Returns the revision up to which all matching events were delivered. A bookmark may carry it.
+    /// Returns the revision up to which all matching events were delivered. A bookmark may carry
+    /// it.
     #[must_use]
     pub fn cursor(&self) -> Revision {
         match &self.source {
@@ -265,13 +298,19 @@ mod tests {
         let standalone = StandaloneMember::default();
         let shared = MemberState::standalone(standalone.history());
         for name in ["a", "b"] {
-            let object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "namespace": "n"}});
+            let object = json!({
+                "apiVersion": "v1", "kind": "ConfigMap",
+                "metadata": {"name": name, "namespace": "n"},
+            });
             let body = model::object::Body::new(&object, Default::default()).expect("a body");
             let key = model::object::key::Key::new("configmaps", "n", name);
-            let writes = vec![Write { key, condition: Condition::Absent, change: Change::Put(body) }];
+            let writes =
+                vec![Write { key, condition: Condition::Absent, change: Change::Put(body) }];
             let (actor, agent, note) = ("test".into(), "test".into(), "".into());
             let (cause, read, id) = (Revision(0), Revision(0), CommandId(rt::unique()));
-            standalone.submit(&shared, Command { id, actor, agent, cause, read, note, writes }).expect("it is written");
+            standalone
+                .submit(&shared, Command { id, actor, agent, cause, read, note, writes })
+                .expect("it is written");
         }
         Arc::new(shared)
     }
@@ -280,7 +319,8 @@ mod tests {
     async fn a_watch_that_reads_the_log_makes_progress_although_each_call_is_cancelled() {
         let shared = member_with_two_objects();
         shared.hub.skip_to(Revision(2));
-        let mut watch = Watch::new(shared.clone(), WatchFilter::default(), Revision(0)).expect("the log is kept");
+        let mut watch = Watch::new(shared.clone(), WatchFilter::default(), Revision(0))
+            .expect("the log is kept");
         let places = u32::try_from(REBUILDS_MAX).expect("few");
         for _ in 0..100 {
             // No replay can start during a call.
@@ -299,7 +339,8 @@ mod tests {
     async fn a_past_waits_while_others_are_rebuilt() {
         let shared = member_with_two_objects();
         let places = u32::try_from(REBUILDS_MAX).expect("few");
-        let others = shared.rebuilding.clone().acquire_many_owned(places).await.expect("never closed");
+        let others =
+            shared.rebuilding.clone().acquire_many_owned(places).await.expect("never closed");
         let mut past = Box::pin(view_at(&shared, Revision(1)));
         assert!(past.as_mut().now_or_never().is_none(), "all permits are taken");
         drop(others);

@@ -1,5 +1,5 @@
-//! Replicates the log with Raft (openraft), so that all members apply the same commands in the same order. `Member` is
-//! the entry point.
+//! Replicates the log with Raft (openraft), so that all members apply the same commands in the same
+//! order. `Member` is the entry point.
 //!
 //! This crate does not interpret commands, and exposes no type of openraft.
 mod config;

@@ -7,7 +7,8 @@ pub(crate) const QUEUE_COMMANDS_MAX: usize = 65_536;
 pub(crate) const COMMAND_BYTES_MAX: usize = model::limits::ENTRY_BYTES_MAX - 64 * 1024;
 /// Bytes of commands put into one entry, unless one command alone is larger.
 pub(crate) const BATCH_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// A batch of at least this many bytes is large. The next batch is sent without waiting for a large one.
+/// A batch of at least this many bytes is large. The next batch is sent without waiting for a large
+/// one.
 pub(crate) const BATCH_BYTES_LARGE: usize = 256 * 1024;
 /// Large entries (or forwarded batches) in flight at once. Small ones go one at a time.
 pub(crate) const LARGE_BATCHES_IN_FLIGHT_MAX: usize = 2;
@@ -23,19 +24,22 @@ pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(20);
 pub(crate) const FORWARD_WAIT_MAX: Duration = Duration::from_secs(5);
 /// How long a leader may take to confirm a read index.
 pub(crate) const READ_ROUND_MAX: Duration = Duration::from_secs(2);
-/// Base timeout of an append, for the network and the follower's disk. Time for the bytes in flight is added.
+/// Base timeout of an append, for the network and the follower's disk. Time for the bytes in flight
+/// is added.
 pub(crate) const APPEND_WAIT_MAX: Duration = Duration::from_secs(1);
 /// The lowest bandwidth, in bytes a second, at which a follower can catch up.
 pub(crate) const APPEND_BYTES_A_SECOND_MIN: u64 = 64 * 1024;
 
 /// Interval of the leader's heartbeats, in milliseconds.
 pub(crate) const HEARTBEAT_MS: u64 = 60;
-/// Bounds of the election timeout, in milliseconds. A follower starts an election when it has heard no leader for the
-/// upper bound plus a random time between the bounds. Writes resume within 500 ms unless the first vote is split.
+/// Bounds of the election timeout, in milliseconds. A follower starts an election when it has heard
+/// no leader for the upper bound plus a random time between the bounds. Writes resume within 500 ms
+/// unless the first vote is split.
 pub(crate) const ELECTION_MS: (u64, u64) = (100, 180);
-/// How long a follower has heard no leader when openraft's tick resumes. No election is due before that, except after
-/// a failed leadership transfer; such an election waits too.
-pub(crate) const SILENCE_BEFORE_TICKS: Duration = Duration::from_millis(ELECTION_MS.1 + ELECTION_MS.0);
+/// How long a follower has heard no leader when openraft's tick resumes. No election is due before
+/// that, except after a failed leadership transfer; such an election waits too.
+pub(crate) const SILENCE_BEFORE_TICKS: Duration =
+    Duration::from_millis(ELECTION_MS.1 + ELECTION_MS.0);
 /// Entries in one append to a follower.
 pub(crate) const APPEND_ENTRIES_MAX: u64 = 512;
 /// Appends in flight to one follower.
@@ -48,9 +52,11 @@ pub(crate) const APPEND_ORDER_WAIT_MAX: Duration = Duration::from_millis(200);
 pub(crate) const APPEND_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Default limit for the bytes of entries that are read at once.
 pub(crate) const READ_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// Entries between two checkpoints. If the state has more objects than this, their number applies instead.
+/// Entries between two checkpoints. If the state has more objects than this, their number applies
+/// instead.
 pub(crate) const SNAPSHOT_ENTRIES: u64 = 50_000;
-/// Entries that are applied before the view is published. This bounds the latency of the first of them.
+/// Entries that are applied before the view is published. This bounds the latency of the first of
+/// them.
 pub(crate) const APPLY_BATCH_ENTRIES_MAX: usize = 64;
 /// Entries that Raft keeps before a checkpoint. A follower that lags further receives a snapshot.
 pub(crate) const ENTRIES_BEHIND_CHECKPOINT: u64 = 100_000;

@@ -37,7 +37,8 @@ enum Backend {
 }
 
 impl Member {
-    /// Creates a member without peers and with its log in memory, for tests. It applies commands synchronously.
+    /// Creates a member without peers and with its log in memory, for tests. It applies commands
+    /// synchronously.
     #[must_use]
     pub fn standalone() -> Self {
         let standalone = StandaloneMember::default();
@@ -45,7 +46,8 @@ impl Member {
         Self { shared, kind: Backend::Standalone(Arc::new(standalone)) }
     }
 
-    /// Starts a member on its log. A new member must then call `bootstrap`, or be added to an existing cluster.
+    /// Starts a member on its log. A new member must then call `bootstrap`, or be added to an
+    /// existing cluster.
     ///
     /// # Errors
     /// If the log cannot be opened.
@@ -59,11 +61,14 @@ impl Member {
     fn node(&self) -> Result<&Arc<RaftNode>, ChangeError> {
         match &self.kind {
             Backend::Raft(node) => Ok(node),
-            Backend::Standalone(_) => Err(ChangeError::Refused("a standalone member has no membership".into())),
+            Backend::Standalone(_) => {
+                Err(ChangeError::Refused("a standalone member has no membership".into()))
+            }
         }
     }
 
-    /// Creates a cluster with this member as its only voter. Does nothing if the log already belongs to a cluster.
+    /// Creates a cluster with this member as its only voter. Does nothing if the log already
+    /// belongs to a cluster.
     ///
     /// # Errors
     /// If the log cannot be written.
@@ -71,7 +76,8 @@ impl Member {
         self.node()?.bootstrap().await
     }
 
-    /// Adds a running member. It is a learner until it has caught up, and then a voter. The call is idempotent.
+    /// Adds a running member. It is a learner until it has caught up, and then a voter. The call is
+    /// idempotent.
     ///
     /// # Errors
     /// `Refused` if its id or name belongs to another member.
@@ -87,17 +93,19 @@ impl Member {
         Box::pin(async move { self.node()?.change(MembershipChange::Remove(id)).await.map(|_| ()) })
     }
 
-    /// Replaces member `old` with the running member `new` in one step, after `new` has caught up. Both may have the
-    /// same name. The call is idempotent.
+    /// Replaces member `old` with the running member `new` in one step, after `new` has caught up.
+    /// Both may have the same name. The call is idempotent.
     ///
     /// # Errors
     /// `Refused` if the new id or name belongs to a third member.
     pub fn replace(&self, old: u64, new: MemberInfo) -> BoxFuture<'_, Result<(), ChangeError>> {
-        Box::pin(async move { self.node()?.change(MembershipChange::Replace { old, new }).await.map(|_| ()) })
+        Box::pin(async move {
+            self.node()?.change(MembershipChange::Replace { old, new }).await.map(|_| ())
+        })
     }
 
-    /// Asks the leader to transfer leadership to `to`, or to any other voter. `leadership` shows when the transfer is
-    /// complete.
+    /// Asks the leader to transfer leadership to `to`, or to any other voter. `leadership` shows
+    /// when the transfer is complete.
     ///
     /// # Errors
     /// `Refused` if there is no such voter.
@@ -118,7 +126,8 @@ impl Member {
         self.shared.highest_member().max(known) + 1
     }
 
-    /// Handles an encoded request from member `from`. Returns a response for any input, and never panics.
+    /// Handles an encoded request from member `from`. Returns a response for any input, and never
+    /// panics.
     pub fn serve(&self, from: u64, frame: Bytes) -> BoxFuture<'_, Bytes> {
         Box::pin(async move {
             match &self.kind {
@@ -128,9 +137,9 @@ impl Member {
         })
     }
 
-    /// Appends the command to the log and returns its outcome. It retries for some seconds while the outcome is
-    /// unknown. On return, this member's view includes the command. A command whose id was applied before gets the
-    /// first outcome, without the objects.
+    /// Appends the command to the log and returns its outcome. It retries for some seconds while
+    /// the outcome is unknown. On return, this member's view includes the command. A command whose
+    /// id was applied before gets the first outcome, without the objects.
     ///
     /// # Errors
     /// See `SubmitError`. The command may have been applied only after `Unknown`.
@@ -141,26 +150,35 @@ impl Member {
         }
     }
 
-    /// Like `submit`, but only while this member is the leader of `term`. This refuses the decisions of a deposed
-    /// leader.
+    /// Like `submit`, but only while this member is the leader of `term`. This refuses the
+    /// decisions of a deposed leader.
     ///
     /// # Errors
     /// `Unavailable` if this member no longer leads in that term.
-    pub async fn submit_as_leader(&self, term: u64, command: Command) -> Result<Outcome, SubmitError> {
+    pub async fn submit_as_leader(
+        &self,
+        term: u64,
+        command: Command,
+    ) -> Result<Outcome, SubmitError> {
         match &self.kind {
             Backend::Raft(node) => node.submitter.submit(command, Some(term)).await,
             Backend::Standalone(standalone) => standalone.submit(&self.shared, command),
         }
     }
 
-    /// Like `submit_as_leader` for independent commands, which share as few log entries as possible. Returns one result
-    /// for each command, in order.
-    pub async fn submit_all_as_leader(&self, term: u64, commands: Vec<Command>) -> Vec<Result<Outcome, SubmitError>> {
+    /// Like `submit_as_leader` for independent commands, which share as few log entries as
+    /// possible. Returns one result for each command, in order.
+    pub async fn submit_all_as_leader(
+        &self,
+        term: u64,
+        commands: Vec<Command>,
+    ) -> Vec<Result<Outcome, SubmitError>> {
         match &self.kind {
             Backend::Raft(node) => node.submitter.submit_all(&commands, Some(term)).await,
-            Backend::Standalone(standalone) => {
-                commands.into_iter().map(|command| standalone.submit(&self.shared, command)).collect()
-            }
+            Backend::Standalone(standalone) => commands
+                .into_iter()
+                .map(|command| standalone.submit(&self.shared, command))
+                .collect(),
         }
     }
 
@@ -170,7 +188,8 @@ impl Member {
         self.shared.published.view()
     }
 
-    /// A view that holds every write acknowledged before the call (read index, Raft dissertation 6.4).
+    /// A view that holds every write acknowledged before the call (read index, Raft dissertation
+    /// 6.4).
     ///
     /// # Errors
     /// If no majority answers in time.
@@ -181,13 +200,15 @@ impl Member {
         }
     }
 
-    /// Waits until this member's view holds `revision`, and gives the view. The caller sets the time limit.
+    /// Waits until this member's view holds `revision`, and gives the view. The caller sets the
+    /// time limit.
     pub async fn reached(&self, revision: Revision) -> Arc<View> {
         self.shared.revision.wait(revision.0).await;
         self.view()
     }
 
-    /// The view at a past revision, from memory or from the log; `None` if it lies in the future or outside retention.
+    /// The view at a past revision, from memory or from the log; `None` if it lies in the future or
+    /// outside retention.
     ///
     /// # Errors
     /// If the log cannot be read.
@@ -195,8 +216,8 @@ impl Member {
         view_at(&self.shared, revision).await
     }
 
-    /// Returns the first change at or after the time `since` that is `wanted`, with the command that made it. Returns
-    /// `None` if there is none, or if that time is no longer retained.
+    /// Returns the first change at or after the time `since` that is `wanted`, with the command
+    /// that made it. Returns `None` if there is none, or if that time is no longer retained.
     ///
     /// # Errors
     /// If the log cannot be read.
@@ -222,14 +243,15 @@ impl Member {
         view_at_time(&self.shared, time).await
     }
 
-    /// Returns the revision that was newest at `time` or up to a minute earlier, without reading the disk. Only the
-    /// last hour is known; for an unknown time the result is a later revision.
+    /// Returns the revision that was newest at `time` or up to a minute earlier, without reading
+    /// the disk. Only the last hour is known; for an unknown time the result is a later revision.
     #[must_use]
     pub fn revision_at(&self, time: Millis) -> Revision {
         self.shared.history().map_or(Revision(0), |history| history.revision_at(time))
     }
 
-    /// Watches the changes after `from`. Recent events come from memory, and older ones from the log.
+    /// Watches the changes after `from`. Recent events come from memory, and older ones from the
+    /// log.
     ///
     /// # Errors
     /// `RevisionTooOld` if `from` is no longer retained.
@@ -237,8 +259,8 @@ impl Member {
         Watch::new(self.shared.clone(), filter, from)
     }
 
-    /// Returns the term if this member is the leader and its view includes all writes of earlier leaders. Controllers
-    /// run only then.
+    /// Returns the term if this member is the leader and its view includes all writes of earlier
+    /// leaders. Controllers run only then.
     #[must_use]
     pub fn leading(&self) -> Option<u64> {
         let leadership = self.shared.leadership();
@@ -286,7 +308,8 @@ impl Member {
         }
     }
 
-    /// The revision and the state hash after the entry at `index`, if that is one of the newest: for comparing members.
+    /// The revision and the state hash after the entry at `index`, if that is one of the newest:
+    /// for comparing members.
     #[must_use]
     pub fn state_at(&self, index: u64) -> Option<(Revision, StateHash)> {
         match &self.kind {
@@ -298,8 +321,9 @@ impl Member {
         }
     }
 
-    /// Returns at most `most` entries with their changes, from revision `span.0` to `span.1` inclusive. With `after`,
-    /// starts after that log index instead. Returns `None` if the range is no longer retained.
+    /// Returns at most `most` entries with their changes, from revision `span.0` to `span.1`
+    /// inclusive. With `after`, starts after that log index instead. Returns `None` if the range is
+    /// no longer retained.
     ///
     /// # Errors
     /// If the log cannot be read.
@@ -323,7 +347,8 @@ impl Member {
         }
     }
 
-    /// Writes a checkpoint of the applied state and waits until it is durable. Members also do this automatically.
+    /// Writes a checkpoint of the applied state and waits until it is durable. Members also do this
+    /// automatically.
     ///
     /// # Errors
     /// If the member stops or the disk fails.
@@ -354,7 +379,8 @@ impl LeadershipWatch {
         *self.receiver.borrow_watched()
     }
 
-    /// Waits for a change, including one since the previous call. Never returns after the member was dropped.
+    /// Waits for a change, including one since the previous call. Never returns after the member
+    /// was dropped.
     pub async fn changed(&mut self) -> Leadership {
         if self.receiver.changed().await.is_err() {
             std::future::pending::<()>().await;

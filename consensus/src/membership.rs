@@ -1,5 +1,6 @@
-//! Membership changes (Raft dissertation, chapter 4): add, remove or replace a member, and transfer leadership. The
-//! leader runs them. A new member is a learner until it has caught up. A member id is never used twice.
+//! Membership changes (Raft dissertation, chapter 4): add, remove or replace a member, and transfer
+//! leadership. The leader runs them. A new member is a learner until it has caught up. A member id
+//! is never used twice.
 use crate::limits::{MEMBERSHIP_RETRY_PAUSE, MEMBERSHIP_WAIT_MAX};
 use crate::raft::state_machine::Raft;
 use crate::raft::types::{MemberInfo, Membership, StoredMembership};
@@ -26,9 +27,15 @@ impl std::fmt::Display for ChangeError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Refused(error) => write!(f, "refused: {error}"),
-            Self::Unavailable(error) => write!(f, "no leader accepted the membership change, try again: {error}"),
+            Self::Unavailable(error) => {
+                write!(f, "no leader accepted the membership change, try again: {error}")
+            }
             Self::Unknown(error) => {
-                write!(f, "the outcome of the membership change is unknown, list the members to check: {error}")
+                write!(
+                    f,
+                    "the outcome of the membership change is unknown, list the members to check: \
+                     {error}"
+                )
             }
         }
     }
@@ -44,7 +51,8 @@ pub struct MembershipEntry {
     pub voter: bool,
 }
 
-/// Decodes the members from the payload of a log entry. Returns `None` if it is not a membership entry.
+/// Decodes the members from the payload of a log entry. Returns `None` if it is not a membership
+/// entry.
 #[must_use]
 pub fn decode_members(payload: &[u8]) -> Option<Vec<MembershipEntry>> {
     serde_json::from_slice(payload).ok().map(|membership| members_of(&membership))
@@ -53,26 +61,34 @@ pub fn decode_members(payload: &[u8]) -> Option<Vec<MembershipEntry>> {
 /// The members in `membership`, by id.
 pub(crate) fn members_of(membership: &Membership) -> Vec<MembershipEntry> {
     let voters: BTreeSet<u64> = membership.voter_ids().collect();
-    membership.nodes().map(|(id, info)| MembershipEntry { info: info.clone(), voter: voters.contains(id) }).collect()
+    membership
+        .nodes()
+        .map(|(id, info)| MembershipEntry { info: info.clone(), voter: voters.contains(id) })
+        .collect()
 }
 
 /// Carries out a membership change on the leader. Returns the id of the affected member.
-pub(crate) async fn change(raft: &Raft, shared: &MemberState, wanted: MembershipChange) -> Result<u64, ChangeError> {
+pub(crate) async fn change(
+    raft: &Raft,
+    shared: &MemberState,
+    wanted: MembershipChange,
+) -> Result<u64, ChangeError> {
     let work = async {
         loop {
             match try_change(raft, shared, &wanted).await {
                 Ok(id) => return Ok(id),
                 Err(ChangeBlocked::Error(error)) => return Err(error),
-                // Start from the beginning, because the other change may have made this one invalid.
+                // Start from the beginning, because the other change may have made this one
+                // invalid.
                 Err(ChangeBlocked::ConcurrentChange) => rt::sleep(MEMBERSHIP_RETRY_PAUSE).await,
             }
         }
     };
     match rt::timeout(MEMBERSHIP_WAIT_MAX, work).await {
         Some(result) => result,
-        None => {
-            Err(ChangeError::Unknown("the change timed out; check that the new member is running and reachable".into()))
-        }
+        None => Err(ChangeError::Unknown(
+            "the change timed out; check that the new member is running and reachable".into(),
+        )),
     }
 }
 
@@ -89,10 +105,15 @@ impl From<ChangeError> for ChangeBlocked {
     }
 }
 
-async fn try_change(raft: &Raft, shared: &MemberState, wanted: &MembershipChange) -> Result<u64, ChangeBlocked> {
+async fn try_change(
+    raft: &Raft,
+    shared: &MemberState,
+    wanted: &MembershipChange,
+) -> Result<u64, ChangeBlocked> {
     match wanted {
         MembershipChange::Add(info) => add(raft, shared, info).await,
-        // A leader does not remove itself. It transfers leadership, and the next leader makes the change.
+        // A leader does not remove itself. It transfers leadership, and the next leader makes the
+        // change.
         MembershipChange::Remove(id) | MembershipChange::Replace { old: id, .. }
             if id == raft.node_id() && other_voters(raft) > 0 =>
         {
@@ -105,7 +126,8 @@ async fn try_change(raft: &Raft, shared: &MemberState, wanted: &MembershipChange
     }
 }
 
-/// Proposes `changes` and waits until they are committed. Fails if the membership is no longer `seen`.
+/// Proposes `changes` and waits until they are committed. Fails if the membership is no longer
+/// `seen`.
 async fn propose(
     raft: &Raft,
     seen: &StoredMembership,
@@ -119,7 +141,8 @@ async fn propose(
         Err(RaftError::APIError(
             ClientWriteError::PreconditionFailed(_)
             | ClientWriteError::ChangeMembershipError(
-                ChangeMembershipError::InProgress(_) | ChangeMembershipError::UncommittedLeaderLog(_),
+                ChangeMembershipError::InProgress(_)
+                | ChangeMembershipError::UncommittedLeaderLog(_),
             ),
         )) => Err(ChangeBlocked::ConcurrentChange),
         Err(error) => Err(unknown(error).into()),
@@ -148,7 +171,9 @@ async fn add_learner(
     leaving: &BTreeSet<u64>,
 ) -> Result<(), ChangeBlocked> {
     let membership = current(raft);
-    let namesake = |id: u64, other: &MemberInfo| id != info.id && !leaving.contains(&id) && other.name == info.name;
+    let namesake = |id: u64, other: &MemberInfo| {
+        id != info.id && !leaving.contains(&id) && other.name == info.name
+    };
     if let Some((_, other)) = membership.nodes().find(|(id, other)| namesake(**id, other)) {
         let MemberInfo { id, name, .. } = other;
         let error = format!("the name {name} belongs to member {id}: remove that member first");
@@ -162,16 +187,22 @@ async fn add_learner(
         Some((_, there)) if there == info => return Ok(wait_until_caught_up(raft, info.id).await?),
         Some(_) => {}
         None if info.id <= shared.highest_member() => {
-            let error = format!("id {} was used before; the next free one is {}", info.id, shared.highest_member() + 1);
+            let error = format!(
+                "id {} was used before; the next free one is {}",
+                info.id,
+                shared.highest_member() + 1
+            );
             return Err(ChangeError::Refused(error).into());
         }
         None => {}
     }
-    propose(raft, &membership, ChangeMembers::AddNodes(BTreeMap::from([(info.id, info.clone())]))).await?;
+    propose(raft, &membership, ChangeMembers::AddNodes(BTreeMap::from([(info.id, info.clone())])))
+        .await?;
     Ok(wait_until_caught_up(raft, info.id).await?)
 }
 
-/// Waits until the member has all entries that the leader has now. Before that it could not help to commit.
+/// Waits until the member has all entries that the leader has now. Before that it could not help to
+/// commit.
 async fn wait_until_caught_up(raft: &Raft, id: u64) -> Result<(), ChangeError> {
     let mut metrics = raft.metrics();
     let wanted = metrics.borrow_and_update().last_log_index;
@@ -204,22 +235,38 @@ async fn remove(raft: &Raft, id: u64) -> Result<u64, ChangeBlocked> {
     let voters: BTreeSet<u64> = membership.voter_ids().collect();
     let ids = BTreeSet::from([id]);
     if voters == ids {
-        return Err(ChangeError::Refused("the member is the only voter: add another member first".into()).into());
+        return Err(ChangeError::Refused(
+            "the member is the only voter: add another member first".into(),
+        )
+        .into());
     }
-    let changes = if voters.contains(&id) { ChangeMembers::RemoveVoters(ids) } else { ChangeMembers::RemoveNodes(ids) };
+    let changes = if voters.contains(&id) {
+        ChangeMembers::RemoveVoters(ids)
+    } else {
+        ChangeMembers::RemoveNodes(ids)
+    };
     propose(raft, &membership, changes).await?;
     Ok(id)
 }
 
-async fn replace(raft: &Raft, shared: &MemberState, old: u64, new: &MemberInfo) -> Result<u64, ChangeBlocked> {
+async fn replace(
+    raft: &Raft,
+    shared: &MemberState,
+    old: u64,
+    new: &MemberInfo,
+) -> Result<u64, ChangeBlocked> {
     if old == new.id {
         return Err(ChangeError::Refused("a member cannot replace itself".into()).into());
     }
     let membership = current(raft);
     let voters: BTreeSet<u64> = membership.voter_ids().collect();
     // Also remove a learner of the same name, which an interrupted replacement left behind.
-    let leaves = |id: u64, other: &MemberInfo| id == old || other.name == new.name && !voters.contains(&id);
-    let leaving = membership.nodes().filter(|(id, other)| **id != new.id && leaves(**id, other)).map(|(id, _)| *id);
+    let leaves =
+        |id: u64, other: &MemberInfo| id == old || other.name == new.name && !voters.contains(&id);
+    let leaving = membership
+        .nodes()
+        .filter(|(id, other)| **id != new.id && leaves(**id, other))
+        .map(|(id, _)| *id);
     let leaving: BTreeSet<u64> = leaving.collect();
     let without_vote: BTreeSet<u64> = leaving.difference(&voters).copied().collect();
     if !without_vote.is_empty() {
@@ -242,10 +289,14 @@ async fn transfer_leadership(raft: &Raft, to: Option<u64>) -> Result<u64, Change
     let to = match to {
         Some(to) => others.find(|id| *id == to),
         // Choose the voter with the longest log, because it is the most likely to be running.
-        None => others.max_by_key(|id| reached.get(id).cloned().flatten().map(|matched| matched.index)),
+        None => {
+            others.max_by_key(|id| reached.get(id).cloned().flatten().map(|matched| matched.index))
+        }
     };
     let Some(to) = to else {
-        return Err(ChangeError::Refused("the target of the leadership transfer must be another voter".into()));
+        return Err(ChangeError::Refused(
+            "the target of the leadership transfer must be another voter".into(),
+        ));
     };
     raft.trigger().transfer_leader(to).await.map_err(unknown)?;
     Ok(to)

@@ -1,5 +1,5 @@
-//! Starts openraft with log storage, state machine and network, starts the member's background tasks, and reports its
-//! status.
+//! Starts openraft with log storage, state machine and network, starts the member's background
+//! tasks, and reports its status.
 pub(crate) mod entry;
 pub(crate) mod flush;
 pub(crate) mod log_storage;
@@ -15,7 +15,8 @@ use crate::divergence;
 use crate::divergence::marker;
 use crate::history::entries::{LogLine, lines};
 use crate::limits::{
-    APPEND_ENTRIES_MAX, ELECTION_MS, HEARTBEAT_MS, MEMBERSHIP_WAIT_MAX, RETRY_PAUSE, SNAPSHOT_CHUNK_WAIT_MAX,
+    APPEND_ENTRIES_MAX, ELECTION_MS, HEARTBEAT_MS, MEMBERSHIP_WAIT_MAX, RETRY_PAUSE,
+    SNAPSHOT_CHUNK_WAIT_MAX,
 };
 use crate::membership::{ChangeError, MembershipEntry, change, members_of};
 use crate::raft::log_storage::LogStorage;
@@ -79,7 +80,8 @@ impl std::fmt::Display for StartError {
             Self::Diverged(error) => {
                 write!(
                     f,
-                    "this member's state was found to differ from the other members' {error}: it must not serve again"
+                    "this member's state was found to differ from the other members' {error}: it \
+                     must not serve again"
                 )
             }
             Self::Raft(error) => write!(f, "the member cannot start from its log: {error}"),
@@ -131,8 +133,8 @@ pub(crate) struct RaftNode {
     server: RpcServer,
 }
 
-/// openraft's settings. Leader restore stays off: with it, a leader that lost its unsynced tail numbers new entries
-/// with ids that followers already hold, and members diverge without a sign.
+/// openraft's settings. Leader restore stays off: with it, a leader that lost its unsynced tail
+/// numbers new entries with ids that followers already hold, and members diverge without a sign.
 pub(crate) fn config(tuning: &Tuning) -> Config {
     Config {
         cluster_name: "rutter".into(),
@@ -142,11 +144,12 @@ pub(crate) fn config(tuning: &Tuning) -> Config {
         max_payload_entries: APPEND_ENTRIES_MAX,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(tuning.checkpoint_entries),
         max_in_snapshot_log_to_keep: tuning.entries_behind,
-        install_snapshot_timeout: u64::try_from(SNAPSHOT_CHUNK_WAIT_MAX.as_millis()).unwrap_or(u64::MAX),
+        install_snapshot_timeout: u64::try_from(SNAPSHOT_CHUNK_WAIT_MAX.as_millis())
+            .unwrap_or(u64::MAX),
         enable_leader_restore: Some(false),
         enable_pre_vote: Some(true),
-        // If a follower's disk lost acknowledged entries, the leader sends them again. Stopping the leader would not
-        // help, because the next leader does not know what was acknowledged.
+        // If a follower's disk lost acknowledged entries, the leader sends them again. Stopping the
+        // leader would not help, because the next leader does not know what was acknowledged.
         allow_log_reversion: Some(true),
         ..Config::default()
     }
@@ -155,27 +158,41 @@ pub(crate) fn config(tuning: &Tuning) -> Config {
 impl RaftNode {
     pub(crate) async fn start(options: Options) -> Result<Self, StartError> {
         let Options { info, log, disk, checkpoints, transport, tuning } = options;
-        if let Some(error) = marker::read(&*disk).map_err(|error| StartError::Log(error.to_string()))? {
+        if let Some(error) =
+            marker::read(&*disk).map_err(|error| StartError::Log(error.to_string()))?
+        {
             return Err(StartError::Diverged(error));
         }
         let history = History::open(log.reader().clone()).map_err(io_error).map_err(start_error)?;
-        let shared = Arc::new(MemberState::new(history.clone(), disk.clone(), tuning.ring_events).of(info.id));
-        let snapshots = SnapshotStore::new(Checkpoints::new(disk, checkpoints), log.clone(), history.clone(), tuning);
+        let shared = Arc::new(
+            MemberState::new(history.clone(), disk.clone(), tuning.ring_events).of(info.id),
+        );
+        let snapshots = SnapshotStore::new(
+            Checkpoints::new(disk, checkpoints),
+            log.clone(),
+            history.clone(),
+            tuning,
+        );
         let machine = StateMachine::open(shared.clone(), snapshots.clone()).map_err(start_error)?;
         let inner = log.clone();
         let log = LogStorage::new(log, snapshots.clone(), tuning, shared.clone());
-        let config = config(&tuning).validate().map_err(|error| StartError::Raft(error.to_string()))?;
+        let config =
+            config(&tuning).validate().map_err(|error| StartError::Raft(error.to_string()))?;
         let peers = Peers::new(transport, shared.clone(), tuning.snapshot_part_bytes);
         let raft = Raft::new(info.id, Arc::new(config), peers.clone(), log.clone(), machine).await;
         let raft = raft.map_err(|error| match shared.health() {
             Health::Damaged(error) => StartError::Lost(error),
             _ => StartError::Raft(error.to_string()),
         })?;
-        // Raft answers this call after it has published its metrics, so the membership is known afterwards.
+        // Raft answers this call after it has published its metrics, so the membership is known
+        // afterwards.
         raft.is_initialized().await.map_err(|error| StartError::Raft(error.to_string()))?;
         let submitter = Submitter::start(info.id, shared.clone(), raft.clone(), peers.clone());
         let reader = ReadIndexClient::start(info.id, shared.clone(), raft.clone(), peers.clone());
-        rt::spawn("leadership", track_leadership(info.id, shared.clone(), raft.clone(), peers.clone()));
+        rt::spawn(
+            "leadership",
+            track_leadership(info.id, shared.clone(), raft.clone(), peers.clone()),
+        );
         let tick_pause = timers::TickPause::default();
         rt::spawn("timers", timers::run(raft.clone(), tick_pause.clone()));
         rt::spawn("health", stop_when_unhealthy(shared.clone(), raft.clone()));
@@ -202,7 +219,8 @@ impl RaftNode {
         Ok(Self { info, shared, raft, log, snapshots, peers, submitter, reader, server })
     }
 
-    /// Creates a cluster with this member as its only voter. Does nothing if the log already belongs to a cluster.
+    /// Creates a cluster with this member as its only voter. Does nothing if the log already
+    /// belongs to a cluster.
     pub(crate) async fn bootstrap(&self) -> Result<(), ChangeError> {
         let unknown = |error: String| ChangeError::Unknown(error);
         if self.raft.is_initialized().await.map_err(|error| unknown(error.to_string()))? {
@@ -241,16 +259,26 @@ impl RaftNode {
                 },
                 None => "there is no leader".to_owned(),
                 Some(leader) if leader == self.info.id => "the leader is not ready yet".to_owned(),
-                Some(leader) => match self.peers.call_id(leader, &Request::Change(wanted.clone()), left).await {
-                    Ok(Response::Changed { id }) => return Ok(id),
-                    Ok(Response::Refused(error)) => return Err(ChangeError::Refused(error)),
-                    Ok(Response::NotAccepted(error)) => error,
-                    Ok(Response::Removed) => return Err(ChangeError::Unavailable("this member was removed".into())),
-                    Ok(Response::Unknown(error)) => return Err(ChangeError::Unknown(error)),
-                    Ok(_) => return Err(ChangeError::Unknown("the leader sent an unexpected response".into())),
-                    Err(error) if error.delivered() => return Err(ChangeError::Unknown(error.to_string())),
-                    Err(error) => error.to_string(),
-                },
+                Some(leader) => {
+                    match self.peers.call_id(leader, &Request::Change(wanted.clone()), left).await {
+                        Ok(Response::Changed { id }) => return Ok(id),
+                        Ok(Response::Refused(error)) => return Err(ChangeError::Refused(error)),
+                        Ok(Response::NotAccepted(error)) => error,
+                        Ok(Response::Removed) => {
+                            return Err(ChangeError::Unavailable("this member was removed".into()));
+                        }
+                        Ok(Response::Unknown(error)) => return Err(ChangeError::Unknown(error)),
+                        Ok(_) => {
+                            return Err(ChangeError::Unknown(
+                                "the leader sent an unexpected response".into(),
+                            ));
+                        }
+                        Err(error) if error.delivered() => {
+                            return Err(ChangeError::Unknown(error.to_string()));
+                        }
+                        Err(error) => error.to_string(),
+                    }
+                }
             };
             let left = deadline.since(rt::now());
             if left.is_zero() {
@@ -294,8 +322,8 @@ impl RaftNode {
         self.shared.hashes.lock().unwrap_or_else(PoisonError::into_inner).state_at(index)
     }
 
-    /// Returns at most `LOG_LINES_MAX` entries from index `from` to `to` inclusive, including those that Raft has
-    /// purged.
+    /// Returns at most `LOG_LINES_MAX` entries from index `from` to `to` inclusive, including those
+    /// that Raft has purged.
     pub(crate) fn log(&self, from: u64, to: u64) -> Result<Vec<LogLine>, Unavailable> {
         lines(self.log.store().reader(), from, to).map_err(|error| {
             self.shared.check_damage(&error);
@@ -310,7 +338,9 @@ impl RaftNode {
         self.snapshots.request_checkpoint();
         self.raft.trigger().snapshot().await.map_err(|error| unavailable(&error))?;
         let made = self.raft.wait(Some(MEMBERSHIP_WAIT_MAX));
-        let done = |metrics: &openraft::RaftMetrics<Types>| metrics.snapshot.is_some_and(|made| made.index >= applied);
+        let done = |metrics: &openraft::RaftMetrics<Types>| {
+            metrics.snapshot.is_some_and(|made| made.index >= applied)
+        };
         made.metrics(done, "a checkpoint").await.map(|_| ()).map_err(|error| unavailable(&error))
     }
 
@@ -347,14 +377,21 @@ async fn track_leadership(me: u64, shared: Arc<MemberState>, raft: Raft, peers: 
         };
         if now.leader != shared.leadership().leader {
             match now.leader {
-                Some(leader_id) => tracing::info!(leader_id, term = now.term, "the cluster has a new leader"),
-                None => tracing::info!(term = now.term, "no leader is known; writes wait for an election"),
+                Some(leader_id) => {
+                    tracing::info!(leader_id, term = now.term, "the cluster has a new leader")
+                }
+                None => tracing::info!(
+                    term = now.term,
+                    "no leader is known; writes wait for an election"
+                ),
             }
         }
         shared.leadership.send_if_different(now);
         let changed = Box::pin(metrics.changed());
         let applied = Box::pin(applied_term.changed());
-        if let futures::future::Either::Left((Err(_), _)) = futures::future::select(changed, applied).await {
+        if let futures::future::Either::Left((Err(_), _)) =
+            futures::future::select(changed, applied).await
+        {
             break;
         }
     }
@@ -363,11 +400,13 @@ async fn track_leadership(me: u64, shared: Arc<MemberState>, raft: Raft, peers: 
         (leadership.leader, leadership.here) = (None, false);
         true
     });
-    shared
-        .mark_unhealthy(Health::Stopped(end.err().map_or_else(|| "Raft ended".to_owned(), |error| error.to_string())));
+    shared.mark_unhealthy(Health::Stopped(
+        end.err().map_or_else(|| "Raft ended".to_owned(), |error| error.to_string()),
+    ));
 }
 
-/// Stops Raft when the member becomes unhealthy, because it must then neither vote nor acknowledge entries.
+/// Stops Raft when the member becomes unhealthy, because it must then neither vote nor acknowledge
+/// entries.
 async fn stop_when_unhealthy(shared: Arc<MemberState>, raft: Raft) {
     let mut health_changes = shared.health_changes();
     while *health_changes.borrow_and_update() == Health::Healthy {

@@ -1,5 +1,6 @@
-//! Linearizable reads by read index (Raft dissertation, section 6.4). The leader confirms its leadership with a
-//! majority, and a follower asks the leader. Leases are not used, because the clock of a suspended machine stops.
+//! Linearizable reads by read index (Raft dissertation, section 6.4). The leader confirms its
+//! leadership with a majority, and a follower asks the leader. Leases are not used, because the
+//! clock of a suspended machine stops.
 use crate::limits::{READ_ROUND_MAX, READ_TIMEOUT, RETRY_PAUSE};
 use crate::raft::network::Peers;
 use crate::raft::state_machine::Raft;
@@ -18,7 +19,11 @@ pub struct Unavailable(pub String);
 
 impl std::fmt::Display for Unavailable {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "this member cannot confirm that it is up to date, try again or use another member: {}", self.0)
+        write!(
+            f,
+            "this member cannot confirm that it is up to date, try again or use another member: {}",
+            self.0
+        )
     }
 }
 
@@ -56,9 +61,16 @@ impl ReadIndexClient {
                 None => "no leader confirmed in time".to_owned(),
                 Some(Err(error)) => error,
                 Some(Ok(index)) => {
-                    return match rt::timeout(deadline.since(rt::now()), self.shared.applied.wait(index)).await {
+                    return match rt::timeout(
+                        deadline.since(rt::now()),
+                        self.shared.applied.wait(index),
+                    )
+                    .await
+                    {
                         Some(()) => Ok(self.shared.published.view()),
-                        None => Err(Unavailable(format!("this member has not reached log index {index}"))),
+                        None => Err(Unavailable(format!(
+                            "this member has not reached log index {index}"
+                        ))),
                     };
                 }
             };
@@ -87,8 +99,8 @@ async fn rounds(
     mut queue: mpsc::UnboundedReceiver<PendingRead>,
 ) {
     while let Some(first) = queue.recv().await {
-        // A read that arrives during a round waits for the next one, because it must see writes that are newer than
-        // this round.
+        // A read that arrives during a round waits for the next one, because it must see writes
+        // that are newer than this round.
         let mut asked = vec![first];
         while let Ok(more) = queue.try_recv() {
             asked.push(more);
@@ -116,8 +128,12 @@ async fn round(me: u64, shared: &MemberState, raft: &Raft, peers: &Peers) -> Res
         None => Err("there is no leader".into()),
         Some(leader) if leader == me => Err("the leader is not ready yet".into()),
         Some(leader) => {
-            let response =
-                shared.until_leader_changes(lead, peers.call_id(leader, &Request::ReadIndex, READ_ROUND_MAX)).await;
+            let response = shared
+                .until_leader_changes(
+                    lead,
+                    peers.call_id(leader, &Request::ReadIndex, READ_ROUND_MAX),
+                )
+                .await;
             match response.ok_or("the leader was lost")? {
                 Ok(Response::ReadIndex { index }) => Ok(index),
                 Ok(Response::NotAccepted(error) | Response::Refused(error)) => Err(error),

@@ -1,5 +1,5 @@
-//! Log retention. A background task writes a base snapshot and then deletes the log segments before it. It never
-//! deletes entries that Raft, a live follower or a restart still needs.
+//! Log retention. A background task writes a base snapshot and then deletes the log segments before
+//! it. It never deletes entries that Raft, a live follower or a restart still needs.
 use crate::config::RetentionPolicy;
 use crate::raft::state_machine::{Raft, SnapshotStore};
 use crate::snapshot::StateSnapshot;
@@ -31,7 +31,9 @@ impl RetentionTask {
             rt::sleep(self.keep.every).await;
             if let Err(error) = self.round().await {
                 tracing::warn!(%error, "log retention failed, will retry: old segments are kept");
-                if let Some(error) = error.get_ref().and_then(|error| error.downcast_ref::<LogError>()) {
+                if let Some(error) =
+                    error.get_ref().and_then(|error| error.downcast_ref::<LogError>())
+                {
                     self.shared.check_damage(error);
                 }
             }
@@ -48,27 +50,40 @@ impl RetentionTask {
         if let Some(upto) = end.checked_sub(1).filter(|_| end > free) {
             self.release(upto).await?;
         }
-        let Some((cut, bytes)) = self.log.surplus(&Retention { needed_from: free, ..wish }) else { return Ok(()) };
-        let (log, history, newest) = (self.log.clone(), self.history.clone(), self.snapshots.newest());
+        let Some((cut, bytes)) = self.log.surplus(&Retention { needed_from: free, ..wish }) else {
+            return Ok(());
+        };
+        let (log, history, newest) =
+            (self.log.clone(), self.history.clone(), self.snapshots.newest());
         let retired = rt::blocking("retire", move || {
-            // A base snapshot is as large as the state, so write one only if at least as many bytes are freed.
+            // A base snapshot is as large as the state, so write one only if at least as many bytes
+            // are freed.
             if bytes < history.base_bytes().map_err(io_error)? {
                 return Ok(0);
             }
-            delete_old_segments(&log, &history, newest.as_ref(), &Retention { needed_from: cut, ..wish })
+            delete_old_segments(
+                &log,
+                &history,
+                newest.as_ref(),
+                &Retention { needed_from: cut, ..wish },
+            )
         });
-        let deleted =
-            retired.await.map_err(|_| io::Error::other("the task that deletes old segments was stopped"))??;
+        let deleted = retired
+            .await
+            .map_err(|_| io::Error::other("the task that deletes old segments was stopped"))??;
         rt::sleep(self.log.simulated_latency()).await;
         if deleted > 0 {
             let first = self.history.oldest();
-            tracing::info!(segments = deleted, %first, "deleted old log segments; revisions before `first` can no longer be read");
+            tracing::info!(
+                segments = deleted, %first,
+                "deleted old log segments; revisions before `first` can no longer be read"
+            );
         }
         Ok(())
     }
 
-    /// Asks Raft to purge the entries up to `upto`. If no checkpoint covers them yet, requests one, and a later round
-    /// purges.
+    /// Asks Raft to purge the entries up to `upto`. If no checkpoint covers them yet, requests one,
+    /// and a later round purges.
     async fn release(&self, upto: u64) -> io::Result<()> {
         let (covered, slowest) = {
             let metrics = self.raft.metrics();
@@ -76,8 +91,12 @@ impl RetentionTask {
             let last = metrics.last_log_index.unwrap_or(0);
             let matched = metrics.replication.iter().flatten().map(|(_, matched)| matched.as_ref());
             let matched = matched.map(|matched| matched.map_or(0, |matched| matched.index));
-            let there = matched.filter(|matched| matched.saturating_add(self.entries_behind) >= last);
-            (metrics.snapshot.is_some_and(|made| made.index >= upto), there.min().unwrap_or(u64::MAX))
+            let there =
+                matched.filter(|matched| matched.saturating_add(self.entries_behind) >= last);
+            (
+                metrics.snapshot.is_some_and(|made| made.index >= upto),
+                there.min().unwrap_or(u64::MAX),
+            )
         };
         if covered {
             self.raft.trigger().purge_log(upto.min(slowest)).await.map_err(io::Error::other)

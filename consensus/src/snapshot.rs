@@ -1,8 +1,8 @@
-//! Raft snapshots: the whole state with Raft's metadata. Checkpoint files and transfers to other members use this
-//! format.
+//! Raft snapshots: the whole state with Raft's metadata. Checkpoint files and transfers to other
+//! members use this format.
 //!
-//! `RUTTERRS`, version u32, then the metadata (length u32, crc32c u32, JSON with log id and members), then
-//! `store::snapshot`.
+//! `RUTTERRS`, version u32, then the metadata (length u32, crc32c u32, JSON with log id and
+//! members), then `store::snapshot`.
 pub(crate) mod checkpoint;
 pub(crate) mod rebuild;
 pub(crate) mod receive;
@@ -43,7 +43,8 @@ fn invalid_data(error: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> i
 impl StateSnapshot {
     /// Encodes Raft's metadata.
     pub(crate) fn note(&self) -> io::Result<Vec<u8>> {
-        let note = SnapshotMetadata { meta: self.meta.clone(), highest_member: self.highest_member };
+        let note =
+            SnapshotMetadata { meta: self.meta.clone(), highest_member: self.highest_member };
         Ok(serde_json::to_vec(&note)?)
     }
 
@@ -73,7 +74,9 @@ impl StateSnapshot {
         let mut lead = [0; 12];
         input.read_exact(&mut lead)?;
         if lead[..8] != MAGIC || lead[8..] != VERSION.to_le_bytes() {
-            return Err(invalid_data("the data is not a snapshot in a format that this binary reads"));
+            return Err(invalid_data(
+                "the data is not a snapshot in a format that this binary reads",
+            ));
         }
         let (mut length, mut sum) = ([0; 4], [0; 4]);
         input.read_exact(&mut length)?;
@@ -87,7 +90,8 @@ impl StateSnapshot {
         if crc32c::crc32c(&note).to_le_bytes() != sum {
             return Err(invalid_data("the snapshot's metadata is damaged"));
         }
-        let (state, chain) = snapshot::read(input).map_err(|error| invalid_data(error.to_string()))?;
+        let (state, chain) =
+            snapshot::read(input).map_err(|error| invalid_data(error.to_string()))?;
         Self::of(state, chain, &note)
     }
 }

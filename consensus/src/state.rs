@@ -1,5 +1,5 @@
-//! The state that all tasks of a member share: the newest view, the waiting callers, the leader and the member's
-//! health.
+//! The state that all tasks of a member share: the newest view, the waiting callers, the leader and
+//! the member's health.
 pub(crate) mod watermark;
 
 use crate::divergence::marker;
@@ -28,7 +28,8 @@ pub enum Health {
     Disk(String),
     /// Data in its log is damaged or lost. The member must be replaced.
     Damaged(String),
-    /// Its state differs from that of a majority at this log index. It is marked and does not start again.
+    /// Its state differs from that of a majority at this log index. It is marked and does not start
+    /// again.
     Diverged { index: u64, reason: String },
     /// The members differ at this log index, and no state has a majority.
     Disputed { index: u64, reason: String },
@@ -104,7 +105,12 @@ impl Default for MemberState {
 impl MemberState {
     /// Creates the state of a member that keeps `ring_events` recent events in memory for watchers.
     pub(crate) fn new(history: History, disk: Arc<dyn Disk>, ring_events: usize) -> Self {
-        Self { history: Some(history), disk: Some(disk), hub: Hub::keeping(ring_events), ..Self::default() }
+        Self {
+            history: Some(history),
+            disk: Some(disk),
+            hub: Hub::keeping(ring_events),
+            ..Self::default()
+        }
     }
 
     /// Sets the member's id.
@@ -135,10 +141,16 @@ impl MemberState {
         if let (Health::Diverged { index, reason: error }, Some(disk)) = (&reason, &self.disk)
             && let Err(error) = marker::write(&**disk, &format!("at log index {index}: {error}"))
         {
-            tracing::error!(%error, "writing the divergence marker failed; do not restart this member, replace it");
+            tracing::error!(
+                %error,
+                "writing the divergence marker failed; do not restart this member, replace it"
+            );
         }
         if self.set_health(reason) {
-            tracing::error!(reason = self.unhealthy_reason(), "this member has stopped serving requests");
+            tracing::error!(
+                reason = self.unhealthy_reason(),
+                "this member has stopped serving requests"
+            );
         }
     }
 
@@ -176,11 +188,12 @@ impl MemberState {
             Health::Disk(error) => Some(format!("this member's disk failed: {error}")),
             Health::Damaged(error) => Some(format!("{error}: replace this member")),
             Health::Diverged { index, reason: error } => Some(format!(
-                "this member's state differs from the others' at log index {index} ({error}): replace this member"
+                "this member's state differs from the others' at log index {index} ({error}): \
+                 replace this member"
             )),
-            Health::Disputed { index, reason: error } => {
-                Some(format!("the members' states differ at log index {index} and no majority agrees ({error})"))
-            }
+            Health::Disputed { index, reason: error } => Some(format!(
+                "the members' states differ at log index {index} and no majority agrees ({error})"
+            )),
             Health::Removed => Some("this member was removed from the cluster".into()),
             Health::Stopped(error) => Some(format!("this member has stopped: {error}")),
         }
@@ -190,7 +203,8 @@ impl MemberState {
         self.ids.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Records the current members and the highest id in use. This member stops serving if it is no longer among them.
+    /// Records the current members and the highest id in use. This member stops serving if it is no
+    /// longer among them.
     pub(crate) fn set_members(&self, highest: u64, members: BTreeSet<u64>) {
         {
             let mut ids = self.ids();
@@ -216,8 +230,13 @@ impl MemberState {
         *self.leadership.borrow_watched()
     }
 
-    /// Runs `work`, and cancels it with `None` when the leader or the term is no longer that of `lead`.
-    pub(crate) async fn until_leader_changes<T>(&self, lead: Leadership, work: impl Future<Output = T>) -> Option<T> {
+    /// Runs `work`, and cancels it with `None` when the leader or the term is no longer that of
+    /// `lead`.
+    pub(crate) async fn until_leader_changes<T>(
+        &self,
+        lead: Leadership,
+        work: impl Future<Output = T>,
+    ) -> Option<T> {
         let mut leaderships = self.leaderships();
         let over = async {
             let same = |now: &Leadership| (now.term, now.leader) == (lead.term, lead.leader);

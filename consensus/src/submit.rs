@@ -1,11 +1,11 @@
-//! Submits commands to the log. Any member accepts them and batches them; the leader proposes the batch, and a follower
-//! forwards it. While an outcome is unknown, the command is retried with the same id. A command that may have been
-//! applied is never reported as refused.
+//! Submits commands to the log. Any member accepts them and batches them; the leader proposes the
+//! batch, and a follower forwards it. While an outcome is unknown, the command is retried with the
+//! same id. A command that may have been applied is never reported as refused.
 pub(crate) mod pending;
 
 use crate::limits::{
-    BATCH_BYTES_LARGE, BATCH_BYTES_MAX, COMMAND_BYTES_MAX, FORWARD_WAIT_MAX, LARGE_BATCHES_IN_FLIGHT_MAX,
-    QUEUE_COMMANDS_MAX, RETRY_PAUSE, SUBMIT_TIMEOUT,
+    BATCH_BYTES_LARGE, BATCH_BYTES_MAX, COMMAND_BYTES_MAX, FORWARD_WAIT_MAX,
+    LARGE_BATCHES_IN_FLIGHT_MAX, QUEUE_COMMANDS_MAX, RETRY_PAUSE, SUBMIT_TIMEOUT,
 };
 use crate::raft::network::Peers;
 use crate::raft::state_machine::Raft;
@@ -30,9 +30,11 @@ use tokio::sync::{mpsc, oneshot};
 /// The reason why a command has no outcome.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SubmitError {
-    /// The command was not applied and never will be: there is no leader, or the member is stopping.
+    /// The command was not applied and never will be: there is no leader, or the member is
+    /// stopping.
     Unavailable(String),
-    /// The command may have been applied, or may still be. Submit it again with the same id to learn its outcome.
+    /// The command may have been applied, or may still be. Submit it again with the same id to
+    /// learn its outcome.
     Unknown(String),
     /// The command exceeds a size limit.
     TooLarge(String),
@@ -43,7 +45,10 @@ impl std::fmt::Display for SubmitError {
         match self {
             Self::Unavailable(error) => write!(f, "not accepted, try again: {error}"),
             Self::Unknown(error) => {
-                write!(f, "accepted, but its outcome is unknown; ask again with the same id: {error}")
+                write!(
+                    f,
+                    "accepted, but its outcome is unknown; ask again with the same id: {error}"
+                )
             }
             Self::TooLarge(error) => write!(f, "too large, split it: {error}"),
         }
@@ -100,35 +105,62 @@ impl Submitter {
     /// Starts the submit task of a member.
     pub(crate) fn start(me: u64, shared: Arc<MemberState>, raft: Raft, peers: Peers) -> Self {
         let (queue, receiver) = mpsc::channel(QUEUE_COMMANDS_MAX);
-        let batcher =
-            Batcher { me, shared: shared.clone(), raft, peers, queue: receiver, held: None, stamped: Millis(0) };
+        let batcher = Batcher {
+            me,
+            shared: shared.clone(),
+            raft,
+            peers,
+            queue: receiver,
+            held: None,
+            stamped: Millis(0),
+        };
         rt::spawn("submit", batcher.run());
         Self { shared, queue }
     }
 
     /// Puts the command into the log and waits for its outcome in this member's own view.
-    pub(crate) async fn submit(&self, command: Command, epoch: Option<u64>) -> Result<Outcome, SubmitError> {
+    pub(crate) async fn submit(
+        &self,
+        command: Command,
+        epoch: Option<u64>,
+    ) -> Result<Outcome, SubmitError> {
         self.submit_after(&[], &command, epoch).await
     }
 
-    /// Submits independent commands in groups that each fit into one entry. Returns their results in order.
+    /// Submits independent commands in groups that each fit into one entry. Returns their results
+    /// in order.
     pub(crate) async fn submit_all(
         &self,
         commands: &[Command],
         epoch: Option<u64>,
     ) -> Vec<Result<Outcome, SubmitError>> {
-        join_all(groups(commands).map(|group| self.submit_group(group, epoch))).await.into_iter().flatten().collect()
+        join_all(groups(commands).map(|group| self.submit_group(group, epoch)))
+            .await
+            .into_iter()
+            .flatten()
+            .collect()
     }
 
-    async fn submit_group(&self, group: &[Command], epoch: Option<u64>) -> Vec<Result<Outcome, SubmitError>> {
+    async fn submit_group(
+        &self,
+        group: &[Command],
+        epoch: Option<u64>,
+    ) -> Vec<Result<Outcome, SubmitError>> {
         let Some((last, earlier)) = group.split_last() else { return Vec::new() };
-        let waiters: Vec<_> = earlier.iter().map(|command| self.shared.pending.wait(command.id)).collect();
+        let waiters: Vec<_> =
+            earlier.iter().map(|command| self.shared.pending.wait(command.id)).collect();
         let last = self.submit_after(earlier, last, epoch).await;
         // Outcomes arrive in the order of the entry, unless a snapshot has replaced the entry.
-        let missing =
-            |_| last.as_ref().err().cloned().unwrap_or_else(|| SubmitError::Unknown("the leader was lost".into()));
-        let mut results: Vec<_> =
-            waiters.into_iter().map(|mut waiter| waiter.outcome.try_recv().map_err(missing)).collect();
+        let missing = |_| {
+            last.as_ref()
+                .err()
+                .cloned()
+                .unwrap_or_else(|| SubmitError::Unknown("the leader was lost".into()))
+        };
+        let mut results: Vec<_> = waiters
+            .into_iter()
+            .map(|mut waiter| waiter.outcome.try_recv().map_err(missing))
+            .collect();
         results.push(last);
         results
     }
@@ -160,17 +192,23 @@ impl Submitter {
                 let result = select(&mut waiter.outcome, result);
                 match rt::timeout(deadline.since(rt::now()), result).await {
                     Some(Either::Left((Ok(outcome), _))) => return Ok(outcome),
-                    // The entry is committed, so it will reach this member unless the network is partitioned.
+                    // The entry is committed, so it will reach this member unless the network is
+                    // partitioned.
                     Some(Either::Right((ProposalResult::Applied { index }, _))) => {
                         unknown = Some(format!(
-                            "the command is committed at log index {index}, which this member has not reached"
+                            "the command is committed at log index {index}, which this member has \
+                             not reached"
                         ));
-                        if let Some(Ok(outcome)) = rt::timeout(deadline.since(rt::now()), &mut waiter.outcome).await {
+                        if let Some(Ok(outcome)) =
+                            rt::timeout(deadline.since(rt::now()), &mut waiter.outcome).await
+                        {
                             return Ok(outcome);
                         }
                     }
                     Some(Either::Right((ProposalResult::NotAccepted(error), _))) => refusal = error,
-                    Some(Either::Right((ProposalResult::Unknown(error), _))) => unknown = Some(error),
+                    Some(Either::Right((ProposalResult::Unknown(error), _))) => {
+                        unknown = Some(error)
+                    }
                     Some(Either::Left((Err(_), _))) => {
                         return Err(SubmitError::Unknown("this member is stopping".into()));
                     }
@@ -182,7 +220,8 @@ impl Submitter {
                 return Err(give_up(unknown, refusal));
             }
             let change = Box::pin(leaderships.changed());
-            let pause = rt::timeout(left.min(RETRY_PAUSE), select(&mut waiter.outcome, change)).await;
+            let pause =
+                rt::timeout(left.min(RETRY_PAUSE), select(&mut waiter.outcome, change)).await;
             if let Some(Either::Left((Ok(outcome), _))) = pause {
                 return Ok(outcome);
             }
@@ -190,7 +229,11 @@ impl Submitter {
     }
 
     /// Proposes commands that another member forwarded.
-    pub(crate) async fn forwarded(&self, commands: Vec<Command>, epoch: Option<u64>) -> ProposalResult {
+    pub(crate) async fn forwarded(
+        &self,
+        commands: Vec<Command>,
+        epoch: Option<u64>,
+    ) -> ProposalResult {
         let mut bytes = 0;
         for command in &commands {
             match checked_size(command) {
@@ -199,7 +242,10 @@ impl Submitter {
             }
         }
         if commands.is_empty() || commands.len() > ENTRY_COMMANDS_MAX {
-            return ProposalResult::NotAccepted(format!("a batch cannot have {} commands", commands.len()));
+            return ProposalResult::NotAccepted(format!(
+                "a batch cannot have {} commands",
+                commands.len()
+            ));
         }
         if bytes > COMMAND_BYTES_MAX {
             return ProposalResult::NotAccepted(format!("a batch cannot have {bytes} bytes"));
@@ -217,21 +263,29 @@ impl Submitter {
         let (result, receiver) = oneshot::channel();
         let group = QueuedCommands { commands, bytes, epoch, forwarded, result };
         match self.queue.try_send(group) {
-            Err(mpsc::error::TrySendError::Full(_)) => futures::future::ready(ProposalResult::NotAccepted(format!(
-                "the queue is full: {QUEUE_COMMANDS_MAX} commands are waiting"
-            )))
-            .boxed(),
-            Err(mpsc::error::TrySendError::Closed(_)) => {
-                futures::future::ready(ProposalResult::NotAccepted("this member is stopping".into())).boxed()
+            Err(mpsc::error::TrySendError::Full(_)) => {
+                futures::future::ready(ProposalResult::NotAccepted(format!(
+                    "the queue is full: {QUEUE_COMMANDS_MAX} commands are waiting"
+                )))
+                .boxed()
             }
+            Err(mpsc::error::TrySendError::Closed(_)) => futures::future::ready(
+                ProposalResult::NotAccepted("this member is stopping".into()),
+            )
+            .boxed(),
             Ok(()) => receiver
-                .map(|result| result.unwrap_or_else(|_| ProposalResult::Unknown("this member is stopping".into())))
+                .map(|result| {
+                    result.unwrap_or_else(|_| {
+                        ProposalResult::Unknown("this member is stopping".into())
+                    })
+                })
                 .boxed(),
         }
     }
 }
 
-/// Splits commands into groups that fit into one entry. A command that is too large stays alone, so that only it fails.
+/// Splits commands into groups that fit into one entry. A command that is too large stays alone, so
+/// that only it fails.
 fn groups(mut commands: &[Command]) -> impl Iterator<Item = &[Command]> {
     std::iter::from_fn(move || {
         let mut bytes = 0;
@@ -255,11 +309,15 @@ fn give_up(unknown: Option<String>, refusal: String) -> SubmitError {
 fn checked_size(command: &Command) -> Result<usize, SubmitError> {
     let bytes = record::command_size(command);
     if bytes > COMMAND_BYTES_MAX {
-        return Err(SubmitError::TooLarge(format!("{bytes} bytes, of {COMMAND_BYTES_MAX} allowed")));
+        return Err(SubmitError::TooLarge(format!(
+            "{bytes} bytes, of {COMMAND_BYTES_MAX} allowed"
+        )));
     }
     if command.writes.len() > COMMAND_WRITES_MAX {
         let many = command.writes.len();
-        return Err(SubmitError::TooLarge(format!("{many} writes, of {COMMAND_WRITES_MAX} allowed")));
+        return Err(SubmitError::TooLarge(format!(
+            "{many} writes, of {COMMAND_WRITES_MAX} allowed"
+        )));
     }
     Ok(bytes)
 }
@@ -292,7 +350,8 @@ impl Batcher {
             let batch = self.gather(lead, first);
             let large = batch.iter().map(|group| group.bytes).sum::<usize>() >= BATCH_BYTES_LARGE;
             in_flight.extend(self.send(lead, batch).await);
-            // An entry costs as much CPU as a dozen commands, so the next one collects commands until this one is applied.
+            // An entry costs as much CPU as a dozen commands, so the next one collects commands
+            // until this one is applied.
             while in_flight.len() >= if large { LARGE_BATCHES_IN_FLIGHT_MAX } else { 1 } {
                 in_flight.next().await;
             }
@@ -301,7 +360,10 @@ impl Batcher {
     }
 
     /// Waits for the next commands, and polls the batches in flight meanwhile.
-    async fn next(&mut self, in_flight: &mut FuturesUnordered<InFlightBatch>) -> Option<QueuedCommands> {
+    async fn next(
+        &mut self,
+        in_flight: &mut FuturesUnordered<InFlightBatch>,
+    ) -> Option<QueuedCommands> {
         poll_fn(|context| {
             while let Poll::Ready(Some(())) = Pin::new(&mut *in_flight).poll_next(context) {}
             self.queue.poll_recv(context)
@@ -309,8 +371,8 @@ impl Batcher {
         .await
     }
 
-    /// Collects `first` and as many queued commands as fit into one entry. Refuses those that cannot be sent under
-    /// `lead`.
+    /// Collects `first` and as many queued commands as fit into one entry. Refuses those that
+    /// cannot be sent under `lead`.
     fn gather(&mut self, lead: Leadership, first: QueuedCommands) -> Vec<QueuedCommands> {
         let (mut batch, mut bytes, mut commands) = (Vec::new(), 0, 0);
         let waiting = std::iter::from_fn(|| self.queue.try_recv().ok());
@@ -330,8 +392,13 @@ impl Batcher {
         batch
     }
 
-    /// Proposes a batch, or forwards it to the leader; `None` if it is empty or was refused at once.
-    async fn send(&mut self, lead: Leadership, batch: Vec<QueuedCommands>) -> Option<InFlightBatch> {
+    /// Proposes a batch, or forwards it to the leader; `None` if it is empty or was refused at
+    /// once.
+    async fn send(
+        &mut self,
+        lead: Leadership,
+        batch: Vec<QueuedCommands>,
+    ) -> Option<InFlightBatch> {
         let mut commands = Vec::new();
         let mut callers = Vec::with_capacity(batch.len());
         for group in batch {
@@ -354,7 +421,8 @@ impl Batcher {
         commands: Vec<Command>,
         callers: Vec<oneshot::Sender<ProposalResult>>,
     ) -> Option<InFlightBatch> {
-        self.stamped = self.stamped.max(self.shared.published.view().time()).max(Millis(rt::wall()));
+        self.stamped =
+            self.stamped.max(self.shared.published.view().time()).max(Millis(rt::wall()));
         let entry = Entry { time: self.stamped, epoch: term, commands };
         let bytes = match record::encode(&entry) {
             Ok(bytes) => bytes,
@@ -364,8 +432,11 @@ impl Batcher {
             }
         };
         let (responder, receiver) = ProgressResponder::<Types, _>::complete_only();
-        let write =
-            self.raft.write(Record { time: entry.time, bytes }).with_leader(Term::new(term)).responder(responder);
+        let write = self
+            .raft
+            .write(Record { time: entry.time, bytes })
+            .with_leader(Term::new(term))
+            .responder(responder);
         if let Err(error) = write.await {
             notify(callers, &ProposalResult::Unknown(error.to_string()));
             return None;
@@ -373,10 +444,16 @@ impl Batcher {
         let flight = async move {
             let result = match receiver.await {
                 Ok(Ok(done)) => ProposalResult::Applied { index: done.log_id.index },
-                // The entry may have reached other members, so its outcome is unknown after any error.
+                // The entry may have reached other members, so its outcome is unknown after any
+                // error.
                 Ok(Err(error)) => {
-                    tracing::debug!(%error, "lost leadership before an entry was committed; its commands are retried");
-                    ProposalResult::Unknown("this member lost leadership before the command was committed".into())
+                    tracing::debug!(
+                        %error,
+                        "lost leadership before an entry was committed; its commands are retried"
+                    );
+                    ProposalResult::Unknown(
+                        "this member lost leadership before the command was committed".into(),
+                    )
                 }
                 Err(_) => ProposalResult::Unknown("Raft stopped".into()),
             };
@@ -401,15 +478,22 @@ impl Batcher {
                 return None;
             }
         };
-        let response = self.peers.call_id(leader, &Request::Forward { epoch: None, record }, FORWARD_WAIT_MAX);
+        let response =
+            self.peers.call_id(leader, &Request::Forward { epoch: None, record }, FORWARD_WAIT_MAX);
         let shared = self.shared.clone();
         let flight = async move {
             let response = shared.until_leader_changes(lead, response).await;
-            let result = match response.unwrap_or_else(|| Ok(Response::Unknown("the leader was lost".into()))) {
+            let result = match response
+                .unwrap_or_else(|| Ok(Response::Unknown("the leader was lost".into())))
+            {
                 Ok(Response::Forwarded { index }) => ProposalResult::Applied { index },
                 Ok(Response::NotAccepted(error)) => ProposalResult::NotAccepted(error),
-                Ok(Response::Removed) => ProposalResult::NotAccepted("this member was removed".into()),
-                Ok(Response::Unknown(error) | Response::Refused(error)) => ProposalResult::Unknown(error),
+                Ok(Response::Removed) => {
+                    ProposalResult::NotAccepted("this member was removed".into())
+                }
+                Ok(Response::Unknown(error) | Response::Refused(error)) => {
+                    ProposalResult::Unknown(error)
+                }
                 Ok(_) => ProposalResult::Unknown("the leader sent an unexpected response".into()),
                 Err(error) if error.delivered() => ProposalResult::Unknown(error.to_string()),
                 Err(error) => ProposalResult::NotAccepted(error.to_string()),

@@ -31,7 +31,10 @@ async fn twice(member: &Member) {
 /// The third of three folds a retried command twice.
 async fn differing(leads: bool) -> (Network, Vec<Member>, Vec<MemoryDisk>) {
     let network = Network::default();
-    let wrong = Setup { tuning: Tuning { bug: Some(Bug::FoldsTwice), ..Tuning::default() }, ..Setup::default() };
+    let wrong = Setup {
+        tuning: Tuning { bug: Some(Bug::FoldsTwice), ..Tuning::default() },
+        ..Setup::default()
+    };
     let (members, disks) = network.three_with(&[Setup::default(), Setup::default(), wrong]).await;
     if leads {
         members[0].transfer_leadership(Some(3)).await.expect("it is asked");
@@ -50,21 +53,30 @@ async fn a_member_that_differs_stops_for_good_whether_it_leads_or_not() -> Test 
         let (network, members, disks) = differing(leads).await;
         let health = ill(&members[2]).await;
         assert!(matches!(health, Health::Diverged { .. }), "{health:?}");
-        assert!(members[2].submit(put(2, "b", "x", Condition::Absent)).await.is_err(), "it serves no writes");
+        assert!(
+            members[2].submit(put(2, "b", "x", Condition::Absent)).await.is_err(),
+            "it serves no writes"
+        );
         assert!(members[2].linearizable().await.is_err(), "and no reads");
-        // The other members continue. The diverged member does not start again, even without the bug.
+        // The other members continue. The diverged member does not start again, even without the
+        // bug.
         done(&members[0].submit(put(3, "c", "x", Condition::Absent)).await?);
         network.kill(3).await;
         for _ in 0..2 {
             let again = network.try_start(3, disks[2].clone(), &Setup::default()).await;
-            let Err(StartError::Diverged(why)) = again.map(|_| ()) else { panic!("it serves again") };
+            let Err(StartError::Diverged(why)) = again.map(|_| ()) else {
+                panic!("it serves again")
+            };
             assert!(why.contains("on a majority"), "{why}");
         }
         // One call replaces it.
         let four = network.start(4, MemoryDisk::default()).await;
         members[0].replace(3, Network::info(4)).await?;
         assert_eq!(four.linearizable().await?.hash(), members[0].linearizable().await?.hash());
-        assert_eq!((members[0].status().health, four.status().health), (Health::Healthy, Health::Healthy));
+        assert_eq!(
+            (members[0].status().health, four.status().health),
+            (Health::Healthy, Health::Healthy)
+        );
     }
     Ok(())
 }
@@ -72,7 +84,10 @@ async fn a_member_that_differs_stops_for_good_whether_it_leads_or_not() -> Test 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_a_majority_nobody_is_condemned() -> Test {
     let network = Network::default();
-    let wrong = Setup { tuning: Tuning { bug: Some(Bug::FoldsTwice), ..Tuning::default() }, ..Setup::default() };
+    let wrong = Setup {
+        tuning: Tuning { bug: Some(Bug::FoldsTwice), ..Tuning::default() },
+        ..Setup::default()
+    };
     let (members, disks) = network.three_with(&[Setup::default(), Setup::default(), wrong]).await;
     network.kill(2).await;
     let two = [members[0].clone(), members[2].clone()];
@@ -80,7 +95,8 @@ async fn without_a_majority_nobody_is_condemned() -> Test {
     let old = leader(&two).await;
     let health = ill(&two[old]).await;
     assert!(matches!(health, Health::Disputed { .. }), "{health:?}");
-    // The third member decides: the former leader may start again if it was right, and the diverged member is found.
+    // The third member decides: the former leader may start again if it was right, and the diverged
+    // member is found.
     network.kill([1, 3][old]).await;
     network.start(2, disks[1].clone()).await;
     if old == 0 {

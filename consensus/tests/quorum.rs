@@ -1,4 +1,5 @@
-//! Three members in one process: agreement, forwarding, retries, kills, partitions, restarts, membership, bad bytes.
+//! Three members in one process: agreement, forwarding, retries, kills, partitions, restarts,
+//! membership, bad bytes.
 
 use crate::net::{Network, done, leader, put};
 use bytes::Bytes;
@@ -20,7 +21,8 @@ async fn a_write_at_any_member_is_in_its_own_view_when_it_returns() -> Test {
     let (members, _) = network.three().await;
     for (number, member) in (0u32..).zip(&members) {
         let name = format!("n{number}");
-        let outcome = member.submit(put(u128::from(number) + 1, &name, "x", Condition::Absent)).await?;
+        let outcome =
+            member.submit(put(u128::from(number) + 1, &name, "x", Condition::Absent)).await?;
         let Outcome::Done { last, objects, .. } = &outcome else { panic!("{outcome:?}") };
         assert_eq!(objects.len(), 1);
         assert!(member.view().revision() >= *last);
@@ -60,8 +62,12 @@ async fn writing_goes_on_when_the_leader_dies_and_nothing_acknowledged_is_lost()
         );
     }
     let old = leader(&members).await;
-    let rest: Vec<Member> =
-        members.iter().enumerate().filter(|(place, _)| *place != old).map(|(_, m)| m.clone()).collect();
+    let rest: Vec<Member> = members
+        .iter()
+        .enumerate()
+        .filter(|(place, _)| *place != old)
+        .map(|(_, m)| m.clone())
+        .collect();
     let start = rt::now();
     network.kill(old as u64 + 1).await;
     done(&rest[0].submit(put(100, "after", "x", Condition::Absent)).await?);
@@ -127,7 +133,11 @@ async fn all_members_restart_from_their_logs() -> Test {
     let network = Network::default();
     let (members, disks) = network.three().await;
     for id in 0..50u32 {
-        done(&members[0].submit(put(u128::from(id) + 1, &format!("a{id}"), "x", Condition::Absent)).await?);
+        done(
+            &members[0]
+                .submit(put(u128::from(id) + 1, &format!("a{id}"), "x", Condition::Absent))
+                .await?,
+        );
     }
     let hash = members[0].view().hash();
     for id in 1..=3 {
@@ -193,7 +203,10 @@ async fn who_was_removed_learns_it_and_serves_nothing_more() -> Test {
     removed(&three).await;
     assert!(three.unhealthy_reason().is_some_and(|why| why.contains("was removed")));
     let refused = three.submit(put(2, "b", "x", Condition::Absent)).await;
-    assert!(matches!(refused, Err(SubmitError::Unavailable(_) | SubmitError::Unknown(_))), "{refused:?}");
+    assert!(
+        matches!(refused, Err(SubmitError::Unavailable(_) | SubmitError::Unknown(_))),
+        "{refused:?}"
+    );
     assert!(three.linearizable().await.is_err());
     // The leader of two members is removed too, and the other member continues alone.
     let old = leader(&members[..2]).await;
@@ -213,7 +226,8 @@ async fn a_new_member_takes_place_and_name_of_a_lost_one() -> Test {
     let lost = leader(&members).await;
     let (lost_id, other) = (lost as u64 + 1, &members[(lost + 1) % 3]);
     network.kill(lost_id).await;
-    let namesake = move |id| consensus::MemberInfo { name: format!("m{lost_id}"), ..Network::info(id) };
+    let namesake =
+        move |id| consensus::MemberInfo { name: format!("m{lost_id}"), ..Network::info(id) };
     assert!(other.add(namesake(4)).await.is_err(), "the name is taken, unless its member is to go");
     // A replacement that failed before it became a voter does not block the next one.
     network.isolate(4);
@@ -245,7 +259,8 @@ async fn changes_at_the_same_time_are_made_one_after_another() -> Test {
     network.start_as(Network::info(5), MemoryDisk::default()).await;
     let added = members[at].add(Network::info(4));
     let (one, two, three) =
-        futures::future::join3(added, other.replace(gone, Network::info(5)), other.remove(gone)).await;
+        futures::future::join3(added, other.replace(gone, Network::info(5)), other.remove(gone))
+            .await;
     // The last request may find nothing to replace, and then only adds its member.
     one?;
     two?;
@@ -288,15 +303,22 @@ async fn commands_submitted_together_share_entries_and_fail_alone() -> Test {
     huge.note = "x".repeat(model::limits::ENTRY_BYTES_MAX).into();
     let commands = vec![create(1, "a"), create(2, "a"), create(3, "b"), huge, create(5, "d")];
     let results = member.submit_all_as_leader(term, commands).await;
-    let applied: Vec<bool> = results.iter().map(|result| matches!(result, Ok(Outcome::Done { .. }))).collect();
+    let applied: Vec<bool> =
+        results.iter().map(|result| matches!(result, Ok(Outcome::Done { .. }))).collect();
     assert_eq!(applied, [true, false, true, false, true], "{results:?}");
     assert!(
-        matches!(results[..], [_, Ok(Outcome::Refused { .. }), _, Err(SubmitError::TooLarge(_)), _]),
+        matches!(
+            results[..],
+            [_, Ok(Outcome::Refused { .. }), _, Err(SubmitError::TooLarge(_)), _]
+        ),
         "{results:?}"
     );
     assert!(member.view().index() <= index + 2);
     let deposed = member.submit_all_as_leader(term + 1, vec![create(6, "e"), create(7, "f")]).await;
-    assert!(matches!(deposed[..], [Err(SubmitError::Unavailable(_)), Err(SubmitError::Unavailable(_))]), "{deposed:?}");
+    assert!(
+        matches!(deposed[..], [Err(SubmitError::Unavailable(_)), Err(SubmitError::Unavailable(_))]),
+        "{deposed:?}"
+    );
     Ok(())
 }
 
@@ -309,7 +331,9 @@ async fn bad_bytes_are_answered_and_change_nothing() -> Test {
     for length in 0..400usize {
         let mut bytes = vec![0u8; length % 60];
         for byte in &mut bytes {
-            state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+            state = state
+                .wrapping_mul(6_364_136_223_846_793_005)
+                .wrapping_add(1_442_695_040_888_963_407);
             *byte = (state >> 56) as u8;
         }
         if length % 2 == 0 && bytes.len() > 1 {
@@ -341,7 +365,9 @@ async fn many_callers_at_once_are_batched_and_watched_without_a_gap() -> Test {
         tasks.push(rt::spawn("client", async move {
             for number in 0..20u32 {
                 let id = u128::from(client * 1000 + number + 1);
-                let outcome = member.submit(put(id, &format!("c{client}-{number}"), "x", Condition::Absent)).await;
+                let outcome = member
+                    .submit(put(id, &format!("c{client}-{number}"), "x", Condition::Absent))
+                    .await;
                 assert!(matches!(outcome, Ok(Outcome::Done { .. })), "{outcome:?}");
             }
         }));
@@ -374,7 +400,9 @@ async fn the_past_can_be_read_and_watched_from() -> Test {
     let (members, disks) = network.three().await;
     let mut hashes = Vec::new();
     for id in 0..30u32 {
-        let revision = done(&members[0].submit(put(u128::from(id) + 1, "a", &format!("{id}"), any(id))).await?);
+        let revision = done(
+            &members[0].submit(put(u128::from(id) + 1, "a", &format!("{id}"), any(id))).await?,
+        );
         hashes.push((revision, members[0].view().hash(), members[0].view().time()));
     }
     for id in 1..=3 {
@@ -396,7 +424,9 @@ async fn the_past_can_be_read_and_watched_from() -> Test {
     let mut watch = member.watch(everything, hashes[4].0).expect("retained");
     let mut seen = Vec::new();
     while seen.len() < 25 {
-        seen.extend(watch.next().await.expect("retained").events.iter().map(|event| event.revision));
+        seen.extend(
+            watch.next().await.expect("retained").events.iter().map(|event| event.revision),
+        );
     }
     assert_eq!(seen, hashes[5..].iter().map(|(revision, ..)| *revision).collect::<Vec<_>>());
     let lines = member.log(0, u64::MAX)?;
@@ -418,7 +448,9 @@ async fn a_member_alone_has_a_past_too() -> Test {
     let member = Member::standalone();
     let mut revisions = Vec::new();
     for id in 0..5u32 {
-        revisions.push(done(&member.submit(put(u128::from(id) + 1, "a", &format!("{id}"), any(id))).await?));
+        revisions.push(done(
+            &member.submit(put(u128::from(id) + 1, "a", &format!("{id}"), any(id))).await?,
+        ));
     }
     let then = member.view_at(revisions[1]).await?.expect("retained");
     assert_eq!(then.revision(), revisions[1]);

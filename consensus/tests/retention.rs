@@ -1,5 +1,5 @@
-//! Retention deletes only old history: reads, restarts, joins and replays stay correct, even if checkpoints fail or are
-//! lost.
+//! Retention deletes only old history: reads, restarts, joins and replays stay correct, even if
+//! checkpoints fail or are lost.
 
 use crate::net::{Network, Setup, done, put};
 use consensus::{Checkpoint, CheckpointStore, Health, Member, RetentionPolicy, Tuning};
@@ -17,12 +17,19 @@ use store::watch::WatchFilter;
 
 type Test = Result<(), Box<dyn std::error::Error>>;
 
-const EVERYTHING: WatchFilter = WatchFilter { resource: None, namespace: None, name: None, field: None };
+const EVERYTHING: WatchFilter =
+    WatchFilter { resource: None, namespace: None, name: None, field: None };
 
 /// Small segments, few entries behind a checkpoint, and a log of at most so many bytes.
 fn small(bytes: Option<u64>) -> Setup {
     let keep = RetentionPolicy { age: None, bytes, every: Duration::from_millis(50) };
-    let tuning = Tuning { checkpoint_entries: 60, entries_behind: 20, ring_events: 16, keep, ..Tuning::default() };
+    let tuning = Tuning {
+        checkpoint_entries: 60,
+        entries_behind: 20,
+        ring_events: 16,
+        keep,
+        ..Tuning::default()
+    };
     let log = Options { segment_bytes: 8 << 10, cache_bytes: 0, ..Options::default() };
     Setup { tuning, log, checkpoints: None }
 }
@@ -49,17 +56,21 @@ async fn eventually(what: &str, check: impl Fn() -> bool) {
     panic!("{what}");
 }
 
-/// Whether the log is within 40 KiB, plus the segments at both ends, plus the size of a base snapshot. Retention never
-/// frees less than that size at once.
+/// Whether the log is within 40 KiB, plus the segments at both ends, plus the size of a base
+/// snapshot. Retention never frees less than that size at once.
 fn shrunk(disk: &MemoryDisk) -> bool {
     let bytes = |prefix: &str| -> usize {
-        disk.contents().iter().filter(|(name, _)| name.starts_with(prefix)).map(|(_, bytes)| bytes.len()).sum()
+        disk.contents()
+            .iter()
+            .filter(|(name, _)| name.starts_with(prefix))
+            .map(|(_, bytes)| bytes.len())
+            .sum()
     };
     bytes("base-") > 0 && bytes("segment-") <= (40 << 10) + 2 * (8 << 10) + bytes("base-")
 }
 
-/// Copies the directory as a killed process leaves it. In this test a stopped member may still have a thread that
-/// deletes segments.
+/// Copies the directory as a killed process leaves it. In this test a stopped member may still have
+/// a thread that deletes segments.
 fn left(disk: &MemoryDisk) -> MemoryDisk {
     MemoryDisk::from(disk.contents())
 }
@@ -78,7 +89,8 @@ fn replayed(disk: &MemoryDisk) -> (Revision, StateHash, Revision) {
 async fn what_is_not_kept_goes_and_everything_else_stays_right() -> Test {
     let network = Network::default();
     let setup = small(Some(40 << 10));
-    let (members, mut disks) = network.three_with(&[setup.clone(), setup.clone(), setup.clone()]).await;
+    let (members, mut disks) =
+        network.three_with(&[setup.clone(), setup.clone(), setup.clone()]).await;
     let made = write(&members[0], 0..600).await;
     eventually("the logs shrink", || disks.iter().all(shrunk)).await;
     for member in &members {
@@ -86,10 +98,12 @@ async fn what_is_not_kept_goes_and_everything_else_stays_right() -> Test {
         let first = member.oldest();
         assert!(first > Revision(100) && first < made[590].0, "{first}");
         assert!(member.view_at(Revision(first.0 - 1)).await?.is_none(), "before what is kept");
-        let mut early = member.watch(EVERYTHING, Revision(first.0 - 1)).expect("it is told when it reads");
+        let mut early =
+            member.watch(EVERYTHING, Revision(first.0 - 1)).expect("it is told when it reads");
         let behind = early.next().await.expect_err("it is gone");
         assert!(behind.oldest >= first);
-        // Retention continues during the test. A read may fail only if its revision was deleted meanwhile.
+        // Retention continues during the test. A read may fail only if its revision was deleted
+        // meanwhile.
         for (revision, hash) in made.iter().filter(|(revision, _)| *revision >= first) {
             match member.view_at(*revision).await? {
                 Some(view) => assert_eq!(view.hash(), *hash, "{revision}"),
@@ -107,7 +121,10 @@ async fn what_is_not_kept_goes_and_everything_else_stays_right() -> Test {
                     }
                 }
                 Err(behind) => {
-                    assert!(behind.oldest > last && member.oldest() >= behind.oldest, "{last} is kept");
+                    assert!(
+                        behind.oldest > last && member.oldest() >= behind.oldest,
+                        "{last} is kept"
+                    );
                     last = behind.oldest;
                     watch = member.watch(EVERYTHING, last).expect("it is told when it reads");
                 }
@@ -124,7 +141,9 @@ async fn what_is_not_kept_goes_and_everything_else_stays_right() -> Test {
             *disk = left(disk);
             assert_eq!(replayed(disk).1, hash, "replay of member {id}");
             if lost {
-                for name in disk.contents().into_keys().filter(|name| name.starts_with("checkpoint-")) {
+                for name in
+                    disk.contents().into_keys().filter(|name| name.starts_with("checkpoint-"))
+                {
                     store::disk::Disk::remove(disk, &name)?;
                 }
             }
@@ -149,12 +168,21 @@ async fn who_joins_by_a_snapshot_has_all_it_needs_beside_its_log() -> Test {
     members[0].replace(3, Network::info(4)).await?;
     network.kill(3).await;
     let made = write(&four, 400..460).await;
-    assert!(four.oldest() > Revision(0) && four.oldest() < made[0].0, "{} {}", four.oldest(), made[0].0);
+    assert!(
+        four.oldest() > Revision(0) && four.oldest() < made[0].0,
+        "{} {}",
+        four.oldest(),
+        made[0].0
+    );
     assert_eq!(four.view_at(made[0].0).await?.expect("it is kept").hash(), made[0].1);
     let hash = four.linearizable().await?.hash();
     network.kill(4).await;
     let disk = left(&disk);
-    assert_eq!((replayed(&disk).0, replayed(&disk).1), (made[59].0, hash), "replay of what began with a snapshot");
+    assert_eq!(
+        (replayed(&disk).0, replayed(&disk).1),
+        (made[59].0, hash),
+        "replay of what began with a snapshot"
+    );
     for name in disk.contents().into_keys().filter(|name| name.starts_with("checkpoint-")) {
         store::disk::Disk::remove(&disk, &name)?;
     }
@@ -215,7 +243,8 @@ async fn what_is_old_goes_and_what_is_young_stays() -> Test {
 async fn by_itself_everything_stays() -> Test {
     let network = Network::default();
     let mut setup = small(None);
-    setup.tuning.keep = RetentionPolicy { every: Duration::from_millis(50), ..RetentionPolicy::default() };
+    setup.tuning.keep =
+        RetentionPolicy { every: Duration::from_millis(50), ..RetentionPolicy::default() };
     let (members, disks) = network.three_with(&[setup.clone(), setup.clone(), setup.clone()]).await;
     let made = write(&members[0], 0..300).await;
     rt::sleep(Duration::from_millis(300)).await;
@@ -243,7 +272,8 @@ async fn checkpoints_that_fail_stop_nobody_and_lose_nothing() -> Test {
     for bytes in [None, Some(40 << 10)] {
         let network = Network::default();
         let broken = Setup { checkpoints: Some(Arc::new(Broken)), ..small(bytes) };
-        let (members, disks) = network.three_with(&[broken.clone(), broken.clone(), broken.clone()]).await;
+        let (members, disks) =
+            network.three_with(&[broken.clone(), broken.clone(), broken.clone()]).await;
         let made = write(&members[0], 0..400).await;
         if bytes.is_some() {
             eventually("the logs shrink", || disks.iter().all(shrunk)).await;

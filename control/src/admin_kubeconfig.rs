@@ -1,5 +1,5 @@
-//! Writes and renews the administrator's kubeconfig in a member's directory. A valid file is kept, because each new
-//! certificate is one more credential that could leak.
+//! Writes and renews the administrator's kubeconfig in a member's directory. A valid file is kept,
+//! because each new certificate is one more credential that could leak.
 use crate::directory::Directory;
 use crate::error::ControlError;
 use crate::kubeconfig::{certificate, kubeconfig};
@@ -36,10 +36,17 @@ impl AdminKubeconfig {
         let server = match info.api.rsplit_once(':') {
             // Replace port 0 and wildcard addresses with values that a client can use.
             Some((host, "0")) => format!("https://{host}:{}", address.port()),
-            Some((host, port)) if host == "0.0.0.0" || host == "[::]" => format!("https://127.0.0.1:{port}"),
+            Some((host, port)) if host == "0.0.0.0" || host == "[::]" => {
+                format!("https://127.0.0.1:{port}")
+            }
             _ => format!("https://{}", info.api),
         };
-        Self { directory: directory.clone(), authority: authority.clone(), cluster: cluster.clone(), server }
+        Self {
+            directory: directory.clone(),
+            authority: authority.clone(),
+            cluster: cluster.clone(),
+            server,
+        }
     }
 
     fn text(&self, identity: &Identity) -> String {
@@ -61,15 +68,18 @@ impl AdminKubeconfig {
         if self.is_valid(now)? {
             return Ok(());
         }
-        let holder = CertificateSubject::Client { user: USER.into(), groups: vec![ADMINISTRATORS.into()] };
+        let holder =
+            CertificateSubject::Client { user: USER.into(), groups: vec![ADMINISTRATORS.into()] };
         self.directory.save_kubeconfig(&self.text(&self.authority.issue(&holder, now)?))
     }
 
-    /// Writes the file at startup. First waits, with a timeout, for the administrators' role binding, without which the
-    /// file grants no access.
+    /// Writes the file at startup. First waits, with a timeout, for the administrators' role
+    /// binding, without which the file grants no access.
     pub(crate) async fn begin(&self, member: &Member, now: Millis) -> Result<(), ControlError> {
         let began = rt::now();
-        while !self.is_valid(now)? && !has_administrators(&member.view()) && rt::now().since(began) < ADMINISTRATORS_MAX
+        while !self.is_valid(now)?
+            && !has_administrators(&member.view())
+            && rt::now().since(began) < ADMINISTRATORS_MAX
         {
             rt::sleep(SETUP_RETRY_PAUSE / 10).await;
         }
@@ -96,10 +106,16 @@ mod tests {
         let (place, now) = (tempfile::tempdir().expect("a directory"), Millis(1_800_000_000_000));
         let directory = Directory::open(place.path()).expect("opens");
         let authority = Arc::new(Authority::generate("c1", now).expect("founds"));
-        let info = |api: &str| MemberInfo { id: 1, name: "m1".into(), link: String::new(), api: api.into() };
+        let info = |api: &str| MemberInfo {
+            id: 1,
+            name: "m1".into(),
+            link: String::new(),
+            api: api.into(),
+        };
         let address = "10.0.0.1:6443".parse().expect("an address");
         let keep = |api: &str, days: u64| {
-            let own = AdminKubeconfig::new(&directory, &authority, &"c1".into(), &info(api), address);
+            let own =
+                AdminKubeconfig::new(&directory, &authority, &"c1".into(), &info(api), address);
             own.ensure(Millis(now.0 + days * 86_400_000)).expect("writes");
             directory.kubeconfig().expect("reads").expect("a file")
         };
@@ -114,9 +130,13 @@ mod tests {
         let user = apiserver::authentication::x509::user(&pem(&certificate)).expect("a user");
         assert!(user.in_group(ADMINISTRATORS) && !user.in_group("system:masters"));
         // A file from an earlier version, valid for years, is kept too.
-        let mut old = authority.issue(&CertificateSubject::Member { name: "m1".into() }, now).expect("issues");
+        let mut old = authority
+            .issue(&CertificateSubject::Member { name: "m1".into() }, now)
+            .expect("issues");
         old.authority_pem = authority.certificate_pem().into();
-        directory.save_kubeconfig(&kubeconfig("c1", "https://10.0.0.1:6443", USER, &old)).expect("writes");
+        directory
+            .save_kubeconfig(&kubeconfig("c1", "https://10.0.0.1:6443", USER, &old))
+            .expect("writes");
         assert_eq!(certificate_of(&keep("10.0.0.1:6443", 800)), old.certificate_pem);
     }
 

@@ -1,5 +1,6 @@
-//! Writes audit events to a local file as JSON lines, and rotates it by size. If the disk falls behind, new requests
-//! wait, or events are dropped and counted by the API server (`--audit-log-mode` of kube-apiserver).
+//! Writes audit events to a local file as JSON lines, and rotates it by size. If the disk falls
+//! behind, new requests wait, or events are dropped and counted by the API server
+//! (`--audit-log-mode` of kube-apiserver).
 use crate::config::AuditFile;
 use crate::error::ControlError;
 use crate::limits::{AUDIT_BATCH_WAIT, AUDIT_BYTES_MAX};
@@ -26,15 +27,19 @@ pub(crate) fn open(config: &AuditFile) -> Result<AuditConfig, ControlError> {
         Policy::parse(&text).map_err(|why| broken(path, why))
     };
     let policy = config.policy.as_ref().map(read).transpose()?.unwrap_or_default();
-    let log_file = RotatingFile::open(config).map_err(|why| broken(&config.log, why.to_string()))?;
+    let log_file =
+        RotatingFile::open(config).map_err(|why| broken(&config.log, why.to_string()))?;
     let waiting = Arc::new(SharedBuffer::default());
     let taken = waiting.clone();
     drop(rt::blocking("audit", move || write_all(log_file, &taken)));
-    Ok(AuditConfig { policy: Arc::new(policy), sink: Arc::new(FileSink { waiting, blocking: config.blocking }) })
+    Ok(AuditConfig {
+        policy: Arc::new(policy),
+        sink: Arc::new(FileSink { waiting, blocking: config.blocking }),
+    })
 }
 
-/// Lines that wait for the writer. The first line wakes it and it then collects a batch, because a wake-up costs a
-/// request more than its event does.
+/// Lines that wait for the writer. The first line wakes it and it then collects a batch, because a
+/// wake-up costs a request more than its event does.
 #[derive(Default)]
 struct SharedBuffer {
     lines: Mutex<Lines>,
@@ -59,10 +64,13 @@ impl SharedBuffer {
     /// Waits for a batch; `None` when the buffer is closed and empty.
     fn take(&self) -> Option<Vec<u8>> {
         let none = |lines: &mut Lines| lines.waiting.is_empty() && !lines.closed;
-        let lines = self.some.wait_while(self.lines(), none).unwrap_or_else(PoisonError::into_inner);
+        let lines =
+            self.some.wait_while(self.lines(), none).unwrap_or_else(PoisonError::into_inner);
         let gather = |lines: &mut Lines| !lines.closed;
-        let (mut lines, _) =
-            self.some.wait_timeout_while(lines, AUDIT_BATCH_WAIT, gather).unwrap_or_else(PoisonError::into_inner);
+        let (mut lines, _) = self
+            .some
+            .wait_timeout_while(lines, AUDIT_BATCH_WAIT, gather)
+            .unwrap_or_else(PoisonError::into_inner);
         let taken = std::mem::take(&mut lines.waiting);
         drop(lines);
         self.taken.notify_waiters();
@@ -85,7 +93,8 @@ impl Sink for FileSink {
     fn take(&self, line: Bytes) -> bool {
         let mut lines = self.waiting.lines();
         let first = lines.waiting.is_empty();
-        // In blocking mode requests wait before they start, so events of running requests are always accepted.
+        // In blocking mode requests wait before they start, so events of running requests are
+        // always accepted.
         if !self.blocking && !first && lines.waiting.len() + line.len() > AUDIT_BYTES_MAX {
             return false;
         }
@@ -126,7 +135,10 @@ fn write_all(mut log_file: RotatingFile, waiting: &SharedBuffer) {
     while let Some(lines) = waiting.take() {
         let written = log_file.write(&lines);
         if let (Err(error), false) = (&written, failing) {
-            tracing::warn!(path = %log_file.path.display(), %error, "cannot write the audit log: events are dropped until it is writable again");
+            tracing::warn!(
+                path = %log_file.path.display(), %error,
+                "cannot write the audit log: events are dropped until it is writable again"
+            );
         }
         failing = written.is_err();
     }
@@ -145,7 +157,13 @@ impl RotatingFile {
     fn open(config: &AuditFile) -> io::Result<Self> {
         let file = append(&config.log)?;
         let bytes = file.metadata()?.len();
-        Ok(Self { path: config.log.clone(), file, bytes, bytes_max: config.bytes_max, old: config.old })
+        Ok(Self {
+            path: config.log.clone(),
+            file,
+            bytes,
+            bytes_max: config.bytes_max,
+            old: config.old,
+        })
     }
 
     fn write(&mut self, line: &[u8]) -> io::Result<()> {
@@ -197,7 +215,11 @@ mod tests {
         );
         let mut waiting = blocking_sink.wait_for_capacity().expect("it is full");
         assert!((&mut waiting).now_or_never().is_none());
-        assert_eq!(blocking_sink.waiting.take().map(|lines| lines.len()), Some(2 * line.len()), "nothing is lost");
+        assert_eq!(
+            blocking_sink.waiting.take().map(|lines| lines.len()),
+            Some(2 * line.len()),
+            "nothing is lost"
+        );
         assert!(waiting.now_or_never().is_some());
         assert!(
             dropping_sink.take(line.clone())
@@ -210,14 +232,18 @@ mod tests {
     fn rotation_deletes_the_oldest_file() {
         let dir = tempfile::tempdir().expect("a directory");
         let log = dir.path().join("audit.log");
-        let config = AuditFile { policy: None, log: log.clone(), bytes_max: 10, old: 2, blocking: true };
+        let config =
+            AuditFile { policy: None, log: log.clone(), bytes_max: 10, old: 2, blocking: true };
         let mut log_file = RotatingFile::open(&config).expect("it opens");
         for line in ["one one\n", "two two\n", "three three three\n", "four\n", "five\n"] {
             log_file.write(line.as_bytes()).expect("it is written");
         }
         let read = |name: &str| std::fs::read_to_string(dir.path().join(name)).unwrap_or_default();
         assert_eq!(read("audit.log"), "four\nfive\n");
-        assert_eq!((read("audit.log.1").as_str(), read("audit.log.2").as_str()), ("three three three\n", "two two\n"));
+        assert_eq!(
+            (read("audit.log.1").as_str(), read("audit.log.2").as_str()),
+            ("three three three\n", "two two\n")
+        );
         assert!(!dir.path().join("audit.log.3").exists());
         drop(log_file);
         RotatingFile::open(&config).expect("it opens again").write(b"six\n").expect("written");

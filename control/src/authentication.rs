@@ -1,5 +1,5 @@
-//! Builds the API server's authentication configuration: the CA, the token signing key derived from it, and the
-//! operator's OIDC and webhook files.
+//! Builds the API server's authentication configuration: the CA, the token signing key derived from
+//! it, and the operator's OIDC and webhook files.
 use crate::config::Config;
 use crate::error::ControlError;
 use apiserver::authentication::authenticator::Authenticator;
@@ -19,8 +19,15 @@ pub(crate) fn signer(authority: &Authority) -> Arc<Signer> {
     Arc::new(Signer::from_seed(&authority.token_seed()))
 }
 
-pub(crate) fn of(authority: &Authority, others: Vec<Arc<dyn Authenticator>>) -> AuthenticationConfig {
-    AuthenticationConfig { signer: signer(authority), authority_pem: authority.certificate_pem().into(), others }
+pub(crate) fn of(
+    authority: &Authority,
+    others: Vec<Arc<dyn Authenticator>>,
+) -> AuthenticationConfig {
+    AuthenticationConfig {
+        signer: signer(authority),
+        authority_pem: authority.certificate_pem().into(),
+        others,
+    }
 }
 
 /// Loads the configured OIDC and webhook authenticators.
@@ -42,7 +49,8 @@ pub(crate) fn others(config: &Config) -> Result<Vec<Arc<dyn Authenticator>>, Con
         let text = read(path).map_err(wrong(path))?;
         // Paths in a kubeconfig are relative to its directory.
         let base = path.parent().unwrap_or(Path::new("."));
-        let beside = |name: &str| read(&base.join(name)).map_err(|error| format!("{name}: {error}"));
+        let beside =
+            |name: &str| read(&base.join(name)).map_err(|error| format!("{name}: {error}"));
         all.push(config::webhook(&text, &roots(), &beside).map_err(wrong(path))?);
     }
     Ok(all)

@@ -1,5 +1,5 @@
-//! Measures the pods of each HorizontalPodAutoscaler on the leader, and writes the measurements that matter into the log. The
-//! autoscaler's controller decides on them.
+//! Measures the pods of each HorizontalPodAutoscaler on the leader, and writes the measurements
+//! that matter into the log. The autoscaler's controller decides on them.
 use crate::controller_manager::MEMBER_ACTOR;
 use crate::stop::Stop;
 use api::kinds::autoscaling::horizontal_pod_autoscaler::RESOURCE;
@@ -16,9 +16,11 @@ use std::time::Duration;
 
 /// How often the task looks for autoscalers that are due.
 const POLL: Duration = Duration::from_secs(1);
-/// The interval between two measurements of an autoscaler (`--horizontal-pod-autoscaler-sync-period`).
+/// The interval between two measurements of an autoscaler
+/// (`--horizontal-pod-autoscaler-sync-period`).
 const MEASURE_EVERY: Duration = Duration::from_secs(15);
-/// A new leader has no samples. For this long, it waits for missing ones and does not record their absence.
+/// A new leader has no samples. For this long, it waits for missing ones and does not record their
+/// absence.
 const NEW_LEADER_GRACE: Duration = Duration::from_secs(15);
 
 pub(crate) struct AutoscalerMetrics {
@@ -49,7 +51,8 @@ impl AutoscalerMetrics {
                 if measured.contains_key(&version) {
                     continue;
                 }
-                if self.measure(term, &autoscaler.key, now.since(elected) < NEW_LEADER_GRACE).await {
+                if self.measure(term, &autoscaler.key, now.since(elected) < NEW_LEADER_GRACE).await
+                {
                     measured.insert(version, rt::now());
                 }
                 tokio::task::yield_now().await;
@@ -62,11 +65,14 @@ impl AutoscalerMetrics {
     async fn measure(&self, term: u64, key: &Key, needs_all_samples: bool) -> bool {
         let view = self.member.view();
         let Some(query) = Query::new(&view, key) else { return true };
-        let samples = self.source.samples(&query.subjects()).await.map_err(|status| status.message.clone());
+        let samples =
+            self.source.samples(&query.subjects()).await.map_err(|status| status.message.clone());
         if needs_all_samples && samples.as_ref().is_ok_and(|samples| samples.contains(&None)) {
             return false;
         }
-        let Some(proposed) = query.record(samples, view.time().max(Millis(rt::wall()))) else { return true };
+        let Some(proposed) = query.record(samples, view.time().max(Millis(rt::wall()))) else {
+            return true;
+        };
         let command = Command {
             id: CommandId(rt::unique()),
             actor: MEMBER_ACTOR.into(),
@@ -78,7 +84,9 @@ impl AutoscalerMetrics {
         };
         let outcome = self.member.submit_as_leader(term, command).await;
         if let Err(error) = &outcome {
-            tracing::debug!(%key, %error, "cannot record an autoscaler's measurement; will measure again");
+            tracing::debug!(
+                %key, %error, "cannot record an autoscaler's measurement; will measure again"
+            );
         }
         !matches!(outcome, Ok(Outcome::Refused { .. }))
     }

@@ -1,5 +1,5 @@
-//! The leader's bootstrap task: creates missing default objects and roles, publishes the CA certificate, and keeps the
-//! endpoints of the Service `kubernetes` in line with the members.
+//! The leader's bootstrap task: creates missing default objects and roles, publishes the CA
+//! certificate, and keeps the endpoints of the Service `kubernetes` in line with the members.
 use crate::controller_manager::MEMBER_ACTOR;
 use crate::limits::SETUP_RETRY_PAUSE;
 use crate::stop::Stop;
@@ -45,7 +45,10 @@ impl ClusterBootstrap {
                     match apiserver::bootstrap::ensure_default_policy(&self.api).await {
                         Ok(()) => completed = Some(term),
                         Err(error) => {
-                            tracing::warn!(%error, "cannot reconcile the default RBAC roles and bindings, will retry")
+                            tracing::warn!(
+                                %error,
+                                "cannot reconcile the default RBAC roles and bindings, will retry"
+                            )
                         }
                     }
                 }
@@ -58,7 +61,9 @@ impl ClusterBootstrap {
 
     async fn create_initial_objects(&self) {
         let view = self.member.view();
-        let exists = |resource: &str, namespace: &str, name: &str| view.get(resource, namespace, name).is_some();
+        let exists = |resource: &str, namespace: &str, name: &str| {
+            view.get(resource, namespace, name).is_some()
+        };
         if exists("services", NAMESPACE, API) && exists("configmaps", "kube-system", "cluster-ca") {
             return;
         }
@@ -80,7 +85,8 @@ impl ClusterBootstrap {
             Some(if own { SocketAddr::new(address.ip(), self.own.1.port()) } else { address })
         });
         let view = self.member.view();
-        let link_ports = members.iter().filter_map(|entry| Some(entry.info.link.rsplit_once(':')?.1)).collect();
+        let link_ports =
+            members.iter().filter_map(|entry| Some(entry.info.link.rsplit_once(':')?.1)).collect();
         let writes = reconcile(&view, &slices(addresses), &link_ports);
         if writes.is_empty() {
             return;
@@ -95,7 +101,9 @@ impl ClusterBootstrap {
             writes,
         };
         if let Err(error) = self.member.submit_as_leader(term, command).await {
-            tracing::debug!(%error, "cannot update the endpoints of the Service kubernetes, will retry");
+            tracing::debug!(
+                %error, "cannot update the endpoints of the Service kubernetes, will retry"
+            );
         }
     }
 }
@@ -103,14 +111,24 @@ impl ClusterBootstrap {
 /// One EndpointSlice for each address family and port. The first has the Service's name.
 fn slices(addresses: impl Iterator<Item = SocketAddr>) -> BTreeMap<String, Value> {
     let mut ports: BTreeMap<(bool, u16), BTreeSet<IpAddr>> = BTreeMap::new();
-    for address in addresses.filter(|address| address.port() != 0 && !address.ip().is_unspecified()) {
+    for address in addresses.filter(|address| address.port() != 0 && !address.ip().is_unspecified())
+    {
         ports.entry((address.is_ipv6(), address.port())).or_default().insert(address.ip());
     }
     let mut slices = BTreeMap::new();
     for ((six, port), addresses) in ports {
         let family = if six { "IPv6" } else { "IPv4" };
-        let name = if slices.is_empty() { API.to_owned() } else { format!("{API}-{}-{port}", family.to_lowercase()) };
-        let endpoint = |address: IpAddr| json!({"addresses": [address.to_string()], "conditions": {"ready": true}});
+        let name = if slices.is_empty() {
+            API.to_owned()
+        } else {
+            format!("{API}-{}-{port}", family.to_lowercase())
+        };
+        let endpoint = |address: IpAddr| {
+            json!({
+                "addresses": [address.to_string()],
+                "conditions": {"ready": true},
+            })
+        };
         let slice = json!({
             "apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "addressType": family,
             "metadata": {"name": name, "namespace": NAMESPACE,
@@ -123,12 +141,13 @@ fn slices(addresses: impl Iterator<Item = SocketAddr>) -> BTreeMap<String, Value
     slices
 }
 
-/// The equivalent Endpoints object, for clients that do not read EndpointSlices. It also tells the load balancer
-/// controller the link ports.
+/// The equivalent Endpoints object, for clients that do not read EndpointSlices. It also tells the
+/// load balancer controller the link ports.
 fn endpoints(slices: &BTreeMap<String, Value>, link_ports: &BTreeSet<&str>) -> Value {
     let subset = |slice: &Value| {
         let addresses = slice["endpoints"].as_array().into_iter().flatten();
-        let addresses: Vec<Value> = addresses.map(|one| json!({"ip": one["addresses"][0]})).collect();
+        let addresses: Vec<Value> =
+            addresses.map(|one| json!({"ip": one["addresses"][0]})).collect();
         json!({"addresses": addresses, "ports": slice["ports"]})
     };
     json!({
@@ -140,13 +159,20 @@ fn endpoints(slices: &BTreeMap<String, Value>, link_ports: &BTreeSet<&str>) -> V
 }
 
 /// The writes that update the slices and the Endpoints. If no address is known, nothing changes.
-fn reconcile(view: &View, wanted: &BTreeMap<String, Value>, link_ports: &BTreeSet<&str>) -> Vec<Write> {
+fn reconcile(
+    view: &View,
+    wanted: &BTreeMap<String, Value>,
+    link_ports: &BTreeSet<&str>,
+) -> Vec<Write> {
     if wanted.is_empty() || view.get("namespaces", "", NAMESPACE).is_none() {
         return Vec::new();
     }
-    let mut writes: Vec<Write> = wanted.iter().filter_map(|(name, slice)| put(view, SLICES, name, slice)).collect();
+    let mut writes: Vec<Write> =
+        wanted.iter().filter_map(|(name, slice)| put(view, SLICES, name, slice)).collect();
     writes.extend(put(view, ENDPOINTS, API, &endpoints(wanted, link_ports)));
-    let ours = view.list(SLICES, Some(NAMESPACE)).filter(|slice| slice.facet.label(MANAGER_LABEL) == Some(MANAGER));
+    let ours = view
+        .list(SLICES, Some(NAMESPACE))
+        .filter(|slice| slice.facet.label(MANAGER_LABEL) == Some(MANAGER));
     for slice in ours.filter(|slice| !wanted.contains_key(&*slice.key.name)) {
         let condition = Condition::Revision(slice.revision);
         writes.push(Write { key: slice.key.clone(), condition, change: Change::Delete });
@@ -173,7 +199,10 @@ mod tests {
     async fn write(member: &Member, writes: Vec<Write>) {
         let (actor, agent, note) = ("test".into(), "test".into(), "".into());
         let (cause, read, id) = (Revision(0), Revision(0), CommandId(rt::unique()));
-        member.submit(Command { id, actor, agent, cause, read, note, writes }).await.expect("it is written");
+        member
+            .submit(Command { id, actor, agent, cause, read, note, writes })
+            .await
+            .expect("it is written");
     }
 
     fn at(addresses: &[&str]) -> BTreeMap<String, Value> {
@@ -183,14 +212,23 @@ mod tests {
     #[tokio::test]
     async fn slices_follow_the_members() {
         let member = Member::standalone();
-        let reconcile =
-            |view: &View, wanted: &BTreeMap<String, Value>| reconcile(view, wanted, &["6543", "6544"].into());
-        assert!(reconcile(&member.view(), &at(&["10.0.0.1:6443"])).is_empty(), "there is no namespace yet");
-        let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "default"}});
+        let reconcile = |view: &View, wanted: &BTreeMap<String, Value>| {
+            reconcile(view, wanted, &["6543", "6544"].into())
+        };
+        assert!(
+            reconcile(&member.view(), &at(&["10.0.0.1:6443"])).is_empty(),
+            "there is no namespace yet"
+        );
+        let namespace =
+            json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "default"}});
         let change = Change::Put(api::kinds::body("namespaces", &namespace).expect("a body"));
         write(
             &member,
-            vec![Write { key: Key::new("namespaces", "", "default"), condition: Condition::Absent, change }],
+            vec![Write {
+                key: Key::new("namespaces", "", "default"),
+                condition: Condition::Absent,
+                change,
+            }],
         )
         .await;
         let lists = [
@@ -214,11 +252,18 @@ mod tests {
             let shown = view.list(SLICES, None).map(|slice| {
                 let value = slice.value();
                 let endpoints = value["endpoints"].as_array().expect("a list").iter();
-                let addresses: Vec<&str> = endpoints.filter_map(|one| one["addresses"][0].as_str()).collect();
-                (slice.key.name.to_string(), addresses.join(" "), value["ports"][0]["port"].as_i64().expect("a port"))
+                let addresses: Vec<&str> =
+                    endpoints.filter_map(|one| one["addresses"][0].as_str()).collect();
+                (
+                    slice.key.name.to_string(),
+                    addresses.join(" "),
+                    value["ports"][0]["port"].as_i64().expect("a port"),
+                )
             });
-            let want: Vec<_> =
-                want.into_iter().map(|(name, at, port)| (name.to_owned(), at.to_owned(), port)).collect();
+            let want: Vec<_> = want
+                .into_iter()
+                .map(|(name, at, port)| (name.to_owned(), at.to_owned(), port))
+                .collect();
             assert_eq!(shown.collect::<Vec<_>>(), want);
             let endpoints = view.get(ENDPOINTS, NAMESPACE, API).expect("Endpoints").value();
             assert_eq!(endpoints["metadata"]["labels"], json!({SKIP_MIRROR: "true"}));
@@ -227,11 +272,15 @@ mod tests {
             let actual: Vec<_> = subsets
                 .map(|subset| {
                     let addresses = subset["addresses"].as_array().expect("a list").iter();
-                    let addresses: Vec<&str> = addresses.filter_map(|one| one["ip"].as_str()).collect();
+                    let addresses: Vec<&str> =
+                        addresses.filter_map(|one| one["ip"].as_str()).collect();
                     (addresses.join(" "), subset["ports"][0]["port"].as_i64().expect("a port"))
                 })
                 .collect();
-            assert_eq!(actual, want.into_iter().map(|(_, at, port)| (at, port)).collect::<Vec<_>>());
+            assert_eq!(
+                actual,
+                want.into_iter().map(|(_, at, port)| (at, port)).collect::<Vec<_>>()
+            );
         }
         assert!(reconcile(&member.view(), &at(&[])).is_empty(), "what is there is left");
     }

@@ -1,5 +1,6 @@
-//! The `CheckpointStore` in RocksDB. It writes only the changes since the last checkpoint. It may fail or be deleted at
-//! any time: the state is rebuilt from the log, and the next save recreates the database.
+//! The `CheckpointStore` in RocksDB. It writes only the changes since the last checkpoint. It may
+//! fail or be deleted at any time: the state is rebuilt from the log, and the next save recreates
+//! the database.
 use consensus::{Checkpoint as CheckpointData, CheckpointStore};
 use std::io;
 use std::path::PathBuf;
@@ -16,7 +17,11 @@ impl Checkpoints {
     /// Opens the database at `path`, and recreates it if it cannot be opened.
     pub(crate) fn open(path: PathBuf) -> Self {
         let opened = Checkpoint::open_or_recreate(&path);
-        let inner = opened.inspect_err(|error| tracing::warn!(%error, "cannot open the checkpoint database; rebuilding the state from the log, will retry at the next checkpoint")).ok();
+        let inner = opened.inspect_err(|error| tracing::warn!(
+            %error,
+            "cannot open the checkpoint database; rebuilding the state from the log, will retry at \
+             the next checkpoint"
+        )).ok();
         Self { path, inner: Mutex::new(inner) }
     }
 
@@ -37,9 +42,15 @@ impl CheckpointStore for Checkpoints {
         let mut inner = self.lock();
         let Some(checkpoint) = inner.as_mut() else { return Ok(None) };
         match checkpoint.load() {
-            Ok(found) => Ok(found.map(|(state, chain, note)| CheckpointData { state, chain, note })),
+            Ok(found) => {
+                Ok(found.map(|(state, chain, note)| CheckpointData { state, chain, note }))
+            }
             Err(error) => {
-                tracing::warn!(%error, "cannot load the checkpoint; discarding it and rebuilding the state from the log");
+                tracing::warn!(
+                    %error,
+                    "cannot load the checkpoint; discarding it and rebuilding the state from the \
+                     log"
+                );
                 if checkpoint.clear().is_err() {
                     *inner = None;
                 }

@@ -33,7 +33,8 @@ pub struct Config {
 /// The settings of the audit log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuditFile {
-    /// An audit.k8s.io/v1 `Policy`, YAML or JSON. `None`: only exec, attach and port-forward are recorded.
+    /// An audit.k8s.io/v1 `Policy`, YAML or JSON. `None`: only exec, attach and port-forward are
+    /// recorded.
     pub policy: Option<PathBuf>,
     /// JSON lines.
     pub log: PathBuf,

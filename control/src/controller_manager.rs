@@ -1,7 +1,7 @@
 //! The controller manager: runs the controllers and the scheduler while this member is the leader.
 //!
-//! It turns watch events into queued keys, asks for a decision on each key, and submits the resulting commands. The
-//! controllers choose all keys, writes and timers.
+//! It turns watch events into queued keys, asks for a decision on each key, and submits the
+//! resulting commands. The controllers choose all keys, writes and timers.
 pub mod reconciler;
 pub mod timings;
 mod work_queue;
@@ -29,32 +29,53 @@ use work_queue::{ControllerKey, SubmitResult, WorkQueue};
 /// The actor of the member's own commands: ticks, node liveness and tokens.
 pub const MEMBER_ACTOR: &str = "system:rutter:control";
 
-/// Runs `reconcilers` whenever this member is the leader, until `stop`. The scheduler's decisions are timed.
+/// Runs `reconcilers` whenever this member is the leader, until `stop`. The scheduler's decisions
+/// are timed.
 ///
-/// The scheduler has its own task and queue, so pending pods and the controllers' keys do not wait for each other.
-pub async fn run(member: Member, reconcilers: Vec<Reconciler>, timings: SchedulerTimings, stop: Stop) {
-    let (scheduler, controllers): (Vec<_>, _) = reconcilers.into_iter().partition(Reconciler::is_scheduler);
+/// The scheduler has its own task and queue, so pending pods and the controllers' keys do not wait
+/// for each other.
+pub async fn run(
+    member: Member,
+    reconcilers: Vec<Reconciler>,
+    timings: SchedulerTimings,
+    stop: Stop,
+) {
+    let (scheduler, controllers): (Vec<_>, _) =
+        reconcilers.into_iter().partition(Reconciler::is_scheduler);
     let groups = [("controllers", controllers), ("scheduler", scheduler)];
-    let tasks = groups
-        .into_iter()
-        .filter(|(_, group)| !group.is_empty())
-        .map(|(name, group)| rt::spawn(name, run_group(name, member.clone(), group, timings.clone(), stop.clone())));
+    let tasks = groups.into_iter().filter(|(_, group)| !group.is_empty()).map(|(name, group)| {
+        rt::spawn(name, run_group(name, member.clone(), group, timings.clone(), stop.clone()))
+    });
     futures::future::join_all(tasks).await;
 }
 
 /// Runs reconcilers that share one queue. `name` is for log messages.
-async fn run_group(name: &str, member: Member, reconcilers: Vec<Reconciler>, timings: SchedulerTimings, stop: Stop) {
+async fn run_group(
+    name: &str,
+    member: Member,
+    reconcilers: Vec<Reconciler>,
+    timings: SchedulerTimings,
+    stop: Stop,
+) {
     let mut leadership = member.leadership();
     while !stop.stopping() {
         if let Some(term) = member.leading() {
             tracing::info!(term, "this member is the leader; starting the {name}");
-            // After any exit, the next iteration starts again with all keys and a new scheduler cache.
+            // After any exit, the next iteration starts again with all keys and a new scheduler
+            // cache.
             match stop
-                .unless(AssertUnwindSafe(run_term(&member, reconcilers.clone(), &timings, term)).catch_unwind())
+                .unless(
+                    AssertUnwindSafe(run_term(&member, reconcilers.clone(), &timings, term))
+                        .catch_unwind(),
+                )
                 .await
             {
                 Some(Err(panic)) => {
-                    tracing::error!(term, error = panic_message(&*panic), "restarting the {name} after a panic")
+                    tracing::error!(
+                        term,
+                        error = panic_message(&*panic),
+                        "restarting the {name} after a panic"
+                    )
                 }
                 Some(Ok(reason)) => {
                     tracing::info!(term, reason, "stopped the {name} until this member leads again")
@@ -81,21 +102,24 @@ enum LoopEvent {
     Timeout,
 }
 
-/// Runs the controllers until this member is no longer the leader in `term`. Returns the reason for stopping.
+/// Runs the controllers until this member is no longer the leader in `term`. Returns the reason for
+/// stopping.
 async fn run_term(
     member: &Member,
     reconcilers: Vec<Reconciler>,
     timings: &SchedulerTimings,
     term: u64,
 ) -> &'static str {
-    // The timestamp of the newest entry is the controllers' clock, so a new leader first advances it.
+    // The timestamp of the newest entry is the controllers' clock, so a new leader first advances
+    // it.
     tick(member, term).await;
     let Ok(view) = member.linearizable().await else { return "no quorum" };
     let Ok(mut watch) = member.watch(WatchFilter::default(), view.revision()) else {
         return "the watch fell behind the log";
     };
     let (completions, mut completed) = mpsc::unbounded_channel();
-    // Reading a large cluster can take longer than an election timeout, so it must not occupy a thread that Raft needs.
+    // Reading a large cluster can take longer than an election timeout, so it must not occupy a
+    // thread that Raft needs.
     let prepared = rt::blocking("prepare controllers", move || prepare(reconcilers, &view)).await;
     let Ok((mut reconcilers, mut queue)) = prepared else { return "the member is stopping" };
     let mut leadership = member.leadership();
@@ -122,8 +146,14 @@ async fn run_term(
             LoopEvent::Completed(completion) => Some(completion),
             LoopEvent::Timeout => None,
         };
-        for completion in first.into_iter().chain(std::iter::from_fn(|| completed.try_recv().ok())) {
-            queue.finished(&completion.item, completion.wake_at, completion.result, Millis(rt::wall()));
+        for completion in first.into_iter().chain(std::iter::from_fn(|| completed.try_recv().ok()))
+        {
+            queue.finished(
+                &completion.item,
+                completion.wake_at,
+                completion.result,
+                Millis(rt::wall()),
+            );
         }
     }
 }
@@ -133,9 +163,12 @@ fn prepare(mut reconcilers: Vec<Reconciler>, view: &View) -> (Vec<Reconciler>, W
     let mut queue = WorkQueue::new(reconcilers.iter().map(Reconciler::name).collect());
     for (number, reconciler) in reconcilers.iter_mut().enumerate() {
         if let Reconciler::Scheduler(cache) = reconciler {
-            **cache = catch_panic(scheduler::NAME, "all", || scheduler::Cache::of(view)).unwrap_or_default();
+            **cache = catch_panic(scheduler::NAME, "all", || scheduler::Cache::of(view))
+                .unwrap_or_default();
         }
-        for key in catch_panic(reconciler.name(), "all", || reconciler.all_keys(view)).unwrap_or_default() {
+        for key in
+            catch_panic(reconciler.name(), "all", || reconciler.all_keys(view)).unwrap_or_default()
+        {
             if !injected(Bug::LeaderBeginsWithoutAll) {
                 queue.enqueue((number, key), view.revision());
             }
@@ -144,7 +177,8 @@ fn prepare(mut reconcilers: Vec<Reconciler>, view: &View) -> (Vec<Reconciler>, W
     (reconcilers, queue)
 }
 
-/// Appends an entry that only advances the time. This puts a timer into the log, so a replay sees the same time.
+/// Appends an entry that only advances the time. This puts a timer into the log, so a replay sees
+/// the same time.
 async fn tick(member: &Member, term: u64) {
     // If this fails, the next iteration of the loop retries.
     let _ = member.submit_as_leader(term, empty_command(MEMBER_ACTOR.into(), "tick".into())).await;
@@ -155,13 +189,20 @@ fn empty_command(actor: Box<str>, agent: Box<str>) -> Command {
     Command { id, actor, agent, cause: none, read: none, note: "".into(), writes: Vec::new() }
 }
 
-fn enqueue_affected(member: &Member, reconcilers: &[Reconciler], queue: &mut WorkQueue, batch: &Batch) {
+fn enqueue_affected(
+    member: &Member,
+    reconcilers: &[Reconciler],
+    queue: &mut WorkQueue,
+    batch: &Batch,
+) {
     // A view is published before its events, so this view includes all of them.
     let view = member.view();
     for event in &batch.events {
         for (number, reconciler) in reconcilers.iter().enumerate() {
-            for key in catch_panic(reconciler.name(), &event.object.key, || reconciler.affected_keys(event, &view))
-                .unwrap_or_default()
+            for key in catch_panic(reconciler.name(), &event.object.key, || {
+                reconciler.affected_keys(event, &view)
+            })
+            .unwrap_or_default()
             {
                 queue.enqueue((number, key), event.revision);
             }
@@ -195,7 +236,8 @@ fn decide_batch(
         };
         if let Some(began) = began {
             timings.record(view.revision(), decision.commands.len(), rt::now().since(began));
-            // All pods share the scheduler's key, so a high rate is not a loop while it makes progress.
+            // All pods share the scheduler's key, so a high rate is not a loop while it makes
+            // progress.
             if !decision.commands.is_empty() {
                 queue.reset_rate(&item);
             }
@@ -206,7 +248,8 @@ fn decide_batch(
             continue;
         }
         let agent = format!("{name} {}", item.1).into();
-        let origin = Command { cause, read: view.revision(), ..empty_command(reconciler.actor(), agent) };
+        let origin =
+            Command { cause, read: view.revision(), ..empty_command(reconciler.actor(), agent) };
         let (member, completions) = (member.clone(), completions.clone());
         rt::spawn("decision", async move {
             let result = submit_all(&member, term, &origin, decision.commands).await;
@@ -216,43 +259,61 @@ fn decide_batch(
     }
 }
 
-/// Logs a panic of `run` and returns `None`, so that a bug in one controller does not stop the others.
-fn catch_panic<T>(controller: &str, key: impl std::fmt::Display, run: impl FnOnce() -> T) -> Option<T> {
-    // Controllers are pure, and a panic empties the scheduler's cache, so no half-changed state remains.
+/// Logs a panic of `run` and returns `None`, so that a bug in one controller does not stop the
+/// others.
+fn catch_panic<T>(
+    controller: &str,
+    key: impl std::fmt::Display,
+    run: impl FnOnce() -> T,
+) -> Option<T> {
+    // Controllers are pure, and a panic empties the scheduler's cache, so no half-changed state
+    // remains.
     let panic = match catch_unwind(AssertUnwindSafe(run)) {
         Ok(value) => return Some(value),
         Err(panic) => panic,
     };
     let error = panic_message(&*panic);
-    tracing::error!(controller, %key, error, "a controller panicked on this key; continuing with the other keys");
+    tracing::error!(
+        controller, %key, error, "a controller panicked on this key; continuing with the other keys"
+    );
     None
 }
 
 fn panic_message(panic: &(dyn Any + Send)) -> &str {
     let text = panic.downcast_ref::<&str>().copied();
-    text.or_else(|| panic.downcast_ref::<String>().map(String::as_str)).unwrap_or("the panic has no message")
+    text.or_else(|| panic.downcast_ref::<String>().map(String::as_str))
+        .unwrap_or("the panic has no message")
 }
 
-/// Submits the independent commands of a decision together. They take their author and cause from `origin`.
-async fn submit_all(member: &Member, term: u64, origin: &Command, drafts: Vec<ProposedCommand>) -> SubmitResult {
+/// Submits the independent commands of a decision together. They take their author and cause from
+/// `origin`.
+async fn submit_all(
+    member: &Member,
+    term: u64,
+    origin: &Command,
+    drafts: Vec<ProposedCommand>,
+) -> SubmitResult {
     // Consecutive ids need only one random number, and their outcomes are stored side by side.
-    let commands = (origin.id.0..).zip(drafts).map(|(id, ProposedCommand { writes, note })| Command {
-        id: CommandId(id),
-        note: note.into(),
-        writes,
-        ..origin.clone()
+    let commands = (origin.id.0..).zip(drafts).map(|(id, ProposedCommand { writes, note })| {
+        Command { id: CommandId(id), note: note.into(), writes, ..origin.clone() }
     });
     let (agent, mut result) = (&origin.agent, SubmitResult::Applied);
     for outcome in member.submit_all_as_leader(term, commands.collect()).await {
         match outcome {
             Ok(Outcome::Done { .. }) => {}
             Ok(Outcome::Refused { refusal, .. }) => {
-                tracing::debug!(%agent, ?refusal, "the object changed since the controller read it; deciding again");
-                result = if result == SubmitResult::Failed { result } else { SubmitResult::Conflict };
+                tracing::debug!(
+                    %agent, ?refusal,
+                    "the object changed since the controller read it; deciding again"
+                );
+                result =
+                    if result == SubmitResult::Failed { result } else { SubmitResult::Conflict };
             }
             Err(_) if result == SubmitResult::Failed => {}
             Err(error) => {
-                tracing::warn!(%agent, ?error, "failed to submit a controller's command; will retry");
+                tracing::warn!(
+                    %agent, ?error, "failed to submit a controller's command; will retry"
+                );
                 result = SubmitResult::Failed;
             }
         }
@@ -275,7 +336,8 @@ async fn wait(
     let mut events = std::pin::pin!(watch.next());
     let mut pause = std::pin::pin!(pause);
     std::future::poll_fn(|context| {
-        // Events come first. Otherwise a steady stream of completions makes the watch fall behind the events in memory.
+        // Events come first. Otherwise a steady stream of completions makes the watch fall behind
+        // the events in memory.
         if let Poll::Ready(batch) = events.as_mut().poll(context) {
             return Poll::Ready(LoopEvent::Events(batch));
         }

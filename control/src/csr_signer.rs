@@ -1,5 +1,6 @@
-//! Signs approved CertificateSigningRequests as Kubernetes' built-in signers do, and auto-approves authorized requests
-//! for kubelet client certificates. Only members have the CA key; other approvers use the API.
+//! Signs approved CertificateSigningRequests as Kubernetes' built-in signers do, and auto-approves
+//! authorized requests for kubelet client certificates. Only members have the CA key; other
+//! approvers use the API.
 use crate::limits::SETUP_RETRY_PAUSE;
 use crate::stop::Stop;
 use api::authorization::AuthorizationAttributes;
@@ -19,8 +20,11 @@ use store::view::{ResourceSubset, View};
 
 const REQUESTS: &str = "certificatesigningrequests.certificates.k8s.io";
 /// The resources on which the result depends: the requests, and the RBAC rules for auto-approval.
-const INPUT_RESOURCES: [&str; 3] =
-    [REQUESTS, "clusterroles.rbac.authorization.k8s.io", "clusterrolebindings.rbac.authorization.k8s.io"];
+const INPUT_RESOURCES: [&str; 3] = [
+    REQUESTS,
+    "clusterroles.rbac.authorization.k8s.io",
+    "clusterrolebindings.rbac.authorization.k8s.io",
+];
 /// The actor of approvals and certificates in the log.
 const ACTOR: &str = "system:controller:certificate-controller";
 
@@ -75,13 +79,19 @@ impl CsrSigner {
     fn advance(&self, view: &View, object: &Object, now: Millis) -> Option<(Value, String)> {
         let mut request = object.value();
         let signer = Signer::named(request["spec"]["signerName"].as_str()?)?;
-        let done = request["status"]["certificate"].as_str().is_some_and(|certificate| !certificate.is_empty());
+        let done = request["status"]["certificate"]
+            .as_str()
+            .is_some_and(|certificate| !certificate.is_empty());
         if done || has_condition(&request, "Denied") || has_condition(&request, "Failed") {
             return None;
         }
         let pem = STANDARD.decode(request["spec"]["request"].as_str()?).ok()?;
-        let usages: Vec<String> =
-            request["spec"]["usages"].as_array()?.iter().filter_map(Value::as_str).map(str::to_owned).collect();
+        let usages: Vec<String> = request["spec"]["usages"]
+            .as_array()?
+            .iter()
+            .filter_map(Value::as_str)
+            .map(str::to_owned)
+            .collect();
         let usages: Vec<&str> = usages.iter().map(String::as_str).collect();
         let csr = CertificateRequest::read(&pem);
         if !has_condition(&request, "Approved") {
@@ -98,7 +108,9 @@ impl CsrSigner {
         let seconds = request["spec"]["expirationSeconds"].as_u64();
         let signed = match objection {
             Some(error) => Err(error),
-            None => self.authority.grant(&pem, &usages, seconds, now).map_err(|error| error.to_string()),
+            None => {
+                self.authority.grant(&pem, &usages, seconds, now).map_err(|error| error.to_string())
+            }
         };
         let note = match signed {
             Ok(certificate) => {
@@ -113,8 +125,8 @@ impl CsrSigner {
         Some((request, note))
     }
 
-    /// Describes the certificate if it can be auto-approved: a kubelet client certificate whose requester is authorized
-    /// for it.
+    /// Describes the certificate if it can be auto-approved: a kubelet client certificate whose
+    /// requester is authorized for it.
     fn auto_approval(
         &self,
         view: &View,
@@ -161,7 +173,9 @@ fn requester(spec: &Value) -> UserInfo {
 
 fn has_condition(request: &Value, kind: &str) -> bool {
     let conditions = request["status"]["conditions"].as_array().into_iter().flatten();
-    conditions.into_iter().any(|condition| condition["type"] == kind && condition["status"] == "True")
+    conditions
+        .into_iter()
+        .any(|condition| condition["type"] == kind && condition["status"] == "True")
 }
 
 fn add_condition(request: &mut Value, (kind, reason, message): (&str, &str, &str), now: Millis) {
@@ -185,10 +199,22 @@ mod tests {
     /// A request for `CN=system:node:n9, O=system:nodes` over a P-256 key.
     const NODE: &str = include_str!("../tests/node.csr");
 
-    fn object(signer: &str, user: &str, groups: &[&str], usages: &[&str], conditions: Value) -> Value {
-        json!({"apiVersion": "certificates.k8s.io/v1", "kind": "CertificateSigningRequest", "metadata": {"name": "r"},
-            "spec": {"signerName": signer, "request": STANDARD.encode(NODE), "usages": usages, "username": user, "groups": groups,
-                "expirationSeconds": 3_600}, "status": {"conditions": conditions}})
+    fn object(
+        signer: &str,
+        user: &str,
+        groups: &[&str],
+        usages: &[&str],
+        conditions: Value,
+    ) -> Value {
+        json!({
+            "apiVersion": "certificates.k8s.io/v1", "kind": "CertificateSigningRequest",
+            "metadata": {"name": "r"},
+            "spec": {
+                "signerName": signer, "request": STANDARD.encode(NODE), "usages": usages,
+                "username": user, "groups": groups, "expirationSeconds": 3_600,
+            },
+            "status": {"conditions": conditions},
+        })
     }
 
     async fn after(value: &Value) -> Value {
@@ -198,10 +224,17 @@ mod tests {
         apiserver::bootstrap::bootstrap(&api, 6443).await.expect("founded");
         let body = api::kinds::body(REQUESTS, value).expect("a body");
         let key = model::object::key::Key::new(REQUESTS, "", "r");
-        let writes = vec![Write { key: key.clone(), condition: Condition::Absent, change: Change::Put(body) }];
+        let writes = vec![Write {
+            key: key.clone(),
+            condition: Condition::Absent,
+            change: Change::Put(body),
+        }];
         let (actor, agent, note) = ("test".into(), "test".into(), "".into());
         let (id, cause, read) = (CommandId(rt::unique()), Revision(0), Revision(0));
-        member.submit(Command { id, actor, agent, cause, read, note, writes }).await.expect("it is written");
+        member
+            .submit(Command { id, actor, agent, cause, read, note, writes })
+            .await
+            .expect("it is written");
         let certificates = CsrSigner { member: member.clone(), api, authority };
         for _ in 0..3 {
             certificates.reconcile(member.leading().expect("it leads"), &member.view()).await;
@@ -214,25 +247,52 @@ mod tests {
 
     #[tokio::test]
     async fn a_node_that_bootstraps_gets_its_certificate() {
-        let groups =
-            ["system:bootstrappers", "system:bootstrappers:kubeadm:default-node-token", "system:authenticated"];
-        let nobody = after(&object(KUBELET, "bob", &["system:authenticated"], &CLIENT, json!([]))).await;
+        let groups = [
+            "system:bootstrappers",
+            "system:bootstrappers:kubeadm:default-node-token",
+            "system:authenticated",
+        ];
+        let nobody =
+            after(&object(KUBELET, "bob", &["system:authenticated"], &CLIENT, json!([]))).await;
         assert_eq!(nobody["certificate"], Value::Null, "nobody approved it");
-        let own =
-            after(&object(KUBELET, "system:node:n9", &["system:nodes", "system:authenticated"], &CLIENT, json!([])))
-                .await;
+        let own = after(&object(
+            KUBELET,
+            "system:node:n9",
+            &["system:nodes", "system:authenticated"],
+            &CLIENT,
+            json!([]),
+        ))
+        .await;
         assert_eq!(own["certificate"], Value::Null, "nodes may renew only where a binding says so");
         let approved = json!([{"type": "Approved", "status": "True"}]);
-        let signed = after(&object(KUBELET, "system:bootstrap:x", &groups, &CLIENT, approved.clone())).await;
-        let pem = STANDARD.decode(signed["certificate"].as_str().expect("a certificate")).expect("base64");
+        let signed =
+            after(&object(KUBELET, "system:bootstrap:x", &groups, &CLIENT, approved.clone())).await;
+        let pem = STANDARD
+            .decode(signed["certificate"].as_str().expect("a certificate"))
+            .expect("base64");
         assert!(pem.starts_with(b"-----BEGIN CERTIFICATE-----"), "{signed}");
         let denied = json!([{"type": "Denied", "status": "True"}]);
-        assert_eq!(after(&object(KUBELET, "b", &groups, &CLIENT, denied)).await["certificate"], Value::Null);
+        assert_eq!(
+            after(&object(KUBELET, "b", &groups, &CLIENT, denied)).await["certificate"],
+            Value::Null
+        );
         let serving = "kubernetes.io/kubelet-serving";
-        let failed =
-            after(&object(serving, "b", &groups, &["digital signature", "server auth"], approved.clone())).await;
-        assert_eq!((&failed["certificate"], &failed["conditions"][1]["type"]), (&Value::Null, &json!("Failed")));
+        let failed = after(&object(
+            serving,
+            "b",
+            &groups,
+            &["digital signature", "server auth"],
+            approved.clone(),
+        ))
+        .await;
+        assert_eq!(
+            (&failed["certificate"], &failed["conditions"][1]["type"]),
+            (&Value::Null, &json!("Failed"))
+        );
         let foreign = after(&object("example.com/mine", "b", &groups, &CLIENT, approved)).await;
-        assert_eq!((&foreign["certificate"], foreign["conditions"].as_array().map(Vec::len)), (&Value::Null, Some(1)));
+        assert_eq!(
+            (&foreign["certificate"], foreign["conditions"].as_array().map(Vec::len)),
+            (&Value::Null, Some(1))
+        );
     }
 }

@@ -1,5 +1,5 @@
-//! A member's data directory: its identity and the cluster's CA. Files are replaced atomically and are readable only by
-//! their owner. The log in it belongs to `store`.
+//! A member's data directory: its identity and the cluster's CA. Files are replaced atomically and
+//! are readable only by their owner. The log in it belongs to `store`.
 use crate::error::ControlError;
 use link::authority::{Authority, Identity, Key};
 use serde::{Deserialize, Serialize};
@@ -39,12 +39,13 @@ pub enum Credentials {
     Joining(JoinCredentials),
 }
 
-/// The credentials of a new member until it becomes a voter and receives the CA key. All fields except `reset_secret`
-/// are PEM.
+/// The credentials of a new member until it becomes a voter and receives the CA key. All fields
+/// except `reset_secret` are PEM.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct JoinCredentials {
-    /// Saved before the token is used: a token admits only one key, so a retry must use the same one.
+    /// Saved before the token is used: a token admits only one key, so a retry must use the same
+    /// one.
     pub key: String,
     /// This and the following fields are empty until the token is accepted.
     pub certificate: String,
@@ -116,7 +117,10 @@ impl Directory {
     ///
     /// # Errors
     /// If the directory belongs to another member or is corrupt, or the member was removed.
-    pub fn identity(&self, name: &str) -> Result<Option<(MemberIdentity, Credentials)>, ControlError> {
+    pub fn identity(
+        &self,
+        name: &str,
+    ) -> Result<Option<(MemberIdentity, Credentials)>, ControlError> {
         let foreign = |why: String| ControlError::Foreign { path: self.path.clone(), why };
         let Some(text) = self.read(IDENTITY)? else {
             if self.log().exists() {
@@ -124,8 +128,8 @@ impl Directory {
             }
             return Ok(None);
         };
-        let identity: MemberIdentity =
-            serde_json::from_str(&text).map_err(|why| foreign(format!("{IDENTITY} cannot be read ({why})")))?;
+        let identity: MemberIdentity = serde_json::from_str(&text)
+            .map_err(|why| foreign(format!("{IDENTITY} cannot be read ({why})")))?;
         if identity.name != name {
             return Err(foreign(format!(
                 "it belongs to member {} of cluster {}, not to {name}",
@@ -135,14 +139,25 @@ impl Directory {
         if identity.removed {
             return Err(ControlError::Removed { name: identity.name, cluster: identity.cluster });
         }
-        let (certificate, key, joining) = (self.read(AUTHORITY)?, self.read(AUTHORITY_KEY)?, self.joining()?);
-        let known = certificate.as_deref().or(joining.as_ref().map(|joining| &*joining.authority)).unwrap_or_default();
+        let (certificate, key, joining) =
+            (self.read(AUTHORITY)?, self.read(AUTHORITY_KEY)?, self.joining()?);
+        let known = certificate
+            .as_deref()
+            .or(joining.as_ref().map(|joining| &*joining.authority))
+            .unwrap_or_default();
         if !known.is_empty() && link::authority::cluster_of(known)? != identity.cluster {
-            return Err(foreign(format!("its CA certificate does not belong to cluster {}", identity.cluster)));
+            return Err(foreign(format!(
+                "its CA certificate does not belong to cluster {}",
+                identity.cluster
+            )));
         }
         let credentials = match (certificate, key, joining) {
-            (Some(certificate), Some(key), _) => Credentials::Authority(Arc::new(Authority::open(&certificate, &key)?)),
-            (_, _, Some(joining)) if !joining.certificate.is_empty() => Credentials::Joining(joining),
+            (Some(certificate), Some(key), _) => {
+                Credentials::Authority(Arc::new(Authority::open(&certificate, &key)?))
+            }
+            (_, _, Some(joining)) if !joining.certificate.is_empty() => {
+                Credentials::Joining(joining)
+            }
             _ => return Err(foreign("authority.crt or authority.key is missing".into())),
         };
         Ok(Some((identity, credentials)))
@@ -165,7 +180,10 @@ impl Directory {
             return Ok(Key::of_pem(&joining.key)?);
         }
         let key = Key::generate()?;
-        self.write_joining(&JoinCredentials { key: key.private_pem.clone(), ..JoinCredentials::default() })?;
+        self.write_joining(&JoinCredentials {
+            key: key.private_pem.clone(),
+            ..JoinCredentials::default()
+        })?;
         Ok(key)
     }
 
@@ -177,7 +195,11 @@ impl Directory {
     ///
     /// # Errors
     /// If a file cannot be written.
-    pub fn save(&self, identity: &MemberIdentity, credentials: &Credentials) -> Result<(), ControlError> {
+    pub fn save(
+        &self,
+        identity: &MemberIdentity,
+        credentials: &Credentials,
+    ) -> Result<(), ControlError> {
         match credentials {
             Credentials::Authority(authority) => {
                 self.write(AUTHORITY, authority.certificate_pem())?;
@@ -195,12 +217,15 @@ impl Directory {
 
     fn remove(&self, name: &str) -> Result<(), ControlError> {
         match std::fs::remove_file(self.path.join(name)) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(self.io_error(name, &error)),
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+                Err(self.io_error(name, &error))
+            }
             _ => Ok(()),
         }
     }
 
-    /// Resets the directory after a failed join. The join key is kept, because the token is valid only for it.
+    /// Resets the directory after a failed join. The join key is kept, because the token is valid
+    /// only for it.
     ///
     /// # Errors
     /// If a file cannot be removed.
@@ -208,7 +233,9 @@ impl Directory {
         // Remove the identity last, so that an interrupted reset is repeated at the next start.
         for name in ["log", "state"] {
             match std::fs::remove_dir_all(self.path.join(name)) {
-                Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(self.io_error(name, &error)),
+                Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+                    return Err(self.io_error(name, &error));
+                }
                 _ => {}
             }
         }
@@ -220,7 +247,8 @@ impl Directory {
     /// # Errors
     /// If a file cannot be written.
     pub fn mark_removed(&self, identity: &MemberIdentity) -> Result<(), ControlError> {
-        let text = serde_json::to_string_pretty(&MemberIdentity { removed: true, ..identity.clone() });
+        let text =
+            serde_json::to_string_pretty(&MemberIdentity { removed: true, ..identity.clone() });
         self.write(IDENTITY, &text.unwrap_or_default())
     }
 
@@ -244,7 +272,10 @@ impl Directory {
         match std::fs::read_to_string(self.path.join(name)) {
             Ok(text) => Ok(Some(text)),
             Err(why) if why.kind() == std::io::ErrorKind::InvalidData => {
-                Err(ControlError::Foreign { path: self.path.join(name), why: "it is damaged: not valid UTF-8".into() })
+                Err(ControlError::Foreign {
+                    path: self.path.join(name),
+                    why: "it is damaged: not valid UTF-8".into(),
+                })
             }
             Err(why) if why.kind() == std::io::ErrorKind::NotFound => Ok(None),
             Err(why) => Err(self.io_error(name, &why)),
@@ -255,8 +286,12 @@ impl Directory {
     fn write(&self, name: &str, text: &str) -> Result<(), ControlError> {
         let temporary = self.path.join(format!("{name}.new"));
         let write = || {
-            let mut file =
-                std::fs::OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
+            let mut file = std::fs::OpenOptions::new()
+                .write(true)
+                .create(true)
+                .truncate(true)
+                .mode(0o600)
+                .open(&temporary)?;
             file.write_all(text.as_bytes())?;
             file.sync_all()?;
             std::fs::rename(&temporary, self.path.join(name))?;
@@ -294,12 +329,16 @@ mod tests {
         let authority = Authority::generate("c1", Millis(rt::wall())).expect("founds");
         let authority = Credentials::Authority(Arc::new(authority));
         directory.save(&identity(), &authority).expect("writes");
-        assert_eq!(directory.identity("m1").expect("reads").map(|(identity, _)| identity), Some(identity()));
+        assert_eq!(
+            directory.identity("m1").expect("reads").map(|(identity, _)| identity),
+            Some(identity())
+        );
         directory.mark_removed(&identity()).expect("writes");
         let gone = ControlError::Removed { name: "m1".into(), cluster: "c1".into() };
         assert_eq!(directory.identity("m1").map(|_| ()), Err(gone));
         directory.save(&identity(), &authority).expect("writes");
-        let mode = std::fs::metadata(path.join(AUTHORITY_KEY)).expect("is there").permissions().mode();
+        let mode =
+            std::fs::metadata(path.join(AUTHORITY_KEY)).expect("is there").permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
         let refused = |name: &str| match directory.identity(name) {
             Err(error @ ControlError::Foreign { .. }) => error.to_string(),
@@ -324,8 +363,10 @@ mod tests {
         let key = directory.joining_key().expect("made").private_pem;
         assert!(directory.identity("m1").expect("reads").is_none(), "a key alone is no member");
         let authority = Authority::generate("c1", Millis(rt::wall())).expect("founds");
-        let own =
-            authority.issue(&link::authority::CertificateSubject::Member { name: "m1".into() }, Millis(rt::wall()));
+        let own = authority.issue(
+            &link::authority::CertificateSubject::Member { name: "m1".into() },
+            Millis(rt::wall()),
+        );
         let joining = JoinCredentials {
             key: key.clone(),
             certificate: own.expect("issues").certificate_pem,
@@ -336,7 +377,11 @@ mod tests {
         assert!(matches!(directory.identity("m1"), Ok(Some((_, Credentials::Joining(_))))));
         directory.reset().expect("forgets");
         assert!(directory.identity("m1").expect("reads").is_none());
-        assert_eq!(directory.joining_key().expect("kept").private_pem, key, "the token is good for this key only");
+        assert_eq!(
+            directory.joining_key().expect("kept").private_pem,
+            key,
+            "the token is good for this key only"
+        );
         directory.save(&identity(), &Credentials::Authority(Arc::new(authority))).expect("writes");
         assert!(matches!(directory.identity("m1"), Ok(Some((_, Credentials::Authority(_))))));
         assert!(!place.path().join(JOINING).exists());
@@ -345,7 +390,8 @@ mod tests {
     #[test]
     fn a_path_under_a_file_is_an_error() {
         let place = tempfile::NamedTempFile::new().expect("a file");
-        let error = Directory::open(&place.path().join("m1")).map(|_| ()).expect_err("a file stands there");
+        let error =
+            Directory::open(&place.path().join("m1")).map(|_| ()).expect_err("a file stands there");
         assert!(matches!(error, ControlError::Directory { .. }));
     }
 }

@@ -1,4 +1,5 @@
-//! Errors that prevent a member from starting or force it to stop. Each has a one-line message and a remedy.
+//! Errors that prevent a member from starting or force it to stop. Each has a one-line message and
+//! a remedy.
 use std::fmt;
 use std::path::PathBuf;
 
@@ -60,22 +61,31 @@ impl fmt::Display for ControlError {
             Self::Nothing { path } => {
                 write!(
                     f,
-                    "{} holds no member: found a cluster with --found, or join one with --join and --token-file",
+                    "{} holds no member: found a cluster with --found, or join one with --join and \
+                     --token-file",
                     path.display()
                 )
             }
             Self::Link(error) => error.fmt(f),
             Self::Audit { path, why } => write!(f, "audit: {}: {why}", path.display()),
-            Self::Log(why) | Self::Lost(why) | Self::Disputed(why) | Self::Api(why) | Self::Trust(why) => {
-                f.write_str(why)
+            Self::Log(why)
+            | Self::Lost(why)
+            | Self::Disputed(why)
+            | Self::Api(why)
+            | Self::Trust(why) => f.write_str(why),
+            Self::Removed { name, cluster } => {
+                write!(f, "member {name} was removed from cluster {cluster}")
             }
-            Self::Removed { name, cluster } => write!(f, "member {name} was removed from cluster {cluster}"),
             Self::JoinRefused(why) => write!(f, "the cluster refused to add this member: {why}"),
             Self::Moved { known, given } => {
                 write!(f, "this member is registered at {known}, but was started at {given}")
             }
             Self::JoinFailed(why) => {
-                write!(f, "cannot join the cluster: {why}; check `rutter status`, then start this member again")
+                write!(
+                    f,
+                    "cannot join the cluster: {why}; check `rutter status`, then start this member \
+                     again"
+                )
             }
         }
     }
@@ -87,27 +97,34 @@ impl ControlError {
     pub fn next(&self, name: &str) -> String {
         match self {
             Self::Lost(_) => format!(
-                "replace this member: run `rutter member replace {name}` at another member; keep this directory for diagnosis"
+                "replace this member: run `rutter member replace {name}` at another member; keep \
+                 this directory for diagnosis"
             ),
             Self::Disputed(_) => {
                 format!(
-                    "start the members that are down, then restart {name}: the majority decides which state is correct"
+                    "start the members that are down, then restart {name}: the majority decides \
+                     which state is correct"
                 )
             }
             Self::Removed { .. } => {
-                "its directory may be deleted; use `rutter member add` to add a new member".to_owned()
+                "its directory may be deleted; use `rutter member add` to add a new member"
+                    .to_owned()
             }
             Self::Directory { .. } => {
-                "check the directory's permissions and free disk space, then start it again".to_owned()
+                "check the directory's permissions and free disk space, then start it again"
+                    .to_owned()
             }
             Self::JoinRefused(_) => {
-                "start it again with --join and a valid token: it then requests a new member ID".to_owned()
+                "start it again with --join and a valid token: it then requests a new member ID"
+                    .to_owned()
             }
             Self::Moved { known, .. } => format!(
-                "start it with `--link {known}` (or `--advertise-link {known}`); to move it: `rutter member replace {name}` at another member"
+                "start it with `--link {known}` (or `--advertise-link {known}`); to move it: \
+                 `rutter member replace {name}` at another member"
             ),
             Self::Foreign { .. } => format!(
-                "choose another directory; if this one is damaged, run `rutter member replace {name}` at another member"
+                "choose another directory; if this one is damaged, run `rutter member replace \
+                 {name}` at another member"
             ),
             _ => "when that is fixed, start the member again".to_owned(),
         }
@@ -119,7 +136,9 @@ impl std::error::Error for ControlError {}
 impl From<consensus::StartError> for ControlError {
     fn from(error: consensus::StartError) -> Self {
         match error {
-            consensus::StartError::Lost(_) | consensus::StartError::Diverged(_) => Self::Lost(error.to_string()),
+            consensus::StartError::Lost(_) | consensus::StartError::Diverged(_) => {
+                Self::Lost(error.to_string())
+            }
             other => Self::Log(other.to_string()),
         }
     }

@@ -10,9 +10,11 @@ pub fn kubeconfig(cluster: &str, server: &str, user: &str, identity: &Identity) 
     let certificate = STANDARD.encode(&identity.certificate_pem);
     let key = STANDARD.encode(&identity.key_pem);
     format!(
-        "apiVersion: v1\nkind: Config\nclusters:\n- name: {cluster}\n  cluster:\n    server: {server}\n    \
+        "apiVersion: v1\nkind: Config\nclusters:\n- name: {cluster}\n  cluster:\n    server: \
+         {server}\n    \
          certificate-authority-data: {authority}\nusers:\n- name: {user}\n  user:\n    \
-         client-certificate-data: {certificate}\n    client-key-data: {key}\ncontexts:\n- name: {cluster}\n  context:\n    \
+         client-certificate-data: {certificate}\n    client-key-data: {key}\ncontexts:\n- name: \
+         {cluster}\n  context:\n    \
          cluster: {cluster}\n    user: {user}\ncurrent-context: {cluster}\npreferences: {{}}\n"
     )
 }
@@ -33,7 +35,11 @@ mod tests {
 
     #[test]
     fn it_holds_what_kubectl_reads() {
-        let identity = Identity { authority_pem: "A".into(), certificate_pem: "B".into(), key_pem: "C".into() };
+        let identity = Identity {
+            authority_pem: "A".into(),
+            certificate_pem: "B".into(),
+            key_pem: "C".into(),
+        };
         let text = kubeconfig("rutter-1", "https://10.0.0.1:6443", "kubernetes-admin", &identity);
         for line in [
             "    server: https://10.0.0.1:6443",

@@ -1,5 +1,5 @@
-//! A control plane member: connects consensus, API server and controllers, and serves nodes. Policy is in the other
-//! crates.
+//! A control plane member: connects consensus, API server and controllers, and serves nodes. Policy
+//! is in the other crates.
 mod admin_kubeconfig;
 mod audit;
 mod authentication;

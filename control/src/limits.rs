@@ -1,7 +1,8 @@
 //! Every queue, wait and retry of a running member, in one place.
 use std::time::Duration;
 
-/// Bytes of audit events that wait for the disk; with more, requests wait too, or events are lost (`AuditFile::blocking`).
+/// Bytes of audit events that wait for the disk; with more, requests wait too, or events are lost
+/// (`AuditFile::blocking`).
 pub const AUDIT_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// How long audit events are batched before a write.
 pub const AUDIT_BATCH_WAIT: Duration = Duration::from_millis(20);
@@ -19,17 +20,18 @@ pub const RETRY_MAX: Duration = Duration::from_secs(10);
 /// Bounds of the exponential back-off for a key whose decision hit a bug in its controller.
 pub const DEFECT_REST_MIN: Duration = Duration::from_secs(1);
 pub const DEFECT_REST_MAX: Duration = Duration::from_secs(300);
-/// Decisions per second for one key. A controller above this rate may be triggering itself, and is throttled and logged.
+/// Decisions per second for one key. A controller above this rate may be triggering itself, and is
+/// throttled and logged.
 pub const DECISIONS_PER_SECOND_MAX: u32 = 200;
-/// The pause before each decision above that rate, in milliseconds. It is short, because a stream of changes also
-/// drives a key above the rate.
+/// The pause before each decision above that rate, in milliseconds. It is short, because a stream
+/// of changes also drives a key above the rate.
 pub const THROTTLE_PAUSE_MS: u64 = 20;
 /// Decisions of the scheduler whose durations are kept.
 pub const DECISION_TIMINGS_KEPT: usize = 4_096;
 /// How long a node may be without a session before it stops being Ready.
 pub const NODE_GRACE: Duration = Duration::from_secs(10);
-/// How long a leader may be without a quorum before it redirects its nodes, because another leader may exist. Together
-/// with a node's time to reconnect, it must stay below `NODE_GRACE`.
+/// How long a leader may be without a quorum before it redirects its nodes, because another leader
+/// may exist. Together with a node's time to reconnect, it must stay below `NODE_GRACE`.
 pub const MAJORITY_GRACE: Duration = Duration::from_secs(4);
 /// How often nodes without a session are checked.
 pub const NODE_POLL: Duration = Duration::from_secs(1);
@@ -45,10 +47,12 @@ pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 pub const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// Sessions that one member serves.
 pub const SESSIONS_MAX: usize = 100_000;
-/// Default lifetimes of join tokens in milliseconds. A member's is shorter, because it grants control of the cluster.
+/// Default lifetimes of join tokens in milliseconds. A member's is shorter, because it grants
+/// control of the cluster.
 pub const NODE_TOKEN_MS: u64 = 24 * 3_600 * 1_000;
 pub const MEMBER_TOKEN_MS: u64 = 3_600 * 1_000;
-/// How often the administrator's certificate is checked, and the remaining lifetime at which it is renewed.
+/// How often the administrator's certificate is checked, and the remaining lifetime at which it is
+/// renewed.
 pub const KUBECONFIG_POLL: Duration = Duration::from_secs(3_600);
 pub const KUBECONFIG_LEFT_MIN: Duration = Duration::from_secs(10 * 24 * 3_600);
 /// How long startup waits for the administrators' role binding.
@@ -67,10 +71,12 @@ pub const SEGMENT_BYTES_MIN: u64 = 64 * 1024;
 pub const KEPT_SEGMENTS_MIN: u64 = 8;
 /// How often a member checks its own health.
 pub const HEALTH_POLL: Duration = Duration::from_millis(500);
-/// How long and how often a starting member retries while its previous process holds the port or directory.
+/// How long and how often a starting member retries while its previous process holds the port or
+/// directory.
 pub const RELEASE_WAIT_MAX: Duration = Duration::from_secs(3);
 pub const RELEASE_POLL: Duration = Duration::from_millis(20);
-/// The shortest pause before a node gets a new revision without any change. Each change of a Node advances the revision of all nodes.
+/// The shortest pause before a node gets a new revision without any change. Each change of a Node
+/// advances the revision of all nodes.
 pub const THROUGH_PAUSE_MIN: Duration = Duration::from_secs(1);
 /// Queued messages for a node are sent in one write until it has this many bytes.
 pub const NODE_WRITE_BYTES: usize = 16 * 1024;

@@ -1,4 +1,5 @@
-//! Accepts link sessions and dispatches them by peer type: members, nodes, and machines that join with a token.
+//! Accepts link sessions and dispatches them by peer type: members, nodes, and machines that join
+//! with a token.
 use crate::limits::{HELLO_TIMEOUT, JOIN_TIMEOUT};
 use crate::member_protocol::{MemberRequest, MemberResponse, MemberStatus, NodeSession, StateAt};
 use crate::nodes::Nodes;
@@ -29,24 +30,27 @@ pub struct LinkServer {
     node_services: Arc<OnceLock<NodeServices>>,
 }
 
-/// The services for nodes and joining machines. They need the CA, so a new member serves only other members until it
-/// has joined.
+/// The services for nodes and joining machines. They need the CA, so a new member serves only other
+/// members until it has joined.
 pub struct NodeServices {
     pub nodes: Nodes,
     pub authority: Arc<Authority>,
 }
 
-/// A node may rejoin after losing its directory, but not while a Ready node has its name: the two would close each
-/// other's sessions.
+/// A node may rejoin after losing its directory, but not while a Ready node has its name: the two
+/// would close each other's sessions.
 fn check_node_name(view: &View, name: &str) -> Result<(), LinkError> {
     let Some(node) = view.get("nodes", "", name).map(|node| node.value()) else { return Ok(()) };
     let conditions = node["status"]["conditions"].as_array().cloned().unwrap_or_default();
-    let ready = conditions.iter().any(|condition| condition["type"] == "Ready" && condition["status"] == "True");
+    let ready = conditions
+        .iter()
+        .any(|condition| condition["type"] == "Ready" && condition["status"] == "True");
     if !ready {
         return Ok(());
     }
     Err(LinkError::Refused(format!(
-        "node {name} already exists and is Ready: choose another name, or stop that node and retry when `kubectl get nodes` shows it NotReady"
+        "node {name} already exists and is Ready: choose another name, or stop that node and retry \
+         when `kubectl get nodes` shows it NotReady"
     )))
 }
 
@@ -65,7 +69,8 @@ impl LinkServer {
     /// # Errors
     /// If this member has not joined the cluster yet.
     pub fn node_services(&self) -> Result<&NodeServices, LinkError> {
-        let closed = || LinkError::Refused("this member is not part of the cluster yet; try another".into());
+        let closed =
+            || LinkError::Refused("this member is not part of the cluster yet; try another".into());
         self.node_services.get().ok_or_else(closed)
     }
 
@@ -98,8 +103,12 @@ impl LinkServer {
                 while let Ok((sender, receiver)) = session.accept().await {
                     let (link_server, name) = (self.clone(), name.clone());
                     rt::spawn("member stream", async move {
-                        if let Err(error) = link_server.serve_member_stream(&name, sender, receiver).await {
-                            tracing::debug!(member = name, %error, "a stream from another member failed");
+                        if let Err(error) =
+                            link_server.serve_member_stream(&name, sender, receiver).await
+                        {
+                            tracing::debug!(
+                                member = name, %error, "a stream from another member failed"
+                            );
                         }
                     });
                 }
@@ -121,9 +130,9 @@ impl LinkServer {
     ) -> Result<(), LinkError> {
         let Some(first) = receiver.frame().await? else { return Ok(()) };
         if let [CONSENSUS, ids @ ..] = &*first {
-            let ids: [u8; 16] = ids
-                .try_into()
-                .map_err(|_| FrameError::Malformed("the two member IDs must have 16 bytes together".into()))?;
+            let ids: [u8; 16] = ids.try_into().map_err(|_| {
+                FrameError::Malformed("the two member IDs must have 16 bytes together".into())
+            })?;
             let ids = u128::from_be_bytes(ids);
             let (from, to) = ((ids >> 64) as u64, ids as u64);
             let Some(request) = receiver.frame().await? else { return Ok(()) };
@@ -147,9 +156,9 @@ impl LinkServer {
                 MemberResponse::Usage(self.node_services()?.nodes.samples_as_leader(&subjects))
             }
             MemberRequest::State { index } => MemberResponse::State(self.state_at(index)),
-            MemberRequest::Join { name, .. } if name != from => {
-                MemberResponse::Refused { why: format!("member {from} cannot join under the name {name}") }
-            }
+            MemberRequest::Join { name, .. } if name != from => MemberResponse::Refused {
+                why: format!("member {from} cannot join under the name {name}"),
+            },
             MemberRequest::Join { id, name, link, api, replaces } => {
                 self.add_member(MemberInfo { id, name, link, api }, replaces).await
             }
@@ -163,17 +172,28 @@ impl LinkServer {
             Ok(node_services) => &node_services.authority,
             Err(why) => return MemberResponse::Retry { why: why.to_string() },
         };
-        tracing::info!(name = info.name, id = info.id, link = info.link, "received a request to add a member");
+        tracing::info!(
+            name = info.name,
+            id = info.id,
+            link = info.link,
+            "received a request to add a member"
+        );
         let membership = self.member.members();
         // A retry is already recorded in the log.
         if !membership.iter().any(|entry| entry.info.id == info.id) {
             let named = |id| membership.iter().find(|entry| Some(entry.info.id) == id);
-            let place =
-                named(replaces).map(|replaced| format!(" to replace id {}", replaced.info.id)).unwrap_or_default();
-            let what = format!("adding member {} (id {}, at {}){place}", info.name, info.id, info.link);
+            let place = named(replaces)
+                .map(|replaced| format!(" to replace id {}", replaced.info.id))
+                .unwrap_or_default();
+            let what =
+                format!("adding member {} (id {}, at {}){place}", info.name, info.id, info.link);
             let actor = format!("system:rutter:member:{}", info.name);
-            if let Err(why) =
-                record_membership_change(&self.member, Actor { actor: &actor, agent: "rutter control" }, &what).await
+            if let Err(why) = record_membership_change(
+                &self.member,
+                Actor { actor: &actor, agent: "rutter control" },
+                &what,
+            )
+            .await
             {
                 return MemberResponse::Retry { why: why.to_string() };
             }
@@ -203,8 +223,12 @@ impl LinkServer {
             Health::Healthy => "well".to_owned(),
             Health::Disk(why) => format!("its disk failed: {why}"),
             Health::Damaged(why) => format!("its log is damaged: {why}"),
-            Health::Diverged { index, reason: why } => format!("its state differs at log index {index}: {why}"),
-            Health::Disputed { index, reason: why } => format!("the members differ at log index {index}: {why}"),
+            Health::Diverged { index, reason: why } => {
+                format!("its state differs at log index {index}: {why}")
+            }
+            Health::Disputed { index, reason: why } => {
+                format!("the members differ at log index {index}: {why}")
+            }
             Health::Removed => "it was removed".to_owned(),
             Health::Stopped(why) => format!("stopped: {why}"),
         };
@@ -220,7 +244,8 @@ impl LinkServer {
             health,
             version: env!("CARGO_PKG_VERSION").into(),
             pid: std::process::id(),
-            nodes: self.node_services().map_or(0, |node_services| node_services.nodes.count()) as u64,
+            nodes: self.node_services().map_or(0, |node_services| node_services.nodes.count())
+                as u64,
         }
     }
 
@@ -234,10 +259,17 @@ impl LinkServer {
     /// The nodes that have a session here.
     #[must_use]
     pub fn node_sessions(&self) -> Vec<NodeSession> {
-        let (view, Ok(node_services)) = (self.member.view(), self.node_services()) else { return Vec::new() };
+        let (view, Ok(node_services)) = (self.member.view(), self.node_services()) else {
+            return Vec::new();
+        };
         let sessions = view.list("nodes", None).filter_map(|node| {
             let (since, remote, version) = node_services.nodes.session(&node.key.name)?;
-            Some(NodeSession { node: node.key.name.to_string(), since: since.rfc3339(), remote, version })
+            Some(NodeSession {
+                node: node.key.name.to_string(),
+                since: since.rfc3339(),
+                remote,
+                version,
+            })
         });
         sessions.collect()
     }
@@ -251,7 +283,10 @@ impl LinkServer {
         let answer = match self.admit(&request).await {
             Ok(answer) => answer,
             Err(why) => {
-                tracing::info!(remote = session.remote(), name = request.name, error = %why, "rejected a join request");
+                tracing::info!(
+                    remote = session.remote(), name = request.name, error = %why,
+                    "rejected a join request"
+                );
                 JoinResponse::Refused { why: why.to_string() }
             }
         };
@@ -264,9 +299,13 @@ impl LinkServer {
         let authority = &self.node_services()?.authority;
         let token = Token::parse(&request.token)?;
         if token.pin != authority.pin()? {
-            return Err(LinkError::Token(format!("it is for another cluster, not for {}", self.cluster)));
+            return Err(LinkError::Token(format!(
+                "it is for another cluster, not for {}",
+                self.cluster
+            )));
         }
-        let unavailable = |_| LinkError::Refused("the cluster has no leader at the moment; try again".into());
+        let unavailable =
+            |_| LinkError::Refused("the cluster has no leader at the moment; try again".into());
         let view = self.member.linearizable().await.map_err(unavailable)?;
         let now = Millis(rt::wall());
         let kept = join_tokens::kept(&view, &token.id);
@@ -286,8 +325,14 @@ impl LinkServer {
             }
         };
         let certificate = authority.sign(&holder, &request.public_key, now)?;
-        join_tokens::redeem(&self.member, &view, &token, &request.name, &request.public_key).await?;
-        tracing::info!(name = request.name, role = token.role.text(), token = token.id, "accepted a join request");
+        join_tokens::redeem(&self.member, &view, &token, &request.name, &request.public_key)
+            .await?;
+        tracing::info!(
+            name = request.name,
+            role = token.role.text(),
+            token = token.id,
+            "accepted a join request"
+        );
         Ok(JoinResponse::Welcome {
             member_id,
             cluster: self.cluster.to_string(),
@@ -299,11 +344,15 @@ impl LinkServer {
         })
     }
 
-    /// Checks the new member's name against its token. Returns the ID of the member that it replaces, if any.
+    /// Checks the new member's name against its token. Returns the ID of the member that it
+    /// replaces, if any.
     fn replaced_member(&self, name: &str, replaces: Option<u64>) -> Result<Option<u64>, LinkError> {
         let membership = self.member.members();
         let named = |replaced: u64| {
-            membership.iter().find(|entry| entry.info.id == replaced).map(|replaced| &*replaced.info.name)
+            membership
+                .iter()
+                .find(|entry| entry.info.id == replaced)
+                .map(|replaced| &*replaced.info.name)
         };
         match replaces.map(named) {
             Some(Some(replaced)) if replaced == name => Ok(replaces),
@@ -311,11 +360,17 @@ impl LinkServer {
                 "the token is for a new member {replaced}, not for {name}: use that name"
             ))),
             Some(None) => Err(LinkError::Refused(
-                "the member that this token replaces has already been replaced or removed: create a new token".into(),
+                "the member that this token replaces has already been replaced or removed: create \
+                 a new token"
+                    .into(),
             )),
-            None if membership.iter().any(|entry| entry.info.name == name) => Err(LinkError::Refused(format!(
-                "this cluster has a member {name}: replace it with `rutter member replace {name}`, or choose another name"
-            ))),
+            None if membership.iter().any(|entry| entry.info.name == name) => {
+                Err(LinkError::Refused(format!(
+                    "this cluster has a member {name}: replace it with `rutter member replace \
+                     {name}`, \
+                 or choose another name"
+                )))
+            }
             None => Ok(None),
         }
     }

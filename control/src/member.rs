@@ -1,5 +1,5 @@
-//! A member as a process: opens the data directory, the log, the link port and the API listener, and passes them to
-//! `wiring`.
+//! A member as a process: opens the data directory, the log, the link port and the API listener,
+//! and passes them to `wiring`.
 use crate::admin_kubeconfig::AdminKubeconfig;
 use crate::checkpoints::Checkpoints;
 use crate::config::{Config, StartMode};
@@ -56,19 +56,26 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<RunningMember, ControlErro
         let cluster: Arc<str> = identity.cluster.as_str().into();
         let (own, secret) = link_identity(&identity.name, &credentials, now)?;
         let taken = |error: &LinkError| matches!(error, LinkError::AddressInUse { .. });
-        let endpoint =
-            wait_for_release::retry_while_in_use(taken, || Endpoint::serve(config.link, &own, secret)).await?;
+        let endpoint = wait_for_release::retry_while_in_use(taken, || {
+            Endpoint::serve(config.link, &own, secret)
+        })
+        .await?;
         let link = endpoint.local_address()?;
         let locked = |error: &DiskError| matches!(error, DiskError::Locked(_));
-        let disk = wait_for_release::retry_while_in_use(locked, || RealDisk::open(&directory.log())).await;
+        let disk =
+            wait_for_release::retry_while_in_use(locked, || RealDisk::open(&directory.log())).await;
         let disk = Arc::new(disk.map_err(|error| ControlError::Log(error.to_string()))?);
         let log = open_log(&directory, disk.clone(), &cluster, config.keep.bytes)?;
         if identity.entered && log.reader().last().is_none() && log.purged().is_none() {
-            // Acknowledged entries are lost, so it must not vote, or found a second cluster of the same name.
+            // Acknowledged entries are lost, so it must not vote, or found a second cluster of the
+            // same name.
             let place = directory.log().display().to_string();
-            return Err(ControlError::Lost(format!("{place}: the log of this member is missing or empty")));
+            return Err(ControlError::Lost(format!(
+                "{place}: the log of this member is missing or empty"
+            )));
         }
-        let untouched = !identity.entered && log.reader().last().is_none() && log.purged().is_none();
+        let untouched =
+            !identity.entered && log.reader().last().is_none() && log.purged().is_none();
         let listener = SocketAddr::new(config.api.ip(), config.api.port());
         let info = MemberInfo {
             id: identity.id,
@@ -76,7 +83,8 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<RunningMember, ControlErro
             link: config.advertise_link.clone().unwrap_or_else(|| link.to_string()),
             api: config.advertise_api.clone().unwrap_or_else(|| listener.to_string()),
         };
-        let checkpoints: Arc<dyn consensus::CheckpointStore> = Arc::new(Checkpoints::open(directory.state()));
+        let checkpoints: Arc<dyn consensus::CheckpointStore> =
+            Arc::new(Checkpoints::open(directory.state()));
         let parts = MemberParts {
             info: info.clone(),
             identity: identity.clone(),
@@ -93,7 +101,8 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<RunningMember, ControlErro
             others,
         };
         let mut wired = match wire(parts).await {
-            // A concurrent join won. This member has never acknowledged an entry, so it can start over.
+            // A concurrent join won. This member has never acknowledged an entry, so it can start
+            // over.
             Err(ControlError::JoinRefused(error)) if untouched => {
                 directory.reset()?;
                 return Err(ControlError::JoinRefused(error));
@@ -107,10 +116,14 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<RunningMember, ControlErro
         }
         let server = serve_api(config, &authority, &info, wired.api.clone(), now).await?;
         wired.begin(server.address(), config.disable.clone());
-        let administrator = AdminKubeconfig::new(&directory, &authority, &cluster, &info, server.address());
+        let administrator =
+            AdminKubeconfig::new(&directory, &authority, &cluster, &info, server.address());
         administrator.begin(&wired.member, now).await?;
         wired.tasks.push(rt::spawn("administrator", administrator.run(wired.stop.clone())));
-        tracing::info!(cluster = &*cluster, member = identity.name, api = %server.address(), %link, "member started");
+        tracing::info!(
+            cluster = &*cluster, member = identity.name, api = %server.address(), %link,
+            "member started"
+        );
         Ok(RunningMember { wired, cluster, endpoint, server, link, directory, identity })
     })
 }
@@ -149,31 +162,42 @@ impl RunningMember {
         loop {
             match self.wired.member.status().health {
                 Health::Healthy => rt::sleep(HEALTH_POLL).await,
-                Health::Disk(why) => return ControlError::Log(format!("the log can no longer be written: {why}")),
+                Health::Disk(why) => {
+                    return ControlError::Log(format!("the log can no longer be written: {why}"));
+                }
                 Health::Damaged(why) => return ControlError::Lost(why),
                 Health::Diverged { index, reason: why } => {
                     return ControlError::Lost(format!(
-                        "this member's state differs from the other members' at log index {index} ({why})"
+                        "this member's state differs from the other members' at log index {index} \
+                         ({why})"
                     ));
                 }
                 Health::Disputed { index, reason: why } => {
                     return ControlError::Disputed(format!(
-                        "the members' states differ at log index {index} and no majority agrees ({why})"
+                        "the members' states differ at log index {index} and no majority agrees \
+                         ({why})"
                     ));
                 }
                 Health::Removed => {
                     if let Err(why) = self.directory.mark_removed(&self.identity) {
-                        tracing::warn!(error = %why, "cannot record this member's removal in its directory; stopping anyway");
+                        tracing::warn!(
+                            error = %why,
+                            "cannot record this member's removal in its directory; stopping anyway"
+                        );
                     }
-                    let (name, cluster) = (self.identity.name.clone(), self.identity.cluster.clone());
+                    let (name, cluster) =
+                        (self.identity.name.clone(), self.identity.cluster.clone());
                     return ControlError::Removed { name, cluster };
                 }
-                Health::Stopped(why) => return ControlError::Log(format!("the member has stopped: {why}")),
+                Health::Stopped(why) => {
+                    return ControlError::Log(format!("the member has stopped: {why}"));
+                }
             }
         }
     }
 
-    /// Shuts down gracefully: background tasks, then the API, then the log. Acknowledged writes are on disk.
+    /// Shuts down gracefully: background tasks, then the API, then the log. Acknowledged writes are
+    /// on disk.
     pub async fn stop(self) {
         let WiredMember { member, stop, tasks, .. } = self.wired;
         stop.stop();
@@ -191,25 +215,38 @@ impl RunningMember {
     }
 }
 
-/// Checks that the start mode fits the existing identity: a member never founds or joins a second cluster.
-fn check_start_mode(config: &Config, identity: &MemberIdentity, authority_pem: &str) -> Result<(), ControlError> {
+/// Checks that the start mode fits the existing identity: a member never founds or joins a second
+/// cluster.
+fn check_start_mode(
+    config: &Config,
+    identity: &MemberIdentity,
+    authority_pem: &str,
+) -> Result<(), ControlError> {
     let pin = link::authority::pin(authority_pem)?;
     let foreign = |why: String| Err(ControlError::Foreign { path: config.dir.clone(), why });
     let (name, cluster) = (&identity.name, &identity.cluster);
     match &config.begin {
-        StartMode::Found if !identity.founder => {
-            foreign(format!("it holds member {name}, which joined cluster {cluster}: it cannot found another"))
-        }
+        StartMode::Found if !identity.founder => foreign(format!(
+            "it holds member {name}, which joined cluster {cluster}: it cannot found another"
+        )),
         // An invalid token is ignored, because only the first start needs it.
-        StartMode::Join { token, .. } if Token::parse(token).is_ok_and(|token| token.pin != pin) => {
-            foreign(format!("it holds member {name} of cluster {cluster}, but the token is for another cluster"))
+        StartMode::Join { token, .. }
+            if Token::parse(token).is_ok_and(|token| token.pin != pin) =>
+        {
+            foreign(format!(
+                "it holds member {name} of cluster {cluster}, but the token is for another cluster"
+            ))
         }
         StartMode::Found | StartMode::Join { .. } | StartMode::Resume => Ok(()),
     }
 }
 
 /// The member's link certificate and its secret for QUIC stateless resets.
-fn link_identity(name: &str, credentials: &Credentials, now: Millis) -> Result<(Identity, ResetSecret), ControlError> {
+fn link_identity(
+    name: &str,
+    credentials: &Credentials,
+    now: Millis,
+) -> Result<(Identity, ResetSecret), ControlError> {
     match credentials {
         Credentials::Authority(authority) => Ok((
             authority.issue(&CertificateSubject::Member { name: name.to_owned() }, now)?,
@@ -217,14 +254,18 @@ fn link_identity(name: &str, credentials: &Credentials, now: Millis) -> Result<(
         )),
         Credentials::Joining(joining) => {
             let secret = ResetSecret::parse(&joining.reset_secret);
-            let damaged = || LinkError::Certificate("the reset secret in joining.json is damaged".into());
+            let damaged =
+                || LinkError::Certificate("the reset secret in joining.json is damaged".into());
             Ok((joining.identity(), secret.ok_or_else(damaged)?))
         }
     }
 }
 
 /// A member's first start: creates the CA, or exchanges the join token for a certificate.
-async fn first_start(config: &Config, directory: &Directory) -> Result<(MemberIdentity, Credentials), ControlError> {
+async fn first_start(
+    config: &Config,
+    directory: &Directory,
+) -> Result<(MemberIdentity, Credentials), ControlError> {
     let now = Millis(rt::wall());
     let name = config.name.clone();
     let begun = match &config.begin {
@@ -252,15 +293,28 @@ async fn first_start(config: &Config, directory: &Directory) -> Result<(MemberId
             let key = directory.joining_key()?;
             let joined = link::join::join(addresses, &token, Role::Member, &name, &key).await?;
             let (Some(reset_secret), Some(id)) = (joined.reset_secret, joined.member_id) else {
-                return Err(ControlError::JoinFailed("the contacted member runs an incompatible version".into()));
+                return Err(ControlError::JoinFailed(
+                    "the contacted member runs an incompatible version".into(),
+                ));
             };
             let own = joined.identity;
-            let (key, certificate, authority) = (own.key_pem, own.certificate_pem, own.authority_pem);
+            let (key, certificate, authority) =
+                (own.key_pem, own.certificate_pem, own.authority_pem);
             let joining = JoinCredentials { key, certificate, authority, reset_secret };
-            let members = if joined.members.is_empty() { addresses.clone() } else { joined.members };
+            let members =
+                if joined.members.is_empty() { addresses.clone() } else { joined.members };
             let (cluster, replaces) = (joined.cluster, joined.replaces);
             (
-                MemberIdentity { cluster, name, id, founder: false, members, replaces, removed: false, entered: false },
+                MemberIdentity {
+                    cluster,
+                    name,
+                    id,
+                    founder: false,
+                    members,
+                    replaces,
+                    removed: false,
+                    entered: false,
+                },
                 Credentials::Joining(joining),
             )
         }
@@ -277,7 +331,10 @@ fn open_log(
 ) -> Result<Log, ControlError> {
     let mut id = [0; 16];
     id.copy_from_slice(&blake3::hash(cluster.as_bytes()).as_bytes()[..16]);
-    let mut options = store::log::Options { cluster: Some(u128::from_le_bytes(id)), ..store::log::Options::default() };
+    let mut options = store::log::Options {
+        cluster: Some(u128::from_le_bytes(id)),
+        ..store::log::Options::default()
+    };
     // Retention deletes whole segments, so a small limit needs small segments.
     let small = keep_bytes.map_or(u64::MAX, |bytes| bytes / KEPT_SEGMENTS_MIN);
     options.segment_bytes = options.segment_bytes.min(small.max(SEGMENT_BYTES_MIN));
@@ -294,15 +351,23 @@ async fn serve_api(
     api: ApiServer,
     now: Millis,
 ) -> Result<Server, ControlError> {
-    let host = |address: &str| address.rsplit_once(':').map(|(host, _)| host.trim_matches(['[', ']']).to_owned());
+    let host = |address: &str| {
+        address.rsplit_once(':').map(|(host, _)| host.trim_matches(['[', ']']).to_owned())
+    };
     let names = [host(&info.api), Some(config.api.ip().to_string())];
-    let names = names.into_iter().flatten().filter(|name| !name.is_empty() && name != "0.0.0.0" && name != "::");
+    let names = names
+        .into_iter()
+        .flatten()
+        .filter(|name| !name.is_empty() && name != "0.0.0.0" && name != "::");
     let names: std::collections::BTreeSet<String> = names.collect();
-    let own = authority.issue(&CertificateSubject::ApiServer { names: names.into_iter().collect() }, now)?;
+    let own = authority
+        .issue(&CertificateSubject::ApiServer { names: names.into_iter().collect() }, now)?;
     let identity = ServerIdentity {
         chain: own.certificate_pem.into_bytes(),
         key: own.key_pem.into_bytes(),
         client_authority: own.authority_pem.into_bytes(),
     };
-    Server::start(config.api, &identity, api).await.map_err(|error| ControlError::Api(error.to_string()))
+    Server::start(config.api, &identity, api)
+        .await
+        .map_err(|error| ControlError::Api(error.to_string()))
 }

@@ -9,7 +9,8 @@ use serde::{Deserialize, Serialize};
 pub enum MemberRequest {
     /// Answered by `MemberResponse::Status`.
     Status,
-    /// Adds the sender as a learner, then promotes it. Answered by `MemberResponse::Joined` when it is a voter.
+    /// Adds the sender as a learner, then promotes it. Answered by `MemberResponse::Joined` when it
+    /// is a voter.
     #[serde(rename = "enter", rename_all = "camelCase")]
     Join {
         id: u64,
@@ -105,8 +106,8 @@ pub struct ClusterStatus {
     pub parts: std::collections::BTreeMap<String, String>,
 }
 
-/// A member's own status (absent if it did not respond), and its state hash at the newest entry that all responding
-/// members have applied.
+/// A member's own status (absent if it did not respond), and its state hash at the newest entry
+/// that all responding members have applied.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct MemberLine {

@@ -1,5 +1,6 @@
-//! The member's side of node sessions: sends each node the objects that it needs and receives its reports. Nodes
-//! connect only to the leader. The session is the node's heartbeat, so liveness causes no writes until it changes.
+//! The member's side of node sessions: sends each node the objects that it needs and receives its
+//! reports. Nodes connect only to the leader. The session is the node's heartbeat, so liveness
+//! causes no writes until it changes.
 mod certificate;
 mod liveness;
 mod metrics_source;
@@ -13,7 +14,9 @@ mod usage;
 mod validation;
 mod writes;
 
-use crate::limits::{HELLO_TIMEOUT, NODE_QUEUE_MAX, NODE_WRITE_BYTES, SESSIONS_MAX, THROUGH_EVERY, THROUGH_PAUSE_MIN};
+use crate::limits::{
+    HELLO_TIMEOUT, NODE_QUEUE_MAX, NODE_WRITE_BYTES, SESSIONS_MAX, THROUGH_EVERY, THROUGH_PAUSE_MIN,
+};
 use crate::peers::Peers;
 use crate::stop::Stop;
 use apiserver::authentication::signer::Signer;
@@ -90,11 +93,16 @@ impl Nodes {
 
     /// Serves one node until its session ends.
     pub async fn serve(&self, session: Session) {
-        let Peer::Node(node) = session.peer().clone() else { return session.close("the peer is not a node") };
+        let Peer::Node(node) = session.peer().clone() else {
+            return session.close("the peer is not a node");
+        };
         let error = match self.run_session(&session, &node).await {
             Err(error) | Ok(error) => error,
         };
-        tracing::info!(node, remote = session.remote(), reason = %error, "node session ended; the node becomes NotReady unless it reconnects");
+        tracing::info!(
+            node, remote = session.remote(), reason = %error,
+            "node session ended; the node becomes NotReady unless it reconnects"
+        );
         session.close(&error.to_string());
     }
 
@@ -119,7 +127,8 @@ impl Nodes {
             Ok::<_, LinkError>((sender, receiver, hello))
         };
         let late = || closed("timed out waiting for the node's hello message");
-        let (mut sender, receiver, hello) = rt::timeout(HELLO_TIMEOUT, hello).await.ok_or_else(late)??;
+        let (mut sender, receiver, hello) =
+            rt::timeout(HELLO_TIMEOUT, hello).await.ok_or_else(late)??;
         let Some(FromNode::Hello { node: named, seen, version }) = hello else {
             return Err(FrameError::Malformed("a node's first message must be hello".into()).into());
         };
@@ -128,20 +137,31 @@ impl Nodes {
                 "its certificate is for node {node}, but it claims to be {named}"
             )));
         }
-        if self.member.leading().is_none() || self.table.is_suspended() || self.table.count() >= SESSIONS_MAX {
+        if self.member.leading().is_none()
+            || self.table.is_suspended()
+            || self.table.count() >= SESSIONS_MAX
+        {
             sender.json(&ToNode::Elsewhere { leader: self.leader_address() }).await?;
             sender.finish().await?;
             // The node disconnects when it has read the redirect.
             let end = rt::timeout(HELLO_TIMEOUT, session.closed()).await;
-            return Ok(
-                end.unwrap_or_else(|| closed("this member does not accept node sessions; connect to the leader"))
-            );
+            return Ok(end.unwrap_or_else(|| {
+                closed("this member does not accept node sessions; connect to the leader")
+            }));
         }
-        let generation = self.table.insert(node, session.clone(), version.clone(), Millis(rt::wall()));
-        tracing::info!(node, remote = session.remote(), from_revision = seen, version, "node session started");
+        let generation =
+            self.table.insert(node, session.clone(), version.clone(), Millis(rt::wall()));
+        tracing::info!(
+            node,
+            remote = session.remote(),
+            from_revision = seen,
+            version,
+            "node session started"
+        );
         let (outbox, queue) = mpsc::channel(NODE_QUEUE_MAX);
         let (reports, work) = mpsc::channel(NODE_QUEUE_MAX);
-        let author = ReportWriter::new(self.member.clone(), self.signer.clone(), session, node, version);
+        let author =
+            ReportWriter::new(self.member.clone(), self.signer.clone(), session, node, version);
         if let Some(authority) = self.authority.clone() {
             let (session, node, member) = (session.clone(), node.to_owned(), self.member.clone());
             // The task ends with the session.
@@ -169,13 +189,14 @@ impl Nodes {
     /// The leader's link address, as far as this member knows.
     fn leader_address(&self) -> Option<String> {
         let leader = self.member.status().leader?;
-        let standing = self.member.members().into_iter().find(|standing| standing.info.id == leader)?;
+        let standing =
+            self.member.members().into_iter().find(|standing| standing.info.id == leader)?;
         Some(standing.info.link)
     }
 
-    /// Sends the node's updates after revision `seen`, until the session fails. A node that falls behind the history in
-    /// memory gets a full resync in the same session: if it were disconnected, it would try other members first and
-    /// appear dead meanwhile.
+    /// Sends the node's updates after revision `seen`, until the session fails. A node that falls
+    /// behind the history in memory gets a full resync in the same session: if it were
+    /// disconnected, it would try other members first and appear dead meanwhile.
     async fn feed(&self, node: &str, seen: Revision, outbox: mpsc::Sender<Bytes>) -> LinkError {
         let mut seen = seen;
         loop {
@@ -195,7 +216,9 @@ impl Nodes {
     ) -> Result<std::convert::Infallible, FeedError> {
         let view = self.member.linearizable().await.map_err(|error| LinkError::Closed(error.0))?;
         // A full resync is cheap, so history that has left memory is not read from the log.
-        let known = (seen > Revision(0) && seen <= view.revision()).then(|| self.watch(node, seen).ok()).flatten();
+        let known = (seen > Revision(0) && seen <= view.revision())
+            .then(|| self.watch(node, seen).ok())
+            .flatten();
         let known = known.filter(Watches::in_memory);
         let full = known.is_none();
         let mut watches = match known {
@@ -203,7 +226,11 @@ impl Nodes {
             None => self.watch(node, view.revision())?,
         };
         let since = if full { BTreeSet::new() } else { watches.until(view.revision()).await? };
-        let welcome = ToNode::Welcome { member: self.name.to_string(), full, cluster_domain: CLUSTER_DOMAIN.into() };
+        let welcome = ToNode::Welcome {
+            member: self.name.to_string(),
+            full,
+            cluster_domain: CLUSTER_DOMAIN.into(),
+        };
         enqueue(outbox, json(&welcome)?).await?;
         let mut feed = Feed::new(node, &self.routes);
         // The newest view includes everything that the watches have delivered.
@@ -220,7 +247,9 @@ impl Nodes {
             let updates = feed.changed(&self.member.view(), keys);
             let has_updates = !updates.is_empty();
             enqueue_updates(outbox, updates).await?;
-            if has_updates || (watches.through() > through && rt::now().since(sent_at) >= THROUGH_PAUSE_MIN) {
+            if has_updates
+                || (watches.through() > through && rt::now().since(sent_at) >= THROUGH_PAUSE_MIN)
+            {
                 (through, sent_at) = (watches.through(), rt::now());
                 enqueue(outbox, json(&ToNode::Through { revision: through.0 })?).await?;
             }
@@ -228,11 +257,18 @@ impl Nodes {
     }
 
     fn watch(&self, node: &str, from: Revision) -> Result<Watches, RevisionTooOld> {
-        let of = |resource: &str| WatchFilter { resource: Some(resource.into()), ..WatchFilter::default() };
+        let of = |resource: &str| WatchFilter {
+            resource: Some(resource.into()),
+            ..WatchFilter::default()
+        };
         let mine = WatchFilter { field: Some(("spec.nodeName".into(), node.into())), ..of(PODS) };
         let rest = SHARED.iter().chain(&REFERENCED).map(|resource| of(resource));
         let interests = [mine, of(NODES)].into_iter().chain(rest);
-        Ok(Watches { list: interests.map(|interest| self.member.watch(interest, from)).collect::<Result<_, _>>()? })
+        Ok(Watches {
+            list: interests
+                .map(|interest| self.member.watch(interest, from))
+                .collect::<Result<_, _>>()?,
+        })
     }
 }
 
@@ -292,7 +328,8 @@ impl Watches {
                             keys.extend(batch.events.iter().map(|event| event.object.key.clone()));
                             some = true;
                         }
-                        // The watch fell behind the history in memory. A full resync is cheaper than a replay.
+                        // The watch fell behind the history in memory. A full resync is cheaper
+                        // than a replay.
                         Poll::Pending if !watch.in_memory() => {
                             return Poll::Ready(Err(RevisionTooOld { oldest: watch.cursor() }));
                         }
@@ -316,7 +353,8 @@ impl Watches {
 }
 
 fn json(message: &ToNode) -> Result<Bytes, LinkError> {
-    let text = serde_json::to_vec(message).map_err(|error| FrameError::Malformed(error.to_string()))?;
+    let text =
+        serde_json::to_vec(message).map_err(|error| FrameError::Malformed(error.to_string()))?;
     Ok(text.into())
 }
 
@@ -324,7 +362,10 @@ async fn enqueue(outbox: &mpsc::Sender<Bytes>, frame: Bytes) -> Result<(), LinkE
     outbox.send(frame).await.map_err(|_| LinkError::Closed("the node has disconnected".into()))
 }
 
-async fn enqueue_updates(outbox: &mpsc::Sender<Bytes>, updates: Vec<NodeUpdate>) -> Result<(), LinkError> {
+async fn enqueue_updates(
+    outbox: &mpsc::Sender<Bytes>,
+    updates: Vec<NodeUpdate>,
+) -> Result<(), LinkError> {
     for one in updates {
         let frame = match one {
             NodeUpdate::Set(object) => set(&object.key.resource, &object.bytes),
@@ -340,7 +381,8 @@ async fn enqueue_updates(outbox: &mpsc::Sender<Bytes>, updates: Vec<NodeUpdate>)
     Ok(())
 }
 
-/// Encodes `ToNode::Set` around the object's bytes without parsing them. Resource names need no escaping.
+/// Encodes `ToNode::Set` around the object's bytes without parsing them. Resource names need no
+/// escaping.
 fn set(resource: &str, object: &[u8]) -> Bytes {
     let mut frame = Vec::with_capacity(object.len() + resource.len() + 40);
     frame.extend_from_slice(b"{\"set\":{\"resource\":\"");
@@ -360,8 +402,13 @@ async fn send(mut sender: Sender, mut queue: mpsc::Receiver<Bytes>) -> LinkError
     LinkError::Closed("the send queue is closed".into())
 }
 
-/// Sends `first` and the frames that are queued behind it in one write. A node that joins gets a small frame for each other node.
-async fn send_batch(sender: &mut Sender, first: Bytes, queue: &mut mpsc::Receiver<Bytes>) -> Result<(), LinkError> {
+/// Sends `first` and the frames that are queued behind it in one write. A node that joins gets a
+/// small frame for each other node.
+async fn send_batch(
+    sender: &mut Sender,
+    first: Bytes,
+    queue: &mut mpsc::Receiver<Bytes>,
+) -> Result<(), LinkError> {
     let (mut bytes, mut batch) = (first.len(), vec![first]);
     while bytes < NODE_WRITE_BYTES
         && let Ok(frame) = queue.try_recv()
@@ -372,7 +419,8 @@ async fn send_batch(sender: &mut Sender, first: Bytes, queue: &mut mpsc::Receive
     sender.send_frames(&batch).await
 }
 
-/// Reads the node's messages: answers pings and records usage at once, and queues the other reports.
+/// Reads the node's messages: answers pings and records usage at once, and queues the other
+/// reports.
 async fn receive(
     mut receiver: Receiver,
     reports: mpsc::Sender<FromNode>,
@@ -394,8 +442,13 @@ async fn receive(
                 record_usage(report);
                 Ok(())
             }
-            FromNode::Hello { .. } => Err(FrameError::Malformed("duplicate hello message".into()).into()),
-            report => reports.send(report).await.map_err(|_| LinkError::Closed("the session is closing".into())),
+            FromNode::Hello { .. } => {
+                Err(FrameError::Malformed("duplicate hello message".into()).into())
+            }
+            report => reports
+                .send(report)
+                .await
+                .map_err(|_| LinkError::Closed("the session is closing".into())),
         };
         if let Err(error) = handled {
             return error;

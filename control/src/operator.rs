@@ -1,5 +1,5 @@
-//! Implements the API server's administrative operations: status, join tokens, membership and the log. It queries other
-//! members over link.
+//! Implements the API server's administrative operations: status, join tokens, membership and the
+//! log. It queries other members over link.
 pub(crate) mod join_tokens;
 pub(crate) mod load_generator;
 pub(crate) mod member_changes;
@@ -9,7 +9,8 @@ use crate::controller_manager::timings::SchedulerTimings;
 use crate::limits::{LOG_LINES_MAX, MEMBER_TOKEN_MS, NODE_TOKEN_MS, REQUEST_TIMEOUT};
 use crate::link_server::LinkServer;
 use crate::member_protocol::{
-    ClusterStatus, MemberLine, MemberRequest, MemberResponse, MemberStatus, NodeLine, NodeSession, StateAt,
+    ClusterStatus, MemberLine, MemberRequest, MemberResponse, MemberStatus, NodeLine, NodeSession,
+    StateAt,
 };
 use crate::peers::Peers;
 use crate::submit::Actor;
@@ -50,32 +51,41 @@ impl Operator {
             return Ok(OperationOutput::Value(value(&self.explainer.report(&pod).await?)));
         }
         let text = |name: &str| {
-            let asked = operation.query.iter().find(|(known, _)| known == name).map(|(_, value)| value.as_str());
+            let asked = operation
+                .query
+                .iter()
+                .find(|(known, _)| known == name)
+                .map(|(_, value)| value.as_str());
             asked.or_else(|| operation.body[name].as_str()).unwrap_or_default().to_owned()
         };
         let number = |name: &str| operation.body[name].as_u64().or_else(|| text(name).parse().ok());
         let by = Actor { actor: &operation.actor, agent: &operation.agent };
         match (operation.verb.as_str(), operation.change) {
             ("status", false) => Ok(OperationOutput::Value(value(&self.status().await))),
-            ("token", false) => {
-                Ok(OperationOutput::Value(json!({"tokens": join_tokens::list(&self.link_server.member.view())})))
+            ("token", false) => Ok(OperationOutput::Value(
+                json!({"tokens": join_tokens::list(&self.link_server.member.view())}),
+            )),
+            ("token", true) => self
+                .token(by, &text("role"), number("validSeconds"), None)
+                .await
+                .map(OperationOutput::Value),
+            ("member", false) => Ok(OperationOutput::Value(
+                json!({"members": members(&self.link_server.member.members())}),
+            )),
+            ("member/remove", true) => {
+                self.remove(by, &text("name")).await.map(OperationOutput::Value)
             }
-            ("token", true) => {
-                self.token(by, &text("role"), number("validSeconds"), None).await.map(OperationOutput::Value)
-            }
-            ("member", false) => {
-                Ok(OperationOutput::Value(json!({"members": members(&self.link_server.member.members())})))
-            }
-            ("member/remove", true) => self.remove(by, &text("name")).await.map(OperationOutput::Value),
             ("member/replace", true) => {
                 let force = operation.body["force"].as_bool().unwrap_or(false);
                 self.replace(by, &text("name"), force).await.map(OperationOutput::Value)
             }
-            ("member/lead", true) => self.transfer_leadership(by, &text("name")).await.map(OperationOutput::Value),
-            ("log", false) => self.log(number("from"), number("to"), number("after")).await,
-            ("decisions", false) => {
-                Ok(OperationOutput::Value(value(&self.timings.after(Revision(number("after").unwrap_or(0))))))
+            ("member/lead", true) => {
+                self.transfer_leadership(by, &text("name")).await.map(OperationOutput::Value)
             }
+            ("log", false) => self.log(number("from"), number("to"), number("after")).await,
+            ("decisions", false) => Ok(OperationOutput::Value(value(
+                &self.timings.after(Revision(number("after").unwrap_or(0))),
+            ))),
             ("load", true) => {
                 let load = load_generator::Load {
                     clients: number("clients").unwrap_or(1),
@@ -84,7 +94,9 @@ impl Operator {
                     objects: number("objects"),
                     keep: operation.body["keep"].as_bool().unwrap_or(false),
                 };
-                load_generator::run(&self.link_server.member, &load).await.map(OperationOutput::Value)
+                load_generator::run(&self.link_server.member, &load)
+                    .await
+                    .map(OperationOutput::Value)
             }
             (verb, _) => Err(Status::new(404, "NotFound", format!("there is no operation {verb}"))),
         }
@@ -97,9 +109,10 @@ impl Operator {
         let response = join_all(membership.iter().map(|entry| self.status_of(entry))).await;
         // Compare state hashes at the newest entry that all have applied.
         let index = response.iter().flatten().map(|status| status.applied_index).min().unwrap_or(0);
-        let states = join_all(membership.iter().zip(&response).map(|(entry, response)| async move {
-            if response.is_ok() { self.state_of(entry, index).await } else { None }
-        }));
+        let states =
+            join_all(membership.iter().zip(&response).map(|(entry, response)| async move {
+                if response.is_ok() { self.state_of(entry, index).await } else { None }
+            }));
         let states = states.await;
         let lines = membership.iter().zip(response).zip(states);
         let view = self.link_server.member.view();
@@ -113,10 +126,18 @@ impl Operator {
             term: own.term,
             revision: view.revision().0,
             time: view.time().rfc3339(),
-            objects: view.resources().map(|resource| view.count(resource, None)).sum::<usize>() as u64,
-            members: lines.map(|((entry, response), state)| member_line(entry, response, state)).collect(),
-            nodes: view.list("nodes", None).map(|node| node_line(&node.key.name, &sessions)).collect(),
-            parts: Part::ALL.map(|part| (part.name().to_owned(), part.choice(parts).to_string())).into(),
+            objects: view.resources().map(|resource| view.count(resource, None)).sum::<usize>()
+                as u64,
+            members: lines
+                .map(|((entry, response), state)| member_line(entry, response, state))
+                .collect(),
+            nodes: view
+                .list("nodes", None)
+                .map(|node| node_line(&node.key.name, &sessions))
+                .collect(),
+            parts: Part::ALL
+                .map(|part| (part.name().to_owned(), part.choice(parts).to_string()))
+                .into(),
         }
     }
 
@@ -138,7 +159,11 @@ impl Operator {
         if entry.info.id == self.own_id() {
             return self.link_server.state_at(index);
         }
-        match self.peers.ask(&entry.info.link, &MemberRequest::State { index }, REQUEST_TIMEOUT).await {
+        match self
+            .peers
+            .ask(&entry.info.link, &MemberRequest::State { index }, REQUEST_TIMEOUT)
+            .await
+        {
             Ok(MemberResponse::State(state)) => state,
             Ok(_) | Err(_) => None,
         }
@@ -168,39 +193,61 @@ impl Operator {
         valid_seconds: Option<u64>,
         replaces: Option<u64>,
     ) -> Result<Value, Status> {
-        let role = Role::parse(role).ok_or_else(|| Status::bad_request("role: must be node or member"))?;
+        let role =
+            Role::parse(role).ok_or_else(|| Status::bad_request("role: must be node or member"))?;
         let default_ms = if role == Role::Member { MEMBER_TOKEN_MS } else { NODE_TOKEN_MS };
         let valid_ms = valid_seconds.map_or(default_ms, |seconds| seconds.saturating_mul(1_000));
         if u128::from(valid_ms) > TOKEN_MAX.as_millis() || valid_ms == 0 {
             let days = TOKEN_MAX.as_secs() / 86_400;
-            return Err(Status::bad_request(format!("validSeconds: must be between 1 second and {days} days")));
+            return Err(Status::bad_request(format!(
+                "validSeconds: must be between 1 second and {days} days"
+            )));
         }
-        let authority =
-            &self.link_server.node_services().map_err(|error| Status::unavailable(error.to_string()))?.authority;
-        let token = join_tokens::create(&self.link_server.member, by, authority, role, valid_ms, replaces).await?;
-        let members: Vec<String> = self.link_server.member.members().into_iter().map(|entry| entry.info.link).collect();
-        Ok(
-            json!({"token": token.to_string(), "id": token.id, "role": role.text(), "expires": token.expires.rfc3339(), "members": members}),
-        )
+        let authority = &self
+            .link_server
+            .node_services()
+            .map_err(|error| Status::unavailable(error.to_string()))?
+            .authority;
+        let token =
+            join_tokens::create(&self.link_server.member, by, authority, role, valid_ms, replaces)
+                .await?;
+        let members: Vec<String> =
+            self.link_server.member.members().into_iter().map(|entry| entry.info.link).collect();
+        Ok(json!({
+            "token": token.to_string(), "id": token.id, "role": role.text(),
+            "expires": token.expires.rfc3339(), "members": members,
+        }))
     }
 
-    /// One page of entries as JSON lines, for the revisions `from` to `to` inclusive, after log index `after` if it is
-    /// given. Without bounds it returns the newest entries.
-    async fn log(&self, from: Option<u64>, to: Option<u64>, after: Option<u64>) -> Result<OperationOutput, Status> {
+    /// One page of entries as JSON lines, for the revisions `from` to `to` inclusive, after log
+    /// index `after` if it is given. Without bounds it returns the newest entries.
+    async fn log(
+        &self,
+        from: Option<u64>,
+        to: Option<u64>,
+        after: Option<u64>,
+    ) -> Result<OperationOutput, Status> {
         let now = self.link_server.member.view().revision().0;
         let to = to.unwrap_or(u64::MAX);
         // The entry that produced the oldest retained revision is already deleted.
         let first = self.link_server.member.oldest().next();
-        let from = from.unwrap_or_else(|| to.min(now).saturating_sub(LOG_LINES_MAX - 1).max(first.0));
+        let from =
+            from.unwrap_or_else(|| to.min(now).saturating_sub(LOG_LINES_MAX - 1).max(first.0));
         let most = usize::try_from(LOG_LINES_MAX).unwrap_or(usize::MAX);
-        let lines = self.link_server.member.lines((Revision(from), Revision(to)), after, most).await;
+        let lines =
+            self.link_server.member.lines((Revision(from), Revision(to)), after, most).await;
         let lines = lines.map_err(|error| Status::unavailable(error.0))?;
         let expired = || {
-            let message =
-                format!("the log entry of revision {from} is no longer kept: the oldest available revision is {first}");
+            let message = format!(
+                "the log entry of revision {from} is no longer kept: the oldest available revision \
+                 is {first}"
+            );
             Status::new(410, "Expired", message)
         };
-        let lines = lines.ok_or_else(expired)?.into_iter().map(|line| Bytes::from(format!("{}\n", log_line(&line))));
+        let lines = lines
+            .ok_or_else(expired)?
+            .into_iter()
+            .map(|line| Bytes::from(format!("{}\n", log_line(&line))));
         Ok(OperationOutput::Lines(stream::iter(lines).boxed()))
     }
 }
@@ -209,7 +256,11 @@ fn value(shape: &impl serde::Serialize) -> Value {
     serde_json::to_value(shape).unwrap_or_default()
 }
 
-fn member_line(entry: &MembershipEntry, response: Result<MemberStatus, String>, state: Option<StateAt>) -> MemberLine {
+fn member_line(
+    entry: &MembershipEntry,
+    response: Result<MemberStatus, String>,
+    state: Option<StateAt>,
+) -> MemberLine {
     let info = entry.info.clone();
     let (status, failure) = match response {
         Ok(status) => (Some(status), String::new()),
@@ -237,21 +288,26 @@ fn member_line(entry: &MembershipEntry, response: Result<MemberStatus, String>, 
 }
 
 fn node_line(name: &str, sessions: &[NodeSession]) -> NodeLine {
-    NodeLine { name: name.to_owned(), session: sessions.iter().find(|session| session.node == name).cloned() }
+    NodeLine {
+        name: name.to_owned(),
+        session: sessions.iter().find(|session| session.node == name).cloned(),
+    }
 }
 
 /// An entry as JSON with actors, notes and changed keys, but without object bodies.
 #[must_use]
 pub fn log_line(line: &Line) -> Value {
     json!({
-        "index": line.index,
-        "term": line.term,
+        "index": line.index, "term": line.term,
         "time": (line.time > Millis::default()).then(|| line.time.rfc3339_micro()),
-        "kind": if line.kind == Kind::Normal { "entry".into() } else { format!("{:?}", line.kind).to_lowercase() },
-        "chain": line.chain.to_string(),
-        "first": line.revisions.map(|(first, _)| first.0),
+        "kind": if line.kind == Kind::Normal { "entry".into() } else {
+            format!("{:?}", line.kind).to_lowercase()
+        },
+        "chain": line.chain.to_string(), "first": line.revisions.map(|(first, _)| first.0),
         "last": line.revisions.map(|(_, last)| last.0),
-        "members": consensus::decode_members(&line.membership).map(|membership| members(&membership)),
+        "members": consensus::decode_members(&line.membership).map(
+            |membership| members(&membership)
+        ),
         "commands": line.commands.iter().map(command).collect::<Vec<_>>(),
     })
 }
@@ -260,7 +316,10 @@ pub fn log_line(line: &Line) -> Value {
 pub(crate) fn members(membership: &[MembershipEntry]) -> Vec<Value> {
     let line = |entry: &MembershipEntry| {
         let info = &entry.info;
-        json!({"id": info.id, "name": info.name, "link": info.link, "api": info.api, "voter": entry.voter})
+        json!({
+            "id": info.id, "name": info.name, "link": info.link, "api": info.api,
+            "voter": entry.voter,
+        })
     };
     membership.iter().map(line).collect()
 }
@@ -268,12 +327,17 @@ pub(crate) fn members(membership: &[MembershipEntry]) -> Vec<Value> {
 fn command(command: &CommandLine) -> Value {
     let changes = command.changes.iter().map(|change| {
         let act = format!("{:?}", change.event_type).to_lowercase();
-        json!({"act": act, "key": change.key.to_string(), "revision": change.revision.0, "changed": change.changed})
+        json!({
+            "act": act, "key": change.key.to_string(), "revision": change.revision.0,
+            "changed": change.changed,
+        })
     });
     let (result, error) = match &command.result {
         LineResult::Done => ("done", None),
         LineResult::Again => ("again", None),
-        LineResult::Refused { write, refusal } => ("refused", Some(format!("write {write}: {}", refused(refusal)))),
+        LineResult::Refused { write, refusal } => {
+            ("refused", Some(format!("write {write}: {}", refused(refusal))))
+        }
     };
     json!({
         "id": format!("{:032x}", command.id.0), "actor": &*command.actor, "agent": &*command.agent,

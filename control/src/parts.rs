@@ -36,7 +36,14 @@ pub(crate) async fn ensure(member: &Member, view: &View, disabled: &[Part]) -> b
     let Ok(body) = api::kinds::body(&key.resource, &config_map) else { return false };
     let condition = old.map_or(Condition::Absent, |old| Condition::Revision(old.revision));
     let writes = vec![Write { key, condition, change: Change::Put(body) }];
-    let note = if disabled.is_empty() { "the default parts" } else { "a member was started with --disable" };
+    let note = if disabled.is_empty() {
+        "the default parts"
+    } else {
+        "a member was started with --disable"
+    };
     let actor = Actor { actor: MEMBER_ACTOR, agent: "parts" };
-    matches!(submit::command(member, actor, view.revision(), note, writes).await, Ok(Outcome::Done { .. }))
+    matches!(
+        submit::command(member, actor, view.revision(), note, writes).await,
+        Ok(Outcome::Done { .. })
+    )
 }

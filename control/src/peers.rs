@@ -1,5 +1,5 @@
-//! Sessions to the other members, one for each address, opened on demand and reopened after a failure. They carry Raft
-//! messages (`Transport`) and `MemberRequest`s.
+//! Sessions to the other members, one for each address, opened on demand and reopened after a
+//! failure. They carry Raft messages (`Transport`) and `MemberRequest`s.
 use crate::limits::{RECONNECT_PAUSE, REQUEST_TIMEOUT};
 use crate::member_protocol::{MemberRequest, MemberResponse};
 use bytes::Bytes;
@@ -14,8 +14,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 
-/// Starts the first frame of a Raft stream, followed by the sender's and the receiver's ID (u64, big endian), because
-/// an address may have been reused by another member. Other streams start with a `MemberRequest` as JSON.
+/// Starts the first frame of a Raft stream, followed by the sender's and the receiver's ID (u64,
+/// big endian), because an address may have been reused by another member. Other streams start with
+/// a `MemberRequest` as JSON.
 pub(crate) const CONSENSUS: u8 = 0;
 
 /// The pool of sessions. Clones share their state.
@@ -41,7 +42,14 @@ enum ConnectionState {
 impl Peers {
     #[must_use]
     pub fn new(sessions: Arc<dyn Sessions>, id: u64) -> Self {
-        Self { shared: Arc::new(SessionPool { sessions, id, slots: Mutex::default(), changed: Notify::new() }) }
+        Self {
+            shared: Arc::new(SessionPool {
+                sessions,
+                id,
+                slots: Mutex::default(),
+                changed: Notify::new(),
+            }),
+        }
     }
 
     /// The session with the member at `address`. Connecting continues if the caller is cancelled.
@@ -80,12 +88,14 @@ impl Peers {
         let asking = async {
             let (mut sender, mut receiver) = self.open(address, request).await?;
             sender.finish().await?;
-            receiver
-                .json()
-                .await?
-                .ok_or_else(|| LinkError::Closed("the member closed the stream without a response".into()))
+            receiver.json().await?.ok_or_else(|| {
+                LinkError::Closed("the member closed the stream without a response".into())
+            })
         };
-        let late = || LinkError::Unreachable { address: address.into(), why: "the request timed out".into() };
+        let late = || LinkError::Unreachable {
+            address: address.into(),
+            why: "the request timed out".into(),
+        };
         rt::timeout(limit, asking).await.ok_or_else(late)?
     }
 
@@ -93,9 +103,17 @@ impl Peers {
     ///
     /// # Errors
     /// If it cannot be reached.
-    pub async fn open(&self, address: &str, head: &MemberRequest) -> Result<(Sender, Receiver), LinkError> {
-        let text = serde_json::to_vec(head).map_err(|why| link::frame::FrameError::Malformed(why.to_string()))?;
-        let late = || LinkError::Unreachable { address: address.into(), why: "opening a stream timed out".into() };
+    pub async fn open(
+        &self,
+        address: &str,
+        head: &MemberRequest,
+    ) -> Result<(Sender, Receiver), LinkError> {
+        let text = serde_json::to_vec(head)
+            .map_err(|why| link::frame::FrameError::Malformed(why.to_string()))?;
+        let late = || LinkError::Unreachable {
+            address: address.into(),
+            why: "opening a stream timed out".into(),
+        };
         rt::timeout(REQUEST_TIMEOUT, self.stream(address, &text)).await.ok_or_else(late)?
     }
 }
@@ -105,7 +123,8 @@ impl SessionPool {
         self.slots.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the session or a recent error. Otherwise starts connecting if necessary, and returns `None`.
+    /// Returns the session or a recent error. Otherwise starts connecting if necessary, and returns
+    /// `None`.
     fn get_or_connect(self: &Arc<Self>, address: &str) -> Option<Result<Session, LinkError>> {
         let mut slots = self.lock();
         match slots.get(address) {
@@ -150,7 +169,11 @@ impl SessionPool {
 }
 
 impl Transport for Peers {
-    fn call(&self, to: &MemberInfo, request: Bytes) -> BoxFuture<'static, Result<Bytes, TransportError>> {
+    fn call(
+        &self,
+        to: &MemberInfo,
+        request: Bytes,
+    ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
         let (peers, address, to) = (self.clone(), to.link.clone(), to.id);
         async move {
             let mut first = [CONSENSUS; 17];
@@ -158,11 +181,14 @@ impl Transport for Peers {
             first[9..].copy_from_slice(&to.to_be_bytes());
             let unreachable = |error: LinkError| TransportError::Unreachable(error.to_string());
             let broken = |error: LinkError| TransportError::Broken(error.to_string());
-            let (mut sender, mut receiver) = peers.stream(&address, &first).await.map_err(unreachable)?;
+            let (mut sender, mut receiver) =
+                peers.stream(&address, &first).await.map_err(unreachable)?;
             sender.frame(&request).await.map_err(broken)?;
             sender.finish().await.map_err(broken)?;
             let answer = receiver.frame().await.map_err(broken)?;
-            answer.ok_or_else(|| TransportError::Broken("the member closed the stream without a response".into()))
+            answer.ok_or_else(|| {
+                TransportError::Broken("the member closed the stream without a response".into())
+            })
         }
         .boxed()
     }

@@ -1,4 +1,5 @@
-//! Submits writes of the member itself and of nodes. Controllers submit through `controller_manager`.
+//! Submits writes of the member itself and of nodes. Controllers submit through
+//! `controller_manager`.
 use consensus::{Member, SubmitError};
 use model::command::{Command, CommandId, Outcome, Write};
 use model::revision::Revision;
@@ -14,7 +15,11 @@ pub(crate) struct Actor<'a> {
 ///
 /// # Errors
 /// As `Member::submit`.
-pub(crate) async fn record_membership_change(member: &Member, by: Actor<'_>, what: &str) -> Result<(), SubmitError> {
+pub(crate) async fn record_membership_change(
+    member: &Member,
+    by: Actor<'_>,
+    what: &str,
+) -> Result<(), SubmitError> {
     command(member, by, member.view().revision(), what, Vec::new()).await.map(|_| ())
 }
 
@@ -44,5 +49,7 @@ pub(crate) async fn command(
 ) -> Result<Outcome, SubmitError> {
     let id = CommandId(rt::unique());
     let (actor, agent) = (by.actor.into(), by.agent.into());
-    member.submit(Command { id, actor, agent, cause: Revision(0), read, note: note.into(), writes }).await
+    member
+        .submit(Command { id, actor, agent, cause: Revision(0), read, note: note.into(), writes })
+        .await
 }

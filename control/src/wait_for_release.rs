@@ -1,5 +1,5 @@
-//! Waits for a port or directory lock that the member's previous process still holds. After a kill, the kernel frees
-//! the memory first, and sockets and locks only afterwards.
+//! Waits for a port or directory lock that the member's previous process still holds. After a kill,
+//! the kernel frees the memory first, and sockets and locks only afterwards.
 use crate::limits::{RELEASE_POLL, RELEASE_WAIT_MAX};
 
 /// Retries while the error means that the resource is in use.
@@ -41,7 +41,9 @@ mod tests {
         let third = retry_while_in_use(taken, bind).await;
         assert!(third.is_err_and(|error| taken(&error)), "nobody gives it back");
         drop(second);
-        let unasked = retry_while_in_use(taken, || Err::<(), _>(std::io::Error::other("another reason"))).await;
+        let unasked =
+            retry_while_in_use(taken, || Err::<(), _>(std::io::Error::other("another reason")))
+                .await;
         assert!(unasked.is_err_and(|error| !taken(&error)));
     }
 }

@@ -1,5 +1,6 @@
-//! Assembles a member from identity, log, disk and sessions: consensus, link server, API server, controllers and node
-//! sessions. Production and simulation both use this code. It opens no files or sockets.
+//! Assembles a member from identity, log, disk and sessions: consensus, link server, API server,
+//! controllers and node sessions. Production and simulation both use this code. It opens no files
+//! or sockets.
 use crate::authentication;
 use crate::autoscaler_metrics::AutoscalerMetrics;
 use crate::bootstrap::ClusterBootstrap;
@@ -65,10 +66,29 @@ pub struct WiredMember {
 /// If its log is unusable or the join fails.
 pub fn wire(given: MemberParts) -> BoxFuture<'static, Result<WiredMember, ControlError>> {
     Box::pin(async move {
-        let MemberParts { info, identity, authority, log, disk, checkpoints, sessions, tuning, audit, others } = given;
+        let MemberParts {
+            info,
+            identity,
+            authority,
+            log,
+            disk,
+            checkpoints,
+            sessions,
+            tuning,
+            audit,
+            others,
+        } = given;
         let peers = Peers::new(sessions.clone(), identity.id);
         let transport = Arc::new(peers.clone());
-        let member = Member::start(Options { info: info.clone(), log, disk, checkpoints, transport, tuning }).await?;
+        let member = Member::start(Options {
+            info: info.clone(),
+            log,
+            disk,
+            checkpoints,
+            transport,
+            tuning,
+        })
+        .await?;
         check_link_address(&member, &info)?;
         let nodes = Nodes::new(member.clone(), &identity.name, Some(peers.clone()));
         let link_server = LinkServer::new(member.clone(), &identity.cluster);
@@ -91,9 +111,14 @@ pub fn wire(given: MemberParts) -> BoxFuture<'static, Result<WiredMember, Contro
         };
         let nodes = open(&authority);
         let metrics: Arc<dyn MetricsSource> = Arc::new(nodes.clone());
-        let operator =
-            Operator { link_server, peers, timings: Default::default(), explainer: Explainer::new(member.clone()) };
-        let (node_streams, operations) = (Some(Arc::new(nodes) as _), Some(Arc::new(operator.clone()) as _));
+        let operator = Operator {
+            link_server,
+            peers,
+            timings: Default::default(),
+            explainer: Explainer::new(member.clone()),
+        };
+        let (node_streams, operations) =
+            (Some(Arc::new(nodes) as _), Some(Arc::new(operator.clone()) as _));
         let authentication = authentication::of(&authority, others);
         let parts = ServerConfig {
             nodes: node_streams,
@@ -103,20 +128,29 @@ pub fn wire(given: MemberParts) -> BoxFuture<'static, Result<WiredMember, Contro
             authentication,
             ..ServerConfig::new(member.clone())
         };
-        Ok(WiredMember { member, api: ApiServer::new(parts), operator, authority, metrics, stop, tasks })
+        Ok(WiredMember {
+            member,
+            api: ApiServer::new(parts),
+            operator,
+            authority,
+            metrics,
+            stop,
+            tasks,
+        })
     })
 }
 
 impl WiredMember {
-    /// Starts the background tasks: node liveness, controllers, CSR signing and bootstrap. `api` is the API server's
-    /// bound address. The controllers start after the parts in `disable` are off.
+    /// Starts the background tasks: node liveness, controllers, CSR signing and bootstrap. `api` is
+    /// the API server's bound address. The controllers start after the parts in `disable` are off.
     pub fn begin(&mut self, api: SocketAddr, disable: Vec<api::parts::Part>) {
         let (member, stop, link_server) = (&self.member, &self.stop, &self.operator.link_server);
         if let Ok(node_services) = link_server.node_services() {
             self.tasks.push(rt::spawn("nodes", node_services.nodes.clone().run(stop.clone())));
         }
         self.tasks.push(rt::spawn("decide", {
-            let (member, timings, stop) = (member.clone(), self.operator.timings.clone(), stop.clone());
+            let (member, timings, stop) =
+                (member.clone(), self.operator.timings.clone(), stop.clone());
             async move {
                 stop.unless(crate::parts::disable(&member, &disable)).await;
                 controller_manager::run(member, Reconciler::builtin(), timings, stop).await;
@@ -124,12 +158,19 @@ impl WiredMember {
         }));
         let measuring = AutoscalerMetrics { member: member.clone(), source: self.metrics.clone() };
         self.tasks.push(rt::spawn("autoscaler metrics", measuring.run(stop.clone())));
-        let certificates =
-            CsrSigner { member: member.clone(), api: self.api.clone(), authority: self.authority.clone() };
+        let certificates = CsrSigner {
+            member: member.clone(),
+            api: self.api.clone(),
+            authority: self.authority.clone(),
+        };
         self.tasks.push(rt::spawn("certificates", certificates.run(stop.clone())));
         let authority_pem = self.authority.certificate_pem().to_owned();
-        let founding =
-            ClusterBootstrap { member: member.clone(), api: self.api.clone(), own: (member.id(), api), authority_pem };
+        let founding = ClusterBootstrap {
+            member: member.clone(),
+            api: self.api.clone(),
+            own: (member.id(), api),
+            authority_pem,
+        };
         self.tasks.push(rt::spawn("found", founding.run(stop.clone())));
     }
 }
@@ -146,7 +187,8 @@ fn check_link_address(member: &Member, info: &MemberInfo) -> Result<(), ControlE
     }
 }
 
-/// Asks the cluster to add this member, unless it is a voter already. A new member receives the CA in the response.
+/// Asks the cluster to add this member, unless it is a voter already. A new member receives the CA
+/// in the response.
 async fn join_cluster(
     member: &Member,
     peers: &Peers,

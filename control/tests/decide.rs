@@ -1,4 +1,5 @@
-//! The leader's loop with a toy controller on a member that stands alone: what happens becomes decisions, decisions become commands.
+//! The leader's loop with a toy controller on a member that stands alone: what happens becomes
+//! decisions, decisions become commands.
 use consensus::Member;
 use control::controller_manager;
 use control::controller_manager::reconciler::Reconciler;
@@ -15,8 +16,11 @@ use store::context::Context;
 use store::view::View;
 
 fn map(name: &str, data: Value) -> Change {
-    let value =
-        json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"namespace": "ns", "name": name}, "data": data});
+    let value = json!({
+        "apiVersion": "v1", "kind": "ConfigMap",
+        "metadata": {"namespace": "ns", "name": name},
+        "data": data,
+    });
     Change::Put(api::kinds::body("configmaps", &value).expect("a body"))
 }
 
@@ -25,7 +29,11 @@ fn key(name: &str) -> Key {
 }
 
 async fn put(member: &Member, name: &str, data: Value) -> Revision {
-    let condition = if member.view().get_key(&key(name)).is_some() { Condition::Exists } else { Condition::Absent };
+    let condition = if member.view().get_key(&key(name)).is_some() {
+        Condition::Exists
+    } else {
+        Condition::Absent
+    };
     submit(member, vec![Write { key: key(name), condition, change: map(name, data) }]).await
 }
 
@@ -66,7 +74,10 @@ fn keys(event: &WatchEvent, _: &View) -> Vec<Key> {
 }
 
 fn all(view: &View) -> Vec<Key> {
-    view.list("configmaps", None).map(|map| map.key.clone()).filter(|key| key.name.starts_with("of-")).collect()
+    view.list("configmaps", None)
+        .map(|map| map.key.clone())
+        .filter(|key| key.name.starts_with("of-"))
+        .collect()
 }
 
 /// As `copy`, with a defect.
@@ -92,7 +103,12 @@ async fn what_is_there_and_what_comes_is_decided() {
     put(&member, "of-a", json!({"x": "before"})).await;
     let running = rt::spawn(
         "decide",
-        controller_manager::run(member.clone(), vec![Reconciler::Controller(COPIER)], Default::default(), stop.clone()),
+        controller_manager::run(
+            member.clone(),
+            vec![Reconciler::Controller(COPIER)],
+            Default::default(),
+            stop.clone(),
+        ),
     );
     copied(&member, "copy-a", &json!({"x": "before"})).await;
     for number in 0..50 {
@@ -101,7 +117,8 @@ async fn what_is_there_and_what_comes_is_decided() {
     for number in 0..50 {
         copied(&member, &format!("copy-{number}"), &json!({"x": number.to_string()})).await;
     }
-    // Somebody meddles: it is made right again. In the end nothing is left to decide, so nothing is written.
+    // Somebody meddles: it is made right again. In the end nothing is left to decide, so nothing is
+    // written.
     put(&member, "copy-7", json!({"x": "meddled"})).await;
     copied(&member, "copy-7", &json!({"x": "7"})).await;
     rt::sleep(Duration::from_millis(100)).await;
@@ -117,7 +134,12 @@ async fn a_timer_becomes_an_entry_and_is_kept() {
     let (member, stop) = (Member::standalone(), Stop::default());
     rt::spawn(
         "decide",
-        controller_manager::run(member.clone(), vec![Reconciler::Controller(COPIER)], Default::default(), stop.clone()),
+        controller_manager::run(
+            member.clone(),
+            vec![Reconciler::Controller(COPIER)],
+            Default::default(),
+            stop.clone(),
+        ),
     );
     let at = rt::wall() + 400;
     put(&member, "of-late", json!({"at": at.to_string()})).await;
@@ -133,7 +155,12 @@ async fn under_contention_the_last_word_is_copied() {
     let (member, stop) = (Member::standalone(), Stop::default());
     rt::spawn(
         "decide",
-        controller_manager::run(member.clone(), vec![Reconciler::Controller(COPIER)], Default::default(), stop.clone()),
+        controller_manager::run(
+            member.clone(),
+            vec![Reconciler::Controller(COPIER)],
+            Default::default(),
+            stop.clone(),
+        ),
     );
     for round in 0..200 {
         put(&member, "of-hot", json!({"x": round.to_string()})).await;
@@ -150,7 +177,12 @@ async fn a_defect_in_one_decision_leaves_the_others_alone() {
     let clumsy = Controller { decide: copy_badly, ..COPIER };
     let running = rt::spawn(
         "decide",
-        controller_manager::run(member.clone(), vec![Reconciler::Controller(clumsy)], Default::default(), stop.clone()),
+        controller_manager::run(
+            member.clone(),
+            vec![Reconciler::Controller(clumsy)],
+            Default::default(),
+            stop.clone(),
+        ),
     );
     put(&member, "of-bad", json!({"x": "1"})).await;
     put(&member, "of-good", json!({"x": "1"})).await;
@@ -164,10 +196,18 @@ async fn a_defect_in_one_decision_leaves_the_others_alone() {
 
 /// Creates a pod. Returns the revision at which the scheduler marks it as unschedulable.
 async fn schedule(member: &Member, name: &str) -> Revision {
-    let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"namespace": "ns", "name": name},
-        "spec": {"schedulerName": "default-scheduler", "containers": [{"name": "main"}]}});
-    let (key, change) = (Key::new("pods", "ns", name), Change::Put(api::kinds::body("pods", &pod).expect("a body")));
-    let created = submit(member, vec![Write { key: key.clone(), condition: Condition::Absent, change }]).await;
+    let pod = json!({
+        "apiVersion": "v1", "kind": "Pod",
+        "metadata": {"namespace": "ns", "name": name},
+        "spec": {"schedulerName": "default-scheduler", "containers": [{"name": "main"}]},
+    });
+    let (key, change) = (
+        Key::new("pods", "ns", name),
+        Change::Put(api::kinds::body("pods", &pod).expect("a body")),
+    );
+    let created =
+        submit(member, vec![Write { key: key.clone(), condition: Condition::Absent, change }])
+            .await;
     let marked = async {
         loop {
             match member.view().get_key(&key) {
@@ -184,11 +224,19 @@ async fn the_scheduler_does_not_wait_for_the_keys_of_controllers() {
     const BACKLOG: u64 = 2_000;
     let (member, stop) = (Member::standalone(), Stop::default());
     let reconcilers = vec![Reconciler::Controller(COPIER), Reconciler::Scheduler(Box::default())];
-    rt::spawn("decide", controller_manager::run(member.clone(), reconcilers, Default::default(), stop.clone()));
+    rt::spawn(
+        "decide",
+        controller_manager::run(member.clone(), reconcilers, Default::default(), stop.clone()),
+    );
     schedule(&member, "first").await;
-    let original =
-        |name: String| Write { key: key(&name), condition: Condition::Absent, change: map(&name, json!({})) };
-    let queued = submit(&member, (0..BACKLOG).map(|number| original(format!("of-{number}"))).collect()).await;
+    let original = |name: String| Write {
+        key: key(&name),
+        condition: Condition::Absent,
+        change: map(&name, json!({})),
+    };
+    let queued =
+        submit(&member, (0..BACKLOG).map(|number| original(format!("of-{number}"))).collect())
+            .await;
     let copies_before = schedule(&member, "second").await.0 - queued.0;
     assert!(copies_before < BACKLOG / 2, "the pod waited for {copies_before} other writes");
     stop.stop();

@@ -1,5 +1,5 @@
-//! In-memory node sessions with a standalone member: handshake, updates, reports, streams, liveness and misbehaving
-//! nodes.
+//! In-memory node sessions with a standalone member: handshake, updates, reports, streams, liveness
+//! and misbehaving nodes.
 use api::user::AGENT;
 use apiserver::authentication::signer::Signer;
 use apiserver::handlers::metrics_source::MetricsSource as _;
@@ -27,10 +27,15 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 async fn put(member: &Member, resource: &str, value: Value) -> ObjectKey {
     let text = |member: &str| value["metadata"][member].as_str().unwrap_or_default();
     let key = ObjectKey::new(resource, text("namespace"), text("name"));
-    let condition = if member.view().get_key(&key).is_some() { Condition::Exists } else { Condition::Absent };
+    let condition =
+        if member.view().get_key(&key).is_some() { Condition::Exists } else { Condition::Absent };
     write(
         member,
-        Write { key: key.clone(), condition, change: Change::Put(api::kinds::body(resource, &value).expect("a body")) },
+        Write {
+            key: key.clone(),
+            condition,
+            change: Change::Put(api::kinds::body(resource, &value).expect("a body")),
+        },
     )
     .await;
     key
@@ -44,12 +49,23 @@ async fn write(member: &Member, write: Write) {
 }
 
 fn pod(name: &str, node: &str) -> Value {
-    json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"namespace": "ns", "name": name}, "spec": {"nodeName": node,
-        "containers": [{"name": "c", "envFrom": [{"configMapRef": {"name": "settings"}}]}]}, "status": {"phase": "Pending"}})
+    json!({
+        "apiVersion": "v1", "kind": "Pod",
+        "metadata": {"namespace": "ns", "name": name},
+        "spec": {
+            "nodeName": node,
+            "containers": [{"name": "c", "envFrom": [{"configMapRef": {"name": "settings"}}]}],
+        },
+        "status": {"phase": "Pending"},
+    })
 }
 
 fn settings(data: &str) -> Value {
-    json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"namespace": "ns", "name": "settings"}, "data": {"a": data}})
+    json!({
+        "apiVersion": "v1", "kind": "ConfigMap",
+        "metadata": {"namespace": "ns", "name": "settings"},
+        "data": {"a": data},
+    })
 }
 
 /// The agent's side of a session.
@@ -61,7 +77,8 @@ struct Agent {
 
 impl Agent {
     async fn connect(nodes: &Nodes, node: &str, seen: u64) -> Self {
-        let (session, theirs) = link::memory::pair(Peer::Node(node.into()), Peer::Member("m1".into()));
+        let (session, theirs) =
+            link::memory::pair(Peer::Node(node.into()), Peer::Member("m1".into()));
         let nodes = nodes.clone();
         rt::spawn("serve", async move { nodes.serve(theirs).await });
         let (mut sender, receiver) = session.open().await.expect("opens");
@@ -71,7 +88,9 @@ impl Agent {
     }
 
     async fn receive(&mut self) -> String {
-        let word = rt::timeout(Duration::from_secs(5), self.receiver.json::<ToNode>()).await.expect("in time");
+        let word = rt::timeout(Duration::from_secs(5), self.receiver.json::<ToNode>())
+            .await
+            .expect("in time");
         match word.expect("reads").expect("a word") {
             ToNode::Welcome { full, .. } => format!("welcome full={full}"),
             ToNode::Set { resource, object } => {
@@ -124,7 +143,9 @@ async fn a_node_receives_its_objects_and_reports_status() {
     let mine = put(&member, "pods", pod("mine", "n1")).await;
     put(&member, "pods", pod("theirs", "n2")).await;
     let mut agent = Agent::connect(&nodes, "n1", 0).await;
-    agent.receive_all(&["welcome full=true", "set configmaps settings", "set pods mine", "through"]).await;
+    agent
+        .receive_all(&["welcome full=true", "set configmaps settings", "set pods mine", "through"])
+        .await;
     agent.send(FromNode::Register { object: node_object("n1") }).await;
     agent.receive_all(&["set nodes n1", "through"]).await;
     let live = member.view().get_key(&mine).expect("there").clone();
@@ -177,11 +198,17 @@ async fn a_deleted_node_is_not_registered_again() {
     };
     assert!(!node_is_due(&pem, now), "it holds for days, and makes no Node");
     let base64: String = pem.lines().filter(|line| !line.starts_with('-')).collect();
-    let user =
-        apiserver::authentication::x509::user(&api::format::base64::decode(&base64).expect("base64")).expect("a user");
+    let user = apiserver::authentication::x509::user(
+        &api::format::base64::decode(&base64).expect("base64"),
+    )
+    .expect("a user");
     assert!(user.extra.contains_key(AGENT), "the API server knows it too");
     let node = ObjectKey::new("nodes", "", "n1");
-    write(&member, Write { key: node.clone(), condition: Condition::Exists, change: Change::Delete }).await;
+    write(
+        &member,
+        Write { key: node.clone(), condition: Condition::Exists, change: Change::Delete },
+    )
+    .await;
     agent.receive_all(&["gone nodes n1", "through"]).await;
     agent.send(FromNode::Register { object: node_object("n1") }).await;
     agent.send(FromNode::Ping { sent: 1 }).await;
@@ -192,9 +219,15 @@ async fn a_deleted_node_is_not_registered_again() {
     let (session, theirs) = link::memory::pair(Peer::Node("n1".into()), Peer::Member("m1".into()));
     rt::spawn("serve", async move { nodes.serve(theirs.without_registration()).await });
     let (mut sender, _receiver) = session.open().await.expect("opens");
-    sender.json(&FromNode::Hello { node: "n1".into(), seen: 0, version: "test".into() }).await.expect("sends");
+    sender
+        .json(&FromNode::Hello { node: "n1".into(), seen: 0, version: "test".into() })
+        .await
+        .expect("sends");
     sender.json(&FromNode::Register { object: node_object("n1") }).await.expect("sends");
-    assert_eq!(certificate(&session, Some(&Key::generate().expect("a key"))).await, RenewalResponse::Deleted);
+    assert_eq!(
+        certificate(&session, Some(&Key::generate().expect("a key"))).await,
+        RenewalResponse::Deleted
+    );
     rt::sleep(Duration::from_millis(100)).await;
     assert!(member.view().get_key(&node).is_none(), "it stays deleted");
 }
@@ -207,7 +240,8 @@ async fn a_remote_node_cannot_report_a_loopback_address() {
     let uid = member.view().get_key(&mine).expect("there").uid.to_string();
     let mut agent = Agent::connect(&nodes, "n1", 0).await;
     agent.receive_all(&["welcome full=true", "set pods mine", "through"]).await;
-    let status = raw(&json!({"phase": "Running", "podIP": "127.0.0.1", "podIPs": [{"ip": "127.0.0.1"}]}));
+    let status =
+        raw(&json!({"phase": "Running", "podIP": "127.0.0.1", "podIPs": [{"ip": "127.0.0.1"}]}));
     let (resource, namespace, name) = ("pods".into(), "ns".into(), "mine".into());
     agent.send(FromNode::Status { id: 1, resource, namespace, name, uid, status }).await;
     let reply = agent.receive().await;
@@ -222,15 +256,21 @@ async fn a_reconnecting_node_receives_only_changes() {
     put(&member, "pods", pod("old", "n1")).await;
     let going = put(&member, "pods", pod("going", "n1")).await;
     let seen = member.view().revision().0;
-    write(&member, Write { key: going, condition: Condition::Exists, change: Change::Delete }).await;
+    write(&member, Write { key: going, condition: Condition::Exists, change: Change::Delete })
+        .await;
     put(
         &member,
         "services",
-        json!({"apiVersion": "v1", "kind": "Service", "metadata": {"namespace": "ns", "name": "s"}}),
+        json!({
+            "apiVersion": "v1", "kind": "Service",
+            "metadata": {"namespace": "ns", "name": "s"},
+        }),
     )
     .await;
     let mut agent = Agent::connect(&nodes, "n1", seen).await;
-    agent.receive_all(&["welcome full=false", "gone pods going", "set services s", "through"]).await;
+    agent
+        .receive_all(&["welcome full=false", "gone pods going", "set services s", "through"])
+        .await;
     // An unknown revision causes a full resync.
     let mut agent = Agent::connect(&nodes, "n1", seen + 1_000).await;
     assert_eq!(agent.receive().await, "welcome full=true");
@@ -253,8 +293,17 @@ async fn one_session_a_node_and_none_for_a_liar() {
         async move { nodes.serve(theirs).await }
     });
     let (mut sender, _receiver) = session.open().await.expect("opens");
-    sender.json(&FromNode::Hello { node: "n2".into(), seen: 0, version: "test".into() }).await.expect("sends");
-    assert!(session.closed().await.to_string().contains("its certificate is for node n1, but it claims to be n2"));
+    sender
+        .json(&FromNode::Hello { node: "n2".into(), seen: 0, version: "test".into() })
+        .await
+        .expect("sends");
+    assert!(
+        session
+            .closed()
+            .await
+            .to_string()
+            .contains("its certificate is for node n1, but it claims to be n2")
+    );
     // An invalid message closes only this session.
     second.sender.frame(b"{\"dance\":1}").await.expect("sends");
     assert!(second.closed().await.contains("cannot be read"));
@@ -279,24 +328,32 @@ async fn streams_reach_the_node() {
                     sender.write_all(&[b"heard ", &*bytes].concat()).await.expect("sends");
                 }
                 _ => {
-                    let refused = StreamReply::Refused { code: 404, message: "no such container".into() };
+                    let refused =
+                        StreamReply::Refused { code: 404, message: "no such container".into() };
                     sender.json(&refused).await.expect("sends");
                 }
             }
             let _ = sender.finish().await;
         }
     });
-    let stream = |what| PodStream { namespace: "ns".into(), pod: "p".into(), uid: String::new(), what };
-    let mut forward = nodes.open("n1", stream(StreamKind::Forward { port: 80 })).await.expect("opens");
+    let stream =
+        |what| PodStream { namespace: "ns".into(), pod: "p".into(), uid: String::new(), what };
+    let mut forward =
+        nodes.open("n1", stream(StreamKind::Forward { port: 80 })).await.expect("opens");
     forward.write_all(b"hello").await.expect("sends");
     forward.shutdown().await.expect("ends");
     let mut heard = String::new();
     forward.read_to_string(&mut heard).await.expect("reads");
     assert_eq!(heard, "heard hello");
     let attach = StreamKind::Attach { container: "c".into(), stdin: false, tty: false };
-    let refused = nodes.open("n1", stream(attach)).await.map(|_| ()).expect_err("no such container");
+    let refused =
+        nodes.open("n1", stream(attach)).await.map(|_| ()).expect_err("no such container");
     assert_eq!((refused.code, refused.message.as_str()), (404, "no such container"));
-    let absent = nodes.open("n9", stream(StreamKind::Forward { port: 80 })).await.map(|_| ()).expect_err("no session");
+    let absent = nodes
+        .open("n9", stream(StreamKind::Forward { port: 80 }))
+        .await
+        .map(|_| ())
+        .expect_err("no session");
     assert_eq!(absent.code, 503);
 }
 
@@ -312,7 +369,8 @@ async fn a_silent_node_becomes_unknown_and_a_kubelet_does_not() {
     agent.send(FromNode::Register { object: node_object("n1") }).await;
     agent.receive_all(&["set nodes n1", "through"]).await;
     let ready = |key: &ObjectKey| {
-        member.view().get_key(key).expect("there").value()["status"]["conditions"][0]["status"].clone()
+        member.view().get_key(key).expect("there").value()["status"]["conditions"][0]["status"]
+            .clone()
     };
     let key = ObjectKey::new("nodes", "", "n1");
     rt::sleep(NODE_GRACE + NODE_POLL * 2).await;
@@ -336,9 +394,12 @@ async fn a_silent_node_becomes_unknown_and_a_kubelet_does_not() {
 async fn a_node_reports_the_usage_of_its_own_pods_only() {
     let member = Member::standalone();
     let nodes = Nodes::new(member.clone(), "m1", None);
-    put(&member, "nodes", json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1"}})).await;
+    put(&member, "nodes", json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1"}}))
+        .await;
     let (mut report, mut subjects) = (UsageReport::default(), Vec::new());
-    for (name, node, containers) in [("mine", "n1", 1), ("theirs", "n2", 1), ("oversized", "n1", 1_000)] {
+    for (name, node, containers) in
+        [("mine", "n1", 1), ("theirs", "n2", 1), ("oversized", "n1", 1_000)]
+    {
         let key = put(&member, "pods", pod(name, node)).await;
         let pod = member.view().get_key(&key).cloned().expect("written");
         let containers = vec![("c".into(), Usage::default()); containers];

@@ -1,4 +1,5 @@
-//! Three members in one process on loopback: founding, joining, replication, node sessions and the loss of the leader.
+//! Three members in one process on loopback: founding, joining, replication, node sessions and the
+//! loss of the leader.
 use apiserver::handlers::operator::{Operation, OperationOutput, Operator as _};
 use control::config::{Config, StartMode};
 use control::error::ControlError;
@@ -29,7 +30,13 @@ fn config(name: &str, dir: &Path, begin: StartMode) -> Config {
 }
 
 async fn ask(running: &RunningMember, verb: &str, change: bool, body: Value) -> Value {
-    let operation = Operation { actor: "somebody".into(), verb: verb.into(), change, body, ..Operation::default() };
+    let operation = Operation {
+        actor: "somebody".into(),
+        verb: verb.into(),
+        change,
+        body,
+        ..Operation::default()
+    };
     match running.operator().call(operation).await {
         Ok(OperationOutput::Value(value)) => value,
         Ok(OperationOutput::Lines(_)) => panic!("lines"),
@@ -38,11 +45,17 @@ async fn ask(running: &RunningMember, verb: &str, change: bool, body: Value) -> 
 }
 
 async fn token(running: &RunningMember, role: &str) -> String {
-    ask(running, "token", true, json!({"role": role})).await["token"].as_str().expect("a token").to_owned()
+    ask(running, "token", true, json!({"role": role})).await["token"]
+        .as_str()
+        .expect("a token")
+        .to_owned()
 }
 
 async fn join(name: &str, dir: &Path, at: &RunningMember) -> RunningMember {
-    let begin = StartMode::Join { addresses: vec![at.link().to_string()], token: token(at, "member").await };
+    let begin = StartMode::Join {
+        addresses: vec![at.link().to_string()],
+        token: token(at, "member").await,
+    };
     start(&config(name, dir, begin)).await.expect("joins")
 }
 
@@ -73,29 +86,46 @@ async fn three_members_from_nothing_and_without_their_leader() {
     })
     .await;
     assert_eq!((&status["leader"], &status["asked"]), (&json!("m1"), &json!("m3")));
-    within("the initial objects exist", async || third.member().view().get("namespaces", "", "kube-system").cloned())
-        .await;
-    within("each namespace has an account and the authority, and the API has addresses", async || {
-        let view = third.member().view();
-        let there = |resource: &str, namespace: &str, name: &str| view.get(resource, namespace, name).cloned();
-        let root = there("configmaps", "kube-public", "kube-root-ca.crt")?.value();
-        there("serviceaccounts", "kube-public", "default")?;
-        let pem = root["data"]["ca.crt"].as_str().filter(|pem| pem.starts_with("-----BEGIN CERTIFICATE-----"))?;
-        assert_eq!(there("configmaps", "kube-system", "cluster-ca")?.value()["data"]["ca.crt"], pem);
-        there("ipaddresses.networking.k8s.io", "", "10.96.0.1")?;
-        let service = there("services", "default", "kubernetes")?.value();
-        assert_eq!(service["spec"]["ports"][0]["targetPort"], first.api().port());
-        let slice = there("endpointslices.discovery.k8s.io", "default", "kubernetes")?.value();
-        (slice["ports"][0]["port"] == first.api().port()).then_some(())
+    within("the initial objects exist", async || {
+        third.member().view().get("namespaces", "", "kube-system").cloned()
     })
     .await;
+    within(
+        "each namespace has an account and the authority, and the API has addresses",
+        async || {
+            let view = third.member().view();
+            let there = |resource: &str, namespace: &str, name: &str| {
+                view.get(resource, namespace, name).cloned()
+            };
+            let root = there("configmaps", "kube-public", "kube-root-ca.crt")?.value();
+            there("serviceaccounts", "kube-public", "default")?;
+            let pem = root["data"]["ca.crt"]
+                .as_str()
+                .filter(|pem| pem.starts_with("-----BEGIN CERTIFICATE-----"))?;
+            assert_eq!(
+                there("configmaps", "kube-system", "cluster-ca")?.value()["data"]["ca.crt"],
+                pem
+            );
+            there("ipaddresses.networking.k8s.io", "", "10.96.0.1")?;
+            let service = there("services", "default", "kubernetes")?.value();
+            assert_eq!(service["spec"]["ports"][0]["targetPort"], first.api().port());
+            let slice = there("endpointslices.discovery.k8s.io", "default", "kubernetes")?.value();
+            (slice["ports"][0]["port"] == first.api().port()).then_some(())
+        },
+    )
+    .await;
     // A duplicate name is rejected with a one-line error.
-    let begin = StartMode::Join { addresses: vec![second.link().to_string()], token: token(&first, "member").await };
-    let taken = start(&Config { dir: dir.path().join("other"), ..config("m3", dir.path(), begin) }).await;
+    let begin = StartMode::Join {
+        addresses: vec![second.link().to_string()],
+        token: token(&first, "member").await,
+    };
+    let taken =
+        start(&Config { dir: dir.path().join("other"), ..config("m3", dir.path(), begin) }).await;
     let taken = taken.map(|_| ()).expect_err("the name is taken").to_string();
     assert_eq!(
         taken,
-        "this cluster has a member m3: replace it with `rutter member replace m3`, or choose another name"
+        "this cluster has a member m3: replace it with `rutter member replace m3`, or choose \
+         another name"
     );
     // The remaining members elect a new leader.
     first.stop().await;
@@ -104,7 +134,8 @@ async fn three_members_from_nothing_and_without_their_leader() {
     let (made, key) = (Token::parse(&made).expect("reads"), Key::generate().expect("a key"));
     let joined = link::join::join(&[third.link().to_string()], &made, Role::Node, "n1", &key).await;
     let identity = joined.expect("a node joins through any member").identity;
-    let session = Endpoint::dial(&identity).expect("dials").connect(&second.link().to_string()).await;
+    let session =
+        Endpoint::dial(&identity).expect("dials").connect(&second.link().to_string()).await;
     assert!(session.is_ok());
     second.stop().await;
     third.stop().await;
@@ -133,7 +164,10 @@ async fn members_that_join_at_once_all_come_in() {
         });
     }
     let members = first.member().members();
-    let voters = members.iter().filter(|standing| standing.voter).map(|standing| standing.info.name.as_str());
+    let voters = members
+        .iter()
+        .filter(|standing| standing.voter)
+        .map(|standing| standing.info.name.as_str());
     let mut names: Vec<&str> = voters.collect();
     names.sort_unstable();
     assert_eq!(names, ["m1", "m2", "m3", "m4"]);
@@ -154,7 +188,9 @@ async fn a_member_is_replaced_by_one_of_its_name() {
         let (actor, verb) = ("somebody".into(), "member/replace".into());
         let operation = Operation { actor, verb, change: true, body, ..Operation::default() };
         match second.operator().call(operation).await {
-            Ok(OperationOutput::Value(value)) => Ok(value["token"].as_str().expect("a token").to_owned()),
+            Ok(OperationOutput::Value(value)) => {
+                Ok(value["token"].as_str().expect("a token").to_owned())
+            }
             Ok(OperationOutput::Lines(_)) => panic!("lines"),
             Err(status) => Err(status.message.clone()),
         }
@@ -162,17 +198,28 @@ async fn a_member_is_replaced_by_one_of_its_name() {
     assert!(asked(true, "m7").await.expect_err("unknown").contains("m1, m2, m3"));
     assert!(asked(false, "m3").await.expect_err("alive").contains("--force"));
     let place = asked(true, "m3").await.expect("a token");
-    let with = |token: &str| StartMode::Join { addresses: vec![second.link().to_string()], token: token.to_owned() };
-    let other = start(&config("m4", dir.path(), with(&place))).await.map(|_| ()).expect_err("of another name");
+    let with = |token: &str| StartMode::Join {
+        addresses: vec![second.link().to_string()],
+        token: token.to_owned(),
+    };
+    let other = start(&config("m4", dir.path(), with(&place)))
+        .await
+        .map(|_| ())
+        .expect_err("of another name");
     assert!(other.to_string().contains("for a new member m3, not for m4"), "{other}");
     let fresh = Config { dir: dir.path().join("fresh"), ..config("m3", dir.path(), with(&place)) };
     let new = start(&fresh).await.expect("takes the place");
     assert_eq!(new.member().id(), 4);
     assert_eq!(second.member().members().len(), 3, "the old one went as the new one came");
     // The old member learns of its removal and stops serving its data.
-    let why = within("the old one ends", async || rt::timeout(Duration::from_secs(1), third.failed()).await).await;
+    let why = within("the old one ends", async || {
+        rt::timeout(Duration::from_secs(1), third.failed()).await
+    })
+    .await;
     assert!(matches!(&why, ControlError::Removed { name, .. } if name == "m3"), "{why}");
-    let service = apiserver::server::ApiServer::new(apiserver::state::ServerConfig::new(third.member().clone()));
+    let service = apiserver::server::ApiServer::new(apiserver::state::ServerConfig::new(
+        third.member().clone(),
+    ));
     let request = apiserver::http::request::Request {
         method: Default::default(),
         uri: "/api/v1/namespaces?resourceVersion=0".parse().expect("a path"),
@@ -183,7 +230,10 @@ async fn a_member_is_replaced_by_one_of_its_name() {
     };
     assert_eq!(service.handle(request).await.code, 503, "not even what need not be new");
     third.stop().await;
-    let again = start(&config("m3", dir.path(), StartMode::Resume)).await.map(|_| ()).expect_err("it was removed");
+    let again = start(&config("m3", dir.path(), StartMode::Resume))
+        .await
+        .map(|_| ())
+        .expect_err("it was removed");
     assert!(again.to_string().starts_with("member m3 was removed from cluster rutter-"), "{again}");
     the_log_names_members_and_who_changed_them(&second).await;
     // The token cannot be used again.
@@ -194,41 +244,63 @@ async fn a_member_is_replaced_by_one_of_its_name() {
     second.stop().await;
     // The log's thread unlocks the directory shortly after the member has stopped.
     within("the restart at another address fails", async || {
-        let why = start(&config("m2", dir.path(), StartMode::Resume)).await.map(|_| ()).expect_err("it has moved");
+        let why = start(&config("m2", dir.path(), StartMode::Resume))
+            .await
+            .map(|_| ())
+            .expect_err("it has moved");
         matches!(&why, ControlError::Moved { .. }).then_some(())
     })
     .await;
     // An existing directory cannot found or join another cluster.
-    let start_error =
-        async |begin| start(&config("m2", dir.path(), begin)).await.map(|_| ()).expect_err("no").to_string();
+    let start_error = async |begin| {
+        start(&config("m2", dir.path(), begin)).await.map(|_| ()).expect_err("no").to_string()
+    };
     assert!(start_error(StartMode::Found).await.contains("which joined cluster rutter-"));
-    let elsewhere = Token::new(Role::Member, 1, 2, model::revision::Millis(rt::wall() + 1_000), [3; 32]).to_string();
-    assert!(start_error(with_at(&first, &elsewhere)).await.contains("the token is for another cluster"));
+    let elsewhere =
+        Token::new(Role::Member, 1, 2, model::revision::Millis(rt::wall() + 1_000), [3; 32])
+            .to_string();
+    assert!(
+        start_error(with_at(&first, &elsewhere)).await.contains("the token is for another cluster")
+    );
     first.stop().await;
     new.stop().await;
 }
 
 async fn the_log_names_members_and_who_changed_them(running: &RunningMember) {
-    let operation = Operation { verb: "log".into(), query: vec![("from".into(), "1".into())], ..Operation::default() };
-    let Ok(OperationOutput::Lines(lines)) = running.operator().call(operation).await else { panic!("no lines") };
-    let lines: Vec<Value> = lines.map(|line| serde_json::from_slice(&line).expect("JSON")).collect().await;
-    let ids =
-        |line: &Value| line["members"].as_array().expect("members").iter().map(|each| each["id"].clone()).collect();
-    let members: Vec<Vec<Value>> = lines.iter().filter(|line| line["kind"] == "membership").map(ids).collect();
+    let operation = Operation {
+        verb: "log".into(),
+        query: vec![("from".into(), "1".into())],
+        ..Operation::default()
+    };
+    let Ok(OperationOutput::Lines(lines)) = running.operator().call(operation).await else {
+        panic!("no lines")
+    };
+    let lines: Vec<Value> =
+        lines.map(|line| serde_json::from_slice(&line).expect("JSON")).collect().await;
+    let ids = |line: &Value| {
+        line["members"].as_array().expect("members").iter().map(|each| each["id"].clone()).collect()
+    };
+    let members: Vec<Vec<Value>> =
+        lines.iter().filter(|line| line["kind"] == "membership").map(ids).collect();
     assert_eq!(members.last().expect("a last membership"), &[json!(1), json!(2), json!(4)]);
-    let stamped = lines.iter().skip_while(|line| line["kind"] != "entry").all(|line| line["time"].is_string());
+    let stamped = lines
+        .iter()
+        .skip_while(|line| line["kind"] != "entry")
+        .all(|line| line["time"].is_string());
     assert!(stamped, "what follows an entry came no earlier");
-    let commands = lines.iter().flat_map(|line| line["commands"].as_array().cloned().unwrap_or_default());
-    let notes: Vec<(Value, Value)> = commands.map(|each| (each["actor"].clone(), each["note"].clone())).collect();
+    let commands =
+        lines.iter().flat_map(|line| line["commands"].as_array().cloned().unwrap_or_default());
+    let notes: Vec<(Value, Value)> =
+        commands.map(|each| (each["actor"].clone(), each["note"].clone())).collect();
     let has_note = |actor: &str, note: &str| notes.contains(&(actor.into(), note.into()));
     assert!(has_note("somebody", "preparing to replace member m3 (id 3)"), "{notes:?}");
-    assert!(
-        notes.iter().any(|(actor, note)| actor == "system:rutter:member:m3"
-            && note
-                .as_str()
-                .is_some_and(|note| note.starts_with("adding member m3 (id 4, at 127.0.0.1:")
-                    && note.ends_with("to replace id 3")))
-    );
+    assert!(notes.iter().any(|(actor, note)| {
+        actor == "system:rutter:member:m3"
+            && note.as_str().is_some_and(|note| {
+                note.starts_with("adding member m3 (id 4, at 127.0.0.1:")
+                    && note.ends_with("to replace id 3")
+            })
+    }));
 }
 
 fn with_at(at: &RunningMember, token: &str) -> StartMode {
@@ -241,14 +313,23 @@ async fn a_member_resumes_from_its_directory() {
     let first = start(&config("m1", dir.path(), StartMode::Found)).await.expect("founds");
     within("it leads", async || first.member().leading()).await;
     let made = token(&first, "node").await;
-    within("the initial objects exist", async || first.member().view().get("namespaces", "", "default").cloned()).await;
+    within("the initial objects exist", async || {
+        first.member().view().get("namespaces", "", "default").cloned()
+    })
+    .await;
     let (cluster, revision) = (first.cluster().to_owned(), first.member().view().revision());
     // Two processes on one directory would be two members with one vote.
-    let twice = start(&config("m1", dir.path(), StartMode::Resume)).await.map(|_| ()).expect_err("it is in use");
+    let twice = start(&config("m1", dir.path(), StartMode::Resume))
+        .await
+        .map(|_| ())
+        .expect_err("it is in use");
     assert!(twice.to_string().contains("another process uses this directory"), "{twice}");
     first.stop().await;
     // The log's thread unlocks the directory shortly after the member has stopped.
-    let again = within("it resumes", async || start(&config("m1", dir.path(), StartMode::Resume)).await.ok()).await;
+    let again = within("it resumes", async || {
+        start(&config("m1", dir.path(), StartMode::Resume)).await.ok()
+    })
+    .await;
     within("it leads again", async || again.member().leading()).await;
     assert_eq!(again.cluster(), cluster);
     assert!(again.member().view().revision() >= revision, "what was acknowledged is there");
@@ -260,7 +341,8 @@ async fn a_member_resumes_from_its_directory() {
     let joined = join("n1").await;
     assert!(joined.is_ok(), "a token outlives a restart: {joined:?}");
     for name in ["n1", "n2"] {
-        let second = join(name).await.map(|_| ()).expect_err("a token lets in one machine").to_string();
+        let second =
+            join(name).await.map(|_| ()).expect_err("a token lets in one machine").to_string();
         assert!(second.contains("it was used by n1"), "{second}");
     }
     again.stop().await;
@@ -273,7 +355,10 @@ async fn startup_errors_have_one_line() {
         Ok(_) => panic!("it started"),
         Err(error) => error,
     };
-    assert!(matches!(start_error(config("m1", dir.path(), StartMode::Resume)).await, ControlError::Nothing { .. }));
+    assert!(matches!(
+        start_error(config("m1", dir.path(), StartMode::Resume)).await,
+        ControlError::Nothing { .. }
+    ));
     let first = start(&config("m1", dir.path(), StartMode::Found)).await.expect("founds");
     within("the first leads", async || first.member().leading()).await;
     let at = vec![first.link().to_string()];
@@ -281,7 +366,10 @@ async fn startup_errors_have_one_line() {
     let good = token(&first, "member").await;
     let mut errors = Vec::new();
     errors.push(start_error(config("m2", dir.path(), with("garbage"))).await);
-    errors.push(start_error(config("m2", dir.path(), with(&good.replace("rutter.member", "rutter.node")))).await);
+    errors.push(
+        start_error(config("m2", dir.path(), with(&good.replace("rutter.member", "rutter.node"))))
+            .await,
+    );
     errors.push(start_error(config("m2", dir.path(), with(&token(&first, "node").await))).await);
     let forged = Token::new(
         Role::Member,
@@ -291,11 +379,18 @@ async fn startup_errors_have_one_line() {
         Token::parse(&good).expect("reads").pin,
     );
     errors.push(start_error(config("m2", dir.path(), with(&forged.to_string()))).await);
-    let foreign = Token::new(Role::Member, 1, 2, model::revision::Millis(rt::wall() + 1_000), [3; 32]);
+    let foreign =
+        Token::new(Role::Member, 1, 2, model::revision::Millis(rt::wall() + 1_000), [3; 32]);
     errors.push(start_error(config("m2", dir.path(), with(&foreign.to_string()))).await);
     errors.push(start_error(config("M_2", dir.path(), with(&good))).await);
-    errors.push(start_error(Config { link: first.link(), ..config("m2", dir.path(), StartMode::Found) }).await);
-    errors.push(start_error(Config { name: "m9".into(), ..config("m1", dir.path(), StartMode::Found) }).await);
+    errors.push(
+        start_error(Config { link: first.link(), ..config("m2", dir.path(), StartMode::Found) })
+            .await,
+    );
+    errors.push(
+        start_error(Config { name: "m9".into(), ..config("m1", dir.path(), StartMode::Found) })
+            .await,
+    );
     for error in &errors {
         let text = error.to_string();
         assert!(!text.contains('\n') && text.len() > 20, "{text}");

@@ -1,7 +1,7 @@
 //! Creates the four standard namespaces and the two system PriorityClasses if they are missing.
 //!
-//! It never changes existing objects. The Service `kubernetes` is not created here, because it needs an allocated
-//! address and the list of members.
+//! It never changes existing objects. The Service `kubernetes` is not created here, because it
+//! needs an allocated address and the list of members.
 use crate::framework::controller::Controller;
 use crate::framework::writes::create;
 use api::kinds::core::service_account::{DEFAULT, default_account};
@@ -45,7 +45,9 @@ fn decide(Context { view, .. }: Context<'_>, _key: &Key) -> Decision {
             }
         }
     }
-    for (name, value) in [("system-cluster-critical", 2_000_000_000), ("system-node-critical", 2_000_001_000)] {
+    for (name, value) in
+        [("system-cluster-critical", 2_000_000_000), ("system-node-critical", 2_000_001_000)]
+    {
         if view.get(CLASSES, "", name).is_none() {
             writes.extend(create(CLASSES, &priority_class(name, value)));
         }
@@ -54,16 +56,24 @@ fn decide(Context { view, .. }: Context<'_>, _key: &Key) -> Decision {
 }
 
 fn namespace(name: &str) -> Value {
-    json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name, "labels": {"kubernetes.io/metadata.name": name}},
-        "spec": {"finalizers": ["kubernetes"]}, "status": {"phase": "Active"}})
+    json!({
+        "apiVersion": "v1", "kind": "Namespace",
+        "metadata": {"name": name, "labels": {"kubernetes.io/metadata.name": name}},
+        "spec": {"finalizers": ["kubernetes"]},
+        "status": {"phase": "Active"},
+    })
 }
 
 fn priority_class(name: &str, value: i64) -> Value {
     let what = if name == "system-node-critical" {
         "Used for system critical pods that must not be moved from their current node."
     } else {
-        "Used for system critical pods that must run in the cluster, but can be moved to another node if necessary."
+        "Used for system critical pods that must run in the cluster, but can be moved to another \
+         node if necessary."
     };
-    json!({"apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass", "metadata": {"name": name, "generation": 1},
-        "value": value, "description": what, "preemptionPolicy": "PreemptLowerPriority"})
+    json!({
+        "apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass",
+        "metadata": {"name": name, "generation": 1},
+        "value": value, "description": what, "preemptionPolicy": "PreemptLowerPriority",
+    })
 }

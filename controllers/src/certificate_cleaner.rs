@@ -1,5 +1,5 @@
-//! Deletes old CertificateSigningRequests: an hour after they were issued, denied or failed, and otherwise after a day
-//! (upstream: `csrcleaner`). It does not parse certificates.
+//! Deletes old CertificateSigningRequests: an hour after they were issued, denied or failed, and
+//! otherwise after a day (upstream: `csrcleaner`). It does not parse certificates.
 use crate::framework::controller::Controller;
 use crate::framework::writes::remove;
 use crate::limits::{REQUEST_ANSWERED_MILLIS, REQUEST_OPEN_MILLIS, SWEEP_COMMANDS};
@@ -15,7 +15,8 @@ use store::view::View;
 const RESOURCE: &str = "certificatesigningrequests.certificates.k8s.io";
 
 /// One key covers all requests, because there are few.
-pub(crate) const CONTROLLER: Controller = Controller { name: "certificate_cleaner", keys, all, decide };
+pub(crate) const CONTROLLER: Controller =
+    Controller { name: "certificate_cleaner", keys, all, decide };
 
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     if &*event.object.key.resource == RESOURCE && event.event_type != EventType::Deleted {
@@ -51,10 +52,17 @@ fn expires_at(object: &Object) -> Millis {
     let since = |kind: &str| {
         let found = conditions.iter().find(|condition| text(condition, "/type") == kind)?;
         let stamps = ["/lastUpdateTime", "/lastTransitionTime"];
-        Some(stamps.iter().find_map(|stamp| Millis::parse(text(found, stamp))).unwrap_or(object.created))
+        Some(
+            stamps
+                .iter()
+                .find_map(|stamp| Millis::parse(text(found, stamp)))
+                .unwrap_or(object.created),
+        )
     };
     let issued = !text(&value, "/status/certificate").is_empty();
-    let answered = since("Denied").or_else(|| since("Failed")).or_else(|| since("Approved").filter(|_| issued));
+    let answered = since("Denied")
+        .or_else(|| since("Failed"))
+        .or_else(|| since("Approved").filter(|_| issued));
     match answered {
         Some(since) => Millis(since.0.saturating_add(REQUEST_ANSWERED_MILLIS)),
         None => Millis(object.created.0.saturating_add(REQUEST_OPEN_MILLIS)),

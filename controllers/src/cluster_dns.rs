@@ -1,7 +1,8 @@
 //! Maintains the Service `kube-system/kube-dns`, where clients look for the cluster's DNS server.
 //!
-//! Each node is an endpoint and answers its own pods. If a user gives the Service a selector, this controller no longer
-//! provides endpoints. While the part `dns` is not `builtin`, it deletes its Service, so that a user can create another.
+//! Each node is an endpoint and answers its own pods. If a user gives the Service a selector, this
+//! controller no longer provides endpoints. While the part `dns` is not `builtin`, it deletes its
+//! Service, so that a user can create another.
 use crate::framework::controller::Controller;
 use crate::framework::objects::admit;
 use crate::framework::writes::{begin_deletion, create, remove, replace};
@@ -36,12 +37,17 @@ pub(crate) const CONTROLLER: Controller = Controller { name: "cluster_dns", keys
 
 /// Returns the node of a slice, or `None` if this controller does not manage the slice.
 fn node_of(slice: &Object) -> Option<Key> {
-    let ours = &*slice.key.namespace == NAMESPACE && slice.facet.label(MANAGER_LABEL) == Some(MANAGER);
-    if ours { Some(Key::new(NODES, "", slice.key.name.strip_prefix(NAME)?.strip_prefix('-')?)) } else { None }
+    let ours =
+        &*slice.key.namespace == NAMESPACE && slice.facet.label(MANAGER_LABEL) == Some(MANAGER);
+    if ours {
+        Some(Key::new(NODES, "", slice.key.name.strip_prefix(NAME)?.strip_prefix('-')?))
+    } else {
+        None
+    }
 }
 
-/// Whether `object` is the `kube-dns` EndpointSlice of another node than `node`. The Service's traffic policy is `Local`, so `node` does not
-/// need it.
+/// Whether `object` is the `kube-dns` EndpointSlice of another node than `node`. The Service's
+/// traffic policy is `Local`, so `node` does not need it.
 #[must_use]
 pub fn is_slice_of_other_node(object: &Object, node: &str) -> bool {
     let owner = object.key.name.strip_prefix(NAME).and_then(|rest| rest.strip_prefix('-'));
@@ -54,13 +60,18 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let key = &event.object.key;
     match &*key.resource {
         // A node's pod CIDR never changes.
-        NODES if event.event_type == EventType::Modified && view.get(SLICES, NAMESPACE, &slice_name(key)).is_some() => {
+        NODES
+            if event.event_type == EventType::Modified
+                && view.get(SLICES, NAMESPACE, &slice_name(key)).is_some() =>
+        {
             Vec::new()
         }
         NODES => vec![key.clone()],
         SLICES => node_of(&event.object).into_iter().collect(),
         SERVICES if *key == service() => all(view),
-        ADDRESSES if &*key.name == ADDRESS && event.event_type == EventType::Deleted => vec![service()],
+        ADDRESSES if &*key.name == ADDRESS && event.event_type == EventType::Deleted => {
+            vec![service()]
+        }
         "namespaces" if &*key.name == NAMESPACE => all(view),
         _ if parts::is_key(key) => all(view),
         _ => Vec::new(),
@@ -83,7 +94,10 @@ fn all(view: &View) -> Vec<Key> {
 }
 
 fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
-    if view.get("namespaces", "", NAMESPACE).is_none_or(|namespace| namespace.facet.deleting.is_some()) {
+    if view
+        .get("namespaces", "", NAMESPACE)
+        .is_none_or(|namespace| namespace.facet.deleting.is_some())
+    {
         return Decision::idle();
     }
     if Part::Dns.choice(view.get_key(&parts::key())) != Choice::Builtin {
@@ -95,7 +109,8 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
         let deletion = own.and_then(|object| begin_deletion(object, "", now));
         return Decision::one(deletion.into_iter().collect(), "the built-in DNS server is off");
     }
-    let writes = if *key == service() { found(view) } else { endpoint(view, key).into_iter().collect() };
+    let writes =
+        if *key == service() { found(view) } else { endpoint(view, key).into_iter().collect() };
     Decision::one(writes, "")
 }
 
@@ -108,7 +123,8 @@ fn is_own(service: &Value) -> bool {
     !has_selector(service) && text(service, "/spec/internalTrafficPolicy") == "Local"
 }
 
-/// Creates the Service and its IPAddress, unless the Service exists or another Service has the address.
+/// Creates the Service and its IPAddress, unless the Service exists or another Service has the
+/// address.
 fn found(view: &View) -> Vec<Write> {
     let claim = view.get(ADDRESSES, "", ADDRESS).map(|claim| claim.value());
     let parent = json!({"group": "", "resource": SERVICES, "namespace": NAMESPACE, "name": NAME});
@@ -116,12 +132,25 @@ fn found(view: &View) -> Vec<Write> {
     if others || view.get_key(&service()).is_some() {
         return Vec::new();
     }
-    let port = |name: &str, protocol: &str| json!({"name": name, "port": 53, "targetPort": 53, "protocol": protocol});
-    let mut value = json!({"apiVersion": "v1", "kind": "Service",
-        "metadata": {"name": NAME, "namespace": NAMESPACE, "labels": {"k8s-app": NAME, "kubernetes.io/cluster-service": "true"}},
-        "spec": {"type": "ClusterIP", "clusterIP": ADDRESS, "clusterIPs": [ADDRESS], "internalTrafficPolicy": "Local",
-            "ports": [port("dns", "UDP"), port("dns-tcp", "TCP")]},
-        "status": {"loadBalancer": {}}});
+    let port = |name: &str, protocol: &str| {
+        json!({
+            "name": name, "port": 53, "targetPort": 53, "protocol": protocol,
+        })
+    };
+    let mut value = json!({
+        "apiVersion": "v1", "kind": "Service",
+        "metadata": {
+            "name": NAME, "namespace": NAMESPACE,
+            "labels": {"k8s-app": NAME, "kubernetes.io/cluster-service": "true"},
+        },
+        "spec": {
+            "type": "ClusterIP", "clusterIP": ADDRESS,
+            "clusterIPs": [ADDRESS],
+            "internalTrafficPolicy": "Local",
+            "ports": [port("dns", "UDP"), port("dns-tcp", "TCP")],
+        },
+        "status": {"loadBalancer": {}},
+    });
     if admit(view, SERVICES, NAME, &mut value).is_err() {
         return Vec::new();
     }
@@ -130,15 +159,21 @@ fn found(view: &View) -> Vec<Write> {
     claimed.into_iter().chain(create(SERVICES, &value)).collect()
 }
 
-/// Reconciles the slice of one node. With a slice for each node, adding or removing a node changes one small object.
+/// Reconciles the slice of one node. With a slice for each node, adding or removing a node changes
+/// one small object.
 fn endpoint(view: &View, key: &Key) -> Option<Write> {
     let name = slice_name(key);
     let known = view.get(SLICES, NAMESPACE, &name);
-    let ours = view.get_key(&service()).filter(|service| service.facet.deleting.is_none()).is_some_and(|service| {
-        let service = service.value();
-        !has_selector(&service) && text(&service, "/spec/type") != "ExternalName"
-    });
-    let node = view.get_key(key).filter(|node| ours && node.facet.deleting.is_none() && name.len() <= NAME_MAX);
+    let ours = view
+        .get_key(&service())
+        .filter(|service| service.facet.deleting.is_none())
+        .is_some_and(|service| {
+            let service = service.value();
+            !has_selector(&service) && text(&service, "/spec/type") != "ExternalName"
+        });
+    let node = view
+        .get_key(key)
+        .filter(|node| ours && node.facet.deleting.is_none() && name.len() <= NAME_MAX);
     match (node.and_then(|node| first(&node.value())), known) {
         (None, known) => known.filter(|known| node_of(known).is_some()).map(|known| remove(known)),
         (Some(address), None) => create(SLICES, &slice(&name, &key.name, address)),
@@ -153,7 +188,8 @@ fn first(node: &Value) -> Option<Ipv4Addr> {
 }
 
 fn slice(name: &str, node: &str, address: Ipv4Addr) -> Value {
-    let labels = json!({"kubernetes.io/service-name": NAME, MANAGER_LABEL: MANAGER, "k8s-app": NAME});
+    let labels =
+        json!({"kubernetes.io/service-name": NAME, MANAGER_LABEL: MANAGER, "k8s-app": NAME});
     let port = |name: &str, protocol: &str| json!({"name": name, "port": 53, "protocol": protocol});
     json!({"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "addressType": "IPv4",
         "metadata": {"name": name, "namespace": NAMESPACE, "labels": labels, "generation": 1},

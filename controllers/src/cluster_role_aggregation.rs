@@ -1,5 +1,5 @@
-//! Sets the rules of each ClusterRole that has an `aggregationRule` to the union of the selected roles' rules
-//! (upstream: `clusterroleaggregation`).
+//! Sets the rules of each ClusterRole that has an `aggregationRule` to the union of the selected
+//! roles' rules (upstream: `clusterroleaggregation`).
 use crate::framework::controller::Controller;
 use crate::framework::writes::replace;
 use api::rbac::CLUSTER_ROLES;
@@ -21,8 +21,9 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
 
 fn all(view: &View) -> Vec<Key> {
     // A text search avoids decoding every role. `decide` ignores false matches.
-    let aggregates =
-        |role: &&Arc<Object>| std::str::from_utf8(&role.bytes).is_ok_and(|text| text.contains("\"aggregationRule\""));
+    let aggregates = |role: &&Arc<Object>| {
+        std::str::from_utf8(&role.bytes).is_ok_and(|text| text.contains("\"aggregationRule\""))
+    };
     view.list(CLUSTER_ROLES, None).filter(aggregates).map(|role| role.key.clone()).collect()
 }
 

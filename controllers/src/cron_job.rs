@@ -1,5 +1,5 @@
-//! The CronJob controller: creates a Job whenever the schedule is due in its time zone, and deletes finished Jobs
-//! beyond the history limits.
+//! The CronJob controller: creates a Job whenever the schedule is due in its time zone, and deletes
+//! finished Jobs beyond the history limits.
 
 use crate::framework::controller::Controller;
 use crate::framework::events;
@@ -46,7 +46,8 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
         return Decision::idle();
     };
     let value = object.value();
-    CronJobSync { view, object, next: value.clone(), value, now, writes: Vec::new(), wake_at: None }.decide()
+    CronJobSync { view, object, next: value.clone(), value, now, writes: Vec::new(), wake_at: None }
+        .decide()
 }
 
 /// One decision about one CronJob.
@@ -63,14 +64,24 @@ struct CronJobSync<'a> {
 
 impl CronJobSync<'_> {
     fn decide(mut self) -> Decision {
-        let jobs: Vec<(Arc<Object>, Value)> =
-            controlled(self.view, JOBS, self.object).into_iter().map(|job| (job.clone(), job.value())).collect();
+        let jobs: Vec<(Arc<Object>, Value)> = controlled(self.view, JOBS, self.object)
+            .into_iter()
+            .map(|job| (job.clone(), job.value()))
+            .collect();
         let ended = |job: &Value, kind: &str| is_true(job, kind);
         let (done, active): (Vec<_>, Vec<_>) =
             jobs.into_iter().partition(|(_, job)| ended(job, "Complete") || ended(job, "Failed"));
         self.update_status(&done, &active);
-        self.prune_history("successfulJobsHistoryLimit", 3, done.iter().filter(|(_, job)| ended(job, "Complete")));
-        self.prune_history("failedJobsHistoryLimit", 1, done.iter().filter(|(_, job)| ended(job, "Failed")));
+        self.prune_history(
+            "successfulJobsHistoryLimit",
+            3,
+            done.iter().filter(|(_, job)| ended(job, "Complete")),
+        );
+        self.prune_history(
+            "failedJobsHistoryLimit",
+            1,
+            done.iter().filter(|(_, job)| ended(job, "Failed")),
+        );
         if !flag(&self.value, "/spec/suspend") {
             self.schedule(&active);
         }
@@ -78,7 +89,8 @@ impl CronJobSync<'_> {
         Decision { wake_at: self.wake_at, ..Decision::one(self.writes, "") }
     }
 
-    /// Updates `status.active` and `status.lastSuccessfulTime`, and records an Event for each Job that just finished.
+    /// Updates `status.active` and `status.lastSuccessfulTime`, and records an Event for each Job
+    /// that just finished.
     fn update_status(&mut self, done: &[(Arc<Object>, Value)], active: &[(Arc<Object>, Value)]) {
         for (job, value) in done {
             let was_active = at(&self.value, "/status/active").as_array().into_iter().flatten();
@@ -92,8 +104,10 @@ impl CronJobSync<'_> {
             }
         }
         let refer = |(job, _): &(Arc<Object>, Value)| {
-            json!({"apiVersion": "batch/v1", "kind": "Job", "name": &*job.key.name, "namespace": &*job.key.namespace,
-                "uid": job.uid.to_string()})
+            json!({
+                "apiVersion": "batch/v1", "kind": "Job", "name": &*job.key.name,
+                "namespace": &*job.key.namespace, "uid": job.uid.to_string(),
+            })
         };
         let mut status = at(&self.value, "/status").as_object().cloned().unwrap_or_default();
         if active.is_empty() {
@@ -101,7 +115,8 @@ impl CronJobSync<'_> {
         } else {
             status.insert("active".into(), active.iter().map(refer).collect());
         }
-        let last = done.iter().map(|(_, job)| text(job, "/status/completionTime")).max().unwrap_or("");
+        let last =
+            done.iter().map(|(_, job)| text(job, "/status/completionTime")).max().unwrap_or("");
         if last > text(&self.value, "/status/lastSuccessfulTime") {
             status.insert("lastSuccessfulTime".into(), last.into());
         }
@@ -109,8 +124,15 @@ impl CronJobSync<'_> {
     }
 
     /// Deletes the oldest of `jobs` beyond the history limit in the spec field `member`.
-    fn prune_history<'b>(&mut self, member: &str, default: i64, jobs: impl Iterator<Item = &'b (Arc<Object>, Value)>) {
-        let limit = usize::try_from(number(&self.value, &format!("/spec/{member}")).unwrap_or(default)).unwrap_or(0);
+    fn prune_history<'b>(
+        &mut self,
+        member: &str,
+        default: i64,
+        jobs: impl Iterator<Item = &'b (Arc<Object>, Value)>,
+    ) {
+        let limit =
+            usize::try_from(number(&self.value, &format!("/spec/{member}")).unwrap_or(default))
+                .unwrap_or(0);
         let mut jobs: Vec<&Arc<Object>> = jobs.map(|(job, _)| job).collect();
         jobs.sort_by_key(|job| (job.created, job.key.clone()));
         let surplus = jobs.len().saturating_sub(limit);
@@ -130,17 +152,25 @@ impl CronJobSync<'_> {
     fn schedule(&mut self, active: &[(Arc<Object>, Value)]) {
         let zone = text(&self.value, "/spec/timeZone").to_owned();
         let Some(zone) = schedule::zone(if zone.is_empty() { "UTC" } else { &zone }) else {
-            return self.warn_once("UnknownTimeZone", &format!("invalid timezone: {zone:?}: unknown time zone {zone}"));
+            return self.warn_once(
+                "UnknownTimeZone",
+                &format!("invalid timezone: {zone:?}: unknown time zone {zone}"),
+            );
         };
         let text_of = text(&self.value, "/spec/schedule").to_owned();
         let schedule = match CronSchedule::parse(&text_of) {
             Ok(schedule) => schedule.in_zone(zone),
             Err(error) => {
-                return self.warn_once("UnparseableSchedule", &format!("unparseable schedule: {text_of:?} : {error}"));
+                return self.warn_once(
+                    "UnparseableSchedule",
+                    &format!("unparseable schedule: {text_of:?} : {error}"),
+                );
             }
         };
-        let since = Millis::parse(text(&self.value, "/status/lastScheduleTime")).unwrap_or(self.object.created);
-        let late = number(&self.value, "/spec/startingDeadlineSeconds").and_then(|late| u64::try_from(late).ok());
+        let since = Millis::parse(text(&self.value, "/status/lastScheduleTime"))
+            .unwrap_or(self.object.created);
+        let late = number(&self.value, "/spec/startingDeadlineSeconds")
+            .and_then(|late| u64::try_from(late).ok());
         let late = late.map_or(0, |late| self.now.0.saturating_sub(late.saturating_mul(1_000)));
         self.wake_at = schedule.next(since, self.now);
         let Some(due) = schedule.last(since, self.now).filter(|due| due.0 > late) else { return };
@@ -154,7 +184,11 @@ impl CronJobSync<'_> {
 
     fn create_job(&mut self, due: Millis, shown: &str) {
         let namespace = &*self.object.key.namespace;
-        if self.view.get("namespaces", "", namespace).is_some_and(|namespace| namespace.facet.deleting.is_some()) {
+        if self
+            .view
+            .get("namespaces", "", namespace)
+            .is_some_and(|namespace| namespace.facet.deleting.is_some())
+        {
             return;
         }
         let name = format!("{}-{}", self.object.key.name, due.0 / 60_000);
@@ -181,7 +215,11 @@ impl CronJobSync<'_> {
                 set(&mut job, &["metadata", member], value.clone());
             }
         }
-        set(&mut job, &["metadata", "annotations", "batch.kubernetes.io/cronjob-scheduled-timestamp"], due);
+        set(
+            &mut job,
+            &["metadata", "annotations", "batch.kubernetes.io/cronjob-scheduled-timestamp"],
+            due,
+        );
         if let Some(kind) = *KIND {
             api::kinds::default(kind, &mut job);
         }
@@ -195,7 +233,8 @@ impl CronJobSync<'_> {
 
     /// Records a warning Event unless it already exists.
     fn warn_once(&mut self, reason: &str, message: &str) {
-        let report = KubernetesEvent { component: "cronjob-controller", warning: true, reason, message };
+        let report =
+            KubernetesEvent { component: "cronjob-controller", warning: true, reason, message };
         if self.view.get_key(&report.key(&self.value)).is_none() {
             self.record_event(true, reason, message);
         }

@@ -1,8 +1,8 @@
-//! Finalizes deleted CustomResourceDefinitions and resolves name conflicts (upstream: `CRDFinalizer`,
-//! `NamingConditionController`).
+//! Finalizes deleted CustomResourceDefinitions and resolves name conflicts (upstream:
+//! `CRDFinalizer`, `NamingConditionController`).
 //!
-//! The custom resources are deleted first, then the definition. A definition that waits for a name gets it when the
-//! name becomes free.
+//! The custom resources are deleted first, then the definition. A definition that waits for a name
+//! gets it when the name becomes free.
 use crate::framework::controller::Controller;
 use crate::framework::writes::{batch, begin_deletion, drop_finalizer, replace};
 use crate::limits::SWEEP_COMMANDS;
@@ -29,12 +29,16 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let key = &event.object.key;
     // The resource of a custom object is the name of its definition.
     let name = if &*key.resource == RESOURCE { &key.name } else { &key.resource };
-    let matters = &*key.resource == RESOURCE || matches!(event.event_type, EventType::Added | EventType::Deleted);
+    let matters = &*key.resource == RESOURCE
+        || matches!(event.event_type, EventType::Added | EventType::Deleted);
     let definition = view.get(RESOURCE, "", name).filter(|_| matters).filter(is_finalizing);
-    let mut keys: Vec<Key> = definition.map(|definition| definition.key.clone()).into_iter().collect();
+    let mut keys: Vec<Key> =
+        definition.map(|definition| definition.key.clone()).into_iter().collect();
     if &*key.resource == RESOURCE {
         // This change may have freed a name.
-        keys.extend(view.list(RESOURCE, None).filter(waits_for_names).map(|other| other.key.clone()));
+        keys.extend(
+            view.list(RESOURCE, None).filter(waits_for_names).map(|other| other.key.clone()),
+        );
         keys.dedup();
     }
     keys
@@ -58,7 +62,8 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
         return accept_names(view, definition, now);
     }
     let resource = &*key.name;
-    // A definition with a built-in name is invalid. If one exists anyway, it must not delete the built-in objects.
+    // A definition with a built-in name is invalid. If one exists anyway, it must not delete the
+    // built-in objects.
     let builtin = api::kinds::builtin().iter().any(|kind| *kind.resource == *resource);
     if builtin || view.count(resource, None) == 0 {
         let write = drop_finalizer(definition, FINALIZER);
@@ -67,7 +72,10 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
     let mut decision = Decision::default();
     let mut writes = view.list(resource, None).filter_map(|object| begin_deletion(object, "", now));
     for _ in 0..SWEEP_COMMANDS {
-        decision.push(batch(&mut writes), format!("the CustomResourceDefinition {resource} is being deleted"));
+        decision.push(
+            batch(&mut writes),
+            format!("the CustomResourceDefinition {resource} is being deleted"),
+        );
     }
     decision
 }

@@ -1,5 +1,5 @@
-//! The DaemonSet controller: keeps one pod on each eligible node. It pins each pod to its node by node affinity; the
-//! scheduler binds it.
+//! The DaemonSet controller: keeps one pod on each eligible node. It pins each pod to its node by
+//! node affinity; the scheduler binds it.
 mod backoff;
 mod labels;
 mod nodes;
@@ -13,13 +13,16 @@ use crate::framework::binds;
 use crate::framework::controller::Controller;
 use crate::framework::controller_revisions::{self, History};
 use crate::framework::owner_references::{
-    adoptable, controlled, controller_key, controller_reference, orphans, with_owner, without_owners,
+    adoptable, controlled, controller_key, controller_reference, orphans, with_owner,
+    without_owners,
 };
 use crate::framework::pods::{Pod, from_template, generate_name};
 use crate::framework::quota::allowed_count;
 use crate::framework::writes::{begin_deletion, create, replace};
 use crate::framework::{events, failure_backoff, retry_rejected};
-use crate::limits::{ADMISSION_RETRY_MILLIS, BURST_DAEMONS, COMMAND_BYTES, POD_EVENTS_MAX, QUOTA_RETRY_MILLIS};
+use crate::limits::{
+    ADMISSION_RETRY_MILLIS, BURST_DAEMONS, COMMAND_BYTES, POD_EVENTS_MAX, QUOTA_RETRY_MILLIS,
+};
 use api::event_recorder::KubernetesEvent;
 use api::selector::LabelSelector;
 use api::unstructured::{at, number, set, text};
@@ -48,19 +51,27 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let controllers = states.filter_map(|one| controller_key(one, KIND, RESOURCE));
     let mut keys: Vec<Key> = match &*object.key.resource {
         RESOURCE => vec![object.key.clone()],
-        "pods" if binds::keeps_controller(event, view, RESOURCE) && !is_misplaced(object) => Vec::new(),
+        "pods" if binds::keeps_controller(event, view, RESOURCE) && !is_misplaced(object) => {
+            Vec::new()
+        }
         "pods" => {
-            let orphan =
-                (event.event_type != EventType::Deleted && may_be_adopted(view, object)).then(|| object.key.clone());
+            let orphan = (event.event_type != EventType::Deleted && may_be_adopted(view, object))
+                .then(|| object.key.clone());
             controllers.chain(orphan).collect()
         }
         controller_revisions::RESOURCE => controllers.chain(adopters(view, object)).collect(),
-        nodes::RESOURCE if view.list(RESOURCE, None).next().is_none() || !nodes::affects_daemons(event) => Vec::new(),
+        nodes::RESOURCE
+            if view.list(RESOURCE, None).next().is_none() || !nodes::affects_daemons(event) =>
+        {
+            Vec::new()
+        }
         nodes::RESOURCE => view.list(RESOURCE, None).map(|set| set.key.clone()).collect(),
         // Pods that a quota or admission rejected may be accepted now.
-        api::quota::RESOURCE => {
-            view.list(RESOURCE, Some(&object.key.namespace)).filter(lacks_pods).map(|set| set.key.clone()).collect()
-        }
+        api::quota::RESOURCE => view
+            .list(RESOURCE, Some(&object.key.namespace))
+            .filter(lacks_pods)
+            .map(|set| set.key.clone())
+            .collect(),
         _ => {
             let mut keys = retry_rejected::keys(event, view, RESOURCE);
             keys.retain(|key| view.get_key(key).is_some_and(|set| lacks_pods(&set)));
@@ -75,7 +86,9 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
 /// Returns the DaemonSets that may adopt an orphaned revision.
 fn adopters<'a>(view: &'a View, revision: &'a Object) -> impl Iterator<Item = Key> + 'a {
     let sets = view.list(RESOURCE, Some(&revision.key.namespace)).filter(|_| adoptable(revision));
-    let takes = |set: &&Arc<Object>| labels::selector(&set.value()).is_some_and(|it| it.matches(&revision.facet));
+    let takes = |set: &&Arc<Object>| {
+        labels::selector(&set.value()).is_some_and(|it| it.matches(&revision.facet))
+    };
     sets.filter(takes).map(|set| set.key.clone())
 }
 
@@ -94,7 +107,8 @@ fn is_misplaced(pod: &Object) -> bool {
 /// Whether nodes lack a pod of the set.
 fn lacks_pods(set: &&Arc<Object>) -> bool {
     let value = set.value();
-    number(&value, "/status/currentNumberScheduled") < number(&value, "/status/desiredNumberScheduled")
+    number(&value, "/status/currentNumberScheduled")
+        < number(&value, "/status/desiredNumberScheduled")
 }
 
 fn all(view: &View) -> Vec<Key> {
@@ -104,7 +118,9 @@ fn all(view: &View) -> Vec<Key> {
 
 fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
     let Some(object) = view.get_key(key) else { return Decision::idle() };
-    let ending = view.get("namespaces", "", &key.namespace).is_some_and(|namespace| namespace.facet.deleting.is_some());
+    let ending = view
+        .get("namespaces", "", &key.namespace)
+        .is_some_and(|namespace| namespace.facet.deleting.is_some());
     if object.facet.deleting.is_some() || ending {
         // The garbage collector or the namespace controller handles its dependents.
         return Decision::idle();
@@ -114,7 +130,9 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
     }
     let value = object.value();
     // If the selector did not match the template, the controller would create pods without end.
-    let own = |selector: &LabelSelector| selector.matches_map(at(&value, "/spec/template/metadata/labels"));
+    let own = |selector: &LabelSelector| {
+        selector.matches_map(at(&value, "/spec/template/metadata/labels"))
+    };
     let Some(selector) = labels::selector(&value).filter(own) else { return Decision::idle() };
     DaemonSetSync {
         view,
@@ -133,9 +151,11 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
 
 /// Gives an orphaned pod to the oldest DaemonSet that selects it.
 fn adopt_one(view: &View, pod: &Arc<Object>) -> Decision {
-    let sets = view.list(RESOURCE, Some(&pod.key.namespace)).filter(|set| set.facet.deleting.is_none());
-    let takes =
-        |set: &&Arc<Object>| labels::selector(&set.value()).is_some_and(|selector| selector.matches(&pod.facet));
+    let sets =
+        view.list(RESOURCE, Some(&pod.key.namespace)).filter(|set| set.facet.deleting.is_none());
+    let takes = |set: &&Arc<Object>| {
+        labels::selector(&set.value()).is_some_and(|selector| selector.matches(&pod.facet))
+    };
     let oldest = sets.filter(takes).min_by_key(|set| (set.created, set.key.clone()));
     let Some(set) = oldest.filter(|_| adoptable(pod)) else { return Decision::idle() };
     let write = replace(pod, &with_owner(pod, owner(set)));
@@ -165,9 +185,12 @@ struct DaemonSetSync<'a> {
 }
 
 impl DaemonSetSync<'_> {
-    /// Adds a write and returns true, unless its key is already written. The next decision repeats a skipped write.
+    /// Adds a write and returns true, unless its key is already written. The next decision repeats
+    /// a skipped write.
     fn put(&mut self, write: Option<Write>) -> bool {
-        let Some(write) = write.filter(|write| !self.written.contains(&write.key)) else { return false };
+        let Some(write) = write.filter(|write| !self.written.contains(&write.key)) else {
+            return false;
+        };
         self.bytes += write_size(&write);
         self.written.insert(write.key.clone());
         self.writes.push(write);
@@ -197,19 +220,27 @@ impl DaemonSetSync<'_> {
         }
         self.delete(&plan);
         self.create_pods(&plan, &template);
-        let live = pods.iter().filter_map(|pod| history.named(labels::hash(&pod.object))).map(str::to_owned).collect();
-        let writes = history.writes(&live, number(&self.value, "/spec/revisionHistoryLimit"), self.now);
+        let live = pods
+            .iter()
+            .filter_map(|pod| history.named(labels::hash(&pod.object)))
+            .map(str::to_owned)
+            .collect();
+        let writes =
+            history.writes(&live, number(&self.value, "/spec/revisionHistoryLimit"), self.now);
         writes.into_iter().for_each(|write| _ = self.put(Some(write)));
         let mut value = self.value.clone();
         status::put(&mut value, &nodes, &rules);
         self.put(replace(self.object, &value));
-        let available =
-            pods.iter().filter_map(|pod| pod.available_at(rules.min_ready_seconds)).filter(|at| *at > self.now);
+        let available = pods
+            .iter()
+            .filter_map(|pod| pod.available_at(rules.min_ready_seconds))
+            .filter(|at| *at > self.now);
         let wake_at = available.chain(self.retry_at).chain(wake).min();
         Decision { wake_at, ..Decision::one(self.writes, self.notes.join(", ")) }
     }
 
-    /// Returns the set's pods and releases those that no longer match. A new set also adopts matching orphans.
+    /// Returns the set's pods and releases those that no longer match. A new set also adopts
+    /// matching orphans.
     fn claim_pods(&mut self) -> Vec<Pod> {
         let mut pods = Vec::new();
         let uid = self.object.uid.to_string();
@@ -254,14 +285,18 @@ impl DaemonSetSync<'_> {
                 continue;
             }
             names.push(pod.object.key.name.to_string());
-            let (of, node) = (format!("{}/{}", pod.object.key.namespace, pod.object.key.name), &pod.node);
+            let (of, node) =
+                (format!("{}/{}", pod.object.key.namespace, pod.object.key.name), &pod.node);
             match &*pod.phase {
                 "Failed" => {
-                    let message = format!("Found failed daemon pod {of} on node {node}, will try to kill it");
+                    let message =
+                        format!("Found failed daemon pod {of} on node {node}, will try to kill it");
                     self.record_event(true, "FailedDaemonPod", &message);
                 }
                 "Succeeded" => {
-                    let message = format!("Found succeeded daemon pod {of} on node {node}, will try to delete it");
+                    let message = format!(
+                        "Found succeeded daemon pod {of} on node {node}, will try to delete it"
+                    );
                     self.record_event(false, "SucceededDaemonPod", &message);
                 }
                 _ => {}
@@ -285,11 +320,21 @@ impl DaemonSetSync<'_> {
             }
             let mut template = template::pin_to_node(template, node);
             failure_backoff::record(&mut template, *failures);
-            let mut name = generate_name(view, "pods", namespace, &prefix, self.object.uid, &mut number);
+            let mut name =
+                generate_name(view, "pods", namespace, &prefix, self.object.uid, &mut number);
             while names.contains(&name) {
-                name = generate_name(view, "pods", namespace, &prefix, self.object.uid, &mut number);
+                name =
+                    generate_name(view, "pods", namespace, &prefix, self.object.uid, &mut number);
             }
-            let pod = match from_template(view, &template, namespace, &name, &prefix, &prefix, owner(self.object)) {
+            let pod = match from_template(
+                view,
+                &template,
+                namespace,
+                &name,
+                &prefix,
+                &prefix,
+                owner(self.object),
+            ) {
                 Ok(pod) => pod,
                 Err(error) => {
                     self.retry_later(&error, ADMISSION_RETRY_MILLIS);
@@ -301,7 +346,10 @@ impl DaemonSetSync<'_> {
                 let error;
                 (count, error) = allowed_count(view, "pods", &pod, count);
                 if let Some(error) = error {
-                    self.retry_later(&format!("pods {prefix:?} is forbidden: {error}"), QUOTA_RETRY_MILLIS);
+                    self.retry_later(
+                        &format!("pods {prefix:?} is forbidden: {error}"),
+                        QUOTA_RETRY_MILLIS,
+                    );
                 }
                 if count == 0 {
                     break;
@@ -320,7 +368,12 @@ impl DaemonSetSync<'_> {
     fn retry_later(&mut self, error: &str, millis: u64) {
         self.retry_at = Some(Millis(self.now.0.saturating_add(millis)));
         let message = format!("Error creating: {error}");
-        let report = KubernetesEvent { component: COMPONENT, warning: true, reason: "FailedCreate", message: &message };
+        let report = KubernetesEvent {
+            component: COMPONENT,
+            warning: true,
+            reason: "FailedCreate",
+            message: &message,
+        };
         if self.view.get_key(&report.key(&self.value)).is_none() {
             self.record_event(true, "FailedCreate", &message);
         }
@@ -330,9 +383,14 @@ impl DaemonSetSync<'_> {
         match names {
             [] => {}
             few if few.len() <= POD_EVENTS_MAX => {
-                few.iter().for_each(|name| self.record_event(false, reason, &format!("{what}: {name}")));
+                few.iter()
+                    .for_each(|name| self.record_event(false, reason, &format!("{what}: {name}")));
             }
-            many => self.record_event(false, reason, &format!("{what}s: {} ({}, ...)", many.len(), many[0])),
+            many => self.record_event(
+                false,
+                reason,
+                &format!("{what}s: {} ({}, ...)", many.len(), many[0]),
+            ),
         }
     }
 

@@ -1,5 +1,5 @@
-//! The Deployment controller: scales and rolls out a Deployment through ReplicaSets, one for each template. It writes
-//! no pods.
+//! The Deployment controller: scales and rolls out a Deployment through ReplicaSets, one for each
+//! template. It writes no pods.
 mod history;
 mod rollout;
 mod status;
@@ -42,7 +42,8 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
         SETS => states.filter_map(|set| controller_key(set, "Deployment", RESOURCE)).collect(),
         // The strategy `Recreate` waits until the old pods are deleted.
         "pods" if event.event_type == EventType::Deleted => {
-            let set = controller_key(object, "ReplicaSet", SETS).and_then(|key| view.get_key(&key).cloned());
+            let set = controller_key(object, "ReplicaSet", SETS)
+                .and_then(|key| view.get_key(&key).cloned());
             set.and_then(|set| controller_key(&set, "Deployment", RESOURCE)).into_iter().collect()
         }
         _ => Vec::new(),
@@ -54,9 +55,13 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
 /// The Deployments that would adopt this ReplicaSet.
 fn adopters(view: &View, set: &Object) -> Vec<Key> {
     let claims = |deployment: &&Arc<Object>| {
-        selectors::read(at(&deployment.value(), "/spec/selector")).is_some_and(|selector| selector.matches(&set.facet))
+        selectors::read(at(&deployment.value(), "/spec/selector"))
+            .is_some_and(|selector| selector.matches(&set.facet))
     };
-    view.list(RESOURCE, Some(&set.key.namespace)).filter(claims).map(|object| object.key.clone()).collect()
+    view.list(RESOURCE, Some(&set.key.namespace))
+        .filter(claims)
+        .map(|object| object.key.clone())
+        .collect()
 }
 
 fn all(view: &View) -> Vec<Key> {
@@ -68,10 +73,20 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
         return Decision::idle();
     };
     let value = object.value();
-    let Some(selector) = selectors::read(at(&value, "/spec/selector")) else { return Decision::idle() };
+    let Some(selector) = selectors::read(at(&value, "/spec/selector")) else {
+        return Decision::idle();
+    };
     let limits = RolloutLimits::read(&value);
-    let mut sync =
-        DeploymentSync { view, object, value, limits, now, sets: Vec::new(), writes: Vec::new(), note: String::new() };
+    let mut sync = DeploymentSync {
+        view,
+        object,
+        value,
+        limits,
+        now,
+        sets: Vec::new(),
+        writes: Vec::new(),
+        note: String::new(),
+    };
     sync.claim(&selector);
     sync.decide()
 }
@@ -111,7 +126,8 @@ impl OwnedSet {
 }
 
 impl DeploymentSync<'_> {
-    /// Collects the Deployment's ReplicaSets, adopts matching orphans, and releases sets that no longer match.
+    /// Collects the Deployment's ReplicaSets, adopts matching orphans, and releases sets that no
+    /// longer match.
     fn claim(&mut self, selector: &LabelSelector) {
         for set in controlled(self.view, SETS, self.object) {
             if selector.matches(&set.facet) {
@@ -130,14 +146,19 @@ impl DeploymentSync<'_> {
 
     fn decide(mut self) -> Decision {
         let template = history::without_hash(at(&self.value, "/spec/template"));
-        let new = self.sets.iter().position(|set| history::without_hash(at(&set.value, "/spec/template")) == template);
+        let new = self
+            .sets
+            .iter()
+            .position(|set| history::without_hash(at(&set.value, "/spec/template")) == template);
         let paused = flag(&self.value, "/spec/paused");
         let rescaled = self.sets.iter().any(|set| {
-            set.numbers.wanted > 0 && set.numbers.known_desired.is_some_and(|known| known != self.limits.desired)
+            set.numbers.wanted > 0
+                && set.numbers.known_desired.is_some_and(|known| known != self.limits.desired)
         });
         let mut created = None;
         if paused || rescaled {
-            let mut numbers: Vec<SetSize> = self.sets.iter().map(|set| set.numbers.clone()).collect();
+            let mut numbers: Vec<SetSize> =
+                self.sets.iter().map(|set| set.numbers.clone()).collect();
             rollout::scale(self.limits, &mut numbers, new);
             for (set, numbers) in self.sets.iter_mut().zip(numbers) {
                 set.numbers = numbers;
@@ -152,7 +173,8 @@ impl DeploymentSync<'_> {
         Decision { wake_at, ..Decision::one(self.writes, self.note) }
     }
 
-    /// Advances the rollout by one step. Returns the name of the ReplicaSet that it created, if any.
+    /// Advances the rollout by one step. Returns the name of the ReplicaSet that it created, if
+    /// any.
     fn roll(&mut self, new: Option<usize>) -> Option<String> {
         if self.limits.recreate {
             let mut waiting = false;
@@ -174,7 +196,8 @@ impl DeploymentSync<'_> {
         let Some(new) = new else { return self.create_replica_set() };
         let mut newest = self.sets[new].numbers.clone();
         let others = (0..self.sets.len()).filter(|at| *at != new).collect::<Vec<_>>();
-        let mut old: Vec<SetSize> = others.iter().map(|at| self.sets[*at].numbers.clone()).collect();
+        let mut old: Vec<SetSize> =
+            others.iter().map(|at| self.sets[*at].numbers.clone()).collect();
         rollout::roll(self.limits, &mut newest, &mut old);
         self.sets[new].numbers = newest;
         for (at, numbers) in others.into_iter().zip(old) {
@@ -186,7 +209,11 @@ impl DeploymentSync<'_> {
     /// Creates a ReplicaSet for the current template and returns its name.
     fn create_replica_set(&mut self) -> Option<String> {
         let namespace = &*self.object.key.namespace;
-        if self.view.get("namespaces", "", namespace).is_some_and(|namespace| namespace.facet.deleting.is_some()) {
+        if self
+            .view
+            .get("namespaces", "", namespace)
+            .is_some_and(|namespace| namespace.facet.deleting.is_some())
+        {
             return None;
         }
         let mut collisions = number(&self.value, "/status/collisionCount").unwrap_or(0);
@@ -207,7 +234,8 @@ impl DeploymentSync<'_> {
         let replicas = rollout::initial_replicas(self.limits, &others);
         set(&mut new, &["spec", "replicas"], replicas);
         history::record_size(&mut new, self.limits.desired, self.limits.max_pods());
-        let revision = self.sets.iter().map(|set| history::revision(&set.value)).max().unwrap_or(0) + 1;
+        let revision =
+            self.sets.iter().map(|set| history::revision(&set.value)).max().unwrap_or(0) + 1;
         history::set_revision(&mut new, revision);
         history::set_revision_of_deployment(&mut self.value, revision);
         self.writes.extend(create(SETS, &new));
@@ -216,7 +244,8 @@ impl DeploymentSync<'_> {
         Some(name)
     }
 
-    /// Gives the new ReplicaSet the highest revision, and the Deployment's annotations and `minReadySeconds`.
+    /// Gives the new ReplicaSet the highest revision, and the Deployment's annotations and
+    /// `minReadySeconds`.
     fn mark_newest(&mut self, new: usize) {
         let others = self.sets.iter().enumerate().filter(|(at, _)| *at != new);
         let highest = others.map(|(_, set)| history::revision(&set.value)).max().unwrap_or(0);
@@ -232,8 +261,14 @@ impl DeploymentSync<'_> {
         history::set_revision_of_deployment(&mut self.value, revision);
     }
 
-    /// Writes the ReplicaSets and the status, and prunes the history. Returns the progress deadline.
-    fn write_all(&mut self, new: Option<usize>, created: Option<String>, resize: bool) -> Option<Millis> {
+    /// Writes the ReplicaSets and the status, and prunes the history. Returns the progress
+    /// deadline.
+    fn write_all(
+        &mut self,
+        new: Option<usize>,
+        created: Option<String>,
+        resize: bool,
+    ) -> Option<Millis> {
         let counts = self.counts(new);
         for at in 0..self.sets.len() {
             self.write_set(at, Some(at) == new, resize);
@@ -253,7 +288,9 @@ impl DeploymentSync<'_> {
     }
 
     fn counts(&self, new: Option<usize>) -> DeploymentCounts {
-        let of = |set: &OwnedSet, member: &str| number(&set.value, &format!("/status/{member}")).unwrap_or(0);
+        let of = |set: &OwnedSet, member: &str| {
+            number(&set.value, &format!("/status/{member}")).unwrap_or(0)
+        };
         let sum = |member: &str| self.sets.iter().map(|set| of(set, member)).sum();
         DeploymentCounts {
             replicas: sum("replicas"),
@@ -298,7 +335,8 @@ impl DeploymentSync<'_> {
 
     /// Deletes the oldest empty ReplicaSets beyond the history limit.
     fn prune_history(&mut self, new: Option<usize>) {
-        let limit = number(&self.value, "/spec/revisionHistoryLimit").and_then(|limit| usize::try_from(limit).ok());
+        let limit = number(&self.value, "/spec/revisionHistoryLimit")
+            .and_then(|limit| usize::try_from(limit).ok());
         let mut old: Vec<&OwnedSet> =
             (0..).zip(&self.sets).filter(|(at, _)| Some(*at) != new).map(|(_, set)| set).collect();
         old.sort_by_key(|set| history::revision(&set.value));
@@ -306,7 +344,8 @@ impl DeploymentSync<'_> {
         for set in old.into_iter().take(surplus) {
             let count = |path: &str| number(&set.value, path).unwrap_or(0);
             let seen = count("/metadata/generation") <= count("/status/observedGeneration");
-            // A command may write each key only once, so a later decision deletes a set that is written now.
+            // A command may write each key only once, so a later decision deletes a set that is
+            // written now.
             let written = self.writes.iter().any(|write| write.key == set.object.key);
             if count("/spec/replicas") == 0 && count("/status/replicas") == 0 && seen && !written {
                 self.writes.extend(begin_deletion(&set.object, "", self.now));

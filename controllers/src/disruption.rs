@@ -1,5 +1,5 @@
-//! The disruption controller: computes how many pods each PodDisruptionBudget allows to be evicted. The API server's
-//! eviction handler consumes this budget.
+//! The disruption controller: computes how many pods each PodDisruptionBudget allows to be evicted.
+//! The API server's eviction handler consumes this budget.
 mod scale;
 
 use crate::framework::binds;
@@ -41,7 +41,8 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
             };
             budgets().filter(selects).map(|budget| budget.key.clone()).collect()
         }
-        // These kinds determine the expected pod count. The scale of a custom kind is read when its pods change.
+        // These kinds determine the expected pod count. The scale of a custom kind is read when its
+        // pods change.
         resource if scale::BUILT_IN.contains(&resource) && resized(event) => {
             budgets().map(|budget| budget.key.clone()).collect()
         }
@@ -51,7 +52,10 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
 
 fn resized(event: &WatchEvent) -> bool {
     event.event_type == EventType::Deleted
-        || event.before.as_ref().is_none_or(|before| before.facet.generation != event.object.facet.generation)
+        || event
+            .before
+            .as_ref()
+            .is_none_or(|before| before.facet.generation != event.object.facet.generation)
 }
 
 fn all(view: &View) -> Vec<Key> {
@@ -69,7 +73,8 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
     };
     let value = object.value();
     let selector = selector(at(&value, "/spec/selector"));
-    let selected = view.list("pods", Some(&key.namespace)).filter(|pod| selector.matches(&pod.facet));
+    let selected =
+        view.list("pods", Some(&key.namespace)).filter(|pod| selector.matches(&pod.facet));
     let pods = selected.map(Pod::read).collect();
     BudgetSync { view, object, value, pods, now, writes: Vec::new() }.decide()
 }
@@ -85,7 +90,8 @@ struct BudgetSync<'a> {
     writes: Vec<Write>,
 }
 
-/// `status.disruptedPods`: granted evictions whose pods still exist, and when the first entry expires.
+/// `status.disruptedPods`: granted evictions whose pods still exist, and when the first entry
+/// expires.
 struct DisruptedPods {
     pods: Map<String, Value>,
     until: Option<Millis>,
@@ -117,7 +123,8 @@ impl BudgetSync<'_> {
 
     /// Returns `expectedPods` and `desiredHealthy`.
     fn expected(&self) -> Result<(i64, i64), String> {
-        let (most, least) = (at(&self.value, "/spec/maxUnavailable"), at(&self.value, "/spec/minAvailable"));
+        let (most, least) =
+            (at(&self.value, "/spec/maxUnavailable"), at(&self.value, "/spec/minAvailable"));
         let wrong = |what: &Value| format!("invalid value for IntOrString: {what}");
         if !most.is_null() {
             let expected = scale::expected(self.view, &self.pods)?;
@@ -126,9 +133,10 @@ impl BudgetSync<'_> {
         }
         match least {
             Value::Null => Ok((0, 0)),
-            Value::Number(_) => {
-                Ok((i64::try_from(self.pods.len()).unwrap_or(i64::MAX), share(least, 0, true).unwrap_or(0)))
-            }
+            Value::Number(_) => Ok((
+                i64::try_from(self.pods.len()).unwrap_or(i64::MAX),
+                share(least, 0, true).unwrap_or(0),
+            )),
             _ => {
                 let expected = scale::expected(self.view, &self.pods)?;
                 Ok((expected, share(least, expected, true).ok_or_else(|| wrong(least))?))
@@ -136,14 +144,17 @@ impl BudgetSync<'_> {
         }
     }
 
-    /// Prunes `status.disruptedPods`. An entry is removed when its pod is terminating or deleted, or after
-    /// `DISRUPTED_MILLIS`.
+    /// Prunes `status.disruptedPods`. An entry is removed when its pod is terminating or deleted,
+    /// or after `DISRUPTED_MILLIS`.
     fn disrupted(&mut self) -> DisruptedPods {
         let mut left = DisruptedPods { pods: Map::new(), until: None };
         let noted = at(&self.value, "/status/disruptedPods").clone();
         for pod in self.pods.iter().filter(|pod| pod.object.facet.deleting.is_none()) {
             let name = &*pod.object.key.name;
-            let Some(since) = noted.get(name).and_then(Value::as_str).and_then(Millis::parse) else { continue };
+            let Some(since) = noted.get(name).and_then(Value::as_str).and_then(Millis::parse)
+            else {
+                continue;
+            };
             let until = Millis(since.0.saturating_add(DISRUPTED_MILLIS));
             if until > self.now {
                 left.pods.insert(name.to_owned(), noted[name].clone());
@@ -151,7 +162,8 @@ impl BudgetSync<'_> {
                 continue;
             }
             let (namespace, budget) = (&self.object.key.namespace, &self.object.key.name);
-            let message = format!("Pod was expected by PDB {namespace}/{budget} to be deleted but it wasn't");
+            let message =
+                format!("Pod was expected by PDB {namespace}/{budget} to be deleted but it wasn't");
             let report = KubernetesEvent {
                 component: "controllermanager",
                 warning: true,
@@ -165,7 +177,9 @@ impl BudgetSync<'_> {
 
     fn healthy(&self, disrupted: &Map<String, Value>) -> i64 {
         let counts = |pod: &&Pod| {
-            pod.ready.is_some() && pod.object.facet.deleting.is_none() && !disrupted.contains_key(&*pod.object.key.name)
+            pod.ready.is_some()
+                && pod.object.facet.deleting.is_none()
+                && !disrupted.contains_key(&*pod.object.key.name)
         };
         i64::try_from(self.pods.iter().filter(counts).count()).unwrap_or(i64::MAX)
     }
@@ -180,18 +194,34 @@ impl BudgetSync<'_> {
         } else {
             set(value, &["status", "disruptedPods"], disrupted.pods.clone());
         }
-        set(value, &["status", "observedGeneration"], number(value, "/metadata/generation").unwrap_or(0));
+        set(
+            value,
+            &["status", "observedGeneration"],
+            number(value, "/metadata/generation").unwrap_or(0),
+        );
         let [.., allowed] = counts;
-        self.set_condition(value, if allowed > 0 { "SufficientPods" } else { "InsufficientPods" }, "");
+        self.set_condition(
+            value,
+            if allowed > 0 { "SufficientPods" } else { "InsufficientPods" },
+            "",
+        );
     }
 
     /// Sets the condition `DisruptionAllowed`.
     fn set_condition(&self, value: &mut Value, reason: &str, message: &str) {
         let status = if reason == "SufficientPods" { "True" } else { "False" };
-        put(value, StatusCondition { kind: "DisruptionAllowed", status, reason, message }, self.now, false);
+        put(
+            value,
+            StatusCondition { kind: "DisruptionAllowed", status, reason, message },
+            self.now,
+            false,
+        );
         let observed = number(value, "/status/observedGeneration").unwrap_or(0);
         let mut conditions = list(value, "/status/conditions").to_vec();
-        for condition in conditions.iter_mut().filter(|condition| text(condition, "/type") == "DisruptionAllowed") {
+        for condition in conditions
+            .iter_mut()
+            .filter(|condition| text(condition, "/type") == "DisruptionAllowed")
+        {
             condition["observedGeneration"] = observed.into();
         }
         set(value, &["status", "conditions"], conditions);
@@ -199,12 +229,15 @@ impl BudgetSync<'_> {
 
     /// Records an Event if the count failed or no pod matches. Called when the status changes.
     fn record_event(&mut self, value: &Value) {
-        let failed =
-            conditions::find(value, "DisruptionAllowed").filter(|found| text(found, "/reason") == "SyncFailed");
+        let failed = conditions::find(value, "DisruptionAllowed")
+            .filter(|found| text(found, "/reason") == "SyncFailed");
         let message;
         let (warning, reason, message) = match failed {
             Some(failed) => {
-                message = format!("Failed to calculate the number of expected pods: {}", text(failed, "/message"));
+                message = format!(
+                    "Failed to calculate the number of expected pods: {}",
+                    text(failed, "/message")
+                );
                 (true, "CalculateExpectedPodCountFailed", message.as_str())
             }
             None if self.pods.is_empty() => (false, "NoPods", "No matching pods found"),

@@ -1,5 +1,5 @@
-//! The EndpointSlice controller: lists the pods and ports of each Service that has a selector. It ignores slices of
-//! other managers.
+//! The EndpointSlice controller: lists the pods and ports of each Service that has a selector. It
+//! ignores slices of other managers.
 use crate::framework::controller::Controller;
 use crate::framework::owner_references::{controlled, controller_key, controller_reference};
 use crate::framework::pods::generate_name;
@@ -35,7 +35,10 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let states = || [Some(object), event.before.as_ref()].into_iter().flatten();
     match &*object.key.resource {
         RESOURCE => vec![object.key.clone()],
-        SLICES => states().find_map(|slice| controller_key(slice, "Service", RESOURCE)).into_iter().collect(),
+        SLICES => states()
+            .find_map(|slice| controller_key(slice, "Service", RESOURCE))
+            .into_iter()
+            .collect(),
         "pods" => {
             // A pod without an IP address is in no slice.
             if states().all(|pod| pod.facet.field("status.podIP").is_none()) {
@@ -77,18 +80,22 @@ fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Decision {
         }
     }
     if groups.is_empty() {
-        // A Service without endpoints has an empty slice, so readers can see that it was reconciled.
+        // A Service without endpoints has an empty slice, so readers can see that it was
+        // reconciled.
         groups.insert(String::new(), (Vec::new(), Vec::new()));
     }
     let slices: Vec<&Arc<Object>> = controlled(view, SLICES, object)
         .into_iter()
-        .filter(|slice| slice.facet.label(MANAGER_LABEL) == Some(MANAGER) && slice.facet.deleting.is_none())
+        .filter(|slice| {
+            slice.facet.label(MANAGER_LABEL) == Some(MANAGER) && slice.facet.deleting.is_none()
+        })
         .collect();
     let writes = reconcile(view, object, &service, groups, &slices);
     Decision::one(writes, "")
 }
 
-/// Puts each group's endpoints into slices of at most `SLICE_ENDPOINTS`, changing as few slices as it can: an endpoint stays where it is.
+/// Puts each group's endpoints into slices of at most `SLICE_ENDPOINTS`, changing as few slices as
+/// it can: an endpoint stays where it is.
 fn reconcile(
     view: &View,
     object: &Arc<Object>,
@@ -100,9 +107,12 @@ fn reconcile(
     let mut spare: Vec<&Arc<Object>> = slices.to_vec();
     let mut count = 0;
     for (ports, endpoints) in groups.into_values() {
-        let mut left: BTreeMap<String, Value> =
-            endpoints.into_iter().map(|endpoint| (text(&endpoint, "/targetRef/uid").to_owned(), endpoint)).collect();
-        let (own, others) = spare.into_iter().partition(|slice| list(&slice.value(), "/ports") == ports);
+        let mut left: BTreeMap<String, Value> = endpoints
+            .into_iter()
+            .map(|endpoint| (text(&endpoint, "/targetRef/uid").to_owned(), endpoint))
+            .collect();
+        let (own, others) =
+            spare.into_iter().partition(|slice| list(&slice.value(), "/ports") == ports);
         spare = others;
         let own: Vec<&Arc<Object>> = own;
         let mut kept: Vec<(&Arc<Object>, Vec<Value>)> = Vec::new();
@@ -141,9 +151,13 @@ fn reconcile(
                 break;
             }
             let prefix = format!("{}-", object.key.name);
-            let name = generate_name(view, SLICES, &object.key.namespace, &prefix, object.uid, &mut count);
+            let name =
+                generate_name(view, SLICES, &object.key.namespace, &prefix, object.uid, &mut count);
             let more = !contents.is_empty();
-            writes.extend(create(SLICES, &slice_value(object, service, &name, &ports, &contents, None)));
+            writes.extend(create(
+                SLICES,
+                &slice_value(object, service, &name, &ports, &contents, None),
+            ));
             if !more || new.len() == 0 {
                 break;
             }
@@ -174,9 +188,11 @@ fn slice_value(
     });
     json!({
         "apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "addressType": "IPv4",
-        "metadata": {"name": name, "generateName": format!("{}-", object.key.name), "namespace": &*object.key.namespace,
-            "labels": labels, "generation": generation,
-            "ownerReferences": [controller_reference("v1", "Service", object)]},
+        "metadata": {
+            "name": name, "generateName": format!("{}-", object.key.name),
+            "namespace": &*object.key.namespace, "labels": labels, "generation": generation,
+            "ownerReferences": [controller_reference("v1", "Service", object)],
+        },
         "ports": ports, "endpoints": endpoints,
     })
 }
@@ -193,10 +209,15 @@ fn endpoint(view: &View, service: &Value, pod: &Value) -> Option<Value> {
     let serving = find(pod, POD_READY).is_some() && is_true(pod, POD_READY);
     let mut endpoint = json!({
         "addresses": [address],
-        "conditions": {"ready": publish || (serving && !terminating), "serving": serving || publish, "terminating": terminating},
+        "conditions": {
+            "ready": publish || (serving && !terminating), "serving": serving || publish,
+            "terminating": terminating,
+        },
         "nodeName": text(pod, "/spec/nodeName"),
-        "targetRef": {"kind": "Pod", "namespace": text(pod, "/metadata/namespace"), "name": text(pod, "/metadata/name"),
-            "uid": text(pod, "/metadata/uid")},
+        "targetRef": {
+            "kind": "Pod", "namespace": text(pod, "/metadata/namespace"),
+            "name": text(pod, "/metadata/name"), "uid": text(pod, "/metadata/uid"),
+        },
     });
     let node = view.get("nodes", "", text(pod, "/spec/nodeName"));
     if let Some(zone) = node.and_then(|node| node.facet.label("topology.kubernetes.io/zone")) {
@@ -211,7 +232,8 @@ fn endpoint(view: &View, service: &Value, pod: &Value) -> Option<Value> {
 
 /// Resolves the Service's target ports for this pod, omitting named ports that the pod lacks.
 fn ports(service: &Value, pod: &Value) -> Vec<Value> {
-    let mut ports: Vec<Value> = list(service, "/spec/ports").iter().filter_map(|port| target(port, pod)).collect();
+    let mut ports: Vec<Value> =
+        list(service, "/spec/ports").iter().filter_map(|port| target(port, pod)).collect();
     ports.sort_by_cached_key(Value::to_string);
     ports
 }

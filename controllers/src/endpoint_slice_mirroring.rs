@@ -1,5 +1,6 @@
-//! Mirrors user-written Endpoints of Services without a selector into EndpointSlices, so that nodes route to them
-//! (KEP-752). It honours the label `skip-mirror` and ignores slices of other managers.
+//! Mirrors user-written Endpoints of Services without a selector into EndpointSlices, so that nodes
+//! route to them (KEP-752). It honours the label `skip-mirror` and ignores slices of other
+//! managers.
 use crate::framework::controller::Controller;
 use crate::framework::owner_references::{controlled, controller_key, controller_reference};
 use crate::framework::pods::generate_name;
@@ -25,10 +26,13 @@ const MANAGER: &str = "endpointslicemirroring-controller.k8s.io";
 const SKIP: &str = "endpointslice.kubernetes.io/skip-mirror";
 const LEADER: &str = "control-plane.alpha.kubernetes.io/leader";
 /// Annotations that are not copied to the slices.
-const NOT_COPIED: [&str; 2] =
-    ["endpoints.kubernetes.io/last-change-trigger-time", "kubectl.kubernetes.io/last-applied-configuration"];
+const NOT_COPIED: [&str; 2] = [
+    "endpoints.kubernetes.io/last-change-trigger-time",
+    "kubectl.kubernetes.io/last-applied-configuration",
+];
 
-pub(crate) const CONTROLLER: Controller = Controller { name: "endpoint_slice_mirroring", keys, all, decide };
+pub(crate) const CONTROLLER: Controller =
+    Controller { name: "endpoint_slice_mirroring", keys, all, decide };
 
 fn keys(event: &WatchEvent, _view: &View) -> Vec<Key> {
     let key = &event.object.key;
@@ -52,7 +56,9 @@ fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Decision {
     let value = object.value();
     let mut spare: Vec<&Arc<Object>> = controlled(view, SLICES, object)
         .into_iter()
-        .filter(|slice| slice.facet.label(MANAGER_LABEL) == Some(MANAGER) && slice.facet.deleting.is_none())
+        .filter(|slice| {
+            slice.facet.label(MANAGER_LABEL) == Some(MANAGER) && slice.facet.deleting.is_none()
+        })
         .collect();
     let (mut writes, mut count) = (Vec::new(), 0);
     let wanted = if mirrored(view, key, object, &value) { groups(&value) } else { BTreeMap::new() };
@@ -61,18 +67,22 @@ fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Decision {
             let slice = slice.value();
             text(&slice, "/addressType") == family && list(&slice, "/ports") == ports
         };
-        let make = |name: &str, generation: i64| slice(object, &value, name, family, (&ports, &endpoints), generation);
+        let make = |name: &str, generation: i64| {
+            slice(object, &value, name, family, (&ports, &endpoints), generation)
+        };
         match spare.iter().position(same) {
             Some(found) => {
                 let known = spare.remove(found);
                 let old = known.value();
                 let changed = list(&old, "/endpoints") != endpoints;
-                let generation = number(&old, "/metadata/generation").unwrap_or(1) + i64::from(changed);
+                let generation =
+                    number(&old, "/metadata/generation").unwrap_or(1) + i64::from(changed);
                 writes.extend(replace(known, &make(&known.key.name, generation)));
             }
             None => {
                 let prefix = format!("{}-", key.name);
-                let name = generate_name(view, SLICES, &key.namespace, &prefix, object.uid, &mut count);
+                let name =
+                    generate_name(view, SLICES, &key.namespace, &prefix, object.uid, &mut count);
                 writes.extend(create(SLICES, &make(&name, 1)));
             }
         }
@@ -83,8 +93,9 @@ fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Decision {
 
 fn mirrored(view: &View, key: &Key, object: &Object, value: &Value) -> bool {
     let service = view.get(SERVICES, &key.namespace, &key.name).map(|service| service.value());
-    let selects =
-        |service: &Value| at(service, "/spec/selector").as_object().is_some_and(|selector| !selector.is_empty());
+    let selects = |service: &Value| {
+        at(service, "/spec/selector").as_object().is_some_and(|selector| !selector.is_empty())
+    };
     service.is_some_and(|service| !selects(&service))
         && object.facet.label(SKIP) != Some("true")
         && at(value, "/metadata/annotations").get(LEADER).is_none()
@@ -107,7 +118,9 @@ fn groups(value: &Value) -> Groups {
                 }
                 capacity -= 1;
                 let family = if ip.is_ipv6() { "IPv6" } else { "IPv4" };
-                let group = groups.entry((family, signature.clone())).or_insert_with(|| (ports.clone(), Vec::new()));
+                let group = groups
+                    .entry((family, signature.clone()))
+                    .or_insert_with(|| (ports.clone(), Vec::new()));
                 group.1.push(endpoint(address, ip, ready));
             }
         }
@@ -116,7 +129,8 @@ fn groups(value: &Value) -> Groups {
 }
 
 fn port(port: &Value) -> Value {
-    let mut own = json!({"name": text(port, "/name"), "port": port["port"], "protocol": port["protocol"]});
+    let mut own =
+        json!({"name": text(port, "/name"), "port": port["port"], "protocol": port["protocol"]});
     if !port["appProtocol"].is_null() {
         own["appProtocol"] = port["appProtocol"].clone();
     }
@@ -145,13 +159,16 @@ fn slice(
     let mut labels = at(value, "/metadata/labels").as_object().cloned().unwrap_or_default();
     labels.insert("kubernetes.io/service-name".into(), own.into());
     labels.insert(MANAGER_LABEL.into(), MANAGER.into());
-    let mut annotations = at(value, "/metadata/annotations").as_object().cloned().unwrap_or_default();
+    let mut annotations =
+        at(value, "/metadata/annotations").as_object().cloned().unwrap_or_default();
     annotations.retain(|name, _| !NOT_COPIED.contains(&name.as_str()));
     let mut slice = json!({
         "apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "addressType": family,
-        "metadata": {"name": name, "generateName": format!("{own}-"), "namespace": &*object.key.namespace,
+        "metadata": {
+            "name": name, "generateName": format!("{own}-"), "namespace": &*object.key.namespace,
             "labels": labels, "generation": generation,
-            "ownerReferences": [controller_reference("v1", "Endpoints", object)]},
+            "ownerReferences": [controller_reference("v1", "Endpoints", object)],
+        },
         "ports": ports, "endpoints": endpoints,
     });
     if !annotations.is_empty() {

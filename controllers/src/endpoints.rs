@@ -1,5 +1,5 @@
-//! The Endpoints controller: maintains the Endpoints of each Service that has a selector, for clients that do not read
-//! EndpointSlices.
+//! The Endpoints controller: maintains the Endpoints of each Service that has a selector, for
+//! clients that do not read EndpointSlices.
 use crate::framework::controller::Controller;
 use crate::framework::owner_references::controller_key;
 use crate::framework::selectors::of_labels;
@@ -43,7 +43,8 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
             let key = Key::new(SERVICES, &object.key.namespace, &object.key.name);
             if view.get_key(&key).is_some() { vec![key] } else { Vec::new() }
         }
-        // Every relevant pod change also changes a slice, so pod events need not be matched a second time.
+        // Every relevant pod change also changes a slice, so pod events need not be matched a
+        // second time.
         SLICES => controller_key(object, "Service", SERVICES).into_iter().collect(),
         _ => Vec::new(),
     }
@@ -51,7 +52,9 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
 
 fn all(view: &View) -> Vec<Key> {
     let services = view.list(SERVICES, None).map(|object| object.key.clone());
-    let ours = view.list(RESOURCE, None).filter(|object| object.facet.label(MANAGER_LABEL) == Some(MANAGER));
+    let ours = view
+        .list(RESOURCE, None)
+        .filter(|object| object.facet.label(MANAGER_LABEL) == Some(MANAGER));
     let left = ours.map(|object| Key::new(SERVICES, &object.key.namespace, &object.key.name));
     services.chain(left.filter(|key| view.get_key(key).is_none())).collect()
 }
@@ -59,8 +62,12 @@ fn all(view: &View) -> Vec<Key> {
 fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Decision {
     let known = view.get(RESOURCE, &key.namespace, &key.name);
     let Some(object) = view.get_key(key) else {
-        let left = known.filter(|known| at(&known.value(), "/metadata/annotations").get(LEADER).is_none());
-        return Decision::one(left.map(|left| remove(left)).into_iter().collect(), "the Service was deleted");
+        let left =
+            known.filter(|known| at(&known.value(), "/metadata/annotations").get(LEADER).is_none());
+        return Decision::one(
+            left.map(|left| remove(left)).into_iter().collect(),
+            "the Service was deleted",
+        );
     };
     let service = object.value();
     if object.facet.deleting.is_some() || text(&service, "/spec/type") == "ExternalName" {
@@ -92,12 +99,25 @@ fn reconcile(known: Option<&Arc<Object>>, service: &Value, pods: &[Value]) -> Op
         return None;
     }
     let mut value = old.clone().unwrap_or_else(|| {
-        json!({"apiVersion": "v1", "kind": "Endpoints", "metadata": {"name": text(service, "/metadata/name"),
-            "namespace": text(service, "/metadata/namespace")}})
+        json!({
+            "apiVersion": "v1", "kind": "Endpoints",
+            "metadata": {
+                "name": text(service, "/metadata/name"),
+                "namespace": text(service, "/metadata/namespace"),
+            },
+        })
     });
     set(&mut value, &["metadata", "labels"], labels);
-    put(&mut value, &["metadata", "annotations", TRIGGERED], triggered(old.as_ref(), service, pods));
-    put(&mut value, &["metadata", "annotations", OVER_CAPACITY], over.then(|| "truncated".to_owned()));
+    put(
+        &mut value,
+        &["metadata", "annotations", TRIGGERED],
+        triggered(old.as_ref(), service, pods),
+    );
+    put(
+        &mut value,
+        &["metadata", "annotations", OVER_CAPACITY],
+        over.then(|| "truncated".to_owned()),
+    );
     if at(&value, "/metadata/annotations").as_object().is_some_and(Map::is_empty) {
         unset(&mut value, &["metadata", "annotations"]);
     }
@@ -130,12 +150,18 @@ fn labels(service: &Value) -> Map<String, Value> {
     labels
 }
 
-/// Returns the trigger time: the Service's creation time for new Endpoints, otherwise the newest readiness change after
-/// the previous trigger time. Two changes in one update get the later time.
+/// Returns the trigger time: the Service's creation time for new Endpoints, otherwise the newest
+/// readiness change after the previous trigger time. Two changes in one update get the later time.
 fn triggered(old: Option<&Value>, service: &Value, pods: &[Value]) -> Option<String> {
-    let Some(old) = old else { return Some(text(service, "/metadata/creationTimestamp").to_owned()) };
-    let previous = text(at(old, "/metadata/annotations").get(TRIGGERED).unwrap_or(&Value::Null), "");
-    let times = pods.iter().filter_map(|pod| find(pod, POD_READY)).map(|ready| text(ready, "/lastTransitionTime"));
+    let Some(old) = old else {
+        return Some(text(service, "/metadata/creationTimestamp").to_owned());
+    };
+    let previous =
+        text(at(old, "/metadata/annotations").get(TRIGGERED).unwrap_or(&Value::Null), "");
+    let times = pods
+        .iter()
+        .filter_map(|pod| find(pod, POD_READY))
+        .map(|ready| text(ready, "/lastTransitionTime"));
     times.filter(|time| *time > previous).max().map(str::to_owned)
 }
 
@@ -151,15 +177,21 @@ fn subsets(service: &Value, pods: &[Value]) -> Vec<Value> {
         let ready = publish || is_true(pod, POD_READY);
         let name = (text(&address, "/ip").to_owned(), text(&address, "/targetRef/uid").to_owned());
         let wanted = list(service, "/spec/ports");
-        let mut ports: Vec<Option<Value>> = wanted.iter().filter_map(|port| target(port, pod)).map(Some).collect();
+        let mut ports: Vec<Option<Value>> =
+            wanted.iter().filter_map(|port| target(port, pod)).map(Some).collect();
         if wanted.is_empty() && text(service, "/spec/clusterIP") == "None" {
             ports.push(None);
         }
         for mut port in ports {
-            if let Some(port) = port.as_mut().and_then(Value::as_object_mut).filter(|port| port["name"] == "") {
+            if let Some(port) =
+                port.as_mut().and_then(Value::as_object_mut).filter(|port| port["name"] == "")
+            {
                 port.remove("name");
             }
-            let signature = port.as_ref().map(|port| format!("{} {port}", text(port, "/name"))).unwrap_or_default();
+            let signature = port
+                .as_ref()
+                .map(|port| format!("{} {port}", text(port, "/name")))
+                .unwrap_or_default();
             let group = by_port.entry(signature).or_insert_with(|| (port, Addresses::new()));
             group.1.insert(name.clone(), (address.clone(), ready));
         }
@@ -176,8 +208,11 @@ fn subsets(service: &Value, pods: &[Value]) -> Vec<Value> {
 fn subset(ports: Vec<Value>, addresses: Addresses) -> Value {
     let mut subset = Map::new();
     for (member, wanted) in [("addresses", true), ("notReadyAddresses", false)] {
-        let some: Vec<Value> =
-            addresses.values().filter(|(_, ready)| *ready == wanted).map(|(address, _)| address.clone()).collect();
+        let some: Vec<Value> = addresses
+            .values()
+            .filter(|(_, ready)| *ready == wanted)
+            .map(|(address, _)| address.clone())
+            .collect();
         if !some.is_empty() {
             subset.insert(member.into(), some.into());
         }
@@ -188,11 +223,15 @@ fn subset(ports: Vec<Value>, addresses: Addresses) -> Value {
     subset.into()
 }
 
-/// Returns the pod's address. Returns `None` if it has no IP, has finished, or is terminating and `publish` is false.
+/// Returns the pod's address. Returns `None` if it has no IP, has finished, or is terminating and
+/// `publish` is false.
 fn address(service: &Value, pod: &Value, publish: bool) -> Option<Value> {
     let ip = text(pod, "/status/podIP");
     let terminating = !at(pod, "/metadata/deletionTimestamp").is_null();
-    if ip.is_empty() || matches!(text(pod, "/status/phase"), "Succeeded" | "Failed") || (terminating && !publish) {
+    if ip.is_empty()
+        || matches!(text(pod, "/status/phase"), "Succeeded" | "Failed")
+        || (terminating && !publish)
+    {
         return None;
     }
     let mut address = json!({"ip": ip, "nodeName": text(pod, "/spec/nodeName"),
@@ -205,13 +244,16 @@ fn address(service: &Value, pod: &Value, publish: bool) -> Option<Value> {
     Some(address)
 }
 
-/// Keeps at most `ENDPOINTS_ADDRESSES` addresses, ready ones first. Returns whether any was removed.
+/// Keeps at most `ENDPOINTS_ADDRESSES` addresses, ready ones first. Returns whether any was
+/// removed.
 fn truncate(subsets: &mut Vec<Value>) -> bool {
     let mut capacity = ENDPOINTS_ADDRESSES;
     let mut over = false;
     for member in ["addresses", "notReadyAddresses"] {
         for subset in subsets.iter_mut().filter_map(Value::as_object_mut) {
-            let Some(addresses) = subset.get_mut(member).and_then(Value::as_array_mut) else { continue };
+            let Some(addresses) = subset.get_mut(member).and_then(Value::as_array_mut) else {
+                continue;
+            };
             over |= addresses.len() > capacity;
             addresses.truncate(capacity);
             capacity -= addresses.len();
@@ -220,6 +262,8 @@ fn truncate(subsets: &mut Vec<Value>) -> bool {
             }
         }
     }
-    subsets.retain(|subset| subset.get("addresses").is_some() || subset.get("notReadyAddresses").is_some());
+    subsets.retain(|subset| {
+        subset.get("addresses").is_some() || subset.get("notReadyAddresses").is_some()
+    });
     over
 }

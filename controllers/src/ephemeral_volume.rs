@@ -1,5 +1,5 @@
-//! Creates the claims of generic ephemeral volumes (KEP-1698). The pod owns each claim, so the garbage collector deletes
-//! the claim after the pod.
+//! Creates the claims of generic ephemeral volumes (KEP-1698). The pod owns each claim, so the
+//! garbage collector deletes the claim after the pod.
 use crate::framework::controller::Controller;
 use crate::framework::events;
 use crate::framework::objects::admit;
@@ -21,7 +21,8 @@ use store::context::Context;
 use store::view::View;
 
 /// Keys are pods.
-pub(crate) const CONTROLLER: Controller = Controller { name: "ephemeral_volume", keys, all, decide };
+pub(crate) const CONTROLLER: Controller =
+    Controller { name: "ephemeral_volume", keys, all, decide };
 
 fn keys(event: &WatchEvent, _view: &View) -> Vec<Key> {
     let object = &event.object;
@@ -37,7 +38,9 @@ fn all(view: &View) -> Vec<Key> {
 }
 
 fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
-    let active = view.get("namespaces", "", &key.namespace).is_some_and(|namespace| namespace.facet.deleting.is_none());
+    let active = view
+        .get("namespaces", "", &key.namespace)
+        .is_some_and(|namespace| namespace.facet.deleting.is_none());
     let Some(pod) = view.get_key(key).filter(|pod| active && pod.facet.deleting.is_none()) else {
         return Decision::idle();
     };
@@ -45,24 +48,42 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
     for volume in list(&value, "/spec/volumes") {
         let Some(template) = volume["ephemeral"].get("volumeClaimTemplate") else { continue };
         let volume = text(volume, "/name");
-        writes.extend(ensure_claim(view, pod, &format!("{}-{volume}", key.name), template).unwrap_or_else(|error| {
-            decision.wake(Millis(now.0.saturating_add(ADMISSION_RETRY_MILLIS)));
-            let message = &format!("ephemeral volume {volume}: {error}");
-            let event = KubernetesEvent { component: CONTROLLER.name, warning: true, reason: "FailedBinding", message };
-            events::write_once(view, &value, event, now)
-        }));
+        writes.extend(
+            ensure_claim(view, pod, &format!("{}-{volume}", key.name), template).unwrap_or_else(
+                |error| {
+                    decision.wake(Millis(now.0.saturating_add(ADMISSION_RETRY_MILLIS)));
+                    let message = &format!("ephemeral volume {volume}: {error}");
+                    let event = KubernetesEvent {
+                        component: CONTROLLER.name,
+                        warning: true,
+                        reason: "FailedBinding",
+                        message,
+                    };
+                    events::write_once(view, &value, event, now)
+                },
+            ),
+        );
     }
     decision.push(writes, "");
     decision
 }
 
-fn ensure_claim(view: &View, pod: &Object, name: &str, template: &Value) -> Result<Option<Write>, String> {
+fn ensure_claim(
+    view: &View,
+    pod: &Object,
+    name: &str,
+    template: &Value,
+) -> Result<Option<Write>, String> {
     if let Some(claim) = view.get(CLAIMS, &pod.key.namespace, name) {
         return check_owner(pod, claim).map(|()| None);
     }
-    let mut claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "spec": template["spec"],
-        "metadata": {"name": name, "namespace": &*pod.key.namespace,
-            "ownerReferences": [controller_reference("v1", "Pod", pod)]}});
+    let mut claim = json!({
+        "apiVersion": "v1", "kind": "PersistentVolumeClaim", "spec": template["spec"],
+        "metadata": {
+            "name": name, "namespace": &*pod.key.namespace,
+            "ownerReferences": [controller_reference("v1", "Pod", pod)],
+        },
+    });
     for field in ["labels", "annotations"] {
         if let Some(map) = template["metadata"].get(field) {
             claim["metadata"][field] = map.clone();

@@ -1,4 +1,5 @@
-//! Deletes Kubernetes Events in batches, an hour after their last occurrence (upstream: `--event-ttl`).
+//! Deletes Kubernetes Events in batches, an hour after their last occurrence (upstream:
+//! `--event-ttl`).
 use crate::framework::controller::Controller;
 use crate::framework::writes::remove;
 use crate::limits::{EVENT_KEPT_MILLIS, EVENT_SWEEP_MILLIS, SWEEP_COMMANDS, SWEEP_WRITES};
@@ -41,13 +42,15 @@ fn decide(Context { view, now, .. }: Context<'_>, _key: &Key) -> Decision {
         }
     }
     for some in old.chunks(SWEEP_WRITES) {
-        decision.push(some.iter().map(|object| remove(object)).collect(), "the Events have expired");
+        decision
+            .push(some.iter().map(|object| remove(object)).collect(), "the Events have expired");
     }
     decision.wake(next.max(Millis(now.0.saturating_add(EVENT_SWEEP_MILLIS))));
     decision
 }
 
-/// Returns the earliest time at which the Event can expire. An Event younger than an hour is not decoded.
+/// Returns the earliest time at which the Event can expire. An Event younger than an hour is not
+/// decoded.
 fn expires_at(object: &Object, now: Millis) -> Millis {
     let kept = |since: Millis| Millis(since.0.saturating_add(EVENT_KEPT_MILLIS));
     if kept(object.created) > now {

@@ -1,4 +1,5 @@
-//! Sets the condition `Dangling` of each FlowSchema, which is true if its PriorityLevelConfiguration is missing.
+//! Sets the condition `Dangling` of each FlowSchema, which is true if its
+//! PriorityLevelConfiguration is missing.
 use crate::framework::controller::Controller;
 use crate::framework::writes::replace;
 use api::flow_control::{LEVELS, SCHEMAS};
@@ -31,11 +32,21 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
     let before = schema.value();
     let level = text(&before, "/spec/priorityLevelConfiguration/name").to_owned();
     let there = view.get(LEVELS, "", &level).is_some();
-    let (status, reason, end) =
-        if there { ("False", "Found", "and it exists") } else { ("True", "NotFound", "but there is no such object") };
-    let message = format!("This FlowSchema references the PriorityLevelConfiguration object named {level:?} {end}");
+    let (status, reason, end) = if there {
+        ("False", "Found", "and it exists")
+    } else {
+        ("True", "NotFound", "but there is no such object")
+    };
+    let message = format!(
+        "This FlowSchema references the PriorityLevelConfiguration object named {level:?} {end}"
+    );
     let mut after = before.clone();
-    put(&mut after, StatusCondition { kind: "Dangling", status, reason, message: &message }, now, false);
+    put(
+        &mut after,
+        StatusCondition { kind: "Dangling", status, reason, message: &message },
+        now,
+        false,
+    );
     if before == after {
         return Decision::idle();
     }

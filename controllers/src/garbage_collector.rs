@@ -1,6 +1,8 @@
-//! The garbage collector: deletes objects whose owners are all deleted, and implements foreground and orphan deletion.
+//! The garbage collector: deletes objects whose owners are all deleted, and implements foreground
+//! and orphan deletion.
 //!
-//! It never deletes an object with an owner of an unknown kind, or a cluster-scoped object with a namespaced owner.
+//! It never deletes an object with an owner of an unknown kind, or a cluster-scoped object with a
+//! namespaced owner.
 use crate::framework::controller::Controller;
 use crate::framework::events;
 use crate::framework::owner_lookup::{self, OwnerLookup};
@@ -43,18 +45,26 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
         keys.extend(view.list_by_owner(object.uid).map(|dependent| dependent.key.clone()));
     }
     // An owner in foreground deletion may be waiting for this dependent.
-    if let Some(before) = before.filter(|before| !before.facet.owners.is_empty() && (deleted || owners_changed)) {
+    if let Some(before) =
+        before.filter(|before| !before.facet.owners.is_empty() && (deleted || owners_changed))
+    {
         let value = before.value_at(&["metadata", "ownerReferences"]);
         let references = value.as_array().into_iter().flatten();
-        keys.extend(references.filter_map(|reference| owner_lookup::key(view, &before.key.namespace, reference)));
+        keys.extend(
+            references
+                .filter_map(|reference| owner_lookup::key(view, &before.key.namespace, reference)),
+        );
     }
-    keys.retain(|key| view.get_key(key).is_some_and(|object| !object.facet.owners.is_empty() || ending(object)));
+    keys.retain(|key| {
+        view.get_key(key).is_some_and(|object| !object.facet.owners.is_empty() || ending(object))
+    });
     keys
 }
 
 fn all(view: &View) -> Vec<Key> {
     let concerned = |object: &&Arc<Object>| {
-        !object.facet.owners.is_empty() || (object.facet.deleting.is_some() && object.facet.finalizers)
+        !object.facet.owners.is_empty()
+            || (object.facet.deleting.is_some() && object.facet.finalizers)
     };
     view.all().filter(concerned).map(|object| object.key.clone()).collect()
 }
@@ -64,21 +74,31 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
     if object.facet.deleting.is_some() {
         return finalize_owner(view, object);
     }
-    if object.facet.owners.is_empty() { Decision::idle() } else { collect_dependent(view, object, now) }
+    if object.facet.owners.is_empty() {
+        Decision::idle()
+    } else {
+        collect_dependent(view, object, now)
+    }
 }
 
 fn has_finalizer(object: &Object, name: &str) -> bool {
-    object.facet.finalizers && list(&object.value(), "/metadata/finalizers").iter().any(|finalizer| finalizer == name)
+    object.facet.finalizers
+        && list(&object.value(), "/metadata/finalizers").iter().any(|finalizer| finalizer == name)
 }
 
 /// Handles the finalizers `orphan` and `foregroundDeletion` of an object that is being deleted.
 fn finalize_owner(view: &View, object: &Arc<Object>) -> Decision {
     if has_finalizer(object, ORPHAN) {
         let uid = object.uid.to_string();
-        let released = |dependent: &Arc<Object>| replace(dependent, &without_owners(dependent, |owner| owner == uid));
+        let released = |dependent: &Arc<Object>| {
+            replace(dependent, &without_owners(dependent, |owner| owner == uid))
+        };
         let mut writes = view.list_by_owner(object.uid).filter_map(released).peekable();
         if writes.peek().is_none() {
-            return Decision::one(drop_finalizer(object, ORPHAN).into_iter().collect(), "all dependents are orphaned");
+            return Decision::one(
+                drop_finalizer(object, ORPHAN).into_iter().collect(),
+                "all dependents are orphaned",
+            );
         }
         let mut decision = Decision::default();
         for _ in 0..SWEEP_COMMANDS {
@@ -86,10 +106,14 @@ fn finalize_owner(view: &View, object: &Arc<Object>) -> Decision {
         }
         return decision;
     }
-    let blocks =
-        |dependent: &Arc<Object>| dependent.facet.owners.iter().any(|owner| owner.uid == object.uid.0 && owner.block);
+    let blocks = |dependent: &Arc<Object>| {
+        dependent.facet.owners.iter().any(|owner| owner.uid == object.uid.0 && owner.block)
+    };
     if has_finalizer(object, FOREGROUND) && !view.list_by_owner(object.uid).any(blocks) {
-        return Decision::one(drop_finalizer(object, FOREGROUND).into_iter().collect(), "no dependents left");
+        return Decision::one(
+            drop_finalizer(object, FOREGROUND).into_iter().collect(),
+            "no dependents left",
+        );
     }
     Decision::idle()
 }
@@ -104,7 +128,10 @@ fn collect_dependent(view: &View, object: &Arc<Object>, now: Millis) -> Decision
             OwnerLookup::Unknown => return Decision::idle(),
             OwnerLookup::Invalid => {
                 let event = invalid_namespace(view, &object.value(), reference, now);
-                return Decision::one(event.into_iter().collect(), "a cluster-scoped object has a namespaced owner");
+                return Decision::one(
+                    event.into_iter().collect(),
+                    "a cluster-scoped object has a namespaced owner",
+                );
             }
             OwnerLookup::NotFound => {
                 if owner_lookup::anywhere(view, reference) {
@@ -112,10 +139,14 @@ fn collect_dependent(view: &View, object: &Arc<Object>, now: Millis) -> Decision
                 }
                 deleted.push(uid);
             }
-            OwnerLookup::Found(owner) if owner.facet.deleting.is_some() && has_finalizer(owner, FOREGROUND) => {
+            OwnerLookup::Found(owner)
+                if owner.facet.deleting.is_some() && has_finalizer(owner, FOREGROUND) =>
+            {
                 waiting.push(uid)
             }
-            OwnerLookup::Found(owner) if injected(Bug::CollectsYoung) && owner.created.0 + 1_000 > now.0 => {
+            OwnerLookup::Found(owner)
+                if injected(Bug::CollectsYoung) && owner.created.0 + 1_000 > now.0 =>
+            {
                 deleted.push(uid)
             }
             OwnerLookup::Found(_) => live += 1,
@@ -125,17 +156,28 @@ fn collect_dependent(view: &View, object: &Arc<Object>, now: Millis) -> Decision
         if deleted.is_empty() && waiting.is_empty() {
             return Decision::idle();
         }
-        let left = without_owners(object, |uid| deleted.iter().chain(&waiting).any(|deleted| deleted == uid));
-        return Decision::one(replace(object, &left).into_iter().chain(events).collect(), "some owners were deleted");
+        let left = without_owners(object, |uid| {
+            deleted.iter().chain(&waiting).any(|deleted| deleted == uid)
+        });
+        return Decision::one(
+            replace(object, &left).into_iter().chain(events).collect(),
+            "some owners were deleted",
+        );
     }
     let mut dependents = view.list_by_owner(object.uid).peekable();
     if waiting.is_empty() || dependents.peek().is_none() {
         let deletion = begin_deletion(object, "", now);
-        return Decision::one(deletion.into_iter().chain(events).collect(), "all owners were deleted");
+        return Decision::one(
+            deletion.into_iter().chain(events).collect(),
+            "all owners were deleted",
+        );
     }
-    // Delete this object in the foreground too. If one of its dependents is already in foreground deletion, the owner
-    // references may form a cycle. To break it, this object stops blocking its owners.
-    let cycle = dependents.any(|dependent| dependent.facet.deleting.is_some() && has_finalizer(dependent, FOREGROUND));
+    // Delete this object in the foreground too. If one of its dependents is already in foreground
+    // deletion, the owner references may form a cycle. To break it, this object stops blocking its
+    // owners.
+    let cycle = dependents.any(|dependent| {
+        dependent.facet.deleting.is_some() && has_finalizer(dependent, FOREGROUND)
+    });
     let write = begin_deletion(object, FOREGROUND, now);
     let write = if cycle { write.and_then(|write| unblocked(object, &write)) } else { write };
     Decision::one(write.into_iter().collect(), "foreground deletion of the owner")
@@ -153,9 +195,17 @@ fn invalid_namespace(view: &View, value: &Value, reference: &Value, now: Millis)
         part("/uid")
     );
     let message = format!("ownerRef {owner} does not exist in namespace {namespace:?}");
-    let report =
-        KubernetesEvent { component: COMPONENT, warning: true, reason: "OwnerRefInvalidNamespace", message: &message };
-    if view.get_key(&report.key(value)).is_some() { None } else { events::write(view, value, report, now) }
+    let report = KubernetesEvent {
+        component: COMPONENT,
+        warning: true,
+        reason: "OwnerRefInvalidNamespace",
+        message: &message,
+    };
+    if view.get_key(&report.key(value)).is_some() {
+        None
+    } else {
+        events::write(view, value, report, now)
+    }
 }
 
 /// Returns the same write with `blockOwnerDeletion: false` on all owner references.

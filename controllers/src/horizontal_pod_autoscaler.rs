@@ -1,7 +1,9 @@
-//! The HorizontalPodAutoscaler controller: scales a workload by the CPU and memory usage of its pods.
+//! The HorizontalPodAutoscaler controller: scales a workload by the CPU and memory usage of its
+//! pods.
 //!
-//! A controller reads only the log, so scaling takes two commands. The leader records a measurement in the autoscaler ([`Query`]), and
-//! this controller decides on it. A measurement is recorded only if it changes the decision or differs clearly from the last one.
+//! A controller reads only the log, so scaling takes two commands. The leader records a measurement
+//! in the autoscaler ([`Query`]), and this controller decides on it. A measurement is recorded only
+//! if it changes the decision or differs clearly from the last one.
 mod behavior;
 mod measurement;
 mod metric;
@@ -19,7 +21,8 @@ pub use query::Query;
 use store::context::Context;
 use store::view::View;
 
-pub(crate) const CONTROLLER: Controller = Controller { name: "horizontal_pod_autoscaler", keys, all, decide };
+pub(crate) const CONTROLLER: Controller =
+    Controller { name: "horizontal_pod_autoscaler", keys, all, decide };
 
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let (object, key) = (&event.object, &event.object.key);
@@ -27,18 +30,27 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
         return Vec::new();
     }
     let spec_changed = event.event_type == EventType::Deleted
-        || event.before.as_ref().is_none_or(|before| before.facet.generation != object.facet.generation);
-    let naming = |name: &str| target::autoscalers_naming(view, &key.namespace, name).map(|found| found.key.clone());
+        || event
+            .before
+            .as_ref()
+            .is_none_or(|before| before.facet.generation != object.facet.generation);
+    let naming = |name: &str| {
+        target::autoscalers_naming(view, &key.namespace, name).map(|found| found.key.clone())
+    };
     match &*key.resource {
         // Autoscalers with the same target block each other.
         RESOURCE if spec_changed => {
             let versions = event.before.iter().chain([object]);
-            versions.flat_map(|version| naming(text(&version.value(), "/spec/scaleTargetRef/name"))).collect()
+            versions
+                .flat_map(|version| naming(text(&version.value(), "/spec/scaleTargetRef/name")))
+                .collect()
         }
         RESOURCE => vec![key.clone()],
         target::DEFINITIONS => all(view),
         _ if api::parts::is_key(key) => all(view),
-        resource if spec_changed && target::may_have_scale(view, resource) => naming(&key.name).collect(),
+        resource if spec_changed && target::may_have_scale(view, resource) => {
+            naming(&key.name).collect()
+        }
         _ => Vec::new(),
     }
 }

@@ -1,4 +1,5 @@
-//! Serves the Ingresses of Rutter's class: writes their routing table and their status, and runs the proxy.
+//! Serves the Ingresses of Rutter's class: writes their routing table and their status, and runs
+//! the proxy.
 //!
 //! The proxy, its permissions and the table exist only while such an Ingress exists.
 mod permissions;
@@ -9,7 +10,9 @@ use crate::framework::controller::Controller;
 use crate::framework::events;
 use crate::framework::writes::{batch, begin_deletion, create, replace};
 use api::event_recorder::KubernetesEvent;
-use api::kinds::networking::ingress::route_table::{PROXY_NAME, PROXY_NAMESPACE, RouteTable, TABLE_KEY};
+use api::kinds::networking::ingress::route_table::{
+    PROXY_NAME, PROXY_NAMESPACE, RouteTable, TABLE_KEY,
+};
 use api::parts;
 use api::unstructured::{annotation, list, set, text};
 use model::command::Write;
@@ -43,7 +46,11 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
         "events" => proxy::is_port_event(&event.object),
         _ => parts::is_key(key),
     };
-    if affected || matches!(&*key.name, PROXY_NAME | permissions::TLS_ROLE) { all(view) } else { Vec::new() }
+    if affected || matches!(&*key.name, PROXY_NAME | permissions::TLS_ROLE) {
+        all(view)
+    } else {
+        Vec::new()
+    }
 }
 
 fn all(_view: &View) -> Vec<Key> {
@@ -72,24 +79,34 @@ fn decide(context: Context<'_>, _key: &Key) -> Decision {
     for writes in permissions::for_secrets(view, &table) {
         decision.push(writes, "the proxy may read only the Secrets that Ingresses name");
     }
-    let config_map = json!({"apiVersion": "v1", "kind": "ConfigMap", "data": {TABLE_KEY: json!(table).to_string()}});
+    let config_map = json!({
+        "apiVersion": "v1", "kind": "ConfigMap",
+        "data": {TABLE_KEY: json!(table).to_string()},
+    });
     let mut writes = permissions::for_table(view, needed);
-    writes.extend(permissions::ensure(view, ("configmaps", PROXY_NAMESPACE, PROXY_NAME), needed.then_some(config_map)));
+    writes.extend(permissions::ensure(
+        view,
+        ("configmaps", PROXY_NAMESPACE, PROXY_NAME),
+        needed.then_some(config_map),
+    ));
     let proxy = match chosen.filter(|_| needed) {
         Some((program, image)) => proxy::run(context, program, &image),
         None => Ok(proxy::stop(context)),
     };
     match proxy {
         Ok(proxy) => writes.extend(proxy),
-        Err(error) => ingresses[0].warn("ProxyNotCreated", format!("Cannot create the ingress proxy: {error}")),
+        Err(error) => ingresses[0]
+            .warn("ProxyNotCreated", format!("Cannot create the ingress proxy: {error}")),
     }
-    // This is one command, because a pod that outlived its ServiceAccount would keep an invalid token.
+    // This is one command, because a pod that outlived its ServiceAccount would keep an invalid
+    // token.
     decision.push(writes, "");
     for (reason, message) in proxy::problems(view) {
         ingresses.iter_mut().for_each(|ingress| ingress.warn(reason, message.clone()));
     }
     let listed = ingresses.iter().filter(|ingress| table.ingresses.contains_key(&ingress.name()));
-    let mut statuses = listed.filter_map(|ingress| set_addresses(ingress.object, &ingress.value, &addresses));
+    let mut statuses =
+        listed.filter_map(|ingress| set_addresses(ingress.object, &ingress.value, &addresses));
     decision.push(batch(&mut statuses), "");
     if enabled {
         ingresses.extend(ingresses_without_class(view));
@@ -97,15 +114,24 @@ fn decide(context: Context<'_>, _key: &Key) -> Decision {
     for ingress in &ingresses {
         let component = "ingress-controller";
         let warnings = ingress.warnings.iter();
-        let warnings = warnings.map(|(reason, message)| KubernetesEvent { component, warning: true, reason, message });
+        let warnings = warnings.map(|(reason, message)| KubernetesEvent {
+            component,
+            warning: true,
+            reason,
+            message,
+        });
         let new = warnings.filter(|event| view.get_key(&event.key(&ingress.value)).is_none());
-        decision.push(new.filter_map(|event| events::write(view, &ingress.value, event, now)).collect(), "");
+        decision.push(
+            new.filter_map(|event| events::write(view, &ingress.value, event, now)).collect(),
+            "",
+        );
     }
     decision
 }
 
 fn is_active(view: &View, namespace: &str) -> bool {
-    view.get("namespaces", "", namespace).is_some_and(|namespace| namespace.facet.deleting.is_none())
+    view.get("namespaces", "", namespace)
+        .is_some_and(|namespace| namespace.facet.deleting.is_none())
 }
 
 fn is_own_class(class: &Value) -> bool {
@@ -116,24 +142,32 @@ fn is_default_class(class: &Value) -> bool {
     annotation(class, DEFAULT_CLASS) == "true"
 }
 
-/// Creates or deletes the class. It becomes the default unless another class is, and users may change that.
+/// Creates or deletes the class. It becomes the default unless another class is, and users may
+/// change that.
 fn reconcile_class(Context { view, now, .. }: Context<'_>, enabled: bool) -> Option<Write> {
     match view.get(CLASSES, "", CLASS) {
         Some(class) if !enabled && is_own_class(&class.value()) => begin_deletion(class, "", now),
         None if enabled => {
             let default = !view.list(CLASSES, None).any(|class| is_default_class(&class.value()));
-            let class = json!({"apiVersion": "networking.k8s.io/v1", "kind": "IngressClass",
-                "metadata": {"name": CLASS, "generation": 1, "annotations": {DEFAULT_CLASS: default.to_string()}},
-                "spec": {"controller": CLASS_CONTROLLER}});
+            let class = json!({
+                "apiVersion": "networking.k8s.io/v1", "kind": "IngressClass",
+                "metadata": {
+                    "name": CLASS, "generation": 1,
+                    "annotations": {DEFAULT_CLASS: default.to_string()},
+                },
+                "spec": {"controller": CLASS_CONTROLLER},
+            });
             create(CLASSES, &class)
         }
         _ => None,
     }
 }
 
-/// Returns the Ingresses of this controller's classes, oldest first. One without a class belongs to the default class.
+/// Returns the Ingresses of this controller's classes, oldest first. One without a class belongs to
+/// the default class.
 fn served_ingresses(view: &View) -> Vec<ServedIngress<'_>> {
-    let classes: Vec<Value> = view.list(CLASSES, None).map(|class| class.value()).filter(is_own_class).collect();
+    let classes: Vec<Value> =
+        view.list(CLASSES, None).map(|class| class.value()).filter(is_own_class).collect();
     let is_served = |ingress: &Value| {
         let legacy = annotation(ingress, "kubernetes.io/ingress.class");
         match ingress["spec"]["ingressClassName"].as_str().unwrap_or(legacy) {
@@ -141,9 +175,11 @@ fn served_ingresses(view: &View) -> Vec<ServedIngress<'_>> {
             name => classes.iter().any(|class| text(class, "/metadata/name") == name),
         }
     };
-    let live =
-        view.list(INGRESSES, None).filter(|one| one.facet.deleting.is_none() && is_active(view, &one.key.namespace));
-    let mut served: Vec<_> = live.map(|one| ServedIngress::new(one)).filter(|one| is_served(&one.value)).collect();
+    let live = view
+        .list(INGRESSES, None)
+        .filter(|one| one.facet.deleting.is_none() && is_active(view, &one.key.namespace));
+    let mut served: Vec<_> =
+        live.map(|one| ServedIngress::new(one)).filter(|one| is_served(&one.value)).collect();
     served.sort_by_key(|ingress| ingress.object.created);
     served
 }
@@ -154,7 +190,8 @@ fn ingresses_without_class(view: &View) -> impl Iterator<Item = ServedIngress<'_
         let class = object.value_at(&["spec", "ingressClassName"]);
         let class = class.as_str().filter(|class| view.get(CLASSES, "", class).is_none())?;
         let message = format!(
-            "The IngressClass {class} does not exist: install its controller, or set ingressClassName to {CLASS}"
+            "The IngressClass {class} does not exist: install its controller, or set \
+             ingressClassName to {CLASS}"
         );
         let mut ingress = ServedIngress::new(object);
         ingress.warn("ClassNotFound", message);
@@ -162,15 +199,21 @@ fn ingresses_without_class(view: &View) -> impl Iterator<Item = ServedIngress<'_
     })
 }
 
-/// Removes the proxy's addresses from the Ingresses that are in the stored table but not in `table`. These stay listed
-/// in `table` until that has succeeded.
+/// Removes the proxy's addresses from the Ingresses that are in the stored table but not in
+/// `table`. These stay listed in `table` until that has succeeded.
 fn clear_addresses(view: &View, table: &mut RouteTable, addresses: &[Value]) -> Vec<Write> {
-    let stored = view.get("configmaps", PROXY_NAMESPACE, PROXY_NAME).map(|stored| stored.value()).unwrap_or_default();
-    let stored: RouteTable = serde_json::from_str(stored["data"][TABLE_KEY].as_str().unwrap_or("")).unwrap_or_default();
+    let stored = view
+        .get("configmaps", PROXY_NAMESPACE, PROXY_NAME)
+        .map(|stored| stored.value())
+        .unwrap_or_default();
+    let stored: RouteTable =
+        serde_json::from_str(stored["data"][TABLE_KEY].as_str().unwrap_or("")).unwrap_or_default();
     let mut writes = Vec::new();
     for (name, uid) in stored.ingresses {
         let removed = name.split_once('/').filter(|_| !table.ingresses.contains_key(&name));
-        let Some(ingress) = removed.and_then(|(namespace, name)| view.get(INGRESSES, namespace, name)) else {
+        let Some(ingress) =
+            removed.and_then(|(namespace, name)| view.get(INGRESSES, namespace, name))
+        else {
             continue;
         };
         let value = ingress.value();

@@ -1,8 +1,8 @@
 //! The Job controller: runs pods until enough of them have succeeded.
 //!
-//! One atomic command removes a pod's tracking finalizer and updates the Job's counts, so each pod is counted exactly
-//! once. Kubernetes needs two steps and `status.uncountedTerminatedPods`, which is always empty here. Pods without the
-//! finalizer are never counted.
+//! One atomic command removes a pod's tracking finalizer and updates the Job's counts, so each pod
+//! is counted exactly once. Kubernetes needs two steps and `status.uncountedTerminatedPods`, which
+//! is always empty here. Pods without the finalizer are never counted.
 mod backoff;
 mod backoff_limit_per_index;
 mod decide;
@@ -18,7 +18,9 @@ mod success_policy;
 
 use crate::framework::binds;
 use crate::framework::controller::Controller;
-use crate::framework::owner_references::{adoptable, controller_key, controller_reference, with_owner};
+use crate::framework::owner_references::{
+    adoptable, controller_key, controller_reference, with_owner,
+};
 use crate::framework::pods::Pod;
 use crate::framework::retry_rejected;
 use crate::framework::writes::{drop_finalizer, replace};
@@ -33,7 +35,8 @@ use store::view::View;
 
 const RESOURCE: &str = "jobs.batch";
 
-/// Keys are Jobs, orphaned pods, and pods that may still have the tracking finalizer of a deleted Job.
+/// Keys are Jobs, orphaned pods, and pods that may still have the tracking finalizer of a deleted
+/// Job.
 pub(crate) const CONTROLLER: Controller = Controller { name: "job", keys, all, decide };
 
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
@@ -54,10 +57,15 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
         "pods" if binds::keeps_controller(event, view, RESOURCE) => Vec::new(),
         "pods" => {
             let states = [Some(object), event.before.as_ref()];
-            let mut keys: Vec<Key> =
-                states.into_iter().flatten().filter_map(|pod| controller_key(pod, "Job", RESOURCE)).collect();
+            let mut keys: Vec<Key> = states
+                .into_iter()
+                .flatten()
+                .filter_map(|pod| controller_key(pod, "Job", RESOURCE))
+                .collect();
             keys.dedup();
-            if !deleted && (has_finalizers_without_job(view, object) || may_be_adopted(view, object)) {
+            if !deleted
+                && (has_finalizers_without_job(view, object) || may_be_adopted(view, object))
+            {
                 keys.push(object.key.clone());
             }
             keys
@@ -67,7 +75,9 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
 }
 
 fn all(view: &View) -> Vec<Key> {
-    let pods = view.list("pods", None).filter(|pod| has_finalizers_without_job(view, pod) || may_be_adopted(view, pod));
+    let pods = view
+        .list("pods", None)
+        .filter(|pod| has_finalizers_without_job(view, pod) || may_be_adopted(view, pod));
     view.list(RESOURCE, None).chain(pods).map(|object| object.key.clone()).collect()
 }
 
@@ -96,21 +106,27 @@ fn has_finalizers_without_job(view: &View, pod: &Object) -> bool {
 
 /// Whether `pod` is an orphan with labels, in a namespace that has a Job.
 fn may_be_adopted(view: &View, pod: &Object) -> bool {
-    adoptable(pod) && !pod.facet.labels.is_empty() && view.count(RESOURCE, Some(&pod.key.namespace)) > 0
+    adoptable(pod)
+        && !pod.facet.labels.is_empty()
+        && view.count(RESOURCE, Some(&pod.key.namespace)) > 0
 }
 
-/// Gives an orphaned pod to the oldest Job that selects it. A finished pod is not adopted, because another Job may have
-/// counted it.
+/// Gives an orphaned pod to the oldest Job that selects it. A finished pod is not adopted, because
+/// another Job may have counted it.
 fn adopt(view: &View, pod: &Arc<Object>) -> Decision {
     if Pod::read(pod).finished() {
         return Decision::idle();
     }
-    let jobs = view.list(RESOURCE, Some(&pod.key.namespace)).filter(|job| job.facet.deleting.is_none());
+    let jobs =
+        view.list(RESOURCE, Some(&pod.key.namespace)).filter(|job| job.facet.deleting.is_none());
     let takes = |job: &&Arc<Object>| decide::would_adopt(&job.value(), pod);
     let Some(job) = jobs.filter(takes).min_by_key(|job| (job.created, job.key.clone())) else {
         return Decision::idle();
     };
     let mut value = with_owner(pod, controller_reference("batch/v1", "Job", job));
     pods::track(&mut value);
-    Decision::one(replace(pod, &value).into_iter().collect(), format!("adopted by {}", job.key.name))
+    Decision::one(
+        replace(pod, &value).into_iter().collect(),
+        format!("adopted by {}", job.key.name),
+    )
 }

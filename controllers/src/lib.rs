@@ -1,7 +1,7 @@
 //! The Kubernetes controllers, one file each (upstream: kube-controller-manager).
 //!
-//! A controller is a pure function from a `Context` and a key to writes. It uses no clock, random numbers or I/O, and
-//! keeps no state between decisions. `framework/` has the shared code.
+//! A controller is a pure function from a `Context` and a key to writes. It uses no clock, random
+//! numbers or I/O, and keeps no state between decisions. `framework/` has the shared code.
 mod bootstrap;
 mod certificate_cleaner;
 pub mod cluster_dns;

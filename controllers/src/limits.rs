@@ -1,23 +1,27 @@
 //! Batch sizes, delays and defaults of the controllers.
 
-/// The nodes whose addresses one load balancer lists. Every node receives the list, so it must not grow with the cluster.
+/// The nodes whose addresses one load balancer lists. Every node receives the list, so it must not
+/// grow with the cluster.
 pub const LOAD_BALANCER_NODES: usize = 32;
 /// The ports of one load balancer. The Service's status lists each port for each address.
 pub const LOAD_BALANCER_PORTS: usize = 256;
-/// Pods that one decision creates or deletes (Kubernetes' `BurstReplicas`). The next decision continues.
+/// Pods that one decision creates or deletes (Kubernetes' `BurstReplicas`). The next decision
+/// continues.
 pub const BURST_PODS: usize = 500;
 /// Up to this many creations or deletions in one decision get an Event each. More share one Event.
 pub const POD_EVENTS_MAX: usize = 16;
-/// Pods that one decision of a DaemonSet creates, and as many that it deletes (Kubernetes' `BurstReplicas` of daemons).
+/// Pods that one decision of a DaemonSet creates, and as many that it deletes (Kubernetes'
+/// `BurstReplicas` of daemons).
 pub const BURST_DAEMONS: usize = 250;
-/// The first and the maximum delay before replacing a pod after repeated failures. Each failure doubles the delay, as
-/// for Kubernetes' daemon pods.
+/// The first and the maximum delay before replacing a pod after repeated failures. Each failure
+/// doubles the delay, as for Kubernetes' daemon pods.
 pub const FAILED_POD_WAIT_FIRST_MILLIS: u64 = 1_000;
 pub const FAILED_POD_WAIT_MAX_MILLIS: u64 = 15 * 60 * 1_000;
-/// Writes in one command of a sweep (namespace content, garbage, retention): small, so that one conflict repeats little work.
+/// Writes in one command of a sweep (namespace content, garbage, retention): small, so that one
+/// conflict repeats little work.
 pub const SWEEP_WRITES: usize = 64;
-/// The size at which a command takes no more writes. It can exceed this by one object; a log entry may be several times
-/// larger.
+/// The size at which a command takes no more writes. It can exceed this by one object; a log entry
+/// may be several times larger.
 pub const COMMAND_BYTES: usize = 4 * 1024 * 1024;
 /// Commands in one decision of a sweep.
 pub const SWEEP_COMMANDS: usize = 32;
@@ -46,14 +50,15 @@ pub const REVISION_HISTORY_BYTES: usize = 2_000;
 pub const MISSING_NODE_MILLIS: u64 = 40_000;
 /// The interval for checking evictions that are paused because no node is ready.
 pub const PAUSED_EVICTION_MILLIS: u64 = 60_000;
-/// The minimum age at which an object in a missing namespace is deleted. Bootstrap creates objects and namespaces
-/// concurrently.
+/// The minimum age at which an object in a missing namespace is deleted. Bootstrap creates objects
+/// and namespaces concurrently.
 pub const MISSING_NAMESPACE_MILLIS: u64 = 60_000;
-/// The first and the maximum backoff of a Job after a pod failure. Each failure doubles it (from Kubernetes'
-/// documentation of Jobs).
+/// The first and the maximum backoff of a Job after a pod failure. Each failure doubles it (from
+/// Kubernetes' documentation of Jobs).
 pub const JOB_WAIT_FIRST_MILLIS: u64 = 10_000;
 pub const JOB_WAIT_MAX_MILLIS: u64 = 360_000;
-/// How long a granted eviction reduces the budget while its pod is not deleted (Kubernetes' `DeletionTimeout`).
+/// How long a granted eviction reduces the budget while its pod is not deleted (Kubernetes'
+/// `DeletionTimeout`).
 pub const DISRUPTED_MILLIS: u64 = 2 * 60 * 1_000;
 /// The longest delay before retrying a create that exceeded a quota.
 pub const QUOTA_RETRY_MILLIS: u64 = 10 * 1_000;
@@ -61,6 +66,7 @@ pub const QUOTA_RETRY_MILLIS: u64 = 10 * 1_000;
 pub const PROVISION_RETRY_MILLIS: u64 = 15_000;
 /// The longest delay before retrying a pod that admission rejected.
 pub const ADMISSION_RETRY_MILLIS: u64 = 30_000;
-/// How long an answered and an unanswered CertificateSigningRequest are kept (Kubernetes' `csrcleaner`).
+/// How long an answered and an unanswered CertificateSigningRequest are kept (Kubernetes'
+/// `csrcleaner`).
 pub const REQUEST_ANSWERED_MILLIS: u64 = 3_600_000;
 pub const REQUEST_OPEN_MILLIS: u64 = 24 * 3_600_000;

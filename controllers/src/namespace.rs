@@ -1,5 +1,5 @@
-//! The namespace controller: deletes the content of a terminating namespace, pods first (KEP-5080), and then the
-//! namespace. It also deletes objects whose namespace no longer exists.
+//! The namespace controller: deletes the content of a terminating namespace, pods first (KEP-5080),
+//! and then the namespace. It also deletes objects whose namespace no longer exists.
 use crate::framework::controller::Controller;
 use crate::framework::writes::{batch, begin_deletion, remove, replace};
 use crate::limits::{MISSING_NAMESPACE_MILLIS, SWEEP_COMMANDS};
@@ -19,10 +19,19 @@ use store::view::View;
 
 const RESOURCE: &str = "namespaces";
 const FINALIZER: &str = "kubernetes";
-/// These conditions report failed API calls in Kubernetes. Reading a view cannot fail, but clients wait for them.
+/// These conditions report failed API calls in Kubernetes. Reading a view cannot fail, but clients
+/// wait for them.
 const NEVER_FAIL: [(&str, &str, &str); 3] = [
-    ("NamespaceDeletionDiscoveryFailure", "ResourcesDiscovered", "All resources successfully discovered"),
-    ("NamespaceDeletionGroupVersionParsingFailure", "ParsedGroupVersions", "All legacy kube types successfully parsed"),
+    (
+        "NamespaceDeletionDiscoveryFailure",
+        "ResourcesDiscovered",
+        "All resources successfully discovered",
+    ),
+    (
+        "NamespaceDeletionGroupVersionParsingFailure",
+        "ParsedGroupVersions",
+        "All legacy kube types successfully parsed",
+    ),
     (
         "NamespaceDeletionContentFailure",
         "ContentDeleted",
@@ -52,7 +61,8 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
 fn all(view: &View) -> Vec<Key> {
     let ending = view.list(RESOURCE, None).filter(|object| object.facet.deleting.is_some());
     let ending = ending.map(|object| object.key.clone());
-    let named: BTreeSet<&str> = view.resources().flat_map(|resource| view.namespaces(resource)).collect();
+    let named: BTreeSet<&str> =
+        view.resources().flat_map(|resource| view.namespaces(resource)).collect();
     let deleted = named.into_iter().filter(|name| view.get(RESOURCE, "", name).is_none());
     ending.chain(deleted.map(|name| Key::new(RESOURCE, "", name))).collect()
 }
@@ -65,7 +75,9 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
     let name = &*object.key.name;
     let mut left: Vec<(&str, usize)> =
         view.resources().map(|resource| (resource, view.count(resource, Some(name)))).collect();
-    left.retain(|(resource, count)| *count > 0 && (!injected(Bug::EndsNamespaceEarly) || *resource == "pods"));
+    left.retain(|(resource, count)| {
+        *count > 0 && (!injected(Bug::EndsNamespaceEarly) || *resource == "pods")
+    });
     if left.is_empty() {
         return finish(object);
     }
@@ -75,7 +87,8 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
     decision.push(replace(object, &value).into_iter().collect(), "");
     // Delete pods first, because the objects that they use must outlive them.
     let pods = view.count("pods", Some(name)) > 0;
-    let resources = left.iter().map(|(resource, _)| *resource).filter(|resource| !pods || *resource == "pods");
+    let resources =
+        left.iter().map(|(resource, _)| *resource).filter(|resource| !pods || *resource == "pods");
     let content = resources.flat_map(|resource| view.list(resource, Some(name)));
     let mut writes = content.filter_map(|object| begin_deletion(object, "", now));
     for _ in 0..SWEEP_COMMANDS {
@@ -84,11 +97,13 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
     decision
 }
 
-/// Deletes objects in a missing namespace. A create that raced with the namespace's deletion can leave one behind.
+/// Deletes objects in a missing namespace. A create that raced with the namespace's deletion can
+/// leave one behind.
 fn delete_leftovers(view: &View, name: &str, now: Millis) -> Decision {
     let content = view.resources().flat_map(|resource| view.list(resource, Some(name)));
     let content = content.filter(|object| object.facet.deleting.is_none());
-    let due = |object: &Arc<Object>| Millis(object.created.0.saturating_add(MISSING_NAMESPACE_MILLIS));
+    let due =
+        |object: &Arc<Object>| Millis(object.created.0.saturating_add(MISSING_NAMESPACE_MILLIS));
     let (late, young): (Vec<_>, Vec<_>) = content.partition(|object| due(object) <= now);
     let mut decision = Decision::default();
     young.into_iter().for_each(|object| decision.wake(due(object)));
@@ -99,10 +114,15 @@ fn delete_leftovers(view: &View, name: &str, now: Millis) -> Decision {
     decision
 }
 
-/// Removes the finalizer of an empty namespace, or the namespace itself if no other finalizer remains.
+/// Removes the finalizer of an empty namespace, or the namespace itself if no other finalizer
+/// remains.
 fn finish(object: &Arc<Object>) -> Decision {
     let mut value = object.value();
-    let left: Vec<Value> = list(&value, "/spec/finalizers").iter().filter(|name| *name != FINALIZER).cloned().collect();
+    let left: Vec<Value> = list(&value, "/spec/finalizers")
+        .iter()
+        .filter(|name| *name != FINALIZER)
+        .cloned()
+        .collect();
     if left.is_empty() && !object.facet.finalizers {
         return Decision::one(vec![remove(object)], "the namespace is empty");
     }
@@ -115,12 +135,19 @@ fn finish(object: &Arc<Object>) -> Decision {
 }
 
 /// Sets the conditions that list the remaining resources and finalizers.
-fn set_conditions(view: &View, namespace: &mut Value, name: &str, left: &[(&str, usize)], now: Millis) {
+fn set_conditions(
+    view: &View,
+    namespace: &mut Value,
+    name: &str,
+    left: &[(&str, usize)],
+    now: Millis,
+) {
     set(namespace, &["status", "phase"], "Terminating");
     for (kind, reason, message) in NEVER_FAIL {
         put(namespace, StatusCondition { kind, status: "False", reason, message }, now, false);
     }
-    let kinds: Vec<String> = left.iter().map(|(resource, _)| format!("{resource} has resource instances")).collect();
+    let kinds: Vec<String> =
+        left.iter().map(|(resource, _)| format!("{resource} has resource instances")).collect();
     let message = format!("Some resources are remaining: {}", kinds.join(", "));
     let remaining = StatusCondition {
         kind: "NamespaceContentRemaining",
@@ -130,17 +157,22 @@ fn set_conditions(view: &View, namespace: &mut Value, name: &str, left: &[(&str,
     };
     put(namespace, remaining, now, false);
     let mut held: Vec<String> = Vec::new();
-    for object in
-        left.iter().flat_map(|(resource, _)| view.list(resource, Some(name))).filter(|object| object.facet.finalizers)
+    for object in left
+        .iter()
+        .flat_map(|(resource, _)| view.list(resource, Some(name)))
+        .filter(|object| object.facet.finalizers)
     {
-        for finalizer in list(&object.value(), "/metadata/finalizers").iter().filter_map(Value::as_str) {
+        for finalizer in
+            list(&object.value(), "/metadata/finalizers").iter().filter_map(Value::as_str)
+        {
             if !held.iter().any(|known| known == finalizer) {
                 held.push(finalizer.to_owned());
             }
         }
     }
     held.sort();
-    let message = format!("Some content in the namespace has finalizers remaining: {}", held.join(", "));
+    let message =
+        format!("Some content in the namespace has finalizers remaining: {}", held.join(", "));
     let finalizers = match held.is_empty() {
         true => StatusCondition {
             kind: "NamespaceFinalizersRemaining",

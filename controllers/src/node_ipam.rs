@@ -1,7 +1,9 @@
-//! Allocates each node's pod CIDR: the lowest free /24 from 10.244.0.0 to 10.255.255.255 (upstream: `nodeipam`).
+//! Allocates each node's pod CIDR: the lowest free /24 from 10.244.0.0 to 10.255.255.255 (upstream:
+//! `nodeipam`).
 //!
-//! One key makes all allocations, so no CIDR is allocated twice. Its decision reads all nodes, so it runs only if a CIDR
-//! may be free. A ConfigMap exists while none is; a further node then only gets an Event, under the node's own key.
+//! One key makes all allocations, so no CIDR is allocated twice. Its decision reads all nodes, so
+//! it runs only if a CIDR may be free. A ConfigMap exists while none is; a further node then only
+//! gets an Event, under the node's own key.
 use crate::framework::controller::Controller;
 use crate::framework::events;
 use crate::framework::writes::{create, remove, replace};
@@ -26,8 +28,10 @@ const NOT_AVAILABLE: KubernetesEvent<'static> = KubernetesEvent {
     component: "cidrAllocator",
     warning: true,
     reason: "CIDRNotAvailable",
-    message: "all 3072 pod CIDRs from 10.244.0.0 to 10.255.255.255 are in use; delete a Node that has one, \
-        or set spec.podCIDR and spec.podCIDRs of the waiting Node to an unused range outside of these",
+    message: "all 3072 pod CIDRs from 10.244.0.0 to 10.255.255.255 are in use; delete a Node that \
+        has one, \
+        or set spec.podCIDR and spec.podCIDRs of the waiting Node to an unused range outside of \
+        these",
 };
 
 pub(crate) const CONTROLLER: Controller = Controller { name: "node_ipam", keys, all, decide };
@@ -44,19 +48,27 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let (object, key) = (&event.object, &event.object.key);
     // A pod CIDR never changes. Only a new node needs one, and only a deleted node frees one.
     match (&*key.resource, event.event_type) {
-        (RESOURCE, EventType::Added) if waits(object) => vec![exhausted(view).map_or_else(allocator, |_| key.clone())],
+        (RESOURCE, EventType::Added) if waits(object) => {
+            vec![exhausted(view).map_or_else(allocator, |_| key.clone())]
+        }
         (RESOURCE, EventType::Deleted) if ranges(object).any(is_in_pool) => vec![allocator()],
         ("configmaps", _) if (&*key.namespace, &*key.name) == EXHAUSTED => all(view),
         // An expired Event is recorded again. Its name is that of its object, a dot and a hash.
-        ("events", EventType::Deleted) if exhausted(view).is_some() => {
-            key.name.rsplit_once('.').map(|(node, _)| Key::new(RESOURCE, "", node)).into_iter().collect()
-        }
+        ("events", EventType::Deleted) if exhausted(view).is_some() => key
+            .name
+            .rsplit_once('.')
+            .map(|(node, _)| Key::new(RESOURCE, "", node))
+            .into_iter()
+            .collect(),
         _ => Vec::new(),
     }
 }
 
 fn all(view: &View) -> Vec<Key> {
-    let waiting = exhausted(view).into_iter().flat_map(|_| view.list(RESOURCE, None)).filter(|node| waits(node));
+    let waiting = exhausted(view)
+        .into_iter()
+        .flat_map(|_| view.list(RESOURCE, None))
+        .filter(|node| waits(node));
     [allocator()].into_iter().chain(waiting.map(|node| node.key.clone())).collect()
 }
 
@@ -65,7 +77,9 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
         return allocate(view);
     }
     let node = view.get_key(key).filter(|node| waits(node) && exhausted(view).is_some());
-    let event = node.and_then(|node| events::write_once(view, &reference("v1", "Node", node), NOT_AVAILABLE, now));
+    let event = node.and_then(|node| {
+        events::write_once(view, &reference("v1", "Node", node), NOT_AVAILABLE, now)
+    });
     Decision::one(event.into_iter().collect(), "no pod CIDR is free")
 }
 
@@ -84,7 +98,8 @@ fn allocate(view: &View) -> Decision {
         .filter(|range| injected(Bug::GivesRangesTwice) || !taken.contains(range.as_bytes()));
     let allocated: Vec<String> = free.by_ref().take(waiting.len()).collect();
     let mut decision = Decision::default();
-    // Scarce CIDRs go to the last names. Clients delete nodes in the order of names, and would pass a CIDR through all of them.
+    // Scarce CIDRs go to the last names. Clients delete nodes in the order of names, and would pass
+    // a CIDR through all of them.
     for (object, range) in waiting[waiting.len() - allocated.len()..].iter().zip(allocated) {
         let mut value = object.value();
         set(&mut value, &["spec", "podCIDRs"], json!([range]));
@@ -92,11 +107,19 @@ fn allocate(view: &View) -> Decision {
         decision.push(replace(object, &value).into_iter().collect(), range);
     }
     match (free.next(), exhausted(view)) {
-        (Some(_), Some(config_map)) => decision.push(vec![remove(config_map)], "a pod CIDR is free"),
+        (Some(_), Some(config_map)) => {
+            decision.push(vec![remove(config_map)], "a pod CIDR is free")
+        }
         (None, None) => {
-            let config_map = json!({"apiVersion": "v1", "kind": "ConfigMap", "data": {"message": NOT_AVAILABLE.message},
-                "metadata": {"namespace": EXHAUSTED.0, "name": EXHAUSTED.1}});
-            decision.push(create("configmaps", &config_map).into_iter().collect(), "no pod CIDR is free");
+            let config_map = json!({
+                "apiVersion": "v1", "kind": "ConfigMap",
+                "data": {"message": NOT_AVAILABLE.message},
+                "metadata": {"namespace": EXHAUSTED.0, "name": EXHAUSTED.1},
+            });
+            decision.push(
+                create("configmaps", &config_map).into_iter().collect(),
+                "no pod CIDR is free",
+            );
         }
         _ => {}
     }
@@ -114,6 +137,9 @@ fn is_in_pool(range: &[u8]) -> bool {
 /// Returns the pod CIDRs of a node without decoding it, because an allocation reads all nodes.
 fn ranges(node: &Object) -> impl Iterator<Item = &[u8]> {
     let spec = raw::get(&node.bytes, &["spec"]).unwrap_or_default();
-    let quoted = raw::items(raw::get(spec, &["podCIDRs"]).unwrap_or_default()).chain(raw::get(spec, &["podCIDR"]));
-    quoted.filter_map(|range| range.strip_prefix(b"\"")?.strip_suffix(b"\"")).filter(|range| !range.is_empty())
+    let quoted = raw::items(raw::get(spec, &["podCIDRs"]).unwrap_or_default())
+        .chain(raw::get(spec, &["podCIDR"]));
+    quoted
+        .filter_map(|range| range.strip_prefix(b"\"")?.strip_suffix(b"\""))
+        .filter(|range| !range.is_empty())
 }

@@ -1,5 +1,5 @@
-//! Taints nodes by their conditions, marks the pods of unready nodes as not ready, and evicts pods whose tolerations
-//! expire (upstream: `nodelifecycle`, `tainteviction`).
+//! Taints nodes by their conditions, marks the pods of unready nodes as not ready, and evicts pods
+//! whose tolerations expire (upstream: `nodelifecycle`, `tainteviction`).
 //!
 //! It does not detect node failures; `control` does that and writes the conditions.
 use crate::framework::controller::Controller;
@@ -43,11 +43,15 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     match &*object.key.resource {
         RESOURCE if event.event_type != EventType::Deleted => vec![object.key.clone()],
         "pods" if event.event_type != EventType::Deleted => {
-            // Only a newly bound pod has not been checked yet. An unready node has a `NoExecute` taint, or soon gets one.
+            // Only a newly bound pod has not been checked yet. An unready node has a `NoExecute`
+            // taint, or soon gets one.
             let before = event.before.as_ref().and_then(|pod| pod.facet.field("spec.nodeName"));
             let name = object.facet.field("spec.nodeName").filter(|name| before != Some(name));
             let node = name.and_then(|name| view.get(RESOURCE, "", name));
-            node.filter(|node| has_no_execute_taint(node)).map(|node| node.key.clone()).into_iter().collect()
+            node.filter(|node| has_no_execute_taint(node))
+                .map(|node| node.key.clone())
+                .into_iter()
+                .collect()
         }
         _ => Vec::new(),
     }
@@ -68,20 +72,33 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
     update_taints(&mut node, now);
     let mut decision = Decision::default();
     let mut writes: Vec<_> = replace(object, &node).into_iter().collect();
-    let had = |key: &str| list(&before, "/spec/taints").iter().any(|taint| is(taint, key, "NoExecute"));
-    let has = |key: &str| list(&node, "/spec/taints").iter().any(|taint| is(taint, key, "NoExecute"));
-    if [NOT_READY, UNREACHABLE].iter().any(|key| has(key)) && ![NOT_READY, UNREACHABLE].iter().any(|key| had(key)) {
+    let had =
+        |key: &str| list(&before, "/spec/taints").iter().any(|taint| is(taint, key, "NoExecute"));
+    let has =
+        |key: &str| list(&node, "/spec/taints").iter().any(|taint| is(taint, key, "NoExecute"));
+    if [NOT_READY, UNREACHABLE].iter().any(|key| has(key))
+        && ![NOT_READY, UNREACHABLE].iter().any(|key| had(key))
+    {
         let message = format!("Node {} status is now: NodeNotReady", object.key.name);
-        let report =
-            KubernetesEvent { component: "node-controller", warning: false, reason: NODE_NOT_READY, message: &message };
+        let report = KubernetesEvent {
+            component: "node-controller",
+            warning: false,
+            reason: NODE_NOT_READY,
+            message: &message,
+        };
         writes.extend(events::write(view, &node, report, now));
     }
     decision.push(writes, "taints");
-    let pods: Vec<&Arc<Object>> = view.list_by_field("pods", "spec.nodeName", &object.key.name).collect();
-    let execute: Vec<&Value> =
-        list(&node, "/spec/taints").iter().filter(|taint| text(taint, "/effect") == "NoExecute").collect();
+    let pods: Vec<&Arc<Object>> =
+        view.list_by_field("pods", "spec.nodeName", &object.key.name).collect();
+    let execute: Vec<&Value> = list(&node, "/spec/taints")
+        .iter()
+        .filter(|taint| text(taint, "/effect") == "NoExecute")
+        .collect();
     for pod in pods {
-        if pod.facet.deleting.is_some() || matches!(pod.facet.field("status.phase"), Some("Succeeded" | "Failed")) {
+        if pod.facet.deleting.is_some()
+            || matches!(pod.facet.field("status.phase"), Some("Succeeded" | "Failed"))
+        {
             continue;
         }
         if execute.is_empty() && !pod.mentions(&["status", "conditions"], NODE_NOT_READY) {
@@ -89,7 +106,9 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
         }
         let value = pod.value();
         match eviction_time(&value, &execute) {
-            Some(due) if due <= now && may_evict(view, &execute) => evict(view, pod, &value, now, &mut decision),
+            Some(due) if due <= now && may_evict(view, &execute) => {
+                evict(view, pod, &value, now, &mut decision)
+            }
             due => {
                 if let Some(due) = due {
                     decision.wake(due.max(Millis(now.0.saturating_add(if due <= now {
@@ -118,19 +137,29 @@ fn update_taints(node: &mut Value, now: Millis) {
     };
     let mut wanted: Vec<(&str, &str)> = Vec::new();
     wanted.extend(lost.iter().flat_map(|key| [(*key, "NoSchedule"), (*key, "NoExecute")]));
-    wanted.extend(PRESSURES.iter().filter(|(kind, _)| is_true(node, kind)).map(|(_, key)| (*key, "NoSchedule")));
+    wanted.extend(
+        PRESSURES
+            .iter()
+            .filter(|(kind, _)| is_true(node, kind))
+            .map(|(_, key)| (*key, "NoSchedule")),
+    );
     if flag(node, "/spec/unschedulable") {
         wanted.push((CORDONED, "NoSchedule"));
     }
     let ours = |taint: &Value| {
         let key = text(taint, "/key");
         let effect = text(taint, "/effect");
-        let lifecycle = [NOT_READY, UNREACHABLE].contains(&key) && matches!(effect, "NoSchedule" | "NoExecute");
-        lifecycle || (effect == "NoSchedule" && (key == CORDONED || PRESSURES.iter().any(|(_, known)| *known == key)))
+        let lifecycle =
+            [NOT_READY, UNREACHABLE].contains(&key) && matches!(effect, "NoSchedule" | "NoExecute");
+        lifecycle
+            || (effect == "NoSchedule"
+                && (key == CORDONED || PRESSURES.iter().any(|(_, known)| *known == key)))
     };
     let mut taints = list(node, "/spec/taints").to_vec();
     taints.retain(|taint| {
-        injected(Bug::KeepsTaints) || !ours(taint) || wanted.iter().any(|(key, effect)| is(taint, key, effect))
+        injected(Bug::KeepsTaints)
+            || !ours(taint)
+            || wanted.iter().any(|(key, effect)| is(taint, key, effect))
     });
     for (key, effect) in wanted {
         if !taints.iter().any(|taint| is(taint, key, effect)) {
@@ -150,34 +179,46 @@ fn update_taints(node: &mut Value, now: Millis) {
     }
 }
 
-/// Returns when the `NoExecute` taints evict the pod, or `None` if it tolerates them without a time limit.
+/// Returns when the `NoExecute` taints evict the pod, or `None` if it tolerates them without a time
+/// limit.
 fn eviction_time(pod: &Value, taints: &[&Value]) -> Option<Millis> {
     let leave = |taint: &&Value| {
         let since = Millis::parse(text(taint, "/timeAdded")).unwrap_or(Millis(0));
         let tolerates = |toleration: &&Value| {
-            let (key, exists) = (text(toleration, "/key"), text(toleration, "/operator") == "Exists");
+            let (key, exists) =
+                (text(toleration, "/key"), text(toleration, "/operator") == "Exists");
             let keyed = key == text(taint, "/key") || (key.is_empty() && exists);
             keyed
                 && matches!(text(toleration, "/effect"), "" | "NoExecute")
                 && (exists || text(toleration, "/value") == text(taint, "/value"))
         };
-        let tolerations: Vec<&Value> = list(pod, "/spec/tolerations").iter().filter(tolerates).collect();
+        let tolerations: Vec<&Value> =
+            list(pod, "/spec/tolerations").iter().filter(tolerates).collect();
         let seconds = if tolerations.is_empty() {
             // Use the default that the admission plug-in `DefaultTolerationSeconds` adds.
             let lost = [NOT_READY, UNREACHABLE].contains(&text(taint, "/key"));
             Some(if lost { EVICTION_SECONDS } else { 0 })
         } else {
-            tolerations.iter().filter_map(|toleration| number(toleration, "/tolerationSeconds")).min()
+            tolerations
+                .iter()
+                .filter_map(|toleration| number(toleration, "/tolerationSeconds"))
+                .min()
         };
-        seconds.map(|seconds| Millis(since.0.saturating_add(u64::try_from(seconds).unwrap_or(0).saturating_mul(1_000))))
+        seconds.map(|seconds| {
+            Millis(
+                since.0.saturating_add(u64::try_from(seconds).unwrap_or(0).saturating_mul(1_000)),
+            )
+        })
     };
     taints.iter().filter_map(leave).min()
 }
 
-/// Pauses evictions from unready nodes while no node is ready, because the fault is then probably in the control plane.
+/// Pauses evictions from unready nodes while no node is ready, because the fault is then probably
+/// in the control plane.
 fn may_evict(view: &View, taints: &[&Value]) -> bool {
     let lost = |taint: &&Value| [NOT_READY, UNREACHABLE].contains(&text(taint, "/key"));
-    !taints.iter().all(lost) || view.list(RESOURCE, None).any(|node| is_true(&node.value(), "Ready"))
+    !taints.iter().all(lost)
+        || view.list(RESOURCE, None).any(|node| is_true(&node.value(), "Ready"))
 }
 
 fn evict(view: &View, pod: &Arc<Object>, value: &Value, now: Millis, decision: &mut Decision) {
@@ -189,12 +230,21 @@ fn evict(view: &View, pod: &Arc<Object>, value: &Value, now: Millis, decision: &
         message: &message,
     };
     let mut disrupted = value.clone();
-    mark_disrupted(&mut disrupted, "DeletionByTaintManager", "Taint manager: deleting due to NoExecute taint", now);
-    let writes = begin_deletion_as(pod, disrupted, now).into_iter().chain(events::write(view, value, report, now));
-    decision.push(writes.collect(), "the pod does not tolerate the node's NoExecute taint any longer");
+    mark_disrupted(
+        &mut disrupted,
+        "DeletionByTaintManager",
+        "Taint manager: deleting due to NoExecute taint",
+        now,
+    );
+    let writes = begin_deletion_as(pod, disrupted, now)
+        .into_iter()
+        .chain(events::write(view, value, report, now));
+    decision
+        .push(writes.collect(), "the pod does not tolerate the node's NoExecute taint any longer");
 }
 
-/// Marks a pod as not ready while its node is not ready. Afterwards restores `Ready` from `ContainersReady`.
+/// Marks a pod as not ready while its node is not ready. Afterwards restores `Ready` from
+/// `ContainersReady`.
 fn mark_ready(
     view: &View,
     pod: &Arc<Object>,
@@ -204,7 +254,8 @@ fn mark_ready(
     decision: &mut Decision,
 ) {
     let mut event = None;
-    let marked = find(&value, POD_READY).is_some_and(|ready| text(ready, "/reason") == NODE_NOT_READY);
+    let marked =
+        find(&value, POD_READY).is_some_and(|ready| text(ready, "/reason") == NODE_NOT_READY);
     if !node_ready && is_true(&value, POD_READY) {
         let wanted = StatusCondition {
             kind: POD_READY,
@@ -214,13 +265,26 @@ fn mark_ready(
         };
         put(&mut value, wanted, now, false);
         let message = "Node is not ready";
-        let report = KubernetesEvent { component: "node-controller", warning: true, reason: NODE_NOT_READY, message };
+        let report = KubernetesEvent {
+            component: "node-controller",
+            warning: true,
+            reason: NODE_NOT_READY,
+            message,
+        };
         event = events::write(view, &value, report, now);
     } else if node_ready && marked {
         let status = if is_true(&value, CONTAINERS_READY) { "True" } else { "False" };
-        put(&mut value, StatusCondition { kind: POD_READY, status, reason: "", message: "" }, now, false);
+        put(
+            &mut value,
+            StatusCondition { kind: POD_READY, status, reason: "", message: "" },
+            now,
+            false,
+        );
     } else {
         return;
     }
-    decision.push(replace(pod, &value).into_iter().chain(event).collect(), "the node's readiness changed");
+    decision.push(
+        replace(pod, &value).into_iter().chain(event).collect(),
+        "the node's readiness changed",
+    );
 }

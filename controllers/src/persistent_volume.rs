@@ -1,8 +1,9 @@
-//! Binds claims to volumes, expands and reclaims volumes, and keeps the default class `local-path` (upstream:
-//! `persistentvolume-binder`, `persistentvolume-expander`).
+//! Binds claims to volumes, expands and reclaims volumes, and keeps the default class `local-path`
+//! (upstream: `persistentvolume-binder`, `persistentvolume-expander`).
 //!
-//! The scheduler binds the claims that wait for their first pod (`api::volume_binding`). With `storage: off`, this
-//! controller only reclaims the volumes that the built-in provisioner has created.
+//! The scheduler binds the claims that wait for their first pod (`api::volume_binding`). With
+//! `storage: off`, this controller only reclaims the volumes that the built-in provisioner has
+//! created.
 mod claim;
 mod report;
 mod volume;
@@ -14,7 +15,9 @@ use api::kinds::core::persistent_volume::CLAIM_FIELD;
 use api::kinds::core::pod::references::volume_claims;
 use api::kinds::storage::storage_class::{IS_DEFAULT, LOCAL_PATH_PROVISIONER};
 use api::volume_binding::local_path;
-use api::volume_binding::objects::{CLAIMS, CLASSES, Claim, VOLUMES, Volume, is_enabled, may_use_claims};
+use api::volume_binding::objects::{
+    CLAIMS, CLASSES, Claim, VOLUMES, Volume, is_enabled, may_use_claims,
+};
 use model::command::Write;
 use model::decision::Decision;
 use model::object::Object;
@@ -29,15 +32,23 @@ const CLASS: &str = "local-path";
 const MANAGED_BY: (&str, &str) = ("app.kubernetes.io/managed-by", "rutter");
 
 /// A key is a claim, a volume, or the class `local-path`.
-pub(crate) const CONTROLLER: Controller = Controller { name: "persistent_volume", keys, all, decide };
+pub(crate) const CONTROLLER: Controller =
+    Controller { name: "persistent_volume", keys, all, decide };
 
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let (object, own) = (&event.object, || event.object.key.clone());
-    let changed = |path| event.before.as_ref().and_then(|old| old.facet.field(path)) != object.facet.field(path);
+    let changed = |path| {
+        event.before.as_ref().and_then(|old| old.facet.field(path)) != object.facet.field(path)
+    };
     match &*object.key.resource {
-        "pods" if view.count(CLAIMS, None) > 0 && changed("spec.nodeName") && may_use_claims(object) => {
+        "pods"
+            if view.count(CLAIMS, None) > 0
+                && changed("spec.nodeName")
+                && may_use_claims(object) =>
+        {
             let pod = object.value();
-            let claims = volume_claims(&pod).filter_map(|claim| view.get(CLAIMS, &object.key.namespace, &claim.name));
+            let claims = volume_claims(&pod)
+                .filter_map(|claim| view.get(CLAIMS, &object.key.namespace, &claim.name));
             claims.filter(|claim| !is_bound(claim)).map(|claim| claim.key.clone()).collect()
         }
         CLAIMS if event.event_type == EventType::Deleted || changed("spec.volumeName") => {
@@ -48,8 +59,13 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
         CLAIMS => vec![own()],
         VOLUMES => {
             let named = event.before.iter().chain([object]).filter_map(|volume| claim_of(volume));
-            let waiting = claim_of(object).is_none().then(|| unbound_claims(view)).into_iter().flatten();
-            named.map(|(namespace, name)| Key::new(CLAIMS, namespace, name)).chain(waiting).chain([own()]).collect()
+            let waiting =
+                claim_of(object).is_none().then(|| unbound_claims(view)).into_iter().flatten();
+            named
+                .map(|(namespace, name)| Key::new(CLAIMS, namespace, name))
+                .chain(waiting)
+                .chain([own()])
+                .collect()
         }
         CLASSES => unbound_claims(view).chain([Key::new(CLASSES, "", CLASS)]).collect(),
         "nodes" if event.event_type != EventType::Modified => {
@@ -77,22 +93,27 @@ fn released_volumes(view: &View) -> impl Iterator<Item = Key> {
     view.list(VOLUMES, None).filter_map(|volume| {
         let (namespace, name) = claim_of(volume)?;
         let claim = view.get(CLAIMS, namespace, name).filter(|claim| is_bound(claim));
-        let bound = claim.and_then(|claim| claim.facet.field("spec.volumeName")) == Some(&*volume.key.name);
+        let bound =
+            claim.and_then(|claim| claim.facet.field("spec.volumeName")) == Some(&*volume.key.name);
         (!bound).then(|| volume.key.clone())
     })
 }
 
 fn all(view: &View) -> Vec<Key> {
     let objects = view.list(VOLUMES, None).chain(view.list(CLAIMS, None));
-    [Key::new(CLASSES, "", CLASS)].into_iter().chain(objects.map(|object| object.key.clone())).collect()
+    [Key::new(CLASSES, "", CLASS)]
+        .into_iter()
+        .chain(objects.map(|object| object.key.clone()))
+        .collect()
 }
 
 fn decide(context: Context<'_>, key: &Key) -> Decision {
     let enabled = is_enabled(context.view);
     match (&*key.resource, context.view.get_key(key).cloned()) {
-        (CLASSES, class) => {
-            Decision::one(reconcile_class(context, class.as_deref(), enabled).into_iter().collect(), "")
-        }
+        (CLASSES, class) => Decision::one(
+            reconcile_class(context, class.as_deref(), enabled).into_iter().collect(),
+            "",
+        ),
         (CLAIMS, Some(object)) if enabled => claim::decide(context, &Claim::new(object)),
         (VOLUMES, Some(object)) => Some(Volume::new(object))
             .filter(|volume| enabled || local_path::node_of(&volume.value).is_some())
@@ -101,17 +122,29 @@ fn decide(context: Context<'_>, key: &Key) -> Decision {
     }
 }
 
-/// Creates or deletes the class. It never changes an existing class, and never replaces the user's default.
-fn reconcile_class(Context { view, now, .. }: Context<'_>, class: Option<&Object>, enabled: bool) -> Option<Write> {
+/// Creates or deletes the class. It never changes an existing class, and never replaces the user's
+/// default.
+fn reconcile_class(
+    Context { view, now, .. }: Context<'_>,
+    class: Option<&Object>,
+    enabled: bool,
+) -> Option<Write> {
     let (label, manager) = MANAGED_BY;
     match class {
-        Some(class) if !enabled && class.facet.label(label) == Some(manager) => begin_deletion(class, "", now),
+        Some(class) if !enabled && class.facet.label(label) == Some(manager) => {
+            begin_deletion(class, "", now)
+        }
         None if enabled => {
-            let class = json!({"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass",
-                "metadata": {"name": CLASS, "labels": {label: manager},
-                    "annotations": {IS_DEFAULT: default_class(view).is_none().to_string()}},
-                "provisioner": LOCAL_PATH_PROVISIONER, "reclaimPolicy": "Delete", "allowVolumeExpansion": true,
-                "volumeBindingMode": "WaitForFirstConsumer"});
+            let class = json!({
+                "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass",
+                "metadata": {
+                    "name": CLASS,
+                    "labels": {label: manager},
+                    "annotations": {IS_DEFAULT: default_class(view).is_none().to_string()},
+                },
+                "provisioner": LOCAL_PATH_PROVISIONER, "reclaimPolicy": "Delete",
+                "allowVolumeExpansion": true, "volumeBindingMode": "WaitForFirstConsumer",
+            });
             create(CLASSES, &class)
         }
         _ => None,

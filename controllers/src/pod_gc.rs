@@ -1,8 +1,8 @@
-//! The pod garbage collector: deletes pods on missing nodes, terminating unbound pods, and finished pods beyond a limit
-//! (upstream: `podgc`).
+//! The pod garbage collector: deletes pods on missing nodes, terminating unbound pods, and finished
+//! pods beyond a limit (upstream: `podgc`).
 //!
-//! A terminating pod on an unreachable node may still be running. It is kept unless the node has the taint
-//! `out-of-service`.
+//! A terminating pod on an unreachable node may still be running. It is kept unless the node has
+//! the taint `out-of-service`.
 use crate::framework::controller::Controller;
 use crate::framework::writes::{batch, begin_deletion, remove, replace};
 use crate::limits::{FINISHED_PODS_KEPT, MISSING_NODE_MILLIS, SWEEP_COMMANDS};
@@ -52,15 +52,17 @@ fn out_of_service(node: &Object) -> bool {
         return false;
     }
     let value = node.value();
-    list(&value, "/spec/taints").iter().any(|taint| text(taint, "/key") == OUT_OF_SERVICE) && !is_true(&value, "Ready")
+    list(&value, "/spec/taints").iter().any(|taint| text(taint, "/key") == OUT_OF_SERVICE)
+        && !is_true(&value, "Ready")
 }
 
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let object = &event.object;
     match &*object.key.resource {
-        "nodes" if event.event_type == EventType::Deleted || out_of_service(object) => {
-            view.list_by_field(RESOURCE, "spec.nodeName", &object.key.name).map(|pod| pod.key.clone()).collect()
-        }
+        "nodes" if event.event_type == EventType::Deleted || out_of_service(object) => view
+            .list_by_field(RESOURCE, "spec.nodeName", &object.key.name)
+            .map(|pod| pod.key.clone())
+            .collect(),
         RESOURCE if event.event_type != EventType::Deleted => {
             let mut keys = Vec::new();
             if stranded(view, object) {
@@ -76,7 +78,8 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
 }
 
 fn all(view: &View) -> Vec<Key> {
-    let stranded = view.list(RESOURCE, None).filter(|pod| stranded(view, pod)).map(|pod| pod.key.clone());
+    let stranded =
+        view.list(RESOURCE, None).filter(|pod| stranded(view, pod)).map(|pod| pod.key.clone());
     stranded.chain([limit_key()]).collect()
 }
 
@@ -84,7 +87,9 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
     if key.name.is_empty() {
         return delete_oldest_finished(view, now);
     }
-    let Some(pod) = view.get_key(key).filter(|pod| stranded(view, pod)) else { return Decision::idle() };
+    let Some(pod) = view.get_key(key).filter(|pod| stranded(view, pod)) else {
+        return Decision::idle();
+    };
     // A node may register after the first pods were bound to it.
     let due = Millis(pod.created.0.saturating_add(MISSING_NODE_MILLIS));
     if !node(pod).is_empty() && pod.facet.deleting.is_none() && due > now {

@@ -1,8 +1,9 @@
-//! The ReplicaSet and ReplicationController controllers: create, adopt, release and delete pods to match
-//! `spec.replicas`.
+//! The ReplicaSet and ReplicationController controllers: create, adopt, release and delete pods to
+//! match `spec.replicas`.
 use crate::framework::controller::Controller;
 use crate::framework::owner_references::{
-    adoptable, controlled, controller_key, controller_reference, orphans, with_owner, without_owners,
+    adoptable, controlled, controller_key, controller_reference, orphans, with_owner,
+    without_owners,
 };
 use crate::framework::pods::{Pod, Prototype, from_template, generate_name};
 use crate::framework::quota::allowed_count;
@@ -80,10 +81,15 @@ impl SetKind {
             "pods" if binds::keeps_controller(event, view, self.resource) => Vec::new(),
             "pods" => {
                 let states = [Some(object), event.before.as_ref()];
-                let sets = states.into_iter().flatten().filter_map(|pod| controller_key(pod, self.kind, self.resource));
+                let sets = states
+                    .into_iter()
+                    .flatten()
+                    .filter_map(|pod| controller_key(pod, self.kind, self.resource));
                 let mut keys: Vec<Key> = sets.collect();
                 keys.dedup();
-                if event.event_type != model::watch_event::EventType::Deleted && self.may_be_adopted(view, object) {
+                if event.event_type != model::watch_event::EventType::Deleted
+                    && self.may_be_adopted(view, object)
+                {
                     keys.push(object.key.clone());
                 }
                 keys
@@ -119,8 +125,18 @@ impl SetKind {
         }
         let value = object.value();
         let Some(selector) = (self.selector)(&value) else { return Decision::idle() };
-        ReplicaSetSync { sets: self, view, object, value, selector, now, writes: Vec::new(), bytes: 0, refused: None }
-            .decide()
+        ReplicaSetSync {
+            sets: self,
+            view,
+            object,
+            value,
+            selector,
+            now,
+            writes: Vec::new(),
+            bytes: 0,
+            refused: None,
+        }
+        .decide()
     }
 
     /// Gives an orphaned pod to the oldest set that selects it.
@@ -128,9 +144,12 @@ impl SetKind {
         if !adoptable(pod) || Pod::read(pod).finished() {
             return Decision::idle();
         }
-        let sets = view.list(self.resource, Some(&pod.key.namespace)).filter(|set| set.facet.deleting.is_none());
-        let takes =
-            |set: &&Arc<Object>| (self.selector)(&set.value()).is_some_and(|selector| selector.matches(&pod.facet));
+        let sets = view
+            .list(self.resource, Some(&pod.key.namespace))
+            .filter(|set| set.facet.deleting.is_none());
+        let takes = |set: &&Arc<Object>| {
+            (self.selector)(&set.value()).is_some_and(|selector| selector.matches(&pod.facet))
+        };
         let Some(set) = sets.filter(takes).min_by_key(|set| (set.created, set.key.clone())) else {
             return Decision::idle();
         };
@@ -198,7 +217,8 @@ impl ReplicaSetSync<'_> {
                 return Decision::one(self.writes, "adopt a batch of pods");
             }
         }
-        let counts = |pod: &Pod| pod.active() && !(injected(Bug::CountsBoundOnly) && pod.node.is_empty());
+        let counts =
+            |pod: &Pod| pod.active() && !(injected(Bug::CountsBoundOnly) && pod.node.is_empty());
         let failed = pods.iter().filter(|pod| pod.phase == "Failed");
         let last = failed
             .map(|pod| {
@@ -212,7 +232,8 @@ impl ReplicaSetSync<'_> {
         let failures = last.map_or(0, |(_, before)| before.saturating_add(1));
         let due = last.map(|(due, _)| due).filter(|due| *due > self.now);
         let mut active: Vec<Pod> = pods.into_iter().filter(counts).collect();
-        let wanted = usize::try_from(number(&self.value, "/spec/replicas").unwrap_or(1)).unwrap_or(0);
+        let wanted =
+            usize::try_from(number(&self.value, "/spec/replicas").unwrap_or(1)).unwrap_or(0);
         let mut note = String::new();
         let mut retry_at = None;
         if !deleting && active.len() < wanted && due.is_some() {
@@ -224,7 +245,8 @@ impl ReplicaSetSync<'_> {
             let count = (active.len() - wanted).min(BURST_PODS);
             let deleted = self.scale_down(&active, count);
             note = format!("delete {}, keep {wanted}", deleted.len());
-            // The status must not count the deleted pods, or a Deployment would treat them as available.
+            // The status must not count the deleted pods, or a Deployment would treat them as
+            // available.
             active.retain(|pod| !deleted.contains(&*pod.object.key.name));
         }
         let wake_at = self.update_status(&active).into_iter().chain(retry_at).min();
@@ -245,23 +267,38 @@ impl ReplicaSetSync<'_> {
         }
     }
 
-    /// Creates up to `count` pods, annotated with the number of consecutive `failures`. Returns the number created.
+    /// Creates up to `count` pods, annotated with the number of consecutive `failures`. Returns the
+    /// number created.
     fn create_pods(&mut self, count: usize, failures: u32) -> usize {
         let namespace = &*self.object.key.namespace;
-        if self.view.get("namespaces", "", namespace).is_some_and(|namespace| namespace.facet.deleting.is_some()) {
+        if self
+            .view
+            .get("namespaces", "", namespace)
+            .is_some_and(|namespace| namespace.facet.deleting.is_some())
+        {
             return 0;
         }
         let prefix = format!("{}-", self.object.key.name);
         let mut template = at(&self.value, "/spec/template").clone();
         failure_backoff::record(&mut template, failures);
         let (view, uid, mut number) = (self.view, self.object.uid, 0);
-        let generated = std::iter::repeat_with(|| generate_name(view, "pods", namespace, &prefix, uid, &mut number));
+        let generated = std::iter::repeat_with(|| {
+            generate_name(view, "pods", namespace, &prefix, uid, &mut number)
+        });
         let mut seen = BTreeSet::new();
         let mut unique = generated.filter(|name| seen.insert(name.clone())).peekable();
-        // The pods differ only in generated names, so admission, the quota check and encoding run once.
+        // The pods differ only in generated names, so admission, the quota check and encoding run
+        // once.
         let Some(name) = unique.peek() else { return 0 };
-        let pod = match from_template(view, &template, namespace, name, &prefix, &prefix, self.sets.owner(self.object))
-        {
+        let pod = match from_template(
+            view,
+            &template,
+            namespace,
+            name,
+            &prefix,
+            &prefix,
+            self.sets.owner(self.object),
+        ) {
             Ok(pod) => pod,
             Err(error) => {
                 self.refused = Some(error);
@@ -283,7 +320,8 @@ impl ReplicaSetSync<'_> {
         names.len()
     }
 
-    /// Sets `ReplicaFailure` and records an Event once if a pod was rejected. Otherwise removes the condition.
+    /// Sets `ReplicaFailure` and records an Event once if a pod was rejected. Otherwise removes the
+    /// condition.
     fn set_replica_failure(&mut self, value: &mut Value) {
         let Some(message) = &self.refused else {
             let mut left = list(value, "/status/conditions").to_vec();
@@ -295,8 +333,14 @@ impl ReplicaSetSync<'_> {
             }
             return;
         };
-        let known = conditions::find(value, FAILED).is_some_and(|known| known["message"] == message.as_str());
-        put(value, StatusCondition { kind: FAILED, status: "True", reason: "FailedCreate", message }, self.now, false);
+        let known = conditions::find(value, FAILED)
+            .is_some_and(|known| known["message"] == message.as_str());
+        put(
+            value,
+            StatusCondition { kind: FAILED, status: "True", reason: "FailedCreate", message },
+            self.now,
+            false,
+        );
         if !known {
             let message = format!("Error creating: {message}");
             let report = KubernetesEvent {
@@ -326,11 +370,18 @@ impl ReplicaSetSync<'_> {
     fn record_pod_events(&mut self, reason: &str, what: &str, names: &[String]) {
         let messages = match names {
             [] => return,
-            few if few.len() <= POD_EVENTS_MAX => few.iter().map(|name| format!("{what}: {name}")).collect(),
+            few if few.len() <= POD_EVENTS_MAX => {
+                few.iter().map(|name| format!("{what}: {name}")).collect()
+            }
             many => vec![format!("{what}s: {} ({}, ...)", many.len(), many[0])],
         };
         for message in messages {
-            let report = KubernetesEvent { component: self.sets.component, warning: false, reason, message: &message };
+            let report = KubernetesEvent {
+                component: self.sets.component,
+                warning: false,
+                reason,
+                message: &message,
+            };
             self.writes.extend(events::write(self.view, &self.value, report, self.now));
         }
     }
@@ -340,13 +391,16 @@ impl ReplicaSetSync<'_> {
         let wait = number(&self.value, "/spec/minReadySeconds").unwrap_or(0);
         let labels = at(&self.value, "/spec/template/metadata/labels");
         let template = selectors::of_labels(labels);
-        let labeled =
-            active.iter().filter(|pod| template.as_ref().is_some_and(|labels| labels.matches(&pod.object.facet)));
+        let labeled = active.iter().filter(|pod| {
+            template.as_ref().is_some_and(|labels| labels.matches(&pod.object.facet))
+        });
         let available_at = |pod: &Pod| pod.available_at(wait);
         let mut status = json!({
             "replicas": active.len(), "fullyLabeledReplicas": labeled.count(),
             "readyReplicas": active.iter().filter(|pod| pod.ready.is_some()).count(),
-            "availableReplicas": active.iter().filter_map(available_at).filter(|at| *at <= self.now).count(),
+            "availableReplicas": active.iter().filter_map(available_at).filter(
+                |at| *at <= self.now
+            ).count(),
             "observedGeneration": number(&self.value, "/metadata/generation").unwrap_or(0),
         });
         let conditions = list(&self.value, "/status/conditions");
@@ -361,8 +415,8 @@ impl ReplicaSetSync<'_> {
     }
 }
 
-/// Sorts pods for scaling down: unbound, pending and unready pods first, then by deletion cost and by the number of
-/// replicas on the same node (Kubernetes' `ActivePodsWithRanks`).
+/// Sorts pods for scaling down: unbound, pending and unready pods first, then by deletion cost and
+/// by the number of replicas on the same node (Kubernetes' `ActivePodsWithRanks`).
 fn deletion_order(active: &[Pod], now: Millis) -> Vec<&Pod> {
     let mut on_node: BTreeMap<&str, usize> = BTreeMap::new();
     for pod in active {
@@ -378,7 +432,14 @@ fn deletion_order(active: &[Pod], now: Millis) -> Vec<&Pod> {
         let ready_for = pod.ready.map_or(0, |since| now.0.saturating_sub(since.0) / 1_000);
         let age = now.0.saturating_sub(pod.object.created.0) / 1_000;
         let progress = (!pod.node.is_empty(), phase, pod.ready.is_some(), pod.cost);
-        (progress, std::cmp::Reverse(colocated), ready_for, -pod.restarts, age, pod.object.key.clone())
+        (
+            progress,
+            std::cmp::Reverse(colocated),
+            ready_for,
+            -pod.restarts,
+            age,
+            pod.object.key.clone(),
+        )
     };
     let mut order: Vec<&Pod> = active.iter().collect();
     order.sort_by_cached_key(|pod| rank(pod));

@@ -1,7 +1,8 @@
 //! The ResourceQuota controller: recomputes `status.used` from the existing objects.
 //!
-//! Creates are already charged in their own commands. This controller releases the usage of deleted objects and counts
-//! new or changed quotas. Like a charge, its write is conditional on the quota's revision.
+//! Creates are already charged in their own commands. This controller releases the usage of deleted
+//! objects and counts new or changed quotas. Like a charge, its write is conditional on the quota's
+//! revision.
 use crate::framework::binds;
 use crate::framework::controller::Controller;
 use crate::framework::writes::replace;
@@ -17,12 +18,14 @@ pub(crate) const CONTROLLER: Controller = Controller { name: "resource_quota", k
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let key = &event.object.key;
     if &*key.resource == RESOURCE && event.event_type != EventType::Deleted {
-        let others = if event.event_type == EventType::Added { counting(view, key) } else { Vec::new() };
+        let others =
+            if event.event_type == EventType::Added { counting(view, key) } else { Vec::new() };
         return others.into_iter().chain([key.clone()]).collect();
     }
     if key.namespace.is_empty()
         || binds::is_bind(event)
-        || (event.event_type == EventType::Modified && !api::quota::depends_on_content(&key.resource))
+        || (event.event_type == EventType::Modified
+            && !api::quota::depends_on_content(&key.resource))
     {
         return Vec::new();
     }
@@ -32,7 +35,10 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
 /// The quotas that count objects like the one at `key`.
 fn counting(view: &View, key: &Key) -> Vec<Key> {
     let quotas = view.list(RESOURCE, Some(&key.namespace));
-    quotas.filter(|quota| Quota::read(&quota.value()).counts(&key.resource)).map(|quota| quota.key.clone()).collect()
+    quotas
+        .filter(|quota| Quota::read(&quota.value()).counts(&key.resource))
+        .map(|quota| quota.key.clone())
+        .collect()
 }
 
 fn all(view: &View) -> Vec<Key> {

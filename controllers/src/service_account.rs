@@ -1,8 +1,8 @@
-//! Keeps the ServiceAccount `default` and the ConfigMap `kube-root-ca.crt` in each namespace (upstream:
-//! `serviceaccount`, `rootcacertpublisher`).
+//! Keeps the ServiceAccount `default` and the ConfigMap `kube-root-ca.crt` in each namespace
+//! (upstream: `serviceaccount`, `rootcacertpublisher`).
 //!
-//! Both are created with the namespace. This controller recreates them after a deletion, and copies the certificate
-//! from the ConfigMap `kube-system/cluster-ca`.
+//! Both are created with the namespace. This controller recreates them after a deletion, and copies
+//! the certificate from the ConfigMap `kube-system/cluster-ca`.
 use crate::framework::controller::Controller;
 use crate::framework::writes::{create, replace};
 use api::kinds::core::service_account::{AUTHORITY, DEFAULT, ROOT_CA, default_account, root_ca};
@@ -42,10 +42,12 @@ fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Decision {
     };
     let mut decision = Decision::default();
     if view.get("serviceaccounts", namespace, DEFAULT).is_none() {
-        decision.push(create("serviceaccounts", &default_account(namespace)).into_iter().collect(), "");
+        decision
+            .push(create("serviceaccounts", &default_account(namespace)).into_iter().collect(), "");
     }
     let source = view.get("configmaps", AUTHORITY.0, AUTHORITY.1).map(|object| object.value());
-    let authority = source.as_ref().map(|value| text(value, "/data/ca.crt")).filter(|text| !text.is_empty());
+    let authority =
+        source.as_ref().map(|value| text(value, "/data/ca.crt")).filter(|text| !text.is_empty());
     let Some(authority) = authority else { return decision };
     let write = match view.get("configmaps", namespace, ROOT_CA) {
         None => create("configmaps", &root_ca(namespace, authority)),

@@ -1,5 +1,5 @@
-//! Deletes service account token Secrets whose ServiceAccount is missing or has another uid. The API server fills in
-//! the tokens, because it has the signing key.
+//! Deletes service account token Secrets whose ServiceAccount is missing or has another uid. The
+//! API server fills in the tokens, because it has the signing key.
 use crate::framework::controller::Controller;
 use crate::framework::writes::begin_deletion;
 use api::kinds::core::service_account::{ACCOUNT_NAME, ACCOUNT_UID, TOKEN_SECRET};
@@ -21,9 +21,13 @@ fn holds_token(secret: &Object) -> bool {
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let object = &event.object;
     match &*object.key.resource {
-        RESOURCE if event.event_type != EventType::Deleted && holds_token(object) => vec![object.key.clone()],
+        RESOURCE if event.event_type != EventType::Deleted && holds_token(object) => {
+            vec![object.key.clone()]
+        }
         "serviceaccounts" if event.event_type != EventType::Modified => {
-            let all = view.list(RESOURCE, Some(&object.key.namespace)).filter(|secret| holds_token(secret));
+            let all = view
+                .list(RESOURCE, Some(&object.key.namespace))
+                .filter(|secret| holds_token(secret));
             all.map(|secret| secret.key.clone()).collect()
         }
         _ => Vec::new(),
@@ -31,17 +35,26 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
 }
 
 fn all(view: &View) -> Vec<Key> {
-    view.list(RESOURCE, None).filter(|secret| holds_token(secret)).map(|secret| secret.key.clone()).collect()
+    view.list(RESOURCE, None)
+        .filter(|secret| holds_token(secret))
+        .map(|secret| secret.key.clone())
+        .collect()
 }
 
 fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
-    let Some(secret) = view.get_key(key).filter(|secret| holds_token(secret)) else { return Decision::idle() };
+    let Some(secret) = view.get_key(key).filter(|secret| holds_token(secret)) else {
+        return Decision::idle();
+    };
     let value = secret.value();
-    let annotation = |name: &str| value["metadata"]["annotations"][name].as_str().unwrap_or_default();
+    let annotation =
+        |name: &str| value["metadata"]["annotations"][name].as_str().unwrap_or_default();
     let account = view.get("serviceaccounts", &key.namespace, annotation(ACCOUNT_NAME));
     let uid = annotation(ACCOUNT_UID);
     if account.is_some_and(|account| uid.is_empty() || account.uid.to_string() == uid) {
         return Decision::idle();
     }
-    Decision::one(begin_deletion(secret, "", now).into_iter().collect(), "the ServiceAccount does not exist")
+    Decision::one(
+        begin_deletion(secret, "", now).into_iter().collect(),
+        "the ServiceAccount does not exist",
+    )
 }

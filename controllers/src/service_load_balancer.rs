@@ -1,8 +1,9 @@
-//! The built-in load balancer: gives each Service of type LoadBalancer the addresses of nodes (upstream: the service
-//! controller of a cloud provider).
+//! The built-in load balancer: gives each Service of type LoadBalancer the addresses of nodes
+//! (upstream: the service controller of a cloud provider).
 //!
-//! All Services share these addresses, so each port needs a claim. One command creates the claims and lists the ports in
-//! the Service's status. A node opens only the ports that the status lists, and only on its own address.
+//! All Services share these addresses, so each port needs a claim. One command creates the claims
+//! and lists the ports in the Service's status. A node opens only the ports that the status lists,
+//! and only on its own address.
 mod addresses;
 pub mod ports;
 
@@ -31,7 +32,8 @@ const SERVICES: &str = "services";
 const INGRESS: [&str; 3] = ["status", "loadBalancer", "ingress"];
 
 /// A key is a Service, which may be deleted.
-pub(crate) const CONTROLLER: Controller = Controller { name: "service_load_balancer", keys, all, decide };
+pub(crate) const CONTROLLER: Controller =
+    Controller { name: "service_load_balancer", keys, all, decide };
 
 fn is_load_balancer(service: &Object) -> bool {
     service.facet.field("spec.type") == Some("LoadBalancer")
@@ -41,30 +43,43 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let (object, key) = (&event.object, &event.object.key);
     let (before, deleted) = (event.before.as_deref(), event.event_type == EventType::Deleted);
     match &*key.resource {
-        SERVICES if is_load_balancer(object) || before.is_some_and(is_load_balancer) => vec![key.clone()],
+        SERVICES if is_load_balancer(object) || before.is_some_and(is_load_balancer) => {
+            vec![key.clone()]
+        }
         addresses::SLICES => {
             let name = object.facet.label(addresses::SERVICE_LABEL).unwrap_or_default();
-            let service = view.get(SERVICES, &key.namespace, name).filter(|service| is_load_balancer(service));
+            let service = view
+                .get(SERVICES, &key.namespace, name)
+                .filter(|service| is_load_balancer(service));
             service.map(|service| service.key.clone()).into_iter().collect()
         }
         "nodes" => {
             let services = load_balancers(view);
-            let unchanged = || !deleted && before.and_then(addresses::of_node) == addresses::of_node(object);
+            let unchanged =
+                || !deleted && before.and_then(addresses::of_node) == addresses::of_node(object);
             if services.is_empty() || unchanged() { Vec::new() } else { services }
         }
-        // A pending Service waits for a claim's deletion, and its condition names the claim's holder.
+        // A pending Service waits for a claim's deletion, and its condition names the claim's
+        // holder.
         PORTS => {
-            let refused = |key: &Key| view.get_key(key).is_some_and(|service| service.mentions(&["status"], REFUSED));
+            let refused = |key: &Key| {
+                view.get_key(key).is_some_and(|service| service.mentions(&["status"], REFUSED))
+            };
             load_balancers(view).into_iter().filter(refused).collect()
         }
-        "endpoints" if (&*key.namespace, &*key.name) == ("default", "kubernetes") => load_balancers(view),
+        "endpoints" if (&*key.namespace, &*key.name) == ("default", "kubernetes") => {
+            load_balancers(view)
+        }
         _ if parts::is_key(key) => load_balancers(view),
         _ => Vec::new(),
     }
 }
 
 fn load_balancers(view: &View) -> Vec<Key> {
-    view.list(SERVICES, None).filter(|service| is_load_balancer(service)).map(|service| service.key.clone()).collect()
+    view.list(SERVICES, None)
+        .filter(|service| is_load_balancer(service))
+        .map(|service| service.key.clone())
+        .collect()
 }
 
 fn all(view: &View) -> Vec<Key> {
@@ -74,12 +89,21 @@ fn all(view: &View) -> Vec<Key> {
 fn decide(context: Context<'_>, key: &Key) -> Decision {
     let view = context.view;
     let release = || ports::claims(view, key).map(remove);
-    let Some(object) = view.get_key(key) else { return Decision::one(release().collect(), "the Service was deleted") };
+    let Some(object) = view.get_key(key) else {
+        return Decision::one(release().collect(), "the Service was deleted");
+    };
     let service = object.value();
     match reason_to_ignore(view, object, &service) {
         None => serve(context, object, service),
-        Some(_) if conditions::find(&service, CONDITION).is_none() && release().next().is_none() => Decision::idle(),
-        Some(reason) => Decision::one(clear_status(object, service).into_iter().chain(release()).collect(), reason),
+        Some(_)
+            if conditions::find(&service, CONDITION).is_none() && release().next().is_none() =>
+        {
+            Decision::idle()
+        }
+        Some(reason) => Decision::one(
+            clear_status(object, service).into_iter().chain(release()).collect(),
+            reason,
+        ),
     }
 }
 
@@ -101,7 +125,9 @@ fn entries(service: &Value) -> &[Value] {
 }
 
 fn has_foreign_entries(service: &Value) -> bool {
-    entries(service).iter().any(|entry| !is_own_entry(entry) || conditions::find(service, CONDITION).is_none())
+    entries(service)
+        .iter()
+        .any(|entry| !is_own_entry(entry) || conditions::find(service, CONDITION).is_none())
 }
 
 fn is_own_entry(entry: &Value) -> bool {
@@ -110,22 +136,47 @@ fn is_own_entry(entry: &Value) -> bool {
 
 fn serve(Context { view, now, .. }: Context<'_>, object: &Object, mut service: Value) -> Decision {
     let assignment = ports::assign(view, &object.key, &service);
-    let addresses = if assignment.status.is_empty() { Vec::new() } else { addresses::of_service(view, &service) };
+    let addresses = if assignment.status.is_empty() {
+        Vec::new()
+    } else {
+        addresses::of_service(view, &service)
+    };
     let (status, reason, message) = if !assignment.refusals.is_empty() {
         ("False", REFUSED, assignment.refusals.join("; "))
     } else if addresses.is_empty() {
-        ("False", "NoReadyNode", format!("no node is Ready and without the label {}", addresses::EXCLUDE_LABEL))
+        (
+            "False",
+            "NoReadyNode",
+            format!("no node is Ready and without the label {}", addresses::EXCLUDE_LABEL),
+        )
     } else {
-        ("True", "EnsuredLoadBalancer", "the ports are claimed on the addresses of nodes".to_owned())
+        (
+            "True",
+            "EnsuredLoadBalancer",
+            "the ports are claimed on the addresses of nodes".to_owned(),
+        )
     };
-    let repeated = conditions::find(&service, CONDITION).is_some_and(|condition| condition["message"] == message);
-    // With `ipMode: VIP`, every node would intercept the traffic to whatever address another node reports.
+    let repeated = conditions::find(&service, CONDITION)
+        .is_some_and(|condition| condition["message"] == message);
+    // With `ipMode: VIP`, every node would intercept the traffic to whatever address another node
+    // reports.
     let entry = |address| json!({"ip": address, "ipMode": "Proxy", "ports": assignment.status});
     set_list(&mut service, &INGRESS, addresses.iter().map(entry).collect());
-    conditions::put(&mut service, StatusCondition { kind: CONDITION, status, reason, message: &message }, now, false);
-    let mut writes: Vec<Write> = replace(object, &service).into_iter().chain(assignment.writes).collect();
+    conditions::put(
+        &mut service,
+        StatusCondition { kind: CONDITION, status, reason, message: &message },
+        now,
+        false,
+    );
+    let mut writes: Vec<Write> =
+        replace(object, &service).into_iter().chain(assignment.writes).collect();
     if !assignment.refusals.is_empty() && !repeated {
-        let event = KubernetesEvent { component: "service-controller", warning: true, reason, message: &message };
+        let event = KubernetesEvent {
+            component: "service-controller",
+            warning: true,
+            reason,
+            message: &message,
+        };
         writes.extend(events::write(view, &service, event, now));
     }
     Decision::one(writes, message)
@@ -135,7 +186,11 @@ fn serve(Context { view, now, .. }: Context<'_>, object: &Object, mut service: V
 fn clear_status(object: &Object, mut service: Value) -> Option<Write> {
     let others = entries(&service).iter().filter(|entry| !is_own_entry(entry)).cloned().collect();
     set_list(&mut service, &INGRESS, others);
-    let others = list(&service, "/status/conditions").iter().filter(|one| one["type"] != CONDITION).cloned().collect();
+    let others = list(&service, "/status/conditions")
+        .iter()
+        .filter(|one| one["type"] != CONDITION)
+        .cloned()
+        .collect();
     set_list(&mut service, &["status", "conditions"], others);
     replace(object, &service)
 }

@@ -1,7 +1,7 @@
 //! The StatefulSet controller: creates, updates and deletes pods with stable names, in order.
 //!
-//! A name is reused only after the previous pod is removed from the API. The controller never force-deletes a pod that
-//! may still be running.
+//! A name is reused only after the previous pod is removed from the API. The controller never
+//! force-deletes a pod that may still be running.
 mod claims;
 mod failed;
 mod identity;
@@ -11,7 +11,8 @@ use crate::framework::binds;
 use crate::framework::controller::Controller;
 use crate::framework::controller_revisions::{self, History};
 use crate::framework::owner_references::{
-    adoptable, controlled, controller_key, controller_reference, orphans, with_owner, without_owners,
+    adoptable, controlled, controller_key, controller_reference, orphans, with_owner,
+    without_owners,
 };
 use crate::framework::pods::Pod;
 use crate::framework::writes::{begin_deletion, create, remove, replace};
@@ -69,7 +70,9 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
 }
 
 fn all(view: &View) -> Vec<Key> {
-    let orphans = view.list("pods", None).filter(|pod| adoptable(pod) && set_by_pod_name(view, pod).is_some());
+    let orphans = view
+        .list("pods", None)
+        .filter(|pod| adoptable(pod) && set_by_pod_name(view, pod).is_some());
     view.list(RESOURCE, None).chain(orphans).map(|object| object.key.clone()).collect()
 }
 
@@ -86,16 +89,24 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
         return adopt_one(view, object);
     }
     let value = object.value();
-    let Some(selector) = selectors::read(at(&value, "/spec/selector")) else { return Decision::idle() };
+    let Some(selector) = selectors::read(at(&value, "/spec/selector")) else {
+        return Decision::idle();
+    };
     StatefulSetSync::new(view, object, value, selector, now).decide()
 }
 
 /// Gives an orphaned pod to the StatefulSet that it is named after, if the selector matches.
 fn adopt_one(view: &View, pod: &Arc<Object>) -> Decision {
-    let set = set_by_pod_name(view, pod).and_then(|key| view.get_key(&key)).filter(|set| set.facet.deleting.is_none());
-    let Some(set) = set.filter(|_| adoptable(pod) && !Pod::read(pod).finished()) else { return Decision::idle() };
+    let set = set_by_pod_name(view, pod)
+        .and_then(|key| view.get_key(&key))
+        .filter(|set| set.facet.deleting.is_none());
+    let Some(set) = set.filter(|_| adoptable(pod) && !Pod::read(pod).finished()) else {
+        return Decision::idle();
+    };
     let value = set.value();
-    if !selectors::read(at(&value, "/spec/selector")).is_some_and(|selector| selector.matches(&pod.facet)) {
+    if !selectors::read(at(&value, "/spec/selector"))
+        .is_some_and(|selector| selector.matches(&pod.facet))
+    {
         return Decision::idle();
     }
     let write = replace(pod, &with_owner(pod, controller_reference("apps/v1", KIND, set)));
@@ -130,7 +141,13 @@ struct StatefulSetSync<'a> {
 }
 
 impl<'a> StatefulSetSync<'a> {
-    fn new(view: &'a View, object: &'a Arc<Object>, value: Value, selector: LabelSelector, now: Millis) -> Self {
+    fn new(
+        view: &'a View,
+        object: &'a Arc<Object>,
+        value: Value,
+        selector: LabelSelector,
+        now: Millis,
+    ) -> Self {
         let count = |path: &str| number(&value, path).and_then(|count| u64::try_from(count).ok());
         Self {
             view,
@@ -152,9 +169,12 @@ impl<'a> StatefulSetSync<'a> {
         }
     }
 
-    /// Adds a write and returns true, unless its key is already written. The next decision repeats a skipped write.
+    /// Adds a write and returns true, unless its key is already written. The next decision repeats
+    /// a skipped write.
     fn put(&mut self, write: Option<Write>) -> bool {
-        let Some(write) = write.filter(|write| !self.written.contains(&write.key)) else { return false };
+        let Some(write) = write.filter(|write| !self.written.contains(&write.key)) else {
+            return false;
+        };
         self.bytes += write_size(&write);
         self.written.insert(write.key.clone());
         self.writes.push(write);
@@ -177,15 +197,18 @@ impl<'a> StatefulSetSync<'a> {
             // A step runs only if the previous step is not waiting for a pod.
             _ = self.create_missing(&history) && self.scale_down() && self.roll(&history);
         }
-        let live = self.pods.values().map(|pod| identity::revision(&pod.object).to_owned()).collect();
-        let writes = history.writes(&live, number(&self.value, "/spec/revisionHistoryLimit"), self.now);
+        let live =
+            self.pods.values().map(|pod| identity::revision(&pod.object).to_owned()).collect();
+        let writes =
+            history.writes(&live, number(&self.value, "/spec/revisionHistoryLimit"), self.now);
         writes.into_iter().for_each(|write| _ = self.put(Some(write)));
         self.update_status(&history);
         let wake_at = self.next_available().into_iter().chain(self.retry_at).min();
         Decision { wake_at, ..Decision::one(self.writes, self.notes.join(", ")) }
     }
 
-    /// Collects the set's pods and releases those that no longer match. A new set also adopts matching orphans.
+    /// Collects the set's pods and releases those that no longer match. A new set also adopts
+    /// matching orphans.
     fn claim_pods(&mut self) {
         let uid = self.object.uid.to_string();
         for pod in controlled(self.view, "pods", self.object) {
@@ -201,13 +224,18 @@ impl<'a> StatefulSetSync<'a> {
                 return;
             }
         }
-        if self.object.facet.deleting.is_some() || number(&self.value, "/status/observedGeneration").is_some() {
+        if self.object.facet.deleting.is_some()
+            || number(&self.value, "/status/observedGeneration").is_some()
+        {
             return;
         }
         for pod in orphans(self.view, "pods", &self.object.key.namespace, &self.selector) {
             let seen = Pod::read(pod);
             if let Some(ordinal) = self.ordinal(pod).filter(|_| !seen.finished()) {
-                self.put(replace(pod, &with_owner(pod, controller_reference("apps/v1", KIND, self.object))));
+                self.put(replace(
+                    pod,
+                    &with_owner(pod, controller_reference("apps/v1", KIND, self.object)),
+                ));
                 self.pods.insert(ordinal, seen);
             }
             if self.is_full() {
@@ -218,7 +246,9 @@ impl<'a> StatefulSetSync<'a> {
 
     /// The pod's ordinal, if its name is one of this set's.
     fn ordinal(&self, pod: &Object) -> Option<u64> {
-        identity::parse(&pod.key.name).filter(|(set, _)| *set == &*self.object.key.name).map(|(_, ordinal)| ordinal)
+        identity::parse(&pod.key.name)
+            .filter(|(set, _)| *set == &*self.object.key.name)
+            .map(|(_, ordinal)| ordinal)
     }
 
     fn available(&self, pod: &Pod) -> bool {
@@ -251,7 +281,8 @@ impl<'a> StatefulSetSync<'a> {
                     }
                     continue;
                 }
-                let message = format!("pod {} has {}; recreating it", pod.object.key.name, pod.phase);
+                let message =
+                    format!("pod {} has {}; recreating it", pod.object.key.name, pod.phase);
                 self.record_event(true, "RecreatingFailedPod", &message);
                 self.delete(&pod);
                 if self.ordered {
@@ -291,7 +322,11 @@ impl<'a> StatefulSetSync<'a> {
     /// Repairs the labels and claims of an existing pod.
     fn repair(&mut self, ordinal: u64, pod: &Pod) {
         for claim in self.claims.wanted(self.object, &self.value, ordinal) {
-            let existing = self.view.get(claims::RESOURCE, &self.object.key.namespace, text(&claim, "/metadata/name"));
+            let existing = self.view.get(
+                claims::RESOURCE,
+                &self.object.key.namespace,
+                text(&claim, "/metadata/name"),
+            );
             let write = match existing {
                 None => match claims::admit_and_create(self.view, claim) {
                     Ok(write) => write,
@@ -300,7 +335,9 @@ impl<'a> StatefulSetSync<'a> {
                         None
                     }
                 },
-                Some(existing) => self.claims.update_owners(existing, self.object, &pod.object, false),
+                Some(existing) => {
+                    self.claims.update_owners(existing, self.object, &pod.object, false)
+                }
             };
             self.put(write);
         }
@@ -312,7 +349,10 @@ impl<'a> StatefulSetSync<'a> {
     /// Creates the pod of this ordinal and its claims, if the name is free.
     fn create_pod(&mut self, ordinal: u64, history: &History) {
         let (view, namespace) = (self.view, &*self.object.key.namespace);
-        if view.get("namespaces", "", namespace).is_some_and(|namespace| namespace.facet.deleting.is_some()) {
+        if view
+            .get("namespaces", "", namespace)
+            .is_some_and(|namespace| namespace.facet.deleting.is_some())
+        {
             return;
         }
         let name = identity::name(self.object, ordinal);
@@ -328,10 +368,11 @@ impl<'a> StatefulSetSync<'a> {
             return self.record_failure(&name, "its name is too long for a label");
         }
         let template = history.template(revision);
-        let mut pod = match identity::pod(view, self.object, &self.value, &template, ordinal, revision) {
-            Ok(pod) => pod,
-            Err(error) => return self.retry_later(&name, &error),
-        };
+        let mut pod =
+            match identity::pod(view, self.object, &self.value, &template, ordinal, revision) {
+                Ok(pod) => pod,
+                Err(error) => return self.retry_later(&name, &error),
+            };
         self.claims.mount(&mut pod, self.object, ordinal);
         let mut missing = Vec::new();
         for claim in self.claims.wanted(self.object, &self.value, ordinal) {
@@ -362,13 +403,20 @@ impl<'a> StatefulSetSync<'a> {
 
     /// Returns the revision for a new pod. Ordinals below the partition keep the current revision.
     fn revision_for<'h>(&self, ordinal: u64, history: &'h History) -> &'h str {
-        if ordinal < self.start.saturating_add(self.partition()) { history.current() } else { history.update() }
+        if ordinal < self.start.saturating_add(self.partition()) {
+            history.current()
+        } else {
+            history.update()
+        }
     }
 
     /// How many ordinals a rolling update leaves as they are.
     fn partition(&self) -> u64 {
         let partition = number(&self.value, "/spec/updateStrategy/rollingUpdate/partition");
-        partition.and_then(|partition| u64::try_from(partition).ok()).filter(|_| self.rolls()).unwrap_or(0)
+        partition
+            .and_then(|partition| u64::try_from(partition).ok())
+            .filter(|_| self.rolls())
+            .unwrap_or(0)
     }
 
     fn rolls(&self) -> bool {
@@ -378,23 +426,32 @@ impl<'a> StatefulSetSync<'a> {
     /// Deletes surplus pods, highest ordinal first. Returns true if the next step may run.
     fn scale_down(&mut self) -> bool {
         let wanted = self.wanted_ordinals();
-        let condemned: Vec<(u64, Pod)> =
-            self.pods.iter().rev().filter(|(at, _)| !wanted.contains(at)).map(|(at, pod)| (*at, pod.clone())).collect();
+        let condemned: Vec<(u64, Pod)> = self
+            .pods
+            .iter()
+            .rev()
+            .filter(|(at, _)| !wanted.contains(at))
+            .map(|(at, pod)| (*at, pod.clone()))
+            .collect();
         // Only one surplus pod may terminate at a time, even if a user deleted it.
         if self.ordered && condemned.iter().any(|(_, pod)| pod.object.facet.deleting.is_some()) {
             return false;
         }
-        // The lowest unhealthy pod may be deleted, or a pod that never becomes ready would block the scale-down.
-        let unhealthy = condemned.iter().rev().find(|(_, pod)| !self.healthy(pod)).map(|(at, _)| *at);
+        // The lowest unhealthy pod may be deleted, or a pod that never becomes ready would block
+        // the scale-down.
+        let unhealthy =
+            condemned.iter().rev().find(|(_, pod)| !self.healthy(pod)).map(|(at, _)| *at);
         for (ordinal, pod) in condemned {
             if pod.object.facet.deleting.is_none()
                 && (!self.ordered || self.healthy(&pod) || unhealthy == Some(ordinal))
             {
                 for claim in self.claims.wanted(self.object, &self.value, ordinal) {
                     let name = text(&claim, "/metadata/name");
-                    let existing = self.view.get(claims::RESOURCE, &self.object.key.namespace, name);
-                    let write = existing
-                        .and_then(|existing| self.claims.update_owners(existing, self.object, &pod.object, true));
+                    let existing =
+                        self.view.get(claims::RESOURCE, &self.object.key.namespace, name);
+                    let write = existing.and_then(|existing| {
+                        self.claims.update_owners(existing, self.object, &pod.object, true)
+                    });
                     self.put(write);
                 }
                 self.delete(&pod);
@@ -414,7 +471,9 @@ impl<'a> StatefulSetSync<'a> {
         let wanted = self.wanted_ordinals();
         for ordinal in (wanted.start.saturating_add(self.partition())..wanted.end).rev() {
             let Some(pod) = self.pods.get(&ordinal).cloned() else { return false };
-            if pod.object.facet.deleting.is_none() && identity::revision(&pod.object) != history.update() {
+            if pod.object.facet.deleting.is_none()
+                && identity::revision(&pod.object) != history.update()
+            {
                 self.delete(&pod);
                 return false;
             }
@@ -436,7 +495,12 @@ impl<'a> StatefulSetSync<'a> {
     /// Records a `FailedCreate` Event only once, because every change causes a retry.
     fn record_failure(&mut self, name: &str, error: &str) {
         let message = format!("cannot create pod {name}: {error}");
-        let report = KubernetesEvent { component: COMPONENT, warning: true, reason: "FailedCreate", message: &message };
+        let report = KubernetesEvent {
+            component: COMPONENT,
+            warning: true,
+            reason: "FailedCreate",
+            message: &message,
+        };
         if self.view.get_key(&report.key(&self.value)).is_none() {
             self.record_event(true, "FailedCreate", &message);
         }
@@ -455,15 +519,22 @@ impl<'a> StatefulSetSync<'a> {
     }
 
     fn update_status(&mut self, history: &History) {
-        let available = self.pods.values().filter(|pod| pod.phase == "Running" && self.available(pod)).count();
+        let available =
+            self.pods.values().filter(|pod| pod.phase == "Running" && self.available(pod)).count();
         let of = |revision: &str| {
-            let is = |pod: &&Pod| pod.object.facet.deleting.is_none() && identity::revision(&pod.object) == revision;
+            let is = |pod: &&Pod| {
+                pod.object.facet.deleting.is_none() && identity::revision(&pod.object) == revision
+            };
             self.pods.values().filter(is).count()
         };
         let counts = status::StatefulSetCounts {
             wanted: self.wanted,
             replicas: self.pods.len(),
-            ready: self.pods.values().filter(|pod| pod.phase == "Running" && pod.ready.is_some()).count(),
+            ready: self
+                .pods
+                .values()
+                .filter(|pod| pod.phase == "Running" && pod.ready.is_some())
+                .count(),
             available,
             current: of(history.current()),
             updated: of(history.update()),
@@ -475,6 +546,10 @@ impl<'a> StatefulSetSync<'a> {
 
     /// Returns when the next pod will have been ready for `minReadySeconds`.
     fn next_available(&self) -> Option<Millis> {
-        self.pods.values().filter_map(|pod| pod.available_at(self.min_ready_seconds)).filter(|at| *at > self.now).min()
+        self.pods
+            .values()
+            .filter_map(|pod| pod.available_at(self.min_ready_seconds))
+            .filter(|at| *at > self.now)
+            .min()
     }
 }

@@ -1,8 +1,8 @@
-//! Removes the protection finalizer from deleted claims and volumes that are no longer in use (upstream:
-//! `pvcprotection`, `pvprotection`).
+//! Removes the protection finalizer from deleted claims and volumes that are no longer in use
+//! (upstream: `pvcprotection`, `pvprotection`).
 //!
-//! A claim is in use while a bound pod refers to it, and a volume while it is bound. The admission plug-in
-//! `StorageObjectInUseProtection` adds the finalizers.
+//! A claim is in use while a bound pod refers to it, and a volume while it is bound. The admission
+//! plug-in `StorageObjectInUseProtection` adds the finalizers.
 use crate::framework::controller::Controller;
 use crate::framework::writes::drop_finalizer;
 use api::admission::storage_object_in_use_protection::{CLAIM, VOLUME};
@@ -19,7 +19,8 @@ const CLAIMS: &str = "persistentvolumeclaims";
 const VOLUMES: &str = "persistentvolumes";
 
 /// Keys are claims and volumes that are being deleted.
-pub(crate) const CONTROLLER: Controller = Controller { name: "storage_protection", keys, all, decide };
+pub(crate) const CONTROLLER: Controller =
+    Controller { name: "storage_protection", keys, all, decide };
 
 fn going(object: &Object) -> bool {
     object.facet.deleting.is_some() && object.facet.finalizers
@@ -29,11 +30,15 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let object = &event.object;
     let ending = event.event_type == EventType::Deleted || object.facet.deleting.is_some();
     match &*object.key.resource {
-        CLAIMS | VOLUMES if event.event_type != EventType::Deleted && going(object) => vec![object.key.clone()],
-        // A pod releases its claims when it is deleted, and its ephemeral claims when it has shut down.
+        CLAIMS | VOLUMES if event.event_type != EventType::Deleted && going(object) => {
+            vec![object.key.clone()]
+        }
+        // A pod releases its claims when it is deleted, and its ephemeral claims when it has shut
+        // down.
         "pods" if ending && view.count(CLAIMS, Some(&object.key.namespace)) > 0 => {
             let pod = object.value();
-            let claims = volume_claims(&pod).map(|claim| Key::new(CLAIMS, &object.key.namespace, &claim.name));
+            let claims = volume_claims(&pod)
+                .map(|claim| Key::new(CLAIMS, &object.key.namespace, &claim.name));
             claims.filter(|key| view.get_key(key).is_some_and(|claim| going(claim))).collect()
         }
         _ => Vec::new(),
@@ -48,22 +53,28 @@ fn all(view: &View) -> Vec<Key> {
 fn used(view: &View, claim: &Object) -> bool {
     let pods = view.list("pods", Some(&claim.key.namespace));
     // An unbound pod is never scheduled with a claim that is being deleted.
-    let mut placed = pods.filter(|pod| pod.facet.field("spec.nodeName").is_some_and(|node| !node.is_empty()));
+    let mut placed =
+        pods.filter(|pod| pod.facet.field("spec.nodeName").is_some_and(|node| !node.is_empty()));
     placed.any(|pod| pod_uses_claim(pod, claim))
 }
 
-/// An ephemeral claim counts only if the pod controls it and has not shut down. Otherwise, a foreground deletion would make
-/// pod and claim wait for each other (Kubernetes: `podUsesPVC`).
+/// An ephemeral claim counts only if the pod controls it and has not shut down. Otherwise, a
+/// foreground deletion would make pod and claim wait for each other (Kubernetes: `podUsesPVC`).
 fn pod_uses_claim(pod: &Object, claim: &Object) -> bool {
     let value = pod.value();
-    let controlled = claim.facet.owners.iter().any(|owner| owner.controller && owner.uid == pod.uid.0);
-    let shut_down = pod.facet.deleting.is_some() && value["metadata"]["deletionGracePeriodSeconds"] == 0;
-    volume_claims(&value)
-        .any(|mounted| *mounted.name == *claim.key.name && (!mounted.ephemeral || controlled && !shut_down))
+    let controlled =
+        claim.facet.owners.iter().any(|owner| owner.controller && owner.uid == pod.uid.0);
+    let shut_down =
+        pod.facet.deleting.is_some() && value["metadata"]["deletionGracePeriodSeconds"] == 0;
+    volume_claims(&value).any(|mounted| {
+        *mounted.name == *claim.key.name && (!mounted.ephemeral || controlled && !shut_down)
+    })
 }
 
 fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Decision {
-    let Some(object) = view.get_key(key).filter(|object| going(object)) else { return Decision::idle() };
+    let Some(object) = view.get_key(key).filter(|object| going(object)) else {
+        return Decision::idle();
+    };
     let value = object.value();
     let (finalizer, used) = match &*key.resource {
         CLAIMS => (CLAIM, used(view, object)),

@@ -18,12 +18,18 @@ const NAMESPACE: &str = "kube-system";
 pub(crate) const CONTROLLER: Controller = Controller { name: "token_cleaner", keys, all, decide };
 
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
-    if event.event_type != EventType::Deleted && is_token(&event.object) { all(view) } else { Vec::new() }
+    if event.event_type != EventType::Deleted && is_token(&event.object) {
+        all(view)
+    } else {
+        Vec::new()
+    }
 }
 
 fn is_token(object: &Object) -> bool {
     let key = &object.key;
-    &*key.resource == "secrets" && &*key.namespace == NAMESPACE && key.name.starts_with(JOIN_TOKEN_PREFIX)
+    &*key.resource == "secrets"
+        && &*key.namespace == NAMESPACE
+        && key.name.starts_with(JOIN_TOKEN_PREFIX)
 }
 
 fn all(_view: &View) -> Vec<Key> {
@@ -45,10 +51,12 @@ fn decide(Context { view, now, .. }: Context<'_>, _key: &Key) -> Decision {
     decision
 }
 
-/// Returns the expiry time, or `None` if the Secret has none, is no bootstrap token, or is being deleted.
+/// Returns the expiry time, or `None` if the Secret has none, is no bootstrap token, or is being
+/// deleted.
 fn expires(object: &Object) -> Option<Millis> {
     let value = object.value();
     let data = api::format::base64::decode(text(&value, "/data/expiration"))?;
-    let token = text(&value, "/type") == "bootstrap.kubernetes.io/token" && object.facet.deleting.is_none();
+    let token =
+        text(&value, "/type") == "bootstrap.kubernetes.io/token" && object.facet.deleting.is_none();
     Millis::parse(std::str::from_utf8(&data).ok()?).filter(|_| token)
 }

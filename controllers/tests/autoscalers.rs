@@ -1,4 +1,5 @@
-//! HorizontalPodAutoscalers, from samples to replicas. Each pod requests 100 millicores, and the usual target is 50 %.
+//! HorizontalPodAutoscalers, from samples to replicas. Each pod requests 100 millicores, and the
+//! usual target is 50 %.
 use crate::cluster::{Cluster, all, condition, deployment, replica_set, stateful_set};
 use api::kinds::autoscaling::horizontal_pod_autoscaler::RESOURCE;
 use controllers::horizontal_pod_autoscaler::Query;
@@ -14,15 +15,21 @@ fn key() -> Key {
 }
 
 fn cpu() -> Value {
-    json!({"type": "Resource", "resource": {"name": "cpu", "target": {"type": "Utilization", "averageUtilization": 50}}})
+    json!({
+        "type": "Resource",
+        "resource": {"name": "cpu", "target": {"type": "Utilization", "averageUtilization": 50}},
+    })
 }
 
 /// An autoscaler of the Deployment `web`. The fields of `spec` replace the usual ones.
 fn autoscaler(name: &str, mut spec: Value) -> Value {
     let target = json!({"apiVersion": "apps/v1", "kind": "Deployment", "name": "web"});
-    for (field, usual) in
-        [("scaleTargetRef", target), ("minReplicas", json!(1)), ("maxReplicas", json!(12)), ("metrics", json!([cpu()]))]
-    {
+    for (field, usual) in [
+        ("scaleTargetRef", target),
+        ("minReplicas", json!(1)),
+        ("maxReplicas", json!(12)),
+        ("metrics", json!([cpu()])),
+    ] {
         spec.as_object_mut().expect("an object").entry(field).or_insert(usual);
     }
     json!({"apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler",
@@ -38,15 +45,17 @@ struct Scaled(Cluster);
 impl Scaled {
     fn new(replicas: u64, spec: Value) -> Self {
         let (mut cluster, mut web) = (Cluster::new(1), deployment("web", replicas));
-        web["spec"]["template"]["spec"]["containers"][0]["resources"] = json!({"requests": {"cpu": "100m"}});
+        web["spec"]["template"]["spec"]["containers"][0]["resources"] =
+            json!({"requests": {"cpu": "100m"}});
         cluster.create(DEPLOYMENTS, web);
         cluster.create(RESOURCE, autoscaler("web", spec));
         cluster.settle();
         Self(cluster)
     }
 
-    /// Measures after 15 seconds, and returns whether that was recorded. The first pods use `amounts` in millicores and in MiB, half of
-    /// it in the container `c`. The other pods have no sample.
+    /// Measures after 15 seconds, and returns whether that was recorded. The first pods use
+    /// `amounts` in millicores and in MiB, half of it in the container `c`. The other pods have no
+    /// sample.
     fn measure(&mut self, amounts: &[u64]) -> bool {
         self.0.advance(15);
         let (view, time) = (self.0.view(), self.0.now);
@@ -57,9 +66,12 @@ impl Scaled {
             total: usage(amount),
             containers: vec![("c".into(), usage(amount / 2))],
         };
-        let samples =
-            (0..query.subjects().len()).map(|pod| Some(TimedSample { time, sample: sample(amounts.get(pod)?) }));
-        query.record(Ok(samples.collect()), time).map(|command| self.0.submit(command.writes, "")).is_some()
+        let samples = (0..query.subjects().len())
+            .map(|pod| Some(TimedSample { time, sample: sample(amounts.get(pod)?) }));
+        query
+            .record(Ok(samples.collect()), time)
+            .map(|command| self.0.submit(command.writes, ""))
+            .is_some()
     }
 
     fn after(&mut self, amounts: &[u64]) -> u64 {
@@ -69,7 +81,10 @@ impl Scaled {
 
     fn replicas(&mut self) -> u64 {
         self.0.settle();
-        self.0.get(DEPLOYMENTS, "default", "web").and_then(|web| web["spec"]["replicas"].as_u64()).expect("replicas")
+        self.0
+            .get(DEPLOYMENTS, "default", "web")
+            .and_then(|web| web["spec"]["replicas"].as_u64())
+            .expect("replicas")
     }
 
     fn value(&self) -> Value {
@@ -81,15 +96,23 @@ impl Scaled {
     }
 
     fn events(&self, reason: &str) -> Vec<String> {
-        let events = self.0.list("events", "default").into_iter().filter(|event| event["reason"] == reason);
-        events.map(|event| format!("{} {}", event["count"], event["message"].as_str().unwrap_or_default())).collect()
+        let events =
+            self.0.list("events", "default").into_iter().filter(|event| event["reason"] == reason);
+        events
+            .map(|event| {
+                format!("{} {}", event["count"], event["message"].as_str().unwrap_or_default())
+            })
+            .collect()
     }
 }
 
 #[test]
 fn bounds_hold_without_metrics_and_zero_replicas_disable_scaling() {
     for (replicas, expected) in [(1, 2), (3, 3), (6, 4), (0, 0)] {
-        assert_eq!(Scaled::new(replicas, json!({"minReplicas": 2, "maxReplicas": 4})).replicas(), expected);
+        assert_eq!(
+            Scaled::new(replicas, json!({"minReplicas": 2, "maxReplicas": 4})).replicas(),
+            expected
+        );
     }
     let mut web = Scaled::new(1, json!({"minReplicas": 2}));
     web.0.update(DEPLOYMENTS, "default", "web", |web| web["spec"]["replicas"] = 1.into());
@@ -115,19 +138,30 @@ fn replicas_follow_usage_beyond_the_tolerance_and_missing_pods_count_against_a_c
         (&[], 4),
     ];
     for (usage, expected) in table {
-        assert_eq!(Scaled::new(4, json!({"behavior": without_window()})).after(usage), expected, "{usage:?}");
+        assert_eq!(
+            Scaled::new(4, json!({"behavior": without_window()})).after(usage),
+            expected,
+            "{usage:?}"
+        );
     }
-    assert_eq!(Scaled::new(4, json!({"behavior": {"scaleUp": {"tolerance": "10m"}}})).after(&[52; 4]), 5);
+    assert_eq!(
+        Scaled::new(4, json!({"behavior": {"scaleUp": {"tolerance": "10m"}}})).after(&[52; 4]),
+        5
+    );
 }
 
 #[test]
 fn the_cpu_usage_of_a_starting_pod_does_not_count() {
     for (ready, changed_after, expected) in [("True", 0, 4), ("False", 0, 2), ("True", 5_000, 2)] {
         let mut web = Scaled::new(2, json!({}));
-        let (pod, changed) = (web.0.active("default").remove(0), model::revision::Millis(web.0.now.0 + changed_after));
+        let (pod, changed) = (
+            web.0.active("default").remove(0),
+            model::revision::Millis(web.0.now.0 + changed_after),
+        );
         web.0.update("pods", "default", pod["metadata"]["name"].as_str().expect("a name"), |pod| {
-            pod["status"]["conditions"] =
-                json!([{"type": "Ready", "status": ready, "lastTransitionTime": changed.rfc3339()}]);
+            pod["status"]["conditions"] = json!([{
+                "type": "Ready", "status": ready, "lastTransitionTime": changed.rfc3339(),
+            }]);
         });
         assert_eq!(web.after(&[900, 80]), expected, "{ready} after {changed_after} ms");
     }
@@ -135,34 +169,56 @@ fn the_cpu_usage_of_a_starting_pod_does_not_count() {
 
 #[test]
 fn the_highest_metric_decides_and_the_log_says_what_was_measured() {
-    let memory =
-        json!({"name": "memory", "container": "c", "target": {"type": "AverageValue", "averageValue": "20Mi"}});
-    let mut web =
-        Scaled::new(2, json!({"metrics": [cpu(), {"type": "ContainerResource", "containerResource": memory}]}));
+    let memory = json!({
+        "name": "memory", "container": "c",
+        "target": {"type": "AverageValue", "averageValue": "20Mi"},
+    });
+    let mut web = Scaled::new(
+        2,
+        json!({"metrics": [cpu(), {"type": "ContainerResource", "containerResource": memory}]}),
+    );
     web.measure(&[70, 70]);
-    let controller = all().iter().find(|controller| controller.name == "horizontal_pod_autoscaler").expect("listed");
-    let note = "scaled from 2 to 4: cpu averages 70m, 70% of the request, target 50% (pods: 2 measured); \
+    let controller = all()
+        .iter()
+        .find(|controller| controller.name == "horizontal_pod_autoscaler")
+        .expect("listed");
+    let note = "scaled from 2 to 4: cpu averages 70m, 70% of the request, target 50% (pods: 2 \
+        measured); \
         memory of container c averages 35Mi, target 20Mi (pods: 2 measured)";
     assert_eq!(controller.decision(Context::of(&web.0.view()), &key()).commands[0].note, note);
     assert_eq!(web.replicas(), 4);
-    assert_eq!(web.events("SuccessfulRescale"), ["1 New size: 4; reason: memory container resource above target"]);
-    let kind = api::kinds::builtin().iter().find(|kind| &*kind.resource == RESOURCE).expect("built in");
-    assert_eq!(api::table::cells(kind, &web.value(), web.0.now)[2], "cpu: 70%/50%, memory: 35Mi/20Mi");
+    assert_eq!(
+        web.events("SuccessfulRescale"),
+        ["1 New size: 4; reason: memory container resource above target"]
+    );
+    let kind =
+        api::kinds::builtin().iter().find(|kind| &*kind.resource == RESOURCE).expect("built in");
+    assert_eq!(
+        api::table::cells(kind, &web.value(), web.0.now)[2],
+        "cpu: 70%/50%, memory: 35Mi/20Mi"
+    );
 }
 
 #[test]
 fn an_unknown_metric_is_reported_once_and_prevents_only_scaling_down() {
-    let queue = json!({"type": "External", "external": {"metric": {"name": "queue"}, "target": {"type": "Value", "value": "1"}}});
+    let queue = json!({
+        "type": "External",
+        "external": {"metric": {"name": "queue"}, "target": {"type": "Value", "value": "1"}},
+    });
     let mut memory = cpu();
     memory["resource"]["name"] = "memory".into();
     for (metric, reason, words) in [
         (queue, "FailedGetExternalMetric", "is not served"),
         (memory, "FailedGetResourceMetric", "missing request for memory in container c"),
     ] {
-        let mut web = Scaled::new(2, json!({"metrics": [metric, cpu()], "behavior": without_window()}));
+        let mut web =
+            Scaled::new(2, json!({"metrics": [metric, cpu()], "behavior": without_window()}));
         assert_eq!([web.after(&[1, 1]), web.after(&[20, 20])], [2, 2]);
         assert_eq!(web.reason("ScalingActive"), reason);
-        assert!(matches!(&web.events(reason)[..], [event] if event.starts_with("1 ") && event.contains(words)));
+        assert!(matches!(
+            &web.events(reason)[..],
+            [event] if event.starts_with("1 ") && event.contains(words)
+        ));
         assert_eq!(web.after(&[70, 70]), 3);
     }
 }
@@ -172,7 +228,10 @@ fn scaling_down_waits_five_minutes_across_leaders_and_small_changes_write_nothin
     let mut web = Scaled::new(2, json!({}));
     assert_eq!(web.after(&[48, 48]), 2);
     assert!((0..40).all(|round| !web.measure(&[45 + round % 8; 2])));
-    assert_eq!((web.after(&[10, 10]), web.reason("AbleToScale")), (2, "ScaleDownStabilized".into()));
+    assert_eq!(
+        (web.after(&[10, 10]), web.reason("AbleToScale")),
+        (2, "ScaleDownStabilized".into())
+    );
     web.0.new_leader();
     assert!((0..19).all(|_| !web.measure(&[10, 10])));
     assert_eq!([web.replicas(), web.after(&[10, 10])], [2, 1]);
@@ -192,7 +251,10 @@ fn an_old_measurement_scales_nothing() {
 
 #[test]
 fn policies_and_windows_limit_each_direction() {
-    let policies = json!([{"type": "Pods", "value": 1, "periodSeconds": 30}, {"type": "Percent", "value": 50, "periodSeconds": 30}]);
+    let policies = json!([
+        {"type": "Pods", "value": 1, "periodSeconds": 30},
+        {"type": "Percent", "value": 50, "periodSeconds": 30},
+    ]);
     for (direction, select, window, usage, expected, reason) in [
         ("scaleUp", "Max", 0, 500, [9, 9, 12], "TooManyReplicas"),
         ("scaleUp", "Min", 0, 500, [7, 7, 8], "ScaleUpLimit"),
@@ -201,7 +263,9 @@ fn policies_and_windows_limit_each_direction() {
         ("scaleDown", "Min", 0, 1, [5, 5, 4], "ScaleDownLimit"),
         ("scaleDown", "Disabled", 0, 1, [6, 6, 6], "ScaleDownLimit"),
     ] {
-        let rules = json!({"selectPolicy": select, "stabilizationWindowSeconds": window, "policies": policies});
+        let rules = json!({
+            "selectPolicy": select, "stabilizationWindowSeconds": window, "policies": policies,
+        });
         let mut web = Scaled::new(6, json!({"behavior": {direction: rules}}));
         assert_eq!([(); 3].map(|()| web.after(&[usage; 12])), expected, "{direction} {select}");
         assert_eq!(web.reason("ScalingLimited"), reason, "{direction} {select}");
@@ -210,14 +274,32 @@ fn policies_and_windows_limit_each_direction() {
 
 #[test]
 fn any_kind_with_a_scale_is_a_target_as_soon_as_it_exists() {
-    let scale = json!({"specReplicasPath": ".spec.size", "statusReplicasPath": ".status.size", "labelSelectorPath": ".status.pods"});
-    let version = json!({"name": "v1", "served": true, "storage": true, "subresources": {"scale": scale},
-        "schema": {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}}});
-    let definition = json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+    let scale = json!({
+        "specReplicasPath": ".spec.size", "statusReplicasPath": ".status.size",
+        "labelSelectorPath": ".status.pods",
+    });
+    let version = json!({
+        "name": "v1", "served": true, "storage": true,
+        "subresources": {"scale": scale},
+        "schema": {
+            "openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}
+        },
+    });
+    let definition = json!({
+        "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
         "metadata": {"name": "pools.example.com"},
-        "spec": {"group": "example.com", "scope": "Namespaced", "names": {"kind": "Pool", "plural": "pools"}, "versions": [version]}});
-    let pool = json!({"apiVersion": "example.com/v1", "kind": "Pool", "metadata": {"name": "t", "namespace": "default"},
-        "spec": {"size": 1}, "status": {"pods": "app=web"}});
+        "spec": {
+            "group": "example.com", "scope": "Namespaced",
+            "names": {"kind": "Pool", "plural": "pools"},
+            "versions": [version],
+        },
+    });
+    let pool = json!({
+        "apiVersion": "example.com/v1", "kind": "Pool",
+        "metadata": {"name": "t", "namespace": "default"},
+        "spec": {"size": 1},
+        "status": {"pods": "app=web"},
+    });
     let mut legacy = replica_set("t", 1);
     (legacy["apiVersion"], legacy["kind"]) = ("v1".into(), "ReplicationController".into());
     legacy["spec"]["selector"] = json!({"app": "t"});
@@ -226,22 +308,34 @@ fn any_kind_with_a_scale_is_a_target_as_soon_as_it_exists() {
         ("replicationcontrollers", legacy, "replicas", 2),
         ("pools.example.com", pool, "size", 1),
     ] {
-        let reference = json!({"apiVersion": target["apiVersion"], "kind": target["kind"], "name": "t"});
+        let reference =
+            json!({"apiVersion": target["apiVersion"], "kind": target["kind"], "name": "t"});
         let mut web = Scaled::new(1, json!({"scaleTargetRef": reference, "minReplicas": 2}));
         web.0.create("customresourcedefinitions.apiextensions.k8s.io", definition.clone());
         web.0.settle();
         assert_eq!(web.reason("AbleToScale"), "FailedGetScale");
         web.0.create(resource, target);
         web.0.settle();
-        assert_eq!(web.0.get(resource, "default", "t").expect("created")["spec"][field], 2, "{}", web.value());
-        assert_eq!(Query::new(&web.0.view(), &key()).map(|query| query.subjects().len()), Some(pods));
+        assert_eq!(
+            web.0.get(resource, "default", "t").expect("created")["spec"][field],
+            2,
+            "{}",
+            web.value()
+        );
+        assert_eq!(
+            Query::new(&web.0.view(), &key()).map(|query| query.subjects().len()),
+            Some(pods)
+        );
     }
 }
 
 #[test]
 fn a_second_autoscaler_and_the_switch_each_stop_scaling_until_they_are_removed() {
-    let parts = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "parts", "namespace": "kube-system"},
-        "data": {"autoscaler": "off"}});
+    let parts = json!({
+        "apiVersion": "v1", "kind": "ConfigMap",
+        "metadata": {"name": "parts", "namespace": "kube-system"},
+        "data": {"autoscaler": "off"},
+    });
     let other = autoscaler("other", json!({"maxReplicas": 1}));
     for (resource, namespace, name, obstacle) in
         [(RESOURCE, "default", "other", other), ("configmaps", "kube-system", "parts", parts)]
@@ -258,13 +352,18 @@ fn a_second_autoscaler_and_the_switch_each_stop_scaling_until_they_are_removed()
 #[test]
 fn many_autoscalers_of_one_target_name_only_two_and_a_further_one_rewrites_none() {
     let Scaled(mut cluster) = Scaled::new(2, json!({}));
-    (10..40).for_each(|number| cluster.create(RESOURCE, autoscaler(&format!("a{number}"), json!({}))));
+    (10..40)
+        .for_each(|number| cluster.create(RESOURCE, autoscaler(&format!("a{number}"), json!({}))));
     cluster.settle();
     let before = cluster.list(RESOURCE, "default");
     for autoscaler in &before {
-        let active = api::kinds::conditions::find(autoscaler, "ScalingActive").expect("a condition");
+        let active =
+            api::kinds::conditions::find(autoscaler, "ScalingActive").expect("a condition");
         assert_eq!(active["reason"], "AmbiguousSelector");
-        assert_eq!(active["message"], "the autoscalers a10, a11 have the same target; delete all but one");
+        assert_eq!(
+            active["message"],
+            "the autoscalers a10, a11 have the same target; delete all but one"
+        );
     }
     cluster.create(RESOURCE, autoscaler("z", json!({})));
     cluster.settle();
@@ -274,12 +373,17 @@ fn many_autoscalers_of_one_target_name_only_two_and_a_further_one_rewrites_none(
 #[test]
 fn edited_annotations_cannot_break_the_bounds() {
     let mut web = Scaled::new(2, json!({"maxReplicas": 3}));
-    let (huge, one) = (json!({"pods": u32::MAX, "requests": 0}), json!({"pods": 0, "requests": u64::MAX}));
+    let (huge, one) =
+        (json!({"pods": u32::MAX, "requests": 0}), json!({"pods": 0, "requests": u64::MAX}));
     let totals = json!({"usage": u64::MAX, "measured": huge, "missing": huge, "unready": one});
-    let forged = json!({"time": web.0.now, "since": 0, "generation": 1, "replicas": 2, "metrics": [{"Ok": totals}]});
+    let forged = json!({
+        "time": web.0.now, "since": 0, "generation": 1, "replicas": 2,
+        "metrics": [{"Ok": totals}],
+    });
     web.0.update(RESOURCE, "default", "web", |web| {
-        web["metadata"]["annotations"] =
-            json!({"rutter.dev/measurement": forged.to_string(), "rutter.dev/scaling-history": "{"});
+        web["metadata"]["annotations"] = json!({
+            "rutter.dev/measurement": forged.to_string(), "rutter.dev/scaling-history": "{",
+        });
     });
     assert_eq!(web.replicas(), 3);
 }

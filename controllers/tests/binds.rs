@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 
 const ZONE: &str = "topology.kubernetes.io/zone";
 
-/// Creates the objects, and binds their pods to a node with a zone and the `taints`. Returns the queued controllers.
+/// Creates the objects, and binds their pods to a node with a zone and the `taints`. Returns the
+/// queued controllers.
 fn queued_by_binds(objects: Vec<(&str, Value)>, taints: Value) -> Vec<&'static str> {
     let mut cluster = Cluster::new(1);
     cluster.update("nodes", "", "n1", |node| {
@@ -16,7 +17,8 @@ fn queued_by_binds(objects: Vec<(&str, Value)>, taints: Value) -> Vec<&'static s
     cluster.run_controllers();
     let view = cluster.view();
     assert!(view.count("pods", Some("default")) > 0);
-    let queued: BTreeSet<_> = view.list("pods", Some("default")).flat_map(|pod| cluster.bind(pod, "n1")).collect();
+    let queued: BTreeSet<_> =
+        view.list("pods", Some("default")).flat_map(|pod| cluster.bind(pod, "n1")).collect();
     cluster.run_controllers();
     cluster.check_converged();
     queued.into_iter().collect()
@@ -25,14 +27,31 @@ fn queued_by_binds(objects: Vec<(&str, Value)>, taints: Value) -> Vec<&'static s
 #[test]
 fn an_ordinary_bind_queues_no_controller() {
     let web = deployment("web", 3);
-    let object = |version, kind, spec| json!({"apiVersion": version, "kind": kind, "metadata": {"name": "web", "namespace": "default"}, "spec": spec});
+    let object = |version, kind, spec| {
+        json!({
+            "apiVersion": version, "kind": kind,
+            "metadata": {"name": "web", "namespace": "default"},
+            "spec": spec,
+        })
+    };
     let selector = &web["spec"]["selector"];
     let objects = vec![
-        ("services", object("v1", "Service", json!({"selector": selector["matchLabels"], "ports": [{"port": 80}]}))),
+        (
+            "services",
+            object(
+                "v1",
+                "Service",
+                json!({"selector": selector["matchLabels"], "ports": [{"port": 80}]}),
+            ),
+        ),
         ("resourcequotas", object("v1", "ResourceQuota", json!({"hard": {"pods": "10"}}))),
         (
             "poddisruptionbudgets.policy",
-            object("policy/v1", "PodDisruptionBudget", json!({"selector": selector, "minAvailable": 1})),
+            object(
+                "policy/v1",
+                "PodDisruptionBudget",
+                json!({"selector": selector, "minAvailable": 1}),
+            ),
         ),
         ("statefulsets.apps", stateful_set("db", 1)),
         ("daemonsets.apps", daemon_set("agent")),
@@ -45,7 +64,11 @@ fn an_ordinary_bind_queues_no_controller() {
 fn a_bind_to_an_evicting_node_or_out_of_the_selector_is_acted_on() {
     let mut set = replica_set("web", 1);
     let evicting = json!([{"key": "leave", "effect": "NoExecute"}]);
-    assert_eq!(queued_by_binds(vec![("replicasets.apps", set.clone())], evicting), ["node_lifecycle"]);
-    set["spec"]["selector"]["matchExpressions"] = json!([{"key": ZONE, "operator": "DoesNotExist"}]);
+    assert_eq!(
+        queued_by_binds(vec![("replicasets.apps", set.clone())], evicting),
+        ["node_lifecycle"]
+    );
+    set["spec"]["selector"]["matchExpressions"] =
+        json!([{"key": ZONE, "operator": "DoesNotExist"}]);
     assert_eq!(queued_by_binds(vec![("replicasets.apps", set)], json!([])), ["replica_set"]);
 }

@@ -40,7 +40,9 @@ fn who_gives_it_a_selector_has_its_endpoints() {
     });
     cluster.settle();
     assert_eq!(endpoints(&cluster), []);
-    cluster.update("services", "kube-system", "kube-dns", |service| service["spec"]["selector"] = json!({}));
+    cluster.update("services", "kube-system", "kube-dns", |service| {
+        service["spec"]["selector"] = json!({})
+    });
     cluster.settle();
     assert_eq!(endpoints(&cluster).len(), 1);
 }
@@ -66,11 +68,17 @@ fn another_dns_server_gets_the_name_and_the_address() {
     let mut service = cluster.get("services", "kube-system", "kube-dns").expect("the Service");
     cluster.select_part("dns", "coredns");
     assert_eq!(cluster.get("ipaddresses.networking.k8s.io", "", "10.96.0.10"), None);
-    assert_eq!((cluster.get("services", "kube-system", "kube-dns"), endpoints(&cluster)), (None, vec![]));
+    assert_eq!(
+        (cluster.get("services", "kube-system", "kube-dns"), endpoints(&cluster)),
+        (None, vec![])
+    );
     service["spec"]["selector"] = json!({"k8s-app": "kube-dns"});
     cluster.create("services", service);
     cluster.settle();
-    assert!(cluster.get("services", "kube-system", "kube-dns").is_some(), "the user's Service stays");
+    assert!(
+        cluster.get("services", "kube-system", "kube-dns").is_some(),
+        "the user's Service stays"
+    );
     cluster.delete("services", "kube-system", "kube-dns", "");
     cluster.select_part("dns", "builtin");
     assert_eq!(endpoints(&cluster).len(), 1);

@@ -24,9 +24,13 @@ fn rules_follow_the_roles_that_are_selected() {
     cluster.create(CLUSTER_ROLES, role("middle", "b", "a", json!([rule("own")])));
     cluster.create(CLUSTER_ROLES, role("one", "a", "", json!([rule("get")])));
     cluster.settle();
-    let rules =
-        |cluster: &Cluster, name: &str| cluster.get(CLUSTER_ROLES, "", name).expect("the role")["rules"].clone();
-    assert_eq!((rules(&cluster, "middle"), rules(&cluster, "top")), (json!([rule("get")]), json!([rule("get")])));
+    let rules = |cluster: &Cluster, name: &str| {
+        cluster.get(CLUSTER_ROLES, "", name).expect("the role")["rules"].clone()
+    };
+    assert_eq!(
+        (rules(&cluster, "middle"), rules(&cluster, "top")),
+        (json!([rule("get")]), json!([rule("get")]))
+    );
     cluster.create(CLUSTER_ROLES, role("other", "a", "", json!([rule("list"), rule("get")])));
     cluster.settle();
     assert_eq!(rules(&cluster, "top"), json!([rule("get"), rule("list")]));
@@ -34,5 +38,9 @@ fn rules_follow_the_roles_that_are_selected() {
     cluster.update(CLUSTER_ROLES, "", "top", |value| value["rules"] = json!([rule("forged")]));
     cluster.settle();
     assert_eq!(rules(&cluster, "top"), json!([rule("list"), rule("get")]));
-    assert_eq!(rules(&cluster, "one"), json!([rule("get")]), "a role without an aggregation rule is unchanged");
+    assert_eq!(
+        rules(&cluster, "one"),
+        json!([rule("get")]),
+        "a role without an aggregation rule is unchanged"
+    );
 }

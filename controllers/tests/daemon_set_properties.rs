@@ -1,4 +1,5 @@
-//! Property test: after any changes to nodes and pods, a DaemonSet converges to one updated pod on each eligible node.
+//! Property test: after any changes to nodes and pods, a DaemonSet converges to one updated pod on
+//! each eligible node.
 
 use crate::cluster::daemons::*;
 use crate::cluster::{Cluster, node};
@@ -25,7 +26,8 @@ fn step() -> impl Strategy<Value = Step> {
     prop_oneof![
         node.clone().prop_map(Step::Node),
         node.clone().prop_map(Step::NodeGone),
-        (node.clone(), prop::sample::select(vec!["NoSchedule", "NoExecute"])).prop_map(|(n, e)| Step::Taint(n, e)),
+        (node.clone(), prop::sample::select(vec!["NoSchedule", "NoExecute"]))
+            .prop_map(|(n, e)| Step::Taint(n, e)),
         node.clone().prop_map(Step::Clear),
         (node.clone(), any::<bool>()).prop_map(|(n, wanted)| Step::Wanted(n, wanted)),
         node.clone().prop_map(Step::Fail),
@@ -50,15 +52,21 @@ fn take(cluster: &mut Cluster, step: &Step) {
             cluster.create("nodes", value);
         }
         Step::NodeGone(n) if there(cluster, n) => cluster.delete("nodes", "", &format!("n{n}"), ""),
-        Step::Taint(n, effect) if there(cluster, n) => cluster.update("nodes", "", &format!("n{n}"), |node| {
-            node["spec"]["taints"] = json!([{"key": "k", "effect": effect}]);
-        }),
-        Step::Clear(n) if there(cluster, n) => cluster.update("nodes", "", &format!("n{n}"), |node| {
-            node["spec"].as_object_mut().expect("a spec").remove("taints");
-        }),
-        Step::Wanted(n, wanted) if there(cluster, n) => cluster.update("nodes", "", &format!("n{n}"), |node| {
-            node["metadata"]["labels"]["daemons"] = if wanted { "yes" } else { "no" }.into();
-        }),
+        Step::Taint(n, effect) if there(cluster, n) => {
+            cluster.update("nodes", "", &format!("n{n}"), |node| {
+                node["spec"]["taints"] = json!([{"key": "k", "effect": effect}]);
+            })
+        }
+        Step::Clear(n) if there(cluster, n) => {
+            cluster.update("nodes", "", &format!("n{n}"), |node| {
+                node["spec"].as_object_mut().expect("a spec").remove("taints");
+            })
+        }
+        Step::Wanted(n, wanted) if there(cluster, n) => {
+            cluster.update("nodes", "", &format!("n{n}"), |node| {
+                node["metadata"]["labels"]["daemons"] = if wanted { "yes" } else { "no" }.into();
+            })
+        }
         Step::Fail(n) => {
             if let Some(pod) = pod_on(cluster, n) {
                 fail(cluster, &pod);
@@ -80,10 +88,17 @@ fn take(cluster: &mut Cluster, step: &Step) {
 /// Returns each node's name, whether it is eligible, and its number of active pods.
 fn nodes(cluster: &Cluster) -> Vec<(String, bool, usize)> {
     let shall = |node: &serde_json::Value| {
-        node["metadata"]["labels"]["daemons"] == "yes" && node["spec"]["taints"].as_array().is_none_or(Vec::is_empty)
+        node["metadata"]["labels"]["daemons"] == "yes"
+            && node["spec"]["taints"].as_array().is_none_or(Vec::is_empty)
     };
-    let on = |node: &str| cluster.active("default").iter().filter(|pod| pod["spec"]["nodeName"] == node).count();
-    cluster.list("nodes", "").iter().map(|node| (name(node), shall(node), on(&name(node)))).collect()
+    let on = |node: &str| {
+        cluster.active("default").iter().filter(|pod| pod["spec"]["nodeName"] == node).count()
+    };
+    cluster
+        .list("nodes", "")
+        .iter()
+        .map(|node| (name(node), shall(node), on(&name(node))))
+        .collect()
 }
 
 proptest! {
@@ -101,7 +116,10 @@ proptest! {
             if *rest {
                 cluster.settle();
                 for (name, _, pods) in nodes(&cluster) {
-                    prop_assert!(pods <= if surge { 2 } else { 1 }, "{name} has {pods} after {step:?}");
+                    prop_assert!(
+                        pods <= if surge { 2 } else { 1 },
+                        "{name} has {pods} after {step:?}"
+                    );
                 }
             }
         }

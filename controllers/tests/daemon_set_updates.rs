@@ -1,10 +1,12 @@
-//! Scenarios of DaemonSets whose template changes: which pods are replaced when, and the revisions that are kept.
+//! Scenarios of DaemonSets whose template changes: which pods are replaced when, and the revisions
+//! that are kept.
 
 use crate::cluster::daemons::*;
 use crate::cluster::{Cluster, daemon_set};
 use serde_json::{Value, json};
 
-/// Alternates the controllers and the kubelet until convergence. Returns the pods after each run of the controllers.
+/// Alternates the controllers and the kubelet until convergence. Returns the pods after each run of
+/// the controllers.
 fn turns(cluster: &mut Cluster) -> Vec<String> {
     let mut turns = Vec::new();
     loop {
@@ -27,7 +29,8 @@ fn uids(cluster: &Cluster) -> Vec<String> {
 
 #[test]
 fn who_updates_on_deletion_is_updated_only_then() {
-    let mut cluster = converged(2, |set| set["spec"]["updateStrategy"] = json!({"type": "OnDelete"}));
+    let mut cluster =
+        converged(2, |set| set["spec"]["updateStrategy"] = json!({"type": "OnDelete"}));
     let first = revisions(&cluster);
     assert_eq!((first.len(), first[0].0, hashes(&cluster)), (1, 1, vec![first[0].1.clone()]));
     set_image(&mut cluster, "two");
@@ -58,14 +61,19 @@ fn a_rolling_update_takes_one_node_after_another() {
     assert_eq!(on(&cluster, "n1")["metadata"]["labels"]["pod-template-generation"], "2");
     change(&mut cluster, |set| set["spec"]["minReadySeconds"] = 0.into());
     cluster.settle();
-    assert_eq!((revisions(&cluster).len(), counts(&cluster)), (2, [3, 3, 3, 3, 3, 0]), "that is no new template");
+    assert_eq!(
+        (revisions(&cluster).len(), counts(&cluster)),
+        (2, [3, 3, 3, 3, 3, 0]),
+        "that is no new template"
+    );
 }
 
 #[test]
 fn more_may_be_missing_and_those_that_are_go_first() {
     for (unavailable, want) in [(json!(2), 2), (json!("50%"), 2), (json!("100%"), 4)] {
-        let mut cluster =
-            converged(4, |set| set["spec"]["updateStrategy"]["rollingUpdate"]["maxUnavailable"] = unavailable.clone());
+        let mut cluster = converged(4, |set| {
+            set["spec"]["updateStrategy"]["rollingUpdate"]["maxUnavailable"] = unavailable.clone()
+        });
         set_image(&mut cluster, "two");
         cluster.run_controllers();
         assert_eq!(pods(&cluster).matches("(n").count(), want, "{unavailable}");
@@ -74,7 +82,9 @@ fn more_may_be_missing_and_those_that_are_go_first() {
     }
     let mut cluster = converged(3, |_| {});
     let sick = name(&on(&cluster, "n3"));
-    cluster.update("pods", "default", &sick, |pod| pod["status"]["conditions"][0]["status"] = "False".into());
+    cluster.update("pods", "default", &sick, |pod| {
+        pod["status"]["conditions"][0]["status"] = "False".into()
+    });
     cluster.settle();
     assert_eq!(counts(&cluster), [3, 3, 2, 3, 2, 0]);
     set_image(&mut cluster, "two");
@@ -103,13 +113,15 @@ fn a_rollback_restarts_none_that_has_the_template() {
 
 #[test]
 fn a_surge_makes_the_new_one_before_the_old_one_goes() {
-    let surge = json!({"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": 0, "maxSurge": 1}});
+    let surge =
+        json!({"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": 0, "maxSurge": 1}});
     let mut cluster = converged(2, |set| set["spec"]["updateStrategy"] = surge);
     set_image(&mut cluster, "two");
     let turns = turns(&mut cluster);
     assert_eq!(turns[0], "?:two n1:one n2:one");
     for turn in &turns {
-        let available = |image: &str| ["n1", "n2"].map(|node| turn.matches(&format!("{node}:{image}")).count());
+        let available =
+            |image: &str| ["n1", "n2"].map(|node| turn.matches(&format!("{node}:{image}")).count());
         let ([a, b], [c, d]) = (available("one"), available("two"));
         assert!(a + c >= 1 && b + d >= 1 && turn.matches('?').count() <= 1, "{turns:?}");
     }
@@ -120,19 +132,30 @@ fn a_surge_makes_the_new_one_before_the_old_one_goes() {
     cluster.settle();
     assert_eq!(pods(&cluster), "n1:three n1:two n2:two");
     let mut old = cluster.active("default");
-    old.retain(|pod| pod["spec"]["nodeName"] == "n1" && pod["spec"]["containers"][0]["image"] == "two");
-    cluster.update("pods", "default", &name(&old[0]), |pod| pod["status"]["conditions"][0]["status"] = "False".into());
+    old.retain(|pod| {
+        pod["spec"]["nodeName"] == "n1" && pod["spec"]["containers"][0]["image"] == "two"
+    });
+    cluster.update("pods", "default", &name(&old[0]), |pod| {
+        pod["status"]["conditions"][0]["status"] = "False".into()
+    });
     cluster.settle();
-    assert_eq!(pods(&cluster), "n1:three n2:three n2:two", "a node without an old pod does not count as surge");
+    assert_eq!(
+        pods(&cluster),
+        "n1:three n2:three n2:two",
+        "a node without an old pod does not count as surge"
+    );
 }
 
 #[test]
 fn with_a_surge_a_node_that_takes_no_more_keeps_its_pod_until_another_is_available() {
-    let surge = json!({"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": 0, "maxSurge": 1}});
+    let surge =
+        json!({"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": 0, "maxSurge": 1}});
     for (ready, want) in [("True", "n2:two"), ("False", "n1:one n2:two")] {
         let mut cluster = converged(2, |set| set["spec"]["updateStrategy"] = surge.clone());
         let other = name(&on(&cluster, "n2"));
-        cluster.update("pods", "default", &other, |pod| pod["status"]["conditions"][0]["status"] = ready.into());
+        cluster.update("pods", "default", &other, |pod| {
+            pod["status"]["conditions"][0]["status"] = ready.into()
+        });
         cluster.update("nodes", "", "n1", |node| {
             node["spec"]["taints"] = json!([{"key": "k", "effect": "NoSchedule"}]);
         });
@@ -165,7 +188,13 @@ fn orphans_are_taken_up_with_their_revision_and_not_restarted() {
     cluster.settle();
     assert_eq!(pods(&cluster), "n1:one n2:one");
     let owners = |one: &Value| one["metadata"]["ownerReferences"].is_null();
-    assert!(cluster.list("pods", "default").iter().chain(&cluster.list(REVISIONS, "default")).all(owners));
+    assert!(
+        cluster
+            .list("pods", "default")
+            .iter()
+            .chain(&cluster.list(REVISIONS, "default"))
+            .all(owners)
+    );
     cluster.create(SETS, daemon_set("d"));
     cluster.settle();
     assert_eq!((uids(&cluster), hashes(&cluster)), (before, hash));
@@ -188,7 +217,9 @@ fn a_client_may_make_patch_and_delete_revisions() {
     assert_eq!((&first["revision"], &first["metadata"]["labels"]["app"]), (&json!(1), &json!("d")));
     assert_eq!(first["data"]["spec"]["template"]["$patch"], "replace");
     assert_eq!(first["metadata"]["ownerReferences"][0]["kind"], "DaemonSet");
-    cluster.update(REVISIONS, "default", &name(&first), |one| one["metadata"]["labels"]["x"] = "patched".into());
+    cluster.update(REVISIONS, "default", &name(&first), |one| {
+        one["metadata"]["labels"]["x"] = "patched".into()
+    });
     cluster.settle();
     let mut second = first.clone();
     second["metadata"] = json!({"name": "d-other", "namespace": "default",
@@ -198,11 +229,17 @@ fn a_client_may_make_patch_and_delete_revisions() {
     cluster.create(REVISIONS, second);
     cluster.settle();
     assert_eq!(revisions(&cluster).len(), 2);
-    assert_eq!((hashes(&cluster), uids(&cluster)), (vec!["other".to_owned()], before.clone()), "the same template");
+    assert_eq!(
+        (hashes(&cluster), uids(&cluster)),
+        (vec!["other".to_owned()], before.clone()),
+        "the same template"
+    );
     cluster.delete(REVISIONS, "default", &name(&first), "");
     cluster.settle();
     assert_eq!((revisions(&cluster), uids(&cluster)), (vec![(2, "other".to_owned())], before));
-    change(&mut cluster, |set| set["spec"]["template"]["spec"]["terminationGracePeriodSeconds"] = 1.into());
+    change(&mut cluster, |set| {
+        set["spec"]["template"]["spec"]["terminationGracePeriodSeconds"] = 1.into()
+    });
     cluster.settle();
     assert_eq!(revisions(&cluster).len(), 2);
     cluster.delete(REVISIONS, "default", "d-other", "");
@@ -218,7 +255,9 @@ fn old_revisions_are_kept_up_to_the_limit_and_while_pods_have_them() {
         set_image(&mut cluster, &format!("v{version}"));
         cluster.settle();
     }
-    let numbers = |cluster: &Cluster| revisions(cluster).iter().map(|(number, _)| *number).collect::<Vec<_>>();
+    let numbers = |cluster: &Cluster| {
+        revisions(cluster).iter().map(|(number, _)| *number).collect::<Vec<_>>()
+    };
     assert_eq!(numbers(&cluster), [4, 5, 6]);
     change(&mut cluster, |set| {
         set["spec"]["updateStrategy"] = json!({"type": "OnDelete"});
@@ -235,12 +274,18 @@ fn a_revision_whose_name_is_taken_has_another() {
     let taken = name(&cluster.list(REVISIONS, "default")[0]);
     cluster.delete(SETS, "default", "d", "");
     cluster.settle();
-    let other = json!({"apiVersion": "apps/v1", "kind": "ControllerRevision", "revision": 1, "data": {"spec": {}},
-        "metadata": {"name": taken, "namespace": "default"}});
+    let other = json!({
+        "apiVersion": "apps/v1", "kind": "ControllerRevision", "revision": 1,
+        "data": {"spec": {}},
+        "metadata": {"name": taken, "namespace": "default"},
+    });
     cluster.create(REVISIONS, other);
     cluster.create(SETS, daemon_set("d"));
     cluster.settle();
-    assert_eq!((&set(&cluster)["status"]["collisionCount"], rolled_out(&cluster)), (&json!(1), true));
+    assert_eq!(
+        (&set(&cluster)["status"]["collisionCount"], rolled_out(&cluster)),
+        (&json!(1), true)
+    );
 }
 
 #[test]

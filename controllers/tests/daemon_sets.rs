@@ -12,7 +12,10 @@ fn each_node_has_one_pod_which_is_recreated_when_it_is_deleted() {
     assert_eq!(pods(&cluster), "n1:one n2:one n3:one");
     assert_eq!(counts(&cluster), [3, 3, 3, 3, 3, 0]);
     let status = set(&cluster)["status"].clone();
-    assert_eq!((&status["observedGeneration"], &status["numberUnavailable"]), (&json!(1), &Value::Null));
+    assert_eq!(
+        (&status["observedGeneration"], &status["numberUnavailable"]),
+        (&json!(1), &Value::Null)
+    );
     assert!(rolled_out(&cluster));
     let first = on(&cluster, "n1");
     let owner = &first["metadata"]["ownerReferences"][0];
@@ -20,12 +23,24 @@ fn each_node_has_one_pod_which_is_recreated_when_it_is_deleted() {
         (&owner["kind"], &owner["controller"], &owner["name"]),
         (&json!("DaemonSet"), &json!(true), &json!("d"))
     );
-    assert_eq!((&owner["apiVersion"], &first["metadata"]["generateName"]), (&json!("apps/v1"), &json!("d-")));
+    assert_eq!(
+        (&owner["apiVersion"], &first["metadata"]["generateName"]),
+        (&json!("apps/v1"), &json!("d-"))
+    );
     assert!(name(&first).starts_with("d-"));
-    let required = &first["spec"]["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]["nodeSelectorTerms"];
-    assert_eq!(required, &json!([{"matchFields": [{"key": "metadata.name", "operator": "In", "values": ["n1"]}]}]));
-    let unready = json!({"key": "node.kubernetes.io/not-ready", "operator": "Exists", "effect": "NoExecute"});
-    assert!(first["spec"]["tolerations"].as_array().is_some_and(|all| all.len() == 6 && all.contains(&unready)));
+    let required = &first["spec"]["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]
+        ["nodeSelectorTerms"];
+    assert_eq!(
+        required,
+        &json!([{"matchFields": [{"key": "metadata.name", "operator": "In", "values": ["n1"]}]}])
+    );
+    let unready =
+        json!({"key": "node.kubernetes.io/not-ready", "operator": "Exists", "effect": "NoExecute"});
+    assert!(
+        first["spec"]["tolerations"]
+            .as_array()
+            .is_some_and(|all| all.len() == 6 && all.contains(&unready))
+    );
     let created = event_messages(&cluster, "SuccessfulCreate");
     assert!(created.contains(&format!("Created pod: {}", name(&first))), "{created:?}");
     cluster.delete("pods", "default", &name(&first), "");
@@ -34,15 +49,21 @@ fn each_node_has_one_pod_which_is_recreated_when_it_is_deleted() {
     assert_ne!(name(&on(&cluster, "n1")), name(&first));
     cluster.delete(SETS, "default", "d", "");
     cluster.settle();
-    assert!(cluster.list("pods", "default").is_empty() && cluster.list(REVISIONS, "default").is_empty());
+    assert!(
+        cluster.list("pods", "default").is_empty() && cluster.list(REVISIONS, "default").is_empty()
+    );
 }
 
 #[test]
 fn pods_follow_the_labels_of_nodes() {
     let blue = json!({"color": "blue"});
-    let terms = json!([{"matchExpressions": [{"key": "color", "operator": "In", "values": ["blue"]}]}]);
-    let affinity =
-        json!({"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": terms}}});
+    let terms =
+        json!([{"matchExpressions": [{"key": "color", "operator": "In", "values": ["blue"]}]}]);
+    let affinity = json!({
+        "nodeAffinity": {
+            "requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": terms}
+        }
+    });
     for (member, value) in [("nodeSelector", blue), ("affinity", affinity)] {
         let mut cluster = converged(2, |set| set["spec"]["template"]["spec"][member] = value);
         assert_eq!((pods(&cluster), counts(&cluster)), (String::new(), [0; 6]));
@@ -51,10 +72,14 @@ fn pods_follow_the_labels_of_nodes() {
         label(&mut cluster, "n2", "color", Some("green"));
         assert_eq!((pods(&cluster), counts(&cluster)), (String::new(), [0; 6]));
     }
-    let mut cluster = converged(2, |set| set["spec"]["template"]["spec"]["nodeSelector"] = json!({"color": "blue"}));
+    let mut cluster = converged(2, |set| {
+        set["spec"]["template"]["spec"]["nodeSelector"] = json!({"color": "blue"})
+    });
     label(&mut cluster, "n1", "color", Some("green"));
     assert_eq!(pods(&cluster), "");
-    change(&mut cluster, |set| set["spec"]["template"]["spec"]["nodeSelector"]["color"] = "green".into());
+    change(&mut cluster, |set| {
+        set["spec"]["template"]["spec"]["nodeSelector"]["color"] = "green".into()
+    });
     cluster.settle();
     assert_eq!((pods(&cluster), rolled_out(&cluster)), ("n1:one".into(), true));
 }
@@ -79,7 +104,9 @@ fn nodes_come_and_go() {
 }
 
 fn taint(cluster: &mut Cluster, key: &str, effect: &str) {
-    cluster.update("nodes", "", "n1", |node| node["spec"]["taints"] = json!([{"key": key, "effect": effect}]));
+    cluster.update("nodes", "", "n1", |node| {
+        node["spec"]["taints"] = json!([{"key": key, "effect": effect}])
+    });
     cluster.settle();
 }
 
@@ -93,7 +120,10 @@ fn taints_keep_new_pods_away_and_send_old_ones() {
     cluster.delete("pods", "default", &deleted, "");
     cluster.settle();
     assert_eq!(pods(&cluster), "n2:one");
-    for trouble in [json!({"unschedulable": true}), json!({"taints": [{"key": "k", "effect": "PreferNoSchedule"}]})] {
+    for trouble in [
+        json!({"unschedulable": true}),
+        json!({"taints": [{"key": "k", "effect": "PreferNoSchedule"}]}),
+    ] {
         cluster.update("nodes", "", "n1", |node| {
             node["spec"]["taints"] = trouble["taints"].clone();
             node["spec"]["unschedulable"] = trouble["unschedulable"].clone();
@@ -121,7 +151,10 @@ fn troubles_of_nodes_keep_no_daemon_away() {
         let mut cluster = Cluster::new(1);
         let condition = json!({"type": trouble, "status": "True"});
         cluster.update("nodes", "", "n1", |node| {
-            node["status"]["conditions"].as_array_mut().expect("conditions").push(condition.clone());
+            node["status"]["conditions"]
+                .as_array_mut()
+                .expect("conditions")
+                .push(condition.clone());
         });
         cluster.settle();
         let node = cluster.get("nodes", "", "n1").expect("the node");
@@ -152,7 +185,10 @@ fn a_failed_pod_is_recreated_at_once_and_then_ever_later() {
     }
     assert_eq!(waited, [0, 1, 2, 4]);
     let recorded = event_messages(&cluster, "FailedDaemonPod");
-    assert!(recorded.len() == 4 && recorded[0].ends_with(" on node n1, will try to kill it"), "{recorded:?}");
+    assert!(
+        recorded.len() == 4 && recorded[0].ends_with(" on node n1, will try to kill it"),
+        "{recorded:?}"
+    );
     // A long-lived pod resets the backoff, and so does a new template.
     cluster.advance(1_900);
     let failed = name(&on(&cluster, "n1"));
@@ -189,9 +225,11 @@ fn what_is_there_is_taken_up_and_of_two_the_older_stays() {
     let other = cluster.get("pods", "default", "other").expect("it stays");
     assert!(other["metadata"]["ownerReferences"].is_null());
     assert_eq!(counts(&cluster), [2, 2, 2, 1, 2, 0], "the adopted pod has no template hash");
-    // A pod that loses its label is released. With the label restored it is adopted, and the node has two pods.
+    // A pod that loses its label is released. With the label restored it is adopted, and the node
+    // has two pods.
     let relabel = |cluster: &mut Cluster, to: &str| {
-        cluster.update("pods", "default", "old", |pod| pod["metadata"]["labels"]["app"] = to.into());
+        cluster
+            .update("pods", "default", "old", |pod| pod["metadata"]["labels"]["app"] = to.into());
         cluster.settle();
     };
     relabel(&mut cluster, "mine");
@@ -210,7 +248,9 @@ fn a_set_takes_no_pod_that_another_controls() {
     cluster.settle();
     cluster.create(SETS, daemon_set("d"));
     cluster.settle();
-    let kind = |pod: &Value| pod["metadata"]["ownerReferences"][0]["kind"].as_str().unwrap_or("").to_owned();
+    let kind = |pod: &Value| {
+        pod["metadata"]["ownerReferences"][0]["kind"].as_str().unwrap_or("").to_owned()
+    };
     let mut kinds: Vec<String> = cluster.active("default").iter().map(kind).collect();
     kinds.sort();
     assert_eq!(kinds, ["DaemonSet", "ReplicaSet"]);
@@ -232,18 +272,26 @@ fn availability_comes_with_time_and_conditions_stay_as_others_wrote_them() {
 #[test]
 fn an_exceeded_quota_is_reported_once_and_retried_when_raised() {
     let mut cluster = Cluster::new(3);
-    let quota = json!({"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "q", "namespace": "default"},
-        "spec": {"hard": {"pods": "2"}}});
+    let quota = json!({
+        "apiVersion": "v1", "kind": "ResourceQuota",
+        "metadata": {"name": "q", "namespace": "default"},
+        "spec": {"hard": {"pods": "2"}},
+    });
     cluster.create("resourcequotas", quota);
     cluster.settle();
     cluster.create(SETS, daemon_set("d"));
     cluster.settle();
-    assert_eq!((pods(&cluster).len(), counts(&cluster)), ("n1:one n2:one".len(), [3, 2, 2, 2, 2, 0]));
+    assert_eq!(
+        (pods(&cluster).len(), counts(&cluster)),
+        ("n1:one n2:one".len(), [3, 2, 2, 2, 2, 0])
+    );
     cluster.advance(60);
-    let want =
-        "Error creating: pods \"d-\" is forbidden: exceeded quota: q, requested: pods=1, used: pods=2, limited: pods=2";
+    let want = "Error creating: pods \"d-\" is forbidden: exceeded quota: q, requested: pods=1, \
+        used: pods=2, limited: pods=2";
     assert_eq!(event_messages(&cluster, "FailedCreate"), [want]);
-    cluster.update("resourcequotas", "default", "q", |quota| quota["spec"]["hard"]["pods"] = "3".into());
+    cluster.update("resourcequotas", "default", "q", |quota| {
+        quota["spec"]["hard"]["pods"] = "3".into()
+    });
     cluster.settle();
     assert_eq!(pods(&cluster), "n1:one n2:one n3:one");
 }
@@ -252,10 +300,15 @@ fn an_exceeded_quota_is_reported_once_and_retried_when_raised() {
 fn one_decision_makes_250_pods_and_the_next_goes_on() {
     let mut cluster = with(260, |_| {});
     let view = cluster.view();
-    let controller = cluster::all().iter().find(|one| one.name == "daemon_set").expect("the controller");
+    let controller =
+        cluster::all().iter().find(|one| one.name == "daemon_set").expect("the controller");
     let key = model::object::key::Key::new(SETS, "default", "d");
     let decision = controller.decision(Context { view: &view, now: cluster.now }, &key);
-    let made = decision.commands.iter().flat_map(|draft| &draft.writes).filter(|write| &*write.key.resource == "pods");
+    let made = decision
+        .commands
+        .iter()
+        .flat_map(|draft| &draft.writes)
+        .filter(|write| &*write.key.resource == "pods");
     assert_eq!(made.count(), 250);
     cluster.settle();
     assert_eq!(counts(&cluster), [260, 260, 260, 260, 260, 0]);
@@ -264,7 +317,8 @@ fn one_decision_makes_250_pods_and_the_next_goes_on() {
 #[test]
 fn heartbeats_of_nodes_wake_nobody() {
     let mut cluster = converged(1, |_| {});
-    let controller = cluster::all().iter().find(|one| one.name == "daemon_set").expect("the controller");
+    let controller =
+        cluster::all().iter().find(|one| one.name == "daemon_set").expect("the controller");
     let mut woken = |change: &dyn Fn(&mut Value)| {
         let before = cluster.view().get("nodes", "", "n1").cloned();
         cluster.update("nodes", "", "n1", change);
@@ -280,10 +334,17 @@ fn heartbeats_of_nodes_wake_nobody() {
         };
         (controller.keys)(&event, &view).len()
     };
-    assert_eq!(woken(&|node| node["status"]["conditions"][0]["lastHeartbeatTime"] = "2026-01-01T00:00:00Z".into()), 0);
+    assert_eq!(
+        woken(&|node| node["status"]["conditions"][0]["lastHeartbeatTime"] =
+            "2026-01-01T00:00:00Z".into()),
+        0
+    );
     assert_eq!(woken(&|node| node["status"]["images"] = json!([{"names": ["a"]}])), 0);
     assert_eq!(woken(&|node| node["metadata"]["labels"]["a"] = "b".into()), 1);
-    assert_eq!(woken(&|node| node["spec"]["taints"] = json!([{"key": "k", "effect": "NoExecute"}])), 1);
+    assert_eq!(
+        woken(&|node| node["spec"]["taints"] = json!([{"key": "k", "effect": "NoExecute"}])),
+        1
+    );
     assert_eq!(woken(&|node| node["spec"]["unschedulable"] = true.into()), 1);
 }
 

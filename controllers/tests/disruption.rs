@@ -45,7 +45,8 @@ fn numbers_and_percents_are_of_what_the_controllers_want() {
         let cluster = with(spec.clone());
         assert_eq!(counts(&cluster), want, "{spec}");
         let object = cluster.get(BUDGETS, "default", "b").expect("the budget");
-        let recorded = if want[3] > 0 { ("True", "SufficientPods") } else { ("False", "InsufficientPods") };
+        let recorded =
+            if want[3] > 0 { ("True", "SufficientPods") } else { ("False", "InsufficientPods") };
         assert_eq!(condition(&object, "DisruptionAllowed"), recorded, "{spec}");
         assert_eq!(object["status"]["observedGeneration"], 1);
     }
@@ -54,13 +55,19 @@ fn numbers_and_percents_are_of_what_the_controllers_want() {
 #[test]
 fn a_change_of_scale_and_of_the_budget_is_counted_again() {
     let mut cluster = with(json!({"maxUnavailable": 1}));
-    cluster.update("deployments.apps", "default", "web", |value| value["spec"]["replicas"] = 5.into());
+    cluster
+        .update("deployments.apps", "default", "web", |value| value["spec"]["replicas"] = 5.into());
     cluster.settle();
     assert_eq!(counts(&cluster), [5, 4, 5, 1]);
     cluster.pods_become_ready = false;
-    cluster.update("deployments.apps", "default", "web", |value| value["spec"]["replicas"] = 7.into());
+    cluster
+        .update("deployments.apps", "default", "web", |value| value["spec"]["replicas"] = 7.into());
     cluster.settle();
-    assert_eq!(counts(&cluster), [5, 6, 7, 0], "those that are not ready are expected, and not healthy");
+    assert_eq!(
+        counts(&cluster),
+        [5, 6, 7, 0],
+        "those that are not ready are expected, and not healthy"
+    );
     cluster.update(BUDGETS, "default", "b", |value| value["spec"]["maxUnavailable"] = 3.into());
     cluster.settle();
     assert_eq!(counts(&cluster), [5, 4, 7, 1]);
@@ -94,13 +101,18 @@ fn pods_without_a_controller_count_only_against_a_number() {
 #[test]
 fn what_has_no_scale_cannot_be_counted() {
     let mut cluster = Cluster::new(1);
-    let set = json!({"apiVersion": "apps/v1", "kind": "DaemonSet", "metadata": {"name": "j", "namespace": "default"},
-        "spec": {"selector": {"matchLabels": {"app": "web"}}}});
+    let set = json!({
+        "apiVersion": "apps/v1", "kind": "DaemonSet",
+        "metadata": {"name": "j", "namespace": "default"},
+        "spec": {"selector": {"matchLabels": {"app": "web"}}},
+    });
     cluster.create("daemonsets.apps", set);
-    let uid = cluster.get("daemonsets.apps", "default", "j").expect("the set")["metadata"]["uid"].clone();
+    let uid =
+        cluster.get("daemonsets.apps", "default", "j").expect("the set")["metadata"]["uid"].clone();
     let mut owned = pod("p", json!({"app": "web"}));
-    owned["metadata"]["ownerReferences"] =
-        json!([{"apiVersion": "apps/v1", "kind": "DaemonSet", "name": "j", "uid": uid, "controller": true}]);
+    owned["metadata"]["ownerReferences"] = json!([{
+        "apiVersion": "apps/v1", "kind": "DaemonSet", "name": "j", "uid": uid, "controller": true,
+    }]);
     cluster.create("pods", owned);
     cluster.create(BUDGETS, budget(json!({"maxUnavailable": 1})));
     cluster.settle();
@@ -121,7 +133,9 @@ fn a_granted_eviction_counts_for_two_minutes_or_until_the_pod_goes() {
         .collect();
     let note = |cluster: &mut Cluster, name: &str| {
         let (name, now) = (name.to_owned(), cluster.now.rfc3339().to_string());
-        cluster.update(BUDGETS, "default", "b", |value| value["status"]["disruptedPods"][&name] = now.into());
+        cluster.update(BUDGETS, "default", "b", |value| {
+            value["status"]["disruptedPods"][&name] = now.into()
+        });
         cluster.settle();
     };
     note(&mut cluster, &names[0]);

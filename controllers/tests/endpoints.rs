@@ -1,4 +1,5 @@
-//! Scenarios of Endpoints: those of Services with selectors, those made by hand, and the Leases of nodes.
+//! Scenarios of Endpoints: those of Services with selectors, those made by hand, and the Leases of
+//! nodes.
 
 use crate::cluster;
 use crate::cluster::{Cluster, pod, replica_set};
@@ -10,15 +11,27 @@ const LEASES: &str = "leases.coordination.k8s.io";
 const TRIGGERED: &str = "endpoints.kubernetes.io/last-change-trigger-time";
 
 fn service(name: &str, spec: &Value) -> Value {
-    json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": name, "namespace": "default", "labels": {"team": "x"}}, "spec": spec})
+    json!({
+        "apiVersion": "v1", "kind": "Service",
+        "metadata": {"name": name, "namespace": "default", "labels": {"team": "x"}},
+        "spec": spec,
+    })
 }
 
 fn web() -> Value {
     service(
         "web",
-        &json!({"clusterIP": "10.96.0.9", "selector": {"app": "web"}, "ports": [
-            {"name": "http", "port": 80, "targetPort": 8080, "protocol": "TCP"},
-            {"name": "more", "port": 81, "targetPort": 8081, "protocol": "TCP", "appProtocol": "h2c"}]}),
+        &json!({
+            "clusterIP": "10.96.0.9",
+            "selector": {"app": "web"},
+            "ports": [
+                {"name": "http", "port": 80, "targetPort": 8080, "protocol": "TCP"},
+                {
+                    "name": "more", "port": 81, "targetPort": 8081, "protocol": "TCP",
+                    "appProtocol": "h2c",
+                },
+            ],
+        }),
     )
 }
 
@@ -42,13 +55,18 @@ fn endpoints_say_who_answers() {
         empty["metadata"]["labels"],
         json!({"team": "x", "endpoints.kubernetes.io/managed-by": "endpoint-controller"})
     );
-    assert_eq!((&empty["subsets"], &empty["metadata"]["annotations"][TRIGGERED]), (&Value::Null, &created));
+    assert_eq!(
+        (&empty["subsets"], &empty["metadata"]["annotations"][TRIGGERED]),
+        (&Value::Null, &created)
+    );
     cluster.now.0 += 5_000;
     let now = cluster.now.rfc3339();
     cluster.create(SETS, replica_set("web", 3));
     cluster.settle();
     let full = endpoints(&cluster, "web");
-    let [subset] = full["subsets"].as_array().expect("subsets").as_slice() else { panic!("one subset: {full}") };
+    let [subset] = full["subsets"].as_array().expect("subsets").as_slice() else {
+        panic!("one subset: {full}")
+    };
     assert_eq!((addresses(subset, "addresses"), addresses(subset, "notReadyAddresses")), (3, 0));
     assert_eq!(
         subset["ports"],
@@ -65,7 +83,9 @@ fn endpoints_say_who_answers() {
     );
     assert_eq!(full["metadata"]["annotations"][TRIGGERED], now);
     // The pod is first not ready, then ready, then terminating.
-    cluster.update("pods", "default", &name, |value| value["status"]["conditions"][0]["status"] = "False".into());
+    cluster.update("pods", "default", &name, |value| {
+        value["status"]["conditions"][0]["status"] = "False".into()
+    });
     cluster.settle();
     let subset = endpoints(&cluster, "web")["subsets"][0].clone();
     assert_eq!((addresses(&subset, "addresses"), addresses(&subset, "notReadyAddresses")), (2, 1));
@@ -81,7 +101,8 @@ fn endpoints_say_who_answers() {
     cluster.settle();
     assert_eq!(addresses(&endpoints(&cluster, "web")["subsets"][0], "addresses"), 3);
     assert!(cluster.list(SLICES, "default").iter().all(|slice| {
-        slice["metadata"]["labels"]["endpointslice.kubernetes.io/managed-by"] == "endpointslice-controller.k8s.io"
+        slice["metadata"]["labels"]["endpointslice.kubernetes.io/managed-by"]
+            == "endpointslice-controller.k8s.io"
     }));
     cluster.delete("services", "default", "web", "");
     cluster.settle();
@@ -91,12 +112,21 @@ fn endpoints_say_who_answers() {
 #[test]
 fn ports_that_the_same_pods_have_stand_together() {
     let mut cluster = Cluster::new(1);
-    let ports = json!([{"name": "a", "port": 80, "targetPort": "http"}, {"name": "b", "port": 81, "targetPort": 81}]);
+    let ports = json!([
+        {"name": "a", "port": 80, "targetPort": "http"},
+        {"name": "b", "port": 81, "targetPort": 81},
+    ]);
     cluster.create(
         "services",
-        service("web", &json!({"clusterIP": "10.96.0.9", "selector": {"app": "web"}, "ports": ports})),
+        service(
+            "web",
+            &json!({"clusterIP": "10.96.0.9", "selector": {"app": "web"}, "ports": ports}),
+        ),
     );
-    cluster.create("services", service("none", &json!({"clusterIP": "None", "selector": {"app": "web"}})));
+    cluster.create(
+        "services",
+        service("none", &json!({"clusterIP": "None", "selector": {"app": "web"}})),
+    );
     for (name, port) in [("x", 8080), ("y", 9090)] {
         let mut value = pod(name, json!({"app": "web"}));
         value["spec"]["containers"][0]["ports"] = json!([{"name": "http", "containerPort": port}]);
@@ -132,41 +162,66 @@ fn what_one_object_cannot_hold_is_left_out() {
         let mut value = pod(&format!("p{number}"), json!({"app": "web"}));
         value["spec"]["nodeName"] = "n1".into();
         let ready = if number < 3 { "False" } else { "True" };
-        value["status"] = json!({"phase": "Running", "podIP": format!("10.{}.{}.1", number / 250, number % 250),
-            "conditions": [{"type": "Ready", "status": ready}]});
+        value["status"] = json!({
+            "phase": "Running", "podIP": format!("10.{}.{}.1", number / 250, number % 250),
+            "conditions": [{"type": "Ready", "status": ready}],
+        });
         cluster.create("pods", value);
     }
     cluster.run_controllers();
     let full = endpoints(&cluster, "web");
     let subset = &full["subsets"][0];
     assert_eq!((addresses(subset, "addresses"), addresses(subset, "notReadyAddresses")), (999, 1));
-    assert_eq!(full["metadata"]["annotations"]["endpoints.kubernetes.io/over-capacity"], "truncated");
+    assert_eq!(
+        full["metadata"]["annotations"]["endpoints.kubernetes.io/over-capacity"],
+        "truncated"
+    );
 }
 
 #[test]
 fn endpoints_made_by_hand_are_mirrored() {
     let mut cluster = Cluster::new(1);
     let own = |labels: Value| {
-        json!({"apiVersion": "v1", "kind": "Endpoints", "metadata": {"name": "ext", "namespace": "default", "labels": labels,
-            "annotations": {"own": "x", "kubectl.kubernetes.io/last-applied-configuration": "{}"}},
-            "subsets": [{"addresses": [{"ip": "192.0.2.1", "hostname": "one"}, {"ip": "2001:db8::1"}],
-                "notReadyAddresses": [{"ip": "192.0.2.2"}], "ports": [{"port": 80, "protocol": "TCP"}]}]})
+        json!({
+            "apiVersion": "v1", "kind": "Endpoints",
+            "metadata": {
+                "name": "ext", "namespace": "default", "labels": labels,
+                "annotations": {
+                    "own": "x", "kubectl.kubernetes.io/last-applied-configuration": "{}",
+                },
+            },
+            "subsets": [{
+                "addresses": [{"ip": "192.0.2.1", "hostname": "one"}, {"ip": "2001:db8::1"}],
+                "notReadyAddresses": [{"ip": "192.0.2.2"}],
+                "ports": [{"port": 80, "protocol": "TCP"}],
+            }],
+        })
     };
     cluster.create("endpoints", own(json!({"tier": "y"})));
     cluster.settle();
     assert!(cluster.list(SLICES, "default").is_empty(), "there is no Service");
-    cluster.create("services", service("ext", &json!({"clusterIP": "10.96.0.8", "ports": [{"port": 80}]})));
+    cluster.create(
+        "services",
+        service("ext", &json!({"clusterIP": "10.96.0.8", "ports": [{"port": 80}]})),
+    );
     cluster.settle();
-    assert_eq!(endpoints(&cluster, "ext")["metadata"]["labels"], json!({"tier": "y"}), "they stay as they were made");
+    assert_eq!(
+        endpoints(&cluster, "ext")["metadata"]["labels"],
+        json!({"tier": "y"}),
+        "they stay as they were made"
+    );
     let slices = cluster.list(SLICES, "default");
-    let of = |family: &str| slices.iter().find(|slice| slice["addressType"] == family).expect("a slice");
+    let of =
+        |family: &str| slices.iter().find(|slice| slice["addressType"] == family).expect("a slice");
     assert_eq!(slices.len(), 2);
     let meta = &of("IPv4")["metadata"];
     assert_eq!(
         (&meta["labels"], &meta["annotations"], &meta["ownerReferences"][0]["kind"]),
         (
-            &json!({"tier": "y", "kubernetes.io/service-name": "ext",
-                "endpointslice.kubernetes.io/managed-by": "endpointslicemirroring-controller.k8s.io"}),
+            &json!({
+                "tier": "y", "kubernetes.io/service-name": "ext",
+                "endpointslice.kubernetes.io/managed-by": "endpointslicemirroring-controller.k8s.io",
+            }),
             &json!({"own": "x"}),
             &json!("Endpoints")
         )
@@ -179,8 +234,9 @@ fn endpoints_made_by_hand_are_mirrored() {
     );
     // A change updates the existing slice.
     let name = of("IPv4")["metadata"]["name"].as_str().expect("a name").to_owned();
-    cluster
-        .update("endpoints", "default", "ext", |value| value["subsets"][0]["addresses"] = json!([{"ip": "192.0.2.9"}]));
+    cluster.update("endpoints", "default", "ext", |value| {
+        value["subsets"][0]["addresses"] = json!([{"ip": "192.0.2.9"}])
+    });
     cluster.settle();
     let slices = cluster.list(SLICES, "default");
     assert_eq!((slices.len(), slices[0]["metadata"]["name"].as_str()), (1, Some(name.as_str())));
@@ -195,7 +251,11 @@ fn endpoints_made_by_hand_are_mirrored() {
     assert!(cluster.list(SLICES, "default").is_empty());
     cluster.delete("services", "default", "ext", "");
     cluster.settle();
-    assert_eq!(cluster.get("endpoints", "default", "ext"), None, "they are deleted with their Service");
+    assert_eq!(
+        cluster.get("endpoints", "default", "ext"),
+        None,
+        "they are deleted with their Service"
+    );
 }
 
 #[test]
@@ -215,5 +275,9 @@ fn each_node_has_a_lease_that_says_no_time() {
     assert_eq!(cluster.list(LEASES, "kube-node-lease").len(), 3);
     cluster.delete("nodes", "", "n2", "");
     cluster.settle();
-    assert_eq!(cluster.list(LEASES, "kube-node-lease").len(), 2, "the Lease is deleted with its node");
+    assert_eq!(
+        cluster.list(LEASES, "kube-node-lease").len(),
+        2,
+        "the Lease is deleted with its node"
+    );
 }

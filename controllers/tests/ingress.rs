@@ -1,6 +1,8 @@
 //! The Ingress controller: the table, the proxy's objects, statuses and Events.
 use crate::cluster::{Cluster, namespace};
-use api::kinds::networking::ingress::route_table::{PROXY_NAME, PROXY_NAMESPACE, RouteTable, TABLE_KEY, find_backend};
+use api::kinds::networking::ingress::route_table::{
+    PROXY_NAME, PROXY_NAMESPACE, RouteTable, TABLE_KEY, find_backend,
+};
 use api::unstructured::text;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -13,25 +15,35 @@ fn backend(service: &str) -> Value {
 }
 
 fn rule(host: &str, path: &str, path_type: &str, service: &str) -> Value {
-    json!({"host": host, "http": {"paths": [{"path": path, "pathType": path_type, "backend": backend(service)}]}})
+    json!({
+        "host": host,
+        "http": {"paths": [{"path": path, "pathType": path_type, "backend": backend(service)}]},
+    })
 }
 
 fn create(cluster: &mut Cluster, namespace: &str, name: &str, spec: Value) {
     let metadata = json!({"namespace": namespace, "name": name});
     cluster.create(
         INGRESSES,
-        json!({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "metadata": metadata, "spec": spec}),
+        json!({
+            "apiVersion": "networking.k8s.io/v1", "kind": "Ingress", "metadata": metadata,
+            "spec": spec,
+        }),
     );
     cluster.advance(1);
 }
 
 fn table(cluster: &Cluster) -> RouteTable {
-    let config_map = cluster.get("configmaps", PROXY_NAMESPACE, PROXY_NAME).expect("the table exists");
+    let config_map =
+        cluster.get("configmaps", PROXY_NAMESPACE, PROXY_NAME).expect("the table exists");
     serde_json::from_str(config_map["data"][TABLE_KEY].as_str().expect("text")).expect("a table")
 }
 
 fn reasons(cluster: &Cluster, name: &str) -> Vec<String> {
-    let events = cluster.list("events", "").into_iter().filter(|event| event["involvedObject"]["name"] == name);
+    let events = cluster
+        .list("events", "")
+        .into_iter()
+        .filter(|event| event["involvedObject"]["name"] == name);
     // The nodes of these clusters have no addresses.
     let events = events.filter(|event| event["reason"] != "NoAddress");
     Vec::from_iter(events.map(|event| text(&event, "/reason").to_owned()).collect::<BTreeSet<_>>())
@@ -41,32 +53,54 @@ fn reasons(cluster: &Cluster, name: &str) -> Vec<String> {
 fn the_proxy_exists_only_while_an_ingress_of_its_class_does() {
     let mut cluster = Cluster::new(1);
     let restricted = json!({"pod-security.kubernetes.io/enforce": "restricted"});
-    cluster.update("namespaces", "", PROXY_NAMESPACE, |namespace| namespace["metadata"]["labels"] = restricted);
-    let spec = json!({"ingressClassName": "other", "defaultBackend": backend("web"), "tls": [{"secretName": "tls"}]});
+    cluster.update("namespaces", "", PROXY_NAMESPACE, |namespace| {
+        namespace["metadata"]["labels"] = restricted
+    });
+    let spec = json!({
+        "ingressClassName": "other", "defaultBackend": backend("web"),
+        "tls": [{"secretName": "tls"}],
+    });
     create(&mut cluster, "default", "web", spec);
     let objects = |cluster: &Cluster| -> Vec<String> {
-        cluster.view().all().map(|object| object.key.to_string()).filter(|key| !key.starts_with("events/")).collect()
+        cluster
+            .view()
+            .all()
+            .map(|object| object.key.to_string())
+            .filter(|key| !key.starts_with("events/"))
+            .collect()
     };
     let set_class = |cluster: &mut Cluster, class: &str| {
-        cluster.update(INGRESSES, "default", "web", |ingress| ingress["spec"]["ingressClassName"] = class.into());
+        cluster.update(INGRESSES, "default", "web", |ingress| {
+            ingress["spec"]["ingressClassName"] = class.into()
+        });
         cluster.settle();
     };
-    let status = |cluster: &Cluster| cluster.list(INGRESSES, "")[0]["status"]["loadBalancer"].clone();
+    let status =
+        |cluster: &Cluster| cluster.list(INGRESSES, "")[0]["status"]["loadBalancer"].clone();
     let before = objects(&cluster);
     assert!(!before.concat().contains(PROXY_NAME));
     set_class(&mut cluster, "rutter");
     assert_eq!(cluster.active(PROXY_NAMESPACE).len(), 1);
-    let role = cluster.get("roles.rbac.authorization.k8s.io", "default", "rutter-ingress-tls").expect("a role");
+    let role = cluster
+        .get("roles.rbac.authorization.k8s.io", "default", "rutter-ingress-tls")
+        .expect("a role");
     assert_eq!(
         role["rules"][0],
-        json!({"apiGroups": [""], "resources": ["secrets"], "resourceNames": ["tls"], "verbs": ["get"]})
+        json!({
+            "apiGroups": [""],
+            "resources": ["secrets"],
+            "resourceNames": ["tls"],
+            "verbs": ["get"],
+        })
     );
     cluster.update("services", PROXY_NAMESPACE, PROXY_NAME, |service| {
         service["spec"]["loadBalancerClass"] = "other".into()
     });
     cluster.settle();
     let address = json!({"ingress": [{"ip": "192.0.2.1", "ipMode": "VIP"}]});
-    cluster.update("services", PROXY_NAMESPACE, PROXY_NAME, |service| service["status"]["loadBalancer"] = address);
+    cluster.update("services", PROXY_NAMESPACE, PROXY_NAME, |service| {
+        service["status"]["loadBalancer"] = address
+    });
     cluster.settle();
     assert_eq!(status(&cluster), json!({"ingress": [{"ip": "192.0.2.1"}]}));
     create(&mut cluster, "default", "x", json!({"defaultBackend": backend("web")}));
@@ -82,9 +116,14 @@ fn the_proxy_exists_only_while_an_ingress_of_its_class_does() {
 fn the_switch_replaces_the_proxy_and_keeps_the_edits_of_users() {
     let mut cluster = Cluster::new(1);
     let metadata = json!({"namespace": "kube-system", "name": "parts"});
-    cluster.create("configmaps", json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata}));
+    cluster.create(
+        "configmaps",
+        json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata}),
+    );
     create(&mut cluster, "default", "web", json!({"defaultBackend": backend("web")}));
-    cluster.update("deployments.apps", PROXY_NAMESPACE, PROXY_NAME, |proxy| proxy["spec"]["replicas"] = 2.into());
+    cluster.update("deployments.apps", PROXY_NAMESPACE, PROXY_NAME, |proxy| {
+        proxy["spec"]["replicas"] = 2.into()
+    });
     for (data, expected) in [
         (json!({"ingress": "nginx", "ingress-image": "mine"}), &["install nginx mine"; 2][..]),
         (json!({}), &[" builtin rutter.dev/hello"; 2]),
@@ -108,9 +147,17 @@ fn exact_paths_come_first_then_long_ones_then_older_ingresses() {
     let tls = json!([{"secretName": "tls"}]);
     let rules = [rule("h", "/a/", "Prefix", "short"), rule("h", "/é x", "Exact", "encoded")];
     create(&mut cluster, "default", "old", json!({"rules": rules, "tls": tls}));
-    let rules =
-        [rule("h", "/a", "Prefix", "lost"), rule("h", "/a/b", "Prefix", "long"), rule("h", "/a", "Exact", "exact")];
-    create(&mut cluster, "b", "new", json!({"rules": rules, "tls": tls, "defaultBackend": backend("rest")}));
+    let rules = [
+        rule("h", "/a", "Prefix", "lost"),
+        rule("h", "/a/b", "Prefix", "long"),
+        rule("h", "/a", "Exact", "exact"),
+    ];
+    create(
+        &mut cluster,
+        "b",
+        "new",
+        json!({"rules": rules, "tls": tls, "defaultBackend": backend("rest")}),
+    );
     let table = table(&cluster);
     for (host, path, expected) in [
         ("h", "/a", "b/exact:80"),
@@ -133,15 +180,26 @@ fn exact_paths_come_first_then_long_ones_then_older_ingresses() {
 #[test]
 fn what_cannot_be_served_is_explained_and_the_rest_is_served() {
     let mut cluster = Cluster::new(1);
-    let rules = [rule("h", &"/x".repeat(300), "Prefix", "web"), rule("h", "/(.*)", "ImplementationSpecific", "web")];
+    let rules = [
+        rule("h", &"/x".repeat(300), "Prefix", "web"),
+        rule("h", "/(.*)", "ImplementationSpecific", "web"),
+    ];
     create(&mut cluster, "default", "odd", json!({"rules": rules}));
     let annotations = json!({"nginx.ingress.kubernetes.io/auth-type": "basic"});
-    cluster.update(INGRESSES, "default", "odd", |ingress| ingress["metadata"]["annotations"] = annotations);
+    cluster.update(INGRESSES, "default", "odd", |ingress| {
+        ingress["metadata"]["annotations"] = annotations
+    });
     cluster.settle();
-    assert_eq!(reasons(&cluster, "odd"), ["AnnotationIgnored", "BackendUnavailable", "PathIsLiteral", "PathTooLong"]);
+    assert_eq!(
+        reasons(&cluster, "odd"),
+        ["AnnotationIgnored", "BackendUnavailable", "PathIsLiteral", "PathTooLong"]
+    );
     let spec = json!({"ports": [{"name": "api", "port": 80, "appProtocol": "kubernetes.io/h2c"}]});
     let metadata = json!({"namespace": "default", "name": "web"});
-    cluster.create("services", json!({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec}));
+    cluster.create(
+        "services",
+        json!({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec}),
+    );
     cluster.settle();
     let table = table(&cluster);
     assert_eq!(
@@ -159,9 +217,15 @@ fn the_table_has_the_cluster_ips_that_lead_to_all_endpoints() {
         ("None", "Cluster", Value::Null),
     ] {
         let mut cluster = Cluster::new(1);
-        let spec = json!({"clusterIP": ip, "internalTrafficPolicy": policy, "ports": [{"port": 80, "targetPort": 81}]});
+        let spec = json!({
+            "clusterIP": ip, "internalTrafficPolicy": policy,
+            "ports": [{"port": 80, "targetPort": 81}],
+        });
         let metadata = json!({"namespace": "default", "name": "web"});
-        cluster.create("services", json!({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec}));
+        cluster.create(
+            "services",
+            json!({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec}),
+        );
         create(&mut cluster, "default", "web", json!({"defaultBackend": backend("web")}));
         assert_eq!(json!(table(&cluster).backends["default/web:80"].cluster_address), expected);
     }
@@ -173,7 +237,9 @@ fn a_full_table_drops_ingresses_of_the_largest_namespace() {
     cluster.create("namespaces", namespace("b"));
     create(&mut cluster, "default", "small", json!({"defaultBackend": backend("web")}));
     for (namespace, name, count) in [("default", "old", 1_500), ("b", "new", 400)] {
-        let rules = Vec::from_iter((0..count).map(|number| rule(name, &format!("/{number:0500}"), "Exact", "web")));
+        let rules = Vec::from_iter(
+            (0..count).map(|number| rule(name, &format!("/{number:0500}"), "Exact", "web")),
+        );
         create(&mut cluster, namespace, name, json!({"rules": rules}));
         assert!(table(&cluster).routes.contains_key(name));
     }
@@ -190,7 +256,10 @@ fn an_ingress_says_that_the_load_balancer_is_off() {
     cluster.create("configmaps", parts);
     cluster.settle();
     let events = cluster.list("events", "default");
-    assert!(events.iter().any(|event| text(event, "/message").contains("load-balancer is off")), "{events:?}");
+    assert!(
+        events.iter().any(|event| text(event, "/message").contains("load-balancer is off")),
+        "{events:?}"
+    );
 }
 
 #[test]
@@ -198,22 +267,38 @@ fn an_ingress_names_the_service_that_has_its_port() {
     let mut cluster = Cluster::new(1);
     let spec = json!({"type": "LoadBalancer", "ports": [{"port": 443, "protocol": "TCP"}]});
     let metadata = json!({"namespace": "default", "name": "first"});
-    cluster.create("services", json!({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec}));
+    cluster.create(
+        "services",
+        json!({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec}),
+    );
     cluster.settle();
     create(&mut cluster, "default", "web", json!({"defaultBackend": backend("web")}));
     let events = cluster.list("events", "default");
-    let explains = |event: &Value| event["reason"] == "NoAddress" && text(event, "/message").contains("default/first");
+    let explains = |event: &Value| {
+        event["reason"] == "NoAddress" && text(event, "/message").contains("default/first")
+    };
     assert!(events.iter().any(explains), "{events:?}");
 }
 
 #[test]
 fn an_ingress_says_that_its_class_does_not_exist() {
     let mut cluster = Cluster::new(1);
-    let class = json!({"apiVersion": "networking.k8s.io/v1", "kind": "IngressClass", "metadata": {"name": "other"},
-        "spec": {"controller": "example.com/other"}});
+    let class = json!({
+        "apiVersion": "networking.k8s.io/v1", "kind": "IngressClass",
+        "metadata": {"name": "other"},
+        "spec": {"controller": "example.com/other"},
+    });
     cluster.create(CLASSES, class);
     for class in ["nginx", "other"] {
-        create(&mut cluster, "default", class, json!({"ingressClassName": class, "defaultBackend": backend("web")}));
+        create(
+            &mut cluster,
+            "default",
+            class,
+            json!({"ingressClassName": class, "defaultBackend": backend("web")}),
+        );
     }
-    assert_eq!([reasons(&cluster, "nginx"), reasons(&cluster, "other")], [vec!["ClassNotFound"], vec![]]);
+    assert_eq!(
+        [reasons(&cluster, "nginx"), reasons(&cluster, "other")],
+        [vec!["ClassNotFound"], vec![]]
+    );
 }

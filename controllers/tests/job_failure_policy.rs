@@ -1,7 +1,8 @@
 //! Tests of a Job's `podFailurePolicy`.
 
 use crate::cluster::jobs::{
-    TRACKING, active, at_index, counts, current_job, end, events, exit, indexes, message, name, started, tracked_pods,
+    TRACKING, active, at_index, counts, current_job, end, events, exit, indexes, message, name,
+    started, tracked_pods,
 };
 use crate::cluster::{Cluster, condition, node};
 use serde_json::{Value, json};
@@ -26,7 +27,10 @@ fn a_job_fails_at_once_with_a_pod_that_must_not_be_tried_again() {
     let pods = active(&cluster);
     exit(&mut cluster, &pods[0], 2);
     cluster.settle();
-    assert_eq!((counts(&cluster), condition(&current_job(&cluster), "FailureTarget")), ([2, 0, 1], ("", "")));
+    assert_eq!(
+        (counts(&cluster), condition(&current_job(&cluster), "FailureTarget")),
+        ([2, 0, 1], ("", ""))
+    );
     cluster.lost.insert("n1".into());
     exit(&mut cluster, &pods[1], 1);
     cluster.settle();
@@ -36,12 +40,19 @@ fn a_job_fails_at_once_with_a_pod_that_must_not_be_tried_again() {
     );
     assert_eq!(condition(&current_job(&cluster), "FailureTarget"), ("True", "PodFailurePolicy"));
     assert_eq!(message(&cluster, "FailureTarget"), why);
-    assert_eq!((counts(&cluster), terminating(&cluster)), ([0, 0, 3], json!(1)), "the last pod counts as failed");
+    assert_eq!(
+        (counts(&cluster), terminating(&cluster)),
+        ([0, 0, 3], json!(1)),
+        "the last pod counts as failed"
+    );
     assert_eq!(condition(&current_job(&cluster), "Failed").0, "", "not before its pods have ended");
     cluster.lost.clear();
     cluster.settle();
     assert_eq!(condition(&current_job(&cluster), "Failed"), ("True", "PodFailurePolicy"));
-    assert_eq!((message(&cluster, "Failed"), counts(&cluster), tracked_pods(&cluster)), (why, [0, 0, 3], 0));
+    assert_eq!(
+        (message(&cluster, "Failed"), counts(&cluster), tracked_pods(&cluster)),
+        (why, [0, 0, 3], 0)
+    );
     assert!(events(&cluster).contains(&"PodFailurePolicy".into()));
     cluster.advance(1_000);
     assert!(active(&cluster).is_empty());
@@ -50,7 +61,8 @@ fn a_job_fails_at_once_with_a_pod_that_must_not_be_tried_again() {
 #[test]
 fn what_is_ignored_does_not_count_but_is_waited_for() {
     let rules = json!([codes("Ignore", json!([42]))]);
-    let indexed = json!({"completions": 3, "parallelism": 3, "completionMode": "Indexed", "backoffLimit": 2});
+    let indexed =
+        json!({"completions": 3, "parallelism": 3, "completionMode": "Indexed", "backoffLimit": 2});
     let mut cluster = started(with_rules(indexed, rules));
     for pod in active(&cluster) {
         exit(&mut cluster, &pod, 42);
@@ -85,7 +97,11 @@ fn a_disrupted_pod_is_replaced_when_it_has_ended_and_does_not_count() {
     cluster.delete("pods", "default", &name(&pod), TRACKING);
     cluster.settle();
     cluster.advance(60);
-    assert_eq!((counts(&cluster), terminating(&cluster)), ([0, 0, 0], json!(1)), "it has not ended");
+    assert_eq!(
+        (counts(&cluster), terminating(&cluster)),
+        ([0, 0, 0], json!(1)),
+        "it has not ended"
+    );
     end(&mut cluster, &pod, "Failed");
     cluster.update("pods", "default", &name(&pod), |pod| {
         pod["status"]["conditions"] = json!([{"type": "DisruptionTarget", "status": "True"}]);
@@ -138,7 +154,10 @@ fn pods_of_a_node_that_is_lost_say_that_they_were_disrupted() {
 
 #[test]
 fn a_condition_may_fail_the_job() {
-    let rules = json!([{"action": "FailJob", "onPodConditions": [{"type": "ConfigIssue", "status": "True"}]}]);
+    let rules = json!([{
+        "action": "FailJob",
+        "onPodConditions": [{"type": "ConfigIssue", "status": "True"}],
+    }]);
     let mut cluster = started(with_rules(json!({"completions": 1}), rules));
     let pod = active(&cluster).remove(0);
     end(&mut cluster, &pod, "Failed");
@@ -147,6 +166,9 @@ fn a_condition_may_fail_the_job() {
     });
     cluster.settle();
     assert_eq!(condition(&current_job(&cluster), "Failed"), ("True", "PodFailurePolicy"));
-    let why = format!("Pod default/{} has condition ConfigIssue matching FailJob rule at index 0", name(&pod));
+    let why = format!(
+        "Pod default/{} has condition ConfigIssue matching FailJob rule at index 0",
+        name(&pod)
+    );
     assert_eq!(message(&cluster, "Failed"), why);
 }

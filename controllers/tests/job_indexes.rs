@@ -1,15 +1,18 @@
 //! Tests of a Job's `backoffLimitPerIndex` and `successPolicy`.
 
 use crate::cluster::jobs::{
-    JOBS, TRACKING, active, at_index, counts, current_job, events, exit, indexes, message, name, started, tracked_pods,
+    JOBS, TRACKING, active, at_index, counts, current_job, events, exit, indexes, message, name,
+    started, tracked_pods,
 };
 use crate::cluster::{Cluster, condition};
 use serde_json::{Value, json};
 
 /// An Indexed Job with a limit of failures for each index.
 fn limited(completions: u64, parallelism: u64, limit: u64, more: Value) -> Cluster {
-    let mut spec = json!({"completions": completions, "parallelism": parallelism, "completionMode": "Indexed",
-        "backoffLimitPerIndex": limit});
+    let mut spec = json!({
+        "completions": completions, "parallelism": parallelism, "completionMode": "Indexed",
+        "backoffLimitPerIndex": limit,
+    });
     for (member, value) in more.as_object().expect("members of the spec") {
         spec[member] = value.clone();
     }
@@ -25,10 +28,12 @@ fn end_at(cluster: &mut Cluster, index: &str, code: i64) {
 /// `completedIndexes` and `failedIndexes`.
 fn settled(cluster: &Cluster) -> [String; 2] {
     let status = current_job(cluster)["status"].clone();
-    ["completedIndexes", "failedIndexes"].map(|member| status[member].as_str().unwrap_or("-").to_owned())
+    ["completedIndexes", "failedIndexes"]
+        .map(|member| status[member].as_str().unwrap_or("-").to_owned())
 }
 
-/// Returns the counted and the ignored earlier failures from the annotations of the active pod at `index`.
+/// Returns the counted and the ignored earlier failures from the annotations of the active pod at
+/// `index`.
 fn before(cluster: &Cluster, index: &str) -> [String; 2] {
     let pod = at_index(cluster, index);
     ["job-index-failure-count", "job-index-ignored-failure-count"].map(|name| {
@@ -41,9 +46,15 @@ fn before(cluster: &Cluster, index: &str) -> [String; 2] {
 fn each_index_has_tries_of_its_own() {
     let mut cluster = limited(4, 2, 1, json!({}));
     assert_eq!(current_job(&cluster)["spec"]["backoffLimit"], 2_147_483_647);
-    assert_eq!((settled(&cluster), before(&cluster, "0")), (["-".into(), String::new()], ["0".into(), String::new()]));
+    assert_eq!(
+        (settled(&cluster), before(&cluster, "0")),
+        (["-".into(), String::new()], ["0".into(), String::new()])
+    );
     end_at(&mut cluster, "1", 1);
-    assert_eq!((indexes(&cluster).join(","), counts(&cluster), tracked_pods(&cluster)), ("0".into(), [1, 0, 0], 2));
+    assert_eq!(
+        (indexes(&cluster).join(","), counts(&cluster), tracked_pods(&cluster)),
+        ("0".into(), [1, 0, 0], 2)
+    );
     end_at(&mut cluster, "0", 0);
     assert_eq!(indexes(&cluster).join(","), "2", "it takes one place, and 1 the other");
     cluster.advance(9);
@@ -77,16 +88,27 @@ fn too_many_failed_indexes_end_the_job() {
     assert_eq!((settled(&cluster), counts(&cluster)), (["-".into(), "1".into()], [2, 0, 1]));
     assert_eq!(indexes(&cluster), ["0", "2"], "others go on at once");
     end_at(&mut cluster, "0", 1);
-    assert_eq!((settled(&cluster)[1].as_str(), counts(&cluster), tracked_pods(&cluster)), ("0,1", [0, 0, 3], 0));
+    assert_eq!(
+        (settled(&cluster)[1].as_str(), counts(&cluster), tracked_pods(&cluster)),
+        ("0,1", [0, 0, 3], 0)
+    );
     for kind in ["FailureTarget", "Failed"] {
         assert_eq!(condition(&current_job(&cluster), kind), ("True", "MaxFailedIndexesExceeded"));
-        assert_eq!(message(&cluster, kind), "Job has exceeded the specified maximal number of failed indexes");
+        assert_eq!(
+            message(&cluster, kind),
+            "Job has exceeded the specified maximal number of failed indexes"
+        );
     }
 }
 
 #[test]
 fn rules_about_failures_hold_for_each_index() {
-    let rule = |action: &str, code: u64| json!({"action": action, "onExitCodes": {"operator": "In", "values": [code]}});
+    let rule = |action: &str, code: u64| {
+        json!({
+            "action": action,
+            "onExitCodes": {"operator": "In", "values": [code]},
+        })
+    };
     let rules = json!({"rules": [rule("FailIndex", 1), rule("Ignore", 42)]});
     let mut cluster = limited(2, 2, 1, json!({"podFailurePolicy": rules}));
     for (wait, ignored) in [(10, "1"), (20, "2")] {
@@ -94,10 +116,17 @@ fn rules_about_failures_hold_for_each_index() {
         cluster.advance(wait - 1);
         assert_eq!(indexes(&cluster), ["1"]);
         cluster.advance(1);
-        assert_eq!((before(&cluster, "0"), counts(&cluster)), (["0".into(), ignored.into()], [2, 0, 0]));
+        assert_eq!(
+            (before(&cluster, "0"), counts(&cluster)),
+            (["0".into(), ignored.into()], [2, 0, 0])
+        );
     }
     end_at(&mut cluster, "1", 1);
-    assert_eq!((settled(&cluster)[1].as_str(), counts(&cluster)), ("1", [1, 0, 1]), "though a try was left");
+    assert_eq!(
+        (settled(&cluster)[1].as_str(), counts(&cluster)),
+        ("1", [1, 0, 1]),
+        "though a try was left"
+    );
     end_at(&mut cluster, "0", 3);
     cluster.advance(40);
     assert_eq!((before(&cluster, "0"), counts(&cluster)), (["1".into(), "2".into()], [1, 0, 2]));
@@ -155,8 +184,10 @@ fn the_limit_of_all_holds_too() {
 
 /// An Indexed Job with a success policy.
 fn succeeding(completions: u64, parallelism: u64, rule: Value) -> Cluster {
-    started(json!({"completions": completions, "parallelism": parallelism, "completionMode": "Indexed",
-        "successPolicy": {"rules": [{"succeededIndexes": "4"}, rule]}}))
+    started(
+        json!({"completions": completions, "parallelism": parallelism, "completionMode": "Indexed",
+        "successPolicy": {"rules": [{"succeededIndexes": "4"}, rule]}}),
+    )
 }
 
 #[test]
@@ -167,7 +198,10 @@ fn a_job_has_succeeded_when_its_policy_says_so() {
         assert_eq!(condition(&current_job(&cluster), "SuccessCriteriaMet").0, "");
         cluster.lost.insert("n1".into());
         end_at(&mut cluster, "0", 0);
-        assert_eq!(condition(&current_job(&cluster), "SuccessCriteriaMet"), ("True", "SuccessPolicy"));
+        assert_eq!(
+            condition(&current_job(&cluster), "SuccessCriteriaMet"),
+            ("True", "SuccessPolicy")
+        );
         assert_eq!(
             (message(&cluster, "SuccessCriteriaMet"), tracked_pods(&cluster)),
             ("Matched rules at index 1".into(), 0)
@@ -182,10 +216,15 @@ fn a_job_has_succeeded_when_its_policy_says_so() {
         cluster.lost.clear();
         cluster.settle();
         assert_eq!(condition(&current_job(&cluster), "Complete"), ("True", "SuccessPolicy"));
-        assert_eq!((message(&cluster, "Complete"), counts(&cluster)), ("Matched rules at index 1".into(), [0, 1, 1]));
+        assert_eq!(
+            (message(&cluster, "Complete"), counts(&cluster)),
+            ("Matched rules at index 1".into(), [0, 1, 1])
+        );
         let status = current_job(&cluster)["status"].clone();
         assert_eq!((&status["completedIndexes"], &status["terminating"]), (&json!("0"), &json!(0)));
-        assert!(status["completionTime"].is_string() && events(&cluster).contains(&"Completed".into()));
+        assert!(
+            status["completionTime"].is_string() && events(&cluster).contains(&"Completed".into())
+        );
         cluster.advance(600);
         assert!(active(&cluster).is_empty());
     }
@@ -203,7 +242,8 @@ fn the_policy_is_named_even_where_all_have_succeeded_and_a_failure_weighs_more()
         (("True", "SuccessPolicy"), [0, 2, 0])
     );
 
-    let mut cluster = limited(2, 2, 0, json!({"successPolicy": {"rules": [{"succeededCount": 1}]}}));
+    let mut cluster =
+        limited(2, 2, 0, json!({"successPolicy": {"rules": [{"succeededCount": 1}]}}));
     let pods = active(&cluster);
     exit(&mut cluster, &pods[0], 0);
     exit(&mut cluster, &pods[1], 1);

@@ -1,6 +1,9 @@
-//! Property test: after any pod results, a Job with limits and policies finishes and has counted each pod once.
+//! Property test: after any pod results, a Job with limits and policies finishes and has counted
+//! each pod once.
 
-use crate::cluster::jobs::{TRACKING, active, counts, current_job, end, exit, name, started, tracked_pods};
+use crate::cluster::jobs::{
+    TRACKING, active, counts, current_job, end, exit, name, started, tracked_pods,
+};
 use crate::cluster::{Cluster, condition};
 use proptest::prelude::*;
 use serde_json::{Value, json};
@@ -22,30 +25,41 @@ enum Step {
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
     let step = prop_oneof![
-        5 => (0..3_usize, prop_oneof![3 => Just(4), 2 => Just(0), 2 => Just(IGNORE), 1 => Just(FAIL_INDEX), 1 => Just(FAIL_JOB)])
-            .prop_map(|(place, code)| Step::Exit(place, code)),
-        1 => (0..3_usize).prop_map(Step::Delete),
-        3 => (1..30_u64).prop_map(Step::Advance),
+        5 => (
+            0..3_usize,
+            prop_oneof![
+                3 => Just(4), 2 => Just(0), 2 => Just(IGNORE), 1 => Just(FAIL_INDEX),
+                1 => Just(FAIL_JOB),
+            ]
+        ).prop_map(|(place, code)| Step::Exit(place, code)),
+        1 => (0..3_usize).prop_map(Step::Delete), 3 => (1..30_u64).prop_map(Step::Advance),
         1 => Just(Step::NewLeader),
     ];
     prop::collection::vec(step, 0..25)
 }
 
 fn spec(rules: bool, limit: Option<u64>, most: Option<u64>, succeeds: bool) -> Value {
-    let mut spec = json!({"completions": 4, "parallelism": 3, "completionMode": "Indexed", "backoffLimit": 9});
+    let mut spec =
+        json!({"completions": 4, "parallelism": 3, "completionMode": "Indexed", "backoffLimit": 9});
     if rules {
-        let rule =
-            |action: &str, code: i64| json!({"action": action, "onExitCodes": {"operator": "In", "values": [code]}});
+        let rule = |action: &str, code: i64| {
+            json!({
+                "action": action,
+                "onExitCodes": {"operator": "In", "values": [code]},
+            })
+        };
         let index = if limit.is_some() { "FailIndex" } else { "Count" };
-        spec["podFailurePolicy"] =
-            json!({"rules": [rule(index, FAIL_INDEX), rule("Ignore", IGNORE), rule("FailJob", FAIL_JOB)]});
+        spec["podFailurePolicy"] = json!({
+            "rules": [rule(index, FAIL_INDEX), rule("Ignore", IGNORE), rule("FailJob", FAIL_JOB)]
+        });
     }
     if let Some(limit) = limit {
         spec["backoffLimitPerIndex"] = limit.into();
         spec["maxFailedIndexes"] = most.into();
     }
     if succeeds {
-        spec["successPolicy"] = json!({"rules": [{"succeededIndexes": "1-3", "succeededCount": 2}]});
+        spec["successPolicy"] =
+            json!({"rules": [{"succeededIndexes": "1-3", "succeededCount": 2}]});
     }
     spec
 }
@@ -76,8 +90,10 @@ fn take(cluster: &mut Cluster, step: &Step, rules: bool) -> i64 {
         Step::NewLeader => cluster.new_leader(),
     }
     let doomed = has(cluster, "FailureTarget");
-    let others =
-        pods.len() - usize::from(matches!(step, Step::Exit(place, _) | Step::Delete(place) if *place < pods.len()));
+    let others = pods.len()
+        - usize::from(
+            matches!(step, Step::Exit(place, _) | Step::Delete(place) if *place < pods.len()),
+        );
     cluster.settle();
     // Pods that a failing Job deletes count as failed.
     let ended = if !doomed && has(cluster, "FailureTarget") { others } else { 0 };
@@ -100,7 +116,9 @@ proptest! {
         for step in &steps {
             failed += take(&mut cluster, step, rules);
             prop_assert!(active(&cluster).len() <= 3);
-            prop_assert!(counts(&cluster)[2] <= failed, "{} of {failed} at {step:?}", counts(&cluster)[2]);
+            prop_assert!(
+                counts(&cluster)[2] <= failed, "{} of {failed} at {step:?}", counts(&cluster)[2]
+            );
         }
         for _ in 0..8 {
             if has(&cluster, "Complete") || has(&cluster, "Failed") {
@@ -112,7 +130,11 @@ proptest! {
         let job = current_job(&cluster);
         let (complete, lost) = (has(&cluster, "Complete"), has(&cluster, "Failed"));
         prop_assert!(complete != lost, "{job}");
-        prop_assert_eq!((counts(&cluster)[0], counts(&cluster)[2], tracked_pods(&cluster)), (0, failed, 0), "{}", job);
+        prop_assert_eq!(
+            (counts(&cluster)[0], counts(&cluster)[2], tracked_pods(&cluster)),
+            (0, failed, 0),
+            "{}", job
+        );
         let given_up = !job["status"]["failedIndexes"].as_str().unwrap_or("").is_empty();
         prop_assert!(lost || succeeds || !given_up, "{job}");
     }

@@ -2,7 +2,8 @@
 
 use crate::cluster;
 use crate::cluster::jobs::{
-    JOBS, TRACKING, active, counts, current_job, end, end_all, events, indexes, job, name, started, tracked_pods,
+    JOBS, TRACKING, active, counts, current_job, end, end_all, events, indexes, job, name, started,
+    tracked_pods,
 };
 use crate::cluster::{Cluster, condition};
 use serde_json::{Value, json};
@@ -22,7 +23,10 @@ fn a_job_runs_until_it_has_succeeded_often_enough() {
         let labels = &pod["metadata"]["labels"];
         assert_eq!((&labels["controller-uid"], &labels["job-name"]), (&uid, &json!("w")));
         assert_eq!(
-            (&labels["batch.kubernetes.io/controller-uid"], &labels["batch.kubernetes.io/job-name"]),
+            (
+                &labels["batch.kubernetes.io/controller-uid"],
+                &labels["batch.kubernetes.io/job-name"]
+            ),
             (&uid, &json!("w"))
         );
     }
@@ -47,7 +51,10 @@ fn a_job_runs_until_it_has_succeeded_often_enough() {
     }
     assert_eq!(cluster.list("pods", "default").len(), 3, "they stay for their logs");
     let recorded = events(&cluster);
-    assert!(recorded.contains(&"SuccessfulCreate".into()) && recorded.contains(&"Completed".into()), "{recorded:?}");
+    assert!(
+        recorded.contains(&"SuccessfulCreate".into()) && recorded.contains(&"Completed".into()),
+        "{recorded:?}"
+    );
     cluster.delete(JOBS, "default", "w", "");
     cluster.settle();
     assert!(cluster.list("pods", "default").is_empty());
@@ -64,18 +71,27 @@ fn a_work_queue_is_done_when_one_pod_succeeded_and_none_is_left() {
     cluster.advance(60);
     assert_eq!(counts(&cluster), [1, 1, 1], "no new ones");
     end_all(&mut cluster, "Succeeded");
-    assert_eq!((counts(&cluster), condition(&current_job(&cluster), "Complete").0), ([0, 2, 1], "True"));
+    assert_eq!(
+        (counts(&cluster), condition(&current_job(&cluster), "Complete").0),
+        ([0, 2, 1], "True")
+    );
 }
 
 #[test]
 fn each_index_succeeds_once() {
-    let mut cluster = started(json!({"completions": 4, "parallelism": 2, "completionMode": "Indexed"}));
+    let mut cluster =
+        started(json!({"completions": 4, "parallelism": 2, "completionMode": "Indexed"}));
     assert_eq!(indexes(&cluster), ["0", "1"]);
     for pod in active(&cluster) {
-        let index =
-            pod["metadata"]["annotations"]["batch.kubernetes.io/job-completion-index"].as_str().expect("an index");
+        let index = pod["metadata"]["annotations"]["batch.kubernetes.io/job-completion-index"]
+            .as_str()
+            .expect("an index");
         let stem = format!("w-{index}-");
-        assert!(name(&pod).starts_with(&stem) && name(&pod).len() == stem.len() + 5, "{}", name(&pod));
+        assert!(
+            name(&pod).starts_with(&stem) && name(&pod).len() == stem.len() + 5,
+            "{}",
+            name(&pod)
+        );
         assert_eq!(pod["spec"]["hostname"], format!("w-{index}"));
         assert_eq!(pod["spec"]["containers"][0]["env"][0]["name"], "JOB_COMPLETION_INDEX");
     }
@@ -93,7 +109,10 @@ fn each_index_succeeds_once() {
     assert_eq!(indexes(&cluster), ["0", "2"]);
     end_all(&mut cluster, "Succeeded");
     end_all(&mut cluster, "Succeeded");
-    assert_eq!((counts(&cluster), &current_job(&cluster)["status"]["completedIndexes"]), ([0, 4, 1], &json!("0-3")));
+    assert_eq!(
+        (counts(&cluster), &current_job(&cluster)["status"]["completedIndexes"]),
+        ([0, 4, 1], &json!("0-3"))
+    );
     assert_eq!(condition(&current_job(&cluster), "Complete").0, "True");
 }
 
@@ -123,7 +142,9 @@ fn failures_wait_longer_each_time_and_are_too_many_at_last() {
 #[test]
 fn containers_that_are_run_again_in_their_pod_count_as_failures() {
     let mut cluster = started(json!({"backoffLimit": 3}));
-    cluster.update(JOBS, "default", "w", |job| job["spec"]["template"]["spec"]["restartPolicy"] = "OnFailure".into());
+    cluster.update(JOBS, "default", "w", |job| {
+        job["spec"]["template"]["spec"]["restartPolicy"] = "OnFailure".into()
+    });
     for restarts in 1..=3 {
         let pod = active(&cluster).remove(0);
         cluster.update("pods", "default", &name(&pod), |pod| {
@@ -138,13 +159,17 @@ fn containers_that_are_run_again_in_their_pod_count_as_failures() {
 
 #[test]
 fn a_suspended_job_has_no_pods_and_goes_on_where_it_was() {
-    let mut cluster = started(json!({"completions": 3, "parallelism": 2, "activeDeadlineSeconds": 60}));
+    let mut cluster =
+        started(json!({"completions": 3, "parallelism": 2, "activeDeadlineSeconds": 60}));
     let first = active(&cluster).remove(0);
     end(&mut cluster, &first, "Succeeded");
     cluster.settle();
     cluster.update(JOBS, "default", "w", |job| job["spec"]["suspend"] = true.into());
     cluster.settle();
-    assert_eq!((counts(&cluster), active(&cluster).len(), tracked_pods(&cluster)), ([0, 1, 0], 0, 0));
+    assert_eq!(
+        (counts(&cluster), active(&cluster).len(), tracked_pods(&cluster)),
+        ([0, 1, 0], 0, 0)
+    );
     assert_eq!(condition(&current_job(&cluster), "Suspended"), ("True", "JobSuspended"));
     cluster.advance(1_800);
     cluster.update(JOBS, "default", "w", |job| job["spec"]["suspend"] = false.into());
@@ -153,7 +178,10 @@ fn a_suspended_job_has_no_pods_and_goes_on_where_it_was() {
     assert_eq!(counts(&cluster), [2, 1, 0]);
     cluster.advance(59);
     end_all(&mut cluster, "Succeeded");
-    assert_eq!((counts(&cluster), condition(&current_job(&cluster), "Complete").0), ([0, 3, 0], "True"));
+    assert_eq!(
+        (counts(&cluster), condition(&current_job(&cluster), "Complete").0),
+        ([0, 3, 0], "True")
+    );
     let recorded = events(&cluster);
     for reason in ["Suspended", "Resumed", "SuccessfulDelete"] {
         assert!(recorded.contains(&reason.into()), "{reason} in {recorded:?}");
@@ -162,7 +190,8 @@ fn a_suspended_job_has_no_pods_and_goes_on_where_it_was() {
 
 #[test]
 fn a_job_that_is_late_fails_with_what_it_has() {
-    let mut cluster = started(json!({"completions": 3, "parallelism": 2, "activeDeadlineSeconds": 30}));
+    let mut cluster =
+        started(json!({"completions": 3, "parallelism": 2, "activeDeadlineSeconds": 30}));
     let first = active(&cluster).remove(0);
     end(&mut cluster, &first, "Succeeded");
     cluster.settle();
@@ -170,13 +199,19 @@ fn a_job_that_is_late_fails_with_what_it_has() {
     assert_eq!(counts(&cluster), [2, 1, 0]);
     cluster.lost.insert("n1".into());
     cluster.advance(2);
-    assert_eq!((counts(&cluster), &current_job(&cluster)["status"]["terminating"]), ([0, 1, 2], &json!(2)));
+    assert_eq!(
+        (counts(&cluster), &current_job(&cluster)["status"]["terminating"]),
+        ([0, 1, 2], &json!(2))
+    );
     assert_eq!(condition(&current_job(&cluster), "FailureTarget"), ("True", "DeadlineExceeded"));
     assert_eq!(condition(&current_job(&cluster), "Failed").0, "", "not before its pods have ended");
     cluster.lost.clear();
     cluster.settle();
     assert_eq!(condition(&current_job(&cluster), "Failed"), ("True", "DeadlineExceeded"));
-    assert_eq!((counts(&cluster), &current_job(&cluster)["status"]["terminating"]), ([0, 1, 2], &json!(0)));
+    assert_eq!(
+        (counts(&cluster), &current_job(&cluster)["status"]["terminating"]),
+        ([0, 1, 2], &json!(0))
+    );
 }
 
 #[test]
@@ -186,7 +221,9 @@ fn a_finished_job_is_deleted_in_time_with_its_pods() {
     cluster.advance(99);
     assert_eq!(counts(&cluster), [0, 1, 0]);
     cluster.advance(2);
-    assert!(cluster.get(JOBS, "default", "w").is_none() && cluster.list("pods", "default").is_empty());
+    assert!(
+        cluster.get(JOBS, "default", "w").is_none() && cluster.list("pods", "default").is_empty()
+    );
 }
 
 #[test]
@@ -194,13 +231,18 @@ fn a_job_of_another_controller_is_left_to_it() {
     for (manager, ours) in [("kubernetes.io/job-controller", true), ("example.com/multi", false)] {
         let mut cluster = Cluster::new(1);
         cluster.create("pods", cluster::pod("early", json!({"app": "w"})));
-        let mut value = job(json!({"managedBy": manager, "completions": 1, "ttlSecondsAfterFinished": 100,
+        let mut value =
+            job(json!({"managedBy": manager, "completions": 1, "ttlSecondsAfterFinished": 100,
             "manualSelector": true, "selector": {"matchLabels": {"app": "w"}}}));
         value["spec"]["template"]["metadata"] = json!({"labels": {"app": "w"}});
         cluster.create(JOBS, value);
         cluster.new_leader();
         cluster.settle();
-        assert_eq!((counts(&cluster)[0], tracked_pods(&cluster)), if ours { (1, 1) } else { (0, 0) }, "{manager}");
+        assert_eq!(
+            (counts(&cluster)[0], tracked_pods(&cluster)),
+            if ours { (1, 1) } else { (0, 0) },
+            "{manager}"
+        );
         assert_eq!(current_job(&cluster)["status"] == json!({}), !ours);
         // The managing controller finishes the Job. The TTL applies in both cases.
         if ours {
@@ -236,7 +278,10 @@ fn a_pod_that_is_deleted_after_it_succeeded_is_counted_once() {
     cluster.settle();
     cluster.delete("pods", "default", &name(&pod), "");
     cluster.settle();
-    assert_eq!((counts(&cluster), condition(&current_job(&cluster), "Complete").0), ([0, 2, 0], "True"));
+    assert_eq!(
+        (counts(&cluster), condition(&current_job(&cluster), "Complete").0),
+        ([0, 2, 0], "True")
+    );
 }
 
 #[test]
@@ -247,16 +292,23 @@ fn a_pod_that_is_deleted_while_it_runs_has_failed() {
     cluster.settle();
     cluster.advance(10);
     assert_eq!(counts(&cluster), [1, 0, 1]);
-    // With `podReplacementPolicy: Failed`, the pod is neither counted nor replaced until it has terminated.
+    // With `podReplacementPolicy: Failed`, the pod is neither counted nor replaced until it has
+    // terminated.
     let mut cluster = started(json!({"completions": 1, "podReplacementPolicy": "Failed"}));
     let pod = active(&cluster).remove(0);
     cluster.delete("pods", "default", &name(&pod), TRACKING);
     cluster.settle();
     cluster.advance(20);
-    assert_eq!((counts(&cluster), &current_job(&cluster)["status"]["terminating"]), ([0, 0, 0], &json!(1)));
+    assert_eq!(
+        (counts(&cluster), &current_job(&cluster)["status"]["terminating"]),
+        ([0, 0, 0], &json!(1))
+    );
     end(&mut cluster, &pod, "Succeeded");
     cluster.settle();
-    assert_eq!((counts(&cluster), condition(&current_job(&cluster), "Complete").0), ([0, 1, 0], "True"));
+    assert_eq!(
+        (counts(&cluster), condition(&current_job(&cluster), "Complete").0),
+        ([0, 1, 0], "True")
+    );
 }
 
 #[test]
@@ -278,7 +330,10 @@ fn a_new_leader_goes_on_in_the_middle() {
     end_all(&mut cluster, "Succeeded");
     cluster.new_leader();
     cluster.settle();
-    assert_eq!((counts(&cluster), condition(&current_job(&cluster), "Complete").0), ([0, 3, 1], "True"));
+    assert_eq!(
+        (counts(&cluster), condition(&current_job(&cluster), "Complete").0),
+        ([0, 3, 1], "True")
+    );
 }
 
 #[test]
@@ -317,21 +372,34 @@ fn a_job_with_a_selector_of_its_own_takes_what_is_nobodys() {
     cluster.settle();
     assert_eq!((counts(&cluster), tracked_pods(&cluster)), ([2, 0, 0], 2));
     assert!(active(&cluster).iter().any(|pod| name(pod) == "early"));
-    cluster.update("pods", "default", "early", |pod| pod["metadata"]["labels"] = json!({"app": "x"}));
+    cluster
+        .update("pods", "default", "early", |pod| pod["metadata"]["labels"] = json!({"app": "x"}));
     cluster.settle();
-    assert_eq!((active(&cluster).len(), tracked_pods(&cluster)), (3, 2), "the pod is released and replaced");
+    assert_eq!(
+        (active(&cluster).len(), tracked_pods(&cluster)),
+        (3, 2),
+        "the pod is released and replaced"
+    );
 }
 
 /// A CronJob `n` that is due every five minutes.
 fn nightly(spec: Value) -> Cluster {
     let mut cluster = Cluster::new(1);
-    let mut cron = json!({"apiVersion": "batch/v1", "kind": "CronJob",
+    let mut cron = json!({
+        "apiVersion": "batch/v1", "kind": "CronJob",
         "metadata": {"name": "n", "namespace": "default", "generation": 1},
-        "spec": {"schedule": "*/5 * * * *", "jobTemplate": {"metadata": {"labels": {"a": "b"}}, "spec": job(json!({}))["spec"]}}});
+        "spec": {
+            "schedule": "*/5 * * * *",
+            "jobTemplate": {"metadata": {"labels": {"a": "b"}}, "spec": job(json!({}))["spec"]},
+        },
+    });
     for (member, value) in spec.as_object().expect("members of the spec") {
         cron["spec"][member] = value.clone();
     }
-    let kind = api::kinds::builtin().iter().find(|kind| &*kind.resource == "cronjobs.batch").expect("cron jobs");
+    let kind = api::kinds::builtin()
+        .iter()
+        .find(|kind| &*kind.resource == "cronjobs.batch")
+        .expect("cron jobs");
     api::kinds::default(kind, &mut cron);
     cluster.create("cronjobs.batch", cron);
     cluster.settle();
@@ -350,7 +418,10 @@ fn a_cron_job_makes_a_job_each_time_it_is_due() {
     assert_eq!(cluster.list(JOBS, "default").len(), 0);
     cluster.advance(5 * 60);
     let made = cluster.list(JOBS, "default");
-    assert_eq!((made.len(), at_work(&cluster), &made[0]["metadata"]["labels"]["a"]), (1, 1, &json!("b")));
+    assert_eq!(
+        (made.len(), at_work(&cluster), &made[0]["metadata"]["labels"]["a"]),
+        (1, 1, &json!("b"))
+    );
     assert_eq!(made[0]["metadata"]["name"], format!("n-{}", cluster.now.0 / 300_000 * 5));
     for _ in 0..5 {
         end_all(&mut cluster, "Succeeded");
@@ -359,7 +430,10 @@ fn a_cron_job_makes_a_job_each_time_it_is_due() {
     }
     assert_eq!(cluster.list(JOBS, "default").len(), 4, "three finished Jobs and one active Job");
     let cron = cluster.get("cronjobs.batch", "default", "n").expect("it is there");
-    assert!(cron["status"]["lastSuccessfulTime"].is_string() && cron["status"]["lastScheduleTime"].is_string());
+    assert!(
+        cron["status"]["lastSuccessfulTime"].is_string()
+            && cron["status"]["lastScheduleTime"].is_string()
+    );
     cluster.delete("cronjobs.batch", "default", "n", "");
     cluster.settle();
     assert!(cluster.list(JOBS, "default").is_empty() && cluster.list("pods", "default").is_empty());
@@ -371,9 +445,12 @@ fn a_cron_job_goes_by_the_clocks_of_its_zone_or_by_an_interval() {
     let mut cluster = nightly(json!({"schedule": "0 * * * *", "timeZone": "Asia/Kathmandu"}));
     cluster.advance(60 * 60);
     let made = cluster.list(JOBS, "default");
-    let due = made[0]["metadata"]["annotations"]["batch.kubernetes.io/cronjob-scheduled-timestamp"].as_str();
+    let due = made[0]["metadata"]["annotations"]["batch.kubernetes.io/cronjob-scheduled-timestamp"]
+        .as_str();
     assert!(due.is_some_and(|due| due.ends_with(":00:00+05:45")), "{due:?}");
-    let number = made[0]["metadata"]["name"].as_str().and_then(|name| name.strip_prefix("n-")?.parse::<u64>().ok());
+    let number = made[0]["metadata"]["name"]
+        .as_str()
+        .and_then(|name| name.strip_prefix("n-")?.parse::<u64>().ok());
     assert_eq!((made.len(), number.map(|minutes| minutes % 60)), (1, Some(15)));
 
     let mut cluster = nightly(json!({"schedule": "@every 7m"}));
@@ -388,7 +465,11 @@ fn jobs_at_the_same_time_are_made_as_the_policy_says() {
     for (policy, made) in [("Allow", 3), ("Forbid", 1), ("Replace", 1)] {
         let mut cluster = nightly(json!({"concurrencyPolicy": policy}));
         cluster.advance(15 * 60);
-        assert_eq!((cluster.list(JOBS, "default").len(), at_work(&cluster)), (made, made), "{policy}");
+        assert_eq!(
+            (cluster.list(JOBS, "default").len(), at_work(&cluster)),
+            (made, made),
+            "{policy}"
+        );
         let newest = cluster.list(JOBS, "default").remove(made - 1);
         let first = newest["metadata"]["name"] == format!("n-{}", cluster.now.0 / 300_000 * 5 - 10);
         assert_eq!(first, policy == "Forbid");
@@ -404,15 +485,22 @@ fn a_suspended_or_late_cron_job_makes_none() {
     cluster.advance(300 - since_due + 60);
     cluster.update("cronjobs.batch", "default", "n", |cron| cron["spec"]["suspend"] = false.into());
     cluster.settle();
-    assert!(cluster.list(JOBS, "default").is_empty(), "a minute late, and thirty seconds are allowed");
+    assert!(
+        cluster.list(JOBS, "default").is_empty(),
+        "a minute late, and thirty seconds are allowed"
+    );
     cluster.advance(5 * 60);
     assert_eq!(cluster.list(JOBS, "default").len(), 1);
-    for (member, bad, reason) in
-        [("schedule", "x", "UnparseableSchedule"), ("timeZone", "Europe/Nowhere", "UnknownTimeZone")]
-    {
+    for (member, bad, reason) in [
+        ("schedule", "x", "UnparseableSchedule"),
+        ("timeZone", "Europe/Nowhere", "UnknownTimeZone"),
+    ] {
         let mut cluster = nightly(json!({member: bad}));
         cluster.advance(60 * 60 / 2);
         let events = cluster.list("events", "default");
-        assert!(events.iter().any(|event| event["reason"] == reason && event["count"] == 1), "{events:?}");
+        assert!(
+            events.iter().any(|event| event["reason"] == reason && event["count"] == 1),
+            "{events:?}"
+        );
     }
 }

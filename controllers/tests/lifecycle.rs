@@ -8,12 +8,19 @@ const DEPLOYMENTS: &str = "deployments.apps";
 const SETS: &str = "replicasets.apps";
 
 fn config_map(name: &str, owners: Value) -> Value {
-    json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "namespace": "default", "ownerReferences": owners}})
+    json!({
+        "apiVersion": "v1", "kind": "ConfigMap",
+        "metadata": {"name": name, "namespace": "default", "ownerReferences": owners},
+    })
 }
 
 fn owner(cluster: &Cluster, name: &str, block: bool) -> Value {
-    let uid = cluster.get("configmaps", "default", name).expect("the owner")["metadata"]["uid"].clone();
-    json!({"apiVersion": "v1", "kind": "ConfigMap", "name": name, "uid": uid, "blockOwnerDeletion": block})
+    let uid =
+        cluster.get("configmaps", "default", name).expect("the owner")["metadata"]["uid"].clone();
+    json!({
+        "apiVersion": "v1", "kind": "ConfigMap", "name": name, "uid": uid,
+        "blockOwnerDeletion": block,
+    })
 }
 
 fn names(objects: &[Value]) -> Vec<&str> {
@@ -23,23 +30,41 @@ fn names(objects: &[Value]) -> Vec<&str> {
 #[test]
 fn a_cluster_begins_with_what_clients_expect() {
     let mut cluster = Cluster::new(0);
-    assert_eq!(names(&cluster.list("namespaces", "")), ["default", "kube-node-lease", "kube-public", "kube-system"]);
+    assert_eq!(
+        names(&cluster.list("namespaces", "")),
+        ["default", "kube-node-lease", "kube-public", "kube-system"]
+    );
     assert!(cluster.get("priorityclasses.scheduling.k8s.io", "", "system-node-critical").is_some());
     assert!(cluster.get("serviceaccounts", "kube-public", "default").is_some());
-    assert!(cluster.get("configmaps", "default", "kube-root-ca.crt").is_none(), "the cluster CA is not published yet");
+    assert!(
+        cluster.get("configmaps", "default", "kube-root-ca.crt").is_none(),
+        "the cluster CA is not published yet"
+    );
     cluster.create(
         "configmaps",
-        json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "cluster-ca", "namespace": "kube-system"}, "data": {"ca.crt": "A"}}),
+        json!({
+            "apiVersion": "v1", "kind": "ConfigMap",
+            "metadata": {"name": "cluster-ca", "namespace": "kube-system"},
+            "data": {"ca.crt": "A"},
+        }),
     );
     cluster.create("namespaces", namespace("team"));
     cluster.settle();
     for name in ["default", "team"] {
-        assert_eq!(cluster.get("configmaps", name, "kube-root-ca.crt").expect("the authority")["data"]["ca.crt"], "A");
+        assert_eq!(
+            cluster.get("configmaps", name, "kube-root-ca.crt").expect("the authority")["data"]["ca.crt"],
+            "A"
+        );
     }
-    cluster.update("configmaps", "kube-system", "cluster-ca", |value| value["data"]["ca.crt"] = "B".into());
+    cluster.update("configmaps", "kube-system", "cluster-ca", |value| {
+        value["data"]["ca.crt"] = "B".into()
+    });
     cluster.delete("serviceaccounts", "team", "default", "");
     cluster.settle();
-    assert_eq!(cluster.get("configmaps", "team", "kube-root-ca.crt").expect("the authority")["data"]["ca.crt"], "B");
+    assert_eq!(
+        cluster.get("configmaps", "team", "kube-root-ca.crt").expect("the authority")["data"]["ca.crt"],
+        "B"
+    );
     assert!(cluster.get("serviceaccounts", "team", "default").is_some());
 }
 
@@ -54,7 +79,11 @@ fn what_comes_into_a_namespace_after_its_end_is_deleted_too() {
     cluster.advance(59);
     assert!(cluster.get("configmaps", "team", "late").is_some());
     cluster.advance(2);
-    assert!(cluster.get("configmaps", "team", "late").is_none(), "{:?}", cluster.list("configmaps", "team"));
+    assert!(
+        cluster.get("configmaps", "team", "late").is_none(),
+        "{:?}",
+        cluster.list("configmaps", "team")
+    );
 }
 
 #[test]
@@ -72,12 +101,18 @@ fn a_namespace_ends_after_its_content() {
     cluster.delete("namespaces", "", "team", "");
     cluster.settle();
     let ending = cluster.get("namespaces", "", "team").expect("a finalizer holds it");
-    assert_eq!(condition(&ending, "NamespaceFinalizersRemaining"), ("True", "SomeFinalizersRemain"));
     assert_eq!(
-        cluster.list("pods", "team").len() + cluster.list(SETS, "team").len() + cluster.list("events", "team").len(),
+        condition(&ending, "NamespaceFinalizersRemaining"),
+        ("True", "SomeFinalizersRemain")
+    );
+    assert_eq!(
+        cluster.list("pods", "team").len()
+            + cluster.list(SETS, "team").len()
+            + cluster.list("events", "team").len(),
         0
     );
-    cluster.update("configmaps", "team", "kept", |value| value["metadata"]["finalizers"] = json!([]));
+    cluster
+        .update("configmaps", "team", "kept", |value| value["metadata"]["finalizers"] = json!([]));
     cluster.delete("configmaps", "team", "kept", "");
     cluster.settle();
     assert!(cluster.get("namespaces", "", "team").is_none());
@@ -93,7 +128,10 @@ fn deleting_a_deployment_takes_its_pods_along() {
     cluster.settle();
     cluster.delete(DEPLOYMENTS, "default", "web", "");
     cluster.settle();
-    assert_eq!((cluster.list(SETS, "default").len(), cluster.list("pods", "default").len()), (0, 0));
+    assert_eq!(
+        (cluster.list(SETS, "default").len(), cluster.list("pods", "default").len()),
+        (0, 0)
+    );
 }
 
 #[test]
@@ -107,7 +145,10 @@ fn in_the_foreground_the_owner_is_deleted_last() {
     assert_eq!(cluster.list("pods", "default").len(), 2, "the pods are still stopping");
     cluster.settle();
     assert!(cluster.get(DEPLOYMENTS, "default", "web").is_none());
-    assert_eq!((cluster.list(SETS, "default").len(), cluster.list("pods", "default").len()), (0, 0));
+    assert_eq!(
+        (cluster.list(SETS, "default").len(), cluster.list("pods", "default").len()),
+        (0, 0)
+    );
 }
 
 #[test]
@@ -154,7 +195,10 @@ fn an_owner_of_the_same_name_is_not_the_owner() {
     cluster.create("configmaps", config_map("foreign", json!([foreign])));
     cluster.settle();
     assert!(cluster.get("configmaps", "default", "child").is_none());
-    assert!(cluster.get("configmaps", "default", "foreign").is_some(), "the owner's kind is unknown");
+    assert!(
+        cluster.get("configmaps", "default", "foreign").is_some(),
+        "the owner's kind is unknown"
+    );
 }
 
 #[test]
@@ -170,7 +214,10 @@ fn an_owner_in_another_namespace_is_none_and_an_object_of_the_cluster_stays() {
     copy["metadata"]["namespace"] = "team".into();
     cluster.create("configmaps", copy);
     cluster.settle();
-    assert!(cluster.get("configmaps", "team", "copy").is_none(), "its owner is not in its namespace");
+    assert!(
+        cluster.get("configmaps", "team", "copy").is_none(),
+        "its owner is not in its namespace"
+    );
     let invalid = |cluster: &Cluster, namespace: &str| {
         let events = cluster.list("events", namespace);
         events.iter().filter(|event| event["reason"] == "OwnerRefInvalidNamespace").count()
@@ -179,7 +226,11 @@ fn an_owner_in_another_namespace_is_none_and_an_object_of_the_cluster_stays() {
     cluster.delete("configmaps", "default", "a", "");
     cluster.settle();
     assert!(cluster.get("clusterroles.rbac.authorization.k8s.io", "", "wide").is_some());
-    assert_eq!((invalid(&cluster, "team"), invalid(&cluster, "default")), (1, 1), "the Event is recorded once");
+    assert_eq!(
+        (invalid(&cluster, "team"), invalid(&cluster, "default")),
+        (1, 1),
+        "the Event is recorded once"
+    );
 }
 
 #[test]
@@ -190,7 +241,9 @@ fn a_circle_of_owners_can_be_deleted_in_the_foreground() {
     }
     for (name, by) in [("a", "c"), ("b", "a"), ("c", "b")] {
         let owners = json!([owner(&cluster, by, true)]);
-        cluster.update("configmaps", "default", name, |value| value["metadata"]["ownerReferences"] = owners);
+        cluster.update("configmaps", "default", name, |value| {
+            value["metadata"]["ownerReferences"] = owners
+        });
     }
     cluster.settle();
     assert_eq!(cluster.list("configmaps", "default").len(), 3);
@@ -200,7 +253,9 @@ fn a_circle_of_owners_can_be_deleted_in_the_foreground() {
 }
 
 fn set_ready(cluster: &mut Cluster, name: &str, status: &str) {
-    cluster.update("nodes", "", name, |value| value["status"]["conditions"][0]["status"] = status.into());
+    cluster.update("nodes", "", name, |value| {
+        value["status"]["conditions"][0]["status"] = status.into()
+    });
 }
 
 fn taints(cluster: &Cluster, name: &str) -> Vec<String> {
@@ -208,7 +263,13 @@ fn taints(cluster: &Cluster, name: &str) -> Vec<String> {
     let taints = node["spec"]["taints"].as_array().cloned().unwrap_or_default();
     taints
         .iter()
-        .map(|taint| format!("{}:{}", taint["key"].as_str().unwrap_or(""), taint["effect"].as_str().unwrap_or("")))
+        .map(|taint| {
+            format!(
+                "{}:{}",
+                taint["key"].as_str().unwrap_or(""),
+                taint["effect"].as_str().unwrap_or("")
+            )
+        })
         .collect()
 }
 
@@ -224,15 +285,23 @@ fn pods_of_a_lost_node_are_replaced_after_their_toleration() {
         taints(&cluster, "n1"),
         ["node.kubernetes.io/unreachable:NoSchedule", "node.kubernetes.io/unreachable:NoExecute"]
     );
-    let ready =
-        |cluster: &Cluster| cluster.get(SETS, "default", "web").expect("the set")["status"]["readyReplicas"].clone();
+    let ready = |cluster: &Cluster| {
+        cluster.get(SETS, "default", "web").expect("the set")["status"]["readyReplicas"].clone()
+    };
     assert_eq!(ready(&cluster), 2, "two of its pods do not answer");
     let events = cluster.list("events", "default");
-    let of_pods = |event: &&Value| event["reason"] == "NodeNotReady" && event["involvedObject"]["kind"] == "Pod";
+    let of_pods = |event: &&Value| {
+        event["reason"] == "NodeNotReady" && event["involvedObject"]["kind"] == "Pod"
+    };
     assert_eq!(events.iter().filter(of_pods).count(), 2, "each of them says why: {events:?}");
     cluster.advance(299);
     assert_eq!(cluster.active("default").len(), 4);
-    assert!(cluster.list("pods", "default").iter().all(|pod| pod["metadata"]["deletionTimestamp"].is_null()));
+    assert!(
+        cluster
+            .list("pods", "default")
+            .iter()
+            .all(|pod| pod["metadata"]["deletionTimestamp"].is_null())
+    );
     cluster.advance(2);
     assert_eq!((cluster.list("pods", "default").len(), ready(&cluster)), (6, json!(4)));
     // Deleting the Node deletes its pods.
@@ -273,8 +342,15 @@ fn when_all_nodes_are_lost_nobody_is_evicted() {
 #[test]
 fn a_taint_of_the_operator_evicts_pods_that_do_not_tolerate_it() {
     let mut cluster = Cluster::new(1);
-    let tolerant = |seconds: Value| json!([{"key": "drain", "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": seconds}]);
-    for (name, tolerations) in [("a", json!([])), ("b", tolerant(json!(60))), ("c", json!([{"operator": "Exists"}]))] {
+    let tolerant = |seconds: Value| {
+        json!([{
+            "key": "drain", "operator": "Exists", "effect": "NoExecute",
+            "tolerationSeconds": seconds,
+        }])
+    };
+    for (name, tolerations) in
+        [("a", json!([])), ("b", tolerant(json!(60))), ("c", json!([{"operator": "Exists"}]))]
+    {
         let mut value = pod(name, json!({}));
         value["spec"]["tolerations"] = tolerations;
         cluster.create("pods", value);
@@ -292,8 +368,9 @@ fn a_taint_of_the_operator_evicts_pods_that_do_not_tolerate_it() {
 #[test]
 fn every_node_has_a_range_of_its_own() {
     let mut cluster = Cluster::new(3);
-    let range =
-        |cluster: &Cluster, name: &str| cluster.get("nodes", "", name).expect("the node")["spec"]["podCIDR"].clone();
+    let range = |cluster: &Cluster, name: &str| {
+        cluster.get("nodes", "", name).expect("the node")["spec"]["podCIDR"].clone()
+    };
     let ranges: Vec<Value> = ["n1", "n2", "n3"].iter().map(|name| range(&cluster, name)).collect();
     assert_eq!(ranges, ["10.244.0.0/24", "10.244.1.0/24", "10.244.2.0/24"]);
     cluster.delete("nodes", "", "n2", "");
@@ -311,7 +388,11 @@ fn nodes_beyond_the_last_range_get_an_event_and_cause_no_scan_of_all_nodes() {
         cluster.get("nodes", "", &name(number)).expect("the node")["spec"]["podCIDR"].is_string()
     };
     let scans = |cluster: &mut Cluster| {
-        cluster.run_only(|controller| controller == "node_ipam").iter().filter(|key| key.name.is_empty()).count()
+        cluster
+            .run_only(|controller| controller == "node_ipam")
+            .iter()
+            .filter(|key| key.name.is_empty())
+            .count()
     };
     let mut cluster = Cluster::new(0);
     (0..=RANGES).for_each(|number| cluster.create("nodes", node(&name(number))));
@@ -322,12 +403,19 @@ fn nodes_beyond_the_last_range_get_an_event_and_cause_no_scan_of_all_nodes() {
     }
     let event = cluster.view().list("events", None).next().cloned().expect("an Event");
     assert!(event.value()["involvedObject"]["name"] == name(0) && !has_range(&cluster, 0));
-    assert!(event.value()["message"].as_str().is_some_and(|message| message.contains("set spec.podCIDR")));
+    assert!(
+        event.value()["message"]
+            .as_str()
+            .is_some_and(|message| message.contains("set spec.podCIDR"))
+    );
     cluster.delete("events", "default", &event.key.name, "");
     assert_eq!((scans(&mut cluster), cluster.view().count("events", None)), (0, NODES - RANGES));
 
     cluster.delete("nodes", "", &name(1), "");
-    assert!(scans(&mut cluster) == 1 && has_range(&cluster, NODES - 1), "a waiting node gets the freed range");
+    assert!(
+        scans(&mut cluster) == 1 && has_range(&cluster, NODES - 1),
+        "a waiting node gets the freed range"
+    );
     for number in (RANGES + 1..NODES - 1).chain([0]) {
         cluster.delete("nodes", "", &name(number), "");
         assert_eq!(scans(&mut cluster), 0);
@@ -335,7 +423,10 @@ fn nodes_beyond_the_last_range_get_an_event_and_cause_no_scan_of_all_nodes() {
     cluster.delete("nodes", "", &name(2), "");
     scans(&mut cluster);
     cluster.create("nodes", node(&name(NODES)));
-    assert!(scans(&mut cluster) > 0 && has_range(&cluster, NODES), "a later node gets the freed range");
+    assert!(
+        scans(&mut cluster) > 0 && has_range(&cluster, NODES),
+        "a later node gets the freed range"
+    );
 }
 
 #[test]
@@ -377,26 +468,41 @@ fn a_definition_ends_after_its_objects() {
     let mut cluster = Cluster::new(0);
     cluster.create(
         DEFINITIONS,
-        json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", "metadata": {"name": "boats.rutter.dev",
-            "finalizers": ["customresourcecleanup.apiextensions.k8s.io"]}}),
+        json!({
+            "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+            "metadata": {
+                "name": "boats.rutter.dev",
+                "finalizers": ["customresourcecleanup.apiextensions.k8s.io"],
+            },
+        }),
     );
     for number in 0..100 {
-        let mut boat = json!({"apiVersion": "rutter.dev/v1", "kind": "Boat", "metadata": {"name": format!("b{number}"), "namespace": "default"}});
+        let mut boat = json!({
+            "apiVersion": "rutter.dev/v1", "kind": "Boat",
+            "metadata": {"name": format!("b{number}"), "namespace": "default"},
+        });
         if number == 7 {
             boat["metadata"]["finalizers"] = json!(["rutter.dev/anchor"]);
         }
         cluster.create("boats.rutter.dev", boat);
     }
     cluster.settle();
-    assert_eq!(cluster.list("boats.rutter.dev", "").len(), 100, "nothing is deleted while the definition exists");
+    assert_eq!(
+        cluster.list("boats.rutter.dev", "").len(),
+        100,
+        "nothing is deleted while the definition exists"
+    );
     cluster.update(DEFINITIONS, "", "boats.rutter.dev", |definition| {
         definition["metadata"]["deletionTimestamp"] = "2027-01-15T08:00:00Z".into();
     });
     cluster.settle();
     assert_eq!(names(&cluster.list("boats.rutter.dev", "")), ["b7"]);
     assert!(cluster.get(DEFINITIONS, "", "boats.rutter.dev").is_some(), "it waits for the last");
-    let anchored = cluster.view().get("boats.rutter.dev", "default", "b7").cloned().expect("it is held");
-    cluster.update("boats.rutter.dev", "default", "b7", |boat| boat["metadata"]["finalizers"] = json!([]));
+    let anchored =
+        cluster.view().get("boats.rutter.dev", "default", "b7").cloned().expect("it is held");
+    cluster.update("boats.rutter.dev", "default", "b7", |boat| {
+        boat["metadata"]["finalizers"] = json!([])
+    });
     assert!(anchored.facet.deleting.is_some());
     cluster.delete("boats.rutter.dev", "default", "b7", "");
     cluster.settle();
@@ -408,14 +514,26 @@ fn names_go_to_who_waits_for_them() {
     const DEFINITIONS: &str = "customresourcedefinitions.apiextensions.k8s.io";
     let mut cluster = Cluster::new(0);
     let definition = |plural: &str, short: &str, status: serde_json::Value| {
-        let names = json!({"plural": plural, "singular": format!("{plural}-one"), "kind": plural, "listKind": format!("{plural}List"),
-            "shortNames": [short]});
-        let accepted = if status == "True" { names.clone() } else { json!({"plural": plural, "kind": plural}) };
-        let conditions =
-            json!([{"type": "NamesAccepted", "status": status}, {"type": "Established", "status": status}]);
-        json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
-            "metadata": {"name": format!("{plural}.rutter.dev")}, "spec": {"group": "rutter.dev", "names": names},
-            "status": {"acceptedNames": accepted, "conditions": conditions}})
+        let names = json!({
+            "plural": plural, "singular": format!("{plural}-one"), "kind": plural,
+            "listKind": format!("{plural}List"),
+            "shortNames": [short],
+        });
+        let accepted = if status == "True" {
+            names.clone()
+        } else {
+            json!({"plural": plural, "kind": plural})
+        };
+        let conditions = json!([
+            {"type": "NamesAccepted", "status": status},
+            {"type": "Established", "status": status},
+        ]);
+        json!({
+            "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+            "metadata": {"name": format!("{plural}.rutter.dev")},
+            "spec": {"group": "rutter.dev", "names": names},
+            "status": {"acceptedNames": accepted, "conditions": conditions},
+        })
     };
     cluster.create(DEFINITIONS, definition("boats", "b", json!("True")));
     cluster.create(DEFINITIONS, definition("barges", "b", json!("False")));
@@ -441,12 +559,18 @@ fn a_bootstrap_token_is_deleted_when_it_expires() {
         let at = model::revision::Millis(cluster.now.0 + expires * 1_000).rfc3339();
         cluster.create(
             "secrets",
-            json!({"apiVersion": "v1", "kind": "Secret", "type": kind, "metadata": {"name": name, "namespace": "kube-system"},
-                "data": {"expiration": api::format::base64::encode(at.as_bytes())}}),
+            json!({
+                "apiVersion": "v1", "kind": "Secret", "type": kind,
+                "metadata": {"name": name, "namespace": "kube-system"},
+                "data": {"expiration": api::format::base64::encode(at.as_bytes())},
+            }),
         );
     }
     cluster.settle();
     assert_eq!(names(&cluster.list("secrets", "kube-system")).len(), 3);
     cluster.advance(61);
-    assert_eq!(names(&cluster.list("secrets", "kube-system")), ["bootstrap-token-later0", "bootstrap-token-other0"]);
+    assert_eq!(
+        names(&cluster.list("secrets", "kube-system")),
+        ["bootstrap-token-later0", "bootstrap-token-other0"]
+    );
 }

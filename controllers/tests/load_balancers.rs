@@ -24,9 +24,20 @@ fn cluster() -> Cluster {
 }
 
 fn service(name: &str, ports: &[(u16, &str)]) -> Value {
-    let port = |(port, protocol): &(u16, &str)| json!({"port": port, "targetPort": 8080, "protocol": protocol});
-    json!({"apiVersion": "v1", "kind": "Service", "metadata": {"namespace": "default", "name": name},
-        "spec": {"type": "LoadBalancer", "selector": {"app": name}, "ports": ports.iter().map(port).collect::<Value>()}})
+    let port = |(port, protocol): &(u16, &str)| {
+        json!({
+            "port": port, "targetPort": 8080, "protocol": protocol,
+        })
+    };
+    json!({
+        "apiVersion": "v1", "kind": "Service",
+        "metadata": {"namespace": "default", "name": name},
+        "spec": {
+            "type": "LoadBalancer",
+            "selector": {"app": name},
+            "ports": ports.iter().map(port).collect::<Value>(),
+        },
+    })
 }
 
 fn create(cluster: &mut Cluster, name: &str, ports: &[(u16, &str)]) {
@@ -37,18 +48,25 @@ fn create(cluster: &mut Cluster, name: &str, ports: &[(u16, &str)]) {
 fn addresses(cluster: &mut Cluster, name: &str) -> String {
     cluster.settle();
     let service = cluster.get("services", "default", name).expect("the Service");
-    list(&service, "/status/loadBalancer/ingress").iter().map(|entry| text(entry, "/ip")).collect::<Vec<_>>().join(" ")
+    list(&service, "/status/loadBalancer/ingress")
+        .iter()
+        .map(|entry| text(entry, "/ip"))
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 fn claims(cluster: &mut Cluster) -> String {
     cluster.settle();
-    let claim = |claim: &Value| format!("{}={}", text(claim, "/metadata/name"), text(claim, "/spec/parentRef/name"));
+    let claim = |claim: &Value| {
+        format!("{}={}", text(claim, "/metadata/name"), text(claim, "/spec/parentRef/name"))
+    };
     cluster.list(PORTS, "").iter().map(claim).collect::<Vec<_>>().join(" ")
 }
 
 fn warning(cluster: &Cluster, name: &str) -> String {
     let events = cluster.list("events", "default");
-    let event = events.iter().find(|event| event["involvedObject"]["name"] == name).expect("an Event");
+    let event =
+        events.iter().find(|event| event["involvedObject"]["name"] == name).expect("an Event");
     assert_eq!((text(event, "/reason"), &event["count"]), ("PortUnavailable", &json!(1)));
     text(event, "/message").to_owned()
 }
@@ -57,11 +75,18 @@ fn warning(cluster: &Cluster, name: &str) -> String {
 fn one_command_writes_the_addresses_and_claims_the_ports() {
     let mut cluster = cluster();
     cluster.create("services", service("web", &[(80, "TCP"), (80, "UDP")]));
-    let controller = controllers::all().iter().find(|one| one.name == "service_load_balancer").expect("it exists");
+    let controller = controllers::all()
+        .iter()
+        .find(|one| one.name == "service_load_balancer")
+        .expect("it exists");
     let (view, key) = (cluster.view(), Key::new("services", "default", "web"));
-    let Decision { commands, .. } = controller.decision(Context { view: &view, now: cluster.now }, &key);
+    let Decision { commands, .. } =
+        controller.decision(Context { view: &view, now: cluster.now }, &key);
     let [command] = &commands[..] else { panic!("{commands:?}") };
-    assert_eq!(command.writes.iter().map(|write| &*write.key.name).collect::<Vec<_>>(), ["web", "80-tcp", "80-udp"]);
+    assert_eq!(
+        command.writes.iter().map(|write| &*write.key.name).collect::<Vec<_>>(),
+        ["web", "80-tcp", "80-udp"]
+    );
     assert_eq!(addresses(&mut cluster, "web"), BOTH);
 }
 
@@ -71,19 +96,35 @@ fn the_second_service_waits_for_the_port() {
     create(&mut cluster, "web", &[(80, "TCP")]);
     create(&mut cluster, "late", &[(80, "TCP"), (443, "TCP")]);
     assert_eq!([addresses(&mut cluster, "late"), claims(&mut cluster)], ["", "80-tcp=web"]);
-    assert!(warning(&cluster, "late").starts_with("port 80/TCP belongs to the Service default/web: choose another"));
+    assert!(
+        warning(&cluster, "late")
+            .starts_with("port 80/TCP belongs to the Service default/web: choose another")
+    );
     cluster.delete("services", "default", "web", "");
     cluster.new_leader();
-    assert_eq!([addresses(&mut cluster, "late"), claims(&mut cluster)], [BOTH, "443-tcp=late 80-tcp=late"]);
+    assert_eq!(
+        [addresses(&mut cluster, "late"), claims(&mut cluster)],
+        [BOTH, "443-tcp=late 80-tcp=late"]
+    );
     // A refused port does not interrupt the one that already works.
-    cluster.update("services", "default", "late", |service| service["spec"]["ports"][1]["port"] = 22.into());
+    cluster.update("services", "default", "late", |service| {
+        service["spec"]["ports"][1]["port"] = 22.into()
+    });
     assert_eq!([addresses(&mut cluster, "late"), claims(&mut cluster)], [BOTH, "80-tcp=late"]);
     let late = cluster.get("services", "default", "late").expect("the Service");
-    assert_eq!(text(&late, "/status/loadBalancer/ingress/0/ports/1/error"), "rutter.dev/PortUnavailable");
+    assert_eq!(
+        text(&late, "/status/loadBalancer/ingress/0/ports/1/error"),
+        "rutter.dev/PortUnavailable"
+    );
     assert_eq!(condition(&late, CONDITION), ("False", "PortUnavailable"));
-    cluster.update("services", "default", "late", |service| service["spec"]["type"] = "ClusterIP".into());
+    cluster.update("services", "default", "late", |service| {
+        service["spec"]["type"] = "ClusterIP".into()
+    });
     assert_eq!(claims(&mut cluster), "");
-    assert_eq!(cluster.get("services", "default", "late").expect("the Service")["status"], json!({"loadBalancer": {}}));
+    assert_eq!(
+        cluster.get("services", "default", "late").expect("the Service")["status"],
+        json!({"loadBalancer": {}})
+    );
 }
 
 #[test]
@@ -91,8 +132,14 @@ fn reserved_ports_and_node_ports_are_never_given() {
     let mut cluster = cluster();
     cluster.create(
         "endpoints",
-        json!({"apiVersion": "v1", "kind": "Endpoints", "subsets": [{"ports": [{"port": 6444}]}],
-        "metadata": {"namespace": "default", "name": "kubernetes", "annotations": {LINK_PORTS: "6544,6545"}}}),
+        json!({
+            "apiVersion": "v1", "kind": "Endpoints",
+            "subsets": [{"ports": [{"port": 6444}]}],
+            "metadata": {
+                "namespace": "default", "name": "kubernetes",
+                "annotations": {LINK_PORTS: "6544,6545"},
+            },
+        }),
     );
     cluster.create(PORTS, allocation::record(&allocation::port_key(30_080, "TCP"), "shop", "cart"));
     for (port, protocol, reason) in [
@@ -114,14 +161,19 @@ fn reserved_ports_and_node_ports_are_never_given() {
 fn the_addresses_follow_nodes_and_local_endpoints() {
     let mut cluster = cluster();
     create(&mut cluster, "web", &[(80, "TCP")]);
-    cluster.update("services", "default", "web", |service| service["spec"]["externalTrafficPolicy"] = "Local".into());
+    cluster.update("services", "default", "web", |service| {
+        service["spec"]["externalTrafficPolicy"] = "Local".into()
+    });
     assert_eq!(addresses(&mut cluster, "web"), BOTH, "it has addresses before it has pods");
     cluster.create("pods", pod("p", json!({"app": "web"})));
     assert_eq!(addresses(&mut cluster, "web"), "192.0.2.1");
-    cluster.update("nodes", "", "n1", |node| node["status"]["conditions"][0]["status"] = "False".into());
+    cluster.update("nodes", "", "n1", |node| {
+        node["status"]["conditions"][0]["status"] = "False".into()
+    });
     assert_eq!(addresses(&mut cluster, "web"), "192.0.2.2");
     cluster.update("nodes", "", "n2", |node| {
-        node["metadata"]["labels"]["node.kubernetes.io/exclude-from-external-load-balancers"] = "".into();
+        node["metadata"]["labels"]["node.kubernetes.io/exclude-from-external-load-balancers"] =
+            "".into();
     });
     assert_eq!(addresses(&mut cluster, "web"), "192.0.2.2", "n3 has the same address");
     cluster.delete("nodes", "", "n3", "");
@@ -137,14 +189,21 @@ fn the_services_of_other_controllers_are_left_alone() {
     create(&mut cluster, "web", &[(80, "TCP")]);
     assert_eq!([addresses(&mut cluster, "classed"), claims(&mut cluster)], ["", "80-tcp=web"]);
     let mut proxied = service("proxied", &[(81, "TCP")]);
-    proxied["status"] = json!({"loadBalancer": {"ingress": [{"ip": "198.51.100.8", "ipMode": "Proxy", "ports": []}]}});
+    proxied["status"] = json!({
+        "loadBalancer": {"ingress": [{"ip": "198.51.100.8", "ipMode": "Proxy", "ports": []}]}
+    });
     cluster.create("services", proxied);
     assert_eq!(addresses(&mut cluster, "proxied"), "198.51.100.8");
     let balancer = json!({"ingress": [{"ip": "198.51.100.9"}]});
     for name in ["classed", "web"] {
-        cluster.update("services", "default", name, |service| service["status"]["loadBalancer"] = balancer.clone());
+        cluster.update("services", "default", name, |service| {
+            service["status"]["loadBalancer"] = balancer.clone()
+        });
         cluster.settle();
-        assert_eq!(cluster.get("services", "default", name).expect(name)["status"], json!({"loadBalancer": balancer}));
+        assert_eq!(
+            cluster.get("services", "default", name).expect(name)["status"],
+            json!({"loadBalancer": balancer})
+        );
     }
     assert_eq!(claims(&mut cluster), "");
 }

@@ -7,8 +7,11 @@ const QUOTAS: &str = "resourcequotas";
 const SETS: &str = "replicasets.apps";
 
 fn quota(hard: Value) -> Value {
-    json!({"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "q", "namespace": "default"},
-        "spec": {"hard": hard}})
+    json!({
+        "apiVersion": "v1", "kind": "ResourceQuota",
+        "metadata": {"name": "q", "namespace": "default"},
+        "spec": {"hard": hard},
+    })
 }
 
 fn used(cluster: &Cluster) -> Value {
@@ -49,12 +52,14 @@ fn a_replica_set_fills_the_quota_and_reports_the_rest() {
     assert_eq!((cluster.active("default").len(), used(&cluster)), (3, json!({"pods": "3"})));
     let set = cluster.get(SETS, "default", "web").expect("the set");
     assert_eq!(condition(&set, "ReplicaFailure"), ("True", "FailedCreate"));
-    let want = "Error creating: pods \"web-\" is forbidden: exceeded quota: q, requested: pods=1, used: pods=3, limited: pods=3";
+    let want = "Error creating: pods \"web-\" is forbidden: exceeded quota: q, requested: pods=1, \
+        used: pods=3, limited: pods=3";
     assert_eq!(event_messages(&cluster, "FailedCreate"), [want]);
     cluster.update(QUOTAS, "default", "q", |quota| quota["spec"]["hard"]["pods"] = "4".into());
     cluster.settle();
     assert_eq!(cluster.active("default").len(), 4, "the free quota is used");
-    let first = cluster.active("default")[0]["metadata"]["name"].as_str().expect("a name").to_owned();
+    let first =
+        cluster.active("default")[0]["metadata"]["name"].as_str().expect("a name").to_owned();
     cluster.delete("pods", "default", &first, "");
     cluster.settle();
     assert_eq!(cluster.active("default").len(), 4, "released quota is used again");
@@ -72,7 +77,10 @@ fn a_pod_that_does_not_say_what_is_counted_is_not_made() {
     cluster.create(SETS, replica_set("web", 2));
     cluster.settle();
     assert_eq!(cluster.active("default").len(), 0);
-    assert!(event_messages(&cluster, "FailedCreate")[0].contains("failed quota: q: must specify requests.cpu for: c"));
+    assert!(
+        event_messages(&cluster, "FailedCreate")[0]
+            .contains("failed quota: q: must specify requests.cpu for: c")
+    );
 }
 
 #[test]
@@ -83,9 +91,12 @@ fn whatever_a_controller_makes_is_charged() {
     cluster.settle();
     assert_eq!(cluster.list(SETS, "default").len(), 0);
     assert!(
-        event_messages(&cluster, "FailedCreate")[0].contains("exceeded quota: q, requested: count/replicasets.apps=1")
+        event_messages(&cluster, "FailedCreate")[0]
+            .contains("exceeded quota: q, requested: count/replicasets.apps=1")
     );
-    cluster.update(QUOTAS, "default", "q", |quota| quota["spec"]["hard"]["count/replicasets.apps"] = "1".into());
+    cluster.update(QUOTAS, "default", "q", |quota| {
+        quota["spec"]["hard"]["count/replicasets.apps"] = "1".into()
+    });
     cluster.advance(11);
     assert_eq!(cluster.list(SETS, "default").len(), 1);
     assert_eq!(used(&cluster), json!({"count/replicasets.apps": "1"}));

@@ -8,13 +8,23 @@ const SLICES: &str = "endpointslices.discovery.k8s.io";
 const SETS: &str = "replicasets.apps";
 
 fn service(name: &str, ports: Value) -> Value {
-    json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": name, "namespace": "default", "labels": {"team": "x"}},
-        "spec": {"type": "ClusterIP", "clusterIP": "10.96.0.9", "selector": {"app": "web"}, "ports": ports}})
+    json!({
+        "apiVersion": "v1", "kind": "Service",
+        "metadata": {"name": name, "namespace": "default", "labels": {"team": "x"}},
+        "spec": {
+            "type": "ClusterIP", "clusterIP": "10.96.0.9",
+            "selector": {"app": "web"},
+            "ports": ports,
+        },
+    })
 }
 
 fn endpoints(cluster: &Cluster) -> Vec<Value> {
     let slices = cluster.list(SLICES, "default");
-    slices.iter().flat_map(|slice| slice["endpoints"].as_array().cloned().unwrap_or_default()).collect()
+    slices
+        .iter()
+        .flat_map(|slice| slice["endpoints"].as_array().cloned().unwrap_or_default())
+        .collect()
 }
 
 fn ready(cluster: &Cluster) -> usize {
@@ -26,10 +36,17 @@ fn a_slice_holds_the_pods_that_answer() {
     let mut cluster = Cluster::new(2);
     cluster.create(
         "services",
-        service("web", json!([{"name": "http", "port": 80, "targetPort": 8080, "protocol": "TCP"}])),
+        service(
+            "web",
+            json!([{"name": "http", "port": 80, "targetPort": 8080, "protocol": "TCP"}]),
+        ),
     );
     cluster.settle();
-    assert_eq!(cluster.list(SLICES, "default").len(), 1, "a Service without endpoints has an empty slice");
+    assert_eq!(
+        cluster.list(SLICES, "default").len(),
+        1,
+        "a Service without endpoints has an empty slice"
+    );
     cluster.create(SETS, replica_set("web", 3));
     cluster.settle();
     let slices = cluster.list(SLICES, "default");
@@ -39,14 +56,20 @@ fn a_slice_holds_the_pods_that_answer() {
     assert_eq!(slices[0]["metadata"]["ownerReferences"][0]["kind"], "Service");
     let name = endpoints(&cluster)[0]["targetRef"]["name"].as_str().expect("a pod").to_owned();
     // An unready pod remains in the slice, marked as not ready.
-    cluster.update("pods", "default", &name, |value| value["status"]["conditions"][0]["status"] = "False".into());
+    cluster.update("pods", "default", &name, |value| {
+        value["status"]["conditions"][0]["status"] = "False".into()
+    });
     cluster.settle();
     assert_eq!((endpoints(&cluster).len(), ready(&cluster)), (3, 2));
-    cluster.update("pods", "default", &name, |value| value["status"]["conditions"][0]["status"] = "True".into());
+    cluster.update("pods", "default", &name, |value| {
+        value["status"]["conditions"][0]["status"] = "True".into()
+    });
     // A terminating pod is serving but not ready.
     cluster.delete("pods", "default", &name, "");
     cluster.run_controllers();
-    let stopping = endpoints(&cluster).into_iter().find(|endpoint| endpoint["targetRef"]["name"] == name.as_str());
+    let stopping = endpoints(&cluster)
+        .into_iter()
+        .find(|endpoint| endpoint["targetRef"]["name"] == name.as_str());
     assert_eq!(
         stopping.expect("it is still there")["conditions"],
         json!({"ready": false, "serving": true, "terminating": true})
@@ -72,7 +95,10 @@ fn a_named_port_is_looked_up_in_each_pod() {
         .list(SLICES, "default")
         .iter()
         .map(|slice| {
-            (slice["ports"][0]["port"].as_i64().unwrap_or(0), slice["endpoints"].as_array().map_or(0, Vec::len))
+            (
+                slice["ports"][0]["port"].as_i64().unwrap_or(0),
+                slice["endpoints"].as_array().map_or(0, Vec::len),
+            )
         })
         .collect();
     assert_eq!(by_port, BTreeMap::from([(8080, 2), (9090, 1)]));
@@ -85,17 +111,28 @@ fn many_endpoints_fill_slices_of_a_hundred_and_one_change_touches_one_slice() {
     cluster.create(SETS, replica_set("web", 250));
     cluster.settle();
     let sizes = |cluster: &Cluster| -> Vec<usize> {
-        cluster.list(SLICES, "default").iter().map(|slice| slice["endpoints"].as_array().map_or(0, Vec::len)).collect()
+        cluster
+            .list(SLICES, "default")
+            .iter()
+            .map(|slice| slice["endpoints"].as_array().map_or(0, Vec::len))
+            .collect()
     };
     assert_eq!(sizes(&cluster).iter().sum::<usize>(), 250);
     assert!(sizes(&cluster).iter().all(|size| *size <= 100), "{:?}", sizes(&cluster));
     let revisions = |cluster: &Cluster| -> Vec<Value> {
-        cluster.list(SLICES, "default").iter().map(|slice| slice["metadata"]["resourceVersion"].clone()).collect()
+        cluster
+            .list(SLICES, "default")
+            .iter()
+            .map(|slice| slice["metadata"]["resourceVersion"].clone())
+            .collect()
     };
     let before = revisions(&cluster);
     let name = endpoints(&cluster)[0]["targetRef"]["name"].as_str().expect("a pod").to_owned();
-    cluster.update("pods", "default", &name, |value| value["status"]["conditions"][0]["status"] = "False".into());
+    cluster.update("pods", "default", &name, |value| {
+        value["status"]["conditions"][0]["status"] = "False".into()
+    });
     cluster.settle();
-    let changed = before.iter().zip(revisions(&cluster)).filter(|(before, after)| *before != after).count();
+    let changed =
+        before.iter().zip(revisions(&cluster)).filter(|(before, after)| *before != after).count();
     assert_eq!(changed, 1);
 }

@@ -16,7 +16,9 @@ fn change(cluster: &mut Cluster, change: impl FnOnce(&mut Value)) {
 }
 
 fn set_image(cluster: &mut Cluster, image: &str) {
-    change(cluster, |value| value["spec"]["template"]["spec"]["containers"][0]["image"] = image.into());
+    change(cluster, |value| {
+        value["spec"]["template"]["spec"]["containers"][0]["image"] = image.into()
+    });
 }
 
 fn converged(change: impl FnOnce(&mut Value)) -> Cluster {
@@ -46,7 +48,8 @@ fn pods(cluster: &Cluster) -> String {
     cluster.list("pods", "default").iter().map(one).collect::<Vec<_>>().join(" ")
 }
 
-/// Alternates the controllers and the kubelet until convergence. Returns the pods after each run of the controllers.
+/// Alternates the controllers and the kubelet until convergence. Returns the pods after each run of
+/// the controllers.
 fn turns(cluster: &mut Cluster) -> Vec<String> {
     let mut turns = Vec::new();
     loop {
@@ -71,7 +74,8 @@ fn uid(cluster: &Cluster, name: &str) -> String {
 fn rolled_out(set: &Value) -> bool {
     let status = |member: &str| set["status"][member].as_i64().unwrap_or(0);
     let wanted = set["spec"]["replicas"].as_i64().unwrap_or(0);
-    let partition = set["spec"]["updateStrategy"]["rollingUpdate"]["partition"].as_i64().unwrap_or(0);
+    let partition =
+        set["spec"]["updateStrategy"]["rollingUpdate"]["partition"].as_i64().unwrap_or(0);
     status("observedGeneration") >= set["metadata"]["generation"].as_i64().unwrap_or(0)
         && status("readyReplicas") >= wanted
         && match partition {
@@ -90,13 +94,20 @@ fn pods_come_one_after_the_other_and_know_who_they_are() {
     let revision = set["status"]["updateRevision"].clone();
     assert_eq!(
         pod["metadata"]["labels"],
-        json!({"app": "db", "statefulset.kubernetes.io/pod-name": "db-6", "apps.kubernetes.io/pod-index": "6",
-            "controller-revision-hash": revision})
+        json!({
+            "app": "db", "statefulset.kubernetes.io/pod-name": "db-6",
+            "apps.kubernetes.io/pod-index": "6", "controller-revision-hash": revision,
+        })
     );
-    assert_eq!((&pod["spec"]["hostname"], &pod["spec"]["subdomain"]), (&json!("db-6"), &json!("peers")));
+    assert_eq!(
+        (&pod["spec"]["hostname"], &pod["spec"]["subdomain"]),
+        (&json!("db-6"), &json!("peers"))
+    );
     assert_eq!(names(&cluster, REVISIONS), [revision.as_str().unwrap_or("")]);
     let status = &set["status"];
-    for member in ["replicas", "readyReplicas", "availableReplicas", "currentReplicas", "updatedReplicas"] {
+    for member in
+        ["replicas", "readyReplicas", "availableReplicas", "currentReplicas", "updatedReplicas"]
+    {
         assert_eq!(status[member], 3, "{member} of {status}");
     }
     assert!(rolled_out(&set));
@@ -151,14 +162,19 @@ fn pods_go_from_the_top_one_at_a_time_and_only_while_all_are_well() {
     let mut cluster = converged(|_| {});
     cluster.settle();
     let sick = |cluster: &mut Cluster, name: &str, status: &str| {
-        cluster.update("pods", "default", name, |value| value["status"]["conditions"][0]["status"] = status.into());
+        cluster.update("pods", "default", name, |value| {
+            value["status"]["conditions"][0]["status"] = status.into()
+        });
     };
     sick(&mut cluster, "db-0", "False");
     change(&mut cluster, |value| value["spec"]["replicas"] = 1.into());
     cluster.settle();
     assert_eq!(pods(&cluster), "db-0:one db-1:one db-2:one");
     sick(&mut cluster, "db-0", "True");
-    assert_eq!(turns(&mut cluster), ["db-0:one db-1:one (db-2:one)", "db-0:one (db-1:one)", "db-0:one"]);
+    assert_eq!(
+        turns(&mut cluster),
+        ["db-0:one db-1:one (db-2:one)", "db-0:one (db-1:one)", "db-0:one"]
+    );
     assert_eq!(db(&cluster)["status"]["replicas"], 1);
 }
 
@@ -168,12 +184,16 @@ fn of_those_that_are_too_many_only_one_is_on_its_way_out() {
     cluster.settle();
     cluster.delete("pods", "default", "db-1", "");
     change(&mut cluster, |value| value["spec"]["replicas"] = 1.into());
-    assert_eq!(turns(&mut cluster), ["db-0:one (db-1:one) db-2:one", "db-0:one (db-2:one)", "db-0:one"]);
+    assert_eq!(
+        turns(&mut cluster),
+        ["db-0:one (db-1:one) db-2:one", "db-0:one (db-2:one)", "db-0:one"]
+    );
 }
 
 #[test]
 fn an_update_goes_down_to_its_partition_and_back_again() {
-    let mut cluster = converged(|value| value["spec"]["updateStrategy"]["rollingUpdate"]["partition"] = 1.into());
+    let mut cluster =
+        converged(|value| value["spec"]["updateStrategy"]["rollingUpdate"]["partition"] = 1.into());
     cluster.settle();
     let first = db(&cluster)["status"]["currentRevision"].clone();
     set_image(&mut cluster, "two");
@@ -188,14 +208,20 @@ fn an_update_goes_down_to_its_partition_and_back_again() {
     );
     let set = db(&cluster);
     assert!(rolled_out(&set));
-    assert_eq!((&set["status"]["updatedReplicas"], &set["status"]["currentReplicas"]), (&json!(2), &json!(1)));
+    assert_eq!(
+        (&set["status"]["updatedReplicas"], &set["status"]["currentReplicas"]),
+        (&json!(2), &json!(1))
+    );
     assert_eq!(set["status"]["currentRevision"], first);
-    // A pod below the partition is recreated with the old template, and a pod above it with the new one.
+    // A pod below the partition is recreated with the old template, and a pod above it with the new
+    // one.
     cluster.delete("pods", "default", "db-0", "");
     cluster.delete("pods", "default", "db-2", "");
     cluster.settle();
     assert_eq!(pods(&cluster), "db-0:one db-1:two db-2:two");
-    change(&mut cluster, |value| value["spec"]["updateStrategy"]["rollingUpdate"]["partition"] = 0.into());
+    change(&mut cluster, |value| {
+        value["spec"]["updateStrategy"]["rollingUpdate"]["partition"] = 0.into()
+    });
     cluster.settle();
     assert_eq!(pods(&cluster), "db-0:two db-1:two db-2:two");
     let set = db(&cluster);
@@ -205,7 +231,10 @@ fn an_update_goes_down_to_its_partition_and_back_again() {
     let name = first.as_str().expect("a name");
     let revision = cluster.get(REVISIONS, "default", name).expect("the first revision");
     let mut template = revision["data"]["spec"]["template"].clone();
-    assert_eq!(template.as_object_mut().expect("a template").remove("$patch"), Some("replace".into()));
+    assert_eq!(
+        template.as_object_mut().expect("a template").remove("$patch"),
+        Some("replace".into())
+    );
     change(&mut cluster, |value| value["spec"]["template"] = template);
     cluster.settle();
     assert_eq!(pods(&cluster), "db-0:one db-1:one db-2:one");
@@ -238,7 +267,8 @@ fn an_update_waits_until_pods_were_ready_for_long_enough() {
 
 #[test]
 fn on_delete_leaves_pods_until_somebody_deletes_them() {
-    let mut cluster = converged(|value| value["spec"]["updateStrategy"] = json!({"type": "OnDelete"}));
+    let mut cluster =
+        converged(|value| value["spec"]["updateStrategy"] = json!({"type": "OnDelete"}));
     cluster.settle();
     set_image(&mut cluster, "two");
     cluster.settle();
@@ -257,7 +287,8 @@ fn only_so_many_revisions_are_kept() {
         cluster.settle();
     }
     let revisions = cluster.list(REVISIONS, "default");
-    let mut numbers: Vec<i64> = revisions.iter().filter_map(|one| one["revision"].as_i64()).collect();
+    let mut numbers: Vec<i64> =
+        revisions.iter().filter_map(|one| one["revision"].as_i64()).collect();
     numbers.sort_unstable();
     assert_eq!(numbers, [4, 5, 6]);
 }
@@ -269,9 +300,14 @@ fn a_revision_whose_name_is_taken_has_another() {
     let name = names(&cluster, REVISIONS).remove(0);
     cluster.delete(SETS, "default", "db", "");
     cluster.settle();
-    assert!(cluster.list(REVISIONS, "default").is_empty() && cluster.list("pods", "default").is_empty());
-    let other = json!({"apiVersion": "apps/v1", "kind": "ControllerRevision", "revision": 1, "data": {"spec": {}},
-        "metadata": {"name": name, "namespace": "default"}});
+    assert!(
+        cluster.list(REVISIONS, "default").is_empty() && cluster.list("pods", "default").is_empty()
+    );
+    let other = json!({
+        "apiVersion": "apps/v1", "kind": "ControllerRevision", "revision": 1,
+        "data": {"spec": {}},
+        "metadata": {"name": name, "namespace": "default"},
+    });
     cluster.create(REVISIONS, other);
     cluster.create(SETS, stateful_set("db", 1));
     cluster.settle();
@@ -284,14 +320,18 @@ fn a_revision_whose_name_is_taken_has_another() {
 fn a_pod_is_made_again_only_when_the_old_one_is_deleted() {
     let mut cluster = converged(|_| {});
     cluster.settle();
-    let (old, node) = (uid(&cluster, "db-1"), cluster.get("pods", "default", "db-1").expect("the pod"));
+    let (old, node) =
+        (uid(&cluster, "db-1"), cluster.get("pods", "default", "db-1").expect("the pod"));
     let node = node["spec"]["nodeName"].as_str().unwrap_or("").to_owned();
     cluster.lost.insert(node.clone());
     let ready = |cluster: &mut Cluster, status: &str| {
-        cluster.update("nodes", "", &node, |value| value["status"]["conditions"][0]["status"] = status.into());
+        cluster.update("nodes", "", &node, |value| {
+            value["status"]["conditions"][0]["status"] = status.into()
+        });
     };
     ready(&mut cluster, "Unknown");
-    // Long after its toleration expired the pod is still terminating, because its node may still run it.
+    // Long after its toleration expired the pod is still terminating, because its node may still
+    // run it.
     cluster.settle();
     cluster.advance(4_000);
     cluster.new_leader();
@@ -314,12 +354,16 @@ fn an_operator_may_say_that_a_lost_node_is_off() {
     let node = cluster.get("pods", "default", "db-1").expect("the pod")["spec"]["nodeName"].clone();
     let node = node.as_str().expect("a node").to_owned();
     cluster.lost.insert(node.clone());
-    let taint = json!([{"key": "node.kubernetes.io/out-of-service", "value": "nodeshutdown", "effect": "NoExecute"}]);
+    let taint = json!([{
+        "key": "node.kubernetes.io/out-of-service", "value": "nodeshutdown", "effect": "NoExecute",
+    }]);
     cluster.update("nodes", "", &node, |value| value["spec"]["taints"] = taint);
     cluster.settle();
     assert_eq!(uid(&cluster, "db-1"), old, "a node that answers ends its pods itself");
     assert_eq!(pods(&cluster), "db-0:one (db-1:one) db-2:one");
-    cluster.update("nodes", "", &node, |value| value["status"]["conditions"][0]["status"] = "Unknown".into());
+    cluster.update("nodes", "", &node, |value| {
+        value["status"]["conditions"][0]["status"] = "Unknown".into()
+    });
     cluster.settle();
     assert_ne!(uid(&cluster, "db-1"), old);
     assert_eq!(pods(&cluster), "db-0:one db-1:one db-2:one");
@@ -327,7 +371,9 @@ fn an_operator_may_say_that_a_lost_node_is_off() {
 
 #[test]
 fn no_grace_is_a_little_grace_where_names_stay() {
-    let mut cluster = converged(|value| value["spec"]["template"]["spec"]["terminationGracePeriodSeconds"] = 0.into());
+    let mut cluster = converged(|value| {
+        value["spec"]["template"]["spec"]["terminationGracePeriodSeconds"] = 0.into()
+    });
     cluster.settle();
     set_image(&mut cluster, "two");
     cluster.run_controllers();
@@ -343,11 +389,17 @@ fn a_failed_pod_is_recreated() {
     cluster.settle();
     assert_ne!(uid(&cluster, "db-1"), old);
     assert_eq!(pods(&cluster), "db-0:one db-1:one db-2:one");
-    assert!(cluster.list("events", "default").iter().any(|event| event["reason"] == "RecreatingFailedPod"));
+    assert!(
+        cluster
+            .list("events", "default")
+            .iter()
+            .any(|event| event["reason"] == "RecreatingFailedPod")
+    );
     // Repeated failures increase the delay.
     for wait in [1, 2] {
         let failed = uid(&cluster, "db-1");
-        cluster.update("pods", "default", "db-1", |value| value["status"]["phase"] = "Failed".into());
+        cluster
+            .update("pods", "default", "db-1", |value| value["status"]["phase"] = "Failed".into());
         cluster.settle();
         cluster.advance(wait - 1);
         assert_eq!(uid(&cluster, "db-1"), failed, "{wait} s have not passed");
@@ -364,7 +416,11 @@ fn a_name_that_another_has_is_waited_for() {
     cluster.settle();
     assert_eq!(db(&cluster)["status"]["replicas"], 1);
     let failed = |cluster: &Cluster| {
-        cluster.list("events", "default").iter().filter(|event| event["reason"] == "FailedCreate").count()
+        cluster
+            .list("events", "default")
+            .iter()
+            .filter(|event| event["reason"] == "FailedCreate")
+            .count()
     };
     assert_eq!(failed(&cluster), 1);
     cluster.delete("pods", "default", "db-1", "");
@@ -387,12 +443,19 @@ fn orphans_of_its_names_are_adopted_and_strangers_let_go() {
     assert!(rolled_out(&db(&cluster)));
     assert_eq!(names(&cluster, REVISIONS).len(), 1, "the revision was adopted too");
     // A pod that loses its label is released, but still occupies the name.
-    cluster.update("pods", "default", "db-2", |value| value["metadata"]["labels"] = json!({"app": "mine"}));
+    cluster.update("pods", "default", "db-2", |value| {
+        value["metadata"]["labels"] = json!({"app": "mine"})
+    });
     cluster.settle();
-    assert!(cluster.get("pods", "default", "db-2").expect("it stays")["metadata"]["ownerReferences"].is_null());
+    assert!(
+        cluster.get("pods", "default", "db-2").expect("it stays")["metadata"]["ownerReferences"]
+            .is_null()
+    );
     assert_eq!(db(&cluster)["status"]["replicas"], 2);
     // The pod is adopted again, and its identity labels are restored.
-    cluster.update("pods", "default", "db-2", |value| value["metadata"]["labels"]["app"] = "db".into());
+    cluster.update("pods", "default", "db-2", |value| {
+        value["metadata"]["labels"]["app"] = "db".into()
+    });
     cluster.settle();
     let back = cluster.get("pods", "default", "db-2").expect("it is there");
     assert_eq!(back["metadata"]["ownerReferences"][0]["name"], "db");
@@ -402,11 +465,14 @@ fn orphans_of_its_names_are_adopted_and_strangers_let_go() {
 
 fn with_claims(value: &mut Value, deleted: &str, scaled: &str) {
     value["spec"]["replicas"] = 2.into();
-    value["spec"]["volumeClaimTemplates"] = json!([{"metadata": {"name": "data", "labels": {"tier": "gold"}},
-        "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}}}]);
+    value["spec"]["volumeClaimTemplates"] = json!([{
+        "metadata": {"name": "data", "labels": {"tier": "gold"}},
+        "spec": {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}},
+    }]);
     value["spec"]["template"]["spec"]["volumes"] =
         json!([{"name": "data", "emptyDir": {}}, {"name": "tmp", "emptyDir": {}}]);
-    value["spec"]["persistentVolumeClaimRetentionPolicy"] = json!({"whenDeleted": deleted, "whenScaled": scaled});
+    value["spec"]["persistentVolumeClaimRetentionPolicy"] =
+        json!({"whenDeleted": deleted, "whenScaled": scaled});
 }
 
 #[test]
@@ -420,7 +486,10 @@ fn claims_come_before_their_pods_and_stay() {
     let pod = cluster.get("pods", "default", "db-1").expect("the pod");
     let volumes = pod["spec"]["volumes"].as_array().expect("volumes");
     assert_eq!(volumes.len(), 3, "one is of the pod's token");
-    assert_eq!(volumes[0], json!({"name": "data", "persistentVolumeClaim": {"claimName": "data-db-1"}}));
+    assert_eq!(
+        volumes[0],
+        json!({"name": "data", "persistentVolumeClaim": {"claimName": "data-db-1"}})
+    );
     change(&mut cluster, |value| value["spec"]["replicas"] = 0.into());
     cluster.settle();
     cluster.delete(SETS, "default", "db", "");
@@ -434,7 +503,10 @@ fn claims_come_before_their_pods_and_stay() {
         value
     });
     cluster.settle();
-    assert_eq!(cluster.get(CLAIMS, "default", "data-db-0").expect("the claim")["metadata"], kept["metadata"]);
+    assert_eq!(
+        cluster.get(CLAIMS, "default", "data-db-0").expect("the claim")["metadata"],
+        kept["metadata"]
+    );
 }
 
 #[test]
@@ -449,8 +521,10 @@ fn claims_go_with_pods_that_are_too_many_or_with_the_set() {
     change(&mut cluster, |value| value["spec"]["replicas"] = 1.into());
     cluster.run_controllers();
     assert_eq!(owner(&cluster), "Pod");
-    // Scale up while the pod is terminating: the old claim is deleted first, and the new pod gets a new one.
-    let old = cluster.get(CLAIMS, "default", "data-db-1").expect("the claim")["metadata"]["uid"].clone();
+    // Scale up while the pod is terminating: the old claim is deleted first, and the new pod gets a
+    // new one.
+    let old =
+        cluster.get(CLAIMS, "default", "data-db-1").expect("the claim")["metadata"]["uid"].clone();
     change(&mut cluster, |value| value["spec"]["replicas"] = 2.into());
     cluster.settle();
     assert_eq!(pods(&cluster), "db-0:one db-1:one");
@@ -467,7 +541,9 @@ fn a_claim_that_is_lost_is_made_again_and_the_policy_may_change() {
     let mut cluster = converged(|value| with_claims(value, "Retain", "Retain"));
     cluster.settle();
     // A claim in use can be deleted only by removing its finalizer.
-    cluster.update(CLAIMS, "default", "data-db-1", |claim| claim["metadata"]["finalizers"] = json!([]));
+    cluster.update(CLAIMS, "default", "data-db-1", |claim| {
+        claim["metadata"]["finalizers"] = json!([])
+    });
     cluster.delete(CLAIMS, "default", "data-db-1", "");
     cluster.settle();
     assert_eq!(names(&cluster, CLAIMS), ["data-db-0", "data-db-1"]);
@@ -496,7 +572,10 @@ fn a_new_leader_goes_on_at_every_step() {
         cluster.run_controllers();
         let ready = |pod: &&Value| pod["status"]["conditions"][0]["status"] == "True";
         let all = cluster.list("pods", "default");
-        let waiting = all.iter().filter(|pod| !ready(pod) || !pod["metadata"]["deletionTimestamp"].is_null()).count();
+        let waiting = all
+            .iter()
+            .filter(|pod| !ready(pod) || !pod["metadata"]["deletionTimestamp"].is_null())
+            .count();
         assert!(waiting <= 1, "one at a time: {}", pods(&cluster));
         if !cluster.kubelet() {
             match versions.next() {

@@ -1,4 +1,5 @@
-//! Claims and volumes: the controllers, and the binding that the scheduler computes with `api::volume_binding`.
+//! Claims and volumes: the controllers, and the binding that the scheduler computes with
+//! `api::volume_binding`.
 use crate::cluster::{self, Cluster};
 use api::volume_binding::objects::{CLAIMS, CLASSES, SELECTED_NODE, VOLUMES};
 use api::volume_binding::{Binding, Blocked, PodVolumes, Taken};
@@ -33,28 +34,49 @@ impl Storage {
     }
 
     fn create(&mut self, resource: &str, name: &str, fields: Value) {
-        let kind = api::kinds::builtin().iter().find(|kind| &*kind.resource == resource).expect("a kind");
+        let kind =
+            api::kinds::builtin().iter().find(|kind| &*kind.resource == resource).expect("a kind");
         let metadata = json!({"name": name, "namespace": namespace(resource)});
-        let mut object =
-            with(json!({"apiVersion": kind.api_version(), "kind": &*kind.kind, "metadata": metadata}), &fields);
-        api::admission::admit_controller_object(kind, &self.0.view(), self.0.now, name, &mut object).expect("admitted");
+        let mut object = with(
+            json!({"apiVersion": kind.api_version(), "kind": &*kind.kind, "metadata": metadata}),
+            &fields,
+        );
+        api::admission::admit_controller_object(
+            kind,
+            &self.0.view(),
+            self.0.now,
+            name,
+            &mut object,
+        )
+        .expect("admitted");
         self.0.create(resource, object);
         self.0.settle();
     }
 
     fn claim(&mut self, name: &str, more: Value) {
-        let spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "2Gi"}}});
+        let spec = json!({
+            "accessModes": ["ReadWriteOnce"],
+            "resources": {"requests": {"storage": "2Gi"}},
+        });
         self.create(CLAIMS, name, json!({"spec": with(spec, &more)}));
     }
 
     fn volume(&mut self, name: &str, size: &str, more: Value) {
-        let spec = json!({"accessModes": ["ReadWriteOnce"], "capacity": {"storage": size}, "storageClassName": "static",
-            "hostPath": {"path": "/mnt/data"}});
+        let spec = json!({
+            "accessModes": ["ReadWriteOnce"],
+            "capacity": {"storage": size},
+            "storageClassName": "static",
+            "hostPath": {"path": "/mnt/data"},
+        });
         self.create(VOLUMES, name, json!({"spec": with(spec, &more)}));
     }
 
     fn class(&mut self, name: &str, provisioner: &str) {
-        self.create(CLASSES, name, json!({"provisioner": provisioner, "volumeBindingMode": "WaitForFirstConsumer"}));
+        self.create(
+            CLASSES,
+            name,
+            json!({"provisioner": provisioner, "volumeBindingMode": "WaitForFirstConsumer"}),
+        );
     }
 
     fn pod(&mut self, name: &str, claim: &str, more: Value) {
@@ -63,7 +85,8 @@ impl Storage {
         self.create("pods", name, json!({"spec": with(spec, &more)}));
     }
 
-    /// Binds a new claim on `n1`, as kube-scheduler asks for it, and returns the name of its volume.
+    /// Binds a new claim on `n1`, as kube-scheduler asks for it, and returns the name of its
+    /// volume.
     fn provision(&mut self, claim: &str) -> String {
         self.claim(claim, json!({}));
         self.set(CLAIMS, claim, &["metadata", "annotations", SELECTED_NODE], "n1");
@@ -71,7 +94,9 @@ impl Storage {
     }
 
     fn set(&mut self, resource: &str, name: &str, path: &[&str], new: impl Into<Value>) {
-        self.0.update(resource, namespace(resource), name, |object| api::unstructured::set(object, path, new));
+        self.0.update(resource, namespace(resource), name, |object| {
+            api::unstructured::set(object, path, new)
+        });
         self.0.settle();
     }
 
@@ -96,8 +121,11 @@ impl Storage {
     }
 
     fn assert_event(&self, name: &str, words: &str) {
-        let events =
-            self.0.list("events", "default").into_iter().filter(|event| event["involvedObject"]["name"] == name);
+        let events = self
+            .0
+            .list("events", "default")
+            .into_iter()
+            .filter(|event| event["involvedObject"]["name"] == name);
         let messages: Vec<String> = events.map(|event| event["message"].to_string()).collect();
         assert!(messages.iter().any(|message| message.contains(words)), "{name}: {messages:?}");
     }
@@ -105,12 +133,17 @@ impl Storage {
     /// Takes the scheduler's steps for one pod and one node.
     fn schedule(&self, pod: &str, node: &str, taken: &mut Taken) -> Result<Binding, String> {
         let view = self.0.view();
-        let (pod, node) =
-            (view.get("pods", "default", pod).expect("a pod"), view.get("nodes", "", node).expect("a node"));
-        let volumes = PodVolumes::prepare(&view, pod, &pod.value(), taken).map_err(|blocked| match blocked {
-            Blocked::Unschedulable(message) => message,
-            Blocked::Later => "later".into(),
-        })?;
+        let (pod, node) = (
+            view.get("pods", "default", pod).expect("a pod"),
+            view.get("nodes", "", node).expect("a node"),
+        );
+        let volumes =
+            PodVolumes::prepare(&view, pod, &pod.value(), taken).map_err(
+                |blocked| match blocked {
+                    Blocked::Unschedulable(message) => message,
+                    Blocked::Later => "later".into(),
+                },
+            )?;
         volumes.check(node)?;
         Ok(volumes.bind(node, self.0.now, taken))
     }
@@ -129,15 +162,27 @@ fn a_claim_gets_the_smallest_volume_that_fits_and_a_retained_volume_can_be_reuse
     storage.volume("other-class", "2Gi", json!({"storageClassName": "other"}));
     storage.volume("other-mode", "2Gi", json!({"accessModes": ["ReadOnlyMany"]}));
     storage.volume("block", "2Gi", json!({"volumeMode": "Block"}));
-    storage.volume("reserved", "2Gi", json!({"claimRef": {"namespace": "default", "name": "owner"}}));
-    storage.claim("picky", json!({"storageClassName": "static", "selector": {"matchLabels": {"disk": "fast"}}}));
-    for (claim, volume) in [("picky", ""), ("a", "right"), ("b", "large"), ("c", ""), ("owner", "reserved")] {
+    storage.volume(
+        "reserved",
+        "2Gi",
+        json!({"claimRef": {"namespace": "default", "name": "owner"}}),
+    );
+    storage.claim(
+        "picky",
+        json!({"storageClassName": "static", "selector": {"matchLabels": {"disk": "fast"}}}),
+    );
+    for (claim, volume) in
+        [("picky", ""), ("a", "right"), ("b", "large"), ("c", ""), ("owner", "reserved")]
+    {
         if claim != "picky" {
             storage.claim(claim, json!({"storageClassName": "static"}));
         }
         assert_eq!(storage.text(CLAIMS, claim, "/spec/volumeName"), volume, "{claim}");
     }
-    assert_eq!([storage.phase(VOLUMES, "block"), storage.phase(VOLUMES, "right")], ["Available", "Bound"]);
+    assert_eq!(
+        [storage.phase(VOLUMES, "block"), storage.phase(VOLUMES, "right")],
+        ["Available", "Bound"]
+    );
     // The conformance tests write these fields, and expect them to stay.
     storage.set(VOLUMES, "right", &["status", "reason"], "Patched");
     storage.set(CLAIMS, "a", &["status", "conditions"], json!([{"type": "Patched"}]));
@@ -145,7 +190,10 @@ fn a_claim_gets_the_smallest_volume_that_fits_and_a_retained_volume_can_be_reuse
     assert_eq!(storage.text(CLAIMS, "a", "/status/conditions/0/type"), "Patched");
     storage.delete(CLAIMS, "a");
     storage.claim("a", json!({"storageClassName": "other-still"}));
-    assert_eq!([storage.phase(VOLUMES, "right"), storage.phase(CLAIMS, "a")], ["Released", "Pending"]);
+    assert_eq!(
+        [storage.phase(VOLUMES, "right"), storage.phase(CLAIMS, "a")],
+        ["Released", "Pending"]
+    );
     storage.set(VOLUMES, "right", &["spec", "claimRef"], Value::Null);
     assert_eq!(storage.text(CLAIMS, "c", "/spec/volumeName"), "right");
     storage.set(VOLUMES, "right", &["metadata", "finalizers"], json!([]));
@@ -215,7 +263,11 @@ fn a_static_volume_is_recycled_by_its_only_node_and_never_deleted() {
         ("anywhere", "Recycle", Value::Null, "Failed"),
         ("recycle", "Recycle", on_node("n2"), "Released"),
     ] {
-        storage.volume(name, "2Gi", json!({"persistentVolumeReclaimPolicy": policy, "nodeAffinity": affinity}));
+        storage.volume(
+            name,
+            "2Gi",
+            json!({"persistentVolumeReclaimPolicy": policy, "nodeAffinity": affinity}),
+        );
         storage.claim("c", json!({"storageClassName": "static"}));
         storage.delete(CLAIMS, "c");
         assert_eq!(storage.phase(VOLUMES, name), phase, "{name}");
@@ -232,7 +284,11 @@ fn the_switch_works_in_both_directions_and_a_claim_gets_a_later_default_class() 
     let mut storage = Storage::new();
     storage.provision("old");
     let metadata = json!({"namespace": "kube-system", "name": "parts"});
-    storage.create("configmaps", "parts", json!({"metadata": metadata, "data": {"storage": "off"}}));
+    storage.create(
+        "configmaps",
+        "parts",
+        json!({"metadata": metadata, "data": {"storage": "off"}}),
+    );
     assert_eq!(storage.text(CLASSES, "local-path", "/provisioner"), "gone");
     assert_eq!(storage.provision("new"), "");
     storage.delete(CLAIMS, "old");
@@ -250,10 +306,13 @@ fn an_immediate_class_needs_no_pod_and_a_pod_with_a_node_needs_no_scheduler() {
     assert_eq!(storage.phase(CLAIMS, "now"), "Bound");
     storage.claim("p-foreign", json!({}));
     let spec = storage.0.get(CLAIMS, "default", "p-foreign").expect("the claim")["spec"].take();
-    let volumes =
-        ["own", "foreign"].map(|name| json!({"name": name, "ephemeral": {"volumeClaimTemplate": {"spec": spec}}}));
+    let volumes = ["own", "foreign"]
+        .map(|name| json!({"name": name, "ephemeral": {"volumeClaimTemplate": {"spec": spec}}}));
     storage.pod("p", "", json!({"nodeName": "n2", "volumes": volumes}));
-    assert_eq!(["p-own", "p-foreign"].map(|claim| storage.phase(CLAIMS, claim)), ["Bound", "Pending"]);
+    assert_eq!(
+        ["p-own", "p-foreign"].map(|claim| storage.phase(CLAIMS, claim)),
+        ["Bound", "Pending"]
+    );
     storage.assert_event("p", "pod is not owner");
     storage.delete("pods", "p");
     assert_eq!((&*storage.phase(CLAIMS, "p-own"), storage.reclaims("n2")), ("gone", 1));
@@ -321,13 +380,22 @@ fn an_external_provisioner_creates_and_deletes_its_volumes() {
             .schedule("a", "n1", &mut Taken::default())
             .is_ok_and(|binding| !binding.ready && binding.writes.is_empty())
     );
-    let provisioner = storage.text(CLAIMS, "a", "/metadata/annotations/volume.kubernetes.io~1storage-provisioner");
+    let provisioner = storage.text(
+        CLAIMS,
+        "a",
+        "/metadata/annotations/volume.kubernetes.io~1storage-provisioner",
+    );
     assert_eq!(provisioner, "csi.example");
-    let reference = json!({"namespace": "default", "name": "a", "uid": storage.text(CLAIMS, "a", "/metadata/uid")});
+    let reference = json!({
+        "namespace": "default", "name": "a", "uid": storage.text(CLAIMS, "a", "/metadata/uid"),
+    });
     storage.volume(
         "made",
         "2Gi",
-        json!({"csi": {"driver": provisioner}, "claimRef": reference, "persistentVolumeReclaimPolicy": "Delete"}),
+        json!({
+            "csi": {"driver": provisioner},
+            "claimRef": reference, "persistentVolumeReclaimPolicy": "Delete",
+        }),
     );
     assert!(storage.schedule("a", "n1", &mut Taken::default()).is_ok_and(|binding| binding.ready));
     storage.delete(CLAIMS, "a");

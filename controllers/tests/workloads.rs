@@ -27,7 +27,8 @@ fn rolled_out(deployment: &Value) -> bool {
     let status = |member: &str| deployment["status"][member].as_i64().unwrap_or(0);
     let wanted = deployment["spec"]["replicas"].as_i64().unwrap_or(0);
     status("observedGeneration") >= deployment["metadata"]["generation"].as_i64().unwrap_or(0)
-        && [status("updatedReplicas"), status("replicas"), status("availableReplicas")] == [wanted; 3]
+        && [status("updatedReplicas"), status("replicas"), status("availableReplicas")]
+            == [wanted; 3]
 }
 
 #[test]
@@ -44,20 +45,26 @@ fn a_deployment_is_created_scaled_and_deleted() {
     for pod in &pods {
         assert!(pod["metadata"]["labels"]["pod-template-hash"].is_string());
         assert_eq!(pod["metadata"]["ownerReferences"][0]["kind"], "ReplicaSet");
-        let pods = api::kinds::builtin().iter().find(|kind| &*kind.resource == "pods").expect("pods");
+        let pods =
+            api::kinds::builtin().iter().find(|kind| &*kind.resource == "pods").expect("pods");
         let mut defaulted = pod.clone();
         api::kinds::default(pods, &mut defaulted);
         assert_eq!(&defaulted, pod, "the pod has the API server's defaults");
     }
     for replicas in [7, 0, 2] {
-        cluster.update(DEPLOYMENTS, "default", "web", |value| value["spec"]["replicas"] = replicas.into());
+        cluster.update(DEPLOYMENTS, "default", "web", |value| {
+            value["spec"]["replicas"] = replicas.into()
+        });
         cluster.settle();
         assert_eq!(cluster.active("default").len(), replicas, "scaled to {replicas}");
         assert!(rolled_out(&web(&cluster)));
     }
     assert_eq!(cluster.list(SETS, "default").len(), 1);
-    let reasons: Vec<Value> =
-        cluster.list("events", "default").into_iter().map(|event| event["reason"].clone()).collect();
+    let reasons: Vec<Value> = cluster
+        .list("events", "default")
+        .into_iter()
+        .map(|event| event["reason"].clone())
+        .collect();
     for reason in ["ScalingReplicaSet", "SuccessfulCreate", "SuccessfulDelete"] {
         assert!(reasons.contains(&json!(reason)), "{reason} in {reasons:?}");
     }
@@ -73,9 +80,17 @@ fn a_rolling_update_keeps_its_bounds_and_can_be_undone() {
     // Step by step: never more than 5 pods wanted, never fewer than 3 ready.
     for _ in 0..40 {
         cluster.run_controllers();
-        let wanted: i64 = cluster.list(SETS, "default").iter().filter_map(|set| set["spec"]["replicas"].as_i64()).sum();
+        let wanted: i64 = cluster
+            .list(SETS, "default")
+            .iter()
+            .filter_map(|set| set["spec"]["replicas"].as_i64())
+            .sum();
         assert!(wanted <= 5, "{wanted} wanted");
-        let ready = cluster.active("default").iter().filter(|pod| condition(pod, "Ready").0 == "True").count();
+        let ready = cluster
+            .active("default")
+            .iter()
+            .filter(|pod| condition(pod, "Ready").0 == "True")
+            .count();
         assert!(ready >= 3, "{ready} ready");
         if !cluster.kubelet() {
             break;
@@ -90,8 +105,9 @@ fn a_rolling_update_keeps_its_bounds_and_can_be_undone() {
     template["metadata"]["labels"].as_object_mut().expect("labels").remove("pod-template-hash");
     cluster.update(DEPLOYMENTS, "default", "web", |value| value["spec"]["template"] = template);
     cluster.settle();
-    let again =
-        cluster.get(SETS, "default", first["metadata"]["name"].as_str().expect("a name")).expect("the first set");
+    let again = cluster
+        .get(SETS, "default", first["metadata"]["name"].as_str().expect("a name"))
+        .expect("the first set");
     assert_eq!(again["spec"]["replicas"], 4);
     assert_eq!(again["metadata"]["annotations"]["deployment.kubernetes.io/revision"], "3");
     assert_eq!(again["metadata"]["annotations"]["deployment.kubernetes.io/revision-history"], "1");
@@ -108,7 +124,10 @@ fn recreate_waits_until_the_old_pods_are_deleted() {
     cluster.settle();
     set_image(&mut cluster, "web", "two");
     cluster.run_controllers();
-    assert!(cluster.list("pods", "default").iter().all(|pod| image(pod) == "one"), "old pods are still stopping");
+    assert!(
+        cluster.list("pods", "default").iter().all(|pod| image(pod) == "one"),
+        "old pods are still stopping"
+    );
     assert_eq!(cluster.list("pods", "default").len(), 2);
     cluster.settle();
     assert!(cluster.active("default").iter().all(|pod| image(pod) == "two"));
@@ -183,13 +202,17 @@ fn a_replica_set_adopts_what_matches_and_releases_what_does_not() {
     assert_eq!(early["metadata"]["ownerReferences"][0]["name"], "web");
     // A pod that loses its label is released and replaced.
     cluster.advance(60);
-    cluster.update("pods", "default", "early", |value| value["metadata"]["labels"] = json!({"app": "other"}));
+    cluster.update("pods", "default", "early", |value| {
+        value["metadata"]["labels"] = json!({"app": "other"})
+    });
     cluster.settle();
     let early = cluster.get("pods", "default", "early").expect("the pod was released, not deleted");
     assert!(early["metadata"]["ownerReferences"].is_null());
     assert_eq!(cluster.active("default").len(), 3);
     // The pod is adopted again. All pods are ready, so the youngest is deleted.
-    cluster.update("pods", "default", "early", |value| value["metadata"]["labels"] = json!({"app": "web"}));
+    cluster.update("pods", "default", "early", |value| {
+        value["metadata"]["labels"] = json!({"app": "web"})
+    });
     cluster.settle();
     assert_eq!(cluster.active("default").len(), 2);
     assert!(cluster.get("pods", "default", "early").is_some());
@@ -203,7 +226,9 @@ fn a_replica_set_replaces_pods_that_fail_again_and_again_after_a_growing_pause()
     for wait in [0, 1, 2, 4] {
         for pod in cluster.active("default") {
             let name = pod["metadata"]["name"].as_str().expect("a name");
-            cluster.update("pods", "default", name, |value| value["status"]["phase"] = "Failed".into());
+            cluster.update("pods", "default", name, |value| {
+                value["status"]["phase"] = "Failed".into()
+            });
         }
         cluster.settle();
         if wait > 0 {
@@ -225,16 +250,27 @@ fn a_replication_controller_does_the_same_by_its_own_selector() {
     made["spec"]["selector"] = json!({"app": "web"});
     cluster.create(RC, made);
     cluster.settle();
-    let owners: Vec<Value> =
-        cluster.active("default").iter().map(|pod| pod["metadata"]["ownerReferences"][0].clone()).collect();
-    assert!(owners.len() == 2 && owners.iter().all(|owner| owner["kind"] == "ReplicationController"), "{owners:?}");
-    assert!(owners.iter().all(|owner| owner["apiVersion"] == "v1" && owner["controller"] == true), "{owners:?}");
+    let owners: Vec<Value> = cluster
+        .active("default")
+        .iter()
+        .map(|pod| pod["metadata"]["ownerReferences"][0].clone())
+        .collect();
+    assert!(
+        owners.len() == 2 && owners.iter().all(|owner| owner["kind"] == "ReplicationController"),
+        "{owners:?}"
+    );
+    assert!(
+        owners.iter().all(|owner| owner["apiVersion"] == "v1" && owner["controller"] == true),
+        "{owners:?}"
+    );
     let status = cluster.get(RC, "default", "web").expect("it is there")["status"].clone();
     assert_eq!(
         (&status["replicas"], &status["readyReplicas"], &status["observedGeneration"]),
         (&json!(2), &json!(2), &json!(1))
     );
-    cluster.update("pods", "default", "early", |value| value["metadata"]["labels"] = json!({"app": "other"}));
+    cluster.update("pods", "default", "early", |value| {
+        value["metadata"]["labels"] = json!({"app": "other"})
+    });
     cluster.settle();
     let early = cluster.get("pods", "default", "early").expect("the pod was released, not deleted");
     assert!(early["metadata"]["ownerReferences"].is_null() && cluster.active("default").len() == 3);
@@ -248,14 +284,22 @@ fn pods_that_serve_least_go_first() {
     let mut cluster = Cluster::new(1);
     cluster.create(SETS, replica_set("web", 3));
     cluster.settle();
-    let names: Vec<String> =
-        cluster.active("default").iter().map(|pod| pod["metadata"]["name"].as_str().unwrap_or("").to_owned()).collect();
-    cluster.update("pods", "default", &names[1], |value| value["status"]["conditions"][0]["status"] = "False".into());
+    let names: Vec<String> = cluster
+        .active("default")
+        .iter()
+        .map(|pod| pod["metadata"]["name"].as_str().unwrap_or("").to_owned())
+        .collect();
+    cluster.update("pods", "default", &names[1], |value| {
+        value["status"]["conditions"][0]["status"] = "False".into()
+    });
     cluster.update("pods", "default", &names[2], |value| {
-        value["metadata"]["annotations"] = json!({"controller.kubernetes.io/pod-deletion-cost": "-5"});
+        value["metadata"]["annotations"] =
+            json!({"controller.kubernetes.io/pod-deletion-cost": "-5"});
     });
     for deleted in [1, 2] {
-        cluster.update(SETS, "default", "web", |value| value["spec"]["replicas"] = (3 - deleted).into());
+        cluster.update(SETS, "default", "web", |value| {
+            value["spec"]["replicas"] = (3 - deleted).into()
+        });
         cluster.settle();
         assert!(
             cluster.get("pods", "default", &names[deleted]).is_none(),
@@ -270,7 +314,8 @@ fn a_failed_pod_is_replaced() {
     let mut cluster = Cluster::new(1);
     cluster.create(SETS, replica_set("web", 1));
     cluster.settle();
-    let name = cluster.active("default")[0]["metadata"]["name"].as_str().expect("a name").to_owned();
+    let name =
+        cluster.active("default")[0]["metadata"]["name"].as_str().expect("a name").to_owned();
     cluster.update("pods", "default", &name, |value| value["status"]["phase"] = "Failed".into());
     cluster.settle();
     assert_eq!(cluster.active("default").len(), 1);
@@ -305,37 +350,65 @@ fn no_command_is_larger_than_the_log_takes() {
     // The pods are running, so deleting one rewrites it with a `deletionTimestamp`.
     let (view, now) = (cluster.view(), cluster.now);
     let decide = |name: &str, key: &model::object::key::Key, view: &store::view::View| {
-        let controller = cluster::all().iter().find(|controller| controller.name == name).expect("a controller");
+        let controller =
+            cluster::all().iter().find(|controller| controller.name == name).expect("a controller");
         (controller.decide)(Context { view, now }, key)
     };
     assert!(
-        decide("replica_set", &model::object::key::Key::new("replicasets.apps", "default", "large"), &view)
-            .commands
-            .is_empty()
+        decide(
+            "replica_set",
+            &model::object::key::Key::new("replicasets.apps", "default", "large"),
+            &view
+        )
+        .commands
+        .is_empty()
     );
-    cluster.update("replicasets.apps", "default", "large", |set| set["spec"]["replicas"] = 0.into());
+    cluster
+        .update("replicasets.apps", "default", "large", |set| set["spec"]["replicas"] = 0.into());
     let view = cluster.view();
-    let shed = decide("replica_set", &model::object::key::Key::new("replicasets.apps", "default", "large"), &view);
-    assert!(shed.commands.iter().all(|draft| bytes(&draft.writes) < model::limits::ENTRY_BYTES_MAX / 2));
+    let shed = decide(
+        "replica_set",
+        &model::object::key::Key::new("replicasets.apps", "default", "large"),
+        &view,
+    );
+    assert!(
+        shed.commands.iter().all(|draft| bytes(&draft.writes) < model::limits::ENTRY_BYTES_MAX / 2)
+    );
     cluster.delete("namespaces", "", "default", "");
-    let swept = decide("namespace", &model::object::key::Key::new("namespaces", "", "default"), &cluster.view());
+    let swept = decide(
+        "namespace",
+        &model::object::key::Key::new("namespaces", "", "default"),
+        &cluster.view(),
+    );
     assert!(
         swept.commands.len() > 2
-            && swept.commands.iter().all(|draft| bytes(&draft.writes) < model::limits::ENTRY_BYTES_MAX / 2)
+            && swept
+                .commands
+                .iter()
+                .all(|draft| bytes(&draft.writes) < model::limits::ENTRY_BYTES_MAX / 2)
     );
     cluster.settle();
     assert!(cluster.active("default").is_empty());
 }
 
 /// Returns the ReplicaSet `written` as one decision of `controller` would leave it.
-fn decided(cluster: &Cluster, controller: &str, resource: &str, name: &str, written: &str) -> Value {
-    let controller = cluster::all().iter().find(|found| found.name == controller).expect("a controller");
+fn decided(
+    cluster: &Cluster,
+    controller: &str,
+    resource: &str,
+    name: &str,
+    written: &str,
+) -> Value {
+    let controller =
+        cluster::all().iter().find(|found| found.name == controller).expect("a controller");
     let key = model::object::key::Key::new(resource, "default", name);
     let decision = (controller.decide)(Context { view: &cluster.view(), now: cluster.now }, &key);
     let writes = decision.commands.iter().flat_map(|draft| &draft.writes);
     let put = writes.filter(|write| &*write.key.name == written && &*write.key.resource == SETS);
     let body = put.filter_map(|write| match &write.change {
-        model::command::Change::Put(body) => Some(model::json::value(&body.text).expect("an object")),
+        model::command::Change::Put(body) => {
+            Some(model::json::value(&body.text).expect("an object"))
+        }
         model::command::Change::Delete => None,
     });
     body.last().unwrap_or_else(|| cluster.get(SETS, "default", written).expect("the set"))
@@ -348,7 +421,11 @@ fn a_replica_set_counts_no_pod_that_it_deletes() {
     cluster.settle();
     cluster.update(SETS, "default", "few", |set| set["spec"]["replicas"] = 1.into());
     let status = decided(&cluster, "replica_set", SETS, "few", "few")["status"].clone();
-    assert_eq!((&status["replicas"], &status["availableReplicas"]), (&json!(1), &json!(1)), "{status}");
+    assert_eq!(
+        (&status["replicas"], &status["availableReplicas"]),
+        (&json!(1), &json!(1)),
+        "{status}"
+    );
 }
 
 #[test]
@@ -356,7 +433,8 @@ fn a_rollout_does_not_rely_on_pods_that_are_about_to_go() {
     let mut cluster = Cluster::new(1);
     cluster.create(DEPLOYMENTS, deployment("web", 2));
     cluster.settle();
-    let old = cluster.list(SETS, "default")[0]["metadata"]["name"].as_str().expect("a name").to_owned();
+    let old =
+        cluster.list(SETS, "default")[0]["metadata"]["name"].as_str().expect("a name").to_owned();
     set_image(&mut cluster, "web", "two");
     cluster.run_controllers();
     let sets = cluster.list(SETS, "default");

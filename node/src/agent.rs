@@ -1,6 +1,6 @@
-//! The node agent, Rutter's kubelet: joins the cluster, keeps a session with the leader, and runs the pods that are
-//! bound to its node.
-//! Running pods are not affected when the session or this process ends. The agent needs no open port.
+//! The node agent, Rutter's kubelet: joins the cluster, keeps a session with the leader, and runs
+//! the pods that are bound to its node. Running pods are not affected when the session or this
+//! process ends. The agent needs no open port.
 mod actions;
 mod claims;
 mod events;
@@ -28,7 +28,8 @@ use crate::dns::{ClusterDns, NoDns};
 use crate::image::endpoint;
 use crate::image::store::ImageStore;
 use crate::limits::{
-    MESSAGE_QUEUE_MAX, RECONNECT_WAIT_FIRST, RECONNECT_WAIT_MAX, REDIRECT_WAIT_FIRST, REDIRECT_WAIT_MAX,
+    MESSAGE_QUEUE_MAX, RECONNECT_WAIT_FIRST, RECONNECT_WAIT_MAX, REDIRECT_WAIT_FIRST,
+    REDIRECT_WAIT_MAX,
 };
 use crate::network::PodNetwork;
 use crate::network::bridge::Bridge;
@@ -171,34 +172,48 @@ pub struct Agent {
 }
 
 impl Agent {
-    /// Joins the cluster unless the directory already has an identity, then opens the runtime, the network and the
-    /// volumes.
+    /// Joins the cluster unless the directory already has an identity, then opens the runtime, the
+    /// network and the volumes.
     ///
     /// # Errors
     /// One line that tells the operator what to fix.
     pub fn open(config: &Config) -> BoxFuture<'_, Result<Self, String>> {
         Box::pin(async move {
             create_private_dir(&config.dir)?;
-            let dir = config.dir.canonicalize().map_err(|error| format!("{}: {error}", config.dir.display()))?;
+            let dir = config
+                .dir
+                .canonicalize()
+                .map_err(|error| format!("{}: {error}", config.dir.display()))?;
             let lock = lock_dir(&dir)?;
             let presence = crate::service_proxy::presence::announce(&config.name);
             let identity = load_or_join(config, &dir).await?;
-            let endpoint = Endpoint::dial(&identity.identity()).map_err(|error| error.to_string())?;
+            let endpoint =
+                Endpoint::dial(&identity.identity()).map_err(|error| error.to_string())?;
             let towards = match identity.members.first() {
-                Some(address) => tokio::net::lookup_host(address).await.ok().and_then(|mut found| found.next()),
+                Some(address) => {
+                    tokio::net::lookup_host(address).await.ok().and_then(|mut found| found.next())
+                }
                 None => None,
             };
             let machine = Machine::detect(towards, &dir);
-            let pods = pod_network(&identity.node, &dir).with_mtu(kernel::mtu(&machine.ip, config.pod_routes).await);
+            let pods = pod_network(&identity.node, &dir)
+                .with_mtu(kernel::mtu(&machine.ip, config.pod_routes).await);
             let OpenedRuntime { runtime, network, cni } =
-                open_runtime(pods, &config.runtime, &dir, &config.binary, &config.registries).await?;
+                open_runtime(pods, &config.runtime, &dir, &config.binary, &config.registries)
+                    .await?;
             if network.is_some() {
-                // nftables rules exist before the first pod does. This directory tells `purge` to remove them.
+                // nftables rules exist before the first pod does. This directory tells `purge` to
+                // remove them.
                 create_private_dir(&dir.join("network"))?;
             }
-            let (network, routes) = open_network(network, cni, &identity, &dir, &machine.ip, config.pod_routes);
-            let services =
-                open_service_proxy(&identity.node, &dir, network.is_some(), nix::unistd::geteuid().is_root());
+            let (network, routes) =
+                open_network(network, cni, &identity, &dir, &machine.ip, config.pod_routes);
+            let services = open_service_proxy(
+                &identity.node,
+                &dir,
+                network.is_some(),
+                nix::unistd::geteuid().is_root(),
+            );
             let names = open_dns(&identity.node, &dir, &config.binary, &runtime.info());
             let agent = Self::new(AgentParts {
                 node: identity.node.clone(),
@@ -219,12 +234,14 @@ impl Agent {
             for lack in agent.interfaces.runtime.info().limitations {
                 tracing::warn!("{lack}");
             }
-            let renewal = Some(Arc::new(Renewal::new(&dir, endpoint, identity, config.token.clone())));
+            let renewal =
+                Some(Arc::new(Renewal::new(&dir, endpoint, identity, config.token.clone())));
             Ok(Self { _lock: Some(lock), _presence: presence, renewal, ..agent })
         })
     }
 
-    /// Builds an agent that does its I/O through the given interfaces. Production and the simulator both call it.
+    /// Builds an agent that does its I/O through the given interfaces. Production and the simulator
+    /// both call it.
     #[must_use]
     pub fn new(parts: AgentParts) -> Self {
         let AgentParts {
@@ -245,7 +262,8 @@ impl Agent {
         } = parts;
         let interfaces = PodInterfaces { node, runtime, network, volumes, drivers, logs };
         let runtime = interfaces.runtime.info().name;
-        let network = NetworkInterfaces { network: interfaces.network.clone(), services, routes, names };
+        let network =
+            NetworkInterfaces { network: interfaces.network.clone(), services, routes, names };
         Self {
             _lock: None,
             _presence: None,
@@ -293,7 +311,8 @@ impl Agent {
                 events.clone(),
             );
             let working = std::pin::pin!(sync_loop.run(event_queue, incoming, revision.clone()));
-            let connecting = std::pin::pin!(self.connect(&inbox, &mut outgoing, &events, &revision));
+            let connecting =
+                std::pin::pin!(self.connect(&inbox, &mut outgoing, &events, &revision));
             futures::future::select(working, connecting).await;
         })
     }
@@ -315,20 +334,28 @@ impl Agent {
             let ended = match dialled {
                 Ok(session) => {
                     let _ = events.send(LoopEvent::Offline(OfflineEvent::MemberAnswered));
-                    let streams =
-                        rt::spawn("streams", crate::streams::serve(session.clone(), self.interfaces.runtime.clone()));
+                    let streams = rt::spawn(
+                        "streams",
+                        crate::streams::serve(session.clone(), self.interfaces.runtime.clone()),
+                    );
                     if let Some(renewal) = self.renewal.clone() {
                         // This task ends with the session.
                         rt::spawn("certificate", renewal.run(session.clone()));
                     }
                     let mut connected = false;
-                    let ended =
-                        run_session(&session, self.name(), revision.load(Ordering::SeqCst), inbox, outgoing, || {
+                    let ended = run_session(
+                        &session,
+                        self.name(),
+                        revision.load(Ordering::SeqCst),
+                        inbox,
+                        outgoing,
+                        || {
                             tracing::info!(member = address, "connected to the leader");
                             connected = true;
                             let _ = events.send(LoopEvent::Connected);
-                        })
-                        .await;
+                        },
+                    )
+                    .await;
                     session.close("the agent is reconnecting");
                     drop(streams);
                     if connected {
@@ -341,11 +368,13 @@ impl Agent {
             };
             match ended {
                 SessionEnd::Redirected(Some(leader)) if leader != address => {
-                    // Follow the redirect. The leader may have joined after this node, so its address may be new.
-                    next = addresses.iter().position(|known| *known == leader).unwrap_or_else(|| {
-                        addresses.push(leader);
-                        addresses.len() - 1
-                    });
+                    // Follow the redirect. The leader may have joined after this node, so its
+                    // address may be new.
+                    next =
+                        addresses.iter().position(|known| *known == leader).unwrap_or_else(|| {
+                            addresses.push(leader);
+                            addresses.len() - 1
+                        });
                     // Back off, because two members may each name the other as the leader.
                     let pause = doubling(REDIRECT_WAIT_FIRST, REDIRECT_WAIT_MAX, redirects);
                     redirects = redirects.saturating_add(1);
@@ -359,10 +388,15 @@ impl Agent {
                     )
                 }
                 SessionEnd::Failed(error @ LinkError::ForeignCluster(_)) => {
-                    tracing::warn!(member = address, %error, "peer does not belong to this cluster; trying the next member")
+                    tracing::warn!(
+                        member = address, %error,
+                        "peer does not belong to this cluster; trying the next member"
+                    )
                 }
                 SessionEnd::Failed(error) => {
-                    tracing::info!(member = address, %error, "session with the member failed; reconnecting")
+                    tracing::info!(
+                        member = address, %error, "session with the member failed; reconnecting"
+                    )
                 }
             }
             next += 1;
@@ -376,7 +410,8 @@ impl Agent {
     }
 }
 
-/// Creates the agent's directory with mode 0700, because it holds the pods' Secrets and root file systems.
+/// Creates the agent's directory with mode 0700, because it holds the pods' Secrets and root file
+/// systems.
 fn create_private_dir(dir: &Path) -> Result<(), String> {
     let made = std::fs::create_dir_all(dir)
         .and_then(|()| std::fs::set_permissions(dir, std::fs::Permissions::from_mode(0o700)));
@@ -390,14 +425,20 @@ fn lock_dir(dir: &Path) -> Result<std::fs::File, String> {
     let file = opened.map_err(|error| format!("{}: {error}", path.display()))?;
     match file.try_lock() {
         Ok(()) => Ok(file),
-        Err(_) => Err(format!("{} is in use by another agent: stop that one, or choose another --dir", dir.display())),
+        Err(_) => Err(format!(
+            "{} is in use by another agent: stop that one, or choose another --dir",
+            dir.display()
+        )),
     }
 }
 
-/// Loads the node's identity. Joins with the token if there is no identity or its certificate has expired.
+/// Loads the node's identity. Joins with the token if there is no identity or its certificate has
+/// expired.
 async fn load_or_join(config: &Config, dir: &Path) -> Result<NodeIdentity, String> {
     let before = NodeIdentity::read(dir)?;
-    let expired = |identity: &NodeIdentity| expires(&identity.certificate).is_none_or(|end| end.0 <= rt::wall());
+    let expired = |identity: &NodeIdentity| {
+        expires(&identity.certificate).is_none_or(|end| end.0 <= rt::wall())
+    };
     if let Some(mut identity) = before.clone() {
         if identity.node != config.name {
             return Err(format!(
@@ -411,7 +452,8 @@ async fn load_or_join(config: &Config, dir: &Path) -> Result<NodeIdentity, Strin
             let token = Token::parse(token).map_err(|error| error.to_string())?;
             if token.pin != pin(&identity.authority).map_err(|error| error.to_string())? {
                 return Err(format!(
-                    "{} is the directory of a node of cluster {}, but the token belongs to another cluster; choose another --dir",
+                    "{} is the directory of a node of cluster {}, but the token belongs to another \
+                     cluster; choose another --dir",
                     dir.display(),
                     identity.cluster
                 ));
@@ -433,21 +475,26 @@ async fn load_or_join(config: &Config, dir: &Path) -> Result<NodeIdentity, Strin
             "has not joined a cluster"
         };
         return Err(format!(
-            "{} {error}; give --join and --token-file (make a token with `rutter token --role node`)",
+            "{} {error}; give --join and --token-file (make a token with `rutter token --role \
+             node`)",
             dir.display()
         ));
     };
     let token = Token::parse(token).map_err(|error| error.to_string())?;
     let mut members = config.join.clone();
     members.extend(
-        before.into_iter().flat_map(|identity| identity.members).filter(|member| !config.join.contains(member)),
+        before
+            .into_iter()
+            .flat_map(|identity| identity.members)
+            .filter(|member| !config.join.contains(member)),
     );
     // The saved objects belong to an earlier identity, perhaps of another cluster.
     DiskStateFile::new(dir).remove().await?;
     join_cluster(dir, &config.name, &members, &token, &config.runtime.to_string()).await
 }
 
-/// A short id for the names of this agent's bridges, links and nftables tables. Several agents may share a host.
+/// A short id for the names of this agent's bridges, links and nftables tables. Several agents may
+/// share a host.
 fn agent_id(node: &str, dir: &Path) -> String {
     let digest = crate::image::digest_of(format!("{node} {}", dir.display()).as_bytes());
     digest["sha256:".len()..][..8].to_owned()
@@ -481,15 +528,24 @@ async fn open_runtime(
     let (engine, reason) = match choice {
         RuntimeChoice::Cri(_) if !registries.is_empty() => {
             return Err(
-                "--registry has no effect on a CRI runtime: name mirrors in the runtime's own configuration".into()
+                "--registry has no effect on a CRI runtime: name mirrors in the runtime's own \
+                 configuration"
+                    .into(),
             );
         }
         RuntimeChoice::Cri(socket) => {
             let opened = Cri::open(socket).await.map_err(|error| {
-                format!("{}: {error}; check that the runtime listens on this socket", socket.display())
+                format!(
+                    "{}: {error}; check that the runtime listens on this socket",
+                    socket.display()
+                )
             })?;
             let (cni, network) = (opened.cni.clone(), Arc::new(pods));
-            return Ok(OpenedRuntime { runtime: Arc::new(opened), network: root.then_some(network), cni: Some(cni) });
+            return Ok(OpenedRuntime {
+                runtime: Arc::new(opened),
+                network: root.then_some(network),
+                cni: Some(cni),
+            });
         }
         RuntimeChoice::Oci if !root => {
             return Err("--runtime oci needs root; run as root, or choose --runtime process".into());
@@ -499,13 +555,20 @@ async fn open_runtime(
         RuntimeChoice::Auto if root => (Engine::Oci, ""),
         RuntimeChoice::Auto => (Engine::Process, "this agent does not run as root"),
     };
-    let limitations = if engine == Engine::Process { process::limitations(reason) } else { Vec::new() };
-    let images = Arc::new(ImageStore::open(&dir.join("images"), binary)?.with_endpoints(registries.to_vec()));
+    let limitations =
+        if engine == Engine::Process { process::limitations(reason) } else { Vec::new() };
+    let images = Arc::new(
+        ImageStore::open(&dir.join("images"), binary)?.with_endpoints(registries.to_vec()),
+    );
     let network = Arc::new(pods);
     let opened = Embedded::open(dir, binary, engine, images, network.clone(), limitations)
         .await
         .map_err(|error| error.to_string())?;
-    Ok(OpenedRuntime { runtime: Arc::new(opened), network: (engine == Engine::Oci).then_some(network), cni: None })
+    Ok(OpenedRuntime {
+        runtime: Arc::new(opened),
+        network: (engine == Engine::Oci).then_some(network),
+        cni: None,
+    })
 }
 
 type OpenedNetwork = (Option<Arc<dyn PodNetwork>>, Arc<dyn Routes>);
@@ -522,7 +585,13 @@ fn open_network(
     let Some(bridge) = network else { return (None, Arc::new(NoRoutes)) };
     // A CRI runtime may attach pods to another link than the agent's bridge.
     let link = cni.is_none().then(|| bridge.name().to_owned());
-    let others = Arc::new(KernelRoutes::new(&identity.cluster, &agent_id(&identity.node, dir), ip, means, link));
+    let others = Arc::new(KernelRoutes::new(
+        &identity.cluster,
+        &agent_id(&identity.node, dir),
+        ip,
+        means,
+        link,
+    ));
     match cni {
         Some(place) => {
             let cni = Arc::new(Cni::new(place, dir, bridge, others));
@@ -532,10 +601,14 @@ fn open_network(
     }
 }
 
-/// Chooses the Service proxy. nftables needs root and a pod network: on the host network a Service's rule would apply
-/// to every program.
+/// Chooses the Service proxy. nftables needs root and a pod network: on the host network a
+/// Service's rule would apply to every program.
 fn open_service_proxy(node: &str, dir: &Path, network: bool, root: bool) -> Arc<dyn ServiceProxy> {
-    if network && root { Arc::new(Nftables::new(&agent_id(node, dir))) } else { Arc::new(Userspace::new()) }
+    if network && root {
+        Arc::new(Nftables::new(&agent_id(node, dir)))
+    } else {
+        Arc::new(Userspace::new())
+    }
 }
 
 /// Chooses the DNS server. It needs a pod network, and root to listen on port 53.
@@ -551,9 +624,8 @@ fn name_server(node: &str, dir: &Path, binary: &Path, foreign_pods: bool) -> Dns
     DnsSupervisor::new(dir, binary, Path::new(RESOLVER), &agent_id(node, dir), foreign_pods)
 }
 
-/// Stops all pods of the agent in `dir` and removes its state file, shims, namespaces, links, rules and mounts. The agent must not
-/// be running.
-/// Returns the names of the removed pods.
+/// Stops all pods of the agent in `dir` and removes its state file, shims, namespaces, links, rules
+/// and mounts. The agent must not be running. Returns the names of the removed pods.
 ///
 /// # Errors
 /// If something could not be removed.
@@ -571,7 +643,12 @@ pub fn purge<'a>(dir: &'a Path, binary: &'a Path) -> BoxFuture<'a, Result<Vec<St
         let OpenedRuntime { runtime, network, cni } =
             open_runtime(pod_network(&identity.node, &dir), &choice, &dir, binary, &[]).await?;
         let (network, routes) = open_network(network, cni, &identity, &dir, "", RoutingMode::None);
-        let services = open_service_proxy(&identity.node, &dir, network.is_some(), nix::unistd::geteuid().is_root());
+        let services = open_service_proxy(
+            &identity.node,
+            &dir,
+            network.is_some(),
+            nix::unistd::geteuid().is_root(),
+        );
         let volumes = Directory::new(&dir.join("volumes"));
         let interfaces = PodInterfaces {
             node: identity.node.clone(),
@@ -583,7 +660,8 @@ pub fn purge<'a>(dir: &'a Path, binary: &'a Path) -> BoxFuture<'a, Result<Vec<St
         };
         let views = interfaces.runtime.list(None).await.map_err(|error| error.to_string())?;
         // A pod may have more than one sandbox.
-        let pods = views.into_iter().map(|view| (view.uid, format!("{}/{}", view.namespace, view.name)));
+        let pods =
+            views.into_iter().map(|view| (view.uid, format!("{}/{}", view.namespace, view.name)));
         let pods: BTreeMap<String, String> = pods.collect();
         for uid in pods.keys() {
             actions::remove(&interfaces, uid, None).await?;
@@ -621,7 +699,8 @@ mod tests {
     fn the_directory_is_private() {
         let dir = tempfile::tempdir().expect("a directory");
         let (own, file) = (dir.path().join("node"), dir.path().join("node/container.json"));
-        let mode = |path: &Path| std::fs::metadata(path).expect("is there").permissions().mode() & 0o777;
+        let mode =
+            |path: &Path| std::fs::metadata(path).expect("is there").permissions().mode() & 0o777;
         std::fs::create_dir(&own).expect("made by an earlier version");
         std::fs::set_permissions(&own, std::fs::Permissions::from_mode(0o755)).expect("sets");
         create_private_dir(&own).expect("restricts");

@@ -3,8 +3,8 @@ use std::collections::BTreeSet;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-/// The allocated bytes at and under `path` on the same file system. Hard links count once; files that vanish or cannot
-/// be read are skipped.
+/// The allocated bytes at and under `path` on the same file system. Hard links count once; files
+/// that vanish or cannot be read are skipped.
 #[must_use]
 pub(crate) fn bytes(path: &Path) -> u64 {
     let Ok(meta) = std::fs::symlink_metadata(path) else { return 0 };
@@ -14,7 +14,9 @@ pub(crate) fn bytes(path: &Path) -> u64 {
         for entry in std::fs::read_dir(&dir).into_iter().flatten().flatten() {
             // This does not follow symlinks.
             let Ok(found) = entry.metadata() else { continue };
-            if found.dev() != meta.dev() || found.nlink() > 1 && !found.is_dir() && !linked.insert(found.ino()) {
+            if found.dev() != meta.dev()
+                || found.nlink() > 1 && !found.is_dir() && !linked.insert(found.ino())
+            {
                 continue;
             }
             sum += found.blocks();

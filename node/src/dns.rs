@@ -1,5 +1,5 @@
-//! Cluster DNS on this node: the interface through which pods resolve Services and other pods. It must keep working
-//! while no member is reachable and while the agent restarts.
+//! Cluster DNS on this node: the interface through which pods resolve Services and other pods. It
+//! must keep working while no member is reachable and while the agent restarts.
 pub mod answer;
 pub mod config;
 mod forward;
@@ -26,10 +26,14 @@ pub struct DnsInputs {
 
 /// Answers the DNS queries of pods.
 pub trait ClusterDns: Send + Sync {
-    /// Replaces all records. Idempotent. After an error either the previous or the new records are in use, and the caller should retry.
-    /// Returns a warning if DNS works but is degraded, for example because another program uses port 53.
-    /// Changes nothing while the node has no pod CIDR.
-    fn apply<'a>(&'a self, inputs: &'a DnsInputs) -> NetworkFuture<'a, Result<Option<String>, String>>;
+    /// Replaces all records. Idempotent. After an error either the previous or the new records are
+    /// in use, and the caller should retry. Returns a warning if DNS works but is degraded, for
+    /// example because another program uses port 53. Changes nothing while the node has no pod
+    /// CIDR.
+    fn apply<'a>(
+        &'a self,
+        inputs: &'a DnsInputs,
+    ) -> NetworkFuture<'a, Result<Option<String>, String>>;
 
     /// Stops serving DNS. Idempotent.
     fn remove(&self) -> NetworkFuture<'_, Result<(), String>>;

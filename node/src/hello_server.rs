@@ -1,11 +1,12 @@
-//! The program of the built-in image `rutter.dev/hello`: serves a page with its pod and node name, or fetches the page
-//! of a Service. It serves one connection at a time and is not meant for benchmarks.
+//! The program of the built-in image `rutter.dev/hello`: serves a page with its pod and node name,
+//! or fetches the page of a Service. It serves one connection at a time and is not meant for
+//! benchmarks.
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use nix::sys::signal::{SigSet, Signal};
 use nix::sys::signalfd::SignalFd;
 use nix::sys::socket::{
-    AddressFamily, Backlog, SockFlag, SockType, SockaddrIn, SockaddrIn6, SockaddrLike, bind, setsockopt, socket,
-    sockopt,
+    AddressFamily, Backlog, SockFlag, SockType, SockaddrIn, SockaddrIn6, SockaddrLike, bind,
+    setsockopt, socket, sockopt,
 };
 use std::io::{Read as _, Write as _};
 use std::net::{Ipv6Addr, SocketAddrV6, TcpListener, TcpStream};
@@ -17,8 +18,8 @@ const DRAIN_QUIET: Duration = Duration::from_millis(500);
 /// The longest time for which it serves after a signal.
 const DRAIN_MAX: Duration = Duration::from_secs(3);
 
-/// Serves on `PORT` (default 8080) until it is terminated. With an argument `HOST[:PORT]` it prints the page of that
-/// server instead.
+/// Serves on `PORT` (default 8080) until it is terminated. With an argument `HOST[:PORT]` it prints
+/// the page of that server instead.
 #[must_use]
 pub fn main(target: Option<&str>) -> i32 {
     if let Some(other) = target {
@@ -41,7 +42,8 @@ pub fn main(target: Option<&str>) -> i32 {
             return 1;
         }
     };
-    let pod = env_var("POD_NAME").or_else(|| env_var("HOSTNAME")).or_else(hostname).unwrap_or_default();
+    let pod =
+        env_var("POD_NAME").or_else(|| env_var("HOSTNAME")).or_else(hostname).unwrap_or_default();
     let node = env_var("NODE_NAME").unwrap_or_default();
     // PID 1 of a namespace receives these signals only if it blocks or handles them.
     let signals = SigSet::from_iter([Signal::SIGTERM, Signal::SIGINT]);
@@ -52,8 +54,8 @@ pub fn main(target: Option<&str>) -> i32 {
     served.inspect_err(|error| eprintln!("cannot wait for signals: {error}")).map_or(1, |()| 0)
 }
 
-/// Serves until `stop` is readable. Proxies learn of a pod's deletion only after its signal, so a server that is in use
-/// continues until they have stopped sending.
+/// Serves until `stop` is readable. Proxies learn of a pod's deletion only after its signal, so a
+/// server that is in use continues until they have stopped sending.
 fn serve(listener: &TcpListener, stop: BorrowedFd<'_>, page: &str) {
     let (mut quiet_at, mut deadline) = (rt::now(), None);
     loop {
@@ -61,10 +63,13 @@ fn serve(listener: &TcpListener, stop: BorrowedFd<'_>, page: &str) {
         if left.is_some_and(|left| left.is_zero()) {
             return;
         }
-        let mut sources = [listener.as_fd(), stop].map(|source| PollFd::new(source, PollFlags::POLLIN));
+        let mut sources =
+            [listener.as_fd(), stop].map(|source| PollFd::new(source, PollFlags::POLLIN));
         let _ = match left {
             None => poll(&mut sources, PollTimeout::NONE),
-            Some(left) => poll(&mut sources[..1], PollTimeout::try_from(left).unwrap_or(PollTimeout::ZERO)),
+            Some(left) => {
+                poll(&mut sources[..1], PollTimeout::try_from(left).unwrap_or(PollTimeout::ZERO))
+            }
         };
         let [connected, stopped] = sources.map(|source| source.any() == Some(true));
         if stopped {
@@ -87,9 +92,13 @@ fn respond(mut stream: TcpStream, page: &str) {
             _ => break,
         }
     }
-    println!("{}", String::from_utf8_lossy(request.split(|byte| *byte == b'\r').next().unwrap_or_default()));
+    println!(
+        "{}",
+        String::from_utf8_lossy(request.split(|byte| *byte == b'\r').next().unwrap_or_default())
+    );
     let response = format!(
-        "HTTP/1.1 200 OK\r\ncontent-type: text/plain; charset=utf-8\r\ncontent-length: {}\r\nconnection: close\r\n\r\n{page}",
+        "HTTP/1.1 200 OK\r\ncontent-type: text/plain; charset=utf-8\r\ncontent-length: {}\r\n\
+         connection: close\r\n\r\n{page}",
         page.len()
     );
     let _ = stream.write_all(response.as_bytes());
@@ -108,7 +117,10 @@ fn fetch(other: &str) -> std::io::Result<String> {
 /// Listens on all addresses. Without a pod network, the pods of a Deployment share the port.
 fn listen(port: u16) -> std::io::Result<TcpListener> {
     let any: [(AddressFamily, Box<dyn SockaddrLike>); 2] = [
-        (AddressFamily::Inet6, Box::new(SockaddrIn6::from(SocketAddrV6::new(Ipv6Addr::UNSPECIFIED, port, 0, 0)))),
+        (
+            AddressFamily::Inet6,
+            Box::new(SockaddrIn6::from(SocketAddrV6::new(Ipv6Addr::UNSPECIFIED, port, 0, 0))),
+        ),
         (AddressFamily::Inet, Box::new(SockaddrIn::new(0, 0, 0, 0, port))),
     ];
     let mut last = std::io::Error::other("no address");
@@ -153,7 +165,8 @@ mod tests {
         let (stop, mut signal) = std::io::pipe().expect("a pipe");
         signal.write_all(b"x").expect("writes");
         let clients = [(); 3].map(|()| {
-            let mut client = TcpStream::connect(listener.local_addr().expect("an address")).expect("connects");
+            let mut client =
+                TcpStream::connect(listener.local_addr().expect("an address")).expect("connects");
             client.write_all(b"GET / HTTP/1.1\r\n\r\n").expect("writes");
             client
         });

@@ -1,4 +1,5 @@
-//! OCI images: manifests, configuration and digests. The submodules pull, load, unpack and store them.
+//! OCI images: manifests, configuration and digests. The submodules pull, load, unpack and store
+//! them.
 pub mod archive;
 pub mod builtin;
 pub mod endpoint;
@@ -56,12 +57,13 @@ impl Image {
         ImageInfo { id: self.id.clone(), names: self.names.clone(), bytes: self.bytes, user }
     }
 
-    /// The command line: the container's command or the image's entrypoint, then the container's or the image's
-    /// arguments.
+    /// The command line: the container's command or the image's entrypoint, then the container's or
+    /// the image's arguments.
     #[must_use]
     pub fn command(&self, command: &[String], args: &[String]) -> Vec<String> {
         let own = |list: &Option<Vec<String>>| list.clone().unwrap_or_default();
-        let mut all = if command.is_empty() { own(&self.config.entrypoint) } else { command.to_vec() };
+        let mut all =
+            if command.is_empty() { own(&self.config.entrypoint) } else { command.to_vec() };
         match (command.is_empty(), args.is_empty()) {
             (_, false) => all.extend_from_slice(args),
             (true, true) => all.extend(own(&self.config.cmd)),
@@ -73,10 +75,18 @@ impl Image {
     /// The image's environment, with a default PATH if it has none.
     #[must_use]
     pub fn environment(&self) -> Vec<(String, String)> {
-        let split = |text: &String| text.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let split = |text: &String| {
+            text.split_once('=').map(|(name, value)| (name.to_owned(), value.to_owned()))
+        };
         let mut env: Vec<_> = self.config.env.iter().flatten().filter_map(split).collect();
         if !env.iter().any(|(name, _)| name == "PATH") {
-            env.insert(0, ("PATH".into(), "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin".into()));
+            env.insert(
+                0,
+                (
+                    "PATH".into(),
+                    "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin".into(),
+                ),
+            );
         }
         env
     }
@@ -123,7 +133,10 @@ impl Index {
     #[must_use]
     pub fn choose(&self) -> Option<&Descriptor> {
         let fits = |descriptor: &&Descriptor| {
-            descriptor.platform.as_ref().is_some_and(|p| p.os == "linux" && p.architecture == architecture())
+            descriptor
+                .platform
+                .as_ref()
+                .is_some_and(|p| p.os == "linux" && p.architecture == architecture())
         };
         self.manifests.iter().find(fits).or_else(|| match &self.manifests[..] {
             [only] => Some(only),
@@ -161,6 +174,9 @@ pub fn digest_text(digest: &[u8]) -> String {
 pub(crate) fn hex(digest: &str) -> Result<&str, String> {
     digest
         .strip_prefix("sha256:")
-        .filter(|hex| hex.len() == 64 && hex.bytes().all(|byte| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte)))
+        .filter(|hex| {
+            hex.len() == 64
+                && hex.bytes().all(|byte| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte))
+        })
         .ok_or_else(|| format!("{digest:?} is not a sha256 digest"))
 }

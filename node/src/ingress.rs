@@ -1,5 +1,6 @@
-//! The ingress proxy interface, and the program `rutter ingress` that feeds it from the API. The program runs in an
-//! ordinary pod, not in the agent: a process that the internet can reach must not be root on the node.
+//! The ingress proxy interface, and the program `rutter ingress` that feeds it from the API. The
+//! program runs in an ordinary pod, not in the agent: a process that the internet can reach must
+//! not be root on the node.
 pub mod api_client;
 pub mod certificate;
 pub mod config;
@@ -17,13 +18,17 @@ use futures::future::BoxFuture;
 
 /// An HTTP reverse proxy. It starts to listen with its first configuration.
 pub trait IngressProxy: Send + Sync {
-    /// Replaces the configuration without failing a request. After an error the previous one stays in use, and the
-    /// caller should retry.
+    /// Replaces the configuration without failing a request. After an error the previous one stays
+    /// in use, and the caller should retry.
     fn apply<'a>(&'a self, config: &'a ProxyConfig) -> BoxFuture<'a, Result<(), String>>;
 
-    /// Returns the reason why this proxy cannot serve a well-formed certificate, if there is one. A rejected certificate
-    /// is never passed to `apply`, where it would block all other changes. An error means that the check did not run.
-    fn rejection<'a>(&'a self, _certificate: &'a TlsCertificate) -> BoxFuture<'a, Result<Option<String>, String>> {
+    /// Returns the reason why this proxy cannot serve a well-formed certificate, if there is one. A
+    /// rejected certificate is never passed to `apply`, where it would block all other changes. An
+    /// error means that the check did not run.
+    fn rejection<'a>(
+        &'a self,
+        _certificate: &'a TlsCertificate,
+    ) -> BoxFuture<'a, Result<Option<String>, String>> {
         Box::pin(async { Ok(None) })
     }
 

@@ -1,5 +1,5 @@
-//! The node agent, Rutter's kubelet: a pure plan for each pod, and the interfaces that carry it out (runtime, volumes,
-//! network, Services, DNS). It never reads the store and does not schedule pods.
+//! The node agent, Rutter's kubelet: a pure plan for each pod, and the interfaces that carry it out
+//! (runtime, volumes, network, Services, DNS). It never reads the store and does not schedule pods.
 pub mod agent;
 mod disk_usage;
 pub mod dns;

@@ -1,4 +1,5 @@
-//! All limits and intervals of a node. Durations are in milliseconds unless the name or type says otherwise.
+//! All limits and intervals of a node. Durations are in milliseconds unless the name or type says
+//! otherwise.
 use std::time::Duration;
 
 /// The first and the longest back-off before a container restarts (kubelet: `MaxContainerBackOff`).
@@ -14,43 +15,50 @@ pub const MAKE_WAIT_FIRST: u64 = 1_000;
 pub const MAKE_WAIT_MAX: u64 = 60_000;
 /// The default termination grace period.
 pub const GRACE_SECONDS: u64 = 30;
-/// The minimum time between a container's stop signal and SIGKILL (kubelet: `minimumGracePeriodInSeconds`).
+/// The minimum time between a container's stop signal and SIGKILL (kubelet:
+/// `minimumGracePeriodInSeconds`).
 pub const STOP_GRACE_MIN: u64 = 2_000;
 /// Runs of one container that are kept, so that `logs --previous` works.
 pub const ATTEMPTS_KEPT: usize = 2;
 /// Bytes of a termination message (kubelet: 4096).
 pub const TERMINATION_MESSAGE_BYTES: usize = 4_096;
-/// Bytes and lines of a log that serve as a termination message (kubelet: 2048 and 80), and bytes of a log line's
-/// prefix.
+/// Bytes and lines of a log that serve as a termination message (kubelet: 2048 and 80), and bytes
+/// of a log line's prefix.
 pub const TERMINATION_LOG_BYTES: usize = 2_048;
 pub const TERMINATION_LOG_LINES: usize = 80;
 pub const TERMINATION_LOG_RECORD_MAX: usize = 64;
-/// Processes and threads of one container (OpenShift's default). It keeps a fork bomb from using all PIDs of the host.
+/// Processes and threads of one container (OpenShift's default). It keeps a fork bomb from using
+/// all PIDs of the host.
 pub const CONTAINER_PROCESSES_MAX: i64 = 4_096;
-/// The levels of a PersistentVolume that the node gives to an `fsGroup`, or deletes in one pass. Each level needs two open files.
+/// The levels of a PersistentVolume that the node gives to an `fsGroup`, or deletes in one pass.
+/// Each level needs two open files.
 pub const VOLUME_DEPTH_MAX: usize = 256;
-/// A volume counts as full if its file system has less than this many bytes, and less than 1 %, free.
+/// A volume counts as full if its file system has less than this many bytes, and less than 1 %,
+/// free.
 pub const VOLUME_FREE_BYTES_MIN: u64 = 16 << 20;
-/// The setup of a pod's volumes gets an Event if this many checks find it unfinished. They are `MEASURE_EVERY` apart.
+/// The setup of a pod's volumes gets an Event if this many checks find it unfinished. They are
+/// `MEASURE_EVERY` apart.
 pub const SLOW_MOUNT_CHECKS: u64 = 4;
 /// Bytes of a config map or secret file tree in one volume.
 pub const VOLUME_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// The first and the longest back-off between connection attempts. A node must reach a new leader before that counts it
-/// as silent (10 s).
+/// The first and the longest back-off between connection attempts. A node must reach a new leader
+/// before that counts it as silent (10 s).
 pub const RECONNECT_WAIT_FIRST: u64 = 200;
 pub const RECONNECT_WAIT_MAX: u64 = 5_000;
 /// The first and the longest back-off after a member redirects the agent to the leader.
 pub const REDIRECT_WAIT_FIRST: u64 = 50;
 pub const REDIRECT_WAIT_MAX: u64 = 2_000;
-/// The delay before the agent also tries the next member (RFC 8305 recommends 250 ms for TCP; a QUIC handshake takes
-/// two round trips more on a bad network).
+/// The delay before the agent also tries the next member (RFC 8305 recommends 250 ms for TCP; a
+/// QUIC handshake takes two round trips more on a bad network).
 pub const CONNECT_STAGGER: Duration = Duration::from_millis(500);
-/// How long a starting agent waits for a leader before it uses its state file: if no member answers, and if one does.
+/// How long a starting agent waits for a leader before it uses its state file: if no member
+/// answers, and if one does.
 pub const LEADER_WAIT_SECONDS: u32 = 10;
 pub const ELECTION_WAIT_SECONDS: u32 = 30;
 /// Changes are collected for at least this long before the state file is written.
 pub const SAVE_PAUSE_MIN: u64 = 1_000;
-/// A large state file is written less often, to stay below this rate. Only the end of a pod is saved at once.
+/// A large state file is written less often, to stay below this rate. Only the end of a pod is
+/// saved at once.
 pub const SAVE_BYTES_PER_SECOND: u64 = 256 * 1024;
 /// A save that takes longer is reported.
 pub const SAVE_SLOW: Duration = Duration::from_secs(30);
@@ -70,21 +78,25 @@ pub const RELIST_EVERY: u64 = 10_000;
 pub const RELIST_WITHOUT_EVENTS: u64 = 1_000;
 /// The time after which a listing of containers or images is cancelled.
 pub const LIST_TIMEOUT: Duration = Duration::from_secs(60);
-/// The pause between checks of the runtime and of resource pressure, and how long a check waits for the runtime.
+/// The pause between checks of the runtime and of resource pressure, and how long a check waits for
+/// the runtime.
 pub const HEALTH_CHECK_EVERY: Duration = Duration::from_secs(10);
 pub const HEALTH_CHECK_WAIT: Duration = Duration::from_secs(5);
 /// Consecutive failed runtime checks that make the node NotReady. They take 45 s at most.
 pub const HEALTH_FAILURES_MAX: u32 = 3;
-/// The thresholds of `MemoryPressure` and `DiskPressure` (kubelet: the defaults of `evictionHard` for memory and `nodefs`).
+/// The thresholds of `MemoryPressure` and `DiskPressure` (kubelet: the defaults of `evictionHard`
+/// for memory and `nodefs`).
 pub const MEMORY_FREE_BYTES_MIN: u64 = 100 << 20;
 pub const DISK_FREE_PERCENT_MIN: u64 = 10;
 pub const INODES_FREE_PERCENT_MIN: u64 = 5;
-/// A disk with this much free is never under pressure. Unlike with a kubelet, a large disk that is 90 % full stays usable.
+/// A disk with this much free is never under pressure. Unlike with a kubelet, a large disk that is
+/// 90 % full stays usable.
 pub const DISK_FREE_BYTES_ENOUGH: u64 = 1 << 30;
 pub const INODES_FREE_ENOUGH: u64 = 100_000;
 /// The threshold of `PIDPressure`. The kubelet has no default for it.
 pub const PIDS_FREE_PERCENT_MIN: u64 = 5;
-/// How long a pressure condition stays true after its cause has ended (kubelet: `evictionPressureTransitionPeriod`).
+/// How long a pressure condition stays true after its cause has ended (kubelet:
+/// `evictionPressureTransitionPeriod`).
 pub const PRESSURE_TRANSITION_PERIOD: Duration = Duration::from_secs(300);
 /// The interval between disk usage measurements of pods that have a storage limit.
 pub const MEASURE_EVERY: u64 = 10_000;
@@ -92,7 +104,8 @@ pub const MEASURE_EVERY: u64 = 10_000;
 pub const NODE_STATUS_EVERY: u64 = 60_000;
 /// The delay of a Node update after the send queue was full or a health check found a change.
 pub const REGISTER_AGAIN: u64 = 1_000;
-/// Images that a Node lists, and names of each (kubelet: `nodeStatusMaxImages`, `MaxNamesPerImageInNodeStatus`).
+/// Images that a Node lists, and names of each (kubelet: `nodeStatusMaxImages`,
+/// `MaxNamesPerImageInNodeStatus`).
 pub const NODE_IMAGES_MAX: usize = 50;
 pub const NODE_IMAGE_NAMES_MAX: usize = 5;
 /// The delay of a session's first certificate check, and the interval between later checks.
@@ -108,7 +121,8 @@ pub const LOG_LINE_MAX: usize = 16 * 1024;
 pub const LOG_FILE_MAX: u64 = 10 * 1024 * 1024;
 /// Bytes of a manifest or index of an image, and of a token answer.
 pub const MANIFEST_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// Bytes of one layer and of one unpacked image, and files in an image. They bound the cost of a hostile image.
+/// Bytes of one layer and of one unpacked image, and files in an image. They bound the cost of a
+/// hostile image.
 pub const LAYER_BYTES_MAX: u64 = 16 * 1024 * 1024 * 1024;
 pub const IMAGE_FILES_MAX: u64 = 2_000_000;
 /// Redirects followed for one blob.
@@ -123,11 +137,13 @@ pub const UNPACKS_MAX: usize = 4;
 pub const SHIM_WAIT: u64 = 15_000;
 /// How long a port of a pod may take to accept a forwarded connection.
 pub const FORWARD_CONNECT_WAIT: u64 = 5_000;
-/// The timeouts of a CRI call, a CRI pull and a CRI exec. An exec returns only when its command has exited.
+/// The timeouts of a CRI call, a CRI pull and a CRI exec. An exec returns only when its command has
+/// exited.
 pub const CRI_WAIT: u64 = 120_000;
 pub const CRI_PULL_WAIT: u64 = 1_800_000;
 pub const CRI_EXEC_MAX: u64 = 600_000;
-/// How often the agent checks that a CRI runtime's network is ready before a sandbox fails, and the interval.
+/// How often the agent checks that a CRI runtime's network is ready before a sandbox fails, and the
+/// interval.
 pub const CRI_NETWORK_TRIES: u32 = 20;
 pub const CRI_NETWORK_WAIT: u64 = 100;
 /// Bytes of one CRI response, which may hold the whole output of an exec (kubelet: 16 MiB).
@@ -154,7 +170,8 @@ pub const SERVICE_AFFINITY_SECONDS: u64 = 10_800;
 pub const SERVICE_CHOICES_BY_RULE: usize = 32;
 /// Characters of a Service's name in the names of its chains.
 pub const SERVICE_NAME_SHOWN: usize = 100;
-/// UDP conntrack flows that are deleted after one change of Services. Each deletion starts a process.
+/// UDP conntrack flows that are deleted after one change of Services. Each deletion starts a
+/// process.
 pub const SERVICE_FLOWS_CUT_MAX: usize = 256;
 /// How long an endpoint may take to accept a forwarded connection before the next is tried.
 pub const SERVICE_CONNECT_WAIT: u64 = 3_000;
@@ -166,11 +183,13 @@ pub const SERVICE_FORWARDS_MAX: usize = 4_096;
 pub const SERVICE_HEALTH_CHECKS_MAX: usize = 256;
 /// Milliseconds between checks whether a process has taken or released the port of a load balancer.
 pub const SERVICE_PORTS_EVERY: u64 = 30_000;
-/// Concurrent streams from members. A session allows a few more, so that the agent can send a refusal.
+/// Concurrent streams from members. A session allows a few more, so that the agent can send a
+/// refusal.
 pub const STREAMS_MAX: usize = 240;
 /// The timeout for receiving a stream's header, and for sending a refusal.
 pub const STREAM_HEAD_WAIT: u64 = 10_000;
-/// A stream on which no byte moves for this long is ended (kubelet's `streamingConnectionIdleTimeout`).
+/// A stream on which no byte moves for this long is ended (kubelet's
+/// `streamingConnectionIdleTimeout`).
 pub const STREAM_IDLE_MAX: u64 = 4 * 3_600_000;
 /// How long a client may keep sending after a forwarded port has closed its side.
 pub const STREAM_LINGER: u64 = 10_000;
@@ -179,8 +198,8 @@ pub const LOG_FOLLOW_EVERY: u64 = 100;
 pub const LOG_STATE_EVERY: u64 = 1_000;
 /// Bytes of a partial log line that are buffered. A longer line is sent in pieces.
 pub const LOG_JOIN_MAX: usize = 1024 * 1024;
-/// The timeout for one upstream DNS server; the longest time that its answer is cached; and how long a stale answer is
-/// used while no server responds.
+/// The timeout for one upstream DNS server; the longest time that its answer is cached; and how
+/// long a stale answer is used while no server responds.
 pub const DNS_UPSTREAM_WAIT: u64 = 2_000;
 pub const DNS_FRESH_MAX: u64 = 30_000;
 pub const DNS_STALE_MAX: u64 = 3_600_000;
@@ -192,7 +211,8 @@ pub const DNS_ASKED_BY_ONE_MAX: usize = 200;
 /// Concurrent TCP connections to the DNS server, and their idle timeout.
 pub const DNS_CONNECTIONS_MAX: usize = 200;
 pub const DNS_IDLE_MAX: u64 = 10_000;
-/// How often the agent checks that the host has the DNS server's address before it starts the server, and the interval.
+/// How often the agent checks that the host has the DNS server's address before it starts the
+/// server, and the interval.
 pub const DNS_ADDRESS_LOOKS: u32 = 30;
 pub const DNS_ADDRESS_EVERY: u64 = 100;
 /// The first and the longest back-off between starts of the DNS server.

@@ -32,8 +32,13 @@ pub trait PodNetwork: Send + Sync {
     /// # Errors
     /// If it is not an IPv4 CIDR that is large enough for a pod.
     fn set_pod_cidr(&self, cidr: &str) -> Result<(), String>;
-    /// Gives the sandbox `id` a network namespace with an address: `spec.address` if that is free. After an error, `detach` cleans up.
-    fn attach<'a>(&'a self, id: &'a str, spec: &'a SandboxSpec) -> NetworkFuture<'a, Result<Attachment, String>>;
+    /// Gives the sandbox `id` a network namespace with an address: `spec.address` if that is free.
+    /// After an error, `detach` cleans up.
+    fn attach<'a>(
+        &'a self,
+        id: &'a str,
+        spec: &'a SandboxSpec,
+    ) -> NetworkFuture<'a, Result<Attachment, String>>;
     /// Undoes `attach`. Idempotent.
     fn detach<'a>(&'a self, id: &'a str) -> NetworkFuture<'a, ()>;
     /// Restores rules that another program deleted, as a reload of the host's nftables rules does.

@@ -15,8 +15,14 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 /// If nft fails, times out or is not installed.
 pub(crate) async fn apply(text: &str) -> Result<(), String> {
     let mut command = tokio::process::Command::new("nft");
-    command.args(["-f", "-"]).stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped()).kill_on_drop(true);
-    let mut child = command.spawn().map_err(|error| format!("cannot run nft ({error}); install nftables"))?;
+    command
+        .args(["-f", "-"])
+        .stdin(Stdio::piped())
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped())
+        .kill_on_drop(true);
+    let mut child =
+        command.spawn().map_err(|error| format!("cannot run nft ({error}); install nftables"))?;
     let work = async {
         if let Some(mut stdin) = child.stdin.take() {
             stdin.write_all(text.as_bytes()).await?;
@@ -37,11 +43,15 @@ pub(crate) async fn apply(text: &str) -> Result<(), String> {
 /// Whether the table exists. Returns true if nft fails: the next write reports that error.
 pub(crate) async fn table_exists(table: &str) -> bool {
     let mut command = tokio::process::Command::new("nft");
-    command.args(["list", "tables", "ip"]).stdin(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true);
+    command
+        .args(["list", "tables", "ip"])
+        .stdin(Stdio::null())
+        .stderr(Stdio::null())
+        .kill_on_drop(true);
     match rt::timeout(TIMEOUT, command.output()).await {
-        Some(Ok(output)) if output.status.success() => {
-            String::from_utf8_lossy(&output.stdout).lines().any(|line| line.split_whitespace().last() == Some(table))
-        }
+        Some(Ok(output)) if output.status.success() => String::from_utf8_lossy(&output.stdout)
+            .lines()
+            .any(|line| line.split_whitespace().last() == Some(table)),
         _ => true,
     }
 }
@@ -49,6 +59,7 @@ pub(crate) async fn table_exists(table: &str) -> bool {
 /// A table's name for an agent: letters, digits and `_` only.
 #[must_use]
 pub(crate) fn table(prefix: &str, agent: &str) -> String {
-    let name: String = agent.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '_' }).collect();
+    let name: String =
+        agent.chars().map(|c| if c.is_ascii_alphanumeric() { c } else { '_' }).collect();
     format!("{prefix}_{name}")
 }

@@ -1,4 +1,5 @@
-//! The pure logic of one pod: its spec, its observed state, the next actions, and its status. These modules do no I/O.
+//! The pure logic of one pod: its spec, its observed state, the next actions, and its status. These
+//! modules do no I/O.
 pub mod admission;
 pub mod backoff;
 pub mod env;

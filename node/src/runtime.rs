@@ -23,7 +23,8 @@ use tokio::sync::mpsc::UnboundedReceiver;
 
 pub type RuntimeFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, RuntimeError>> + Send + 'a>>;
 
-/// A bidirectional stream: an exec (channel frames, see `link::message::NodeStream`) or a forwarded connection.
+/// A bidirectional stream: an exec (channel frames, see `link::message::NodeStream`) or a forwarded
+/// connection.
 pub trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
 pub type BoxDuplex = Box<dyn Duplex>;
@@ -163,7 +164,8 @@ pub struct ContainerSpec {
     /// Consecutive exits before this attempt, for the back-off. The runtime only stores it.
     pub level: u32,
     pub image: String,
-    /// The container's `resources`, for its status. The runtime only stores them and applies the limits below.
+    /// The container's `resources`, for its status. The runtime only stores them and applies the
+    /// limits below.
     #[serde(default)]
     pub resources: serde_json::Value,
     /// Replaces the image's entrypoint if not empty.
@@ -176,7 +178,8 @@ pub struct ContainerSpec {
     pub user: Option<u32>,
     pub group: Option<u32>,
     pub groups: Vec<u32>,
-    /// Only these groups, not also those of the user in the image's `/etc/group` (`supplementalGroupsPolicy: Strict`).
+    /// Only these groups, not also those of the user in the image's `/etc/group`
+    /// (`supplementalGroupsPolicy: Strict`).
     #[serde(default)]
     pub groups_strict: bool,
     /// The container whose PID namespace this one joins (`targetContainerName`), or empty.
@@ -203,7 +206,8 @@ pub struct ContainerSpec {
     pub stop_signal: String,
     /// `terminationMessagePath`, or empty for none.
     pub termination_path: String,
-    /// Use the end of the log if a failed container has no termination message (`FallbackToLogsOnError`).
+    /// Use the end of the log if a failed container has no termination message
+    /// (`FallbackToLogsOnError`).
     #[serde(default)]
     pub termination_log: bool,
     /// Relative to the sandbox's log directory: `NAME/ATTEMPT.log`.
@@ -215,19 +219,32 @@ impl ContainerSpec {
     ///
     /// # Errors
     /// `Config` if it is not running.
-    pub(crate) fn target_in<'a>(&self, view: &'a SandboxView) -> Result<Option<&'a ContainerView>, RuntimeError> {
+    pub(crate) fn target_in<'a>(
+        &self,
+        view: &'a SandboxView,
+    ) -> Result<Option<&'a ContainerView>, RuntimeError> {
         if self.target.is_empty() {
             return Ok(None);
         }
-        let runs = |one: &&ContainerView| one.name == self.target && one.started.is_some() && one.end.is_none();
-        let error =
-            || RuntimeError::Config(format!("unable to find target container {:?}: it is not running", self.target));
+        let runs = |one: &&ContainerView| {
+            one.name == self.target && one.started.is_some() && one.end.is_none()
+        };
+        let error = || {
+            RuntimeError::Config(format!(
+                "unable to find target container {:?}: it is not running",
+                self.target
+            ))
+        };
         view.containers.iter().find(runs).map(Some).ok_or_else(error)
     }
 
     #[must_use]
     pub fn limits(&self) -> Limits {
-        Limits { cpu_shares: self.cpu_shares, cpu_quota: self.cpu_quota, memory_bytes: self.memory_bytes }
+        Limits {
+            cpu_shares: self.cpu_shares,
+            cpu_quota: self.cpu_quota,
+            memory_bytes: self.memory_bytes,
+        }
     }
 
     pub fn set_limits(&mut self, limits: Limits) {
@@ -333,7 +350,8 @@ pub struct ExecSpec {
     pub tty: bool,
 }
 
-/// Runs sandboxes and containers. Every call may be retried, and removing something that does not exist succeeds.
+/// Runs sandboxes and containers. Every call may be retried, and removing something that does not
+/// exist succeeds.
 pub trait Runtime: Send + Sync {
     fn info(&self) -> RuntimeInfo;
     /// Looks up a local image.
@@ -341,10 +359,15 @@ pub trait Runtime: Send + Sync {
     fn images(&self) -> RuntimeFuture<'_, Vec<ImageInfo>>;
     /// The image's layer directories, top first, for an image volume.
     fn layers<'a>(&'a self, name: &'a str) -> RuntimeFuture<'a, Vec<PathBuf>> {
-        let error = format!("the runtime {} cannot mount the image {name} as a volume", self.info().name);
+        let error =
+            format!("the runtime {} cannot mount the image {name} as a volume", self.info().name);
         Box::pin(std::future::ready(Err(RuntimeError::Config(error))))
     }
-    fn pull<'a>(&'a self, name: &'a str, credentials: Option<Credentials>) -> RuntimeFuture<'a, ImageInfo>;
+    fn pull<'a>(
+        &'a self,
+        name: &'a str,
+        credentials: Option<Credentials>,
+    ) -> RuntimeFuture<'a, ImageInfo>;
     /// Creates and starts a sandbox, and returns its ID.
     fn run_sandbox(&self, spec: SandboxSpec) -> RuntimeFuture<'_, String>;
     /// Stops all containers and releases the addresses. Their exit status stays readable.
@@ -353,22 +376,33 @@ pub trait Runtime: Send + Sync {
     fn create<'a>(&'a self, sandbox: &'a str, spec: ContainerSpec) -> RuntimeFuture<'a, String>;
     /// Starts a created container. A container runs only once, so a second call fails.
     fn start<'a>(&'a self, container: &'a str) -> RuntimeFuture<'a, ()>;
-    /// Sends the stop signal, and SIGKILL after `grace` milliseconds. Returns when the container has exited.
+    /// Sends the stop signal, and SIGKILL after `grace` milliseconds. Returns when the container
+    /// has exited.
     fn stop<'a>(&'a self, container: &'a str, grace: u64) -> RuntimeFuture<'a, ()>;
     /// Opens and closes a connection from the node, for a TCP probe.
-    fn probe_tcp<'a>(&'a self, host: &'a str, port: u16) -> futures::future::BoxFuture<'a, std::io::Result<()>> {
+    fn probe_tcp<'a>(
+        &'a self,
+        host: &'a str,
+        port: u16,
+    ) -> futures::future::BoxFuture<'a, std::io::Result<()>> {
         Box::pin(async move { tokio::net::TcpStream::connect((host, port)).await.map(drop) })
     }
     /// Changes the limits of a running container.
     fn resize<'a>(&'a self, container: &'a str, limits: Limits) -> RuntimeFuture<'a, ()>;
     fn remove<'a>(&'a self, container: &'a str) -> RuntimeFuture<'a, ()>;
-    /// Sandboxes of the pod `uid`, or all, sorted by attempt. Their containers are sorted by name and attempt.
+    /// Sandboxes of the pod `uid`, or all, sorted by attempt. Their containers are sorted by name
+    /// and attempt.
     fn list<'a>(&'a self, uid: Option<&'a str>) -> RuntimeFuture<'a, Vec<SandboxView>>;
-    /// Bytes in the writable layer of each container of the pod, by container name. Unknown sizes are omitted.
-    fn writable_layer_bytes<'a>(&'a self, _uid: &'a str) -> RuntimeFuture<'a, BTreeMap<String, u64>> {
+    /// Bytes in the writable layer of each container of the pod, by container name. Unknown sizes
+    /// are omitted.
+    fn writable_layer_bytes<'a>(
+        &'a self,
+        _uid: &'a str,
+    ) -> RuntimeFuture<'a, BTreeMap<String, u64>> {
         Box::pin(std::future::ready(Ok(BTreeMap::new())))
     }
-    /// The counters of all running containers, including their child processes. Containers that cannot be measured are omitted.
+    /// The counters of all running containers, including their child processes. Containers that
+    /// cannot be measured are omitted.
     fn stats(&self) -> RuntimeFuture<'_, Vec<ContainerStats>> {
         Box::pin(std::future::ready(Ok(Vec::new())))
     }

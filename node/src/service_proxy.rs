@@ -1,4 +1,5 @@
-//! The Service proxy (kube-proxy's task): forwards cluster IPs, node ports and load balancer addresses to pods.
+//! The Service proxy (kube-proxy's task): forwards cluster IPs, node ports and load balancer
+//! addresses to pods.
 mod conntrack;
 mod interface;
 mod listeners;

@@ -1,6 +1,6 @@
-//! The shim: one process for each pod, the parent of its containers. It holds their pipes, writes their logs and
-//! records their exit codes, and it outlives the agent. It is single-threaded because it forks, and never talks to the
-//! cluster.
+//! The shim: one process for each pod, the parent of its containers. It holds their pipes, writes
+//! their logs and records their exit codes, and it outlives the agent. It is single-threaded
+//! because it forks, and never talks to the cluster.
 mod child;
 mod connection;
 mod console;
@@ -19,7 +19,8 @@ mod working_directory;
 use protocol::SandboxRecord;
 use std::path::{Path, PathBuf};
 
-/// Runs the shim for the sandbox directory in `args`, and returns the exit code when the sandbox stops.
+/// Runs the shim for the sandbox directory in `args`, and returns the exit code when the sandbox
+/// stops.
 #[must_use]
 pub fn main(args: &[String]) -> i32 {
     let Some(dir) = args.first().map(PathBuf::from) else {
@@ -38,16 +39,19 @@ pub fn main(args: &[String]) -> i32 {
 fn run(dir: &Path) -> Result<(), String> {
     let record: SandboxRecord = protocol::read_file(&dir.join(protocol::SANDBOX_FILE))
         .map_err(|error| format!("cannot read the sandbox's record: {error}"))?;
-    // Close descriptors inherited from the agent's parent, which the shim would otherwise keep open.
+    // Close descriptors inherited from the agent's parent, which the shim would otherwise keep
+    // open.
     // SAFETY: this process has no open files of its own yet, so no owned descriptor is closed.
     unsafe { nix::libc::close_range(3, u32::MAX, 0) };
     // Leave the agent's session and terminal. This fails harmlessly for a process group leader.
     let _ = nix::unistd::setsid();
-    nix::sys::prctl::set_child_subreaper(true).map_err(|error| format!("cannot become a child subreaper: {error}"))?;
+    nix::sys::prctl::set_child_subreaper(true)
+        .map_err(|error| format!("cannot become a child subreaper: {error}"))?;
     let _lock = protocol::lock(&dir.join(protocol::LOCK_FILE))
         .map_err(|error| format!("another shim serves this pod: {error}"))?;
     engine::enter(dir, &record)?;
-    let listener = protocol::listen(dir).map_err(|error| format!("cannot listen on the shim's socket: {error}"))?;
+    let listener = protocol::listen(dir)
+        .map_err(|error| format!("cannot listen on the shim's socket: {error}"))?;
     // The agent waits for this line and reads no further output.
     println!("ready");
     discard_stdout().map_err(|error| format!("cannot redirect stdout: {error}"))?;

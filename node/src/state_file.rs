@@ -1,5 +1,6 @@
-//! The interface to the one file in which an agent saves its objects, so that it can start while no member answers. The
-//! kubelet has no equivalent. The agent encodes and verifies the content itself.
+//! The interface to the one file in which an agent saves its objects, so that it can start while no
+//! member answers. The kubelet has no equivalent. The agent encodes and verifies the content
+//! itself.
 use futures::future::BoxFuture;
 use std::fs::File;
 use std::io::{self, ErrorKind, Write as _};
@@ -10,14 +11,16 @@ const FILE: &str = "state";
 /// The next version, until it is complete.
 const TEMPORARY: &str = "state.new";
 
-/// Stores one byte string, which contains Secrets, across reboots. Calls may block. The agent never runs two changes at
-/// once. Each error names the file and the cause.
+/// Stores one byte string, which contains Secrets, across reboots. Calls may block. The agent never
+/// runs two changes at once. Each error names the file and the cause.
 pub trait StateFile: Send + Sync {
     /// Returns the content, or `None` if there is no file.
     fn read(&self) -> BoxFuture<'_, Result<Option<Vec<u8>>, String>>;
-    /// Replaces the content. After `Ok` it survives a power loss. Otherwise the file has the old or the new content.
+    /// Replaces the content. After `Ok` it survives a power loss. Otherwise the file has the old or
+    /// the new content.
     fn replace(&self, content: Vec<u8>) -> BoxFuture<'_, Result<(), String>>;
-    /// Removes the file, even from a full disk. After `Ok` a power loss does not bring it back. Idempotent.
+    /// Removes the file, even from a full disk. After `Ok` a power loss does not bring it back.
+    /// Idempotent.
     fn remove(&self) -> BoxFuture<'_, Result<(), String>>;
 }
 
@@ -58,12 +61,15 @@ impl DiskStateFile {
 impl StateFile for DiskStateFile {
     fn read(&self) -> BoxFuture<'_, Result<Option<Vec<u8>>, String>> {
         Box::pin(async {
-            unless_missing(std::fs::read(self.dir.join(FILE))).map_err(|error| self.describe("read", &error))
+            unless_missing(std::fs::read(self.dir.join(FILE)))
+                .map_err(|error| self.describe("read", &error))
         })
     }
 
     fn replace(&self, content: Vec<u8>) -> BoxFuture<'_, Result<(), String>> {
-        Box::pin(async move { self.write(&content).map_err(|error| self.describe("write", &error)) })
+        Box::pin(
+            async move { self.write(&content).map_err(|error| self.describe("write", &error)) },
+        )
     }
 
     fn remove(&self) -> BoxFuture<'_, Result<(), String>> {

@@ -1,5 +1,5 @@
-//! Serves the streams that a member opens to this node: logs, exec, attach and port-forward. Containers are looked up
-//! in the runtime.
+//! Serves the streams that a member opens to this node: logs, exec, attach and port-forward.
+//! Containers are looked up in the runtime.
 mod copy;
 mod log_files;
 mod log_follow;
@@ -17,8 +17,8 @@ use std::time::Duration;
 use target::{Target, refuse};
 use tokio::sync::Semaphore;
 
-/// Serves each stream in its own task until the session ends. A followed log ends when the member closes its side of
-/// the stream.
+/// Serves each stream in its own task until the session ends. A followed log ends when the member
+/// closes its side of the stream.
 pub async fn serve(session: Session, runtime: Arc<dyn Runtime>) {
     let permits = Arc::new(Semaphore::new(STREAMS_MAX));
     while let Ok((mut sender, receiver)) = session.accept().await {
@@ -26,7 +26,9 @@ pub async fn serve(session: Session, runtime: Arc<dyn Runtime>) {
         let (runtime, session) = (runtime.clone(), session.clone());
         rt::spawn("stream", async move {
             let Ok(_permit) = permit else {
-                let message = format!("too many streams: this node serves at most {STREAMS_MAX}; retry later");
+                let message = format!(
+                    "too many streams: this node serves at most {STREAMS_MAX}; retry later"
+                );
                 return reject(&mut sender, &StreamReply::Refused { code: 503, message }).await;
             };
             let answer = std::pin::pin!(serve_stream(sender, receiver, runtime));
@@ -39,7 +41,8 @@ pub async fn serve(session: Session, runtime: Arc<dyn Runtime>) {
 }
 
 async fn serve_stream(mut sender: Sender, mut receiver: Receiver, runtime: Arc<dyn Runtime>) {
-    let head = rt::timeout(Duration::from_millis(STREAM_HEAD_WAIT), receiver.json::<NodeStream>()).await;
+    let head =
+        rt::timeout(Duration::from_millis(STREAM_HEAD_WAIT), receiver.json::<NodeStream>()).await;
     let head = match head {
         Some(Ok(Some(head))) => head,
         Some(Ok(None) | Err(LinkError::Closed(_))) => return,
@@ -54,7 +57,8 @@ async fn serve_stream(mut sender: Sender, mut receiver: Receiver, runtime: Arc<d
     };
     let half_close = matches!(head, NodeStream::Forward { .. });
     let shared = runtime.clone();
-    let opened = rt::spawn_may_block("stream opening", async move { open(head, &shared).await }).await;
+    let opened =
+        rt::spawn_may_block("stream opening", async move { open(head, &shared).await }).await;
     match opened.unwrap_or_else(|_| Err(refuse(500, "opening the stream was aborted"))) {
         Err(refused) => reject(&mut sender, &refused).await,
         Ok(OpenedStream::Log(log)) => {
@@ -104,7 +108,8 @@ async fn open(head: NodeStream, runtime: &Arc<dyn Runtime>) -> Result<OpenedStre
             let sandboxes = target.sandboxes(runtime.as_ref()).await?;
             let view = target::log_source(&sandboxes, &target, &container, previous)?;
             let uid = sandboxes.last().map(|sandbox| sandbox.uid.clone()).unwrap_or_default();
-            let since = since_seconds.map(|seconds| rt::wall().saturating_sub(seconds.saturating_mul(1_000)));
+            let since = since_seconds
+                .map(|seconds| rt::wall().saturating_sub(seconds.saturating_mul(1_000)));
             let options = log_text::LogOptions {
                 since: since.max(since_time),
                 timestamps,
@@ -116,7 +121,8 @@ async fn open(head: NodeStream, runtime: &Arc<dyn Runtime>) -> Result<OpenedStre
         }
         NodeStream::Exec { namespace, pod, uid, container, command, stdin, tty } => {
             let target = Target { namespace, pod, uid };
-            let view = target::running(&target.sandboxes(runtime.as_ref()).await?, &target, &container)?;
+            let view =
+                target::running(&target.sandboxes(runtime.as_ref()).await?, &target, &container)?;
             if command.is_empty() {
                 return Err(refuse(400, "you must specify at least one command for the container"));
             }
@@ -125,7 +131,8 @@ async fn open(head: NodeStream, runtime: &Arc<dyn Runtime>) -> Result<OpenedStre
         }
         NodeStream::Attach { namespace, pod, uid, container, stdin, tty: _ } => {
             let target = Target { namespace, pod, uid };
-            let view = target::running(&target.sandboxes(runtime.as_ref()).await?, &target, &container)?;
+            let view =
+                target::running(&target.sandboxes(runtime.as_ref()).await?, &target, &container)?;
             runtime.attach(&view.id, stdin).await.map(OpenedStream::Bytes).map_err(refused)
         }
         NodeStream::Forward { namespace, pod, uid, port } => {

@@ -1,5 +1,5 @@
-//! Pod volumes: setup, refresh, container mounts and teardown. It works only in its own directory and in requested host
-//! paths, and never follows a container's symlink out of a volume.
+//! Pod volumes: setup, refresh, container mounts and teardown. It works only in its own directory
+//! and in requested host paths, and never follows a container's symlink out of a volume.
 mod atomic_writer;
 pub mod driver;
 mod empty_dir;
@@ -31,13 +31,23 @@ pub trait Volumes: Send + Sync {
     /// Creates the pod's volumes, or updates those whose content has changed.
     ///
     /// # Errors
-    /// The kubelet's message if a source is missing, a hostPath has the wrong type, or the volume type is unsupported.
-    fn set_up<'a>(&'a self, pod: &'a Pod, sources: &'a Sources) -> BoxFuture<'a, Result<(), String>>;
+    /// The kubelet's message if a source is missing, a hostPath has the wrong type, or the volume
+    /// type is unsupported.
+    fn set_up<'a>(
+        &'a self,
+        pod: &'a Pod,
+        sources: &'a Sources,
+    ) -> BoxFuture<'a, Result<(), String>>;
     /// The container's mounts, parent paths first. `environment` is used for `subPathExpr`.
     ///
     /// # Errors
     /// If a volume is missing or a subPath is outside its volume.
-    fn mounts(&self, pod: &Pod, container: &Container, environment: &[(String, String)]) -> Result<Vec<Mount>, String>;
+    fn mounts(
+        &self,
+        pod: &Pod,
+        container: &Container,
+        environment: &[(String, String)],
+    ) -> Result<Vec<Mount>, String>;
     /// Removes the pod's volumes. Idempotent.
     ///
     /// # Errors
@@ -91,38 +101,59 @@ impl Directory {
         mount::directory(&home, 0o755).map_err(|error| describe(&home, &error))?;
         mount::share(&self.dir)?;
         for volume in &pod.spec.volumes {
-            let made = path_component(&volume.name).and_then(|name| make_one(pod, volume, sources, &home.join(name)));
-            made.map_err(|error| format!("MountVolume.SetUp failed for volume \"{}\" : {error}", volume.name))?;
+            let made = path_component(&volume.name)
+                .and_then(|name| make_one(pod, volume, sources, &home.join(name)));
+            made.map_err(|error| {
+                format!("MountVolume.SetUp failed for volume \"{}\" : {error}", volume.name)
+            })?;
         }
         Ok(())
     }
 }
 
 impl Volumes for Directory {
-    fn set_up<'a>(&'a self, pod: &'a Pod, sources: &'a Sources) -> BoxFuture<'a, Result<(), String>> {
+    fn set_up<'a>(
+        &'a self,
+        pod: &'a Pod,
+        sources: &'a Sources,
+    ) -> BoxFuture<'a, Result<(), String>> {
         Box::pin(async move { self.make(pod, sources) })
     }
 
-    fn mounts(&self, pod: &Pod, container: &Container, environment: &[(String, String)]) -> Result<Vec<Mount>, String> {
+    fn mounts(
+        &self,
+        pod: &Pod,
+        container: &Container,
+        environment: &[(String, String)],
+    ) -> Result<Vec<Mount>, String> {
         let home = self.home(&pod.metadata.uid)?;
         let mut mounts = Vec::new();
         for (at, volume_mount) in container.volume_mounts.iter().enumerate() {
             let volume = pod.spec.volumes.iter().find(|volume| volume.name == volume_mount.name);
-            let volume = volume.ok_or_else(|| format!("the pod has no volume \"{}\"", volume_mount.name))?;
+            let volume =
+                volume.ok_or_else(|| format!("the pod has no volume \"{}\"", volume_mount.name))?;
             let read_only = is_projected(volume) || volume.image.is_some();
             let base = match &volume.host_path {
                 Some(host) => PathBuf::from(&host.path),
-                None if volume.has_claim() => std::fs::read_link(home.join(path_component(&volume.name)?))
-                    .map_err(|_| format!("volume \"{}\" is not set up yet", volume.name))?,
+                None if volume.has_claim() => {
+                    std::fs::read_link(home.join(path_component(&volume.name)?))
+                        .map_err(|_| format!("volume \"{}\" is not set up yet", volume.name))?
+                }
                 None => home.join(path_component(&volume.name)?),
             };
             let sub_path = sub_path(volume_mount, environment)?;
             let source = match sub_path.as_str() {
                 "" => base,
                 sub_path => {
-                    let location = home.join(SUB_PATHS).join(path_component(&container.name)?).join(at.to_string());
+                    let location = home
+                        .join(SUB_PATHS)
+                        .join(path_component(&container.name)?)
+                        .join(at.to_string());
                     self::sub_source(&base, sub_path, !read_only, &location).map_err(|error| {
-                        format!("failed to prepare subPath for volumeMount \"{}\": {error}", volume_mount.name)
+                        format!(
+                            "failed to prepare subPath for volumeMount \"{}\": {error}",
+                            volume_mount.name
+                        )
                     })?
                 }
             };
@@ -137,7 +168,8 @@ impl Volumes for Directory {
             };
             if propagation != Propagation::None && mount::is_root() && !mount::shared(&source)? {
                 return Err(format!(
-                    "mountPropagation {}: {} is not on a shared mount; make it one with `mount --make-rshared /`",
+                    "mountPropagation {}: {} is not on a shared mount; make it one with `mount \
+                     --make-rshared /`",
                     volume_mount.mount_propagation,
                     source.display()
                 ));
@@ -158,12 +190,14 @@ impl Volumes for Directory {
         match std::fs::symlink_metadata(&home) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
             Err(error) => return Err(format!("cannot read the volumes of pod {uid}: {error}")),
-            Ok(meta) if !meta.is_dir() => return Err(format!("{} is not a directory", home.display())),
+            Ok(meta) if !meta.is_dir() => {
+                return Err(format!("{} is not a directory", home.display()));
+            }
             Ok(_) => {}
         }
         mount::unmount_below(&home)?;
-        // subPath mounts may show host directories, so never delete them recursively. Removing a mount point that is
-        // still mounted fails.
+        // subPath mounts may show host directories, so never delete them recursively. Removing a
+        // mount point that is still mounted fails.
         let removed = remove_leaves(&home.join(SUB_PATHS)).and_then(|()| {
             for entry in std::fs::read_dir(&home)? {
                 let entry = entry?;
@@ -189,14 +223,17 @@ impl Volumes for Directory {
     }
 
     fn used(&self, pod: &Pod, logs: &Path) -> DiskUsage {
-        let own = |volume: &&Volume| volume.empty_dir.as_ref().is_some_and(|empty| empty.medium.is_empty());
+        let own = |volume: &&Volume| {
+            volume.empty_dir.as_ref().is_some_and(|empty| empty.medium.is_empty())
+        };
         let volumes = pod.spec.volumes.iter().filter(own).map(|volume| volume.name.clone());
         let containers = pod.spec.init_containers.iter().chain(&pod.spec.containers);
         let of = |dir: &Path, name: String| (name.clone(), disk_usage::bytes(&dir.join(name)));
         DiskUsage {
-            volumes: self
-                .home(&pod.metadata.uid)
-                .map_or_else(|_| BTreeMap::new(), |home| volumes.map(|name| of(&home, name)).collect()),
+            volumes: self.home(&pod.metadata.uid).map_or_else(
+                |_| BTreeMap::new(),
+                |home| volumes.map(|name| of(&home, name)).collect(),
+            ),
             containers: containers.map(|container| of(logs, container.name.clone())).collect(),
         }
     }
@@ -243,21 +280,30 @@ fn make_one(pod: &Pod, volume: &Volume, sources: &Sources, location: &Path) -> R
         return sources.published.get(&volume.name).map_or(Ok(()), |path| link(path, location));
     }
     let kind = volume.other.keys().next().map_or("a volume without a source", String::as_str);
-    Err(format!("{kind} is not supported by this node; use a PersistentVolumeClaim, a hostPath or an emptyDir"))
+    Err(format!(
+        "{kind} is not supported by this node; use a PersistentVolumeClaim, a hostPath or an \
+         emptyDir"
+    ))
 }
 
-/// Records the path of a published volume as a symlink, so that the removal of the pod cannot reach the data.
+/// Records the path of a published volume as a symlink, so that the removal of the pod cannot reach
+/// the data.
 fn link(path: &Path, location: &Path) -> Result<(), String> {
     let removed = match std::fs::read_link(location) {
         Ok(old) if old == path => return Ok(()),
         Ok(_) => std::fs::remove_file(location),
         Err(_) => Ok(()),
     };
-    removed.and_then(|()| std::os::unix::fs::symlink(path, location)).map_err(|error| describe(location, &error))
+    removed
+        .and_then(|()| std::os::unix::fs::symlink(path, location))
+        .map_err(|error| describe(location, &error))
 }
 
 /// The subPath with its variables expanded; empty for the whole volume.
-fn sub_path(volume_mount: &VolumeMount, environment: &[(String, String)]) -> Result<String, String> {
+fn sub_path(
+    volume_mount: &VolumeMount,
+    environment: &[(String, String)],
+) -> Result<String, String> {
     if volume_mount.sub_path_expr.is_empty() {
         return Ok(volume_mount.sub_path.clone());
     }
@@ -265,7 +311,8 @@ fn sub_path(volume_mount: &VolumeMount, environment: &[(String, String)]) -> Res
     let mut rest = volume_mount.sub_path_expr.as_str();
     while let Some(at) = rest.find('$') {
         rest = &rest[at + 1..];
-        let name = rest.strip_prefix('(').and_then(|inner| inner.split_once(')')).map(|(name, _)| name);
+        let name =
+            rest.strip_prefix('(').and_then(|inner| inner.split_once(')')).map(|(name, _)| name);
         if let Some(after) = rest.strip_prefix('$') {
             rest = after;
         } else if let Some(name) = name.filter(|name| !known.contains_key(*name)) {
@@ -275,12 +322,19 @@ fn sub_path(volume_mount: &VolumeMount, environment: &[(String, String)]) -> Res
     Ok(env::expand(&volume_mount.sub_path_expr, &known))
 }
 
-/// The source of a subPath mount. If mounting is allowed, the open descriptor is bind-mounted, so that the path cannot
-/// be swapped for a symlink before the container mounts it.
-fn sub_source(base: &Path, sub_path: &str, create: bool, location: &Path) -> Result<PathBuf, String> {
+/// The source of a subPath mount. If mounting is allowed, the open descriptor is bind-mounted, so
+/// that the path cannot be swapped for a symlink before the container mounts it.
+fn sub_source(
+    base: &Path,
+    sub_path: &str,
+    create: bool,
+    location: &Path,
+) -> Result<PathBuf, String> {
     let found = subpath::open(base, sub_path, create)?;
     match mount::is_root() {
-        true => Ok(if mount::bind(&found.handle, location)? { location.to_owned() } else { found.path }),
+        true => {
+            Ok(if mount::bind(&found.handle, location)? { location.to_owned() } else { found.path })
+        }
         false => Ok(found.path),
     }
 }

@@ -39,7 +39,10 @@ impl Sessions for Members {
     }
 }
 
-fn agent(fixture: &RuntimeFixture, runtime: Arc<dyn Runtime>) -> (Agent, UnboundedReceiver<Session>) {
+fn agent(
+    fixture: &RuntimeFixture,
+    runtime: Arc<dyn Runtime>,
+) -> (Agent, UnboundedReceiver<Session>) {
     let (dialled, sessions) = unbounded_channel();
     let agent = Agent::new(AgentParts {
         node: "n".into(),
@@ -61,7 +64,10 @@ fn agent(fixture: &RuntimeFixture, runtime: Arc<dyn Runtime>) -> (Agent, Unbound
 }
 
 fn set(resource: &str, object: &Value) -> ToNode {
-    ToNode::Set { resource: resource.into(), object: serde_json::value::to_raw_value(object).expect("JSON") }
+    ToNode::Set {
+        resource: resource.into(),
+        object: serde_json::value::to_raw_value(object).expect("JSON"),
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -76,13 +82,32 @@ async fn files_of_the_downward_api_follow_the_pods_labels() {
         let session = sessions.recv().await.expect("a session");
         let (mut sender, mut receiver) = session.accept().await.expect("a stream");
         assert!(matches!(receiver.json().await, Ok(Some(FromNode::Hello { .. }))));
-        let welcome = ToNode::Welcome { member: "m".into(), full: true, cluster_domain: "cluster.local".into() };
-        let mut pod = json!({"metadata": {"namespace": "d", "name": "p", "uid": "labels-1", "labels": {"a": "1"}}, "spec": {
-            "containers": [{"name": "c", "image": "localhost/none:1", "imagePullPolicy": "Never"}], "volumes": [{"name": "info",
-            "downwardAPI": {"items": [{"path": "labels", "fieldRef": {"fieldPath": "metadata.labels"}}]}}]}});
-        let node =
-            json!({"metadata": {"name": "n"}, "status": {"allocatable": {"cpu": "1", "memory": "1Gi", "pods": "1"}}});
-        for message in [welcome, set("nodes", &node), set("pods", &pod), ToNode::Through { revision: 1 }] {
+        let welcome = ToNode::Welcome {
+            member: "m".into(),
+            full: true,
+            cluster_domain: "cluster.local".into(),
+        };
+        let mut pod = json!({
+            "metadata": {"namespace": "d", "name": "p", "uid": "labels-1", "labels": {"a": "1"}},
+            "spec": {
+                "containers": [{
+                    "name": "c", "image": "localhost/none:1", "imagePullPolicy": "Never",
+                }],
+                "volumes": [{
+                    "name": "info",
+                    "downwardAPI": {
+                        "items": [{"path": "labels", "fieldRef": {"fieldPath": "metadata.labels"}}]
+                    },
+                }],
+            },
+        });
+        let node = json!({
+            "metadata": {"name": "n"},
+            "status": {"allocatable": {"cpu": "1", "memory": "1Gi", "pods": "1"}},
+        });
+        for message in
+            [welcome, set("nodes", &node), set("pods", &pod), ToNode::Through { revision: 1 }]
+        {
             sender.json(&message).await.expect("sends");
         }
         let labels = fixture.dir().join("volumes/labels-1/info/labels");

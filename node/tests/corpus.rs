@@ -9,8 +9,10 @@ const MILLIS_MAX: u128 = 5_000;
 #[test]
 fn every_question_that_is_kept_is_taken() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tools/fuzz/corpus/question");
-    let mut files: Vec<_> =
-        std::fs::read_dir(folder).expect("a folder").map(|file| file.expect("a file").path()).collect();
+    let mut files: Vec<_> = std::fs::read_dir(folder)
+        .expect("a folder")
+        .map(|file| file.expect("a file").path())
+        .collect();
     files.sort();
     assert!(!files.is_empty(), "there is nothing to begin with");
     for file in files {

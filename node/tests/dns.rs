@@ -1,5 +1,5 @@
-//! Queries the real DNS server process from a pod, the node and an external host. Each test has its own namespaces.
-//! Needs root, nft and ip.
+//! Queries the real DNS server process from a pod, the node and an external host. Each test has its
+//! own namespaces. Needs root, nft and ip.
 use crate::dns_contract::{self, DnsFixture, OWN};
 use crate::test_network;
 use crate::test_network::{EXTERNAL, NODE, TestNetwork, thread};
@@ -28,8 +28,11 @@ struct Node(tempfile::TempDir);
 impl Node {
     fn new() -> Self {
         let dir = tempfile::tempdir().expect("a directory");
-        std::fs::write(dir.path().join("resolv.conf"), format!("nameserver {OWN}\nnameserver {EXTERNAL}\n"))
-            .expect("writes");
+        std::fs::write(
+            dir.path().join("resolv.conf"),
+            format!("nameserver {OWN}\nnameserver {EXTERNAL}\n"),
+        )
+        .expect("writes");
         Self(dir)
     }
 
@@ -54,20 +57,34 @@ impl Drop for Node {
 
 /// Runs the future on a runtime whose threads are in the node's namespace.
 fn run<T: Send>(net: &TestNetwork, work: impl Future<Output = T> + Send) -> T {
-    let runtime =
-        || tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("a runtime");
+    let runtime = || {
+        tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(1)
+            .enable_all()
+            .build()
+            .expect("a runtime")
+    };
     net.in_node(|| runtime().block_on(work))
 }
 
 fn known(address: &str, settings: Option<Value>) -> DnsInputs {
-    let service = |name: &str, spec: Value| json!({"metadata": {"namespace": "shop", "name": name}, "spec": spec});
+    let service = |name: &str, spec: Value| {
+        json!({
+            "metadata": {"namespace": "shop", "name": name},
+            "spec": spec,
+        })
+    };
     let services = vec![
         service("web", json!({"clusterIP": address})),
         service("many", json!({"clusterIP": "None"})),
         service("out", json!({"type": "ExternalName", "externalName": "www.example.com"})),
     ];
-    let endpoints: Vec<Value> = (1..=200).map(|n| json!({"addresses": [format!("10.244.9.{n}")]})).collect();
-    let slice = json!({"metadata": {"namespace": "shop", "labels": {"kubernetes.io/service-name": "many"}}, "endpoints": endpoints});
+    let endpoints: Vec<Value> =
+        (1..=200).map(|n| json!({"addresses": [format!("10.244.9.{n}")]})).collect();
+    let slice = json!({
+        "metadata": {"namespace": "shop", "labels": {"kubernetes.io/service-name": "many"}},
+        "endpoints": endpoints,
+    });
     let range = Cidr::parse(&format!("{OWN}/24")).ok();
     DnsInputs { domain: "cluster.local".into(), range, services, slices: vec![slice], settings }
 }
@@ -76,7 +93,12 @@ fn question(name: &str) -> Vec<u8> {
     let mut packet = Packet::new_query(77);
     packet.set_flags(PacketFlag::RECURSION_DESIRED);
     let name = Name::new(name).expect("a name");
-    packet.questions.push(Question::new(name, QTYPE::TYPE(TYPE::A), QCLASS::CLASS(CLASS::IN), false));
+    packet.questions.push(Question::new(
+        name,
+        QTYPE::TYPE(TYPE::A),
+        QCLASS::CLASS(CLASS::IN),
+        false,
+    ));
     packet.build_bytes_vec().expect("a question")
 }
 
@@ -123,7 +145,12 @@ fn upstream(port: u16, address: Ipv4Addr) {
         while let Ok((length, client)) = socket.recv_from(&mut buffer) {
             let mut packet = Packet::parse(&buffer[..length]).expect("a question").into_reply();
             let name = packet.questions[0].qname.clone();
-            packet.answers.push(ResourceRecord::new(name, CLASS::IN, 60, RData::A(A::from(address))));
+            packet.answers.push(ResourceRecord::new(
+                name,
+                CLASS::IN,
+                60,
+                RData::A(A::from(address)),
+            ));
             socket.send_to(&packet.build_bytes_vec().expect("an answer"), client).expect("sends");
         }
     });
@@ -163,7 +190,9 @@ impl DnsFixture for Server<'_> {
 fn the_server_keeps_the_contract() {
     let Some(net) = TestNetwork::open(1) else { return };
     let node = Node::new();
-    run(&net, async { dns_contract::check(&Server { net: &net, node: &node, names: node.names() }).await });
+    run(&net, async {
+        dns_contract::check(&Server { net: &net, node: &node, names: node.names() }).await
+    });
 }
 
 #[test]
@@ -174,8 +203,11 @@ fn new_records_resolve_although_they_cannot_be_saved() {
         let server = Server { net: &net, node: &node, names: node.names() };
         server.apply(&known("10.96.0.7", None)).await.expect("starts");
         let file = node.0.path().join("dns").join(node::dns::server::CONFIG_FILE);
-        std::fs::remove_file(&file).and_then(|()| std::fs::create_dir(&file)).expect("a directory blocks the file");
-        let error = server.apply(&known("10.96.0.8", None)).await.expect_err("the file cannot be written");
+        std::fs::remove_file(&file)
+            .and_then(|()| std::fs::create_dir(&file))
+            .expect("a directory blocks the file");
+        let error =
+            server.apply(&known("10.96.0.8", None)).await.expect_err("the file cannot be written");
         assert!(error.contains("names still resolve"), "{error}");
         assert_eq!(net.in_pod(0, || udp(WEB)), is("10.96.0.8"));
     });
@@ -196,17 +228,25 @@ fn pods_and_the_machine_resolve_names_and_strangers_do_not() {
         let names = node.names();
         assert_eq!(names.apply(&known("10.96.0.7", None)).await, Ok(None));
         for ask in [udp, tcp] {
-            assert_eq!((net.in_pod(0, || ask(WEB)), net.in_node(|| ask(WEB))), (is("10.96.0.7"), is("10.96.0.7")));
-            assert_eq!(net.in_pod(0, || ask("nobody.shop.svc.cluster.local")), Some((0, "NameError".into(), false)));
+            assert_eq!(
+                (net.in_pod(0, || ask(WEB)), net.in_node(|| ask(WEB))),
+                (is("10.96.0.7"), is("10.96.0.7"))
+            );
+            assert_eq!(
+                net.in_pod(0, || ask("nobody.shop.svc.cluster.local")),
+                Some((0, "NameError".into(), false))
+            );
             assert_eq!(net.outside(|| ask(WEB)), None);
         }
-        let (some, _, cut) = net.in_pod(0, || udp("many.shop.svc.cluster.local")).expect("an answer");
+        let (some, _, cut) =
+            net.in_pod(0, || udp("many.shop.svc.cluster.local")).expect("an answer");
         assert!(some > 20 && cut, "{some}");
         assert_eq!(net.in_pod(0, || tcp("many.shop.svc.cluster.local")).expect("an answer").0, 200);
         // The first server in `resolv.conf` is this server itself, and is skipped.
         assert_eq!(net.in_pod(0, || udp("example.com")), is("203.0.113.1"));
         assert_eq!(net.in_pod(0, || udp("out.shop.svc.cluster.local")), is("203.0.113.1"));
-        let stubs = json!({"data": {"stubDomains": format!("{{\"corp\": [\"{EXTERNAL}:5300\"]}}")}});
+        let stubs =
+            json!({"data": {"stubDomains": format!("{{\"corp\": [\"{EXTERNAL}:5300\"]}}")}});
         assert_eq!(names.apply(&known("10.96.0.8", Some(stubs))).await, Ok(None));
         assert_eq!(net.in_pod(0, || udp("db.corp")), is("203.0.113.2"));
         assert_eq!(net.in_pod(0, || udp(WEB)), is("10.96.0.8"));
@@ -223,7 +263,8 @@ fn it_outlives_the_agent_and_comes_back_when_killed() {
     let pid = node.pid().expect("it runs");
     let status = std::fs::read_to_string(format!("/proc/{pid}/status")).expect("it runs");
     assert!(
-        status.contains("Uid:\t65534\t65534\t65534\t65534") && status.contains("CapEff:\t0000000000000000"),
+        status.contains("Uid:\t65534\t65534\t65534\t65534")
+            && status.contains("CapEff:\t0000000000000000"),
         "{status}"
     );
     assert_eq!(net.in_pod(0, || udp(WEB)), is("10.96.0.7"), "the agent is gone");
@@ -258,17 +299,35 @@ fn a_port_in_use_and_a_missing_address_are_reported() {
     let node = Node::new();
     run(&net, async {
         let names = node.names();
-        let elsewhere = DnsInputs { range: Cidr::parse("10.244.202.0/24").ok(), ..known("10.96.0.7", None) };
+        let elsewhere =
+            DnsInputs { range: Cidr::parse("10.244.202.0/24").ok(), ..known("10.96.0.7", None) };
         let error = names.apply(&elsewhere).await.expect_err("the address is not there");
-        assert!(error.contains("the DNS address 10.244.202.1 is not assigned to this host yet"), "{error}");
-        let others = (UdpSocket::bind("0.0.0.0:53").expect("free"), TcpListener::bind("0.0.0.0:53").expect("free"));
-        let remark = names.apply(&known("10.96.0.7", None)).await.expect("it serves").expect("a remark");
-        assert!(remark.contains("port 53 of 10.244.201.1 is in use by another program"), "{remark}");
+        assert!(
+            error.contains("the DNS address 10.244.202.1 is not assigned to this host yet"),
+            "{error}"
+        );
+        let others = (
+            UdpSocket::bind("0.0.0.0:53").expect("free"),
+            TcpListener::bind("0.0.0.0:53").expect("free"),
+        );
+        let remark =
+            names.apply(&known("10.96.0.7", None)).await.expect("it serves").expect("a remark");
+        assert!(
+            remark.contains("port 53 of 10.244.201.1 is in use by another program"),
+            "{remark}"
+        );
         for ask in [udp, tcp] {
-            assert_eq!((net.in_pod(0, || ask(WEB)), net.in_node(|| ask(WEB))), (is("10.96.0.7"), is("10.96.0.7")));
+            assert_eq!(
+                (net.in_pod(0, || ask(WEB)), net.in_node(|| ask(WEB))),
+                (is("10.96.0.7"), is("10.96.0.7"))
+            );
         }
         drop(others);
-        assert_eq!(names.apply(&known("10.96.0.7", None)).await, Ok(None), "the port is free again");
+        assert_eq!(
+            names.apply(&known("10.96.0.7", None)).await,
+            Ok(None),
+            "the port is free again"
+        );
         assert_eq!(net.in_pod(0, || udp(WEB)), is("10.96.0.7"));
         assert!(!net.nft(&["list", "ruleset"]).contains("rutter_names"));
         names.remove().await.expect("ends it");

@@ -1,4 +1,5 @@
-//! The contract of `ClusterDns`. `dns.rs` runs it on the real server, and the simulation crate on the simulated one.
+//! The contract of `ClusterDns`. `dns.rs` runs it on the real server, and the simulation crate on
+//! the simulated one.
 use node::dns::DnsInputs;
 use node::network::address::Cidr;
 use serde_json::json;
@@ -15,11 +16,19 @@ pub(crate) trait DnsFixture {
     fn resolve(&self, name: &str) -> Option<String>;
 }
 
-/// A Service with the cluster IP `10.96.0.<host>`, and the headless Service `db` with a pod at `10.244.9.<host>`.
+/// A Service with the cluster IP `10.96.0.<host>`, and the headless Service `db` with a pod at
+/// `10.244.9.<host>`.
 fn inputs(name: &str, host: u8) -> DnsInputs {
-    let service = |name, ip: &str| json!({"metadata": {"namespace": "shop", "name": name}, "spec": {"clusterIP": ip}});
-    let slice = json!({"metadata": {"namespace": "shop", "labels": {"kubernetes.io/service-name": "db"}},
-        "endpoints": [{"addresses": [format!("10.244.9.{host}")], "hostname": "db-0"}]});
+    let service = |name, ip: &str| {
+        json!({
+            "metadata": {"namespace": "shop", "name": name},
+            "spec": {"clusterIP": ip},
+        })
+    };
+    let slice = json!({
+        "metadata": {"namespace": "shop", "labels": {"kubernetes.io/service-name": "db"}},
+        "endpoints": [{"addresses": [format!("10.244.9.{host}")], "hostname": "db-0"}],
+    });
     DnsInputs {
         domain: "cluster.local".into(),
         range: Cidr::parse(&format!("{OWN}/24")).ok(),
@@ -31,8 +40,10 @@ fn inputs(name: &str, host: u8) -> DnsInputs {
 
 pub(crate) async fn check(dns: &impl DnsFixture) {
     let resolve = |name| dns.resolve(&format!("{name}.shop.svc.cluster.local"));
-    let answers = || ["old", "new", "db-0.db"].map(|name| resolve(name).expect("the server answers"));
-    let (old, new) = (["10.96.0.7", "NameError", "10.244.9.7"], ["NameError", "10.96.0.8", "10.244.9.8"]);
+    let answers =
+        || ["old", "new", "db-0.db"].map(|name| resolve(name).expect("the server answers"));
+    let (old, new) =
+        (["10.96.0.7", "NameError", "10.244.9.7"], ["NameError", "10.96.0.8", "10.244.9.8"]);
     assert_eq!(dns.remove().await, Ok(()), "nothing runs yet");
     assert_eq!(dns.apply(&DnsInputs { range: None, ..inputs("old", 7) }).await, Ok(None));
     assert_eq!(resolve("old"), None, "the server needs a pod range");
@@ -47,7 +58,8 @@ pub(crate) async fn check(dns: &impl DnsFixture) {
     assert_eq!(dns.apply(&inputs("new", 8)).await, Ok(None));
     assert_eq!(answers(), new);
 
-    let invalid = DnsInputs { settings: Some(json!({"data": {"stubDomains": "{"}})), ..inputs("old", 7) };
+    let invalid =
+        DnsInputs { settings: Some(json!({"data": {"stubDomains": "{"}})), ..inputs("old", 7) };
     let warning = dns.apply(&invalid).await.expect("applies").expect("a warning");
     assert!(warning.contains("stubDomains is not valid JSON"), "{warning}");
     assert_eq!(answers(), old, "the records are applied despite the warning");

@@ -52,7 +52,10 @@ async fn nginx() {
 
 async fn check(name: &'static str, port: u16) {
     let dir = tempfile::tempdir().expect("a directory");
-    let listen = ListenAddresses { http: ([127, 0, 0, 1], port).into(), https: ([127, 0, 0, 1], port + 1).into() };
+    let listen = ListenAddresses {
+        http: ([127, 0, 0, 1], port).into(),
+        https: ([127, 0, 0, 1], port + 1).into(),
+    };
     let proxy = match node::ingress::program::open_proxy(name, listen, dir.path()) {
         Err(error) if error.contains("not installed") => {
             return eprintln!("SKIPPED ingress::{name}: it is not installed");
@@ -89,7 +92,8 @@ fn body(bytes: impl Into<Bytes>) -> TestBody {
 }
 
 fn request(target: &str, headers: &[(&str, &str)], content: Option<TestBody>) -> Request<TestBody> {
-    let mut request = Request::builder().method(if content.is_some() { "POST" } else { "GET" }).uri(target);
+    let mut request =
+        Request::builder().method(if content.is_some() { "POST" } else { "GET" }).uri(target);
     for (name, value) in headers {
         request = request.header(*name, *value);
     }
@@ -124,19 +128,28 @@ async fn start_crashing_endpoint() -> SocketAddr {
 }
 
 /// Returns the request's headers with the prefix `got-`, and its body.
-async fn echo(address: SocketAddr, request: Request<Incoming>) -> hyper::http::Result<Response<TestBody>> {
-    let mut response =
-        Response::builder().header("endpoint", address.to_string()).header("target", request.uri().to_string());
+async fn echo(
+    address: SocketAddr,
+    request: Request<Incoming>,
+) -> hyper::http::Result<Response<TestBody>> {
+    let mut response = Response::builder()
+        .header("endpoint", address.to_string())
+        .header("target", request.uri().to_string());
     for (name, value) in request.headers() {
         response = response.header(format!("got-{name}"), value);
     }
     if request.headers().contains_key("upgrade") {
         rt::spawn("upgraded", async {
-            let (mut reader, mut writer) = tokio::io::split(TokioIo::new(hyper::upgrade::on(request).await.ok()?));
+            let (mut reader, mut writer) =
+                tokio::io::split(TokioIo::new(hyper::upgrade::on(request).await.ok()?));
             tokio::io::copy(&mut reader, &mut writer).await.ok()
         });
-        let response = response.status(101).header("sec-websocket-accept", "s3pPLMBiTxaQ9kYGzzhZRbK+xOo=");
-        return response.header("connection", "upgrade").header("upgrade", "websocket").body(body(""));
+        let response =
+            response.status(101).header("sec-websocket-accept", "s3pPLMBiTxaQ9kYGzzhZRbK+xOo=");
+        return response
+            .header("connection", "upgrade")
+            .header("upgrade", "websocket")
+            .body(body(""));
     }
     response.body(match request.uri().path() {
         "/grpc" => {
@@ -144,14 +157,16 @@ async fn echo(address: SocketAddr, request: Request<Incoming>) -> hyper::http::R
             request.into_body().with_trailers(std::future::ready(Some(Ok(status)))).boxed()
         }
         "/grpc/endless" => {
-            let chunks = futures::stream::repeat_with(|| Ok(Frame::data(Bytes::from_static(&[0; 16_384]))));
+            let chunks =
+                futures::stream::repeat_with(|| Ok(Frame::data(Bytes::from_static(&[0; 16_384]))));
             StreamBody::new(chunks).boxed()
         }
         "/slow" => {
-            let parts = futures::StreamExt::then(futures::stream::iter([0, 1_300]), |millis| async move {
-                rt::sleep(Duration::from_millis(millis)).await;
-                Ok(Frame::data(Bytes::from("part")))
-            });
+            let parts =
+                futures::StreamExt::then(futures::stream::iter([0, 1_300]), |millis| async move {
+                    rt::sleep(Duration::from_millis(millis)).await;
+                    Ok(Frame::data(Bytes::from("part")))
+                });
             StreamBody::new(parts).boxed()
         }
         _ => body(request.collect().await.expect("the body arrives").to_bytes()),
@@ -160,28 +175,38 @@ async fn echo(address: SocketAddr, request: Request<Incoming>) -> hyper::http::R
 
 impl RealProxy {
     async fn tls(&self, host: &str, protocol: &str) -> tokio_rustls::client::TlsStream<TcpStream> {
-        let config = rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+        let config = rustls::ClientConfig::builder_with_provider(Arc::new(
+            rustls::crypto::ring::default_provider(),
+        ));
         let config = config.with_safe_default_protocol_versions().expect("versions").dangerous();
-        let mut config =
-            config.with_custom_certificate_verifier(NoServerVerification::verifier()).with_no_client_auth();
+        let mut config = config
+            .with_custom_certificate_verifier(NoServerVerification::verifier())
+            .with_no_client_auth();
         config.alpn_protocols = vec![protocol.into()];
         let socket = TcpStream::connect(self.listen.https).await.expect("the proxy listens");
         socket.set_nodelay(true).expect("an option");
         let name = host.to_owned().try_into().expect("a name");
-        tokio_rustls::TlsConnector::from(Arc::new(config)).connect(name, socket).await.expect("a handshake")
+        tokio_rustls::TlsConnector::from(Arc::new(config))
+            .connect(name, socket)
+            .await
+            .expect("a handshake")
     }
 
     async fn http1(&self, tls: bool) -> http1::SendRequest<TestBody> {
         let stream: BoxDuplex = match tls {
             true => Box::new(self.tls("web.test", "http/1.1").await),
-            false => Box::new(TcpStream::connect(self.listen.http).await.expect("the proxy listens")),
+            false => {
+                Box::new(TcpStream::connect(self.listen.http).await.expect("the proxy listens"))
+            }
         };
-        let (sender, connection) = http1::handshake(TokioIo::new(stream)).await.expect("a connection");
+        let (sender, connection) =
+            http1::handshake(TokioIo::new(stream)).await.expect("a connection");
         rt::spawn("client", connection.with_upgrades());
         sender
     }
 
-    /// Sends a request on a new connection: HTTP/2 for an `https` URL, or else HTTP/1.1 without TLS.
+    /// Sends a request on a new connection: HTTP/2 for an `https` URL, or else HTTP/1.1 without
+    /// TLS.
     async fn send(&self, mut request: Request<TestBody>) -> hyper::Result<Response<Incoming>> {
         if request.uri().scheme().is_none() {
             request.headers_mut().insert("host", HeaderValue::from_static("web.test:81"));
@@ -194,12 +219,16 @@ impl RealProxy {
     }
 
     async fn check_headers(&self) {
-        let forged = ["x-forwarded-for", "x-real-ip", "x-forwarded-proto", "x-forwarded-host", "forwarded"]
-            .map(|name| (name, "forged"));
+        let forged =
+            ["x-forwarded-for", "x-real-ip", "x-forwarded-proto", "x-forwarded-host", "forwarded"]
+                .map(|name| (name, "forged"));
         let plain = [("cookie", "a=1; b=2"), ("connection", "upgrade"), ("upgrade", "h2c")];
         let split = [("cookie", "a=1"), ("cookie", "b=2")];
-        for (origin, scheme, headers) in [("", "http", &plain[..]), ("https://web.test:81", "https", &split)] {
-            let request = request(&format!("{origin}/a%2Fb//c?d=%20"), &[&forged, headers].concat(), None);
+        for (origin, scheme, headers) in
+            [("", "http", &plain[..]), ("https://web.test:81", "https", &split)]
+        {
+            let request =
+                request(&format!("{origin}/a%2Fb//c?d=%20"), &[&forged, headers].concat(), None);
             let response = self.send(request).await.expect("a response");
             for (name, expected) in [
                 ("target", &["/a%2Fb//c?d=%20"][..]),
@@ -212,12 +241,20 @@ impl RealProxy {
                 ("got-forwarded", &[]),
                 ("got-upgrade", &[]),
             ] {
-                assert_eq!(Vec::from_iter(response.headers().get_all(name)), expected, "{name}: {response:?}");
+                assert_eq!(
+                    Vec::from_iter(response.headers().get_all(name)),
+                    expected,
+                    "{name}: {response:?}"
+                );
             }
         }
         for (bytes, accepted) in [(20_000, true), (80_000, false)] {
             let response = self.send(request("/", &[("large", &"x".repeat(bytes))], None)).await;
-            assert_eq!(response.is_ok_and(|response| response.status() == 200), accepted, "a header of {bytes} bytes");
+            assert_eq!(
+                response.is_ok_and(|response| response.status() == 200),
+                accepted,
+                "a header of {bytes} bytes"
+            );
         }
     }
 
@@ -225,11 +262,16 @@ impl RealProxy {
     async fn check_bodies_and_retries(&self) {
         let content = Bytes::from("0123456".repeat(300_000));
         for target in ["/retry", "https://web.test/retry"] {
-            let unknown_length = StreamBody::new(futures::stream::iter([Ok(Frame::data(content.clone()))])).boxed();
+            let unknown_length =
+                StreamBody::new(futures::stream::iter([Ok(Frame::data(content.clone()))])).boxed();
             for sent in [body(content.clone()), unknown_length] {
-                let response = self.send(request(target, &[], Some(sent))).await.expect("a response");
+                let response =
+                    self.send(request(target, &[], Some(sent))).await.expect("a response");
                 assert_eq!(response.status(), 200, "{target}");
-                assert!(response.collect().await.expect("a body").to_bytes() == content, "{target}");
+                assert!(
+                    response.collect().await.expect("a body").to_bytes() == content,
+                    "{target}"
+                );
             }
         }
     }
@@ -238,8 +280,12 @@ impl RealProxy {
         for (content, expected) in [(None, false), (Some(""), true)] {
             let mut failed = false;
             for _ in 0..12 {
-                failed |=
-                    self.send(request("/crash", &[], content.map(body))).await.expect("a response").status() != 200;
+                failed |= self
+                    .send(request("/crash", &[], content.map(body)))
+                    .await
+                    .expect("a response")
+                    .status()
+                    != 200;
             }
             assert_eq!(failed, expected, "a GET goes to the other endpoint, and a POST does not");
         }
@@ -248,7 +294,8 @@ impl RealProxy {
     async fn check_retries_with_a_cluster_ip(&self, mut config: ProxyConfig) {
         let service = start_endpoint().await;
         let dead = Vec::from_iter((1..=9).map(|host| SocketAddr::from(([127, 0, 0, host], 1))));
-        let live = [&self.endpoints[..], &[start_endpoint().await, start_endpoint().await]].concat();
+        let live =
+            [&self.endpoints[..], &[start_endpoint().await, start_endpoint().await]].concat();
         config.backends.values_mut().for_each(|backend| backend.cluster_address = Some(service));
         let cases = [
             ("/one-dead", &dead[..1], service, &[service][..]),
@@ -269,7 +316,8 @@ impl RealProxy {
             let (mut client, mut answered) = (self.http1(false).await, BTreeSet::new());
             for turn in 0..4 * expected.len().pow(2) {
                 client.ready().await.expect("the connection stays open");
-                let request = request(path, &[("host", "web.test")], (turn % 4 < 2).then(|| body("sent")));
+                let request =
+                    request(path, &[("host", "web.test")], (turn % 4 < 2).then(|| body("sent")));
                 let response = client.send_request(request).await.expect("a response");
                 assert_eq!(response.status(), 200, "{path}");
                 answered.insert(response.headers()["endpoint"].to_str().expect("text").to_owned());
@@ -286,8 +334,10 @@ impl RealProxy {
     async fn check_slow_clients_do_not_delay_others(&self) {
         let mut stalled = Vec::new();
         for _ in 0..6 {
-            let mut response =
-                self.send(request("https://web.test/grpc/endless", &[], None)).await.expect("a response");
+            let mut response = self
+                .send(request("https://web.test/grpc/endless", &[], None))
+                .await
+                .expect("a response");
             for _ in 0..200 {
                 response.frame().await.expect("a chunk").expect("no error");
             }
@@ -303,16 +353,22 @@ impl RealProxy {
             ("sec-websocket-key", "dGhlIHNhbXBsZSBub25jZQ=="),
         ];
         let response = self.send(request("/", &handshake, None)).await.expect("a response");
-        let mut socket = TokioIo::new(hyper::upgrade::on(response).await.expect("the upgrade succeeds"));
+        let mut socket =
+            TokioIo::new(hyper::upgrade::on(response).await.expect("the upgrade succeeds"));
         let (messages, stream) = mpsc::unbounded();
-        let send =
-            |message: &'static str| messages.unbounded_send(Ok(Frame::data(message.into()))).expect("it is open");
+        let send = |message: &'static str| {
+            messages.unbounded_send(Ok(Frame::data(message.into()))).expect("it is open")
+        };
         send("first");
         let headers = [("content-type", "application/grpc"), ("te", "trailers")];
-        let call = request("https://web.test/grpc", &headers, Some(StreamBody::new(stream).boxed()));
+        let call =
+            request("https://web.test/grpc", &headers, Some(StreamBody::new(stream).boxed()));
         let mut call = self.send(call).await.expect("a response");
         assert_eq!(call.headers()["got-te"], "trailers");
-        assert_eq!(call.frame().await.expect("a message").expect("no error").into_data().expect("data"), "first");
+        assert_eq!(
+            call.frame().await.expect("a message").expect("no error").into_data().expect("data"),
+            "first"
+        );
         apply(self, config).await;
         socket.write_u32(7).await.expect("the WebSocket is open");
         assert_eq!(socket.read_u32().await.expect("an echo"), 7);
@@ -324,11 +380,18 @@ impl RealProxy {
     }
 
     async fn check_graceful_stop(&self) {
-        let (began, response) = (rt::now(), self.send(request("/slow", &[], None)).await.expect("a response"));
+        let (began, response) =
+            (rt::now(), self.send(request("/slow", &[], None)).await.expect("a response"));
         let received = rt::spawn("download", response.collect());
         self.proxy.stop().await;
-        assert!(rt::now().since(began) >= Duration::from_millis(1_300), "stopping waits for the response");
-        assert_eq!(received.await.expect("no panic").expect("the whole body").to_bytes(), "partpart");
+        assert!(
+            rt::now().since(began) >= Duration::from_millis(1_300),
+            "stopping waits for the response"
+        );
+        assert_eq!(
+            received.await.expect("no panic").expect("the whole body").to_bytes(),
+            "partpart"
+        );
         assert!(TcpStream::connect(self.listen.http).await.is_err());
     }
 }
@@ -349,8 +412,11 @@ impl ProxyFixture for RealProxy {
             None => self.http1(client % 2 == 1).await,
         };
         sender.ready().await.expect("the proxy does not close a connection without notice");
-        let (head, body) =
-            sender.send_request(request(target, &[("host", host)], None)).await.expect("a response").into_parts();
+        let (head, body) = sender
+            .send_request(request(target, &[("host", host)], None))
+            .await
+            .expect("a response")
+            .into_parts();
         body.collect().await.expect("a body");
         // NGINX closes idle connections when it reloads.
         if self.name != "nginx"

@@ -1,4 +1,5 @@
-//! The contract of `IngressProxy`. It runs on the embedded proxy, HAProxy, NGINX and the simulated proxy.
+//! The contract of `IngressProxy`. It runs on the embedded proxy, HAProxy, NGINX and the simulated
+//! proxy.
 use api::kinds::networking::ingress::route_table::PathRoute;
 use futures::future::{join, join_all};
 use node::ingress::IngressProxy;
@@ -18,7 +19,8 @@ const HOSTILE: &str = "/x' h1_0; default h1_0; '\" #{$host}%[src]\\\n. h1_0\n";
 pub trait ProxyFixture {
     fn proxy(&self) -> &dyn IngressProxy;
     fn endpoints(&self) -> [SocketAddr; 3];
-    /// Returns the endpoint that answered a request of this client, or the status code. Panics if a connection fails.
+    /// Returns the endpoint that answered a request of this client, or the status code. Panics if a
+    /// connection fails.
     async fn get(&self, client: usize, host: &str, target: &str) -> Result<SocketAddr, u16>;
     /// Whether a new TLS connection for `host` gets this certificate.
     async fn presents(&self, host: &str, certificate: &TlsCertificate) -> bool;
@@ -27,13 +29,20 @@ pub trait ProxyFixture {
 }
 
 pub async fn check(fixture: &impl ProxyFixture) {
-    let certificates = ["a", "b", "c"].map(|name| TlsCertificate::self_signed(name).expect("a certificate"));
+    let certificates =
+        ["a", "b", "c"].map(|name| TlsCertificate::self_signed(name).expect("a certificate"));
     check_routes(fixture).await;
     check_certificates(fixture, &certificates).await;
     check_changes_under_load(fixture, &certificates).await;
 }
 
-pub fn add_route(config: &mut ProxyConfig, host: &str, path: &str, exact: bool, endpoints: &[SocketAddr]) {
+pub fn add_route(
+    config: &mut ProxyConfig,
+    host: &str,
+    path: &str,
+    exact: bool,
+    endpoints: &[SocketAddr],
+) {
     let backend = format!("{host}{path}{}", if exact { "=" } else { "" });
     if !endpoints.is_empty() {
         config.backends.insert(
@@ -41,7 +50,11 @@ pub fn add_route(config: &mut ProxyConfig, host: &str, path: &str, exact: bool, 
             BackendEndpoints { endpoints: endpoints.to_vec(), http2: false, cluster_address: None },
         );
     }
-    config.routes.entry(host.into()).or_default().push(PathRoute { path: path.into(), exact, backend });
+    config.routes.entry(host.into()).or_default().push(PathRoute {
+        path: path.into(),
+        exact,
+        backend,
+    });
 }
 
 pub fn add_certificate(config: &mut ProxyConfig, host: &str, certificate: &TlsCertificate) {
@@ -91,7 +104,11 @@ async fn check_routes(fixture: &impl ProxyFixture) {
         ("web.test/api", "/admin", Err(400)),
     ] {
         for client in 0..2 {
-            assert_eq!(fixture.get(client, host, target).await, expected, "client {client}: {host} {target}");
+            assert_eq!(
+                fixture.get(client, host, target).await,
+                expected,
+                "client {client}: {host} {target}"
+            );
         }
     }
     let mut answered = BTreeSet::new();
@@ -104,20 +121,33 @@ async fn check_routes(fixture: &impl ProxyFixture) {
     assert_eq!(answered, [a, b, c].map(Ok).into());
 }
 
-async fn check_certificates(fixture: &impl ProxyFixture, [own, wildcard, default]: &[TlsCertificate; 3]) {
+async fn check_certificates(
+    fixture: &impl ProxyFixture,
+    [own, wildcard, default]: &[TlsCertificate; 3],
+) {
     assert_eq!(fixture.proxy().rejection(own).await, Ok(None));
     let mut config = ProxyConfig::default();
-    for (host, certificate) in [("web.test", own), ("*.test", wildcard), ("", default), (HOSTILE, own)] {
+    for (host, certificate) in
+        [("web.test", own), ("*.test", wildcard), ("", default), (HOSTILE, own)]
+    {
         add_certificate(&mut config, host, certificate);
     }
     apply(fixture, &config).await;
     // The table decides, not the names in a certificate, such as `a`.
-    for (host, expected) in
-        [("web.test", own), ("x.test", wildcard), ("x.y.test", default), ("a", default), ("192.0.2.1", default)]
-    {
+    for (host, expected) in [
+        ("web.test", own),
+        ("x.test", wildcard),
+        ("x.y.test", default),
+        ("a", default),
+        ("192.0.2.1", default),
+    ] {
         assert!(fixture.presents(host, expected).await, "{host}");
     }
-    add_certificate(&mut config, "web.test", &TlsCertificate { key: own.key.clone(), ..default.clone() });
+    add_certificate(
+        &mut config,
+        "web.test",
+        &TlsCertificate { key: own.key.clone(), ..default.clone() },
+    );
     assert!(fixture.proxy().apply(&config).await.is_err(), "the key does not match");
     assert!(fixture.presents("web.test", own).await, "the previous configuration stays");
     assert_eq!(fixture.get(0, "web.test", "/api").await, Err(404), "the routes were removed");
@@ -128,7 +158,13 @@ async fn check_changes_under_load(fixture: &impl ProxyFixture, certificates: &[T
     let endpoints = fixture.endpoints();
     let config = |change: usize| {
         let mut config = ProxyConfig::default();
-        add_route(&mut config, "web.test", ["", "/load"][change % 2], false, &[endpoints[change % 3]]);
+        add_route(
+            &mut config,
+            "web.test",
+            ["", "/load"][change % 2],
+            false,
+            &[endpoints[change % 3]],
+        );
         add_certificate(&mut config, "web.test", &certificates[change % 3]);
         config
     };
@@ -136,7 +172,9 @@ async fn check_changes_under_load(fixture: &impl ProxyFixture, certificates: &[T
     let (done, last) = (&Cell::new(false), &[const { Cell::new(None) }; CLIENTS]);
     let load = join_all((0..CLIENTS).map(|client| async move {
         while !done.get() {
-            last[client].set(Some(fixture.get(client, "web.test", "/load").await.expect("no request fails")));
+            last[client].set(Some(
+                fixture.get(client, "web.test", "/load").await.expect("no request fails"),
+            ));
         }
     }));
     let changes = async {
@@ -150,5 +188,7 @@ async fn check_changes_under_load(fixture: &impl ProxyFixture, certificates: &[T
         }
         done.set(true);
     };
-    rt::timeout(Duration::from_secs(120), join(load, changes)).await.expect("every change reaches every client");
+    rt::timeout(Duration::from_secs(120), join(load, changes))
+        .await
+        .expect("every change reaches every client");
 }

@@ -1,5 +1,5 @@
-//! The contract test of pod networks: the built-in one, and containerd with Debian's CNI plug-ins. Each step uses a new
-//! agent, so only state on the host carries over. Needs root, nft and ip.
+//! The contract test of pod networks: the built-in one, and containerd with Debian's CNI plug-ins.
+//! Each step uses a new agent, so only state on the host carries over. Needs root, nft and ip.
 use crate::addresses::{self, Addresses};
 use crate::runtime_fixture::containerd::Containerd;
 use crate::test_network::netns::{NetworkNamespace, is_supported, must};
@@ -84,7 +84,10 @@ impl Host {
         };
         let (id, netns, ip) = match &self.containerd {
             None => {
-                let made = self.node.run(|| wait(self.bridge().attach(name, &spec))).expect("a pod's network");
+                let made = self
+                    .node
+                    .run(|| wait(self.bridge().attach(name, &spec)))
+                    .expect("a pod's network");
                 self.node.run(|| self.hairpin());
                 (name.to_owned(), made.netns, made.ips[0].clone())
             }
@@ -97,15 +100,30 @@ impl Host {
 
     /// Enables hairpin mode with `ip`, because sysfs shows only the machine's own namespace.
     fn hairpin(&self) {
-        let links = Command::new("ip").args(["-o", "link", "show", "master", "test"]).output().expect("runs");
-        for link in String::from_utf8_lossy(&links.stdout).lines().filter_map(|line| line.split(['@', ' ']).nth(1)) {
+        let links = Command::new("ip")
+            .args(["-o", "link", "show", "master", "test"])
+            .output()
+            .expect("runs");
+        for link in String::from_utf8_lossy(&links.stdout)
+            .lines()
+            .filter_map(|line| line.split(['@', ' ']).nth(1))
+        {
             must(&format!("ip link set dev {link} type bridge_slave hairpin on"));
         }
     }
 
-    async fn sandbox(&self, containerd: &Containerd, spec: SandboxSpec) -> (String, PathBuf, String) {
+    async fn sandbox(
+        &self,
+        containerd: &Containerd,
+        spec: SandboxSpec,
+    ) -> (String, PathBuf, String) {
         let runtime = Cri::open(&containerd.socket()).await.expect("containerd answers");
-        let cni = Cni::new(runtime.cni.clone(), self.dir.path(), Arc::new(self.bridge()), Arc::new(NoRoutes));
+        let cni = Cni::new(
+            runtime.cni.clone(),
+            self.dir.path(),
+            Arc::new(self.bridge()),
+            Arc::new(NoRoutes),
+        );
         cni.set_pod_cidr(self.range).expect("a range");
         let reach = DesiredRoutes { own: Cidr::parse(self.range).ok(), others: Vec::new() };
         assert_eq!(cni.apply(&reach).await, Ok(None));
@@ -130,14 +148,21 @@ impl Host {
 
     /// The number of pod links on the bridge.
     fn links(&self) -> usize {
-        let output = self.node.run(|| Command::new("ip").args(["-o", "link", "show", "master", "test"]).output());
+        let output = self
+            .node
+            .run(|| Command::new("ip").args(["-o", "link", "show", "master", "test"]).output());
         String::from_utf8_lossy(&output.expect("ip runs").stdout).lines().count()
     }
 
     /// The bridge's MAC address.
     fn bridge_address(&self) -> String {
-        let output = self.node.run(|| Command::new("ip").args(["-brief", "link", "show", "test"]).output());
-        String::from_utf8_lossy(&output.expect("ip runs").stdout).split_whitespace().nth(2).expect("an address").into()
+        let output =
+            self.node.run(|| Command::new("ip").args(["-brief", "link", "show", "test"]).output());
+        String::from_utf8_lossy(&output.expect("ip runs").stdout)
+            .split_whitespace()
+            .nth(2)
+            .expect("an address")
+            .into()
     }
 }
 
@@ -156,36 +181,74 @@ impl Addresses for Host {
 fn check_contract(mut host: Host) {
     host.start("one", Vec::new());
     host.start("two", Vec::new());
-    let port = HostPort { host: 54_323, container: 8080, protocol: "tcp".into(), address: String::new() };
+    let port =
+        HostPort { host: 54_323, container: 8080, protocol: "tcp".into(), address: String::new() };
     host.start("three", vec![port]);
     let seen = |name: &str, by: &str| Ok((name.to_owned(), by.to_owned()));
     let [one, two, three] = [0, 1, 2].map(|index| host.pods[index].ip.clone());
     let pod = |index: usize, ip: &str, port| host.pods[index].namespace.run(|| ask_tcp(ip, port));
     assert_eq!(pod(0, &two, 8080), seen("two", &one), "from pod to pod, seen as who it is");
-    assert_eq!(pod(0, GATEWAY, 8080), seen("node", &one), "to the node's first address, where the name server is");
+    assert_eq!(
+        pod(0, GATEWAY, 8080),
+        seen("node", &one),
+        "to the node's first address, where the name server is"
+    );
     assert_eq!(pod(0, NODE, 8080), seen("node", &one), "to the node");
     assert_eq!(host.node.run(|| ask_tcp(&one, 8080)), seen("one", GATEWAY), "from the node");
 
     let services = Nftables::new(&format!("test{}", std::process::id()));
     services.set_pod_ranges(&[Cidr::parse(RANGE).expect("a range")]);
-    let service = json!({"metadata": {"namespace": "test", "name": "web"}, "spec": {"clusterIP": CLUSTER, "ports": [{"port": 80}]}});
-    let slice = json!({"addressType": "IPv4", "endpoints": [{"addresses": [one], "nodeName": "here"}], "ports": [{"port": 8080}],
-        "metadata": {"namespace": "test", "name": "web", "labels": {"kubernetes.io/service-name": "web"}}});
-    host.node.run(|| wait(services.apply(&service_ports(&[service], &[slice], "here")))).expect("applies");
+    let service = json!({
+        "metadata": {"namespace": "test", "name": "web"},
+        "spec": {"clusterIP": CLUSTER, "ports": [{"port": 80}]},
+    });
+    let slice = json!({
+        "addressType": "IPv4",
+        "endpoints": [{"addresses": [one], "nodeName": "here"}],
+        "ports": [{"port": 8080}],
+        "metadata": {
+            "namespace": "test", "name": "web",
+            "labels": {"kubernetes.io/service-name": "web"},
+        },
+    });
+    host.node
+        .run(|| wait(services.apply(&service_ports(&[service], &[slice], "here"))))
+        .expect("applies");
     assert_eq!(pod(0, CLUSTER, 80), seen("one", GATEWAY), "to itself through a Service");
-    assert_eq!(pod(1, CLUSTER, 80), seen("one", &two), "to another through a Service, seen as who it is");
+    assert_eq!(
+        pod(1, CLUSTER, 80),
+        seen("one", &two),
+        "to another through a Service, seen as who it is"
+    );
 
-    assert_eq!(host.outside.run(|| ask_tcp(NODE, 54_323)), seen("three", EXTERNAL), "a host port shows who asks");
+    assert_eq!(
+        host.outside.run(|| ask_tcp(NODE, 54_323)),
+        seen("three", EXTERNAL),
+        "a host port shows who asks"
+    );
     for index in [0, 2] {
-        // The `portmap` plug-in masquerades connections from other pods, so only the name is compared.
-        assert_eq!(pod(index, NODE, 54_323).map(|answer| answer.0), Ok("three".into()), "a host port from pod {index}");
+        // The `portmap` plug-in masquerades connections from other pods, so only the name is
+        // compared.
+        assert_eq!(
+            pod(index, NODE, 54_323).map(|answer| answer.0),
+            Ok("three".into()),
+            "a host port from pod {index}"
+        );
     }
     for address in [NODE, "127.0.0.1"] {
         let answer = host.node.run(|| ask_tcp(address, 54_323));
-        assert_eq!(answer.map(|answer| answer.0), Ok("three".into()), "a host port from the node by {address}");
+        assert_eq!(
+            answer.map(|answer| answer.0),
+            Ok("three".into()),
+            "a host port from the node by {address}"
+        );
     }
     host.stop(2);
-    assert_eq!(host.outside.run(|| ask_tcp(NODE, 54_323)), Err("refused".into()), "a host port ends with its pod");
+    assert_eq!(
+        host.outside.run(|| ask_tcp(NODE, 54_323)),
+        Err("refused".into()),
+        "a host port ends with its pod"
+    );
     // Start enough pods that addresses must be reused.
     for turn in 0..5 {
         host.start(&format!("next-{turn}"), Vec::new());
@@ -204,7 +267,10 @@ fn check_contract(mut host: Host) {
     host.range = "10.244.203.0/29";
     host.start("new-cidr", Vec::new());
     assert_eq!(host.pods[0].ip, "10.244.203.2");
-    assert_eq!(host.node.run(|| ask_tcp("10.244.203.2", 8080)), Ok(("new-cidr".into(), "10.244.203.1".into())));
+    assert_eq!(
+        host.node.run(|| ask_tcp("10.244.203.2", 8080)),
+        Ok(("new-cidr".into(), "10.244.203.1".into()))
+    );
     host.stop(0);
     addresses::check(&mut host);
     host.node.run(|| wait(host.bridge().purge()));

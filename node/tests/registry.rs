@@ -15,7 +15,8 @@ use tokio::net::{TcpListener, TcpStream};
 /// `ann:secret`.
 const WANTED: &str = "authorization: Basic YW5uOnNlY3JldA==";
 
-/// Serves the paths of `content`, if `private` only with the right name and password. A path that ends in `/slow` gets no answer.
+/// Serves the paths of `content`, if `private` only with the right name and password. A path that
+/// ends in `/slow` gets no answer.
 async fn registry(content: BTreeMap<String, Vec<u8>>, private: bool) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("binds");
     let address = listener.local_addr().expect("an address").to_string();
@@ -28,7 +29,11 @@ async fn registry(content: BTreeMap<String, Vec<u8>>, private: bool) -> String {
     address
 }
 
-async fn answer(stream: TcpStream, content: Arc<BTreeMap<String, Vec<u8>>>, private: bool) -> std::io::Result<()> {
+async fn answer(
+    stream: TcpStream,
+    content: Arc<BTreeMap<String, Vec<u8>>>,
+    private: bool,
+) -> std::io::Result<()> {
     let mut stream = BufReader::new(stream);
     loop {
         let mut head = String::new();
@@ -42,11 +47,17 @@ async fn answer(stream: TcpStream, content: Arc<BTreeMap<String, Vec<u8>>>, priv
             std::future::pending::<()>().await;
         }
         let (status, body): (&str, &[u8]) = match content.get(path) {
-            _ if private && !head.contains(WANTED) => ("401 Unauthorized\r\nwww-authenticate: Basic realm=\"r\"", b""),
+            _ if private && !head.contains(WANTED) => {
+                ("401 Unauthorized\r\nwww-authenticate: Basic realm=\"r\"", b"")
+            }
             Some(body) => ("200 OK", body),
             None => ("404 Not Found", b""),
         };
-        stream.write_all(format!("HTTP/1.1 {status}\r\ncontent-length: {}\r\n\r\n", body.len()).as_bytes()).await?;
+        stream
+            .write_all(
+                format!("HTTP/1.1 {status}\r\ncontent-length: {}\r\n\r\n", body.len()).as_bytes(),
+            )
+            .await?;
         stream.write_all(body).await?;
     }
 }
@@ -54,9 +65,14 @@ async fn answer(stream: TcpStream, content: Arc<BTreeMap<String, Vec<u8>>>, priv
 /// The registry's content for the image `repository:1`.
 fn image(repository: &str) -> BTreeMap<String, Vec<u8>> {
     let layer = vec![0_u8; 1_024];
-    let config = json!({"rootfs": {"type": "layers", "diff_ids": [digest_of(&layer)]}}).to_string().into_bytes();
-    let manifest =
-        json!({"config": {"digest": digest_of(&config)}, "layers": [{"digest": digest_of(&layer)}]}).to_string();
+    let config = json!({"rootfs": {"type": "layers", "diff_ids": [digest_of(&layer)]}})
+        .to_string()
+        .into_bytes();
+    let manifest = json!({
+        "config": {"digest": digest_of(&config)},
+        "layers": [{"digest": digest_of(&layer)}],
+    })
+    .to_string();
     let blob = |bytes: &[u8]| format!("/v2/{repository}/blobs/{}", digest_of(bytes));
     BTreeMap::from([
         (blob(&layer), layer.clone()),
@@ -74,21 +90,29 @@ async fn a_private_registry_wants_the_right_name_and_password() {
     let dir = tempfile::tempdir().expect("a directory");
     let images = Arc::new(store(dir.path()));
     let name = format!("{}/team/app:1", registry(image("team/app"), true).await);
-    let known = |password: &str| Some(Credentials { user: "ann".into(), password: password.into() });
+    let known =
+        |password: &str| Some(Credentials { user: "ann".into(), password: password.into() });
     for wrong in [None, known("guess")] {
         assert!(matches!(pull(&images, &name, wrong).await, Err(RuntimeError::Pull(_))));
     }
-    assert_eq!(pull(&images, &name, known("secret")).await.map(|image| image.names), Ok(vec![name]));
+    assert_eq!(
+        pull(&images, &name, known("secret")).await.map(|image| image.names),
+        Ok(vec![name])
+    );
 }
 
 #[tokio::test]
 async fn a_mirror_is_asked_before_the_registry_itself() {
     let dir = tempfile::tempdir().expect("a directory");
-    let (empty, mirror) = (registry(BTreeMap::new(), false).await, registry(image("hub/library/app"), false).await);
+    let (empty, mirror) =
+        (registry(BTreeMap::new(), false).await, registry(image("hub/library/app"), false).await);
     let endpoints = [format!("docker.io=http://{empty}"), format!("docker.io=http://{mirror}/hub")];
     let endpoints = endpoints.map(|text| text.parse::<RegistryEndpoint>().expect("an address"));
     let images = Arc::new(store(dir.path()).with_endpoints(endpoints.to_vec()));
-    assert_eq!(pull(&images, "app:1", None).await.map(|image| image.names), Ok(vec!["docker.io/library/app:1".into()]));
+    assert_eq!(
+        pull(&images, "app:1", None).await.map(|image| image.names),
+        Ok(vec!["docker.io/library/app:1".into()])
+    );
 }
 
 #[tokio::test]
@@ -99,7 +123,9 @@ async fn a_slow_image_holds_up_no_other() {
     let slow = (images.clone(), format!("{address}/app:slow"));
     let slow = rt::spawn("slow pull", async move { pull(&slow.0, &slow.1, None).await });
     rt::sleep(Duration::from_millis(100)).await;
-    let other = rt::timeout(Duration::from_secs(10), pull(&images, &format!("{address}/app:1"), None)).await;
+    let other =
+        rt::timeout(Duration::from_secs(10), pull(&images, &format!("{address}/app:1"), None))
+            .await;
     assert!(matches!(other, Some(Ok(_))), "{other:?}");
     drop(slow);
 }

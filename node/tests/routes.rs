@@ -1,5 +1,5 @@
-//! Tests routing between nodes, each a network namespace on one switch: reachability, source addresses and cleanup.
-//! Needs root, nft and ip.
+//! Tests routing between nodes, each a network namespace on one switch: reachability, source
+//! addresses and cleanup. Needs root, nft and ip.
 #![allow(clippy::disallowed_methods, reason = "a test of real packets waits in real time")]
 use crate::routes_contract::{self, RoutesFixture, address, range, route};
 use crate::test_network::netns::{NetworkNamespace, is_supported, must};
@@ -34,19 +34,29 @@ fn pod(number: u8) -> String {
 
 /// The routes from node `own` to the others.
 fn reach(own: u8, others: &[u8]) -> DesiredRoutes {
-    let others = others.iter().filter(|number| **number != own).map(|number| route(*number, *number));
+    let others =
+        others.iter().filter(|number| **number != own).map(|number| route(*number, *number));
     DesiredRoutes { own: Some(range(own)), others: others.collect() }
 }
 
 fn routes(number: u8, means: RoutingMode) -> KernelRoutes {
-    KernelRoutes::new("test", &format!("agent{number}"), &address(number), means, Some("pods".into()))
+    KernelRoutes::new(
+        "test",
+        &format!("agent{number}"),
+        &address(number),
+        means,
+        Some("pods".into()),
+    )
 }
 
 impl Host {
     fn new(switch: &NetworkNamespace, number: u8, means: RoutingMode) -> Self {
         let (namespace, dir) = (NetworkNamespace::new(), tempfile::tempdir().expect("a directory"));
         switch.run(|| {
-            must(&format!("ip link add h{number} type veth peer name eth0 netns {}", namespace.path()));
+            must(&format!(
+                "ip link add h{number} type veth peer name eth0 netns {}",
+                namespace.path()
+            ));
             must(&format!("ip link set h{number} master lan up"));
         });
         namespace.run(|| {
@@ -55,10 +65,16 @@ impl Host {
             must("ip link set eth0 up");
         });
         let mtu = namespace.run(|| wait(mtu(&address(number), means)));
-        let network = Bridge::new(dir.path(), &format!("host{number}x{}", std::process::id()), "pods").with_mtu(mtu);
+        let network =
+            Bridge::new(dir.path(), &format!("host{number}x{}", std::process::id()), "pods")
+                .with_mtu(mtu);
         network.set_pod_cidr(&range(number).to_string()).expect("a range");
-        let mut host = Self { number, dir, namespace, network, routes: routes(number, means), pod: None };
-        let attached = host.namespace.run(|| wait(host.network.attach("pod", &SandboxSpec::default()))).expect("a pod");
+        let mut host =
+            Self { number, dir, namespace, network, routes: routes(number, means), pod: None };
+        let attached = host
+            .namespace
+            .run(|| wait(host.network.attach("pod", &SandboxSpec::default())))
+            .expect("a pod");
         assert_eq!(attached.ips, [pod(number)]);
         let inside = NetworkNamespace::of(File::open(attached.netns).expect("the pod's namespace"));
         inside.run(|| {
@@ -79,7 +95,10 @@ impl Host {
     }
 
     fn ip(&self, words: &str) -> String {
-        let output = self.namespace.run(|| Command::new("ip").args(words.split(' ')).output()).expect("ip runs");
+        let output = self
+            .namespace
+            .run(|| Command::new("ip").args(words.split(' ')).output())
+            .expect("ip runs");
         String::from_utf8_lossy(&output.stdout).into_owned()
     }
 
@@ -88,7 +107,8 @@ impl Host {
         let file = self.dir.path().join("changes");
         let out = File::create(&file).expect("a file");
         let words = ["-4", "monitor", "link", "address", "route"];
-        let monitor = self.namespace.run(|| Command::new("ip").args(words).stdout(Stdio::from(out)).spawn());
+        let monitor =
+            self.namespace.run(|| Command::new("ip").args(words).stdout(Stdio::from(out)).spawn());
         let mut monitor = monitor.expect("ip runs");
         std::thread::sleep(Duration::from_millis(200));
         body();
@@ -141,8 +161,10 @@ fn hosts(count: u8, means: RoutingMode) -> Option<(NetworkNamespace, Vec<Host>)>
 }
 
 fn large(ip: &str) -> std::io::Result<usize> {
-    let mut stream =
-        TcpStream::connect_timeout(&format!("{ip}:9000").parse().expect("an address"), Duration::from_secs(2))?;
+    let mut stream = TcpStream::connect_timeout(
+        &format!("{ip}:9000").parse().expect("an address"),
+        Duration::from_secs(2),
+    )?;
     stream.set_read_timeout(Some(Duration::from_secs(5)))?;
     stream.read_to_end(&mut Vec::new())
 }
@@ -187,11 +209,17 @@ fn pods_of_all_machines_reach_each_other_through_the_tunnel() {
     assert_eq!(seen, Ok(("machine2".into(), address(1))));
     // A restarted agent with the same routes changes nothing.
     let again = routes(1, RoutingMode::Vxlan);
-    let changes = one.changes(|| assert_eq!(one.namespace.run(|| wait(again.apply(&reach(1, &[2, 3])))), Ok(None)));
+    let changes = one.changes(|| {
+        assert_eq!(one.namespace.run(|| wait(again.apply(&reach(1, &[2, 3])))), Ok(None))
+    });
     assert_eq!(changes, "");
-    // Once the first node drops the third, neither reaches the other, even though the third keeps its route.
+    // Once the first node drops the third, neither reaches the other, even though the third keeps
+    // its route.
     assert_eq!(one.apply(&reach(1, &[2])), Ok(None));
-    assert!(one.in_pod(|| ask_tcp(&pod(3), 8080)).is_err() && three.in_pod(|| ask_tcp(&pod(1), 8080)).is_err());
+    assert!(
+        one.in_pod(|| ask_tcp(&pod(3), 8080)).is_err()
+            && three.in_pod(|| ask_tcp(&pod(1), 8080)).is_err()
+    );
     assert!(three.in_pod(|| ask_tcp(&pod(2), 8080)).is_ok());
     for host in &hosts {
         host.remove().expect("removes");
@@ -230,10 +258,14 @@ fn agents_of_one_machine_share_the_tunnel_and_leave_each_other_alone() {
     let Some((_switch, hosts)) = hosts(2, RoutingMode::Vxlan) else { return };
     let (one, two) = (&hosts[0], &hosts[1]);
     // A second agent on the first machine, without pods yet.
-    let second = KernelRoutes::new("test", "second", &address(1), RoutingMode::Vxlan, Some("others".into()));
+    let second =
+        KernelRoutes::new("test", "second", &address(1), RoutingMode::Vxlan, Some("others".into()));
     let desired = DesiredRoutes { own: Some(range(9)), others: vec![route(1, 1), route(2, 2)] };
     assert_eq!(one.namespace.run(|| wait(second.apply(&desired))), Ok(None));
-    assert_eq!(one.apply(&DesiredRoutes { own: Some(range(1)), others: vec![route(9, 1)] }), Ok(None));
+    assert_eq!(
+        one.apply(&DesiredRoutes { own: Some(range(1)), others: vec![route(9, 1)] }),
+        Ok(None)
+    );
     assert!(one.in_pod(|| ask_tcp(&pod(2), 8080)).is_ok(), "the second still knows the way");
     assert_eq!(one.apply(&reach(1, &[2])), Ok(None));
     one.namespace.run(|| wait(second.remove())).expect("removes");

@@ -1,5 +1,5 @@
-//! The contract of `Routes`. `routes.rs` runs it on the tunnel and on direct routes, and the simulation crate on the
-//! simulated routes. Machines and pod ranges have the numbers 1 to 3.
+//! The contract of `Routes`. `routes.rs` runs it on the tunnel and on direct routes, and the
+//! simulation crate on the simulated routes. Machines and pod ranges have the numbers 1 to 3.
 use node::network::address::Cidr;
 use node::network::routes::{DesiredRoutes, Route};
 
@@ -22,13 +22,23 @@ pub(crate) fn address(number: u8) -> String {
 }
 
 pub(crate) fn route(pods: u8, machine: u8) -> Route {
-    Route { node: format!("n{pods}"), range: range(pods), address: address(machine).parse().expect("an address") }
+    Route {
+        node: format!("n{pods}"),
+        range: range(pods),
+        address: address(machine).parse().expect("an address"),
+    }
 }
 
 pub(crate) fn check(routes: &dyn RoutesFixture) {
-    let apply = |others: &[Route]| routes.apply(&DesiredRoutes { own: Some(range(1)), others: others.to_vec() });
+    let apply = |others: &[Route]| {
+        routes.apply(&DesiredRoutes { own: Some(range(1)), others: others.to_vec() })
+    };
     let expect = |machines: [Option<u8>; 2], when: &str| {
-        assert_eq!([2, 3].map(|pods| routes.next_hop(pods)), machines.map(|machine| machine.map(address)), "{when}");
+        assert_eq!(
+            [2, 3].map(|pods| routes.next_hop(pods)),
+            machines.map(|machine| machine.map(address)),
+            "{when}"
+        );
     };
     let both = [route(2, 2), route(3, 3)];
     for (others, machines, when) in [

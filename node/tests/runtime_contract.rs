@@ -1,9 +1,11 @@
-//! The contract of `Runtime`. `runtimes.rs` runs it on each real runtime, and the simulation crate on the simulated one.
+//! The contract of `Runtime`. `runtimes.rs` runs it on each real runtime, and the simulation crate
+//! on the simulated one.
 use node::pod::resources::Limits;
 use node::runtime::{ContainerSpec, ExecSpec, Runtime, RuntimeError, SandboxSpec, SandboxView};
 use std::time::Duration;
 
-const LIMITS: Limits = Limits { cpu_shares: 512, cpu_quota: Some(50_000), memory_bytes: Some(64 << 20) };
+const LIMITS: Limits =
+    Limits { cpu_shares: 512, cpu_quota: Some(50_000), memory_bytes: Some(64 << 20) };
 
 /// A machine with a runtime and one image.
 pub(crate) trait Host {
@@ -50,11 +52,17 @@ async fn run(runtime: &dyn Runtime, sandbox: &str, spec: ContainerSpec) -> Strin
 }
 
 async fn exec(runtime: &dyn Runtime, container: &str) -> Result<(), RuntimeError> {
-    runtime.exec(container, ExecSpec { command: vec!["true".into()], ..ExecSpec::default() }).await.map(drop)
+    runtime
+        .exec(container, ExecSpec { command: vec!["true".into()], ..ExecSpec::default() })
+        .await
+        .map(drop)
 }
 
 fn exits(view: &SandboxView) -> Vec<Option<(i32, &str)>> {
-    view.containers.iter().map(|one| one.end.as_ref().map(|end| (end.code, end.reason.as_str()))).collect()
+    view.containers
+        .iter()
+        .map(|one| one.end.as_ref().map(|end| (end.code, end.reason.as_str())))
+        .collect()
 }
 
 async fn exit_codes(host: &impl Host, runtime: &dyn Runtime) {
@@ -70,12 +78,19 @@ async fn exit_codes(host: &impl Host, runtime: &dyn Runtime) {
     let failing = runtime.create(&id, spec.clone()).await.expect("creates");
     let created = view(runtime, &pod.uid).await.containers.remove(0);
     assert_eq!((&created.id, created.started, created.end), (&failing, None, None));
-    assert_eq!((created.name, created.attempt, created.level, created.resources), (spec.name, 3, 2, spec.resources));
+    assert_eq!(
+        (created.name, created.attempt, created.level, created.resources),
+        (spec.name, 3, 2, spec.resources)
+    );
     assert_eq!((created.image, created.log), (spec.image, pod.log_dir.join(spec.log_path)));
     runtime.start(&failing).await.expect("starts");
     run(runtime, &id, host.container("a", Some(0))).await;
     let ended = until(runtime, &pod.uid, "both exit", |view| !exits(view).contains(&None)).await;
-    assert_eq!(exits(&ended), [Some((0, "Completed")), Some((7, "Error"))], "in the order of names");
+    assert_eq!(
+        exits(&ended),
+        [Some((0, "Completed")), Some((7, "Error"))],
+        "in the order of names"
+    );
 
     assert!(runtime.start(&failing).await.is_err(), "a container runs only once");
     assert!(matches!(exec(runtime, &failing).await, Err(RuntimeError::State(_))));
@@ -90,10 +105,13 @@ async fn exit_codes(host: &impl Host, runtime: &dyn Runtime) {
 
 async fn stopping_and_listing(host: &impl Host, runtime: &dyn Runtime) {
     let pod = host.sandbox("stop");
-    let id = runtime.run_sandbox(SandboxSpec { attempt: 1, ..pod.clone() }).await.expect("a sandbox");
+    let id =
+        runtime.run_sandbox(SandboxSpec { attempt: 1, ..pod.clone() }).await.expect("a sandbox");
     let running = run(runtime, &id, host.container("a", None)).await;
     assert_eq!(runtime.resize(&running, LIMITS).await, Ok(()));
-    assert!(view(runtime, &pod.uid).await.containers[0].limits.is_none_or(|limits| limits == LIMITS));
+    assert!(
+        view(runtime, &pod.uid).await.containers[0].limits.is_none_or(|limits| limits == LIMITS)
+    );
     for _ in 0..2 {
         assert_eq!(runtime.stop_sandbox(&id).await, Ok(()));
         let stopped = view(runtime, &pod.uid).await;
@@ -101,7 +119,9 @@ async fn stopping_and_listing(host: &impl Host, runtime: &dyn Runtime) {
         assert_eq!(exits(&stopped), [Some((137, "Error"))]);
     }
     let earlier = runtime.run_sandbox(pod.clone()).await.expect("a second sandbox");
-    let ids = async |uid| runtime.list(uid).await.expect("lists").into_iter().map(|view| view.id).collect::<Vec<_>>();
+    let ids = async |uid| {
+        runtime.list(uid).await.expect("lists").into_iter().map(|view| view.id).collect::<Vec<_>>()
+    };
     for uid in [Some(&*pod.uid), None] {
         assert_eq!(ids(uid).await, [&*earlier, &*id], "in the order of attempts");
     }
@@ -116,7 +136,10 @@ async fn unknown_names(host: &impl Host, runtime: &dyn Runtime) {
     let known = host.container("a", None);
     let missing = ContainerSpec { image: "localhost/none:1".into(), ..known.clone() };
     let image = runtime.image(&known.image).await.expect("asks").expect("the image");
-    assert!(!image.id.is_empty() && runtime.images().await.expect("lists").iter().any(|listed| listed.id == image.id));
+    assert!(
+        !image.id.is_empty()
+            && runtime.images().await.expect("lists").iter().any(|listed| listed.id == image.id)
+    );
     assert_eq!(runtime.image(&missing.image).await, Ok(None));
     assert!(matches!(runtime.pull("NO NAME", None).await, Err(RuntimeError::InvalidImage(_))));
     let id = runtime.run_sandbox(host.sandbox("unknown")).await.expect("a sandbox");
@@ -127,7 +150,10 @@ async fn unknown_names(host: &impl Host, runtime: &dyn Runtime) {
         runtime.resize("nothing", LIMITS).await,
         exec(runtime, "nothing").await,
     ];
-    assert!(results.iter().all(|result| matches!(result, Err(RuntimeError::NotFound(_)))), "{results:?}");
+    assert!(
+        results.iter().all(|result| matches!(result, Err(RuntimeError::NotFound(_)))),
+        "{results:?}"
+    );
     // CRI leaves the choice to the runtime.
     assert!(matches!(runtime.stop("nothing", 0).await, Ok(()) | Err(RuntimeError::NotFound(_))));
     assert_eq!(runtime.remove("nothing").await, Ok(()));
@@ -140,16 +166,26 @@ async fn restart_of_the_agent(host: &impl Host, first: Box<dyn Runtime>) {
     let id = first.run_sandbox(pod.clone()).await.expect("a sandbox");
     let container = run(&*first, &id, host.container("a", None)).await;
     let before = view(&*first, &pod.uid).await;
-    assert!(before.ready && before.containers[0].started.is_some() && exits(&before) == [None], "{before:?}");
+    assert!(
+        before.ready && before.containers[0].started.is_some() && exits(&before) == [None],
+        "{before:?}"
+    );
     drop(first);
     let second = host.connect().await;
     let events = second.events();
     assert_eq!(events.is_some(), second.info().events);
     assert_eq!(view(&*second, &pod.uid).await, before);
     second.stop(&container, 0).await.expect("kills");
-    assert_eq!(exits(&view(&*second, &pod.uid).await), [Some((137, "Error"))], "`stop` waits for the exit");
+    assert_eq!(
+        exits(&view(&*second, &pod.uid).await),
+        [Some((137, "Error"))],
+        "`stop` waits for the exit"
+    );
     if let Some(mut events) = events {
-        assert_eq!(rt::timeout(Duration::from_secs(5), events.recv()).await.flatten(), Some(pod.uid));
+        assert_eq!(
+            rt::timeout(Duration::from_secs(5), events.recv()).await.flatten(),
+            Some(pod.uid)
+        );
     }
     second.remove_sandbox(&id).await.expect("removes");
 }

@@ -1,5 +1,6 @@
-//! Runs the contract of `Runtime` on each real runtime, and tests what needs real processes: logs, signals, streams and
-//! isolation. Runtimes that cannot run on this machine are skipped with a message.
+//! Runs the contract of `Runtime` on each real runtime, and tests what needs real processes: logs,
+//! signals, streams and isolation. Runtimes that cannot run on this machine are skipped with a
+//! message.
 
 use crate::isolation;
 use crate::runtime_contract::{self, Host, until, view};
@@ -55,18 +56,23 @@ async fn usage(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
     // A child of the first process does the work.
     let busy = shell(fixture, "busy", "(held=$(yes | head -c 8100000); while :; do :; done); exit");
     let sandbox = sandbox(fixture, &format!("usage-{}", std::process::id()));
-    crate::usage_contract::check(runtime, sandbox, busy, shell(fixture, "idle", "exec sleep 600")).await;
+    crate::usage_contract::check(runtime, sandbox, busy, shell(fixture, "idle", "exec sleep 600"))
+        .await;
 }
 
 async fn output_and_signals(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
     let uid = format!("life-{}", std::process::id());
     let id = runtime.run_sandbox(sandbox(fixture, &uid)).await.expect("a sandbox");
     // A container that exits with output and an exit code.
-    let one =
-        runtime.create(&id, shell(fixture, "one", "echo out-$GREETING; echo err >&2; exit 7")).await.expect("creates");
+    let one = runtime
+        .create(&id, shell(fixture, "one", "echo out-$GREETING; echo err >&2; exit 7"))
+        .await
+        .expect("creates");
     runtime.start(&one).await.expect("starts");
-    let done =
-        until(runtime, &uid, "ends", |view| view.containers.iter().any(|c| c.id == one && c.end.is_some())).await;
+    let done = until(runtime, &uid, "ends", |view| {
+        view.containers.iter().any(|c| c.id == one && c.end.is_some())
+    })
+    .await;
     let end = done.containers[0].end.clone().expect("an end");
     assert_eq!((end.code, end.reason.as_str()), (7, "Error"));
     let log = std::fs::read_to_string(&done.containers[0].log).expect("a log");
@@ -94,14 +100,26 @@ async fn output_and_signals(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
         let typed = runtime.exec(&two, exec(&["/bin/cat"], true)).await.map(drop);
         let attached = runtime.attach(&two, false).await.map(drop);
         for refused in [typed, attached] {
-            assert!(matches!(refused, Err(RuntimeError::State(error)) if runtime.info().limitations.contains(&error)));
+            assert!(matches!(
+                refused,
+                Err(RuntimeError::State(error)) if runtime.info().limitations.contains(&error)
+            ));
         }
     }
     limits_change(runtime, &uid, &two).await;
     runtime.stop(&two, 5_000).await.expect("stops");
-    let done =
-        until(runtime, &uid, "stops", |view| view.containers.iter().any(|c| c.id == two && c.end.is_some())).await;
-    assert_eq!(done.containers.iter().find(|c| c.id == two).and_then(|c| c.end.as_ref()).map(|end| end.code), Some(5));
+    let done = until(runtime, &uid, "stops", |view| {
+        view.containers.iter().any(|c| c.id == two && c.end.is_some())
+    })
+    .await;
+    assert_eq!(
+        done.containers
+            .iter()
+            .find(|c| c.id == two)
+            .and_then(|c| c.end.as_ref())
+            .map(|end| end.code),
+        Some(5)
+    );
     // A container that ignores SIGTERM is killed.
     let three = runtime
         .create(&id, shell(fixture, "three", "trap '' TERM; while :; do sleep 0.05; done"))
@@ -110,14 +128,23 @@ async fn output_and_signals(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
     runtime.start(&three).await.expect("starts");
     rt::sleep(Duration::from_millis(200)).await;
     runtime.stop(&three, 200).await.expect("kills");
-    let done =
-        until(runtime, &uid, "killed", |view| view.containers.iter().any(|c| c.id == three && c.end.is_some())).await;
+    let done = until(runtime, &uid, "killed", |view| {
+        view.containers.iter().any(|c| c.id == three && c.end.is_some())
+    })
+    .await;
     assert_eq!(
-        done.containers.iter().find(|c| c.id == three).and_then(|c| c.end.as_ref()).map(|end| end.code),
+        done.containers
+            .iter()
+            .find(|c| c.id == three)
+            .and_then(|c| c.end.as_ref())
+            .map(|end| end.code),
         Some(137)
     );
     runtime.remove(&one).await.expect("removes");
-    assert!(!done.containers.iter().any(|c| c.id == one && c.log.exists()), "a container's log goes with it");
+    assert!(
+        !done.containers.iter().any(|c| c.id == one && c.log.exists()),
+        "a container's log goes with it"
+    );
     runtime.remove_sandbox(&id).await.expect("removes");
 }
 
@@ -156,7 +183,8 @@ fn feed(stream: node::runtime::BoxDuplex) -> node::runtime::BoxDuplex {
 async fn bad_input(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
     let uid = format!("bad-{}", std::process::id());
     let id = runtime.run_sandbox(sandbox(fixture, &uid)).await.expect("a sandbox");
-    let no_program = ContainerSpec { command: vec!["/no/such/program".into()], ..shell(fixture, "np", "") };
+    let no_program =
+        ContainerSpec { command: vec!["/no/such/program".into()], ..shell(fixture, "np", "") };
     let made = runtime.create(&id, no_program).await.expect("creates");
     let error = runtime.start(&made).await.expect_err("there is no such program");
     assert!(
@@ -165,10 +193,15 @@ async fn bad_input(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
             || error.to_string().contains("/no/such/program"),
         "{error}"
     );
-    let failed = until(runtime, &uid, "the failed start is an end", |view| view.containers[0].end.is_some()).await;
+    let failed =
+        until(runtime, &uid, "the failed start is an end", |view| view.containers[0].end.is_some())
+            .await;
     let end = failed.containers[0].end.clone().expect("an end");
     assert_eq!((end.code, end.reason.as_str()), (128, "StartError"));
-    assert!(runtime.exec(&made, exec(&["true"], false)).await.is_err(), "an exec in what does not run");
+    assert!(
+        runtime.exec(&made, exec(&["true"], false)).await.is_err(),
+        "an exec in what does not run"
+    );
     let nobody = Some(Credentials { user: "u".into(), password: "p".into() });
     assert!(matches!(runtime.pull("localhost:1/x:1", nobody).await, Err(RuntimeError::Pull(_))));
     runtime.remove("../../etc").await.expect("nothing is there");
@@ -179,20 +212,29 @@ async fn bad_input(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
 async fn replacement(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
     let uid = format!("lost-{}", std::process::id());
     let lost = runtime.run_sandbox(sandbox(fixture, &uid)).await.expect("a sandbox");
-    let one = runtime.create(&lost, shell(fixture, "one", "while :; do sleep 0.05; done")).await.expect("creates");
+    let one = runtime
+        .create(&lost, shell(fixture, "one", "while :; do sleep 0.05; done"))
+        .await
+        .expect("creates");
     runtime.start(&one).await.expect("starts");
     rt::sleep(Duration::from_millis(300)).await;
     runtime_fixture::kill_shim(&lost);
     let seen = until(runtime, &uid, "the sandbox is lost", |view| !view.ready).await;
     let (one, end) = (&seen.containers[0], seen.containers[0].end.clone().expect("an end"));
-    assert!(end.finished >= one.started.expect("a start") + 250, "it ended when its shim was lost: {one:?}");
+    assert!(
+        end.finished >= one.started.expect("a start") + 250,
+        "it ended when its shim was lost: {one:?}"
+    );
     let again = view(runtime, &uid).await.containers[0].end.clone();
     assert_eq!(again.map(|end| end.finished), Some(end.finished));
     runtime.stop_sandbox(&lost).await.expect("stops what is lost");
     assert!(view(runtime, &uid).await.ips.is_empty(), "its address is free");
     let next = SandboxSpec { attempt: 1, ..sandbox(fixture, &uid) };
     let next = runtime.run_sandbox(next).await.expect("the next sandbox");
-    let one = runtime.create(&next, shell(fixture, "one", "while :; do sleep 0.05; done")).await.expect("creates");
+    let one = runtime
+        .create(&next, shell(fixture, "one", "while :; do sleep 0.05; done"))
+        .await
+        .expect("creates");
     runtime.start(&one).await.expect("starts");
     runtime.remove_sandbox(&lost).await.expect("removes");
     rt::sleep(Duration::from_millis(200)).await;
@@ -252,19 +294,26 @@ async fn forwarding(fixture: &RuntimeFixture, runtime: &dyn Runtime, port: u16) 
 async fn shim_never_blocks(fixture: &RuntimeFixture, runtime: &dyn Runtime, shared_network: bool) {
     let uid = format!("patience-{}", std::process::id());
     let id = runtime.run_sandbox(sandbox(fixture, &uid)).await.expect("a sandbox");
-    let deaf = ContainerSpec { stdin: true, ..shell(fixture, "deaf", "while :; do sleep 0.05; done") };
+    let deaf =
+        ContainerSpec { stdin: true, ..shell(fixture, "deaf", "while :; do sleep 0.05; done") };
     let deaf = runtime.create(&id, deaf).await.expect("creates");
     runtime.start(&deaf).await.expect("starts");
     // An exec ends even if its child keeps writing to the pipe.
-    let noise = runtime.exec(&deaf, exec(&["/bin/sh", "-c", "yes & exit 4"], false)).await.expect("execs");
-    let ended = rt::timeout(Duration::from_secs(10), collect(noise)).await.expect("it ends").expect("collects");
+    let noise =
+        runtime.exec(&deaf, exec(&["/bin/sh", "-c", "yes & exit 4"], false)).await.expect("execs");
+    let ended = rt::timeout(Duration::from_secs(10), collect(noise))
+        .await
+        .expect("it ends")
+        .expect("collects");
     assert_eq!(ended.code, 4);
     // A container that does not read stdin causes backpressure on the client.
     let mut typed = runtime.attach(&deaf, true).await.expect("attaches");
     let mut frame = vec![0, 0, 1, 0, 0];
     frame.resize(5 + 65_536, b'x');
     let mut taken = 0;
-    while taken < 100 && rt::timeout(Duration::from_millis(500), typed.write_all(&frame)).await.is_some() {
+    while taken < 100
+        && rt::timeout(Duration::from_millis(500), typed.write_all(&frame)).await.is_some()
+    {
         taken += 1;
     }
     assert!(taken < 100, "6 MB were taken for a container that reads nothing");
@@ -275,7 +324,12 @@ async fn shim_never_blocks(fixture: &RuntimeFixture, runtime: &dyn Runtime, shar
         let begun = rt::now();
         let (forwarded, output) = tokio::join!(runtime.forward(&id, full), async {
             rt::sleep(Duration::from_millis(100)).await;
-            let output = collect(runtime.exec(&deaf, exec(&["/bin/sh", "-c", "exit 6"], false)).await.expect("execs"));
+            let output = collect(
+                runtime
+                    .exec(&deaf, exec(&["/bin/sh", "-c", "exit 6"], false))
+                    .await
+                    .expect("execs"),
+            );
             output.await.map(|output| (output.code, rt::now().since(begun).as_secs() < 4))
         });
         assert_eq!(output, Ok((6, true)));
@@ -285,14 +339,18 @@ async fn shim_never_blocks(fixture: &RuntimeFixture, runtime: &dyn Runtime, shar
     runtime.remove_sandbox(&id).await.expect("removes");
 }
 
-/// A port with a full accept queue, so that connecting hangs. It stays open while the returned descriptors exist.
+/// A port with a full accept queue, so that connecting hangs. It stays open while the returned
+/// descriptors exist.
 fn full_port() -> (u16, Vec<std::os::fd::OwnedFd>) {
     use nix::sys::socket::{
-        AddressFamily, Backlog, SockFlag, SockType, SockaddrIn, bind, connect, getsockname, listen, socket,
+        AddressFamily, Backlog, SockFlag, SockType, SockaddrIn, bind, connect, getsockname, listen,
+        socket,
     };
     use std::os::fd::AsRawFd as _;
-    let open =
-        || socket(AddressFamily::Inet, SockType::Stream, SockFlag::SOCK_NONBLOCK, None).expect("the kernel gives one");
+    let open = || {
+        socket(AddressFamily::Inet, SockType::Stream, SockFlag::SOCK_NONBLOCK, None)
+            .expect("the kernel gives one")
+    };
     let listener = open();
     bind(listener.as_raw_fd(), &SockaddrIn::new(127, 0, 0, 1, 0)).expect("binds");
     listen(&listener, Backlog::new(1).expect("a length")).expect("listens");

@@ -1,5 +1,6 @@
-//! The contract of a Service proxy. `services.rs` runs it on nftables and on the userspace proxy, and the simulation crate
-//! on the simulated proxy. It uses load balancer addresses, which every implementation serves.
+//! The contract of a Service proxy. `services.rs` runs it on nftables and on the userspace proxy,
+//! and the simulation crate on the simulated proxy. It uses load balancer addresses, which every
+//! implementation serves.
 use node::service_proxy::UnservedPort;
 use node::service_proxy::table::{Host, ServicePort, service_ports};
 use serde_json::{Value, json};
@@ -31,19 +32,33 @@ pub(crate) trait ProxyFixture {
     fn hold_port(&mut self, port: Option<u16>);
 }
 
-/// A Service that has claimed the ports 80 and 81, was refused 82, and has just asked for 83. Only its first pod is on the node.
+/// A Service that has claimed the ports 80 and 81, was refused 82, and has just asked for 83. Only
+/// its first pod is on the node.
 fn table(fixture: &dyn ProxyFixture, mut spec: Value, conditions: [&Value; 2]) -> Vec<ServicePort> {
     spec["type"] = "LoadBalancer".into();
     spec["clusterIP"] = "10.96.0.7".into();
     spec["ports"] = (80..84).map(|port| json!({"port": port})).collect();
-    let claimed = json!([{"port": 80}, {"port": 81}, {"port": 82, "error": "rutter.dev/PortUnavailable"}]);
-    let service = json!({"metadata": {"namespace": "test", "name": "web"}, "spec": spec,
-        "status": {"loadBalancer": {"ingress": [{"ip": NODE, "ipMode": "Proxy", "ports": claimed}]}}});
+    let claimed =
+        json!([{"port": 80}, {"port": 81}, {"port": 82, "error": "rutter.dev/PortUnavailable"}]);
+    let service = json!({
+        "metadata": {"namespace": "test", "name": "web"},
+        "spec": spec,
+        "status": {
+            "loadBalancer": {"ingress": [{"ip": NODE, "ipMode": "Proxy", "ports": claimed}]}
+        },
+    });
     let pods = fixture.pods();
-    let endpoint =
-        |index: usize, node| json!({"addresses": [pods[index]], "nodeName": node, "conditions": conditions[index]});
-    let slice = json!({"metadata": {"namespace": "test", "labels": {"kubernetes.io/service-name": "web"}},
-        "ports": [{"port": 8080}], "endpoints": [endpoint(0, "here"), endpoint(1, "there")]});
+    let endpoint = |index: usize, node| {
+        json!({
+            "addresses": [pods[index]],
+            "nodeName": node, "conditions": conditions[index],
+        })
+    };
+    let slice = json!({
+        "metadata": {"namespace": "test", "labels": {"kubernetes.io/service-name": "web"}},
+        "ports": [{"port": 8080}],
+        "endpoints": [endpoint(0, "here"), endpoint(1, "there")],
+    });
     service_ports(&[service], &[slice], Host { address: NODE.parse().ok(), ..Host::from("here") })
 }
 
@@ -58,7 +73,8 @@ fn connections_follow_the_table(fixture: &dyn ProxyFixture) {
     let cluster = &json!({});
     let local = &json!({"externalTrafficPolicy": "Local", "healthCheckNodePort": HEALTH_CHECK});
     let only = |address: &str| json!({"loadBalancerSourceRanges": [format!("{address}/32")]});
-    // The spec and the pods' conditions; then the pods that are reached from outside and from the node, and the health.
+    // The spec and the pods' conditions; then the pods that are reached from outside and from the
+    // node, and the health.
     let cases: [(&Value, _, &[usize], &[usize], _); 9] = [
         (cluster, [ready, ready], &[0, 1], &[0, 1], None),
         (cluster, [unready, ready], &[1], &[1], None),
@@ -72,7 +88,11 @@ fn connections_follow_the_table(fixture: &dyn ProxyFixture) {
     ];
     for (spec, conditions, outside, node, healthy) in cases {
         assert_eq!(fixture.apply(&table(fixture, spec.clone(), conditions)), []);
-        assert_eq!(fixture.reached(Client::Outside, 80), outside, "from outside: {spec} {conditions:?}");
+        assert_eq!(
+            fixture.reached(Client::Outside, 80),
+            outside,
+            "from outside: {spec} {conditions:?}"
+        );
         assert_eq!(fixture.reached(Client::Node, 80), node, "from the node: {spec} {conditions:?}");
         assert_eq!(fixture.healthy(HEALTH_CHECK), healthy, "{spec} {conditions:?}");
     }
@@ -81,7 +101,10 @@ fn connections_follow_the_table(fixture: &dyn ProxyFixture) {
     }
     for _ in 0..2 {
         fixture.remove();
-        assert_eq!((fixture.reached(Client::Outside, 80), fixture.healthy(HEALTH_CHECK)), (vec![], None));
+        assert_eq!(
+            (fixture.reached(Client::Outside, 80), fixture.healthy(HEALTH_CHECK)),
+            (vec![], None)
+        );
     }
 }
 
@@ -89,7 +112,8 @@ fn a_process_keeps_its_port(fixture: &mut dyn ProxyFixture) {
     let table = table(fixture, json!({}), [&json!({"ready": true}); 2]);
     fixture.hold_port(Some(80));
     let message = format!(
-        "cannot open port 80/TCP on {NODE}: another process uses it; stop that process, or choose another port"
+        "cannot open port 80/TCP on {NODE}: another process uses it; stop that process, or choose \
+         another port"
     );
     assert_eq!(fixture.apply(&table), [UnservedPort { service: "test/web".into(), message }]);
     assert_eq!(fixture.reached(Client::Outside, 80), NO_POD);

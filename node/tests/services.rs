@@ -1,5 +1,5 @@
-//! Tests the Service proxies with real requests to cluster IPs and node ports, in temporary network namespaces. Without
-//! root, nft and ip only the userspace proxy is tested.
+//! Tests the Service proxies with real requests to cluster IPs and node ports, in temporary network
+//! namespaces. Without root, nft and ip only the userspace proxy is tested.
 
 use crate::service_contract::{self, Client, ProxyFixture};
 use crate::test_network;
@@ -23,15 +23,29 @@ fn service(name: &str, spec: Value) -> Value {
 
 /// Endpoints as `(address, node)`, all ready.
 fn slice(name: &str, endpoints: &[(&str, &str)]) -> Value {
-    let all: Vec<_> = endpoints.iter().map(|(ip, node)| json!({"addresses": [ip], "nodeName": node})).collect();
-    json!({"addressType": "IPv4", "endpoints": all,
-        "ports": [{"name": "http", "port": 8080, "protocol": "TCP"}, {"name": "dns", "port": 5353, "protocol": "UDP"}],
-        "metadata": {"namespace": "test", "name": name, "labels": {"kubernetes.io/service-name": name}}})
+    let all: Vec<_> =
+        endpoints.iter().map(|(ip, node)| json!({"addresses": [ip], "nodeName": node})).collect();
+    json!({
+        "addressType": "IPv4", "endpoints": all,
+        "ports": [
+            {"name": "http", "port": 8080, "protocol": "TCP"},
+            {"name": "dns", "port": 5353, "protocol": "UDP"},
+        ],
+        "metadata": {
+            "namespace": "test", "name": name,
+            "labels": {"kubernetes.io/service-name": name},
+        },
+    })
 }
 
 fn spec(address: &str, extra: Value) -> Value {
-    let mut spec = json!({"type": "NodePort", "clusterIP": address, "ports": [
-        {"name": "http", "port": 80, "nodePort": 30080}, {"name": "dns", "port": 53, "nodePort": 30053, "protocol": "UDP"}]});
+    let mut spec = json!({
+        "type": "NodePort", "clusterIP": address,
+        "ports": [
+            {"name": "http", "port": 80, "nodePort": 30080},
+            {"name": "dns", "port": 53, "nodePort": 30053, "protocol": "UDP"},
+        ],
+    });
     for (key, value) in extra.as_object().into_iter().flatten() {
         spec[key] = value.clone();
     }
@@ -69,9 +83,13 @@ fn connections_are_spread_over_the_endpoints_and_follow_them() {
     let socket = net.in_pod(0, || test_network::udp(CLUSTER, 53));
     assert_eq!(test_network::again(&socket).map(|answer| answer.0), Ok("pod-1".into()));
     let mut draining = slice("web", &[(&two, "here"), (&three, "here")]);
-    draining["endpoints"][0]["conditions"] = json!({"ready": false, "serving": true, "terminating": true});
+    draining["endpoints"][0]["conditions"] =
+        json!({"ready": false, "serving": true, "terminating": true});
     net.apply(&services, &[draining.clone()]);
-    assert_eq!(answers(20, || net.in_pod(0, || ask_tcp(CLUSTER, 80))).into_keys().collect::<Vec<_>>(), ["pod-2"]);
+    assert_eq!(
+        answers(20, || net.in_pod(0, || ask_tcp(CLUSTER, 80))).into_keys().collect::<Vec<_>>(),
+        ["pod-2"]
+    );
     if test_network::has("conntrack") {
         assert_eq!(test_network::again(&socket).map(|answer| answer.0), Ok("pod-2".into()));
     } else {
@@ -81,7 +99,9 @@ fn connections_are_spread_over_the_endpoints_and_follow_them() {
     draining["endpoints"][1]["conditions"] = json!({"ready": false, "serving": false});
     net.apply(&services, &[draining]);
     assert_eq!(
-        answers(10, || net.outside(|| ask_tcp(test_network::NODE, 30080))).into_keys().collect::<Vec<_>>(),
+        answers(10, || net.outside(|| ask_tcp(test_network::NODE, 30080)))
+            .into_keys()
+            .collect::<Vec<_>>(),
         ["pod-1"]
     );
 }
@@ -92,8 +112,9 @@ fn a_service_without_endpoints_rejects_at_once() {
     let one = net.pod(0);
     let services = [service("web", spec(CLUSTER, json!({"externalIPs": ["192.0.2.77"]})))];
     net.apply(&services, &[]);
-    let refused =
-        |what: &str, answer: Result<(String, String), String>| assert_eq!(answer, Err("refused".into()), "{what}");
+    let refused = |what: &str, answer: Result<(String, String), String>| {
+        assert_eq!(answer, Err("refused".into()), "{what}")
+    };
     let start = rt::now();
     refused("tcp from a pod", net.in_pod(0, || ask_tcp(CLUSTER, 80)));
     refused("tcp from the node", net.in_node(|| ask_tcp(CLUSTER, 80)));
@@ -134,7 +155,10 @@ fn policies_affinity_and_ranges_are_kept() {
     assert_eq!(answers(20, || net.in_pod(2, || ask_tcp(CLUSTER, 80))), first);
     let other = if first.contains_key("pod-0") { (&two, "pod-1") } else { (&one, "pod-0") };
     net.apply(&sticky, &[slice("web", &[(other.0, "here")])]);
-    assert_eq!(answers(20, || net.in_pod(2, || ask_tcp(CLUSTER, 80))).into_keys().collect::<Vec<_>>(), [other.1]);
+    assert_eq!(
+        answers(20, || net.in_pod(2, || ask_tcp(CLUSTER, 80))).into_keys().collect::<Vec<_>>(),
+        [other.1]
+    );
     // A load balancer address, first open to all and then restricted to other sources.
     let balanced = |ranges: Value| {
         let extra = json!({"type": "LoadBalancer", "loadBalancerSourceRanges": ranges});
@@ -143,7 +167,9 @@ fn policies_affinity_and_ranges_are_kept() {
         [service]
     };
     let slices = [slice("web", &[(&one, "here")])];
-    for (ranges, open) in [(json!([]), true), (json!(["198.51.100.0/24"]), false), (json!(["192.0.2.200/24"]), true)] {
+    for (ranges, open) in
+        [(json!([]), true), (json!(["198.51.100.0/24"]), false), (json!(["192.0.2.200/24"]), true)]
+    {
         net.apply(&balanced(ranges.clone()), &slices);
         assert_eq!(net.outside(|| ask_tcp("192.0.2.88", 80)).is_ok(), open, "{ranges}");
     }
@@ -157,7 +183,10 @@ fn rules_that_were_taken_away_come_back_and_nothing_stays() {
     net.apply(&services, &[slice("web", &[(&one, "here")])]);
     net.nft(&["flush", "ruleset"]);
     net.apply(&services, &[slice("web", &[(&two, "here")])]);
-    assert_eq!(answers(10, || net.in_node(|| ask_tcp(CLUSTER, 80))).into_keys().collect::<Vec<_>>(), ["pod-1"]);
+    assert_eq!(
+        answers(10, || net.in_node(|| ask_tcp(CLUSTER, 80))).into_keys().collect::<Vec<_>>(),
+        ["pod-1"]
+    );
     // Pods on one bridge reach each other even if bridged traffic bypasses netfilter.
     net.hide_bridge();
     net.apply(&services, &[slice("web", &[(&one, "here"), (&two, "here")])]);
@@ -170,13 +199,19 @@ fn rules_that_were_taken_away_come_back_and_nothing_stays() {
     net.apply(&services, &[slice("web", &crowd)]);
     assert!(net.nft(&["list", "ruleset"]).contains("numgen random mod 41 vmap"));
     net.apply(&services, &[slice("web", &[(&two, "here")])]);
-    assert_eq!(answers(5, || net.in_node(|| ask_tcp(CLUSTER, 80))).into_keys().collect::<Vec<_>>(), ["pod-1"]);
+    assert_eq!(
+        answers(5, || net.in_node(|| ask_tcp(CLUSTER, 80))).into_keys().collect::<Vec<_>>(),
+        ["pod-1"]
+    );
     // Many services in one transaction, then one change.
     let many: Vec<_> = (0..300)
         .map(|n| {
             let mut service = service(
                 &format!("s{n}"),
-                spec(&format!("10.96.{}.{}", 1 + n / 200, n % 200 + 1), json!({"type": "ClusterIP"})),
+                spec(
+                    &format!("10.96.{}.{}", 1 + n / 200, n % 200 + 1),
+                    json!({"type": "ClusterIP"}),
+                ),
             );
             service["metadata"]["name"] = format!("s{n}").into();
             service
@@ -186,8 +221,14 @@ fn rules_that_were_taken_away_come_back_and_nothing_stays() {
     net.apply(&many, &slices);
     slices[7] = slice("s7", &[(&two, "here")]);
     net.apply(&many, &slices);
-    assert_eq!(net.in_pod(0, || ask_tcp("10.96.1.8", 80)).map(|answer| answer.0), Ok("pod-1".into()));
-    assert_eq!(net.in_pod(1, || ask_tcp("10.96.2.50", 80)).map(|answer| answer.0), Ok("pod-0".into()));
+    assert_eq!(
+        net.in_pod(0, || ask_tcp("10.96.1.8", 80)).map(|answer| answer.0),
+        Ok("pod-1".into())
+    );
+    assert_eq!(
+        net.in_pod(1, || ask_tcp("10.96.2.50", 80)).map(|answer| answer.0),
+        Ok("pod-0".into())
+    );
     assert!(net.nft(&["list", "tables"]).contains("rutter_services_test"));
     net.remove();
     assert!(!net.nft(&["list", "tables"]).contains("rutter_services"));
@@ -199,7 +240,12 @@ fn rules_that_were_taken_away_come_back_and_nothing_stays() {
 fn host_ports_are_open_on_their_own_address_only() {
     let Some(mut net) = TestNetwork::open(0) else { return };
     let ports = |address: &str, protocol: &str, container| {
-        let port = HostPort { host: 54_323, container, protocol: protocol.into(), address: address.into() };
+        let port = HostPort {
+            host: 54_323,
+            container,
+            protocol: protocol.into(),
+            address: address.into(),
+        };
         SandboxSpec { ports: vec![port], ..SandboxSpec::default() }
     };
     net.start(&ports("127.0.0.1", "tcp", 8080));
@@ -213,17 +259,32 @@ fn host_ports_are_open_on_their_own_address_only() {
         Ok(("pod-1".into(), test_network::EXTERNAL.into()))
     );
     assert_eq!(name(net.in_pod(0, || ask_tcp(test_network::NODE, 54_323))), Ok("pod-1".into()));
-    assert_eq!(name(net.in_pod(1, || ask_tcp(test_network::NODE, 54_323))), Ok("pod-1".into()), "a pod reaches itself");
+    assert_eq!(
+        name(net.in_pod(1, || ask_tcp(test_network::NODE, 54_323))),
+        Ok("pod-1".into()),
+        "a pod reaches itself"
+    );
     assert_eq!(name(net.in_node(|| ask_udp(test_network::NODE, 54_323))), Ok("pod-2".into()));
-    let same_port =
-        json!({"clusterIP": CLUSTER, "externalIPs": [test_network::NODE], "ports": [{"name": "http", "port": 54_323}]});
+    let same_port = json!({
+        "clusterIP": CLUSTER,
+        "externalIPs": [test_network::NODE],
+        "ports": [{"name": "http", "port": 54_323}],
+    });
     net.apply(&[service("web", same_port)], &[slice("web", &[(&net.pod(0), "here")])]);
-    assert_eq!(name(net.outside(|| ask_tcp(test_network::NODE, 54_323))), Ok("pod-1".into()), "no Service takes it");
+    assert_eq!(
+        name(net.outside(|| ask_tcp(test_network::NODE, 54_323))),
+        Ok("pod-1".into()),
+        "no Service takes it"
+    );
     // A reload of the host's nftables rules deletes all tables.
-    net.apply(&[service("web", spec(CLUSTER, json!({})))], &[slice("web", &[(&net.pod(1), "here")])]);
+    net.apply(
+        &[service("web", spec(CLUSTER, json!({})))],
+        &[slice("web", &[(&net.pod(1), "here")])],
+    );
     net.nft(&["flush", "ruleset"]);
     assert!(
-        net.outside(|| ask_tcp(test_network::NODE, 54_323)).is_err() && net.in_pod(0, || ask_tcp(CLUSTER, 80)).is_err()
+        net.outside(|| ask_tcp(test_network::NODE, 54_323)).is_err()
+            && net.in_pod(0, || ask_tcp(CLUSTER, 80)).is_err()
     );
     net.restore();
     assert_eq!(name(net.outside(|| ask_tcp(test_network::NODE, 54_323))), Ok("pod-1".into()));
@@ -235,7 +296,11 @@ fn host_ports_are_open_on_their_own_address_only() {
     assert!(!net.nft(&["list", "ruleset"]).contains("54323"));
     net.start(&ports("", "tcp", 8080));
     for address in ["127.0.0.1", test_network::NODE] {
-        assert_eq!(name(net.in_node(|| ask_tcp(address, 54_323))), Ok("pod-3".into()), "no address means all");
+        assert_eq!(
+            name(net.in_node(|| ask_tcp(address, 54_323))),
+            Ok("pod-3".into()),
+            "no address means all"
+        );
     }
 }
 
@@ -254,7 +319,8 @@ fn listener(name: &'static str) -> u16 {
 
 fn greeting(port: u16) -> Result<String, String> {
     let address = SocketAddr::from(([127, 0, 0, 1], port));
-    let mut stream = TcpStream::connect_timeout(&address, Duration::from_secs(2)).map_err(|error| error.to_string())?;
+    let mut stream = TcpStream::connect_timeout(&address, Duration::from_secs(2))
+        .map_err(|error| error.to_string())?;
     let mut text = String::new();
     stream.read_to_string(&mut text).map_err(|error| error.to_string())?;
     Ok(text)
@@ -263,13 +329,25 @@ fn greeting(port: u16) -> Result<String, String> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_root_node_ports_lead_to_endpoints_in_turn() {
     let services = Userspace::new();
-    let free = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).expect("a port").port();
-    let object =
-        service("web", json!({"type": "NodePort", "clusterIP": CLUSTER, "ports": [{"port": 80, "nodePort": free}]}));
+    let free = TcpListener::bind("127.0.0.1:0")
+        .and_then(|listener| listener.local_addr())
+        .expect("a port")
+        .port();
+    let object = service(
+        "web",
+        json!({
+            "type": "NodePort", "clusterIP": CLUSTER,
+            "ports": [{"port": 80, "nodePort": free}],
+        }),
+    );
     let through = |ports: &[u16]| {
         let slices = ports.iter().map(|port| {
-            json!({"addressType": "IPv4", "ports": [{"port": port}], "endpoints": [{"addresses": ["127.0.0.1"]}],
-                "metadata": {"namespace": "test", "labels": {"kubernetes.io/service-name": "web"}}})
+            json!({
+                "addressType": "IPv4",
+                "ports": [{"port": port}],
+                "endpoints": [{"addresses": ["127.0.0.1"]}],
+                "metadata": {"namespace": "test", "labels": {"kubernetes.io/service-name": "web"}},
+            })
         });
         slices.collect::<Vec<_>>()
     };
@@ -283,8 +361,14 @@ async fn without_root_node_ports_lead_to_endpoints_in_turn() {
     }
     assert_eq!(found, BTreeMap::from([("a".to_owned(), 5), ("b".to_owned(), 5)]));
     // An unreachable endpoint is skipped.
-    let silent = TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).expect("a port").port();
-    services.apply(&service_ports(&objects, &through(&[silent, ports[1]]), "here")).await.expect("applies");
+    let silent = TcpListener::bind("127.0.0.1:0")
+        .and_then(|listener| listener.local_addr())
+        .expect("a port")
+        .port();
+    services
+        .apply(&service_ports(&objects, &through(&[silent, ports[1]]), "here"))
+        .await
+        .expect("applies");
     for _ in 0..4 {
         assert_eq!(ask().await, Ok("b".into()));
     }
@@ -295,7 +379,8 @@ async fn without_root_node_ports_lead_to_endpoints_in_turn() {
     services.remove().await.expect("removes");
     assert!(ask().await.is_err());
     let taken = TcpListener::bind(("127.0.0.1", free)).expect("the port is free again");
-    let unserved = services.apply(&service_ports(&objects, &through(&ports), "here")).await.expect("applies");
+    let unserved =
+        services.apply(&service_ports(&objects, &through(&ports), "here")).await.expect("applies");
     assert!(unserved[0].message.contains(&free.to_string()), "{unserved:?}");
     drop(taken);
 }
@@ -323,30 +408,41 @@ impl ProxyFixture for RealProxy {
     }
 
     fn reached(&self, client: Client, port: u16) -> Vec<usize> {
-        let ask =
-            || -> Vec<String> { (0..30).map_while(|_| Some(ask_tcp(test_network::NODE, port).ok()?.0)).collect() };
-        let names = if client == Client::Outside { self.net.outside(ask) } else { self.net.in_node(ask) };
+        let ask = || -> Vec<String> {
+            (0..30).map_while(|_| Some(ask_tcp(test_network::NODE, port).ok()?.0)).collect()
+        };
+        let names =
+            if client == Client::Outside { self.net.outside(ask) } else { self.net.in_node(ask) };
         assert!(names.is_empty() || names.len() == 30, "only some connections succeed: {names:?}");
         (0..2).filter(|index| names.contains(&format!("pod-{index}"))).collect()
     }
 
     fn healthy(&self, port: u16) -> Option<bool> {
-        let mut stream = self.net.outside(|| TcpStream::connect((test_network::NODE, port))).ok()?;
+        let mut stream =
+            self.net.outside(|| TcpStream::connect((test_network::NODE, port))).ok()?;
         stream.write_all(b"GET /healthz HTTP/1.1\r\nhost: node\r\n\r\n").expect("sends");
         let response = std::io::read_to_string(stream).expect("a response");
         let healthy = !response.contains(r#""localEndpoints":0"#);
-        assert!(response.starts_with(if healthy { "HTTP/1.1 200" } else { "HTTP/1.1 503" }), "{response}");
+        assert!(
+            response.starts_with(if healthy { "HTTP/1.1 200" } else { "HTTP/1.1 503" }),
+            "{response}"
+        );
         Some(healthy)
     }
 
     fn hold_port(&mut self, port: Option<u16>) {
-        self.process = port.map(|port| self.net.in_node(|| TcpListener::bind(("0.0.0.0", port))).expect("a free port"));
+        self.process = port.map(|port| {
+            self.net.in_node(|| TcpListener::bind(("0.0.0.0", port))).expect("a free port")
+        });
     }
 }
 
 fn check_contract(proxy: Box<dyn ServiceProxy>) {
     let Some(net) = TestNetwork::open(2) else { return };
-    assert_eq!((service_contract::NODE, service_contract::OUTSIDE), (test_network::NODE, test_network::EXTERNAL));
+    assert_eq!(
+        (service_contract::NODE, service_contract::OUTSIDE),
+        (test_network::NODE, test_network::EXTERNAL)
+    );
     let runtime = net.in_node(tokio::runtime::Runtime::new).expect("a runtime");
     service_contract::check(&mut RealProxy { proxy, runtime, net, process: None });
 }

@@ -1,5 +1,5 @@
-//! Tests streams over an in-memory session: against a fake runtime with real log files, and against a real shim if
-//! busybox is installed.
+//! Tests streams over an in-memory session: against a fake runtime with real log files, and against
+//! a real shim if busybox is installed.
 
 use crate::runtime_fixture;
 use link::memory::pair;
@@ -8,8 +8,8 @@ use link::peer::Peer;
 use link::session::{Receiver, Sender, Session};
 use node::pod::resources::Limits;
 use node::runtime::{
-    BoxDuplex, ContainerExit, ContainerSpec, ContainerView, Credentials, ExecSpec, ImageInfo, Runtime, RuntimeError,
-    RuntimeFuture, RuntimeInfo, SandboxSpec, SandboxView,
+    BoxDuplex, ContainerExit, ContainerSpec, ContainerView, Credentials, ExecSpec, ImageInfo,
+    Runtime, RuntimeError, RuntimeFuture, RuntimeInfo, SandboxSpec, SandboxView,
 };
 use node::shim::protocol::{frame, take_frame};
 use std::io::Write as _;
@@ -19,7 +19,8 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 use tokio::sync::mpsc::UnboundedReceiver;
 
-/// Lists the given sandboxes, and passes the pod's side of each exec, attach and port-forward to `talk`.
+/// Lists the given sandboxes, and passes the pod's side of each exec, attach and port-forward to
+/// `talk`.
 struct FakeRuntime {
     views: Mutex<Vec<SandboxView>>,
     talk: fn(String, DuplexStream),
@@ -79,10 +80,17 @@ impl Runtime for FakeRuntime {
     }
     fn list<'a>(&'a self, uid: Option<&'a str>) -> RuntimeFuture<'a, Vec<SandboxView>> {
         let views = self.views.lock().expect("views").clone();
-        Box::pin(async move { Ok(views.into_iter().filter(|view| uid.is_none_or(|uid| view.uid == uid)).collect()) })
+        Box::pin(async move {
+            Ok(views.into_iter().filter(|view| uid.is_none_or(|uid| view.uid == uid)).collect())
+        })
     }
     fn exec<'a>(&'a self, container: &'a str, spec: ExecSpec) -> RuntimeFuture<'a, BoxDuplex> {
-        self.opened(format!("exec {container} {} {} {}", spec.command.join(" "), spec.stdin, spec.tty))
+        self.opened(format!(
+            "exec {container} {} {} {}",
+            spec.command.join(" "),
+            spec.stdin,
+            spec.tty
+        ))
     }
     fn attach<'a>(&'a self, container: &'a str, stdin: bool) -> RuntimeFuture<'a, BoxDuplex> {
         self.opened(format!("attach {container} {stdin}"))
@@ -104,10 +112,20 @@ fn member(runtime: Arc<dyn Runtime>) -> Session {
 
 fn container(name: &str, attempt: u32, log: &Path) -> ContainerView {
     let id = format!("{name}{attempt}");
-    ContainerView { id, name: name.into(), attempt, log: log.into(), started: Some(1), ..ContainerView::default() }
+    ContainerView {
+        id,
+        name: name.into(),
+        attempt,
+        log: log.into(),
+        started: Some(1),
+        ..ContainerView::default()
+    }
 }
 
-fn fake_runtime(containers: Vec<ContainerView>, talk: fn(String, DuplexStream)) -> Arc<FakeRuntime> {
+fn fake_runtime(
+    containers: Vec<ContainerView>,
+    talk: fn(String, DuplexStream),
+) -> Arc<FakeRuntime> {
     let view = SandboxView {
         id: "s".into(),
         uid: "u".into(),
@@ -179,12 +197,27 @@ fn logs(uid: &str, container: &str, ask: LogOptions) -> NodeStream {
 fn exec(uid: &str, container: &str, command: &[&str]) -> NodeStream {
     let command = command.iter().map(|&word| word.to_owned()).collect();
     let (namespace, pod) = ("d".into(), "p".into());
-    NodeStream::Exec { namespace, pod, uid: uid.into(), container: container.into(), command, stdin: true, tty: false }
+    NodeStream::Exec {
+        namespace,
+        pod,
+        uid: uid.into(),
+        container: container.into(),
+        command,
+        stdin: true,
+        tty: false,
+    }
 }
 
 fn attach(uid: &str, container: &str) -> NodeStream {
     let (namespace, pod) = ("d".into(), "p".into());
-    NodeStream::Attach { namespace, pod, uid: uid.into(), container: container.into(), stdin: false, tty: false }
+    NodeStream::Attach {
+        namespace,
+        pod,
+        uid: uid.into(),
+        container: container.into(),
+        stdin: false,
+        tty: false,
+    }
 }
 
 fn forward(uid: &str, port: u16) -> NodeStream {
@@ -217,7 +250,10 @@ async fn logs_as_they_are_asked_for() {
         (LogOptions { tail: Some(2), ..none }, "another\nlast\n"),
         (LogOptions { tail: Some(0), ..none }, ""),
         (LogOptions { tail: Some(9), limit: Some(10), ..none }, "rotated\nan"),
-        (LogOptions { previous: true, timestamps: true, ..none }, "2024-01-01T00:00:01.000000000Z first life\n"),
+        (
+            LogOptions { previous: true, timestamps: true, ..none },
+            "2024-01-01T00:00:01.000000000Z first life\n",
+        ),
         (LogOptions { since_time: Some(1_704_067_204_000), ..none }, "last\n"),
         (LogOptions { since_seconds: Some(60), ..none }, ""),
         (LogOptions { since_seconds: Some(u64::MAX), ..none }, "rotated\nanother\nlast\n"),
@@ -240,7 +276,8 @@ async fn a_followed_log_ends_with_its_container() {
     let runtime = fake_runtime(vec![container("c", 0, &path)], ignore_stream);
     let session = member(runtime.clone());
     let (_sender, mut receiver) =
-        ready(&session, &logs("u", "c", LogOptions { follow: true, ..LogOptions::default() })).await;
+        ready(&session, &logs("u", "c", LogOptions { follow: true, ..LogOptions::default() }))
+            .await;
     let mut seen = [0; 4];
     receiver.read_exact(&mut seen).await.expect("reads");
     assert_eq!(&seen, b"one\n");
@@ -327,17 +364,23 @@ async fn channels(mut receiver: Receiver) -> (String, String, Option<i32>) {
 async fn exec_and_attach_carry_frames_both_ways() {
     let session = member(fake_runtime(vec![container("c", 0, Path::new("/none"))], echo));
     let much = "x".repeat(200_000);
-    for (head, asked) in
-        [(exec("u", "c", &["cat", "-"]), "exec c0 cat - true false"), (attach("u", "c"), "attach c0 false")]
-    {
+    for (head, asked) in [
+        (exec("u", "c", &["cat", "-"]), "exec c0 cat - true false"),
+        (attach("u", "c"), "attach c0 false"),
+    ] {
         let (mut sender, receiver) = ready(&session, &head).await;
         let reading = rt::spawn("reading", channels(receiver));
-        for bytes in [frame(4, b"{}"), frame(0, much.as_bytes()), frame(0, b"typed"), frame(255, &[0])] {
+        for bytes in
+            [frame(4, b"{}"), frame(0, much.as_bytes()), frame(0, b"typed"), frame(255, &[0])]
+        {
             sender.write_all(&bytes).await.expect("writes");
         }
         sender.finish().await.expect("finishes");
         let (out, error, exit) = reading.await.expect("read");
-        assert_eq!((out.len(), out.ends_with("xtyped"), error.as_str(), exit), (200_005, true, asked, Some(7)));
+        assert_eq!(
+            (out.len(), out.ends_with("xtyped"), error.as_str(), exit),
+            (200_005, true, asked, Some(7))
+        );
     }
 }
 
@@ -371,7 +414,9 @@ async fn refusals_in_kubernetes_words() {
     let runtime = fake_runtime(vec![container("c", 0, log), ended, made], ignore_stream);
     let session = member(runtime.clone());
     let none = LogOptions::default();
-    let waits = |name: &str, error: &str| format!("container \"{name}\" in pod \"p\" is waiting to start: {error}");
+    let waits = |name: &str, error: &str| {
+        format!("container \"{name}\" in pod \"p\" is waiting to start: {error}")
+    };
     let gone = "previous terminated container \"c\" in pod \"p\" not found".to_owned();
     let idle = |name: &str| format!("container \"{name}\" in pod \"p\" is not running");
     let table = [
@@ -383,7 +428,11 @@ async fn refusals_in_kubernetes_words() {
         (exec("u", "ended", &["a"]), 400, idle("ended")),
         (attach("u", "made"), 400, idle("made")),
         (exec("other", "c", &["a"]), 404, "pod \"p\" has no sandbox on this node".into()),
-        (exec("u", "c", &[]), 400, "you must specify at least one command for the container".into()),
+        (
+            exec("u", "c", &[]),
+            400,
+            "you must specify at least one command for the container".into(),
+        ),
         (exec("u", "c", &["refuse"]), 500, "it cannot".into()),
         (forward("other", 80), 404, "pod not found (\"p_d\")".into()),
     ];
@@ -391,12 +440,18 @@ async fn refusals_in_kubernetes_words() {
         assert_eq!(refusal(&session, &head).await, (code, message), "{head:?}");
     }
     runtime.views.lock().expect("views")[0].ready = false;
-    assert_eq!(refusal(&session, &forward("u", 80)).await, (400, "pod \"p\" is not running".into()));
+    assert_eq!(
+        refusal(&session, &forward("u", 80)).await,
+        (400, "pod \"p\" is not running".into())
+    );
 
     let (mut sender, mut receiver) = session.open().await.expect("opens");
     sender.frame(b"{\"dance\": true}").await.expect("sends");
     let reply: StreamReply = receiver.json().await.expect("reads").expect("a reply");
-    assert!(matches!(&reply, StreamReply::Refused { code: 400, message } if message.contains("head")), "{reply:?}");
+    assert!(
+        matches!(&reply, StreamReply::Refused { code: 400, message } if message.contains("head")),
+        "{reply:?}"
+    );
 }
 
 #[tokio::test]
@@ -426,10 +481,16 @@ async fn against_a_real_shim() {
     let runtime: Arc<dyn Runtime> = Arc::from(fixture.open().await.expect("a runtime"));
     let uid = format!("streams-{}", std::process::id());
     let log_dir: PathBuf = fixture.dir().join("logs");
-    let spec =
-        SandboxSpec { uid: uid.clone(), name: "p".into(), namespace: "d".into(), log_dir, ..SandboxSpec::default() };
+    let spec = SandboxSpec {
+        uid: uid.clone(),
+        name: "p".into(),
+        namespace: "d".into(),
+        log_dir,
+        ..SandboxSpec::default()
+    };
     let id = runtime.run_sandbox(spec).await.expect("a sandbox");
-    let script = "echo begin; echo error >&2; while [ ! -e done ]; do sleep 0.05; done; echo finish; exit 4";
+    let script =
+        "echo begin; echo error >&2; while [ ! -e done ]; do sleep 0.05; done; echo finish; exit 4";
     let container = ContainerSpec {
         name: "c".into(),
         image: fixture.image().into(),
@@ -443,10 +504,12 @@ async fn against_a_real_shim() {
     runtime.start(&container).await.expect("starts");
     let session = member(runtime.clone());
     let (_follower, follower) =
-        ready(&session, &logs(&uid, "c", LogOptions { follow: true, ..LogOptions::default() })).await;
+        ready(&session, &logs(&uid, "c", LogOptions { follow: true, ..LogOptions::default() }))
+            .await;
     let (_attached, attached) = ready(&session, &attach(&uid, "c")).await;
     let script = "read word; echo got $word; echo bad >&2; : > done; exit 5";
-    let (mut sender, receiver) = ready(&session, &exec(&uid, "c", &["/bin/sh", "-c", script])).await;
+    let (mut sender, receiver) =
+        ready(&session, &exec(&uid, "c", &["/bin/sh", "-c", script])).await;
     sender.write_all(&frame(0, b"this\n")).await.expect("writes");
     assert_eq!(channels(receiver).await, ("got this\n".into(), "bad\n".into(), Some(5)));
     let followed = text(follower).await;

@@ -1,4 +1,5 @@
-//! The contract of `Runtime::stats`. `runtimes.rs` runs it on each real runtime, and the simulator on its own.
+//! The contract of `Runtime::stats`. `runtimes.rs` runs it on each real runtime, and the simulator
+//! on its own.
 use node::runtime::{ContainerSpec, ContainerStats, Runtime, SandboxSpec};
 use std::time::Duration;
 
@@ -6,7 +7,12 @@ const BUSY_MEMORY_BYTES: u64 = 8_000_000;
 const BUSY_CPU_NANOS: u64 = 300_000_000;
 
 /// `busy` holds at least `BUSY_MEMORY_BYTES` and computes on one core. `idle` does neither.
-pub(crate) async fn check(runtime: &dyn Runtime, sandbox: SandboxSpec, busy: ContainerSpec, idle: ContainerSpec) {
+pub(crate) async fn check(
+    runtime: &dyn Runtime,
+    sandbox: SandboxSpec,
+    busy: ContainerSpec,
+    idle: ContainerSpec,
+) {
     let uid = sandbox.uid.clone();
     let stats = || async {
         let mut all = runtime.stats().await.expect("measures");
@@ -14,7 +20,9 @@ pub(crate) async fn check(runtime: &dyn Runtime, sandbox: SandboxSpec, busy: Con
         all.sort_by(|a, b| a.name.cmp(&b.name));
         all
     };
-    let names = |all: &[ContainerStats]| all.iter().map(|one| format!("{} {}", one.name, one.id)).collect::<Vec<_>>();
+    let names = |all: &[ContainerStats]| {
+        all.iter().map(|one| format!("{} {}", one.name, one.id)).collect::<Vec<_>>()
+    };
     let sandbox = runtime.run_sandbox(sandbox).await.expect("a sandbox");
     let busy = runtime.create(&sandbox, busy).await.expect("creates");
     let idle = runtime.create(&sandbox, idle).await.expect("creates");

@@ -1,4 +1,5 @@
-//! The contract of `VolumeDriver`. `volumes.rs` runs it on the real driver, and the simulation crate on its own.
+//! The contract of `VolumeDriver`. `volumes.rs` runs it on the real driver, and the simulation
+//! crate on its own.
 use node::pod::spec::Pod;
 use node::volume::driver::VolumeDriver;
 use serde_json::{Value, json};
@@ -16,36 +17,58 @@ pub trait Storage {
 }
 
 pub fn pod(uid: &str) -> Pod {
-    let pod = json!({"metadata": {"name": uid, "namespace": "d", "uid": uid}, "spec": {"containers": [{"name": "c"}]}});
+    let pod = json!({
+        "metadata": {"name": uid, "namespace": "d", "uid": uid},
+        "spec": {"containers": [{"name": "c"}]},
+    });
     Pod::read(&pod).expect("a pod")
 }
 
-/// Returns the volumes `a` and `b` of each type: provisioned, `local` and `hostPath`. Their paths are in `dir`.
+/// Returns the volumes `a` and `b` of each type: provisioned, `local` and `hostPath`. Their paths
+/// are in `dir`.
 pub fn directory_volumes(dir: &Path) -> [[Value; 2]; 3] {
-    let types = [("rutter.dev/local-path", "local", "Delete"), ("", "local", "Recycle"), ("", "hostPath", "Recycle")];
+    let types = [
+        ("rutter.dev/local-path", "local", "Delete"),
+        ("", "local", "Recycle"),
+        ("", "hostPath", "Recycle"),
+    ];
     types.map(|(provisioner, source, policy)| {
         ["a", "b"].map(|name| {
-            json!({"metadata": {"name": name, "annotations": {"pv.kubernetes.io/provisioned-by": provisioner}},
-                "spec": {source: {"path": dir.join(name)}, "persistentVolumeReclaimPolicy": policy}})
+            json!({
+                "metadata": {
+                    "name": name,
+                    "annotations": {"pv.kubernetes.io/provisioned-by": provisioner},
+                },
+                "spec": {source: {"path": dir.join(name)}, "persistentVolumeReclaimPolicy": policy},
+            })
         })
     })
 }
 
 /// Takes two empty volumes through their life. Every call goes to a new driver.
 pub async fn check(storage: &dyn Storage, [volume, other]: &[Value; 2]) {
-    let publish =
-        async |volume, uid| storage.driver().publish(volume, &pod(uid), false).await.expect("it is published");
+    let publish = async |volume, uid| {
+        storage.driver().publish(volume, &pod(uid), false).await.expect("it is published")
+    };
     let unpublish = async |uid| storage.driver().unpublish(uid).await.expect("it is unpublished");
     assert!(storage.driver().supports(volume));
     assert!(!storage.driver().supports(&json!({"spec": {"csi": {"driver": "unknown.example"}}})));
-    assert_eq!(storage.driver().reclaim(volume).await, Ok(()), "a volume that no pod has used can be reclaimed");
+    assert_eq!(
+        storage.driver().reclaim(volume).await,
+        Ok(()),
+        "a volume that no pod has used can be reclaimed"
+    );
 
     let (path, other_path) = (publish(volume, "first").await, publish(other, "neighbor").await);
     storage.write(&path, "data");
     storage.write(&other_path, "other");
     assert_eq!(publish(volume, "first").await, path, "publishing is idempotent");
     assert_eq!(storage.has(&other_path, "data"), Some(false), "volumes are separate");
-    assert_eq!(storage.has(&publish(volume, "second").await, "data"), Some(true), "pods share a volume");
+    assert_eq!(
+        storage.has(&publish(volume, "second").await, "data"),
+        Some(true),
+        "pods share a volume"
+    );
     unpublish("first").await;
     assert!(storage.driver().reclaim(volume).await.is_err(), "the second pod still uses it");
     for uid in ["second", "second", "unknown"] {
@@ -55,7 +78,11 @@ pub async fn check(storage: &dyn Storage, [volume, other]: &[Value; 2]) {
     let mut retained = volume.clone();
     retained["spec"]["persistentVolumeReclaimPolicy"] = "Retain".into();
     assert!(storage.driver().reclaim(&retained).await.is_err());
-    assert_eq!(storage.has(&publish(volume, "third").await, "data"), Some(true), "the data outlives its pods");
+    assert_eq!(
+        storage.has(&publish(volume, "third").await, "data"),
+        Some(true),
+        "the data outlives its pods"
+    );
 
     assert_eq!(storage.driver().check(volume).await, Ok(()));
     if storage.fill(&path) {
@@ -67,7 +94,11 @@ pub async fn check(storage: &dyn Storage, [volume, other]: &[Value; 2]) {
 
     unpublish("third").await;
     for _ in 0..2 {
-        assert_eq!(storage.driver().reclaim(volume).await, Ok(()), "reclaiming is idempotent, and needs no space");
+        assert_eq!(
+            storage.driver().reclaim(volume).await,
+            Ok(()),
+            "reclaiming is idempotent, and needs no space"
+        );
     }
     let recycled = volume["spec"]["persistentVolumeReclaimPolicy"] == "Recycle";
     assert_eq!(storage.has(&path, "data"), recycled.then_some(false));

@@ -1,4 +1,5 @@
-//! Tests the driver of local volumes: the contract, `fsGroup`, container mounts, and what it refuses to delete.
+//! Tests the driver of local volumes: the contract, `fsGroup`, container mounts, and what it
+//! refuses to delete.
 use crate::volume_contract::{self, Storage, directory_volumes, pod};
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use node::pod::env::Sources;
@@ -14,14 +15,22 @@ use std::path::Path;
 const DISK_BYTES: usize = 1 << 20;
 const NOBODY: u32 = 65_534;
 
-/// A directory with the agent's directory and the static volumes `a` and `b`. With root, it is a small file system.
+/// A directory with the agent's directory and the static volumes `a` and `b`. With root, it is a
+/// small file system.
 struct Disk {
     dir: tempfile::TempDir,
     mounted: bool,
 }
 
 fn mount_tmpfs(path: &Path) -> bool {
-    mount(Some("tmpfs"), path, Some("tmpfs"), MsFlags::empty(), Some(format!("size={DISK_BYTES}").as_str())).is_ok()
+    mount(
+        Some("tmpfs"),
+        path,
+        Some("tmpfs"),
+        MsFlags::empty(),
+        Some(format!("size={DISK_BYTES}").as_str()),
+    )
+    .is_ok()
 }
 
 impl Disk {
@@ -57,7 +66,9 @@ impl Storage for Disk {
     /// Writes a read-only directory with a file, which is harder to delete than a file.
     fn write(&self, volume: &Path, file: &str) {
         let dir = volume.join(file);
-        fs::create_dir(&dir).and_then(|()| fs::write(dir.join("file"), "text")).expect("the volume is writable");
+        fs::create_dir(&dir)
+            .and_then(|()| fs::write(dir.join("file"), "text"))
+            .expect("the volume is writable");
         fs::set_permissions(dir, Permissions::from_mode(0o500)).expect("the mode is set");
     }
 
@@ -66,7 +77,8 @@ impl Storage for Disk {
     }
 
     fn fill(&self, volume: &Path) -> bool {
-        self.can_test("a full disk") && fs::write(volume.join("large"), vec![1; 2 * DISK_BYTES]).is_err()
+        self.can_test("a full disk")
+            && fs::write(volume.join("large"), vec![1; 2 * DISK_BYTES]).is_err()
     }
 }
 
@@ -83,7 +95,10 @@ fn the_contract_holds_without_root() {
     let disk = Disk::new();
     if disk.can_test("the contract as another user") {
         let mut test = std::process::Command::new("/proc/self/exe");
-        test.arg("volumes_pass_the_contract").env("TMPDIR", disk.dir.path()).uid(NOBODY).gid(NOBODY);
+        test.arg("volumes_pass_the_contract")
+            .env("TMPDIR", disk.dir.path())
+            .uid(NOBODY)
+            .gid(NOBODY);
         let output = test.output().expect("the test starts");
         assert!(String::from_utf8_lossy(&output.stdout).contains("ok. 1 passed"), "{output:?}");
     }
@@ -95,7 +110,8 @@ async fn an_fs_group_applies_once_for_each_pod_and_follows_no_symlink() {
     if !disk.can_test("fsGroup") {
         return;
     }
-    let (driver, [_, [local, _], [host_path, _]]) = (disk.driver(), directory_volumes(disk.dir.path()));
+    let (driver, [_, [local, _], [host_path, _]]) =
+        (disk.driver(), directory_volumes(disk.dir.path()));
     let (data, outside) = (disk.dir.path().join("a/data"), disk.dir.path().join("b"));
     disk.write(&disk.dir.path().join("a"), "data");
     symlink(&outside, data.join("link")).expect("a symlink");
@@ -115,24 +131,43 @@ async fn an_fs_group_applies_once_for_each_pod_and_follows_no_symlink() {
         pod.spec.security_context.fs_group = Some(77);
         pod.spec.security_context.fs_group_change_policy = policy.into();
         driver.publish(volume, &pod, read_only).await.expect("it is published");
-        assert_eq!(data.metadata().expect("it exists").mode() & 0o7777, if changes { 0o2770 } else { 0o700 }, "{uid}");
+        assert_eq!(
+            data.metadata().expect("it exists").mode() & 0o7777,
+            if changes { 0o2770 } else { 0o700 },
+            "{uid}"
+        );
     }
-    assert_eq!([data.join("file"), outside].map(|path| path.metadata().expect("it exists").gid()), [77, 0]);
+    assert_eq!(
+        [data.join("file"), outside].map(|path| path.metadata().expect("it exists").gid()),
+        [77, 0]
+    );
 }
 
 #[tokio::test]
 async fn a_container_mounts_a_sub_path_read_only_and_the_data_outlives_the_pod() {
     let disk = Disk::new();
     let mut pod = pod("u");
-    let claim = json!([{"name": "v", "persistentVolumeClaim": {"claimName": "c", "readOnly": true}}]);
-    let mounts = json!([{"name": "v", "mountPath": "/all"}, {"name": "v", "mountPath": "/part", "subPath": "data"}]);
+    let claim =
+        json!([{"name": "v", "persistentVolumeClaim": {"claimName": "c", "readOnly": true}}]);
+    let mounts = json!([
+        {"name": "v", "mountPath": "/all"},
+        {"name": "v", "mountPath": "/part", "subPath": "data"},
+    ]);
     pod.spec.volumes = serde_json::from_value(claim).expect("volumes");
     pod.spec.containers[0].volume_mounts = serde_json::from_value(mounts).expect("mounts");
-    let path = disk.driver().publish(&directory_volumes(disk.dir.path())[0][0], &pod, true).await.expect("a path");
+    let path = disk
+        .driver()
+        .publish(&directory_volumes(disk.dir.path())[0][0], &pod, true)
+        .await
+        .expect("a path");
     disk.write(&path, "data");
     let volumes = Directory::new(&disk.dir.path().join("agent/volumes"));
-    let sources = Sources { published: [("v".to_owned(), path.clone())].into(), ..Sources::default() };
-    volumes.make(&pod, &sources).and_then(|()| volumes.make(&pod, &Sources::default())).expect("set up and refreshed");
+    let sources =
+        Sources { published: [("v".to_owned(), path.clone())].into(), ..Sources::default() };
+    volumes
+        .make(&pod, &sources)
+        .and_then(|()| volumes.make(&pod, &Sources::default()))
+        .expect("set up and refreshed");
     let mounts = volumes.mounts(&pod, &pod.spec.containers[0], &[]).expect("mounts");
     assert!(mounts[0].source == path && mounts[1].source.join("file").exists());
     assert!(mounts.iter().all(|mount| mount.read_only));
@@ -143,7 +178,8 @@ async fn a_container_mounts_a_sub_path_read_only_and_the_data_outlives_the_pod()
 #[tokio::test]
 async fn reclaiming_deletes_nothing_outside_the_volume() {
     let disk = Disk::new();
-    let (driver, [[provisioned, _], [mut local, _], _]) = (disk.driver(), directory_volumes(disk.dir.path()));
+    let (driver, [[provisioned, _], [mut local, _], _]) =
+        (disk.driver(), directory_volumes(disk.dir.path()));
     let refused = async |volume: &serde_json::Value, words: &str| {
         let error = driver.reclaim(volume).await.expect_err(words);
         assert!(error.contains(words), "{error}");
@@ -157,13 +193,15 @@ async fn reclaiming_deletes_nothing_outside_the_volume() {
     local["spec"]["persistentVolumeReclaimPolicy"] = "Delete".into();
     refused(&local, "only provisioned volumes").await;
     local["spec"]["persistentVolumeReclaimPolicy"] = "Recycle".into();
-    for (target, words) in
-        [(&*path.join("link"), "symlink"), (disk.dir.path(), "belongs to the system or to the agent")]
-    {
+    for (target, words) in [
+        (&*path.join("link"), "symlink"),
+        (disk.dir.path(), "belongs to the system or to the agent"),
+    ] {
         local["spec"]["local"]["path"] = json!(target);
         refused(&local, words).await;
     }
-    fs::create_dir_all(path.join("d/".repeat(3 * node::limits::VOLUME_DEPTH_MAX))).expect("a deep tree");
+    fs::create_dir_all(path.join("d/".repeat(3 * node::limits::VOLUME_DEPTH_MAX)))
+        .expect("a deep tree");
     disk.write(&path, "disk");
     if disk.can_test("a mount in a volume") && mount_tmpfs(&path.join("disk")) {
         refused(&provisioned, "another file system").await;
@@ -181,8 +219,13 @@ async fn a_volume_whose_disk_is_missing_is_neither_replaced_nor_reported_as_recl
         let path = driver.publish(volume, &pod("old"), false).await.expect("a path");
         driver.unpublish("old").await.expect("it is unpublished");
         fs::remove_dir(&path).expect("it is empty");
-        for result in [driver.publish(volume, &pod("new"), false).await.map(drop), driver.reclaim(volume).await] {
-            assert!(result.is_err_and(|error| error.ends_with("create the directory on the node, or mount its disk")));
+        for result in [
+            driver.publish(volume, &pod("new"), false).await.map(drop),
+            driver.reclaim(volume).await,
+        ] {
+            assert!(result.is_err_and(|error| {
+                error.ends_with("create the directory on the node, or mount its disk")
+            }));
         }
         fs::create_dir(&path).expect("a directory");
         assert_eq!(driver.reclaim(volume).await, Ok(()));

@@ -1,7 +1,8 @@
-//! The fast way to select a node: counters and class indexes that are kept between pods and between decisions.
+//! The fast way to select a node: counters and class indexes that are kept between pods and between
+//! decisions.
 //!
-//! Each of them catches up with the cluster's journal when it is used. Keeping or dropping one changes only the cost of
-//! a decision.
+//! Each of them catches up with the cluster's journal when it is used. Keeping or dropping one
+//! changes only the cost of a decision.
 mod index;
 mod refusals;
 
@@ -50,12 +51,18 @@ impl Counters {
             if let Some(kept) = self.0.get_mut(&query.id)
                 && let Some(changes) = cluster.changes_since(kept.position)
             {
-                changes.for_each(|change| kept.counter.apply(query, change, &cluster.summary.namespaces));
+                changes.for_each(|change| {
+                    kept.counter.apply(query, change, &cluster.summary.namespaces)
+                });
                 kept.position = position;
             } else {
                 self.0.insert(
                     query.id,
-                    KeptCounter { query: query.clone(), counter: Counter::count(query, cluster), position },
+                    KeptCounter {
+                        query: query.clone(),
+                        counter: Counter::count(query, cluster),
+                        position,
+                    },
                 );
             }
         }
@@ -81,7 +88,12 @@ impl Indexes {
         })
     }
 
-    fn search<'a>(&mut self, class: &Arc<Class>, cycle: Cycle<'a>, seed: Id) -> Result<NodeRef<'a>, Diagnosis> {
+    fn search<'a>(
+        &mut self,
+        class: &Arc<Class>,
+        cycle: Cycle<'a>,
+        seed: Id,
+    ) -> Result<NodeRef<'a>, Diagnosis> {
         if cycle.volumes.is_some() || class.named_nodes.is_some() {
             self.visits += class.node_count(cycle.cluster);
             return schedule_one::select(cycle, seed);
@@ -90,17 +102,21 @@ impl Indexes {
             self.shrink();
         }
         let visits = &mut self.visits;
-        let (_, index) =
-            self.by_class.entry(class.id).or_insert_with(|| (class.clone(), ClassIndex::build(cycle, visits)));
+        let (_, index) = self
+            .by_class
+            .entry(class.id)
+            .or_insert_with(|| (class.clone(), ClassIndex::build(cycle, visits)));
         index.update(cycle, visits);
         index.select(cycle, seed, visits)
     }
 
     /// Drops the least recently used indexes until the rest fit `INDEX_BYTES_MAX`.
     fn shrink(&mut self) {
-        let mut bytes: usize = self.by_class.values().map(|(_, index)| index.estimated_bytes()).sum();
+        let mut bytes: usize =
+            self.by_class.values().map(|(_, index)| index.estimated_bytes()).sum();
         while bytes > INDEX_BYTES_MAX
-            && let Some((&id, (_, oldest))) = self.by_class.iter().min_by_key(|(_, (_, index))| index.position)
+            && let Some((&id, (_, oldest))) =
+                self.by_class.iter().min_by_key(|(_, (_, index))| index.position)
         {
             bytes -= oldest.estimated_bytes();
             self.by_class.remove(&id);
@@ -113,15 +129,17 @@ impl Batch {
     pub(crate) fn drop_outdated(&mut self, cluster: &Cluster) {
         let few = self.counters.0.len() <= COUNTERS_MAX;
         self.counters.0.retain(|_, kept| few && cluster.changes_since(kept.position).is_some());
-        self.indexes.by_class.retain(|_, (_, index)| cluster.changes_since(index.position).is_some());
+        self.indexes
+            .by_class
+            .retain(|_, (_, index)| cluster.changes_since(index.position).is_some());
         self.indexes.refusals.drop_outdated(cluster);
     }
 
     pub(crate) fn namespaces_changed(&mut self) {
         self.counters.0.retain(|_, kept| !kept.query.reads_namespace_labels());
-        self.indexes
-            .by_class
-            .retain(|_, (class, _)| !class.queries.iter().any(|(_, query)| query.reads_namespace_labels()));
+        self.indexes.by_class.retain(|_, (class, _)| {
+            !class.queries.iter().any(|(_, query)| query.reads_namespace_labels())
+        });
     }
 
     pub(crate) fn profiles_changed(&mut self) {
@@ -133,9 +151,16 @@ impl Batch {
     pub(crate) fn equals_rebuild(&self, cluster: &Cluster) -> bool {
         let Self { mut counters, indexes } = self.clone();
         indexes.by_class.into_values().all(|(class, mut index)| {
-            let cycle = Cycle { cluster, class: &class, counters: &counters.of(&class, cluster), volumes: None };
+            let cycle = Cycle {
+                cluster,
+                class: &class,
+                counters: &counters.of(&class, cluster),
+                volumes: None,
+            };
             index.update(cycle, &mut 0);
-            cycle.counts().all(|count| *count.counter == Counter::count_plainly(count.query, cluster))
+            cycle
+                .counts()
+                .all(|count| *count.counter == Counter::count_plainly(count.query, cluster))
                 && index == ClassIndex::build(cycle, &mut 0)
         })
     }

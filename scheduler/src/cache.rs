@@ -1,4 +1,5 @@
-//! Everything that the scheduler keeps between decisions. It follows the views by their differences.
+//! Everything that the scheduler keeps between decisions. It follows the views by their
+//! differences.
 pub(crate) mod events;
 pub(crate) mod queue;
 
@@ -20,12 +21,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use store::view::{ResourceSubset, View};
 
-/// The decoded and indexed objects of the last view. It changes only the cost of a decision, never the result.
+/// The decoded and indexed objects of the last view. It changes only the cost of a decision, never
+/// the result.
 #[derive(Clone, Debug, Default)]
 pub struct Cache {
     seen: ResourceSubset,
     templates: Templates,
-    /// The bodies of the pods that the last decision gave a node, by the revision that they replace.
+    /// The bodies of the pods that the last decision gave a node, by the revision that they
+    /// replace.
     expected: BTreeMap<Revision, Body>,
     pub(crate) pods: BTreeMap<Id, Arc<PodInfo>>,
     pub(crate) configuration: Configuration,
@@ -43,7 +46,8 @@ impl Cache {
         cache
     }
 
-    /// Returns how often all decisions so far have looked at a node to filter or score it, apart from preemption.
+    /// Returns how often all decisions so far have looked at a node to filter or score it, apart
+    /// from preemption.
     #[must_use]
     pub fn node_visits(&self) -> usize {
         self.batch.indexes.visits
@@ -81,9 +85,9 @@ impl Cache {
             match &*key.resource {
                 "pods" => self.set_pod(key, new),
                 "nodes"
-                    if old
-                        .zip(new)
-                        .is_some_and(|(old, new)| filters_equally(old, new) && images(old) == images(new)) => {}
+                    if old.zip(new).is_some_and(|(old, new)| {
+                        filters_equally(old, new) && images(old) == images(new)
+                    }) => {}
                 "nodes" => self.cluster.set_node(Id::of_text(&*key.name), new.map(NodeInfo::read)),
                 "services" => self.set_service(key, new),
                 _ => self.set_namespace(key, new),
@@ -97,7 +101,9 @@ impl Cache {
     pub(crate) fn expect_binds(&mut self, decision: &Decision) {
         let writes = decision.commands.iter().flat_map(|command| &command.writes);
         self.expected.extend(writes.filter_map(|write| match (write.condition, &write.change) {
-            (Condition::Revision(revision), Change::Put(body)) if body.facet.field("spec.nodeName").is_some() => {
+            (Condition::Revision(revision), Change::Put(body))
+                if body.facet.field("spec.nodeName").is_some() =>
+            {
                 Some((revision, body.clone()))
             }
             _ => None,
@@ -109,7 +115,11 @@ impl Cache {
         let read = |object: &Arc<Object>| {
             let pending = self.pods.get(&id).filter(|old| old.node.is_none());
             pending
-                .filter(|old| self.expected.get(&old.object.revision).is_some_and(|body| object.has_text(&body.text)))
+                .filter(|old| {
+                    self.expected
+                        .get(&old.object.revision)
+                        .is_some_and(|body| object.has_text(&body.text))
+                })
                 .and_then(|old| old.after_bind(object))
                 .or_else(|| PodInfo::read(object, &mut self.templates))
         };
@@ -131,17 +141,22 @@ impl Cache {
     }
 
     fn set_service(&mut self, key: &Key, object: Option<&Arc<Object>>) {
-        edit_entry(&mut self.cluster.summary.services, key.namespace.clone(), |services| match object {
-            Some(object) => {
-                services.insert(key.name.clone(), LabelSelector::of_map(&object.value_at(&["spec", "selector"])))
+        edit_entry(&mut self.cluster.summary.services, key.namespace.clone(), |services| {
+            match object {
+                Some(object) => services.insert(
+                    key.name.clone(),
+                    LabelSelector::of_map(&object.value_at(&["spec", "selector"])),
+                ),
+                None => services.remove(&key.name),
             }
-            None => services.remove(&key.name),
         });
     }
 
     fn set_namespace(&mut self, key: &Key, object: Option<&Arc<Object>>) {
         match object {
-            Some(object) => self.cluster.summary.namespaces.insert(key.name.clone(), object.clone()),
+            Some(object) => {
+                self.cluster.summary.namespaces.insert(key.name.clone(), object.clone())
+            }
             None => self.cluster.summary.namespaces.remove(&key.name),
         };
         self.batch.namespaces_changed();

@@ -1,13 +1,16 @@
-//! An equivalence class: everything that filters and scores know about a pending pod, apart from its claims.
+//! An equivalence class: everything that filters and scores know about a pending pod, apart from
+//! its claims.
 //!
-//! A class contains the counters that the pod's labels make relevant, but not the labels. So the pods of a StatefulSet or
-//! an indexed Job share a class.
+//! A class contains the counters that the pod's labels make relevant, but not the labels. So the
+//! pods of a StatefulSet or an indexed Job share a class.
 use crate::cluster::Cluster;
 use crate::cluster::node::Presence;
 use crate::id::Id;
 use crate::pod::resources::Resource;
 use crate::pod::template::Template;
-use crate::pod::terms::{AffinityTerm, PodSelector, SpreadConstraint, TermKind, TopologyKey, label_selector};
+use crate::pod::terms::{
+    AffinityTerm, PodSelector, SpreadConstraint, TermKind, TopologyKey, label_selector,
+};
 use crate::pod::{PodInfo, is_index_label};
 use crate::profile::{Plugin, Profile};
 use crate::topology::{Counted, NodeRules, Query};
@@ -64,20 +67,36 @@ impl Purpose {
     }
 
     fn matches_self(self) -> bool {
-        matches!(self, Self::RequiredSpread { matches_self: true, .. } | Self::Affinity { matches_self: true })
+        matches!(
+            self,
+            Self::RequiredSpread { matches_self: true, .. } | Self::Affinity { matches_self: true }
+        )
     }
 }
 
 impl Class {
-    pub(crate) fn of(pod: &PodInfo, profile: &Arc<Profile>, cluster: &Cluster, view: &View) -> Self {
+    pub(crate) fn of(
+        pod: &PodInfo,
+        profile: &Arc<Profile>,
+        cluster: &Cluster,
+        view: &View,
+    ) -> Self {
         let rules = Arc::new(NodeRules::of(pod));
         let mut class = Self {
             id: rules.id,
             profile: profile.clone(),
             template: pod.template.clone(),
-            named_nodes: rules.affinity.named_nodes().filter(|_| profile.runs(Plugin::NodeAffinity)),
+            named_nodes: rules
+                .affinity
+                .named_nodes()
+                .filter(|_| profile.runs(Plugin::NodeAffinity)),
             rules,
-            requests: pod.template.requests.non_zero().filter(|(resource, _)| !profile.ignores(resource)).collect(),
+            requests: pod
+                .template
+                .requests
+                .non_zero()
+                .filter(|(resource, _)| !profile.ignores(resource))
+                .collect(),
             queries: Vec::new(),
             spread_needs_all_keys: !pod.template.spread.is_empty() || !profile.system_defaults,
         };
@@ -92,14 +111,17 @@ impl Class {
         self.named_nodes.as_ref().map_or(cluster.summary.node_count, Vec::len)
     }
 
-    /// Whether the filters treat all pods in the lane of `pod` alike. They do unless a selector reads an index label.
+    /// Whether the filters treat all pods in the lane of `pod` alike. They do unless a selector
+    /// reads an index label.
     pub(crate) fn represents_lane(&self, pod: &PodInfo, cluster: &Cluster) -> bool {
         if !pod.object.facet.labels.iter().any(|(key, _)| is_index_label(key)) {
             return true;
         }
-        let terms = cluster.summary.terms.values().map(|(term, _)| term).chain(&self.template.terms);
-        let selectors =
-            terms.map(|term| &term.selector).chain(self.template.spread.iter().map(|(_, selector)| selector));
+        let terms =
+            cluster.summary.terms.values().map(|(term, _)| term).chain(&self.template.terms);
+        let selectors = terms
+            .map(|term| &term.selector)
+            .chain(self.template.spread.iter().map(|(_, selector)| selector));
         !selectors.flat_map(|selector| &selector.labels.requirements).any(|requirement| is_index_label(&requirement.key))
             // Default constraints use the selectors of Services.
             && !self.profile.default_constraints.iter().any(|constraint| constraint.required)
@@ -111,12 +133,14 @@ impl Class {
 
     fn add(&mut self, plugin: Plugin, purpose: Purpose, key: TopologyKey, counted: Counted) {
         // Scores cannot matter to a pod that has only one possible node.
-        let scored = self.profile.weight(plugin) > 0 && self.named_nodes.as_ref().is_none_or(|nodes| nodes.len() > 1);
+        let scored = self.profile.weight(plugin) > 0
+            && self.named_nodes.as_ref().is_none_or(|nodes| nodes.len() > 1);
         let needed = if purpose.is_filter() { self.profile.runs(plugin) } else { scored };
         if needed {
             let query = Query::new(key, counted);
             // The template and the query determine the rest of the purpose.
-            self.id = Id::of([&self.id.bytes()[..], &query.id.bytes(), &[purpose.matches_self().into()]]);
+            self.id =
+                Id::of([&self.id.bytes()[..], &query.id.bytes(), &[purpose.matches_self().into()]]);
             self.queries.push((purpose, Arc::new(query)));
         }
     }
@@ -126,13 +150,18 @@ impl Class {
         if constraints.is_empty()
             && let Some(selector) = default_selector(&pod.object, cluster, view)
         {
-            constraints
-                .extend(self.profile.default_constraints.iter().map(|constraint| (*constraint, selector.clone())));
+            constraints.extend(
+                self.profile
+                    .default_constraints
+                    .iter()
+                    .map(|constraint| (*constraint, selector.clone())),
+            );
         }
         for (constraint, selector) in constraints.iter().cloned() {
             let SpreadConstraint { required, max_skew, min_domains, key, .. } = constraint;
             let needs_keys = required || self.spread_needs_all_keys;
-            let peers = constraints.iter().filter(|(other, _)| needs_keys && other.required == required);
+            let peers =
+                constraints.iter().filter(|(other, _)| needs_keys && other.required == required);
             let keys = peers.map(|(other, _)| other.key.id).collect();
             let purpose = if required {
                 Purpose::RequiredSpread {
@@ -149,16 +178,25 @@ impl Class {
     }
 
     fn add_own_terms(&mut self, pod: &PodInfo, cluster: &Cluster) {
-        let required = pod.template.terms.iter().filter(|term| term.kind == TermKind::RequiredAffinity);
+        let required =
+            pod.template.terms.iter().filter(|term| term.kind == TermKind::RequiredAffinity);
         let all: Vec<_> = required.map(|term| term.selector.clone()).collect();
-        let matches_self = all.iter().all(|selector| selector.matches(&pod.object, &cluster.summary.namespaces));
+        let matches_self =
+            all.iter().all(|selector| selector.matches(&pod.object, &cluster.summary.namespaces));
         for term in &pod.template.terms {
-            let mut add = |purpose, counted| self.add(Plugin::InterPodAffinity, purpose, term.key, counted);
+            let mut add =
+                |purpose, counted| self.add(Plugin::InterPodAffinity, purpose, term.key, counted);
             let matching = Counted::Matching(vec![term.selector.clone()], None);
             match term.kind {
                 TermKind::RequiredAffinity => {
-                    add(Purpose::Affinity { matches_self }, Counted::Matching(all.clone(), Some(Presence::Bound)));
-                    add(Purpose::AssumedAffinity, Counted::Matching(all.clone(), Some(Presence::Assumed)));
+                    add(
+                        Purpose::Affinity { matches_self },
+                        Counted::Matching(all.clone(), Some(Presence::Bound)),
+                    );
+                    add(
+                        Purpose::AssumedAffinity,
+                        Counted::Matching(all.clone(), Some(Presence::Assumed)),
+                    );
                 }
                 TermKind::RequiredAntiAffinity => add(Purpose::AntiAffinity, matching),
                 TermKind::Preferred(weight) => add(Purpose::Preference { weight }, matching),
@@ -168,16 +206,21 @@ impl Class {
 
     /// Adds the terms of other pods that match this pod.
     fn add_existing_terms(&mut self, pod: &PodInfo, cluster: &Cluster) {
-        // The pod's own terms are included, so that the class stays the same after its first pod is placed.
+        // The pod's own terms are included, so that the class stays the same after its first pod is
+        // placed.
         let terms = cluster.summary.terms.values().map(|(term, _)| term).chain(&pod.template.terms);
-        let terms = terms.filter(|term| term.selector.matches(&pod.object, &cluster.summary.namespaces));
+        let terms =
+            terms.filter(|term| term.selector.matches(&pod.object, &cluster.summary.namespaces));
         let terms: BTreeMap<Id, &AffinityTerm> = terms.map(|term| (term.id, term)).collect();
-        let prefers = pod.template.terms.iter().any(|term| matches!(term.kind, TermKind::Preferred(_)));
+        let prefers =
+            pod.template.terms.iter().any(|term| matches!(term.kind, TermKind::Preferred(_)));
         for term in terms.into_values() {
             let purpose = match term.kind {
                 TermKind::RequiredAntiAffinity => Purpose::ExistingAntiAffinity,
                 _ if self.profile.ignores_existing_preferences && !prefers => continue,
-                TermKind::RequiredAffinity => Purpose::Preference { weight: self.profile.hard_pod_affinity_weight },
+                TermKind::RequiredAffinity => {
+                    Purpose::Preference { weight: self.profile.hard_pod_affinity_weight }
+                }
                 TermKind::Preferred(weight) => Purpose::Preference { weight },
             };
             self.add(Plugin::InterPodAffinity, purpose, term.key, Counted::Holding(term.id));
@@ -187,21 +230,30 @@ impl Class {
 
 /// Selects the pods that belong to all Services of `pod` and to its controller.
 fn default_selector(pod: &Object, cluster: &Cluster, view: &View) -> Option<Arc<PodSelector>> {
-    let services = cluster.summary.services.get(&pod.key.namespace).into_iter().flat_map(BTreeMap::values);
-    let selectors = services.filter(|selector| selector.matches(&pod.facet)).cloned().chain(owner_selector(pod, view));
-    let labels =
-        LabelSelector { requirements: selectors.flat_map(|selector| selector.requirements).collect(), nothing: false };
+    let services =
+        cluster.summary.services.get(&pod.key.namespace).into_iter().flat_map(BTreeMap::values);
+    let selectors = services
+        .filter(|selector| selector.matches(&pod.facet))
+        .cloned()
+        .chain(owner_selector(pod, view));
+    let labels = LabelSelector {
+        requirements: selectors.flat_map(|selector| selector.requirements).collect(),
+        nothing: false,
+    };
     (!labels.is_empty()).then(|| PodSelector::in_namespace(labels, &pod.key.namespace))
 }
 
 fn owner_selector(pod: &Object, view: &View) -> Option<LabelSelector> {
     let owner = pod.facet.controller()?;
-    let selector =
-        |resource| Some(view.get(resource, &pod.key.namespace, &owner.name)?.value_at(&["spec", "selector"]));
+    let selector = |resource| {
+        Some(view.get(resource, &pod.key.namespace, &owner.name)?.value_at(&["spec", "selector"]))
+    };
     match &*owner.kind {
         "ReplicaSet" => Some(label_selector(&selector("replicasets.apps")?)),
         "StatefulSet" => Some(label_selector(&selector("statefulsets.apps")?)),
-        "ReplicationController" => Some(LabelSelector::of_map(&selector("replicationcontrollers")?)),
+        "ReplicationController" => {
+            Some(LabelSelector::of_map(&selector("replicationcontrollers")?))
+        }
         _ => None,
     }
 }

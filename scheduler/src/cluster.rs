@@ -62,7 +62,8 @@ impl PartialEq for Cohort {
     }
 }
 
-/// The addition or removal of a node, or of a pod on it. A changed node is removed and added with all its pods.
+/// The addition or removal of a node, or of a pod on it. A changed node is removed and added with
+/// all its pods.
 #[derive(Clone, Debug)]
 pub(crate) struct JournalEntry {
     pub(crate) row: Row,
@@ -91,7 +92,8 @@ impl Cluster {
     }
 
     pub(crate) fn is_nominated(&self, pod: &PodInfo, node: Id) -> bool {
-        self.row_of(node).is_some_and(|row| self.table[row].nominated.contains_key(&(pod.priority(), pod.id)))
+        self.row_of(node)
+            .is_some_and(|row| self.table[row].nominated.contains_key(&(pod.priority(), pod.id)))
     }
 
     /// Returns all rows in the order of their ids.
@@ -101,7 +103,10 @@ impl Cluster {
 
     /// Returns all nodes in the order of their ids, starting at `start` and wrapping around.
     pub(crate) fn nodes_from(&self, start: Id) -> impl Iterator<Item = NodeRef<'_>> {
-        self.rows.range(start..).chain(self.rows.range(..start)).filter_map(|(_, row)| self.at(*row))
+        self.rows
+            .range(start..)
+            .chain(self.rows.range(..start))
+            .filter_map(|(_, row)| self.at(*row))
     }
 
     /// The position after the newest change.
@@ -110,7 +115,10 @@ impl Cluster {
     }
 
     /// Returns `None` if the journal no longer reaches back to `position`.
-    pub(crate) fn changes_since(&self, position: usize) -> Option<impl Iterator<Item = &JournalEntry>> {
+    pub(crate) fn changes_since(
+        &self,
+        position: usize,
+    ) -> Option<impl Iterator<Item = &JournalEntry>> {
         Some(self.journal.range(position.checked_sub(self.journal_start)?..))
     }
 
@@ -136,12 +144,23 @@ impl Cluster {
         let state = &self.table[row];
         let Some(node) = &state.info else { return };
         let pods = state.pods().map(|(pod, presence)| Some((pod.clone(), presence)));
-        self.journal.extend(pods.chain([None]).map(|pod| JournalEntry { row, node: node.clone(), pod, sign }));
+        self.journal.extend(pods.chain([None]).map(|pod| JournalEntry {
+            row,
+            node: node.clone(),
+            pod,
+            sign,
+        }));
         self.summary.count_node(node, sign);
     }
 
     /// Adds a pod to a node if `sign` is 1, and removes it if `sign` is -1.
-    pub(crate) fn change_pod(&mut self, node: Id, pod: &Arc<PodInfo>, presence: Presence, sign: i64) {
+    pub(crate) fn change_pod(
+        &mut self,
+        node: Id,
+        pod: &Arc<PodInfo>,
+        presence: Presence,
+        sign: i64,
+    ) {
         let row = self.allocate_row(node);
         let state = &mut self.table[row];
         state.change_pod(pod, presence, sign);
@@ -149,7 +168,12 @@ impl Cluster {
             self.summary.count_pod(node, pod, presence, sign);
         }
         if let Some(node) = state.info.clone() {
-            self.journal.push_back(JournalEntry { row, node, pod: Some((pod.clone(), presence)), sign });
+            self.journal.push_back(JournalEntry {
+                row,
+                node,
+                pod: Some((pod.clone(), presence)),
+                sign,
+            });
         }
         let terms = self.summary.terms.len();
         self.summary.count_terms(pod, sign);
@@ -178,7 +202,8 @@ impl Cluster {
 impl PartialEq for Cluster {
     fn eq(&self, other: &Self) -> bool {
         let theirs = other.rows().map(|(id, row)| (id, &other.table[row]));
-        self.summary == other.summary && self.rows().map(|(id, row)| (id, &self.table[row])).eq(theirs)
+        self.summary == other.summary
+            && self.rows().map(|(id, row)| (id, &self.table[row])).eq(theirs)
     }
 }
 
@@ -190,19 +215,19 @@ impl Summary {
         }
         for (key, value) in &node.labels {
             edit_entry(&mut self.domains, *key, |domains| {
-                edit_entry(
-                    domains,
-                    *value,
-                    |nodes| if sign > 0 { nodes.insert(node.id) } else { nodes.remove(&node.id) },
-                )
+                edit_entry(domains, *value, |nodes| {
+                    if sign > 0 { nodes.insert(node.id) } else { nodes.remove(&node.id) }
+                })
             });
         }
     }
 
     fn count_pod(&mut self, node: Id, pod: &Arc<PodInfo>, presence: Presence, sign: i64) {
         let key = (pod.cohort, presence);
-        let cohort =
-            self.cohorts.entry(key).or_insert_with(|| Cohort { sample: pod.clone(), by_node: BTreeMap::new() });
+        let cohort = self
+            .cohorts
+            .entry(key)
+            .or_insert_with(|| Cohort { sample: pod.clone(), by_node: BTreeMap::new() });
         add_count(&mut cohort.by_node, node, sign);
         if cohort.by_node.is_empty() {
             self.cohorts.remove(&key);
@@ -210,7 +235,9 @@ impl Summary {
         for claim in &pod.claims {
             add_count(&mut self.claim_users, claim.clone(), sign);
         }
-        if let Some(group) = pod.group.as_ref().filter(|_| pod.node.is_some() && !pod.is_terminating()) {
+        if let Some(group) =
+            pod.group.as_ref().filter(|_| pod.node.is_some() && !pod.is_terminating())
+        {
             add_count(&mut self.group_members, group.clone(), sign);
         }
     }

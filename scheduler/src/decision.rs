@@ -1,4 +1,5 @@
-//! One decision: takes pods from the queue, and binds them, preempts for them or marks them as unschedulable.
+//! One decision: takes pods from the queue, and binds them, preempts for them or marks them as
+//! unschedulable.
 mod commands;
 mod planner;
 mod pod_group;
@@ -54,7 +55,12 @@ impl<'a> Pass<'a> {
     /// `cache` must match the context's view.
     pub(crate) fn new(context: Context<'a>, cache: &'a mut Cache, search: Search) -> Self {
         let Cache { configuration, cluster, queue, batch, .. } = cache;
-        let planner = Planner::new(context, configuration, cluster, (search == Search::Indexed).then_some(batch));
+        let planner = Planner::new(
+            context,
+            configuration,
+            cluster,
+            (search == Search::Indexed).then_some(batch),
+        );
         Self {
             configuration,
             queue,
@@ -68,15 +74,21 @@ impl<'a> Pass<'a> {
         self.run();
         self.planner.roll_back(0);
         self.report_refused_groups();
-        if let Some(warning) = writes::configuration_warning(self.commands.context, self.configuration) {
-            self.commands.decision.push(vec![warning], writes::note("configuration", Some("invalid")));
+        if let Some(warning) =
+            writes::configuration_warning(self.commands.context, self.configuration)
+        {
+            self.commands
+                .decision
+                .push(vec![warning], writes::note("configuration", Some("invalid")));
         }
         self.commands.decision
     }
 
-    /// Sets the condition of the groups whose pods are scheduled one by one, if all of them are unschedulable.
+    /// Sets the condition of the groups whose pods are scheduled one by one, if all of them are
+    /// unschedulable.
     fn report_refused_groups(&mut self) {
-        const PROBLEM: &str = "no pod of the group can be scheduled; see the conditions of its pods";
+        const PROBLEM: &str =
+            "no pod of the group can be scheduled; see the conditions of its pods";
         let context = self.commands.context;
         for (key, state) in &self.groups {
             if matches!(state, GroupState::NoneBound)
@@ -90,10 +102,14 @@ impl<'a> Pass<'a> {
         }
     }
 
-    /// Runs up to `pod`. If the decision does not reach the pod, the pod is tried after the decision's last pod.
+    /// Runs up to `pod`. If the decision does not reach the pod, the pod is tried after the
+    /// decision's last pod.
     pub(crate) fn explain(mut self, pod: &'a Arc<PodInfo>) -> Explanation {
         if !self.planner.serves(pod) {
-            return Explanation::of_other_scheduler(&pod.template.scheduler_name, self.configuration);
+            return Explanation::of_other_scheduler(
+                &pod.template.scheduler_name,
+                self.configuration,
+            );
         }
         self.planner.explained = Some(pod.id);
         self.run();
@@ -110,16 +126,20 @@ impl<'a> Pass<'a> {
     fn run(&mut self) {
         let mut cursor = self.queue.cursor(self.configuration.profiles.keys());
         let (mut counted, mut visits): (BTreeSet<Id>, usize) = (BTreeSet::new(), 0);
-        // The priority of the first pod that was left for the next decision. No lower priority may overtake it.
+        // The priority of the first pod that was left for the next decision. No lower priority may
+        // overtake it.
         let mut postponed = None;
         while let Some(pod) = cursor.next() {
-            if self.commands.is_full() || postponed.is_some_and(|priority| pod.priority() < priority) {
+            if self.commands.is_full()
+                || postponed.is_some_and(|priority| pod.priority() < priority)
+            {
                 return self.commands.continue_later();
             }
             let class = self.planner.class(pod);
             let searches = !counted.contains(&class.id) || !pod.claims.is_empty();
             // Without commands, the next decision would stop at the same pod.
-            if searches && visits >= NODE_VISITS_MAX && !self.commands.decision.commands.is_empty() {
+            if searches && visits >= NODE_VISITS_MAX && !self.commands.decision.commands.is_empty()
+            {
                 postponed = Some(pod.priority());
                 cursor.skip_lane();
                 cursor.skip_new_lanes();
@@ -128,7 +148,9 @@ impl<'a> Pass<'a> {
             }
             match self.schedule(pod) {
                 _ if self.planner.explanation.is_some() => return,
-                Progress::Idle if class.represents_lane(pod, self.planner.cluster) => cursor.skip_lane(),
+                Progress::Idle if class.represents_lane(pod, self.planner.cluster) => {
+                    cursor.skip_lane()
+                }
                 Progress::Postponed => {
                     postponed = Some(pod.priority());
                     cursor.skip_lane();
@@ -162,7 +184,9 @@ impl<'a> Pass<'a> {
         if self.commands.binds > binds
             && let Some(command) = self.commands.decision.commands.last_mut()
         {
-            command.writes.extend(group.and_then(|group| writes::group_condition(context, group, None)));
+            command
+                .writes
+                .extend(group.and_then(|group| writes::group_condition(context, group, None)));
             self.groups.insert(key, GroupState::SomeBound);
         }
         progress
@@ -176,14 +200,22 @@ impl<'a> Pass<'a> {
         match self.planner.attempt(pod, false) {
             Attempt::Fits { volumes, .. } if !writes::fit_one_command(&volumes.writes) => {
                 self.planner.taken = taken.unwrap_or_default();
-                self.commands.refuse(pod, "the pod's claims and volumes are too large for one atomic command", false)
+                self.commands.refuse(
+                    pod,
+                    "the pod's claims and volumes are too large for one atomic command",
+                    false,
+                )
             }
-            Attempt::Fits { node, volumes } if !volumes.ready => self.wait_for_volumes(pod, &node, volumes.writes),
+            Attempt::Fits { node, volumes } if !volumes.ready => {
+                self.wait_for_volumes(pod, &node, volumes.writes)
+            }
             Attempt::Fits { node, mut volumes } => {
                 if !self.commands.bind(pod, &node, &mut volumes.writes) {
                     return self.commands.refuse(pod, obstacle::TOO_LARGE, false);
                 }
-                self.commands.decision.push(volumes.writes, writes::note("node", Some(node.name())));
+                self.commands
+                    .decision
+                    .push(volumes.writes, writes::note("node", Some(node.name())));
                 if !injected(Bug::ForgetsAssumed) {
                     self.planner.assume(pod, node.id, Presence::Assumed);
                 }
@@ -191,18 +223,31 @@ impl<'a> Pass<'a> {
             }
             Attempt::Preempts { .. } if self.planner.has_preempted => Progress::Idle,
             Attempt::Preempts { plan, message, .. } => self.preempt(pod, plan, &message),
-            Attempt::Refused { message, keeps_nomination } => self.commands.refuse(pod, &message, keeps_nomination),
+            Attempt::Refused { message, keeps_nomination } => {
+                self.commands.refuse(pod, &message, keeps_nomination)
+            }
             Attempt::Later => self.commands.postpone(),
         }
     }
 
-    /// Nominates the pod, so that its space is still free when a provisioner has created its volumes.
-    fn wait_for_volumes(&mut self, pod: &Arc<PodInfo>, node: &NodeInfo, mut writes: Vec<Write>) -> Progress {
+    /// Nominates the pod, so that its space is still free when a provisioner has created its
+    /// volumes.
+    fn wait_for_volumes(
+        &mut self,
+        pod: &Arc<PodInfo>,
+        node: &NodeInfo,
+        mut writes: Vec<Write>,
+    ) -> Progress {
         let message = provisioning_message(node);
         if writes.is_empty() && pod.pending.nominated == Some(node.id) {
             return self.commands.refuse(pod, &message, true);
         }
-        writes.extend(writes::unschedulable(self.commands.context, pod, &message, Some(node.name())));
+        writes.extend(writes::unschedulable(
+            self.commands.context,
+            pod,
+            &message,
+            Some(node.name()),
+        ));
         self.commands.decision.push(writes, writes::note("nominated", Some(node.name())));
         self.planner.assume(pod, node.id, Presence::Nominated);
         Progress::Wrote
@@ -215,10 +260,16 @@ impl<'a> Pass<'a> {
         if placement.is_in_progress() {
             return self.commands.refuse(pod, message, true);
         }
-        let writes = self.commands.nominations(&[placement], message, self.planner.cluster, &self.planner.budgets);
+        let writes = self.commands.nominations(
+            &[placement],
+            message,
+            self.planner.cluster,
+            &self.planner.budgets,
+        );
         self.planner.budgets.used.clear();
         let Some(writes) = writes else {
-            let message = format!("{message} preemption: the victims are too large for one atomic command.");
+            let message =
+                format!("{message} preemption: the victims are too large for one atomic command.");
             return self.commands.refuse(pod, &message, false);
         };
         self.commands.push_nominations(writes, note);

@@ -26,7 +26,8 @@ pub struct Explanation {
     pub nominated_node: Option<String>,
     /// The pods that must leave the nominated node, as `namespace/name`.
     pub victims: Vec<String>,
-    /// The message of the condition `PodScheduled`, or why the pod is not in the queue. Empty if the pod is placed.
+    /// The message of the condition `PodScheduled`, or why the pod is not in the queue. Empty if
+    /// the pod is placed.
     pub message: String,
     /// Alternative changes. Each removes the obstacles that the plug-ins report for one node.
     pub remedies: Vec<String>,
@@ -49,7 +50,12 @@ pub struct NodeExplanation {
 
 impl NodeExplanation {
     fn new(node: NodeRef<'_>, refused_by: Option<Plugin>, reasons: Vec<String>) -> Self {
-        Self { name: node.info.name().into(), refused_by: refused_by.map(Plugin::name), reasons, ..Self::default() }
+        Self {
+            name: node.info.name().into(),
+            refused_by: refused_by.map(Plugin::name),
+            reasons,
+            ..Self::default()
+        }
     }
 }
 
@@ -64,7 +70,9 @@ impl Explanation {
             "the pod is being deleted"
         } else {
             let gates: Vec<String> = scheduling_gates(pod).collect();
-            explanation.remedies.push(format!("remove {} from spec.schedulingGates", gates.join(", ")));
+            explanation
+                .remedies
+                .push(format!("remove {} from spec.schedulingGates", gates.join(", ")));
             api::kinds::core::pod::conditions::GATED_MESSAGE
         };
         Self { message: message.into(), ..explanation }
@@ -74,19 +82,30 @@ impl Explanation {
         const CONFIG_MAP: &str = "the ConfigMap kube-system/kube-scheduler";
         // The error quotes the ConfigMap, which the user may not be allowed to read.
         let profile = match configuration.error {
-            Some(_) => format!("correct {CONFIG_MAP}: it is invalid, so its profiles do not run; its Events say why"),
+            Some(_) => format!(
+                "correct {CONFIG_MAP}: it is invalid, so its profiles do not run; its Events say \
+                 why"
+            ),
             None => format!("add a profile named {name} to {CONFIG_MAP}"),
         };
         let remedies = vec![profile, format!("run a scheduler named {name}")];
-        Self { message: format!("the pod waits for the scheduler {name:?}"), remedies, ..Self::default() }
+        Self {
+            message: format!("the pod waits for the scheduler {name:?}"),
+            remedies,
+            ..Self::default()
+        }
     }
 
     pub(crate) fn refused_everywhere(cluster: &Cluster, plugin: Plugin, reason: &str) -> Self {
-        let nodes =
-            cluster.nodes_from(Id::default()).map(|node| NodeExplanation::new(node, Some(plugin), vec![reason.into()]));
+        let nodes = cluster
+            .nodes_from(Id::default())
+            .map(|node| NodeExplanation::new(node, Some(plugin), vec![reason.into()]));
         let remedy = match plugin {
             Plugin::NodeAffinity => "name only one node in each term of the pod's node affinity",
-            _ => "create each claim that is missing or deleted; the Events of the others say why they are not bound",
+            _ => {
+                "create each claim that is missing or deleted; the Events of the others say why \
+                 they are not bound"
+            }
         };
         Self::sorted(nodes.collect(), vec![remedy.into()])
     }
@@ -95,28 +114,34 @@ impl Explanation {
     pub(crate) fn of_nodes(cycle: Cycle<'_>) -> Self {
         let mut refused: BTreeMap<Reason, Vec<NodeRef<'_>>> = BTreeMap::new();
         let all = cycle.cluster.nodes_from(Id::default());
-        let candidates =
-            schedule_one::feasible(cycle, all, |node, reason| refused.entry(reason).or_default().push(node));
-        let mut nodes: Vec<_> =
-            candidates.iter().map(|candidate| NodeExplanation::new(candidate.node, None, Vec::new())).collect();
+        let candidates = schedule_one::feasible(cycle, all, |node, reason| {
+            refused.entry(reason).or_default().push(node)
+        });
+        let mut nodes: Vec<_> = candidates
+            .iter()
+            .map(|candidate| NodeExplanation::new(candidate.node, None, Vec::new()))
+            .collect();
         schedule_one::score(cycle, &candidates, |position, plugin, score| {
             nodes[position].scores.insert(plugin.name(), score);
             nodes[position].total += score;
         });
         for (reason, refused) in &refused {
-            nodes.extend(
-                refused
-                    .iter()
-                    .map(|node| NodeExplanation::new(*node, Some(reason.plugin()), reason.messages(cycle.class))),
-            );
+            nodes.extend(refused.iter().map(|node| {
+                NodeExplanation::new(*node, Some(reason.plugin()), reason.messages(cycle.class))
+            }));
         }
         // Nodes that passed more filters come first.
         let obstacles = refused.iter().rev().filter(|_| candidates.is_empty());
-        Self::sorted(nodes, obstacles.filter_map(|(reason, nodes)| remedy(cycle, *reason, nodes)).collect())
+        Self::sorted(
+            nodes,
+            obstacles.filter_map(|(reason, nodes)| remedy(cycle, *reason, nodes)).collect(),
+        )
     }
 
     fn sorted(mut nodes: Vec<NodeExplanation>, remedies: Vec<String>) -> Self {
-        nodes.sort_by_cached_key(|node| (node.refused_by.is_some(), Reverse(node.total), node.name.clone()));
+        nodes.sort_by_cached_key(|node| {
+            (node.refused_by.is_some(), Reverse(node.total), node.name.clone())
+        });
         Self { remedies, nodes, ..Self::default() }
     }
 
@@ -133,15 +158,20 @@ impl Explanation {
     }
 }
 
-/// Describes the changes for the one of `nodes` that needs the fewest. `first` is the reason that they have in common.
+/// Describes the changes for the one of `nodes` that needs the fewest. `first` is the reason that
+/// they have in common.
 fn remedy(cycle: Cycle<'_>, first: Reason, nodes: &[NodeRef<'_>]) -> Option<String> {
-    let (node, reasons) = nodes
-        .iter()
-        .map(|node| (*node, plugins::obstacles(cycle, *node)))
-        .min_by_key(|(node, reasons)| (reasons.len(), shortfall(cycle, first, *node), node.info.name()))?;
+    let (node, reasons) =
+        nodes.iter().map(|node| (*node, plugins::obstacles(cycle, *node))).min_by_key(
+            |(node, reasons)| (reasons.len(), shortfall(cycle, first, *node), node.info.name()),
+        )?;
     // A node that the pod does not name also fails its node affinity.
-    let distinct = reasons.into_iter().filter(|reason| (first, *reason) != (Reason::NotNamed, Reason::NodeAffinity));
-    distinct.filter_map(|reason| change(cycle, reason, node)).reduce(|all, next| format!("{all}; and {next}"))
+    let distinct = reasons
+        .into_iter()
+        .filter(|reason| (first, *reason) != (Reason::NotNamed, Reason::NodeAffinity));
+    distinct
+        .filter_map(|reason| change(cycle, reason, node))
+        .reduce(|all, next| format!("{all}; and {next}"))
 }
 
 /// Describes the change that removes one obstacle.
@@ -149,18 +179,24 @@ fn change(cycle: Cycle<'_>, reason: Reason, node: NodeRef<'_>) -> Option<String>
     let name = node.info.name();
     Some(match reason {
         Reason::Insufficient { exceeds_node, .. } => {
-            let amounts: Vec<String> = shortfall(cycle, reason, node).into_iter().map(amount).collect();
-            let action = if exceeds_node { "add a larger node" } else { "remove pods from the node" };
+            let amounts: Vec<String> =
+                shortfall(cycle, reason, node).into_iter().map(amount).collect();
+            let action =
+                if exceeds_node { "add a larger node" } else { "remove pods from the node" };
             let reserved = match node.state.nominated_from(cycle.class.template.priority).count() {
                 0 => String::new(),
                 pods => format!(", because it also reserves space for {pods} nominated pod(s)"),
             };
-            format!("lower the pod's requests or {action}: {name} lacks {}{reserved}", amounts.join(" and "))
+            format!(
+                "lower the pod's requests or {action}: {name} lacks {}{reserved}",
+                amounts.join(" and ")
+            )
         }
         Reason::Cordoned => format!("uncordon {name}"),
         Reason::Taint => {
             // Uncordoning removes the cordon's taint.
-            let is_separate = |taint: &&Taint| !node.info.unschedulable || taint.key != UNSCHEDULABLE;
+            let is_separate =
+                |taint: &&Taint| !node.info.unschedulable || taint.key != UNSCHEDULABLE;
             let taint = cycle.class.rules.blocking_taint(node.info).filter(is_separate)?;
             let equals = if taint.value.is_empty() { "" } else { "=" };
             format!(
@@ -168,20 +204,39 @@ fn change(cycle: Cycle<'_>, reason: Reason, node: NodeRef<'_>) -> Option<String>
                 taint.key, taint.value, taint.effect
             )
         }
-        Reason::NotNamed => format!("name another node, such as {name}, in the pod's node affinity"),
-        Reason::EnforcedAffinity => format!("label {name} to match the addedAffinity of the pod's profile"),
-        Reason::NodeAffinity => format!("label {name} to match the pod's nodeSelector and node affinity"),
+        Reason::NotNamed => {
+            format!("name another node, such as {name}, in the pod's node affinity")
+        }
+        Reason::EnforcedAffinity => {
+            format!("label {name} to match the addedAffinity of the pod's profile")
+        }
+        Reason::NodeAffinity => {
+            format!("label {name} to match the pod's nodeSelector and node affinity")
+        }
         Reason::Ports => format!("use another hostPort, or remove the pod that uses it on {name}"),
         Reason::DiskInUse => format!("remove the pod that uses the same disk on {name}"),
         Reason::ClaimInUse => "remove the other pod that uses the ReadWriteOncePod claim".into(),
         Reason::VolumeLimit => format!("remove a pod with volumes of the same driver from {name}"),
-        Reason::VolumeBinding(..) | Reason::VolumeZone => format!("use a PersistentVolume that {name} can reach"),
-        Reason::MissingTopologyKey => format!("label {name} with the topologyKey of each spread constraint"),
-        Reason::Skew => "raise maxSkew, or add a feasible node to the domain with the fewest matching pods".into(),
-        Reason::PodAffinity => format!("run a pod that matches all required affinity terms in the domain of {name}"),
-        Reason::PodAntiAffinity => format!("remove the pods that match the anti-affinity from the domain of {name}"),
+        Reason::VolumeBinding(..) | Reason::VolumeZone => {
+            format!("use a PersistentVolume that {name} can reach")
+        }
+        Reason::MissingTopologyKey => {
+            format!("label {name} with the topologyKey of each spread constraint")
+        }
+        Reason::Skew => {
+            "raise maxSkew, or add a feasible node to the domain with the fewest matching pods"
+                .into()
+        }
+        Reason::PodAffinity => {
+            format!("run a pod that matches all required affinity terms in the domain of {name}")
+        }
+        Reason::PodAntiAffinity => {
+            format!("remove the pods that match the anti-affinity from the domain of {name}")
+        }
         Reason::ExistingAntiAffinity => {
-            format!("remove the pods whose anti-affinity matches this pod from the domain of {name}")
+            format!(
+                "remove the pods whose anti-affinity matches this pod from the domain of {name}"
+            )
         }
         Reason::NoVictims | Reason::VictimsTooLarge | Reason::PreemptionNotHelpful => return None,
     })
@@ -191,7 +246,11 @@ fn shortfall<'a>(cycle: Cycle<'a>, reason: Reason, node: NodeRef<'_>) -> Vec<(&'
     let Reason::Insufficient { requests, .. } = reason else { return Vec::new() };
     let overlay = add_nominated(cycle, node, &Overlay::default()).into_owned();
     let requests = selected_requests(cycle.class, requests);
-    requests.map(|(resource, amount)| (resource, amount - node_resources::free(node, &overlay, resource))).collect()
+    requests
+        .map(|(resource, amount)| {
+            (resource, amount - node_resources::free(node, &overlay, resource))
+        })
+        .collect()
 }
 
 fn amount((resource, thousandths): (&Resource, i128)) -> String {

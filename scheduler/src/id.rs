@@ -1,4 +1,5 @@
-//! Content hashes that replace names and specifications as keys. They are cheap to compare, and equal on all members.
+//! Content hashes that replace names and specifications as keys. They are cheap to compare, and
+//! equal on all members.
 
 /// 128 bits of BLAKE3.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,12 +1,13 @@
-//! The scheduler: binds pending pods to nodes (upstream: kube-scheduler). It is pure: equal contexts give equal
-//! decisions.
+//! The scheduler: binds pending pods to nodes (upstream: kube-scheduler). It is pure: equal
+//! contexts give equal decisions.
 //!
-//! All pending pods share one key, so at most one decision is in flight. Each scheduled pod is assumed on its node
-//! before the next pod is considered, so the scheduler never overcommits a node.
+//! All pending pods share one key, so at most one decision is in flight. Each scheduled pod is
+//! assumed on its node before the next pod is considered, so the scheduler never overcommits a
+//! node.
 //!
-//! Each binding is a separate command, conditional on the pod's revision, and can fail alone. Therefore resources,
-//! ports, anti-affinity and spreading count assumed pods, while required affinity counts only pods that are bound in
-//! the view.
+//! Each binding is a separate command, conditional on the pod's revision, and can fail alone.
+//! Therefore resources, ports, anti-affinity and spreading count assumed pods, while required
+//! affinity counts only pods that are bound in the view.
 mod batch;
 mod cache;
 mod class;
@@ -33,7 +34,8 @@ use store::context::Context;
 /// The scheduler's name in the log.
 pub const NAME: &str = "kube-scheduler";
 
-/// The field `rules` in the note of each command. Increase it whenever a change gives a view another decision.
+/// The field `rules` in the note of each command. Increase it whenever a change gives a view
+/// another decision.
 pub const RULES_VERSION: u32 = 2;
 
 /// The single key, which covers all pending pods.
@@ -42,7 +44,8 @@ pub fn key() -> Key {
     Key::new("pods", "", "")
 }
 
-/// Returns the key if the event can change the result for a pending pod, and occasionally to keep the cache current.
+/// Returns the key if the event can change the result for a pending pod, and occasionally to keep
+/// the cache current.
 #[must_use]
 pub fn keys(event: &WatchEvent) -> Vec<Key> {
     if cache::events::needs_decision(event) { vec![key()] } else { Vec::new() }
@@ -50,7 +53,8 @@ pub fn keys(event: &WatchEvent) -> Vec<Key> {
 
 /// Schedules the first pending pods, within the [`limits`] of one decision.
 ///
-/// `cache` may be empty, or come from any view of any cluster. Afterwards it matches the context's view.
+/// `cache` may be empty, or come from any view of any cluster. Afterwards it matches the context's
+/// view.
 #[must_use]
 pub fn decide(context: Context<'_>, cache: &mut Cache) -> Decision {
     // A panic must leave the cache empty, not half updated.
@@ -62,15 +66,18 @@ pub fn decide(context: Context<'_>, cache: &mut Cache) -> Decision {
     decision
 }
 
-/// Returns the same decision as [`decide`], but looks at every node and pod for each pending pod. Tests compare the two.
+/// Returns the same decision as [`decide`], but looks at every node and pod for each pending pod.
+/// Tests compare the two.
 #[must_use]
 pub fn decide_plainly(context: Context<'_>) -> Decision {
     Pass::new(context, &mut Cache::of(context.view), Search::Plain).decide()
 }
 
-/// Makes the context's decision again up to `pod`, and explains its result for every node, in O(nodes + pods).
+/// Makes the context's decision again up to `pod`, and explains its result for every node, in
+/// O(nodes + pods).
 ///
-/// To explain a past binding, pass the view that its command had read. Returns `None` if the pod does not exist.
+/// To explain a past binding, pass the view that its command had read. Returns `None` if the pod
+/// does not exist.
 #[must_use]
 pub fn explain(context: Context<'_>, pod: &Key) -> Option<Explanation> {
     let object = context.view.get_key(pod)?;

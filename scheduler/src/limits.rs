@@ -1,8 +1,10 @@
 //! Limits and scoring constants of the scheduler.
 //!
-//! The limits of a decision count work by rule, never by a clock or by cache misses, so all members stop at the same pod.
+//! The limits of a decision count work by rule, never by a clock or by cache misses, so all members
+//! stop at the same pod.
 
-/// Binds or commands after which a decision ends. The next decision continues with the rest of the queue.
+/// Binds or commands after which a decision ends. The next decision continues with the rest of the
+/// queue.
 pub const BINDS_MAX: usize = 96;
 /// Pods that one decision marks as unschedulable.
 pub const REFUSALS_MAX: usize = 16;
@@ -12,30 +14,36 @@ pub const SCHEDULED_EVENTS_MAX: usize = 16;
 pub const SCHEDULED_EVENTS_MAX_IN_BACKLOG: usize = 4;
 /// The length of kube-scheduler's queue of Events, beyond which it drops them.
 pub const BACKLOG_PODS: u64 = 1_000;
-/// Node visits after which a decision starts no further class of pods. Each class counts all of its nodes once.
+/// Node visits after which a decision starts no further class of pods. Each class counts all of its
+/// nodes once.
 pub const NODE_VISITS_MAX: usize = 10_000;
 /// Encoded bytes of the writes in one command: half of a log entry.
 pub const COMMAND_BYTES_MAX: usize = model::limits::ENTRY_BYTES_MAX / 2;
-/// Encoded bytes of one pod's victims and their Events. The rest of the command is left for the pod and the budgets.
+/// Encoded bytes of one pod's victims and their Events. The rest of the command is left for the pod
+/// and the budgets.
 pub const VICTIM_BYTES_MAX: usize = COMMAND_BYTES_MAX / 4 * 3;
-/// Bytes that each victim counts beside its own, for its new fields and its Event. This also limits the number of writes.
+/// Bytes that each victim counts beside its own, for its new fields and its Event. This also limits
+/// the number of writes.
 pub const VICTIM_OVERHEAD_BYTES: usize = 4_096;
 /// Bytes of a pod that the scheduler binds or preempts. Its writes make a pod larger.
 pub const POD_BYTES_MAX: usize = model::limits::OBJECT_BYTES_MAX - 1_024;
 /// PersistentVolumeClaims of one pod. Each adds up to two writes to the pod's binding.
 pub const CLAIMS_MAX: usize = model::limits::COMMAND_WRITES_MAX / 4;
 
-/// The shortest pause, in milliseconds, before a pod's message is written again when only its counts have changed.
+/// The shortest pause, in milliseconds, before a pod's message is written again when only its
+/// counts have changed.
 pub const MESSAGE_MILLIS: u64 = 10_000;
 /// Milliseconds of that pause for each pending pod.
 pub const MESSAGE_MILLIS_PER_POD: u64 = 100;
 /// The longest such pause, in milliseconds.
 pub const MESSAGE_MILLIS_MAX: u64 = 300_000;
 
-/// About one in this many irrelevant changes of pods and nodes wakes the scheduler. Otherwise its cache would keep old
-/// objects in memory, and the next decision would have to read all those changes.
+/// About one in this many irrelevant changes of pods and nodes wakes the scheduler. Otherwise its
+/// cache would keep old objects in memory, and the next decision would have to read all those
+/// changes.
 pub const CATCH_UP_CHANGES: u128 = 128;
-/// Changes that the journal keeps, plus two for each node. An index that is further behind is cheaper to build again.
+/// Changes that the journal keeps, plus two for each node. An index that is further behind is
+/// cheaper to build again.
 pub const JOURNAL_MIN: usize = 32;
 /// Estimated bytes of all class indexes.
 pub const INDEX_BYTES_MAX: usize = 64 * 1024 * 1024;
@@ -46,5 +54,6 @@ pub const COUNTERS_MAX: usize = 4_096;
 
 /// The best score that a plug-in gives.
 pub const SCORE_MAX: i64 = 100;
-/// The requests that `NodeResourcesFit` scores for a container without them (upstream: `DefaultMilliCPURequest`).
+/// The requests that `NodeResourcesFit` scores for a container without them (upstream:
+/// `DefaultMilliCPURequest`).
 pub const SCORED_REQUESTS: [(&str, &str); 2] = [("cpu", "100m"), ("memory", "200Mi")];

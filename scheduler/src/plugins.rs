@@ -1,7 +1,8 @@
 //! Runs the scheduling plug-ins: the filters in Kubernetes' order, and the weighted scores.
 //!
-//! Scores are integers from 0 to 100. Where Kubernetes computes them with floats, the plug-ins use only operations whose
-//! results IEEE 754 defines exactly, so every member and every replay selects the same node.
+//! Scores are integers from 0 to 100. Where Kubernetes computes them with floats, the plug-ins use
+//! only operations whose results IEEE 754 defines exactly, so every member and every replay selects
+//! the same node.
 pub(crate) mod cycle;
 mod image_locality;
 pub(crate) mod inter_pod_affinity;
@@ -20,7 +21,8 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 
-/// Runs all filters. The pod must fit both with and without the nominated pods, which may never arrive.
+/// Runs all filters. The pod must fit both with and without the nominated pods, which may never
+/// arrive.
 pub(crate) fn filter(cycle: Cycle<'_>, node: NodeRef<'_>, overlay: &Overlay) -> Result<(), Reason> {
     let with_nominated = add_nominated(cycle, node, overlay);
     filter_by_node(cycle, node, &with_nominated)?;
@@ -39,7 +41,9 @@ pub(crate) fn obstacles(cycle: Cycle<'_>, node: NodeRef<'_>) -> BTreeSet<Reason>
         filter(cycle, node, &unchanged),
         node_resources::filter(class, node, &overlay),
         node_resources::filter_requests(class, node, &overlay),
-        cycle.volumes.map_or(Ok(()), |volumes| volumes.filter(&class.profile, node, &overlay.claim_users)),
+        cycle
+            .volumes
+            .map_or(Ok(()), |volumes| volumes.filter(&class.profile, node, &overlay.claim_users)),
         pod_topology_spread::filter(cycle, node.info, &overlay),
         inter_pod_affinity::filter(cycle, node.info, &overlay),
     ];
@@ -51,7 +55,11 @@ pub(crate) fn obstacles(cycle: Cycle<'_>, node: NodeRef<'_>) -> BTreeSet<Reason>
     reasons
 }
 
-pub(crate) fn add_nominated<'a>(cycle: Cycle<'_>, node: NodeRef<'_>, overlay: &'a Overlay) -> Cow<'a, Overlay> {
+pub(crate) fn add_nominated<'a>(
+    cycle: Cycle<'_>,
+    node: NodeRef<'_>,
+    overlay: &'a Overlay,
+) -> Cow<'a, Overlay> {
     let mut overlay = Cow::Borrowed(overlay);
     for pod in node.state.nominated_from(cycle.class.template.priority) {
         overlay.to_mut().change(cycle, node.info, pod, 1);
@@ -60,10 +68,16 @@ pub(crate) fn add_nominated<'a>(cycle: Cycle<'_>, node: NodeRef<'_>, overlay: &'
 }
 
 /// Runs the filters that use no counters.
-pub(crate) fn filter_by_node(cycle: Cycle<'_>, node: NodeRef<'_>, overlay: &Overlay) -> Result<(), Reason> {
+pub(crate) fn filter_by_node(
+    cycle: Cycle<'_>,
+    node: NodeRef<'_>,
+    overlay: &Overlay,
+) -> Result<(), Reason> {
     node_affinity::filter(cycle.class, node.info, Err)?;
     node_resources::filter(cycle.class, node, overlay)?;
-    cycle.volumes.map_or(Ok(()), |volumes| volumes.filter(&cycle.class.profile, node, &overlay.claim_users))
+    cycle
+        .volumes
+        .map_or(Ok(()), |volumes| volumes.filter(&cycle.class.profile, node, &overlay.claim_users))
 }
 
 fn filter_by_topology(cycle: Cycle<'_>, node: &NodeInfo, overlay: &Overlay) -> Result<(), Reason> {
@@ -72,7 +86,11 @@ fn filter_by_topology(cycle: Cycle<'_>, node: &NodeInfo, overlay: &Overlay) -> R
 }
 
 /// Reports the weighted scores of a node's resources. They do not depend on other nodes.
-pub(crate) fn score_resources(class: &Class, node: NodeRef<'_>, mut report: impl FnMut(Plugin, i64)) {
+pub(crate) fn score_resources(
+    class: &Class,
+    node: NodeRef<'_>,
+    mut report: impl FnMut(Plugin, i64),
+) {
     let mut weigh = |plugin, score| match (class.profile.weight(plugin), score) {
         (0, _) | (_, None) => {}
         (weight, Some(score)) => report(plugin, i64::saturating_mul(weight, score)),
@@ -81,7 +99,8 @@ pub(crate) fn score_resources(class: &Class, node: NodeRef<'_>, mut report: impl
     weigh(Plugin::NodeResourcesBalancedAllocation, node_resources::score_balance(class, node));
 }
 
-/// Fills an empty list with one score for each candidate, unless the plug-in does not apply to the pod.
+/// Fills an empty list with one score for each candidate, unless the plug-in does not apply to the
+/// pod.
 type Scorer = fn(Cycle<'_>, &[Candidate<'_>], &mut Vec<i64>);
 
 /// `batch/index.rs` must put two nodes into different groups if one of these can distinguish them.
@@ -104,7 +123,10 @@ pub(crate) fn score_candidates(
         let weight = cycle.class.profile.weight(plugin);
         if weight > 0 {
             scorer(cycle, candidates, &mut scores);
-            scores.drain(..).enumerate().for_each(|(position, score)| report(position, plugin, weight * score));
+            scores
+                .drain(..)
+                .enumerate()
+                .for_each(|(position, score)| report(position, plugin, weight * score));
         }
     }
 }

@@ -18,8 +18,11 @@ use std::sync::Arc;
 use template::{Template, Templates};
 
 /// The labels in which the pods of one StatefulSet or indexed Job differ.
-const INDEX_LABELS: [&str; 3] =
-    ["apps.kubernetes.io/pod-index", "statefulset.kubernetes.io/pod-name", "batch.kubernetes.io/job-completion-index"];
+const INDEX_LABELS: [&str; 3] = [
+    "apps.kubernetes.io/pod-index",
+    "statefulset.kubernetes.io/pod-name",
+    "batch.kubernetes.io/job-completion-index",
+];
 
 pub(crate) fn is_index_label(key: &str) -> bool {
     INDEX_LABELS.contains(&key)
@@ -47,10 +50,11 @@ pub(crate) struct PodInfo {
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct PendingState {
-    /// Equal for pods of one cohort with the same node affinity and controller. Such pods have the same class.
+    /// Equal for pods of one cohort with the same node affinity and controller. Such pods have the
+    /// same class.
     pub(crate) equivalence: Id,
-    /// Equal for pods that are equivalent apart from the values of index labels, and have the same claims, group,
-    /// nomination and condition.
+    /// Equal for pods that are equivalent apart from the values of index labels, and have the same
+    /// claims, group, nomination and condition.
     pub(crate) lane: Id,
     pub(crate) node_affinity: Box<[u8]>,
     pub(crate) nominated: Option<Id>,
@@ -85,7 +89,8 @@ impl PodInfo {
             cohort: cohort(&template, object),
             template,
             claims: Vec::new(),
-            group: string(excerpt.group).map(|name| Key::new(pod_group::RESOURCE, namespace, &name)),
+            group: string(excerpt.group)
+                .map(|name| Key::new(pod_group::RESOURCE, namespace, &name)),
             node,
             terminating,
             started: time(excerpt.status, "startTime"),
@@ -101,8 +106,9 @@ impl PodInfo {
         Some(pod)
     }
 
-    /// Gives the result of `read` without reading the JSON. `object` must be the result of binding this pending pod.
-    /// Returns `None` if the labels that the binding added may change the template.
+    /// Gives the result of `read` without reading the JSON. `object` must be the result of binding
+    /// this pending pod. Returns `None` if the labels that the binding added may change the
+    /// template.
     pub(crate) fn after_bind(&self, object: &Arc<Object>) -> Option<Self> {
         let same_labels = self.object.facet.labels == object.facet.labels;
         (same_labels || !self.template.reads_labels).then(|| Self {
@@ -125,7 +131,8 @@ impl PodInfo {
         self.terminating
     }
 
-    /// The node id at which ties are broken. It spreads equal pods, and a replay selects the same node.
+    /// The node id at which ties are broken. It spreads equal pods, and a replay selects the same
+    /// node.
     pub(crate) fn seed(&self) -> Id {
         Id::of_text(self.object.uid.0.to_le_bytes())
     }
@@ -133,8 +140,10 @@ impl PodInfo {
 
 impl PendingState {
     fn read(pod: &PodInfo, excerpt: &Excerpt<'_>) -> Self {
-        let (kind, owner) = pod.object.facet.controller().map_or(("", ""), |owner| (&owner.kind, &owner.name));
-        let equivalence = Id::of([&pod.cohort.bytes(), excerpt.node_affinity, kind.as_bytes(), owner.as_bytes()]);
+        let (kind, owner) =
+            pod.object.facet.controller().map_or(("", ""), |owner| (&owner.kind, &owner.name));
+        let equivalence =
+            Id::of([&pod.cohort.bytes(), excerpt.node_affinity, kind.as_bytes(), owner.as_bytes()]);
         let nominated = nominated_node_name(&pod.object);
         let condition = condition(excerpt.status, POD_SCHEDULED, "False", "Unschedulable");
         let labels = pod
@@ -160,7 +169,9 @@ impl PendingState {
         };
         Self {
             equivalence,
-            lane: Id::of(lane.into_iter().chain(pod.claims.iter().map(|claim| claim.name.as_bytes()))),
+            lane: Id::of(
+                lane.into_iter().chain(pod.claims.iter().map(|claim| claim.name.as_bytes())),
+            ),
             node_affinity: excerpt.node_affinity.into(),
             nominated: nominated.map(Id::of_text),
             unschedulable: condition.map(read).map(Box::new),
@@ -169,8 +180,13 @@ impl PendingState {
 }
 
 fn cohort(template: &Template, pod: &Object) -> Id {
-    let labels = pod.facet.labels.iter().flat_map(|(key, value)| [key.as_bytes(), value.as_bytes()]);
-    Id::of([&template.id.bytes()[..], &[u8::from(pod.facet.deleting.is_some())]].into_iter().chain(labels))
+    let labels =
+        pod.facet.labels.iter().flat_map(|(key, value)| [key.as_bytes(), value.as_bytes()]);
+    Id::of(
+        [&template.id.bytes()[..], &[u8::from(pod.facet.deleting.is_some())]]
+            .into_iter()
+            .chain(labels),
+    )
 }
 
 pub(crate) fn pod_id(key: &Key) -> Id {
@@ -196,10 +212,16 @@ pub(crate) fn scheduling_gates(pod: &Object) -> impl Iterator<Item = String> {
 }
 
 /// Finds the condition with these values in the JSON of a pod's status.
-pub(crate) fn condition<'a>(pod_status: &'a [u8], kind: &str, status: &str, reason: &str) -> Option<&'a [u8]> {
+pub(crate) fn condition<'a>(
+    pod_status: &'a [u8],
+    kind: &str,
+    status: &str,
+    reason: &str,
+) -> Option<&'a [u8]> {
     let wanted = [("type", kind), ("status", status), ("reason", reason)];
-    raw::items(raw::get(pod_status, &["conditions"])?)
-        .find(|condition| wanted.iter().all(|(name, value)| field(condition, name).as_deref() == Some(value)))
+    raw::items(raw::get(pod_status, &["conditions"])?).find(|condition| {
+        wanted.iter().all(|(name, value)| field(condition, name).as_deref() == Some(value))
+    })
 }
 
 fn string(json: &[u8]) -> Option<String> {

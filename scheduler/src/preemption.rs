@@ -29,7 +29,8 @@ pub(crate) const WAITING: &str = "not eligible due to a terminating pod on the n
 /// Restricts a search for victims.
 #[derive(Clone, Copy)]
 pub(crate) struct Scope<'a> {
-    /// The gang that is being placed. Preempting its own pods would not bring it closer to its `minCount`.
+    /// The gang that is being placed. Preempting its own pods would not bring it closer to its
+    /// `minCount`.
     pub(crate) gang: Option<&'a Key>,
     /// The caller only needs to know whether a plan exists.
     pub(crate) any_plan: bool,
@@ -44,12 +45,18 @@ pub(crate) struct Plan {
 }
 
 impl Plan {
-    /// The best plan has the fewest budget violations, then the lowest highest priority, the smallest sum of priorities,
-    /// the fewest victims, and the latest start of its most important victim.
+    /// The best plan has the fewest budget violations, then the lowest highest priority, the
+    /// smallest sum of priorities, the fewest victims, and the latest start of its most important
+    /// victim.
     fn cost(&self) -> impl Ord + use<> {
-        let (priority, started) = self.victims.iter().map(|victim| importance(victim)).max().unwrap_or_default();
+        let (priority, started) =
+            self.victims.iter().map(|victim| importance(victim)).max().unwrap_or_default();
         // The offset makes each victim add to the sum, even with a negative priority.
-        let sum: i128 = self.victims.iter().map(|victim| i128::from(victim.priority()) - i128::from(i32::MIN)).sum();
+        let sum: i128 = self
+            .victims
+            .iter()
+            .map(|victim| i128::from(victim.priority()) - i128::from(i32::MIN))
+            .sum();
         (self.budget_violations, priority, sum, self.victims.len(), started)
     }
 }
@@ -59,7 +66,8 @@ fn importance(pod: &PodInfo) -> (i64, Reverse<Millis>) {
     (pod.priority(), Reverse(pod.started.unwrap_or(Millis(u64::MAX))))
 }
 
-/// Whether a preempted pod is still terminating on the nominated node, and that node can still become feasible.
+/// Whether a preempted pod is still terminating on the nominated node, and that node can still
+/// become feasible.
 pub(crate) fn waits_for_victims(cycle: Cycle<'_>, nominated: NodeRef<'_>) -> bool {
     let preempted = |pod: &Arc<PodInfo>| {
         let status = raw::get(&pod.object.bytes, &["status"]).unwrap_or_default();
@@ -68,13 +76,21 @@ pub(crate) fn waits_for_victims(cycle: Cycle<'_>, nominated: NodeRef<'_>) -> boo
     terminating(cycle, nominated).any(preempted) && is_resolvable(cycle, nominated)
 }
 
-/// Returns a plan without new victims, if the pods that are already terminating on the node free enough.
+/// Returns a plan without new victims, if the pods that are already terminating on the node free
+/// enough.
 pub(crate) fn plan_in_progress(cycle: Cycle<'_>, node: NodeRef<'_>) -> Option<Plan> {
     plugins::filter(cycle, node, &without(cycle, node, terminating(cycle, node))).ok()?;
-    Some(Plan { node: node.info.clone(), victims: terminating(cycle, node).cloned().collect(), budget_violations: 0 })
+    Some(Plan {
+        node: node.info.clone(),
+        victims: terminating(cycle, node).cloned().collect(),
+        budget_violations: 0,
+    })
 }
 
-fn terminating<'a>(cycle: Cycle<'_>, node: NodeRef<'a>) -> impl Iterator<Item = &'a Arc<PodInfo>> + use<'a> {
+fn terminating<'a>(
+    cycle: Cycle<'_>,
+    node: NodeRef<'a>,
+) -> impl Iterator<Item = &'a Arc<PodInfo>> + use<'a> {
     node.state.bound_below(cycle.class.template.priority).filter(|pod| pod.is_terminating())
 }
 
@@ -82,14 +98,21 @@ fn is_resolvable(cycle: Cycle<'_>, node: NodeRef<'_>) -> bool {
     plugins::filter(cycle, node, &Overlay::default()).is_err_and(Reason::is_resolvable)
 }
 
-fn without<'a>(cycle: Cycle<'_>, node: NodeRef<'_>, pods: impl Iterator<Item = &'a Arc<PodInfo>>) -> Overlay {
+fn without<'a>(
+    cycle: Cycle<'_>,
+    node: NodeRef<'_>,
+    pods: impl Iterator<Item = &'a Arc<PodInfo>>,
+) -> Overlay {
     let mut overlay = Overlay::default();
     pods.for_each(|pod| overlay.change(cycle, node.info, pod, -1));
     overlay
 }
 
 /// Supposes that all pods of lower priority have left the node.
-pub(crate) fn without_lower_priorities(cycle: Cycle<'_>, node: NodeRef<'_>) -> Result<Overlay, Reason> {
+pub(crate) fn without_lower_priorities(
+    cycle: Cycle<'_>,
+    node: NodeRef<'_>,
+) -> Result<Overlay, Reason> {
     let template = &cycle.class.template;
     node.state.requests_below(template.priority).next().ok_or(Reason::NoVictims)?;
     if cycle.volumes.is_some()
@@ -100,7 +123,9 @@ pub(crate) fn without_lower_priorities(cycle: Cycle<'_>, node: NodeRef<'_>) -> R
         return Ok(without(cycle, node, node.state.bound_below(template.priority)));
     }
     let mut overlay = Overlay::default();
-    node.state.requests_below(template.priority).for_each(|requests| overlay.requested.add(requests, -1));
+    node.state
+        .requests_below(template.priority)
+        .for_each(|requests| overlay.requested.add(requests, -1));
     Ok(overlay)
 }
 
@@ -116,7 +141,9 @@ pub(crate) fn search(
         return Err(refusals);
     }
     let profile = &cycle.class.profile;
-    let enough = profile.candidates_min.max(diagnosis.refusals.resolvable() * profile.candidates_percent / 100);
+    let enough = profile
+        .candidates_min
+        .max(diagnosis.refusals.resolvable() * profile.candidates_percent / 100);
     let (mut plans, mut refusals, mut within_budgets) = (Vec::new(), Refusals::default(), false);
     for node in cycle.nodes(pod.seed()).filter(|node| is_resolvable(cycle, *node)) {
         match plan(cycle, node, scope.gang, budgets) {
@@ -132,17 +159,26 @@ pub(crate) fn search(
         }
     }
     let best = plans.into_iter().min_by_key(Plan::cost);
-    best.ok_or_else(|| refusals.with_rest(Reason::PreemptionNotHelpful, cycle.cluster.summary.node_count))
+    best.ok_or_else(|| {
+        refusals.with_rest(Reason::PreemptionNotHelpful, cycle.cluster.summary.node_count)
+    })
 }
 
-/// Removes all pods of lower priority, and then puts back as many as possible: first those that a budget protects, and
-/// the most important first.
-fn plan(cycle: Cycle<'_>, node: NodeRef<'_>, gang: Option<&Key>, budgets: &mut Budgets<'_>) -> Result<Plan, Reason> {
+/// Removes all pods of lower priority, and then puts back as many as possible: first those that a
+/// budget protects, and the most important first.
+fn plan(
+    cycle: Cycle<'_>,
+    node: NodeRef<'_>,
+    gang: Option<&Key>,
+    budgets: &mut Budgets<'_>,
+) -> Result<Plan, Reason> {
     let mut overlay = without_lower_priorities(cycle, node)?;
     plugins::filter(cycle, node, &overlay)?;
     let mut lower: Vec<_> = node.state.bound_below(cycle.class.template.priority).collect();
     let in_gang = |pod: &PodInfo| gang.is_some() && pod.group.as_ref() == gang;
-    for spared in lower.extract_if(.., |pod| !pod.is_terminating() && (in_gang(pod) || is_too_large(&pod.object))) {
+    for spared in lower
+        .extract_if(.., |pod| !pod.is_terminating() && (in_gang(pod) || is_too_large(&pod.object)))
+    {
         overlay.change(cycle, node.info, spared, 1);
         let reason = if in_gang(spared) { Reason::NoVictims } else { Reason::VictimsTooLarge };
         plugins::filter(cycle, node, &overlay).or(Err(reason))?;
@@ -150,8 +186,10 @@ fn plan(cycle: Cycle<'_>, node: NodeRef<'_>, gang: Option<&Key>, budgets: &mut B
     // Of otherwise equal pods, a terminating pod is the better victim.
     lower.sort_by_key(|pod| (Reverse(importance(pod)), pod.is_terminating()));
     let mut used = budgets.used.clone();
-    let mut lower: Vec<_> =
-        lower.into_iter().map(|pod| (!budgets.exist || budgets.disrupt(pod, &mut used), pod)).collect();
+    let mut lower: Vec<_> = lower
+        .into_iter()
+        .map(|pod| (!budgets.exist || budgets.disrupt(pod, &mut used), pod))
+        .collect();
     lower.sort_by_key(|(allowed, _)| *allowed);
     let mut plan = Plan { node: node.info.clone(), victims: Vec::new(), budget_violations: 0 };
     for (allowed, pod) in lower {
@@ -162,8 +200,10 @@ fn plan(cycle: Cycle<'_>, node: NodeRef<'_>, gang: Option<&Key>, budgets: &mut B
             plan.budget_violations += usize::from(!allowed);
         }
     }
-    let written = plan.victims.iter().filter(|victim| !victim.is_terminating()).map(|victim| &victim.object);
-    let bytes: usize = written.map(|pod| pod.bytes.len() + facet_size(&pod.facet) + VICTIM_OVERHEAD_BYTES).sum();
+    let written =
+        plan.victims.iter().filter(|victim| !victim.is_terminating()).map(|victim| &victim.object);
+    let bytes: usize =
+        written.map(|pod| pod.bytes.len() + facet_size(&pod.facet) + VICTIM_OVERHEAD_BYTES).sum();
     if bytes > VICTIM_BYTES_MAX { Err(Reason::VictimsTooLarge) } else { Ok(plan) }
 }
 
@@ -184,7 +224,12 @@ pub(crate) struct Budgets<'a> {
 
 impl<'a> Budgets<'a> {
     pub(crate) fn new(view: &'a View) -> Self {
-        Self { view, exist: view.count(BUDGETS, None) > 0, by_namespace: BTreeMap::new(), used: BTreeMap::new() }
+        Self {
+            view,
+            exist: view.count(BUDGETS, None) > 0,
+            by_namespace: BTreeMap::new(),
+            used: BTreeMap::new(),
+        }
     }
 
     pub(crate) fn charge(&mut self, plan: &Plan) {
@@ -207,7 +252,9 @@ impl<'a> Budgets<'a> {
         let mut allowed = true;
         for budget in self.by_namespace.entry(key.namespace.clone()).or_insert_with(list) {
             // Unlike eviction, kube-scheduler ignores empty selectors and pods without labels.
-            let selected = !budget.selector.is_empty() && !facet.labels.is_empty() && budget.selector.matches(facet);
+            let selected = !budget.selector.is_empty()
+                && !facet.labels.is_empty()
+                && budget.selector.matches(facet);
             if selected && budget.status["disruptedPods"].get(&*key.name).is_none() {
                 let used = used.entry(budget.key).or_default();
                 *used += 1;

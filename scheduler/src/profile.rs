@@ -1,4 +1,5 @@
-//! A scheduling profile: the enabled plug-ins with their weights and arguments (upstream: `KubeSchedulerProfile`).
+//! A scheduling profile: the enabled plug-ins with their weights and arguments (upstream:
+//! `KubeSchedulerProfile`).
 pub(crate) mod configuration;
 
 use crate::pod::resources::Resource;
@@ -80,7 +81,9 @@ pub(crate) struct Profile {
 impl Default for Profile {
     fn default() -> Self {
         let spread = |key: &str, skew: i64| {
-            SpreadConstraint::read(&json!({"topologyKey": key, "maxSkew": skew, "whenUnsatisfiable": "ScheduleAnyway"}))
+            SpreadConstraint::read(&json!({
+                "topologyKey": key, "maxSkew": skew, "whenUnsatisfiable": "ScheduleAnyway",
+            }))
         };
         let resources = vec![(Resource::Cpu, 1), (Resource::Memory, 1)];
         Self {
@@ -91,7 +94,10 @@ impl Default for Profile {
             balanced_resources: resources,
             ignored_resources: Vec::new(),
             added_affinity: NodeAffinity::default(),
-            default_constraints: vec![spread(HOSTNAME, 3), spread("topology.kubernetes.io/zone", 5)],
+            default_constraints: vec![
+                spread(HOSTNAME, 3),
+                spread("topology.kubernetes.io/zone", 5),
+            ],
             system_defaults: true,
             hard_pod_affinity_weight: 1,
             ignores_existing_preferences: false,
@@ -114,7 +120,9 @@ impl Profile {
 
     pub(crate) fn ignores(&self, resource: &Resource) -> bool {
         let name = resource.name();
-        let listed = |(group, _)| self.ignored_resources.iter().any(|ignored| ignored == name || ignored == group);
+        let listed = |(group, _)| {
+            self.ignored_resources.iter().any(|ignored| ignored == name || ignored == group)
+        };
         !self.runs(Plugin::NodeResourcesFit) || name.split_once('/').is_some_and(listed)
     }
 }

@@ -1,6 +1,7 @@
 //! The plain way to select a node: filter and score every node (upstream: `schedule_one.go`).
 //!
-//! It serves explanations, pods with claims and pods that name their nodes. `batch.rs` must give the same results.
+//! It serves explanations, pods with claims and pods that name their nodes. `batch.rs` must give
+//! the same results.
 use crate::cluster::node::NodeRef;
 use crate::id::Id;
 use crate::plugins::cycle::{Candidate, Cycle, Overlay};
@@ -17,7 +18,8 @@ pub(crate) struct Diagnosis {
     pub(crate) preemption: Option<Refusals>,
 }
 
-/// Selects the node with the highest total score. Of equal nodes it selects the first from `seed` on.
+/// Selects the node with the highest total score. Of equal nodes it selects the first from `seed`
+/// on.
 pub(crate) fn select(cycle: Cycle<'_>, seed: Id) -> Result<NodeRef<'_>, Diagnosis> {
     let mut refusals = Refusals::default();
     let candidates = feasible(cycle, cycle.nodes(seed), |_, reason| refusals.add(reason, 1));
@@ -52,9 +54,15 @@ pub(crate) fn feasible<'a>(
 }
 
 /// Reports every weighted score with the position of its candidate.
-pub(crate) fn score(cycle: Cycle<'_>, candidates: &[Candidate<'_>], mut report: impl FnMut(usize, Plugin, i64)) {
+pub(crate) fn score(
+    cycle: Cycle<'_>,
+    candidates: &[Candidate<'_>],
+    mut report: impl FnMut(usize, Plugin, i64),
+) {
     for (position, candidate) in candidates.iter().enumerate() {
-        plugins::score_resources(cycle.class, candidate.node, |plugin, score| report(position, plugin, score));
+        plugins::score_resources(cycle.class, candidate.node, |plugin, score| {
+            report(position, plugin, score)
+        });
     }
     plugins::score_candidates(cycle, candidates, report);
 }

@@ -21,7 +21,8 @@ pub(crate) struct NodeRules {
 impl NodeRules {
     pub(crate) fn of(pod: &PodInfo) -> Self {
         let json = &*pod.pending.node_affinity;
-        let affinity = (!json.is_empty()).then(|| model::json::value(json)).flatten().map(NodeAffinity::read);
+        let affinity =
+            (!json.is_empty()).then(|| model::json::value(json)).flatten().map(NodeAffinity::read);
         Self {
             id: Id::of([&pod.template.id.bytes(), json]),
             template: pod.template.clone(),
@@ -30,7 +31,10 @@ impl NodeRules {
     }
 
     pub(crate) fn selects(&self, node: &NodeInfo) -> bool {
-        self.template.node_selector.as_ref().is_none_or(|selector| selector.matches(&node.object.facet))
+        self.template
+            .node_selector
+            .as_ref()
+            .is_none_or(|selector| selector.matches(&node.object.facet))
             && self.affinity.allows(&node.object)
     }
 
@@ -51,8 +55,14 @@ pub(crate) enum Counted {
     Matching(Vec<Arc<PodSelector>>, Option<Presence>),
     /// Pods that have this affinity term.
     Holding(Id),
-    /// Matching pods that are not terminating, on nodes that have all `keys` and pass the constraint's policies.
-    Spread { selector: Arc<PodSelector>, constraint: SpreadConstraint, keys: Vec<Id>, rules: Arc<NodeRules> },
+    /// Matching pods that are not terminating, on nodes that have all `keys` and pass the
+    /// constraint's policies.
+    Spread {
+        selector: Arc<PodSelector>,
+        constraint: SpreadConstraint,
+        keys: Vec<Id>,
+        rules: Arc<NodeRules>,
+    },
 }
 
 /// The definition of a counter. Classes with equal queries share the counter.
@@ -72,7 +82,12 @@ impl Query {
             ),
             Counted::Holding(term) => (vec![1], vec![*term]),
             Counted::Spread { selector, constraint, keys, rules } => (
-                vec![2, constraint.required.into(), constraint.honors_affinity.into(), constraint.honors_taints.into()],
+                vec![
+                    2,
+                    constraint.required.into(),
+                    constraint.honors_affinity.into(),
+                    constraint.honors_taints.into(),
+                ],
                 [selector.id, rules.id].iter().chain(keys).copied().collect(),
             ),
         };
@@ -89,13 +104,19 @@ impl Query {
         matches!(&self.counted, Counted::Spread { constraint, .. } if constraint.required)
     }
 
-    /// Preferred spreading by host name counts each node alone, even if nodes share the label's value.
+    /// Preferred spreading by host name counts each node alone, even if nodes share the label's
+    /// value.
     fn is_by_node(&self) -> bool {
         self.key.is_hostname && self.is_preferred_spread()
     }
 
     pub(crate) fn reads_namespace_labels(&self) -> bool {
-        matches!(&self.counted, Counted::Matching(all, _) if all.iter().any(|selector| selector.namespace_labels.is_some()))
+        matches!(
+            &self.counted,
+            Counted::Matching(all, _) if all.iter().any(
+                |selector| selector.namespace_labels.is_some()
+            )
+        )
     }
 
     /// Returns `None` if the node lacks the label.
@@ -123,7 +144,9 @@ impl Query {
             Counted::Matching(selectors, only) => {
                 (only.is_none_or(|only| only == presence) && selectors.iter().all(matches)).into()
             }
-            Counted::Holding(id) => pod.template.terms.iter().filter(|term| term.id == *id).count() as i64,
+            Counted::Holding(id) => {
+                pod.template.terms.iter().filter(|term| term.id == *id).count() as i64
+            }
             Counted::Spread { selector, .. } => {
                 (!selector.labels.is_empty() && !pod.is_terminating() && matches(selector)).into()
             }
@@ -147,8 +170,10 @@ impl Counter {
     pub(crate) fn count_plainly(query: &Query, cluster: &Cluster) -> Self {
         let mut counter = Self::default();
         for node in cluster.nodes_from(Id::default()) {
-            let pods =
-                node.state.pods().map(|(pod, presence)| query.weight(pod, presence, &cluster.summary.namespaces));
+            let pods = node
+                .state
+                .pods()
+                .map(|(pod, presence)| query.weight(pod, presence, &cluster.summary.namespaces));
             counter.add_node(query, node.info, 1);
             counter.add_pods(query, node.info, pods.sum());
         }
@@ -169,7 +194,9 @@ impl Counter {
             if weight == 0 {
                 continue;
             }
-            for (node, pods) in cohort.by_node.iter().filter_map(|(id, pods)| Some((cluster.node(*id)?, pods))) {
+            for (node, pods) in
+                cohort.by_node.iter().filter_map(|(id, pods)| Some((cluster.node(*id)?, pods)))
+            {
                 counter.add_pods(query, node.info, weight * pods);
             }
         }
@@ -178,9 +205,11 @@ impl Counter {
 
     pub(crate) fn apply(&mut self, query: &Query, change: &JournalEntry, namespaces: &Namespaces) {
         match &change.pod {
-            Some((pod, presence)) => {
-                self.add_pods(query, &change.node, change.sign * query.weight(pod, *presence, namespaces))
-            }
+            Some((pod, presence)) => self.add_pods(
+                query,
+                &change.node,
+                change.sign * query.weight(pod, *presence, namespaces),
+            ),
             None => self.add_node(query, &change.node, change.sign),
         }
     }
@@ -215,10 +244,15 @@ impl Counter {
         self.nodes.len()
     }
 
-    /// Returns the pods of the emptiest domain, supposing that a domain with `before` pods has `after` pods.
+    /// Returns the pods of the emptiest domain, supposing that a domain with `before` pods has
+    /// `after` pods.
     pub(crate) fn minimum(&self, before: i64, after: i64) -> i64 {
         let empty = (0, (self.nodes.len() - self.pods.len()) as i64);
-        let mut counts = [empty].into_iter().chain(self.histogram.iter().map(|(pods, domains)| (*pods, *domains)));
-        counts.find(|(pods, domains)| *domains > i64::from(*pods == before)).map_or(after, |(pods, _)| pods.min(after))
+        let mut counts = [empty]
+            .into_iter()
+            .chain(self.histogram.iter().map(|(pods, domains)| (*pods, *domains)));
+        counts
+            .find(|(pods, domains)| *domains > i64::from(*pods == before))
+            .map_or(after, |(pods, _)| pods.min(after))
     }
 }

@@ -1,5 +1,5 @@
-//! Injects each bug in turn and prints the seed that finds it, as rows for `docs/simulation.md`. Optional arguments: the
-//! number of seeds to try, and names of bugs.
+//! Injects each bug in turn and prints the seed that finds it, as rows for `docs/simulation.md`.
+//! Optional arguments: the number of seeds to try, and names of bugs.
 use model::injected_bugs::Bug;
 use simulation::ScenarioFile;
 use simulation::find_bug::{find, scenario_for};
@@ -20,14 +20,22 @@ fn main() {
         eprintln!("seed {} fails without any bug: {}", found.seed, found.violation);
         std::process::exit(2);
     }
-    for bug in Bug::ALL.iter().filter(|bug| names.is_empty() || names.iter().any(|name| name == bug.name())) {
+    for bug in Bug::ALL
+        .iter()
+        .filter(|bug| names.is_empty() || names.iter().any(|name| name == bug.name()))
+    {
         match find(Some(*bug), &scenario_for(*bug), 1, seeds, cores) {
             Some(found) => {
                 let line = found.violation.found.replace('|', "/");
                 eprintln!("{}: {line}", bug.name());
-                let alone = if scenario_for(*bug).size.members_only() { " (members only)" } else { "" };
+                let alone =
+                    if scenario_for(*bug).size.members_only() { " (members only)" } else { "" };
                 let (seed, invariant) = (found.seed, found.violation.invariant);
-                println!("| {} | {} | {seed}{alone} | {invariant} |", bug.name(), bug.description());
+                println!(
+                    "| {} | {} | {seed}{alone} | {invariant} |",
+                    bug.name(),
+                    bug.description()
+                );
             }
             None => {
                 missed += 1;

@@ -1,5 +1,5 @@
-//! The data that a run collects for the invariants: logs, API calls, watches, container runs, and the result of the
-//! recovery phase.
+//! The data that a run collects for the invariants: logs, API calls, watches, container runs, and
+//! the result of the recovery phase.
 pub mod api_calls;
 pub mod commands;
 pub(crate) mod counters;
@@ -21,8 +21,8 @@ use std::time::Duration;
 /// The process name under which the start and the end of the fault phase are recorded.
 pub const FAULT_PHASE: &str = "faults";
 
-/// How long a converged cluster is observed, to check that it writes nothing. Without controllers, this only gives the
-/// watchers time to catch up.
+/// How long a converged cluster is observed, to check that it writes nothing. Without controllers,
+/// this only gives the watchers time to catch up.
 pub(crate) fn idle_period(size: Size) -> Duration {
     Duration::from_secs(if size.members_only() { 8 } else { 60 })
 }
@@ -39,8 +39,8 @@ pub struct ApiWatch {
     pub from: u64,
     pub seen: Vec<ReceivedEvent>,
     pub connections: u32,
-    /// The last revision received, in an event or a bookmark, when the client closed the watch. `None` if it stayed
-    /// open.
+    /// The last revision received, in an event or a bookmark, when the client closed the watch.
+    /// `None` if it stayed open.
     pub left: Option<u64>,
     /// The watch ended with 410 Gone.
     pub expired: bool,

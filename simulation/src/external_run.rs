@@ -1,5 +1,5 @@
-//! Applies the simulator's invariants to a run of real processes, using the clients' history and the members' logs.
-//! Evidence that only a simulation can collect stays empty.
+//! Applies the simulator's invariants to a run of real processes, using the clients' history and
+//! the members' logs. Evidence that only a simulation can collect stays empty.
 use super::evidence::Evidence;
 use super::evidence::commands;
 use super::invariants;

@@ -1,5 +1,5 @@
-//! The list of fault kinds, and fault plans. A plan is drawn before the run, printed as text with a failure, and
-//! reduced by the minimizer.
+//! The list of fault kinds, and fault plans. A plan is drawn before the run, printed as text with a
+//! failure, and reduced by the minimizer.
 mod disk;
 mod fault;
 mod network;
@@ -89,7 +89,11 @@ pub fn draw(random: &mut RandomStream, size: Size, kinds: &[&'static Fault]) -> 
     plan
 }
 
-fn draw_fault(random: &mut RandomStream, size: Size, fault: &'static Fault) -> Option<PlannedFault> {
+fn draw_fault(
+    random: &mut RandomStream,
+    size: Size,
+    fault: &'static Fault,
+) -> Option<PlannedFault> {
     let drawn = (fault.draw)(random, size);
     let lasts = draw_duration(random, size, fault);
     let at = random.below(size.span);
@@ -100,10 +104,16 @@ fn draw_fault(random: &mut RandomStream, size: Size, fault: &'static Fault) -> O
 fn draw_duration(random: &mut RandomStream, size: Size, fault: &Fault) -> u64 {
     if size.members_only() {
         // Most faults are shorter than an election. Some last through several.
-        return if random.chance(700) { random.between(5, 800) } else { random.between(800, 8_000) };
+        return if random.chance(700) {
+            random.between(5, 800)
+        } else {
+            random.between(800, 8_000)
+        };
     }
-    // Most faults are short. Some outlast sessions, elections, and the grace period of a silent node.
-    let millis = if random.chance(600) { random.between(50, 2_000) } else { random.between(2_000, 25_000) };
+    // Most faults are short. Some outlast sessions, elections, and the grace period of a silent
+    // node.
+    let millis =
+        if random.chance(600) { random.between(50, 2_000) } else { random.between(2_000, 25_000) };
     millis.clamp(fault.lasts.0, fault.lasts.1)
 }
 
@@ -115,7 +125,9 @@ impl PlannedFault {
     pub fn read(line: &str) -> Result<Self, String> {
         let form = "say `at TIME for TIME FAULT [m1 n2 …] [AMOUNT]`";
         let words: Vec<&str> = line.split_whitespace().collect();
-        let ["at", at, "for", lasts, name, rest @ ..] = words.as_slice() else { return Err(form.into()) };
+        let ["at", at, "for", lasts, name, rest @ ..] = words.as_slice() else {
+            return Err(form.into());
+        };
         let names = || ALL.map(|fault| fault.name).join(", ");
         let fault = find(name).ok_or_else(|| format!("there is no fault `{name}`: {}", names()))?;
         let (mut targets, mut amount) = (Vec::new(), 0);
@@ -123,7 +135,11 @@ impl PlannedFault {
             match (Process::read(word), word.parse()) {
                 (Some(one), _) => targets.push(one),
                 (None, Ok(number)) => amount = number,
-                (None, Err(_)) => return Err(format!("`{word}` is neither a process (m1, n2) nor a number; {form}")),
+                (None, Err(_)) => {
+                    return Err(format!(
+                        "`{word}` is neither a process (m1, n2) nor a number; {form}"
+                    ));
+                }
             }
         }
         let step = Self { at: millis(at)?, lasts: millis(lasts)?, fault, targets, amount };
@@ -135,30 +151,43 @@ impl PlannedFault {
         let wanted = self.fault.target_count(Size::default()).unwrap_or(0);
         let (name, amount_max) = (self.fault.name, self.fault.amount_max);
         if self.targets.len() != wanted {
-            return Err(format!("`{name}` needs {wanted} processes, but the line names {}", self.targets.len()));
-        }
-        let members =
-            |targets: &[Process]| targets.iter().map(|one| matches!(one, Process::Member(_))).collect::<Vec<_>>();
-        let sample = |seed: u64| (self.fault.draw)(&mut RandomStream::new(seed, "form"), Size::default());
-        if wanted > 0
-            && !(0..SAMPLE_DRAWS).filter_map(sample).any(|(targets, _)| members(&targets) == members(&self.targets))
-        {
             return Err(format!(
-                "`{name}` does not apply to this type of process: members are m1, m2, …, nodes are n1, n2, …"
+                "`{name}` needs {wanted} processes, but the line names {}",
+                self.targets.len()
             ));
         }
-        if self.targets.iter().enumerate().any(|(at, process)| self.targets[..at].contains(process)) {
+        let members = |targets: &[Process]| {
+            targets.iter().map(|one| matches!(one, Process::Member(_))).collect::<Vec<_>>()
+        };
+        let sample =
+            |seed: u64| (self.fault.draw)(&mut RandomStream::new(seed, "form"), Size::default());
+        if wanted > 0
+            && !(0..SAMPLE_DRAWS)
+                .filter_map(sample)
+                .any(|(targets, _)| members(&targets) == members(&self.targets))
+        {
+            return Err(format!(
+                "`{name}` does not apply to this type of process: members are m1, m2, …, nodes are \
+                 n1, n2, …"
+            ));
+        }
+        if self.targets.iter().enumerate().any(|(at, process)| self.targets[..at].contains(process))
+        {
             return Err(format!("`{name}` names one process twice"));
         }
         if self.amount > amount_max {
-            return Err(format!("the amount {} is too large for `{name}`: use at most {amount_max}", self.amount));
+            return Err(format!(
+                "the amount {} is too large for `{name}`: use at most {amount_max}",
+                self.amount
+            ));
         }
         Ok(self)
     }
 }
 
 impl Fault {
-    /// The number of processes that the fault names, or `None` if it is impossible in a cluster of this size.
+    /// The number of processes that the fault names, or `None` if it is impossible in a cluster of
+    /// this size.
     pub(crate) fn target_count(&self, size: Size) -> Option<usize> {
         (self.draw)(&mut RandomStream::new(0, "form"), size).map(|(targets, _)| targets.len())
     }
@@ -190,7 +219,10 @@ mod tests {
             for step in plan {
                 assert_eq!(PlannedFault::read(&step.to_string()), Ok(step.clone()));
                 assert!((step.fault.lasts.0..=step.fault.lasts.1).contains(&step.lasts), "{step}");
-                assert!(step.targets.iter().all(|process| process.within(Size::default())), "{step}");
+                assert!(
+                    step.targets.iter().all(|process| process.within(Size::default())),
+                    "{step}"
+                );
                 kinds.insert(step.fault.name);
                 assert!(step.targets.len() < 2 || step.targets[0] != step.targets[1], "{step}");
             }
@@ -222,7 +254,8 @@ mod tests {
     #[test]
     fn members_alone_get_every_kind_that_needs_no_node() {
         let size = Size { nodes: 0, ..Size::default() };
-        let plans: Vec<Plan> = (0..300).map(|seed| draw(&mut RandomStream::new(seed, "plan"), size, &ALL)).collect();
+        let plans: Vec<Plan> =
+            (0..300).map(|seed| draw(&mut RandomStream::new(seed, "plan"), size, &ALL)).collect();
         assert!(plans.iter().any(Vec::is_empty), "some seeds have no faults");
         let mut kinds = BTreeSet::new();
         for plan in plans {

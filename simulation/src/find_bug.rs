@@ -20,9 +20,11 @@ pub struct Detection {
 #[must_use]
 pub fn scenario_for(bug: Bug) -> ScenarioFile {
     let text = match bug {
-        Bug::SkipsSync | Bug::ForgetsVotes | Bug::FoldsTwice | Bug::TrustsUnfinishedCheckpoints | Bug::ReadsLocally => {
-            "nodes 0\nfor 10s"
-        }
+        Bug::SkipsSync
+        | Bug::ForgetsVotes
+        | Bug::FoldsTwice
+        | Bug::TrustsUnfinishedCheckpoints
+        | Bug::ReadsLocally => "nodes 0\nfor 10s",
         Bug::AcknowledgesBeforeFlush => include_str!("../scenarios/log-power-loss.txt"),
         _ => "",
     };
@@ -34,7 +36,13 @@ pub fn scenario_for(bug: Bug) -> ScenarioFile {
 
 /// Runs at most `count` seeds, starting at `from`, and returns the first that fails.
 #[must_use]
-pub fn find(bug: Option<Bug>, settings: &ScenarioFile, from: u64, count: u64, threads: usize) -> Option<Detection> {
+pub fn find(
+    bug: Option<Bug>,
+    settings: &ScenarioFile,
+    from: u64,
+    count: u64,
+    threads: usize,
+) -> Option<Detection> {
     let failures = Mutex::new(BTreeMap::new());
     for_each_seed(from, count, threads, &|seed| {
         let scenario = Scenario::drawn(seed, settings);
@@ -42,11 +50,13 @@ pub fn find(bug: Option<Bug>, settings: &ScenarioFile, from: u64, count: u64, th
             inject(bug);
             run_scenario(&scenario, Capture::default())
         });
-        let violation = run.unwrap_or_else(|stuck| Run::stuck(&stuck)).violations.into_iter().next();
+        let violation =
+            run.unwrap_or_else(|stuck| Run::stuck(&stuck)).violations.into_iter().next();
         let mut failures = failures.lock().unwrap_or_else(PoisonError::into_inner);
         failures.extend(violation.map(|violation| (seed, violation)));
         failures.is_empty()
     });
-    let (seed, violation) = failures.into_inner().unwrap_or_else(PoisonError::into_inner).pop_first()?;
+    let (seed, violation) =
+        failures.into_inner().unwrap_or_else(PoisonError::into_inner).pop_first()?;
     Some(Detection { seed, violation })
 }

@@ -1,5 +1,5 @@
-//! Runs members (`control::wiring`) and agents (`node::agent`) on simulated adapters. The harness starts and kills
-//! them, applies faults, and records their states.
+//! Runs members (`control::wiring`) and agents (`node::agent`) on simulated adapters. The harness
+//! starts and kills them, applies faults, and records their states.
 pub(crate) mod addresses;
 pub(crate) mod api_client;
 pub(crate) mod authority;
@@ -64,8 +64,8 @@ const RESTART_DELAY: Duration = Duration::from_secs(1);
 const REJOIN_INTERVAL: Nanos = 20_000_000_000;
 /// The first ephemeral port.
 const FIRST_EPHEMERAL_PORT: u16 = 30_000;
-/// For the member with short retention: the interval of the retention task, and how many entries a follower may lag
-/// before it needs a snapshot.
+/// For the member with short retention: the interval of the retention task, and how many entries a
+/// follower may lag before it needs a snapshot.
 const RETENTION: (Duration, u64) = (Duration::from_secs(2), 50);
 /// The same for a cluster without nodes, which writes far fewer entries.
 const RETENTION_MEMBERS_ONLY: (Duration, u64) = (Duration::from_millis(300), 5);
@@ -108,7 +108,8 @@ struct HarnessState {
     failed: BTreeMap<Node, String>,
     diverged: Vec<String>,
     process_events: Vec<ProcessEvent>,
-    /// Every committed record, from the first member that applied it. At the end, possibly no member retains them all.
+    /// Every committed record, from the first member that applied it. At the end, possibly no
+    /// member retains them all.
     observed_records: Vec<Record>,
     /// The member whose machine was lost, and whether it has been replaced.
     lost: Option<(Node, bool)>,
@@ -136,7 +137,9 @@ impl Harness {
         let mut set_clock = |nodes: &[Node]| {
             let (drift, wall) = clocks.next().unwrap_or_default();
             for node in nodes {
-                world.set_clock(*node, |clock| (clock.drift_ppm, clock.wall_offset_millis) = (drift, wall));
+                world.set_clock(*node, |clock| {
+                    (clock.drift_ppm, clock.wall_offset_millis) = (drift, wall)
+                });
             }
         };
         if let Some(backup) = &scenario.from {
@@ -171,8 +174,12 @@ impl Harness {
         if let (Some(backup), Some(device)) = (&scenario.from, devices.get(&FOUNDER)) {
             device.preload(backup.files());
         }
-        let authority = Arc::new(Authority::open(CERTIFICATE, KEY).expect("the fixed authority can be read"));
-        let quic = Quic { sockets: Sockets::new(world, &network), identities: Identities::new(&authority) };
+        let authority =
+            Arc::new(Authority::open(CERTIFICATE, KEY).expect("the fixed authority can be read"));
+        let quic = Quic {
+            sockets: Sockets::new(world, &network),
+            identities: Identities::new(&authority),
+        };
         Self {
             world: world.clone(),
             quic: Arc::new(quic),
@@ -207,7 +214,8 @@ impl Harness {
         }
     }
 
-    /// Whether a member was replaced. The replacement may have started from a snapshot, without earlier history.
+    /// Whether a member was replaced. The replacement may have started from a snapshot, without
+    /// earlier history.
     pub(crate) fn replaced(&self) -> bool {
         self.lock().lost.is_some_and(|(_, replaced)| replaced)
     }
@@ -225,8 +233,15 @@ impl Harness {
     /// Runs the ingress program in the proxy's containers from now on.
     pub(crate) fn start_ingress(&self) {
         let harness = self.clone();
-        let hosts = self.hosts.iter().map(|(agent, host)| (Node(MACHINES + agent.0 - AGENTS), host.machine.clone()));
-        self.ingress.supervise(&self.world, hosts.collect(), Arc::new(move |node| harness.api_client(node)));
+        let hosts = self
+            .hosts
+            .iter()
+            .map(|(agent, host)| (Node(MACHINES + agent.0 - AGENTS), host.machine.clone()));
+        self.ingress.supervise(
+            &self.world,
+            hosts.collect(),
+            Arc::new(move |node| harness.api_client(node)),
+        );
     }
 
     /// Creates a log client that runs on `node`.
@@ -241,17 +256,26 @@ impl Harness {
 
     /// The machines, by the name of their node.
     pub(crate) fn machines(&self) -> BTreeMap<String, Machine> {
-        self.hosts.iter().map(|(node, host)| (self.node_name(*node), host.machine.clone())).collect()
+        self.hosts
+            .iter()
+            .map(|(node, host)| (self.node_name(*node), host.machine.clone()))
+            .collect()
     }
 
     /// The Service rules of each machine, by node name.
     pub(crate) fn services(&self) -> BTreeMap<String, SimulatedServices> {
-        self.hosts.iter().map(|(node, host)| (self.node_name(*node), host.services.clone())).collect()
+        self.hosts
+            .iter()
+            .map(|(node, host)| (self.node_name(*node), host.services.clone()))
+            .collect()
     }
 
     /// The volumes of each machine, by node name.
     pub(crate) fn volumes(&self) -> BTreeMap<String, SimulatedVolumes> {
-        self.hosts.iter().map(|(node, host)| (self.node_name(*node), host.volumes.clone())).collect()
+        self.hosts
+            .iter()
+            .map(|(node, host)| (self.node_name(*node), host.volumes.clone()))
+            .collect()
     }
 
     /// The pod routes of each machine, by node name.
@@ -294,12 +318,19 @@ impl Harness {
 
     async fn start_member(&self, node: Node, life: u32) {
         let disk = self.devices[&node].open();
-        let options =
-            store::log::Options { segment_bytes: self.scenario.segment_bytes, ..store::log::Options::default() };
+        let options = store::log::Options {
+            segment_bytes: self.scenario.segment_bytes,
+            ..store::log::Options::default()
+        };
         let log = match Log::open(disk.clone(), options) {
             Ok(log) => log,
             Err(error) if error.lost() => {
-                return self.handle_damage(node, life, "damage found at a start", error.to_string());
+                return self.handle_damage(
+                    node,
+                    life,
+                    "damage found at a start",
+                    error.to_string(),
+                );
             }
             Err(error) => return self.restart_later(node, life, error.to_string()),
         };
@@ -339,7 +370,9 @@ impl Harness {
         };
         let mut wired = match wire(parts).await {
             Ok(wired) => wired,
-            Err(ControlError::Lost(error)) => return self.handle_damage(node, life, "damage found at a start", error),
+            Err(ControlError::Lost(error)) => {
+                return self.handle_damage(node, life, "damage found at a start", error);
+            }
             Err(error) => return self.restart_later(node, life, error.to_string()),
         };
         if self.scenario.uses_log_endpoints() {
@@ -358,10 +391,17 @@ impl Harness {
     }
 
     /// Creates the session endpoint of a process. A member listens on `address`.
-    fn sessions(&self, node: Node, peer: &Peer, address: &str) -> Result<Arc<dyn Sessions>, LinkError> {
+    fn sessions(
+        &self,
+        node: Node,
+        peer: &Peer,
+        address: &str,
+    ) -> Result<Arc<dyn Sessions>, LinkError> {
         let served = matches!(peer, Peer::Member(_)).then_some(address);
         Ok(match self.scenario.sessions {
-            SessionKind::Simulated => Arc::new(Endpoint::new(&self.addresses, node, peer.clone(), served)),
+            SessionKind::Simulated => {
+                Arc::new(Endpoint::new(&self.addresses, node, peer.clone(), served))
+            }
             SessionKind::Quic => {
                 let wrong = |error: std::net::AddrParseError| LinkError::Address {
                     address: address.into(),
@@ -372,14 +412,19 @@ impl Harness {
         })
     }
 
-    /// Only the last member gets the scenario's retention limit, so that the logs of the others can be compared.
+    /// Only the last member gets the scenario's retention limit, so that the logs of the others can
+    /// be compared.
     fn tuning(&self, node: Node) -> Tuning {
-        let (ring_events, checkpoint_entries) = (self.scenario.ring_events, self.scenario.checkpoint_entries);
+        let (ring_events, checkpoint_entries) =
+            (self.scenario.ring_events, self.scenario.checkpoint_entries);
         let tuning = Tuning { ring_events, checkpoint_entries, ..Tuning::default() };
         match self.scenario.keep_bytes {
             Some(bytes) if node.0 == self.scenario.size.members && node.0 > 1 => {
-                let (every, entries_behind) =
-                    if self.scenario.size.members_only() { RETENTION_MEMBERS_ONLY } else { RETENTION };
+                let (every, entries_behind) = if self.scenario.size.members_only() {
+                    RETENTION_MEMBERS_ONLY
+                } else {
+                    RETENTION
+                };
                 let keep = RetentionPolicy { age: None, bytes: Some(bytes), every };
                 Tuning { keep, entries_behind, ..tuning }
             }
@@ -396,12 +441,16 @@ impl Harness {
         let ip = format!("10.0.{}.{}", 1 + number / 250, 1 + number % 250);
         // An ephemeral port, which changes with each restart.
         let port = FIRST_EPHEMERAL_PORT
-            + u16::try_from(self.world.incarnation(node) % u32::from(FIRST_EPHEMERAL_PORT)).unwrap_or_default();
+            + u16::try_from(self.world.incarnation(node) % u32::from(FIRST_EPHEMERAL_PORT))
+                .unwrap_or_default();
         let (peer, address) = (Peer::Node(self.node_name(node)), format!("{ip}:{port}"));
-        let sessions = self.sessions(node, &peer, &address).expect("an agent's name and address are valid");
+        let sessions =
+            self.sessions(node, &peer, &address).expect("an agent's name and address are valid");
         let backup_node = self.scenario.from.as_ref().and_then(|backup| backup.backup_node(number));
         let (cores, memory_bytes) = backup_node
-            .map_or((NODE_CORES, NODE_MEMORY_BYTES), |backup_node| (backup_node.cores, backup_node.memory_bytes));
+            .map_or((NODE_CORES, NODE_MEMORY_BYTES), |backup_node| {
+                (backup_node.cores, backup_node.memory_bytes)
+            });
         let machine = node::agent::machine::Machine {
             cores,
             memory_bytes,
@@ -411,7 +460,12 @@ impl Harness {
             machine_id: format!("machine-{number}.{}", host.machine.installs()),
             boot_id: format!("boot-{}", host.machine.boots()),
             // A reinstalled machine has a new address.
-            ip: format!("10.{}.{}.{}", host.machine.installs() % 90, 1 + number / 250, 1 + number % 250),
+            ip: format!(
+                "10.{}.{}.{}",
+                host.machine.installs() % 90,
+                1 + number / 250,
+                1 + number % 250
+            ),
             ..node::agent::machine::Machine::default()
         };
         let parts = node::agent::AgentParts {
@@ -467,8 +521,8 @@ impl Harness {
         });
     }
 
-    /// Acts as the operator. Agents of deleted Nodes join again. The member with the faulty disk is replaced if it
-    /// reports a damaged log, and restarted if it is otherwise unhealthy.
+    /// Acts as the operator. Agents of deleted Nodes join again. The member with the faulty disk is
+    /// replaced if it reports a damaged log, and restarted if it is otherwise unhealthy.
     pub(crate) fn restart_failed(&self) {
         self.rejoin_deleted_nodes();
         let corruptible = {
@@ -478,18 +532,28 @@ impl Harness {
         let Some(node) = corruptible else { return };
         match self.member(node).map(|member| member.status().health) {
             Some(Health::Damaged(error)) => {
-                self.handle_damage(node, self.world.incarnation(node), "damage found while running", error);
+                self.handle_damage(
+                    node,
+                    self.world.incarnation(node),
+                    "damage found while running",
+                    error,
+                );
             }
             Some(Health::Healthy) | None => {}
             Some(_) => self.revive(node),
         }
     }
 
-    /// Restarts the agents of deleted Nodes, as if with a new join token. Only then do they register again.
+    /// Restarts the agents of deleted Nodes, as if with a new join token. Only then do they
+    /// register again.
     fn rejoin_deleted_nodes(&self) {
         let Some(view) = self.view() else { return };
         let now = self.world.time();
-        for agent in self.hosts.keys().filter(|agent| view.get("nodes", "", &self.node_name(**agent)).is_none()) {
+        for agent in self
+            .hosts
+            .keys()
+            .filter(|agent| view.get("nodes", "", &self.node_name(**agent)).is_none())
+        {
             let mut inner = self.lock();
             let soon = inner.rejoined_at.get(agent).is_some_and(|at| now < at + REJOIN_INTERVAL);
             if soon || !inner.running.contains_key(agent) {
@@ -517,7 +581,10 @@ impl Harness {
     }
 
     pub(crate) fn leader(&self) -> Option<Member> {
-        self.devices.keys().filter_map(|node| self.member(*node)).find(|member| member.leading().is_some())
+        self.devices
+            .keys()
+            .filter_map(|node| self.member(*node))
+            .find(|member| member.leading().is_some())
     }
 
     /// The leader's current view.
@@ -574,13 +641,17 @@ impl Harness {
         let view = member.view();
         let (index, revision, hash) = (view.index(), view.revision(), view.hash());
         let (time, life) = (self.world.time(), self.world.incarnation(node));
-        self.recorder
-            .with(|history| history.observe(ObservedState { time, member: node, life, index, revision, hash }));
+        self.recorder.with(|history| {
+            history.observe(ObservedState { time, member: node, life, index, revision, hash })
+        });
         let leads = member.leading();
         let (next, led) = {
             let mut inner = self.lock();
             (
-                inner.observed_records.last().map_or_else(|| self.first_index(), |last| last.index + 1),
+                inner
+                    .observed_records
+                    .last()
+                    .map_or_else(|| self.first_index(), |last| last.index + 1),
                 inner.led.insert(node, leads).unwrap_or_default(),
             )
         };
@@ -607,7 +678,9 @@ impl Harness {
     pub(crate) fn record_divergence(&self) {
         for node in self.members() {
             let health = self.member(node).map(|member| member.status().health);
-            if let Some(Health::Diverged { index, reason } | Health::Disputed { index, reason }) = health {
+            if let Some(Health::Diverged { index, reason } | Health::Disputed { index, reason }) =
+                health
+            {
                 self.lock().diverged.push(format!("member {} at index {index}: {reason}", node.0));
             }
         }
@@ -625,9 +698,13 @@ impl Harness {
             let unhealthy_reason = match member.map(|member| member.status().health) {
                 Some(Health::Healthy) => None,
                 Some(other) => Some(format!("{other:?}")),
-                None => {
-                    Some(self.lock().failed.get(&node).cloned().unwrap_or_else(|| "the process is not running".into()))
-                }
+                None => Some(
+                    self.lock()
+                        .failed
+                        .get(&node)
+                        .cloned()
+                        .unwrap_or_else(|| "the process is not running".into()),
+                ),
             };
             let (index, revision, hash) = (view.index(), view.revision().0, view.hash());
             FinalState { member: node, index, revision, hash, unhealthy_reason }
@@ -642,12 +719,19 @@ impl Harness {
             && states.iter().all(|after| after.unhealthy_reason.is_none())
     }
 
-    /// Returns the committed log of each running member, then all observed records as the log of member 0.
+    /// Returns the committed log of each running member, then all observed records as the log of
+    /// member 0.
     pub(crate) fn logs(&self) -> Vec<MemberLog> {
-        let log =
-            |node: Node| Some(MemberLog { member: node, records: committed(&self.member(node)?, self.first_index()) });
-        let observed_records =
-            MemberLog { member: Node::default(), records: std::mem::take(&mut self.lock().observed_records) };
+        let log = |node: Node| {
+            Some(MemberLog {
+                member: node,
+                records: committed(&self.member(node)?, self.first_index()),
+            })
+        };
+        let observed_records = MemberLog {
+            member: Node::default(),
+            records: std::mem::take(&mut self.lock().observed_records),
+        };
         // It comes last because `max_by_key` picks the last of equally long logs.
         self.members().into_iter().filter_map(log).chain([observed_records]).collect()
     }

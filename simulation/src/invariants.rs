@@ -1,4 +1,5 @@
-//! The properties that every run must have. Each is a file with a check, its source, and a test that violates it.
+//! The properties that every run must have. Each is a file with a check, its source, and a test
+//! that violates it.
 pub mod api_linearizable;
 mod api_watch;
 mod authorization;
@@ -56,7 +57,8 @@ pub struct Invariant {
 pub const ALL: &[Invariant] = &[
     Invariant {
         name: "sound",
-        description: "no task panics, livelocks, or blocks for two minutes of real time; no member reports divergence",
+        description: "no task panics, livelocks, or blocks for two minutes of real time; no member \
+            reports divergence",
         check: |evidence| no_panic_no_livelock::check(&evidence.members),
     },
     Invariant {
@@ -66,12 +68,14 @@ pub const ALL: &[Invariant] = &[
     },
     Invariant {
         name: "one state",
-        description: "every state that a member publishes equals the fold of the log up to its index",
+        description: "every state that a member publishes equals the fold of the log up to its \
+            index",
         check: |evidence| state_machine_safety::check(&evidence.members),
     },
     Invariant {
         name: "durable",
-        description: "every acknowledged command is in the log, with the outcome that the client received",
+        description: "every acknowledged command is in the log, with the outcome that the client \
+            received",
         check: |evidence| durability::check(&evidence.members),
     },
     Invariant {
@@ -96,13 +100,19 @@ pub const ALL: &[Invariant] = &[
     },
     Invariant {
         name: "calm",
-        description: "after the last fault there is a leader, writes succeed, and all members are equal",
+        description: "after the last fault there is a leader, writes succeed, and all members are \
+            equal",
         check: |evidence| availability::check(&evidence.members),
     },
-    Invariant { name: "bound once", description: "a pod is bound to one node, once", check: pod_bound_once::check },
+    Invariant {
+        name: "bound once",
+        description: "a pod is bound to one node, once",
+        check: pod_bound_once::check,
+    },
     Invariant {
         name: "fits",
-        description: "the pods of a node fit on it, and the node was schedulable when they were bound",
+        description: "the pods of a node fit on it, and the node was schedulable when they were \
+            bound",
         check: node_capacity::check,
     },
     Invariant {
@@ -117,12 +127,14 @@ pub const ALL: &[Invariant] = &[
     },
     Invariant {
         name: "owned",
-        description: "no object with a live owner is collected; none remains whose owners or namespace were deleted",
+        description: "no object with a live owner is collected; none remains whose owners or \
+            namespace were deleted",
         check: garbage_collection::check,
     },
     Invariant {
         name: "watched",
-        description: "an API watch receives every matching event after its start revision once, in order",
+        description: "an API watch receives every matching event after its start revision once, in \
+            order",
         check: api_watch::check,
     },
     Invariant {
@@ -132,12 +144,14 @@ pub const ALL: &[Invariant] = &[
     },
     Invariant {
         name: "stays ended",
-        description: "no container of a pod starts after its node has reported the pod's final phase or its removal",
+        description: "no container of a pod starts after its node has reported the pod's final \
+            phase or its removal",
         check: pod_stays_ended::check,
     },
     Invariant {
         name: "counted",
-        description: "no update is lost or repeated: counters rise by one, and a Lease has one successor at a time",
+        description: "no update is lost or repeated: counters rise by one, and a Lease has one \
+            successor at a time",
         check: no_lost_update::check,
     },
     Invariant {
@@ -147,37 +161,44 @@ pub const ALL: &[Invariant] = &[
     },
     Invariant {
         name: "decided",
-        description: "each controller decision yields the same writes when it is computed again from its view",
+        description: "each controller decision yields the same writes when it is computed again \
+            from its view",
         check: decisions_reproducible::check,
     },
     Invariant {
         name: "rest",
-        description: "after the last fault the cluster converges, and then only deletes expired Events",
+        description: "after the last fault the cluster converges, and then only deletes expired \
+            Events",
         check: convergence::check,
     },
     Invariant {
         name: "worked",
-        description: "a Job counts each succeeded pod once, respects its parallelism, and stays finished",
+        description: "a Job counts each succeeded pod once, respects its parallelism, and stays \
+            finished",
         check: job_counts::check,
     },
     Invariant {
         name: "one of a name",
-        description: "two StatefulSet pods with the same name never run containers at the same time",
+        description: "two StatefulSet pods with the same name never run containers at the same \
+            time",
         check: stateful_set_identity::check,
     },
     Invariant {
         name: "in order",
-        description: "an ordered StatefulSet creates a pod after its predecessors are ready, and deletes one at a time",
+        description: "an ordered StatefulSet creates a pod after its predecessors are ready, and \
+            deletes one at a time",
         check: stateful_set_order::check,
     },
     Invariant {
         name: "claimed",
-        description: "a volume and its claim are bound in one command, and no pod is scheduled before its claims are bound",
+        description: "a volume and its claim are bound in one command, and no pod is scheduled \
+            before its claims are bound",
         check: volume_binding::check,
     },
     Invariant {
         name: "kept",
-        description: "a pod finds all data of its claim and none of another, and a local volume is used on one machine",
+        description: "a pod finds all data of its claim and none of another, and a local volume is \
+            used on one machine",
         check: volume_data::check,
     },
     Invariant {
@@ -187,27 +208,32 @@ pub const ALL: &[Invariant] = &[
     },
     Invariant {
         name: "budget",
-        description: "a granted eviction deletes its pod and leaves as many healthy pods as the budget requires",
+        description: "a granted eviction deletes its pod and leaves as many healthy pods as the \
+            budget requires",
         check: disruption_budget::check,
     },
     Invariant {
         name: "within bounds",
-        description: "an autoscaler scales only to a number between its minReplicas and maxReplicas",
+        description: "an autoscaler scales only to a number between its minReplicas and \
+            maxReplicas",
         check: autoscaler::check_bounds,
     },
     Invariant {
         name: "no oscillation",
-        description: "an unchanged autoscaler does not undo a scale-up within its stabilization window",
+        description: "an unchanged autoscaler does not undo a scale-up within its stabilization \
+            window",
         check: autoscaler::check_stability,
     },
     Invariant {
         name: "applied",
-        description: "a field's manager wrote its value, applied fields exist, and a conflicting apply needs force",
+        description: "a field's manager wrote its value, applied fields exist, and a conflicting \
+            apply needs force",
         check: field_ownership::check,
     },
     Invariant {
         name: "exposed",
-        description: "the ingress table and the proxy's roles name only Services and Secrets that an Ingress of their namespace names",
+        description: "the ingress table and the proxy's roles name only Services and Secrets that \
+            an Ingress of their namespace names",
         check: ingress_exposure::check,
     },
     Invariant {
@@ -218,7 +244,8 @@ pub const ALL: &[Invariant] = &[
     Invariant { name: "dry", description: "a dry run stores nothing", check: dry_run::check },
     Invariant {
         name: "preemption",
-        description: "only a nominated pod of higher priority preempts, and it prefers victims without a budget",
+        description: "only a nominated pod of higher priority preempts, and it prefers victims \
+            without a budget",
         check: preemption::check,
     },
     Invariant {
@@ -232,7 +259,9 @@ pub const ALL: &[Invariant] = &[
 #[must_use]
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
     ALL.iter()
-        .filter_map(|invariant| Some(Violation::new(invariant.name, (invariant.check)(evidence).err()?)))
+        .filter_map(|invariant| {
+            Some(Violation::new(invariant.name, (invariant.check)(evidence).err()?))
+        })
         .collect()
 }
 
@@ -241,6 +270,9 @@ pub(crate) fn describe(name: &str) -> &'static str {
     match name {
         "expected" => "the run meets the `expect` lines of its scenario file",
         "deterministic" => "a seed always produces the same trace",
-        _ => ALL.iter().find(|invariant| invariant.name == name).map_or("", |invariant| invariant.description),
+        _ => ALL
+            .iter()
+            .find(|invariant| invariant.name == name)
+            .map_or("", |invariant| invariant.description),
     }
 }

@@ -1,7 +1,9 @@
-//! Deterministic simulation: runs the production code of a cluster in one thread, in virtual time, from one seed.
+//! Deterministic simulation: runs the production code of a cluster in one thread, in virtual time,
+//! from one seed.
 //!
-//! A `scenario` says which `workloads` and `faults` a run has. The `harness` starts members and agents in the `world`, on
-//! simulated `adapters`. The `invariants` then check the run's `evidence`. Start reading at `run.rs`.
+//! A `scenario` says which `workloads` and `faults` a run has. The `harness` starts members and
+//! agents in the `world`, on simulated `adapters`. The `invariants` then check the run's
+//! `evidence`. Start reading at `run.rs`.
 pub mod adapters;
 pub mod evidence;
 pub mod external_run;

@@ -1,5 +1,6 @@
-//! Checks that all members of an idle cluster answer alike. Sends random valid and invalid requests to every member and
-//! compares the responses. Also writes through one member and reads through all.
+//! Checks that all members of an idle cluster answer alike. Sends random valid and invalid requests
+//! to every member and compares the responses. Also writes through one member and reads through
+//! all.
 use super::evidence::ApiWatches;
 use super::harness::Harness;
 use super::harness::addresses::CLIENTS;
@@ -18,7 +19,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-/// How long a client creates objects before the comparison, and how long the cluster may then take to converge.
+/// How long a client creates objects before the comparison, and how long the cluster may then take
+/// to converge.
 const FILL_TIME: Duration = Duration::from_secs(8);
 const CONVERGE_MAX: Duration = Duration::from_secs(300);
 const RUN_MAX: u64 = 3_600 * 1_000_000_000;
@@ -35,14 +37,16 @@ pub struct Equivalence {
     pub differs: Vec<String>,
 }
 
-/// Compares the responses to `requests` requests, then checks that each of `writes` writes is visible on all members.
+/// Compares the responses to `requests` requests, then checks that each of `writes` writes is
+/// visible on all members.
 #[must_use]
 pub fn compare_members(scenario: &Scenario, requests: u64, writes: u64) -> Equivalence {
     let scenario = scenario.clone();
     let body = move || {
         let world = World::new(scenario.seed, scenario.order);
         let harness = Harness::new(&world, &scenario);
-        let (over, found) = (Arc::new(AtomicBool::new(false)), Arc::new(Mutex::new(Equivalence::default())));
+        let (over, found) =
+            (Arc::new(AtomicBool::new(false)), Arc::new(Mutex::new(Equivalence::default())));
         let (flag, result, here) = (over.clone(), found.clone(), harness.clone());
         world.spawn_on(Node::default(), "comparison", async move {
             let mut all = Comparison::new(&here, &scenario);
@@ -60,8 +64,10 @@ pub fn compare_members(scenario: &Scenario, requests: u64, writes: u64) -> Equiv
         }
         found
     };
-    run_watched(1, body)
-        .unwrap_or_else(|stuck| Equivalence { differs: vec![stuck.to_string()], ..Equivalence::default() })
+    run_watched(1, body).unwrap_or_else(|stuck| Equivalence {
+        differs: vec![stuck.to_string()],
+        ..Equivalence::default()
+    })
 }
 
 struct Comparison {
@@ -77,15 +83,30 @@ impl Comparison {
             ApiClient::new(&harness.addresses, Node(CLIENTS + number), &[at], &harness.api_calls)
         };
         let clients = (1..).zip(harness.apis()).map(client).collect();
-        Self { clients, random: RandomStream::new(scenario.seed, "alike"), found: Equivalence::default() }
+        Self {
+            clients,
+            random: RandomStream::new(scenario.seed, "alike"),
+            found: Equivalence::default(),
+        }
     }
 
-    async fn run(&mut self, harness: &Harness, scenario: &Scenario, requests: u64, writes: u64) -> Result<(), String> {
+    async fn run(
+        &mut self,
+        harness: &Harness,
+        scenario: &Scenario,
+        requests: u64,
+        writes: u64,
+    ) -> Result<(), String> {
         let nodes = usize::from(scenario.size.nodes);
         form(harness, nodes).await?;
         harness.heal();
-        let worker =
-            WorkloadClient::new(Node(CLIENTS + 50), harness, scenario, &Counts::default(), &ApiWatches::default());
+        let worker = WorkloadClient::new(
+            Node(CLIENTS + 50),
+            harness,
+            scenario,
+            &Counts::default(),
+            &ApiWatches::default(),
+        );
         worker.work(workloads::find("verbs")?, rt::now().after(FILL_TIME), 50).await;
         until(CONVERGE_MAX, || convergence::check(harness, nodes)).await?;
         let newest = harness.view().map(|view| view.revision().0).ok_or("no member leads")?;
@@ -99,15 +120,22 @@ impl Comparison {
         Ok(())
     }
 
-    /// Sends the request to every member. Follows the `continue` token of a random member on all members.
+    /// Sends the request to every member. Follows the `continue` token of a random member on all
+    /// members.
     async fn compare(&mut self, request: &ApiRequest) -> Result<(), String> {
         let mut request = request.clone();
         loop {
             let mut answers = Vec::new();
             for client in &mut self.clients {
-                answers.push(client.bytes(&request).await.ok_or_else(|| format!("no answer to {request:?}"))?);
+                answers.push(
+                    client
+                        .bytes(&request)
+                        .await
+                        .ok_or_else(|| format!("no answer to {request:?}"))?,
+                );
             }
-            let plain: Vec<_> = answers.iter().map(|(code, body)| (code, without_token(body))).collect();
+            let plain: Vec<_> =
+                answers.iter().map(|(code, body)| (code, without_token(body))).collect();
             if let Some(other) = plain.iter().find(|answer| **answer != plain[0]) {
                 let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
                 self.found.differs.push(format!(
@@ -128,8 +156,11 @@ impl Comparison {
     /// Writes through one member, then reads the object through every member.
     async fn check_read_after_write(&mut self, number: u64) -> Result<(), String> {
         let (one, value) = (format!("{MAPS}/written"), number.to_string());
-        let body =
-            json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "written"}, "data": {"n": value}});
+        let body = json!({
+            "apiVersion": "v1", "kind": "ConfigMap",
+            "metadata": {"name": "written"},
+            "data": {"n": value},
+        });
         let (method, path, kind) = if number == 0 {
             ("POST", MAPS, "application/json")
         } else {
@@ -200,7 +231,8 @@ const RESOURCES: [&str; 14] = [
     "/apis/discovery.k8s.io/v1/endpointslices",
     "/apis/nobody.example/v1/widgets",
 ];
-const NAMES: [&str; 8] = ["m0", "m1", "balancer", "scaled", "scaled/scale", "balancer/status", "n1", "no.such-thing"];
+const NAMES: [&str; 8] =
+    ["m0", "m1", "balancer", "scaled", "scaled/scale", "balancer/status", "n1", "no.such-thing"];
 /// `/api` is left out, because each member returns its own address there.
 const OTHERS: [&str; 9] = [
     "/apis",
@@ -238,10 +270,12 @@ const PARAMETERS: [&str; 14] = [
     "pretty=true",
 ];
 
-/// Draws a valid or invalid request that writes nothing. It never asks for a Table, because ages depend on the time.
+/// Draws a valid or invalid request that writes nothing. It never asks for a Table, because ages
+/// depend on the time.
 fn draw_request(random: &mut RandomStream, newest: u64) -> ApiRequest {
     let json = "application/json".to_owned();
-    let mut request = ApiRequest { method: "GET".into(), content_type: json, ..ApiRequest::default() };
+    let mut request =
+        ApiRequest { method: "GET".into(), content_type: json, ..ApiRequest::default() };
     request.accept = (*random.pick(&ACCEPTS)).into();
     if random.chance(100) {
         request.path = (*random.pick(&OTHERS)).into();
@@ -256,7 +290,9 @@ fn draw_request(random: &mut RandomStream, newest: u64) -> ApiRequest {
     let mut parameters = match random.below(10) {
         0 => vec![format!("resourceVersion={}", newest + 1_000)],
         1 => vec!["resourceVersion=abc".into()],
-        2 if !one => return ApiRequest { path: format!("/asof/{then}{}", request.path), ..request },
+        2 if !one => {
+            return ApiRequest { path: format!("/asof/{then}{}", request.path), ..request };
+        }
         3 if !one => vec![format!("resourceVersion={then}&watch=1&timeoutSeconds=1")],
         4 | 5 if !one => vec![format!("resourceVersion={then}&resourceVersionMatch=Exact")],
         _ if one => vec![format!("resourceVersion={newest}")],
@@ -272,7 +308,8 @@ fn draw_request(random: &mut RandomStream, newest: u64) -> ApiRequest {
         // These writes always fail, because the body is not an object.
         request.method = (*random.pick(&["POST", "PUT", "PATCH"])).into();
         request.content_type =
-            (*random.pick(&["application/json", "text/plain", "application/merge-patch+json"])).into();
+            (*random.pick(&["application/json", "text/plain", "application/merge-patch+json"]))
+                .into();
         request.body = json!([1, "nothing that could be written"]);
     }
     request.path = format!("{}?{}", request.path, parameters.join("&"));

@@ -1,10 +1,12 @@
-//! Reduces a failing scenario. Tries fewer faults, fewer clients, a shorter fault phase, fewer nodes and simpler
-//! settings, in that order. Keeps a reduction only if the same invariant still fails.
+//! Reduces a failing scenario. Tries fewer faults, fewer clients, a shorter fault phase, fewer
+//! nodes and simpler settings, in that order. Keeps a reduction only if the same invariant still
+//! fails.
 use super::faults::Process;
 use super::scenario::expectations::EXPECTED;
 use super::scenario::{ClientGroup, Scenario, SessionKind};
 
-/// The number of seeds to try for each candidate, because removing a fault changes everything after it.
+/// The number of seeds to try for each candidate, because removing a fault changes everything after
+/// it.
 const SEEDS_PER_CANDIDATE: u64 = 6;
 /// The search stops after this number of runs.
 const RUNS_MAX: u32 = 120;
@@ -34,7 +36,8 @@ pub fn minimize(
         search.nodes();
     }
     search.simplify();
-    let summary = format!("{} after {} runs", describe_reduction(scenario, &search.best), search.runs);
+    let summary =
+        format!("{} after {} runs", describe_reduction(scenario, &search.best), search.runs);
     Minimal { summary, scenario: search.best }
 }
 
@@ -43,8 +46,10 @@ fn clients(scenario: &Scenario) -> u16 {
 }
 
 fn describe_reduction(from: &Scenario, to: &Scenario) -> String {
-    let still = |what: &'static str, before: bool, after: bool| if before && !after { what } else { "" };
-    let crashes = |scenario: &Scenario| scenario.failure_rates != scenario.failure_rates.without_failures();
+    let still =
+        |what: &'static str, before: bool, after: bool| if before && !after { what } else { "" };
+    let crashes =
+        |scenario: &Scenario| scenario.failure_rates != scenario.failure_rates.without_failures();
     let wrong = |scenario: &Scenario| scenario.clocks.iter().any(|clock| *clock != (0, 0));
     let quic = |scenario: &Scenario| scenario.sessions == SessionKind::Quic;
     let simplify = [
@@ -83,9 +88,16 @@ impl Search<'_> {
                 return false;
             }
             self.runs += 1;
-            let candidate = Scenario { seed: self.best.seed.wrapping_add(roll * 1_000_003), ..candidate.clone() };
+            let candidate = Scenario {
+                seed: self.best.seed.wrapping_add(roll * 1_000_003),
+                ..candidate.clone()
+            };
             if (self.breaks)(&candidate).iter().any(|broken| broken == self.invariant) {
-                let summary = format!("run {}: still fails: {}", self.runs, describe_reduction(&self.best, &candidate));
+                let summary = format!(
+                    "run {}: still fails: {}",
+                    self.runs,
+                    describe_reduction(&self.best, &candidate)
+                );
                 (self.progress)(&summary, &candidate);
                 self.best = candidate;
                 return true;
@@ -102,7 +114,9 @@ impl Search<'_> {
     }
 
     fn clients(&mut self) {
-        let one = |group: &ClientGroup| vec![ClientGroup { count: 1, ..group.clone() }; usize::from(group.count)];
+        let one = |group: &ClientGroup| {
+            vec![ClientGroup { count: 1, ..group.clone() }; usize::from(group.count)]
+        };
         let all: Vec<ClientGroup> = self.best.client_groups.iter().flat_map(one).collect();
         delta_debug(all, &mut |client_groups| {
             let candidate = Scenario { client_groups: client_groups.to_vec(), ..self.best.clone() };
@@ -133,7 +147,9 @@ impl Search<'_> {
             candidate.size.nodes = nodes;
             candidate.clocks.truncate(members + usize::from(nodes));
             let within = |process: &Process| process.within(candidate.size);
-            if candidate.plan.iter().all(|step| step.targets.iter().all(within)) && self.attempt(&candidate) {
+            if candidate.plan.iter().all(|step| step.targets.iter().all(within))
+                && self.attempt(&candidate)
+            {
                 return;
             }
         }
@@ -153,8 +169,8 @@ impl Search<'_> {
     }
 }
 
-/// Returns a small subset of `all` that still fails, by delta debugging (Zeller and Hildebrandt, "Simplifying and
-/// isolating failure-inducing input").
+/// Returns a small subset of `all` that still fails, by delta debugging (Zeller and Hildebrandt,
+/// "Simplifying and isolating failure-inducing input").
 fn delta_debug<T: Clone>(all: Vec<T>, fails: &mut dyn FnMut(&[T]) -> bool) -> Vec<T> {
     if all.is_empty() || fails(&[]) {
         return Vec::new();
@@ -164,7 +180,11 @@ fn delta_debug<T: Clone>(all: Vec<T>, fails: &mut dyn FnMut(&[T]) -> bool) -> Ve
         let size = best.len().div_ceil(parts);
         let without = |part: usize| -> Vec<T> {
             let cut = part * size..((part + 1) * size).min(best.len());
-            best.iter().enumerate().filter(|(at, _)| !cut.contains(at)).map(|(_, one)| one.clone()).collect()
+            best.iter()
+                .enumerate()
+                .filter(|(at, _)| !cut.contains(at))
+                .map(|(_, one)| one.clone())
+                .collect()
         };
         let found = (0..best.len().div_ceil(size)).map(without).find(|less| fails(less));
         match found {
@@ -188,7 +208,9 @@ mod tests {
             ClientGroup { workload: "rollouts".into(), count: 3 },
             ClientGroup { workload: "leases".into(), count: 2 },
         ];
-        let line = |at: u64, rest: &str| crate::faults::PlannedFault::read(&format!("at {at}s for 1s {rest}"));
+        let line = |at: u64, rest: &str| {
+            crate::faults::PlannedFault::read(&format!("at {at}s for 1s {rest}"))
+        };
         let kinds = ["stop m1", "cut m1 m2", "power-loss", "lose 50", "pause n2", "crash m3"];
         scenario.plan = (0..6).filter_map(|at| line(at as u64, kinds[at]).ok()).collect();
         let breaks = |scenario: &Scenario| {
@@ -198,21 +220,31 @@ mod tests {
         };
         let minimal = minimize(&scenario, "counted", &breaks, &|_, _| ());
         let Scenario { plan, client_groups, size, .. } = &minimal.scenario;
-        assert_eq!((plan.len(), clients(&minimal.scenario), size.nodes), (1, 1, 1), "{}", minimal.summary);
+        assert_eq!(
+            (plan.len(), clients(&minimal.scenario), size.nodes),
+            (1, 1, 1),
+            "{}",
+            minimal.summary
+        );
         assert_eq!(client_groups[0].workload, "leases");
         assert!(size.span < 5_000, "{}", minimal.summary);
     }
 
     #[test]
     fn two_of_twenty_faults_remain() {
-        let stop =
-            |at| crate::faults::PlannedFault::read(&format!("at {at}ms for 1ms stop m1")).expect("the line is valid");
+        let stop = |at| {
+            crate::faults::PlannedFault::read(&format!("at {at}ms for 1ms stop m1"))
+                .expect("the line is valid")
+        };
         let mut scenario = Scenario::draw(4, Size { nodes: 0, ..Size::default() });
         scenario.plan = (0..20).map(stop).collect();
         let breaks = |scenario: &Scenario| {
             let has = |at| scenario.plan.iter().any(|step| step.at == at);
             // The failure needs both faults and an even seed.
-            vec![if has(3) && has(17) && scenario.seed % 2 == 0 { "durable" } else { "calm" }.to_owned()]
+            vec![
+                if has(3) && has(17) && scenario.seed % 2 == 0 { "durable" } else { "calm" }
+                    .to_owned(),
+            ]
         };
         let minimal = minimize(&scenario, "durable", &breaks, &|_, _| ());
         assert_eq!(minimal.scenario.plan.iter().map(|step| step.at).collect::<Vec<_>>(), [3, 17]);

@@ -1,4 +1,5 @@
-//! One run: forms the cluster, runs the workloads under faults, lets the cluster recover, and checks the invariants.
+//! One run: forms the cluster, runs the workloads under faults, lets the cluster recover, and
+//! checks the invariants.
 use super::evidence::{ApiWatches, Evidence, Transition, idle_period};
 use super::evidence::{commands, counters};
 use super::faults::{self, FaultTarget};
@@ -28,10 +29,12 @@ use std::time::Duration;
 const SECOND: Nanos = 1_000_000_000;
 /// The limit of a run's virtual time, in addition to its fault phase.
 const RUN_MAX: Nanos = 3_600 * SECOND;
-/// Time limits for forming and for converging. A container's restart backoff alone can take five minutes.
+/// Time limits for forming and for converging. A container's restart backoff alone can take five
+/// minutes.
 const FORM_MAX: Duration = Duration::from_secs(120);
 const CONVERGE_MAX: Duration = Duration::from_secs(900);
-/// Without nodes: the time limit for an election after the last fault, and then for all members to catch up.
+/// Without nodes: the time limit for an election after the last fault, and then for all members to
+/// catch up.
 const MEMBERS_RECOVERY_MAX: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -96,7 +99,8 @@ struct RecoveryResult {
     idle_writes: Vec<String>,
 }
 
-/// Runs a scenario in the calling thread. The thread should be new, because thread-local state would leak between runs.
+/// Runs a scenario in the calling thread. The thread should be new, because thread-local state
+/// would leak between runs.
 #[must_use]
 pub(crate) fn run_scenario(scenario: &Scenario, capture: Capture) -> Run {
     let world = World::new(scenario.seed, scenario.order);
@@ -121,9 +125,11 @@ pub(crate) fn run_scenario(scenario: &Scenario, capture: Capture) -> Run {
 
 fn run_world(world: &World, harness: &Harness, scenario: &Scenario) -> (Evidence, u64, (u64, u64)) {
     let (watches, counts) = (ApiWatches::default(), Counts::default());
-    let (over, found) = (Arc::new(AtomicBool::new(false)), Arc::new(Mutex::new(RecoveryResult::default())));
+    let (over, found) =
+        (Arc::new(AtomicBool::new(false)), Arc::new(Mutex::new(RecoveryResult::default())));
     {
-        let (harness, scenario, watches, counts) = (harness.clone(), scenario.clone(), watches.clone(), counts.clone());
+        let (harness, scenario, watches, counts) =
+            (harness.clone(), scenario.clone(), watches.clone(), counts.clone());
         let (over, found) = (over.clone(), found.clone());
         world.spawn_on(Node::default(), "conductor", async move {
             let what = run_phases(&harness, &scenario, &watches, &counts).await;
@@ -166,7 +172,11 @@ fn run_world(world: &World, harness: &Harness, scenario: &Scenario) -> (Evidence
         watches_may_expire: scenario.keep_bytes.is_some() || harness.replaced(),
         api_calls: harness.api_calls.take(),
         lives,
-        volume_uses: harness.volumes().into_iter().map(|(node, volumes)| (node, volumes.uses())).collect(),
+        volume_uses: harness
+            .volumes()
+            .into_iter()
+            .map(|(node, volumes)| (node, volumes.uses()))
+            .collect(),
         process_events: harness.process_events(),
         convergence_error,
         idle_writes,
@@ -177,7 +187,12 @@ fn run_world(world: &World, harness: &Harness, scenario: &Scenario) -> (Evidence
     (evidence, steps, harness.network.counts())
 }
 
-async fn run_phases(harness: &Harness, scenario: &Scenario, watches: &ApiWatches, counts: &Counts) -> RecoveryResult {
+async fn run_phases(
+    harness: &Harness,
+    scenario: &Scenario,
+    watches: &ApiWatches,
+    counts: &Counts,
+) -> RecoveryResult {
     let nodes = usize::from(scenario.size.nodes);
     if let Err(error) = form(harness, nodes).await {
         return RecoveryResult {
@@ -211,19 +226,30 @@ async fn run_phases(harness: &Harness, scenario: &Scenario, watches: &ApiWatches
     } else {
         recover_cluster(harness, worker, nodes).await
     };
-    let idle_writes =
-        if converged.is_ok() { watch_for_writes(harness, idle_period(scenario.size)).await } else { Vec::new() };
+    let idle_writes = if converged.is_ok() {
+        watch_for_writes(harness, idle_period(scenario.size)).await
+    } else {
+        Vec::new()
+    };
     harness.record_divergence();
-    RecoveryResult { recovery: observe_recovery(harness, wrote), convergence_error: converged.err(), idle_writes }
+    RecoveryResult {
+        recovery: observe_recovery(harness, wrote),
+        convergence_error: converged.err(),
+        idle_writes,
+    }
 }
 
 /// Returns whether a write to the log succeeded, and whether the members then became equal.
-async fn recover_members(harness: &Harness, mut worker: WorkloadClient) -> (bool, Result<(), String>) {
+async fn recover_members(
+    harness: &Harness,
+    mut worker: WorkloadClient,
+) -> (bool, Result<(), String>) {
     let has_leader = || {
         harness.restart_failed();
         harness.leader().map(drop).ok_or_else(|| "no member leads".to_owned())
     };
-    let wrote = until(MEMBERS_RECOVERY_MAX, has_leader).await.is_ok() && log::probe(&mut worker.log).await;
+    let wrote =
+        until(MEMBERS_RECOVERY_MAX, has_leader).await.is_ok() && log::probe(&mut worker.log).await;
     let converged = || {
         harness.restart_failed();
         convergence::check_members(harness)
@@ -232,7 +258,11 @@ async fn recover_members(harness: &Harness, mut worker: WorkloadClient) -> (bool
 }
 
 /// Returns whether writes through the API succeeded, and whether the cluster then converged.
-async fn recover_cluster(harness: &Harness, mut worker: WorkloadClient, nodes: usize) -> (bool, Result<(), String>) {
+async fn recover_cluster(
+    harness: &Harness,
+    mut worker: WorkloadClient,
+    nodes: usize,
+) -> (bool, Result<(), String>) {
     let began = rt::now();
     let mut wrote = false;
     while !wrote && rt::now().since(began) < CONVERGE_MAX {
@@ -245,8 +275,11 @@ async fn recover_cluster(harness: &Harness, mut worker: WorkloadClient, nodes: u
         convergence::check(harness, nodes)
     };
     let converged = until(CONVERGE_MAX, converged).await;
-    // A backup may contain pods that fit nowhere. The scheduler delays the last update of their message.
-    let unbound = |pod: &Arc<model::object::Object>| pod.facet.field("spec.nodeName").is_none_or(str::is_empty);
+    // A backup may contain pods that fit nowhere. The scheduler delays the last update of their
+    // message.
+    let unbound = |pod: &Arc<model::object::Object>| {
+        pod.facet.field("spec.nodeName").is_none_or(str::is_empty)
+    };
     if harness.view().is_some_and(|view| view.list("pods", None).any(unbound)) {
         rt::sleep(2 * Duration::from_millis(scheduler::limits::MESSAGE_MILLIS)).await;
     }
@@ -258,15 +291,24 @@ pub(crate) async fn form(harness: &Harness, nodes: usize) -> Result<(), String> 
     for node in harness.members() {
         // Members join one at a time, so that their ids are assigned in order.
         harness.start(node);
-        until(FORM_MAX, || harness.member(node).map(|_| ()).ok_or_else(|| format!("member {} did not join", node.0)))
-            .await?;
+        until(FORM_MAX, || {
+            harness
+                .member(node)
+                .map(|_| ())
+                .ok_or_else(|| format!("member {} did not join", node.0))
+        })
+        .await?;
     }
     let members = harness.members().len();
     until(FORM_MAX, || {
         let membership = harness.leader().map(|leader| leader.members()).unwrap_or_default();
         let voters = membership.iter().filter(|membership_entry| membership_entry.voter).count();
         let run = harness.members().iter().filter(|node| harness.member(**node).is_some()).count();
-        if voters == members && run == members { Ok(()) } else { Err(format!("{voters} of {members} members vote")) }
+        if voters == members && run == members {
+            Ok(())
+        } else {
+            Err(format!("{voters} of {members} members vote"))
+        }
     })
     .await?;
     if nodes == 0 {
@@ -282,7 +324,10 @@ pub(crate) async fn form(harness: &Harness, nodes: usize) -> Result<(), String> 
 }
 
 /// Polls until the check passes. Returns its last error after `limit`.
-pub(crate) async fn until(limit: Duration, check: impl Fn() -> Result<(), String>) -> Result<(), String> {
+pub(crate) async fn until(
+    limit: Duration,
+    check: impl Fn() -> Result<(), String>,
+) -> Result<(), String> {
     let end = rt::now().after(limit);
     loop {
         match check() {
@@ -297,15 +342,20 @@ fn observe_recovery(harness: &Harness, wrote: bool) -> Recovery {
     Recovery { leader: harness.leader().is_some(), wrote, members: harness.final_states() }
 }
 
-/// Whether the command only deletes Events. They expire after an hour even in an idle cluster (kube-apiserver's
-/// `--event-ttl`).
+/// Whether the command only deletes Events. They expire after an hour even in an idle cluster
+/// (kube-apiserver's `--event-ttl`).
 fn only_expires_events(command: &Command) -> bool {
-    command.writes.iter().all(|write| &*write.key.resource == "events" && write.change == Change::Delete)
+    command
+        .writes
+        .iter()
+        .all(|write| &*write.key.resource == "events" && write.change == Change::Delete)
 }
 
 /// Waits, and describes the commands that the idle cluster wrote in that time.
 async fn watch_for_writes(harness: &Harness, period: Duration) -> Vec<String> {
-    let Some(before) = harness.view().map(|view| view.index()) else { return vec!["no member leads".into()] };
+    let Some(before) = harness.view().map(|view| view.index()) else {
+        return vec!["no member leads".into()];
+    };
     rt::sleep(period).await;
     let Some(leader) = harness.leader() else { return vec!["no member leads any more".into()] };
     let lines = leader.log(before + 1, leader.view().index()).unwrap_or_default();
@@ -314,10 +364,9 @@ async fn watch_for_writes(harness: &Harness, period: Duration) -> Vec<String> {
             writes.iter().map(|write| write.key.to_string()).collect::<Vec<_>>().join(" ")
         };
         let commands = entry.commands;
-        commands
-            .into_iter()
-            .filter(|command| !only_expires_events(command))
-            .map(move |one| format!("{} ({}): {} {}", one.actor, one.agent, keys(&one.writes), one.note))
+        commands.into_iter().filter(|command| !only_expires_events(command)).map(move |one| {
+            format!("{} ({}): {} {}", one.actor, one.agent, keys(&one.writes), one.note)
+        })
     };
     let entries = lines.into_iter().filter_map(|line| match line.what {
         Logged::Entry(entry) => Some(entry),
@@ -327,15 +376,25 @@ async fn watch_for_writes(harness: &Harness, period: Duration) -> Vec<String> {
 }
 
 /// Starts clients and watchers. Returns a counter of the clients that are still running.
-fn start_clients(harness: &Harness, scenario: &Scenario, watches: &ApiWatches, counts: &Counts) -> Arc<AtomicU64> {
-    let working = Arc::new(AtomicU64::new(scenario.client_groups.iter().map(|group| u64::from(group.count)).sum()));
-    let client_groups =
-        scenario.client_groups.iter().flat_map(|group| (0..group.count).map(|_| group.workload.as_str()));
+fn start_clients(
+    harness: &Harness,
+    scenario: &Scenario,
+    watches: &ApiWatches,
+    counts: &Counts,
+) -> Arc<AtomicU64> {
+    let working = Arc::new(AtomicU64::new(
+        scenario.client_groups.iter().map(|group| u64::from(group.count)).sum(),
+    ));
+    let client_groups = scenario
+        .client_groups
+        .iter()
+        .flat_map(|group| (0..group.count).map(|_| group.workload.as_str()));
     for (number, work) in (1..).zip(client_groups) {
         let Ok(work) = workloads::find(work) else { continue };
         let node = Node(CLIENTS + number);
         let worker = WorkloadClient::new(node, harness, scenario, counts, watches);
-        let (working, span, pause) = (working.clone(), Duration::from_millis(scenario.size.span), scenario.pause);
+        let (working, span, pause) =
+            (working.clone(), Duration::from_millis(scenario.size.span), scenario.pause);
         harness.world.spawn_on(node, "client", async move {
             worker.work(work, rt::now().after(span), pause).await;
             working.fetch_sub(1, Ordering::Relaxed);
@@ -351,13 +410,22 @@ fn start_clients(harness: &Harness, scenario: &Scenario, watches: &ApiWatches, c
             );
         }
     }
-    if scenario.client_groups.iter().any(|group| group.workload == workloads::ingress::WORKLOAD.name) {
+    if scenario
+        .client_groups
+        .iter()
+        .any(|group| group.workload == workloads::ingress::WORKLOAD.name)
+    {
         harness.start_ingress();
     }
     if scenario.uses_log_endpoints() {
         for node in LOG_WATCHERS {
-            let watcher = LogWatcher::new(node, &harness.world, &harness.log_endpoints, &harness.recorder);
-            harness.world.spawn_on(node, "log watcher", watcher.work(harness.initial_state().view().revision()));
+            let watcher =
+                LogWatcher::new(node, &harness.world, &harness.log_endpoints, &harness.recorder);
+            harness.world.spawn_on(
+                node,
+                "log watcher",
+                watcher.work(harness.initial_state().view().revision()),
+            );
         }
     }
     working
@@ -409,12 +477,23 @@ mod tests {
                 writes: writes.iter().map(write).collect(),
             }
         };
-        let put = || Change::Put(crate::harness::log_client::body(&Key::new("events", "default", "a"), CommandId(1)));
-        assert!(only_expires_events(&command(&[("events", Change::Delete), ("events", Change::Delete)])));
+        let put = || {
+            Change::Put(crate::harness::log_client::body(
+                &Key::new("events", "default", "a"),
+                CommandId(1),
+            ))
+        };
+        assert!(only_expires_events(&command(&[
+            ("events", Change::Delete),
+            ("events", Change::Delete)
+        ])));
         assert!(
             !only_expires_events(&command(&[("events", put())]))
                 && !only_expires_events(&command(&[("pods", Change::Delete)]))
         );
-        assert!(!only_expires_events(&command(&[("events", Change::Delete), ("pods", Change::Delete)])));
+        assert!(!only_expires_events(&command(&[
+            ("events", Change::Delete),
+            ("pods", Change::Delete)
+        ])));
     }
 }

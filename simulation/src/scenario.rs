@@ -1,5 +1,5 @@
-//! All settings of one run. A scenario prints itself as a scenario file, so a failure can be shared, edited and run
-//! again.
+//! All settings of one run. A scenario prints itself as a scenario file, so a failure can be
+//! shared, edited and run again.
 pub(crate) mod draw;
 pub(crate) mod expectations;
 pub(crate) mod file;
@@ -47,7 +47,8 @@ pub struct Scenario {
     pub order: Order,
     #[serde(rename = "carrier")]
     pub sessions: SessionKind,
-    /// For each member, then each node: clock drift in parts per million, and wall clock offset in milliseconds.
+    /// For each member, then each node: clock drift in parts per million, and wall clock offset in
+    /// milliseconds.
     pub clocks: Vec<(i32, i64)>,
     /// Mean latency of a packet, and of a disk write or sync.
     pub network_micros: u64,
@@ -79,7 +80,8 @@ pub struct Scenario {
 impl Scenario {
     /// Whether the run needs log endpoints and log watchers.
     pub(crate) fn uses_log_endpoints(&self) -> bool {
-        self.size.members_only() || self.client_groups.iter().any(|group| group.workload == LOG_WORKLOAD)
+        self.size.members_only()
+            || self.client_groups.iter().any(|group| group.workload == LOG_WORKLOAD)
     }
 
     /// The name of the Node with this number, counted from 1.
@@ -95,8 +97,18 @@ impl fmt::Display for Scenario {
         let Size { members, nodes, span: fault_phase } = self.size;
         writeln!(f, "members {members}\nnodes {nodes}\nfor {}", span(fault_phase))?;
         writeln!(f, "order {}", if self.order == Order::Fifo { "fifo" } else { "random" })?;
-        writeln!(f, "sessions {}", if self.sessions == SessionKind::Quic { "quic" } else { "twin" })?;
-        writeln!(f, "network {}us\ndisk {}us\npause {}", self.network_micros, self.disk_micros, span(self.pause))?;
+        writeln!(
+            f,
+            "sessions {}",
+            if self.sessions == SessionKind::Quic { "quic" } else { "twin" }
+        )?;
+        writeln!(
+            f,
+            "network {}us\ndisk {}us\npause {}",
+            self.network_micros,
+            self.disk_micros,
+            span(self.pause)
+        )?;
         writeln!(f, "pod {}m\nsegment {}", self.pod_millis, self.segment_bytes)?;
         match self.keep_bytes {
             Some(bytes) => writeln!(f, "keep {bytes}")?,
@@ -107,12 +119,17 @@ impl fmt::Display for Scenario {
         let (pull, work) = (span(pull_millis), span(work_millis));
         writeln!(f, "machine pull {pull} work {work} failing {failing} crashing {crashing}")?;
         writeln!(f, "clocks right")?;
-        for (at, (drift, off)) in self.clocks.iter().enumerate().filter(|(_, clock)| **clock != (0, 0)) {
+        for (at, (drift, off)) in
+            self.clocks.iter().enumerate().filter(|(_, clock)| **clock != (0, 0))
+        {
             let members = usize::from(members);
-            let (letter, number) = if at < members { ("m", at + 1) } else { ("n", at + 1 - members) };
+            let (letter, number) =
+                if at < members { ("m", at + 1) } else { ("n", at + 1 - members) };
             writeln!(f, "clock {letter}{number} drift {drift} off {off}")?;
         }
-        self.client_groups.iter().try_for_each(|group| writeln!(f, "clients {} {}", group.count, group.workload))?;
+        self.client_groups
+            .iter()
+            .try_for_each(|group| writeln!(f, "clients {} {}", group.count, group.workload))?;
         if self.plan.is_empty() {
             writeln!(f, "faults none")?;
         }

@@ -60,7 +60,8 @@ pub enum Progress<'a> {
     Line(&'a str),
     /// The status of a long operation.
     Status(&'a str),
-    /// The artifacts of the most relevant run so far. They are sent at once, because the sweep may be interrupted.
+    /// The artifacts of the most relevant run so far. They are sent at once, because the sweep may
+    /// be interrupted.
     Artifacts(&'a Artifacts),
     /// A failed seed and a smaller scenario file for it. Sent after each reduction.
     Minimized(u64, &'a str),
@@ -104,7 +105,8 @@ pub struct Artifacts {
 }
 
 impl Artifacts {
-    /// Whether the first run is more relevant than the second. The lowest failed seed wins, or else the highest seed.
+    /// Whether the first run is more relevant than the second. The lowest failed seed wins, or else
+    /// the highest seed.
     fn is_more_relevant((seed, failed): (u64, bool), (than, fails): (u64, bool)) -> bool {
         if fails { failed && seed < than } else { failed || seed > than }
     }
@@ -156,10 +158,18 @@ impl Report {
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let failed: Vec<String> = self.failures.keys().map(u64::to_string).collect();
-        let failed = if failed.is_empty() { "none failed".into() } else { format!("failed: {}", failed.join(", ")) };
+        let failed = if failed.is_empty() {
+            "none failed".into()
+        } else {
+            format!("failed: {}", failed.join(", "))
+        };
         let (seeds, virtual_seconds) = (self.seeds, self.virtual_millis / 1_000);
         let runs = if self.seeds == 1 { "run" } else { "runs" };
-        write!(f, "{seeds} {runs}, {failed}; {virtual_seconds} virtual s, {} steps, {} faults", self.steps, self.faults)
+        write!(
+            f,
+            "{seeds} {runs}, {failed}; {virtual_seconds} virtual s, {} steps, {} faults",
+            self.steps, self.faults
+        )
     }
 }
 
@@ -171,7 +181,8 @@ fn digest(run: &Run) -> String {
 #[must_use]
 pub fn in_fresh_thread(scenario: &Scenario, capture: Capture) -> Run {
     let scenario = scenario.clone();
-    run_watched(scenario.seed, move || run_scenario(&scenario, capture)).unwrap_or_else(|stuck| Run::stuck(&stuck))
+    run_watched(scenario.seed, move || run_scenario(&scenario, capture))
+        .unwrap_or_else(|stuck| Run::stuck(&stuck))
 }
 
 /// Like `in_fresh_thread`, with periodic status messages.
@@ -180,7 +191,10 @@ fn run_with_status(scenario: &Scenario, capture: Capture, progress: OnProgress) 
     let report_status = |time: Nanos| {
         checks.set(checks.get() + 1);
         if checks.get() % CHECKS_PER_STATUS == 0 {
-            progress(Progress::Status(&format!("seed {seed}: {} virtual s so far", time / 1_000_000_000)));
+            progress(Progress::Status(&format!(
+                "seed {seed}: {} virtual s so far",
+                time / 1_000_000_000
+            )));
         }
     };
     run_with_progress(seed, move || run_scenario(&scenario, capture), &report_status)
@@ -194,7 +208,11 @@ pub fn run(options: &Options, progress: OnProgress) -> Report {
     let kept: Mutex<Option<Artifacts>> = Mutex::new(None);
     for_each_seed(options.from_seed, options.seeds, options.threads, &|seed| {
         let scenario = Scenario::drawn(seed, &options.settings);
-        let run = run_with_status(&scenario, Capture { disks: options.save_artifacts, ..Capture::default() }, progress);
+        let run = run_with_status(
+            &scenario,
+            Capture { disks: options.save_artifacts, ..Capture::default() },
+            progress,
+        );
         if options.save_artifacts {
             keep_artifacts(&kept, &scenario, &run, progress);
         }
@@ -213,13 +231,21 @@ pub fn run(options: &Options, progress: OnProgress) -> Report {
 }
 
 /// Saves the run's artifacts if it is more relevant than the saved run.
-fn keep_artifacts(kept: &Mutex<Option<Artifacts>>, scenario: &Scenario, run: &Run, progress: OnProgress) {
+fn keep_artifacts(
+    kept: &Mutex<Option<Artifacts>>,
+    scenario: &Scenario,
+    run: &Run,
+    progress: OnProgress,
+) {
     let (seed, failed) = (scenario.seed, !run.violations.is_empty());
     let mut kept = kept.lock().unwrap_or_else(PoisonError::into_inner);
-    if kept.as_ref().is_some_and(|other| !Artifacts::is_more_relevant((seed, failed), (other.seed, other.failed))) {
+    if kept.as_ref().is_some_and(|other| {
+        !Artifacts::is_more_relevant((seed, failed), (other.seed, other.failed))
+    }) {
         return;
     }
-    let artifacts = Artifacts { seed, failed, disks: run.disks.clone(), page: timeline::page(scenario, run) };
+    let artifacts =
+        Artifacts { seed, failed, disks: run.disks.clone(), page: timeline::page(scenario, run) };
     progress(Progress::Artifacts(&artifacts));
     *kept = Some(artifacts);
 }
@@ -236,7 +262,12 @@ fn format_summary(seed: u64, run: &Run) -> String {
 }
 
 /// Builds the report of a run that violated an invariant or was not deterministic.
-fn analyze_failure(scenario: &Scenario, run: &Run, options: &Options, progress: OnProgress) -> Option<Failure> {
+fn analyze_failure(
+    scenario: &Scenario,
+    run: &Run,
+    options: &Options,
+    progress: OnProgress,
+) -> Option<Failure> {
     if run.violations.is_empty() && !options.twice {
         return None;
     }
@@ -251,18 +282,27 @@ fn analyze_failure(scenario: &Scenario, run: &Run, options: &Options, progress: 
     let rerun = match run.steps {
         // The run hung, and would hang again.
         0 => run.clone(),
-        _ => run_with_status(scenario, Capture { records: CaptureMode::Recent, ..Capture::default() }, progress),
+        _ => run_with_status(
+            scenario,
+            Capture { records: CaptureMode::Recent, ..Capture::default() },
+            progress,
+        ),
     };
     let mut violations = run.violations.clone();
     if let Some(parting) = run.trace.last_common_checkpoint(&rerun.trace) {
         let trace = |capture| in_fresh_thread(scenario, capture).trace;
-        violations.push(Violation::new("deterministic", first_difference(Capture::default(), parting, trace)));
+        violations.push(Violation::new(
+            "deterministic",
+            first_difference(Capture::default(), parting, trace),
+        ));
     }
     let (first, failed_seed) = (violations.first()?.invariant.clone(), scenario.seed);
     let mut text_report = text::format_failure(scenario, &violations, &rerun, &options.command);
     let mut minimal = None;
     if options.minimize && !run.violations.is_empty() {
-        progress(Progress::Line(&format!("{text_report}\n\nsearching for a smaller scenario that violates `{first}`")));
+        progress(Progress::Line(&format!(
+            "{text_report}\n\nsearching for a smaller scenario that violates `{first}`"
+        )));
         let smaller = |summary: &str, scenario: &Scenario| {
             progress(Progress::Line(summary));
             progress(Progress::Minimized(failed_seed, &format_scenario_file(scenario, &first)));
@@ -283,12 +323,20 @@ fn analyze_failure(scenario: &Scenario, run: &Run, options: &Options, progress: 
 
 /// Formats a scenario file whose first line names the seed and the violated invariant.
 fn format_scenario_file(scenario: &Scenario, broken: &str) -> String {
-    let from = scenario.from.as_ref().map(|backup| format!("# It begins with a backup (--from): {backup}\n"));
+    let from = scenario
+        .from
+        .as_ref()
+        .map(|backup| format!("# It begins with a backup (--from): {backup}\n"));
     format!("# seed {}: {broken}\n{}{scenario}", scenario.seed, from.unwrap_or_default())
 }
 
 /// Calls `work` for each seed, on `threads` threads, until a call returns false.
-pub(crate) fn for_each_seed(from: u64, seeds: u64, threads: usize, work: &(dyn Fn(u64) -> bool + Sync)) {
+pub(crate) fn for_each_seed(
+    from: u64,
+    seeds: u64,
+    threads: usize,
+    work: &(dyn Fn(u64) -> bool + Sync),
+) {
     let (taken, stop) = (AtomicU64::new(0), AtomicBool::new(false));
     let take = || {
         while !stop.load(Ordering::Relaxed) {
@@ -306,7 +354,8 @@ pub(crate) fn for_each_seed(from: u64, seeds: u64, threads: usize, work: &(dyn F
     });
 }
 
-/// Describes the first trace event that differs between two more runs, starting where two earlier runs diverged.
+/// Describes the first trace event that differs between two more runs, starting where two earlier
+/// runs diverged.
 fn first_difference(capture: Capture, parting: u64, run: impl Fn(Capture) -> Trace) -> String {
     let capture = Capture { window: Some(parting), ..capture };
     let (one, two) = (run(capture), run(capture));
@@ -315,7 +364,9 @@ fn first_difference(capture: Capture, parting: u64, run: impl Fn(Capture) -> Tra
         Some((a, b)) => format!("the runs diverge at: {a} | {b}"),
         None => {
             let events = one.windowed().len();
-            format!("two runs diverged after event {parting}, two more agreed there for {events} events")
+            format!(
+                "two runs diverged after event {parting}, two more agreed there for {events} events"
+            )
         }
     }
 }
@@ -330,7 +381,10 @@ mod tests {
         let scenario = Scenario::drawn(7, &ScenarioFile::default());
         let text = format_scenario_file(&scenario, "calm");
         assert_eq!(text.lines().next(), Some("# seed 7: calm"));
-        assert_eq!(Scenario::drawn(7, &ScenarioFile::read(&text).expect("the input is valid")), scenario);
+        assert_eq!(
+            Scenario::drawn(7, &ScenarioFile::read(&text).expect("the input is valid")),
+            scenario
+        );
     }
 
     #[test]

@@ -1,5 +1,5 @@
-//! The list of workloads. The clients of a workload repeat one kind of operation on a few shared objects. They record
-//! the responses, and the invariants check them.
+//! The list of workloads. The clients of a workload repeat one kind of operation on a few shared
+//! objects. They record the responses, and the invariants check them.
 mod autoscaling;
 mod balancers;
 mod budgets;
@@ -70,8 +70,8 @@ pub fn find(name: &str) -> Result<&'static Workload, String> {
 }
 
 impl WorkloadClient {
-    /// Prepares the convergence check: uncordons all nodes, ensures that a Deployment exists, and removes the
-    /// workloads' obstacles. Returns whether all writes succeeded.
+    /// Prepares the convergence check: uncordons all nodes, ensures that a Deployment exists, and
+    /// removes the workloads' obstacles. Returns whether all writes succeeded.
     pub(crate) async fn prepare_convergence(&mut self) -> bool {
         for node in 1..=self.nodes {
             if self.cordon(node, false).await != Some(200) {
@@ -79,7 +79,8 @@ impl WorkloadClient {
             }
         }
         let namespace = self.namespace(NAMESPACES[0]).await;
-        // The namespace may exist already. If it is terminating, the next create fails and the caller retries.
+        // The namespace may exist already. If it is terminating, the next create fails and the
+        // caller retries.
         matches!(namespace, Some(201 | 409))
             && matches!(rollouts::create_final_deployment(self).await, Some(201 | 409))
             && metrics::clean_up(self).await

@@ -1,5 +1,5 @@
-//! The deterministic executor. It runs the tasks of all nodes in one thread, in virtual time and in an order drawn from
-//! the seed. In a simulation, `rt` uses it instead of tokio.
+//! The deterministic executor. It runs the tasks of all nodes in one thread, in virtual time and in
+//! an order drawn from the seed. In a simulation, `rt` uses it instead of tokio.
 pub mod clock;
 pub mod log_capture;
 pub(crate) mod panics;
@@ -23,7 +23,8 @@ type Callback = Box<dyn FnOnce() + Send>;
 
 /// The virtual duration of a poll, so that busy loops also advance the time.
 const POLL_NANOS: Nanos = 100;
-/// More polls in one virtual second count as a livelock: a base limit, plus an amount for each node.
+/// More polls in one virtual second count as a livelock: a base limit, plus an amount for each
+/// node.
 const POLLS_A_SECOND_MAX: u64 = 1_000_000;
 const POLLS_A_NODE_MAX: u64 = 10_000;
 const SECOND: Nanos = 1_000_000_000;
@@ -119,7 +120,8 @@ impl Wake for TaskWaker {
 struct NodeState {
     clock: Clock,
     random: RandomStream,
-    /// The incarnation: how often the node was killed. An earlier incarnation cannot start tasks or timers.
+    /// The incarnation: how often the node was killed. An earlier incarnation cannot start tasks or
+    /// timers.
     incarnation: u32,
     paused: bool,
     suspended: bool,
@@ -137,8 +139,8 @@ impl World {
     /// Creates an empty world at time 0.
     #[must_use]
     pub fn new(seed: u64, order: Order) -> Self {
-        // The first call reads the real clock to fix the origin of instants. That must not happen inside a task. No
-        // result depends on the value.
+        // The first call reads the real clock to fix the origin of instants. That must not happen
+        // inside a task. No result depends on the value.
         let _ = rt::to_std(rt::Instant(0));
         let world = Self(Arc::new(Mutex::new(Executor {
             now: 0,
@@ -192,7 +194,12 @@ impl World {
     }
 
     /// Starts a task on `node`.
-    pub fn spawn_on(&self, node: Node, name: &'static str, task: impl Future<Output = ()> + Send + 'static) {
+    pub fn spawn_on(
+        &self,
+        node: Node,
+        name: &'static str,
+        task: impl Future<Output = ()> + Send + 'static,
+    ) {
         let mut core = lock(&self.0);
         core.node_state(node);
         core.start(node, name, Box::pin(task));
@@ -208,7 +215,8 @@ impl World {
         change(&mut lock(&self.0).node_state(node).clock);
     }
 
-    /// Drops all tasks and timers of a node. Called by one of these tasks, it takes effect when that task yields.
+    /// Drops all tasks and timers of a node. Called by one of these tasks, it takes effect when
+    /// that task yields.
     pub fn kill(&self, node: Node) {
         let mut core = lock(&self.0);
         if core.current.is_some_and(|(current, _)| current == node) {
@@ -226,13 +234,16 @@ impl World {
             state.clock.resume(now);
         }
         core.note_of(node, "killed", u64::from(incarnation), 0);
-        let dropped: Vec<u64> = core.tasks.iter().filter(|(_, task)| task.node == node).map(|(id, _)| *id).collect();
+        let dropped: Vec<u64> =
+            core.tasks.iter().filter(|(_, task)| task.node == node).map(|(id, _)| *id).collect();
         let dropped: Vec<_> = dropped.into_iter().filter_map(|id| core.tasks.remove(&id)).collect();
-        let timers: Vec<_> = core.timers.iter().filter(|(_, timer)| timer.node == node).map(|(at, _)| *at).collect();
+        let timers: Vec<_> =
+            core.timers.iter().filter(|(_, timer)| timer.node == node).map(|(at, _)| *at).collect();
         let timers: Vec<_> = timers.into_iter().filter_map(|at| core.timers.remove(&at)).collect();
         let before = core.current.replace((node, incarnation));
         drop(core);
-        // Destructors may call the world, so run them without the lock, and as the killed incarnation.
+        // Destructors may call the world, so run them without the lock, and as the killed
+        // incarnation.
         drop((timers, asleep));
         for task in dropped {
             drop(task);
@@ -289,15 +300,25 @@ impl World {
         if std::mem::take(&mut state.suspended) {
             state.clock.resume(now);
         }
-        let (parked, asleep) = (std::mem::take(&mut state.parked), std::mem::take(&mut state.asleep));
+        let (parked, asleep) =
+            (std::mem::take(&mut state.parked), std::mem::take(&mut state.asleep));
         let clock = state.clock.clone();
-        core.timers
-            .extend(asleep.into_iter().map(|(number, timer)| ((clock.when(timer.local).max(now), number), timer)));
+        core.timers.extend(
+            asleep
+                .into_iter()
+                .map(|(number, timer)| ((clock.when(timer.local).max(now), number), timer)),
+        );
         core.ready.extend(parked);
     }
 
-    /// Runs the callback after the node's tasks were polled `polls` more times, which is at an await point.
-    pub fn run_after_polls(&self, node: Node, polls: u64, callback: impl FnOnce() + Send + 'static) {
+    /// Runs the callback after the node's tasks were polled `polls` more times, which is at an
+    /// await point.
+    pub fn run_after_polls(
+        &self,
+        node: Node,
+        polls: u64,
+        callback: impl FnOnce() + Send + 'static,
+    ) {
         lock(&self.0).poll_callbacks.insert(node, (polls, Box::new(callback)));
     }
 
@@ -350,11 +371,14 @@ impl World {
         core.now += POLL_NANOS;
         let second = core.now / SECOND;
         core.polls = if core.polls.0 == second { (second, core.polls.1 + 1) } else { (second, 1) };
-        let livelock = core.polls.1 > POLLS_A_SECOND_MAX + POLLS_A_NODE_MAX * core.nodes.len() as u64;
+        let livelock =
+            core.polls.1 > POLLS_A_SECOND_MAX + POLLS_A_NODE_MAX * core.nodes.len() as u64;
         core.note_of(node, name, id, 0);
         drop(core);
         let waker = Waker::from(task_waker);
-        let result = poll_hook::within(|| panics::catch(|| body.as_mut().poll(&mut Context::from_waker(&waker))));
+        let result = poll_hook::within(|| {
+            panics::catch(|| body.as_mut().poll(&mut Context::from_waker(&waker)))
+        });
         let ended = !matches!(result, Ok(Poll::Pending));
         if let Err(message) = result {
             lock(&self.0).panics.push(Panicked { node, task: name, message });
@@ -376,12 +400,16 @@ impl World {
         if livelock { Step::Livelock(name) } else { Step::Ran(node) }
     }
 
-    /// Runs until `done` returns true, the time passes `until`, or the world is idle or in a livelock.
+    /// Runs until `done` returns true, the time passes `until`, or the world is idle or in a
+    /// livelock.
     pub fn run(&self, until: Nanos, mut done: impl FnMut(Step) -> bool) -> Step {
         self.enter(|| {
             loop {
                 let step = self.step();
-                if done(step) || matches!(step, Step::Idle | Step::Livelock(_)) || self.time() > until {
+                if done(step)
+                    || matches!(step, Step::Idle | Step::Livelock(_))
+                    || self.time() > until
+                {
                     return step;
                 }
             }
@@ -421,7 +449,11 @@ impl Executor {
     fn start(&mut self, node: Node, name: &'static str, body: TaskFuture) {
         let id = self.tasks_made;
         self.tasks_made += 1;
-        let task_waker = Arc::new(TaskWaker { task: id, queued: AtomicBool::new(true), woken: self.woken.clone() });
+        let task_waker = Arc::new(TaskWaker {
+            task: id,
+            queued: AtomicBool::new(true),
+            woken: self.woken.clone(),
+        });
         self.tasks.insert(id, Task { node, name, body: Some(body), task_waker });
         self.ready.push_back(id);
     }
@@ -432,7 +464,9 @@ impl Executor {
         while !self.ready.is_empty() {
             let at = match self.order {
                 Order::Fifo => 0,
-                Order::Random => usize::try_from(self.picks.below(self.ready.len() as u64)).unwrap_or(0),
+                Order::Random => {
+                    usize::try_from(self.picks.below(self.ready.len() as u64)).unwrap_or(0)
+                }
             };
             let Some(id) = self.ready.remove(at) else { break };
             // A task may have ended, or died with its node, since it was woken.
@@ -470,7 +504,9 @@ impl rt::World for World {
     fn now(&self) -> rt::Instant {
         let mut core = lock(&self.0);
         let now = core.now;
-        rt::Instant(core.current.map_or(now, |(node, _)| core.node_state(node).clock.monotonic(now)))
+        rt::Instant(
+            core.current.map_or(now, |(node, _)| core.node_state(node).clock.monotonic(now)),
+        )
     }
 
     fn wall(&self) -> u64 {

@@ -1,5 +1,5 @@
-//! Runs that start from a backup, with a complete log and with one that retention has shortened. The invariants also
-//! detect errors in such runs.
+//! Runs that start from a backup, with a complete log and with one that retention has shortened.
+//! The invariants also detect errors in such runs.
 use model::watch_event::EventType;
 use simulation::adapters::disk::Files;
 use simulation::invariants;
@@ -20,32 +20,52 @@ fn without_faults(mut settings: ScenarioFile) -> ScenarioFile {
 }
 
 fn backup(files: &Files) -> Result<Backup, String> {
-    let disk = MemoryDisk::from(files.iter().cloned().collect::<std::collections::BTreeMap<_, _>>());
+    let disk =
+        MemoryDisk::from(files.iter().cloned().collect::<std::collections::BTreeMap<_, _>>());
     Backup::read(&store::replay::open(Arc::new(disk)).map_err(|error| error.to_string())?)
 }
 
 #[test]
 fn a_past_goes_on_with_its_beginning_and_without() {
-    let text = "nodes 2\nfor 20s\nsegment 4096\nkeep 16384\nclients 2 rollouts\nclients 1 counters\n";
+    let text =
+        "nodes 2\nfor 20s\nsegment 4096\nkeep 16384\nclients 2 rollouts\nclients 1 counters\n";
     let settings = ScenarioFile::read(text).expect("the scenario is valid");
     let before = run_passing(5, &without_faults(settings.clone()));
-    let revision = before.evidence.members.reference.events.last().expect("much happened").revision.0;
+    let revision =
+        before.evidence.members.reference.events.last().expect("much happened").revision.0;
     for (member, complete) in [("m1", true), ("m3", false)] {
-        let run = run_passing(6, &settings.clone().from(backup(&before.disks[member]).expect("a backup")));
+        let run = run_passing(
+            6,
+            &settings.clone().from(backup(&before.disks[member]).expect("a backup")),
+        );
         let reference = &run.evidence.members.reference;
         let (found, begun) = reference.begun;
         assert_eq!((found == 0, begun == 0), (complete, complete), "{member}");
         assert!(begun <= revision, "the backup starts at revision {begun}, after {revision}");
         let newest = reference.events.last().expect("it goes on").revision.0;
-        assert!(newest > revision && !run.evidence.commands.is_empty(), "{member} goes on from {revision} to {newest}");
-        assert!(run.evidence.members.logs.iter().all(|log| !log.records.is_empty()), "every member shows its log");
+        assert!(
+            newest > revision && !run.evidence.commands.is_empty(),
+            "{member} goes on from {revision} to {newest}"
+        );
+        assert!(
+            run.evidence.members.logs.iter().all(|log| !log.records.is_empty()),
+            "every member shows its log"
+        );
         let uids: std::collections::BTreeSet<_> = reference
             .events
             .iter()
             .filter(|event| event.event_type == EventType::Added)
             .map(|event| event.object.uid)
             .collect();
-        assert!(reference.views.values().last().expect("a view").all().all(|object| uids.contains(&object.uid)));
+        assert!(
+            reference
+                .views
+                .values()
+                .last()
+                .expect("a view")
+                .all()
+                .all(|object| uids.contains(&object.uid))
+        );
 
         let mut broken = run.evidence.clone();
         let middle = broken.members.reference.events.len() / 2;
@@ -59,7 +79,10 @@ fn what_is_no_backup_is_refused() {
     assert!(backup(&Vec::new()).expect_err("nothing is there").contains("0 nodes"));
     let run = run_passing(
         5,
-        &without_faults(ScenarioFile::read("nodes 1\nfor 2s\nclients 1 counters\n").expect("the scenario is valid")),
+        &without_faults(
+            ScenarioFile::read("nodes 1\nfor 2s\nclients 1 counters\n")
+                .expect("the scenario is valid"),
+        ),
     );
     let mut files = run.disks["m1"].clone();
     let (_, bytes) = files.iter_mut().max_by_key(|(_, bytes)| bytes.len()).expect("a log");

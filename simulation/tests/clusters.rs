@@ -1,5 +1,5 @@
-//! Clusters under faults: random scenarios, all scenario files, all regression seeds, and equal traces in two
-//! processes.
+//! Clusters under faults: random scenarios, all scenario files, all regression seeds, and equal
+//! traces in two processes.
 use simulation::run;
 use simulation::{Options, Report, Scenario, ScenarioFile, Size, in_fresh_thread};
 use std::path::PathBuf;
@@ -19,7 +19,8 @@ fn sweep(options: Options) -> Report {
 fn files(folder: &str) -> Vec<(PathBuf, String)> {
     let folder = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join(folder);
     let found = std::fs::read_dir(&folder).expect("the folder is there");
-    let mut paths: Vec<PathBuf> = found.map(|entry| entry.expect("the input is valid").path()).collect();
+    let mut paths: Vec<PathBuf> =
+        found.map(|entry| entry.expect("the input is valid").path()).collect();
     paths.retain(|path| path.extension().is_some_and(|ending| ending == "txt"));
     paths.sort();
     paths
@@ -33,8 +34,12 @@ fn files(folder: &str) -> Vec<(PathBuf, String)> {
 
 #[test]
 fn random_scenarios() {
-    let report =
-        sweep(Options { seeds: 12, from_seed: 1, settings: ScenarioFile::of(Size::default()), ..Options::default() });
+    let report = sweep(Options {
+        seeds: 12,
+        from_seed: 1,
+        settings: ScenarioFile::of(Size::default()),
+        ..Options::default()
+    });
     assert!(report.passed(), "{report}");
     assert!(report.faults > 20, "{report}");
 }
@@ -45,14 +50,16 @@ fn every_scenario_file() {
     assert!(scenarios.len() > 5, "{scenarios:?}");
     for (path, text) in scenarios {
         println!("{}", path.display());
-        let mut settings = ScenarioFile::read(&text).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
+        let mut settings =
+            ScenarioFile::read(&text).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
         settings.size.span = settings.size.span.min(SPAN_MAX);
         let report = sweep(Options { seeds: 2, from_seed: 1, settings, ..Options::default() });
         assert!(report.passed(), "{}: {report}", path.display());
     }
 }
 
-/// With openraft's tick always on and polling controllers, this cluster takes 2,600 steps a second instead of 1,500.
+/// With openraft's tick always on and polling controllers, this cluster takes 2,600 steps a second
+/// instead of 1,500.
 #[test]
 fn a_quiet_cluster_takes_few_steps() {
     let settings = ScenarioFile::read(include_str!("../scenarios/quiet.txt")).expect("a scenario");
@@ -66,9 +73,12 @@ fn every_seed_that_once_failed() {
     assert!(!kept.is_empty());
     for (path, text) in kept {
         println!("{}", path.display());
-        let seed = text.strip_prefix("# seed ").and_then(|rest| rest.split(':').next()?.parse().ok());
-        let from_seed = seed.unwrap_or_else(|| panic!("{} does not begin with `# seed N:`", path.display()));
-        let settings = ScenarioFile::read(&text).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
+        let seed =
+            text.strip_prefix("# seed ").and_then(|rest| rest.split(':').next()?.parse().ok());
+        let from_seed =
+            seed.unwrap_or_else(|| panic!("{} does not begin with `# seed N:`", path.display()));
+        let settings =
+            ScenarioFile::read(&text).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
         let report = sweep(Options { seeds: 1, from_seed, settings, ..Options::default() });
         assert!(report.passed(), "{}: {report}", path.display());
     }

@@ -1,12 +1,13 @@
-//! Disks that corrupt data. Members detect bit rot and misdirected writes. The cluster survives undetected loss if the
-//! member is replaced. Otherwise the invariants report the loss.
+//! Disks that corrupt data. Members detect bit rot and misdirected writes. The cluster survives
+//! undetected loss if the member is replaced. Otherwise the invariants report the loss.
 use simulation::Capture;
 use simulation::faults::{PlannedFault, TRUSTED_LIE};
 use simulation::{Run, Scenario, ScenarioFile, in_fresh_thread};
 use std::collections::BTreeMap;
 
 /// The settings that all these tests share.
-const SETTINGS: &str = "members 3\nnodes 1\nfor 18s\nsegment 16384\nclients 2 counters\nclients 1 past\n";
+const SETTINGS: &str =
+    "members 3\nnodes 1\nfor 18s\nsegment 16384\nclients 2 counters\nclients 1 past\n";
 
 fn run(seed: u64, plan: &str) -> Run {
     let settings = ScenarioFile::read(&format!("{SETTINGS}{plan}")).expect("the input is valid");
@@ -28,11 +29,15 @@ fn disk_counters(seeds: std::ops::Range<u64>, plan: &str) -> BTreeMap<&'static s
 
 #[test]
 fn rot_is_found_at_a_start_or_when_it_is_read() {
-    let plan = "at 3s for 6s rot m3 6\nat 4s for 2s isolate m1\nat 10s for 2s rot m3 8\nat 14s for 2s rot m3 8\n";
+    let plan = "at 3s for 6s rot m3 6\nat 4s for 2s isolate m1\nat 10s for 2s rot m3 8\nat 14s for \
+        2s rot m3 8\n";
     let all = disk_counters(1..17, plan);
     let found = |how: &str| all.get(how).copied().unwrap_or(0);
     println!("{all:?}");
-    assert!(found("damage found at a start") > 0 && found("damage found while running") > 0, "{all:?}");
+    assert!(
+        found("damage found at a start") > 0 && found("damage found while running") > 0,
+        "{all:?}"
+    );
 }
 
 #[test]
@@ -43,8 +48,8 @@ fn a_misdirected_write_is_found_or_its_member_is_replaced() {
     assert!(all.get("damage found at a start").is_some_and(|found| *found > 0), "{all:?}");
 }
 
-/// m1 and m2 commit entries while m2's disk ignores syncs. Then m2 and m3, which both lack the entries, form the
-/// majority.
+/// m1 and m2 commit entries while m2's disk ignores syncs. Then m2 and m3, which both lack the
+/// entries, form the majority.
 const LIE: &str = "at 1s for 7s isolate m3\nat 2s for 6s lie m2\nat 8s for 8s isolate m1\n";
 
 #[test]
@@ -53,14 +58,20 @@ fn a_lying_disk_is_survived_where_its_member_is_replaced_and_seen_where_it_is_no
         let replaced = run(seed, LIE);
         assert!(replaced.violations.is_empty(), "seed {seed}: {:?}", replaced.violations);
     }
-    let lost = |broken: &String| ["one log", "durable", "answered", "one state"].contains(&broken.as_str());
+    let lost = |broken: &String| {
+        ["one log", "durable", "answered", "one state"].contains(&broken.as_str())
+    };
     let mut seen: Vec<String> = Vec::new();
     // Whether writes are lost without a replacement depends on the leader and on timing.
     for seed in 1..41 {
         let settings = ScenarioFile::read(&format!("{SETTINGS}{LIE}")).expect("the input is valid");
         let mut scenario = Scenario::drawn(seed, &settings);
         let trusted = |step: PlannedFault| {
-            if step.fault.name == "lie" { PlannedFault { fault: &TRUSTED_LIE, ..step } } else { step }
+            if step.fault.name == "lie" {
+                PlannedFault { fault: &TRUSTED_LIE, ..step }
+            } else {
+                step
+            }
         };
         scenario.plan = scenario.plan.into_iter().map(trusted).collect();
         let run = in_fresh_thread(&scenario, Capture::default());

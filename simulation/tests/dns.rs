@@ -23,7 +23,9 @@ impl DnsFixture for Simulated {
     fn resolve(&self, name: &str) -> Option<String> {
         let zone = Zone::new(&self.0.last()?);
         let Lookup::Records(records) = zone.find(name) else { return Some("NameError".into()) };
-        let Some(RecordData::Address(address)) = records.first() else { panic!("{name} has no address") };
+        let Some(RecordData::Address(address)) = records.first() else {
+            panic!("{name} has no address")
+        };
         Some(address.to_string())
     }
 }

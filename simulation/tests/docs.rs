@@ -1,5 +1,5 @@
-//! `docs/simulation.md` has a row for every fault, workload, invariant and injected bug, with the description from the
-//! code.
+//! `docs/simulation.md` has a row for every fault, workload, invariant and injected bug, with the
+//! description from the code.
 use simulation::{faults, invariants, workloads};
 
 fn page() -> String {
@@ -12,7 +12,12 @@ fn fault_row(fault: &faults::Fault) -> String {
     let span = simulation::scenario::units::span;
     let most = if fault.amount_max == 0 { "-".to_owned() } else { fault.amount_max.to_string() };
     let (name, says, (least, longest)) = (fault.name, fault.description, fault.lasts);
-    format!("| {name} | {says} | {} % | {} to {} | {most} |", fault.rate / 10, span(least), span(longest))
+    format!(
+        "| {name} | {says} | {} % | {} to {} | {most} |",
+        fault.rate / 10,
+        span(least),
+        span(longest)
+    )
 }
 
 #[test]
@@ -23,7 +28,8 @@ fn every_part_has_its_row() {
         assert!(page.contains(&format!("\n{row}\n")), "docs/simulation.md lacks a row `{row}`");
     }
     let works = workloads::ALL.iter().map(|work| (work.name, work.description));
-    let properties = invariants::ALL.iter().map(|invariant| (invariant.name, invariant.description));
+    let properties =
+        invariants::ALL.iter().map(|invariant| (invariant.name, invariant.description));
     let bugs = model::injected_bugs::Bug::ALL.iter().map(|bug| (bug.name(), bug.description()));
     for (name, says) in works.chain(properties).chain(bugs) {
         assert!(

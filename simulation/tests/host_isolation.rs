@@ -1,6 +1,6 @@
-//! No simulated task uses the host's clock, random numbers, threads, files, sockets or environment. The functions here
-//! override those of libc, and record a backtrace when a task calls them. Raw system calls bypass them; the comparison
-//! of traces covers those.
+//! No simulated task uses the host's clock, random numbers, threads, files, sockets or environment.
+//! The functions here override those of libc, and record a backtrace when a task calls them. Raw
+//! system calls bypass them; the comparison of traces covers those.
 #![allow(unsafe_code)]
 #![allow(
     clippy::disallowed_methods,
@@ -50,7 +50,8 @@ macro_rules! guarded {
         #[unsafe(no_mangle)]
         pub unsafe extern "C" fn $name($($argument: $kind),*) -> $result {
             note($text);
-            // SAFETY: libc has a function with this name and signature, and the arguments are passed unchanged.
+            // SAFETY: libc has a function with this name and signature, and the arguments are
+            // passed unchanged.
             unsafe {
                 let next = dlsym(NEXT, $text.as_ptr());
                 let next: unsafe extern "C" fn($($kind),*) -> $result = std::mem::transmute(next);
@@ -77,7 +78,10 @@ guarded! {
 /// Removes and returns the recorded calls.
 fn leaks() -> Vec<String> {
     let found = std::mem::take(&mut *LEAKS.lock().unwrap_or_else(PoisonError::into_inner));
-    found.into_iter().map(|(trace, what)| format!("{what} is called from within a task:\n{trace}")).collect()
+    found
+        .into_iter()
+        .map(|(trace, what)| format!("{what} is called from within a task:\n{trace}"))
+        .collect()
 }
 
 #[test]
@@ -118,7 +122,10 @@ fn no_task_touches_the_machine() {
     });
     hashed.join().expect("it ends");
     let found = leaks();
-    assert!(found.iter().any(|leak| leak.starts_with("getrandom")), "a hashed map is not seen: {found:?}");
+    assert!(
+        found.iter().any(|leak| leak.starts_with("getrandom")),
+        "a hashed map is not seen: {found:?}"
+    );
     let started = std::thread::spawn(|| {
         WITHIN.set(true);
         let other = std::thread::spawn(|| ());
@@ -127,5 +134,8 @@ fn no_task_touches_the_machine() {
     });
     started.join().expect("it ends");
     let found = leaks();
-    assert!(found.iter().any(|leak| leak.starts_with("pthread_create")), "a thread is not seen: {found:?}");
+    assert!(
+        found.iter().any(|leak| leak.starts_with("pthread_create")),
+        "a thread is not seen: {found:?}"
+    );
 }

@@ -38,7 +38,11 @@ async fn simulated() {
 struct NoMembers;
 
 impl ClusterApi for NoMembers {
-    fn request<'a>(&'a self, _path: &'a str, _body: Option<Value>) -> BoxFuture<'a, Result<ApiReply, String>> {
+    fn request<'a>(
+        &'a self,
+        _path: &'a str,
+        _body: Option<Value>,
+    ) -> BoxFuture<'a, Result<ApiReply, String>> {
         Box::pin(async { Err("connection refused".into()) })
     }
 }
@@ -50,6 +54,10 @@ async fn a_restarted_proxy_serves_its_saved_configuration_without_members() {
     ingress_contract::add_route(&mut config, "web.test", "", false, &pod.endpoints()[..1]);
     ingress_contract::add_certificate(&mut config, "web.test", &certificate);
     pod.save(&config).await.expect("there are no faults");
-    rt::timeout(Duration::from_millis(300), node::ingress::sync::run(&NoMembers, &pod, &pod, true)).await;
-    assert_eq!((pod.get("web.test", "/"), pod.certificate("web.test")), (Ok(pod.endpoints()[0]), Some(certificate)));
+    rt::timeout(Duration::from_millis(300), node::ingress::sync::run(&NoMembers, &pod, &pod, true))
+        .await;
+    assert_eq!(
+        (pod.get("web.test", "/"), pod.certificate("web.test")),
+        (Ok(pod.endpoints()[0]), Some(certificate))
+    );
 }

@@ -11,7 +11,8 @@ const FOUND_MIN: usize = 25;
 /// The seed that the table names for a bug; `None` where it says that none was found.
 fn seed(page: &str, bug: Bug) -> Option<u64> {
     let row = format!("\n| {} | {} |", bug.name(), bug.description());
-    let rest = page.split_once(&row).unwrap_or_else(|| panic!("{row} is not in docs/simulation.md")).1;
+    let rest =
+        page.split_once(&row).unwrap_or_else(|| panic!("{row} is not in docs/simulation.md")).1;
     let cell = rest.split('|').next().unwrap_or_default().trim();
     if cell.starts_with("not within") {
         return None;
@@ -22,9 +23,16 @@ fn seed(page: &str, bug: Bug) -> Option<u64> {
 
 #[test]
 fn the_log_workload_finds_the_bugs_of_consensus() {
-    for bug in [Bug::AcknowledgesBeforeFlush, Bug::SkipsSync, Bug::ForgetsVotes, Bug::FoldsTwice, Bug::ReadsLocally] {
+    for bug in [
+        Bug::AcknowledgesBeforeFlush,
+        Bug::SkipsSync,
+        Bug::ForgetsVotes,
+        Bug::FoldsTwice,
+        Bug::ReadsLocally,
+    ] {
         let (settings, start) = (scenario_for(bug), rt::now());
-        let found = find(Some(bug), &settings, 1, SEEDS, 1).unwrap_or_else(|| panic!("{bug:?} was not found"));
+        let found = find(Some(bug), &settings, 1, SEEDS, 1)
+            .unwrap_or_else(|| panic!("{bug:?} was not found"));
         println!(
             "{}: seed {} after {:?}: {}",
             bug.name(),
@@ -42,14 +50,20 @@ fn the_log_workload_finds_the_bugs_of_consensus() {
 fn every_documented_bug_is_found() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/simulation.md");
     let page = std::fs::read_to_string(path).expect("the page is there");
-    let wanted: Vec<(Bug, u64)> = Bug::ALL.iter().filter_map(|bug| Some((*bug, seed(&page, *bug)?))).collect();
+    let wanted: Vec<(Bug, u64)> =
+        Bug::ALL.iter().filter_map(|bug| Some((*bug, seed(&page, *bug)?))).collect();
     assert!(wanted.len() >= FOUND_MIN, "the table finds {} only", wanted.len());
     let mut missed = Vec::new();
     for (bug, from) in wanted {
         match find(Some(bug), &scenario_for(bug), from, SEEDS, 2) {
-            Some(found) => println!("{}: seed {}: {}", bug.name(), found.seed, found.violation.invariant),
+            Some(found) => {
+                println!("{}: seed {}: {}", bug.name(), found.seed, found.violation.invariant)
+            }
             None => missed.push(bug.name()),
         }
     }
-    assert!(missed.is_empty(), "not found again: {missed:?}; update the table with tools/scripts/find-bugs");
+    assert!(
+        missed.is_empty(),
+        "not found again: {missed:?}; update the table with tools/scripts/find-bugs"
+    );
 }

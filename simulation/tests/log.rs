@@ -1,4 +1,5 @@
-//! The workload `log` on clusters without nodes: random faults, each kind of fault alone, and short retention.
+//! The workload `log` on clusters without nodes: random faults, each kind of fault alone, and short
+//! retention.
 use simulation::{Capture, Options, Report, Scenario, ScenarioFile, in_fresh_thread, run};
 
 fn members_only(settings: &str) -> ScenarioFile {
@@ -7,7 +8,10 @@ fn members_only(settings: &str) -> ScenarioFile {
 
 /// Runs the seeds and asserts that all pass.
 fn sweep(settings: &str, options: Options) -> Report {
-    let report = run(&Options { settings: members_only(settings), threads: 2, ..options }, &|line| println!("{line}"));
+    let report =
+        run(&Options { settings: members_only(settings), threads: 2, ..options }, &|line| {
+            println!("{line}")
+        });
     assert!(report.passed(), "{settings}: {report}");
     report
 }
@@ -17,7 +21,14 @@ fn a_cluster_without_faults_serves() {
     let scenario = Scenario::drawn(1, &members_only("for 2s\nfaults none"));
     let run = in_fresh_thread(&scenario, Capture::default());
     assert_eq!(run.violations, []);
-    assert!(run.evidence.members.reference.events.iter().any(|event| &*event.object.key.name == "probe"));
+    assert!(
+        run.evidence
+            .members
+            .reference
+            .events
+            .iter()
+            .any(|event| &*event.object.key.name == "probe")
+    );
     assert!(run.evidence.members.history.watches.iter().any(|watch| !watch.batches.is_empty()));
 }
 
@@ -47,7 +58,8 @@ fn each_kind_of_fault_alone() {
     ];
     for (from_seed, fault) in (100..).zip(faults) {
         // The fault repeats, so that it hits elections and writes at different moments.
-        let plan = [500, 3_500, 6_500, 9_500].map(|at| format!("at {at}ms for 900ms {fault}\n")).concat();
+        let plan =
+            [500, 3_500, 6_500, 9_500].map(|at| format!("at {at}ms for 900ms {fault}\n")).concat();
         let report = sweep(&plan, Options { seeds: 1, from_seed, ..Options::default() });
         assert!(report.faults > 0, "{fault} did not happen");
     }

@@ -16,13 +16,20 @@ impl Addresses for Machine {
         self.network.begin();
         self.network.set_pod_cidr(range).expect("a range");
         self.pods.push(pod.into());
-        let attached = self.network.attach(pod, &SandboxSpec::default()).now_or_never().expect("it does not wait");
+        let attached = self
+            .network
+            .attach(pod, &SandboxSpec::default())
+            .now_or_never()
+            .expect("it does not wait");
         attached.expect("an address is free").ips.remove(0)
     }
 
     fn detach_newest(&mut self) {
         self.network.begin();
-        self.network.detach(&self.pods.pop().expect("a pod")).now_or_never().expect("it does not wait");
+        self.network
+            .detach(&self.pods.pop().expect("a pod"))
+            .now_or_never()
+            .expect("it does not wait");
     }
 }
 

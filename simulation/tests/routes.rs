@@ -20,7 +20,12 @@ impl RoutesFixture for Simulated {
     }
 
     fn next_hop(&self, pods: u8) -> Option<String> {
-        self.0.last()?.others.iter().rfind(|route| route.range == range(pods)).map(|route| route.address.to_string())
+        self.0
+            .last()?
+            .others
+            .iter()
+            .rfind(|route| route.range == range(pods))
+            .map(|route| route.address.to_string())
     }
 }
 

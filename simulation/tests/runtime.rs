@@ -20,11 +20,18 @@ impl Host for Simulated {
     }
 
     fn sandbox(&self, name: &str) -> SandboxSpec {
-        SandboxSpec { uid: name.into(), name: "test".into(), namespace: "default".into(), ..SandboxSpec::default() }
+        SandboxSpec {
+            uid: name.into(),
+            name: "test".into(),
+            namespace: "default".into(),
+            ..SandboxSpec::default()
+        }
     }
 
     fn container(&self, name: &str, exit_code: Option<i32>) -> ContainerSpec {
-        let command = exit_code.map(|code| vec!["exit".into(), code.to_string(), "10".into()]).unwrap_or_default();
+        let command = exit_code
+            .map(|code| vec!["exit".into(), code.to_string(), "10".into()])
+            .unwrap_or_default();
         ContainerSpec {
             name: name.into(),
             image: IMAGE.into(),

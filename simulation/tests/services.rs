@@ -22,9 +22,14 @@ impl ProxyFixture for Simulated {
 
     fn reached(&self, client: Client, port: u16) -> Vec<usize> {
         let [node, outside] = [NODE, OUTSIDE].map(|address| address.parse().expect("an address"));
-        let source = if client == Client::Outside { Source::Outside(outside) } else { Source::Node(node) };
+        let source =
+            if client == Client::Outside { Source::Outside(outside) } else { Source::Node(node) };
         let endpoints = self.0.connect(source, node, port).unwrap_or_default();
-        (0..2).filter(|index| endpoints.iter().any(|endpoint| endpoint.ip.to_string() == self.pods()[*index])).collect()
+        (0..2)
+            .filter(|index| {
+                endpoints.iter().any(|endpoint| endpoint.ip.to_string() == self.pods()[*index])
+            })
+            .collect()
     }
 
     fn healthy(&self, port: u16) -> Option<bool> {

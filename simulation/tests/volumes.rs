@@ -26,7 +26,10 @@ impl Storage for SimulatedVolumes {
 #[test]
 fn simulated() {
     for volumes in volume_contract::directory_volumes(Path::new("/mnt")) {
-        futures::FutureExt::now_or_never(volume_contract::check(&SimulatedVolumes::default(), &volumes))
-            .expect("it does not wait");
+        futures::FutureExt::now_or_never(volume_contract::check(
+            &SimulatedVolumes::default(),
+            &volumes,
+        ))
+        .expect("it does not wait");
     }
 }

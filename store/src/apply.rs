@@ -1,6 +1,6 @@
-//! Applies a log entry to the state (the fold), which yields outcomes and watch events. It only checks conditions and
-//! writes objects, so that every later version replays an old log to the same bytes. It reads no clock, random number
-//! or disk.
+//! Applies a log entry to the state (the fold), which yields outcomes and watch events. It only
+//! checks conditions and writes objects, so that every later version replays an old log to the same
+//! bytes. It reads no clock, random number or disk.
 use crate::state::{State, StoredOutcome};
 use bytes::Bytes;
 use model::command::{Change, Command, CommandId, Condition, Entry, Outcome, Refusal, Write};
@@ -21,13 +21,15 @@ pub struct Applied {
     pub events: Vec<Arc<WatchEvent>>,
 }
 
-/// Applies the log entry at `index`. The state machine, restarts, replays and reads of the past all call this function.
+/// Applies the log entry at `index`. The state machine, restarts, replays and reads of the past all
+/// call this function.
 ///
-/// `record` is the entry's payload, or `None` for Raft's blank and membership entries, which change no object. Returns
-/// the entry's commands and their results.
+/// `record` is the entry's payload, or `None` for Raft's blank and membership entries, which change
+/// no object. Returns the entry's commands and their results.
 ///
 /// # Errors
-/// If the record cannot be decoded, or does not follow the applied entries. The state is then unchanged.
+/// If the record cannot be decoded, or does not follow the applied entries. The state is then
+/// unchanged.
 pub fn apply_entry(
     state: &mut State,
     index: u64,
@@ -38,7 +40,8 @@ pub fn apply_entry(
         return Ok((Vec::new(), Applied::default()));
     };
     if index <= state.view.index {
-        // Index 0 is always Raft's own entry, so Rutter did not write a log that has commands there.
+        // Index 0 is always Raft's own entry, so Rutter did not write a log that has commands
+        // there.
         return Err(RecordError::Damaged("it does not follow the applied entries".into()));
     }
     let entry = record::decode(record)?;
@@ -48,7 +51,11 @@ pub fn apply_entry(
 
 /// Applies the commands of the decoded entry at log index `index`.
 pub fn apply(state: &mut State, index: u64, entry: &Entry) -> Applied {
-    assert!(index > state.view.index, "entries are applied in order, but got {index} after {}", state.view.index);
+    assert!(
+        index > state.view.index,
+        "entries are applied in order, but got {index} after {}",
+        state.view.index
+    );
     state.view.index = index;
     state.view.time = state.view.time.max(entry.time);
     let mut applied = Applied::default();
@@ -63,8 +70,12 @@ pub fn apply(state: &mut State, index: u64, entry: &Entry) -> Applied {
 #[must_use]
 pub fn outcome(state: &State, id: CommandId) -> Option<Outcome> {
     Some(match state.outcomes.by_id.get(&id)? {
-        StoredOutcome::Done { first, last } => Outcome::Done { first: *first, last: *last, objects: Vec::new() },
-        StoredOutcome::Refused { write, refusal } => Outcome::Refused { write: *write, refusal: refusal.clone() },
+        StoredOutcome::Done { first, last } => {
+            Outcome::Done { first: *first, last: *last, objects: Vec::new() }
+        }
+        StoredOutcome::Refused { write, refusal } => {
+            Outcome::Refused { write: *write, refusal: refusal.clone() }
+        }
     })
 }
 
@@ -84,13 +95,16 @@ fn command_once(
     };
     let kept = match &outcome {
         Outcome::Done { first, last, .. } => StoredOutcome::Done { first: *first, last: *last },
-        Outcome::Refused { write, refusal } => StoredOutcome::Refused { write: *write, refusal: refusal.clone() },
+        Outcome::Refused { write, refusal } => {
+            StoredOutcome::Refused { write: *write, refusal: refusal.clone() }
+        }
     };
     state.outcomes.keep(command.id, kept, state.view.time);
     outcome
 }
 
-/// Checks all conditions. Returns the current object of each write, or the first write whose condition fails.
+/// Checks all conditions. Returns the current object of each write, or the first write whose
+/// condition fails.
 fn check(state: &State, command: &Command) -> Result<Vec<Option<Arc<Object>>>, (u32, Refusal)> {
     let mut seen = BTreeSet::new();
     let mut befores = Vec::with_capacity(command.writes.len());
@@ -117,7 +131,8 @@ fn check(state: &State, command: &Command) -> Result<Vec<Option<Arc<Object>>>, (
     Ok(befores)
 }
 
-/// Carries out the writes that `check` allowed. `befores` stays valid, because each write of a command has another key.
+/// Carries out the writes that `check` allowed. `befores` stays valid, because each write of a
+/// command has another key.
 fn perform(
     state: &mut State,
     (index, number): (u64, usize),
@@ -137,15 +152,21 @@ fn perform(
         let revision = state.view.revision.next();
         let (event_type, object) = match &write.change {
             Change::Put(body) => {
-                let new_identity = || (uid(state.view.time, index, number, position), state.view.time);
-                let (uid, created) = before.as_ref().map_or_else(new_identity, |before| (before.uid, before.created));
-                let key = before.as_ref().map_or_else(|| state.shared(&write.key), |before| before.key.clone());
+                let new_identity =
+                    || (uid(state.view.time, index, number, position), state.view.time);
+                let (uid, created) = before
+                    .as_ref()
+                    .map_or_else(new_identity, |before| (before.uid, before.created));
+                let key = before
+                    .as_ref()
+                    .map_or_else(|| state.shared(&write.key), |before| before.key.clone());
                 let object = Arc::new(body.join(key, uid, created, revision));
                 state.insert(object.clone(), before.as_ref());
                 (if before.is_some() { EventType::Modified } else { EventType::Added }, object)
             }
             Change::Delete => {
-                // After `check`, only a deletion with the condition `Absent` has no object. It does nothing.
+                // After `check`, only a deletion with the condition `Absent` has no object. It does
+                // nothing.
                 let Some(before) = &before else { continue };
                 state.remove(before);
                 (EventType::Deleted, Arc::new(before.at(revision)))
@@ -153,18 +174,27 @@ fn perform(
         };
         state.view.revision = revision;
         objects.push(object.clone());
-        events.push(Arc::new(WatchEvent { event_type, revision, time: state.view.time, object, before }));
+        events.push(Arc::new(WatchEvent {
+            event_type,
+            revision,
+            time: state.view.time,
+            object,
+            before,
+        }));
     }
     Outcome::Done { first, last: state.view.revision, objects }
 }
 
 /// A write that changes nothing gets no new revision, as in Kubernetes.
 fn unchanged(before: &Object, write: &Write) -> bool {
-    matches!(&write.change, Change::Put(body) if body.hole == before.hole.0 && before.has_text(&body.text))
+    matches!(
+        &write.change,
+        Change::Put(body) if body.hole == before.hole.0 && before.has_text(&body.text)
+    )
 }
 
-/// Derives a UUID (RFC 9562, version 8) from the log position, so that it is the same on every member and in every
-/// replay.
+/// Derives a UUID (RFC 9562, version 8) from the log position, so that it is the same on every
+/// member and in every replay.
 fn uid(time: Millis, index: u64, number: usize, position: usize) -> Uid {
     let index = if injected(Bug::UidsByTime) { 0 } else { index };
     let mut hasher = blake3::Hasher::new();

@@ -1,5 +1,6 @@
-//! Base snapshots: states beside the log, from which a replay starts after older segments were deleted. Each is one
-//! atomically written file with a snapshot and the caller's metadata. The caller decides when to write and delete them.
+//! Base snapshots: states beside the log, from which a replay starts after older segments were
+//! deleted. Each is one atomically written file with a snapshot and the caller's metadata. The
+//! caller decides when to write and delete them.
 use crate::disk::stream::Stream;
 use crate::disk::{Disk, DiskError};
 use crate::limits::{BASE_NOTE_BYTES_MAX, READ_BYTES};
@@ -26,7 +27,8 @@ impl BasePosition {
     }
 
     fn of(name: &str) -> Option<Self> {
-        let (index, revision) = name.strip_prefix("base-")?.strip_suffix(".snap")?.split_once('-')?;
+        let (index, revision) =
+            name.strip_prefix("base-")?.strip_suffix(".snap")?.split_once('-')?;
         Some(Self { index: index.parse().ok()?, revision: Revision(revision.parse().ok()?) })
     }
 }
@@ -42,24 +44,28 @@ pub struct BaseSnapshot {
 
 /// Lists all base snapshots, oldest first.
 pub(crate) fn list(disk: &dyn Disk) -> Result<Vec<BasePosition>, DiskError> {
-    let mut positions: Vec<BasePosition> = disk.list()?.iter().filter_map(|name| BasePosition::of(name)).collect();
+    let mut positions: Vec<BasePosition> =
+        disk.list()?.iter().filter_map(|name| BasePosition::of(name)).collect();
     positions.sort_unstable();
     Ok(positions)
 }
 
 /// Writes a base snapshot durably.
-pub(crate) fn save(disk: &Arc<dyn Disk>, base: &BaseSnapshot) -> Result<BasePosition, HistoryError> {
+pub(crate) fn save(
+    disk: &Arc<dyn Disk>,
+    base: &BaseSnapshot,
+) -> Result<BasePosition, HistoryError> {
     match disk.remove(UNFINISHED) {
         Ok(()) | Err(DiskError::Missing(_)) => {}
         Err(error) => return Err(error.into()),
     }
     disk.create(UNFINISHED)?;
     let out = Stream::new(disk.clone(), UNFINISHED);
-    write_all(base, io::BufWriter::with_capacity(READ_BYTES, out)).map_err(|error| {
-        match error.downcast::<DiskError>() {
-            Ok(error) => HistoryError::from(error),
-            Err(error) => HistoryError::Snapshot(error.into()),
-        }
+    write_all(base, io::BufWriter::with_capacity(READ_BYTES, out)).map_err(|error| match error
+        .downcast::<DiskError>(
+    ) {
+        Ok(error) => HistoryError::from(error),
+        Err(error) => HistoryError::Snapshot(error.into()),
     })?;
     disk.sync(UNFINISHED)?;
     let view = base.state.view();
@@ -76,8 +82,12 @@ fn write_all(base: &BaseSnapshot, mut out: impl Write) -> io::Result<()> {
     out.flush()
 }
 
-pub(crate) fn read(disk: &Arc<dyn Disk>, position: BasePosition) -> Result<BaseSnapshot, HistoryError> {
-    let mut stream = io::BufReader::with_capacity(READ_BYTES, Stream::new(disk.clone(), position.name()));
+pub(crate) fn read(
+    disk: &Arc<dyn Disk>,
+    position: BasePosition,
+) -> Result<BaseSnapshot, HistoryError> {
+    let mut stream =
+        io::BufReader::with_capacity(READ_BYTES, Stream::new(disk.clone(), position.name()));
     let bad = |error| HistoryError::Base { name: position.name(), error };
     let (state, chain) = snapshot::read(&mut stream).map_err(bad)?;
     let note = read_note(&mut stream).map_err(bad)?;

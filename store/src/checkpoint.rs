@@ -1,8 +1,9 @@
-//! The state at the newest checkpoint, kept in RocksDB so that a restart need not fold the whole log. RocksDB's write-ahead log is off, and
-//! nothing here is on the commit path. Deleting the database loses nothing but time.
+//! The state at the newest checkpoint, kept in RocksDB so that a restart need not fold the whole
+//! log. RocksDB's write-ahead log is off, and nothing here is on the commit path. Deleting the
+//! database loses nothing but time.
 //!
-//! Keys: `m` the summary; `o` resource NUL namespace NUL name: an object; `k` number: an outcome. Numbers in keys are big endian, in
-//! values little endian.
+//! Keys: `m` the summary; `o` resource NUL namespace NUL name: an object; `k` number: an outcome.
+//! Numbers in keys are big endian, in values little endian.
 use crate::encoding::{self, Decoder, Malformed};
 use crate::limits::{CHECKPOINT_BATCH_BYTES, CHECKPOINT_CACHE_BYTES, CHECKPOINT_OPEN_BYTES};
 use crate::log::frame::ChainHash;
@@ -12,14 +13,18 @@ use model::command::CommandId;
 use model::object::Object;
 use model::object::key::Key;
 use model::revision::{Millis, Revision};
-use rocksdb::{BlockBasedOptions, Cache, DB, Direction, IteratorMode, LogLevel, Options, WriteBatch, WriteOptions};
+use rocksdb::{
+    BlockBasedOptions, Cache, DB, Direction, IteratorMode, LogLevel, Options, WriteBatch,
+    WriteOptions,
+};
 use std::path::Path;
 use std::sync::Arc;
 
 const VERSION: u32 = 3;
 const SUMMARY: &[u8] = b"m";
 
-/// The reason why a checkpoint cannot be used. Deleting it is always safe, because the log can rebuild it.
+/// The reason why a checkpoint cannot be used. Deleting it is always safe, because the log can
+/// rebuild it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CheckpointError {
     Database(String),
@@ -35,14 +40,22 @@ impl std::fmt::Display for CheckpointError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Database(error) => {
-                write!(f, "the checkpoint's database failed: {error}; delete it, it will be rebuilt from the log")
+                write!(
+                    f,
+                    "the checkpoint's database failed: {error}; delete it, it will be rebuilt from \
+                     the log"
+                )
             }
             Self::Damaged(what) => {
-                write!(f, "the checkpoint is damaged ({what}): delete it, it will be rebuilt from the log")
+                write!(
+                    f,
+                    "the checkpoint is damaged ({what}): delete it, it will be rebuilt from the log"
+                )
             }
             Self::Hash { wanted, found } => write!(
                 f,
-                "the checkpoint has state hash {found} where {wanted} was written: delete it, it will be rebuilt from the log"
+                "the checkpoint has state hash {found} where {wanted} was written: delete it, it \
+                 will be rebuilt from the log"
             ),
         }
     }
@@ -83,8 +96,9 @@ impl Checkpoint {
         options.set_block_based_table_factory(&table);
         options.set_write_buffer_size(CHECKPOINT_CACHE_BYTES);
         options.set_max_background_jobs(2);
-        // Debian's build of RocksDB aborts the process if it cannot write its own log file. At this level it writes
-        // there only while it opens the database, and `open_or_recreate` checks that there is space for that.
+        // Debian's build of RocksDB aborts the process if it cannot write its own log file. At this
+        // level it writes there only while it opens the database, and `open_or_recreate` checks
+        // that there is space for that.
         options.set_log_level(LogLevel::Header);
         options.set_keep_log_file_num(2);
         options.set_max_open_files(256);
@@ -100,18 +114,25 @@ impl Checkpoint {
         crate::disk::real::check_free_space(path, CHECKPOINT_OPEN_BYTES)
             .map_err(|error| CheckpointError::Database(error.to_string()))?;
         let opened = Self::open(path).or_else(|error| {
-            tracing::warn!(%error, path = %path.display(), "opening the checkpoint failed; deleting it and rebuilding it from the log");
+            tracing::warn!(
+                %error, path = %path.display(),
+                "opening the checkpoint failed; deleting it and rebuilding it from the log"
+            );
             DB::destroy(&Options::default(), path)?;
             Self::open(path)
         });
         if let Err(error) = crate::disk::real::restrict(path) {
-            tracing::warn!(%error, path = %path.display(), "restricting the checkpoint's permissions failed; other users may be able to read its Secrets");
+            tracing::warn!(
+                %error, path = %path.display(),
+                "restricting the checkpoint's permissions failed; other users may be able to read \
+                 its Secrets"
+            );
         }
         opened
     }
 
-    /// Returns the last saved state, the log's hash at its last entry, and the caller's metadata. Returns `None` if no
-    /// save was completed.
+    /// Returns the last saved state, the log's hash at its last entry, and the caller's metadata.
+    /// Returns `None` if no save was completed.
     ///
     /// # Errors
     /// If the checkpoint is damaged. Call `clear`, and replay the log.
@@ -160,13 +181,19 @@ impl Checkpoint {
         Ok(Some((state, chain, note)))
     }
 
-    /// Saves `state` atomically, with the log's hash at its last entry and the caller's metadata. It writes only the
-    /// changes since the last save. The call blocks.
+    /// Saves `state` atomically, with the log's hash at its last entry and the caller's metadata.
+    /// It writes only the changes since the last save. The call blocks.
     ///
     /// # Errors
     /// If the database fails. It then holds the previous checkpoint or none.
-    pub fn save(&mut self, state: &State, chain: ChainHash, note: &[u8]) -> Result<(), CheckpointError> {
-        let mut writer = Writer { database: &self.database, batch: WriteBatch::default(), split: false };
+    pub fn save(
+        &mut self,
+        state: &State,
+        chain: ChainHash,
+        note: &[u8],
+    ) -> Result<(), CheckpointError> {
+        let mut writer =
+            Writer { database: &self.database, batch: WriteBatch::default(), split: false };
         for (before, after) in self.saved.view.diff(&state.view) {
             match (before, after) {
                 (_, Some(after)) => {
@@ -180,7 +207,8 @@ impl Checkpoint {
             writer.write_if_full()?;
         }
         let (old, new) = (&self.saved.outcomes, &state.outcomes);
-        let (old_end, new_end) = (old.dropped + old.order.len() as u64, new.dropped + new.order.len() as u64);
+        let (old_end, new_end) =
+            (old.dropped + old.order.len() as u64, new.dropped + new.order.len() as u64);
         for number in old.dropped..new.dropped.min(old_end) {
             writer.batch.delete(outcome_key(number));
         }
@@ -230,7 +258,8 @@ impl Writer<'_> {
         }
         if !self.split {
             self.split = true;
-            // The summary is replaced first: after a crash in between there is no checkpoint, rather than a wrong one.
+            // The summary is replaced first: after a crash in between there is no checkpoint,
+            // rather than a wrong one.
             let mut unfinished = VERSION.to_le_bytes().to_vec();
             unfinished.push(0);
             self.batch.put(SUMMARY, unfinished);
@@ -265,7 +294,8 @@ fn summary(state: &State, chain: ChainHash, note: &[u8]) -> Vec<u8> {
 }
 
 fn object_key(key: &Key) -> Vec<u8> {
-    [b"o", key.resource.as_bytes(), b"\0", key.namespace.as_bytes(), b"\0", key.name.as_bytes()].concat()
+    [b"o", key.resource.as_bytes(), b"\0", key.namespace.as_bytes(), b"\0", key.name.as_bytes()]
+        .concat()
 }
 
 fn outcome_key(number: u64) -> Vec<u8> {

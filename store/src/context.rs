@@ -10,7 +10,8 @@ pub struct Context<'a> {
 }
 
 impl<'a> Context<'a> {
-    /// Takes the time from the view's newest log entry, so that the decision can be reproduced from the log.
+    /// Takes the time from the view's newest log entry, so that the decision can be reproduced from
+    /// the log.
     #[must_use]
     pub fn of(view: &'a View) -> Self {
         Self { view, now: view.time() }

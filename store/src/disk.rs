@@ -1,5 +1,6 @@
-//! `Disk` is the interface to the files of one directory that only this process uses. `real` implements it with the
-//! file system, `memory` in memory, and the simulator with injected faults. All of them pass `contract_tests`.
+//! `Disk` is the interface to the files of one directory that only this process uses. `real`
+//! implements it with the file system, `memory` in memory, and the simulator with injected faults.
+//! All of them pass `contract_tests`.
 use std::time::Duration;
 
 pub mod contract_tests;
@@ -10,9 +11,10 @@ pub mod stream;
 
 /// Named files in one directory. Names consist of `[a-z0-9._-]`.
 ///
-/// Calls block and may take long. Any thread may read while one writer appends. After an error of `append`, `sync` or
-/// `truncate`, the file's contents since its last successful `sync` are unknown. The caller must then stop writing and
-/// open the file again, because a failed fsync cannot be retried.
+/// Calls block and may take long. Any thread may read while one writer appends. After an error of
+/// `append`, `sync` or `truncate`, the file's contents since its last successful `sync` are
+/// unknown. The caller must then stop writing and open the file again, because a failed fsync
+/// cannot be retried.
 pub trait Disk: Send + Sync {
     /// The names of all files, sorted.
     ///
@@ -32,7 +34,8 @@ pub trait Disk: Send + Sync {
     /// `Missing` if there is none.
     fn len(&self, name: &str) -> Result<u64, DiskError>;
 
-    /// Appends `bytes`. They are durable after `sync`; a power loss before that may leave any part of them.
+    /// Appends `bytes`. They are durable after `sync`; a power loss before that may leave any part
+    /// of them.
     ///
     /// # Errors
     /// `Full` or `ReadOnly`. A part of the bytes may have been written.
@@ -68,8 +71,9 @@ pub trait Disk: Send + Sync {
     /// `Missing` if it does not exist.
     fn remove(&self, name: &str) -> Result<(), DiskError>;
 
-    /// Returns the simulated duration of all calls since this was last called. A simulated disk cannot wait inside a
-    /// call, so the caller sleeps this long before it uses their results. A real disk returns zero.
+    /// Returns the simulated duration of all calls since this was last called. A simulated disk
+    /// cannot wait inside a call, so the caller sleeps this long before it uses their results. A
+    /// real disk returns zero.
     fn simulated_latency(&self) -> Duration {
         Duration::ZERO
     }
@@ -92,10 +96,13 @@ pub enum DiskError {
 impl std::fmt::Display for DiskError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            Self::Full => f.write_str("the disk is full: free space or give the member a larger disk"),
-            Self::ReadOnly => {
-                f.write_str("the disk is read-only: look for disk errors in the kernel's log, and mount it for writing")
+            Self::Full => {
+                f.write_str("the disk is full: free space or give the member a larger disk")
             }
+            Self::ReadOnly => f.write_str(
+                "the disk is read-only: look for disk errors in the kernel's log, and \
+                    mount it for writing",
+            ),
             Self::Missing(name) => write!(f, "file {name} is missing"),
             Self::Exists(name) => {
                 write!(f, "file {name} already exists: another program changed the directory")

@@ -1,5 +1,6 @@
-//! Encodes objects and outcomes for snapshots and checkpoints. Numbers are little endian, and a length precedes each
-//! part. The decoder checks every length. A change here requires a new version of both formats.
+//! Encodes objects and outcomes for snapshots and checkpoints. Numbers are little endian, and a
+//! length precedes each part. The decoder checks every length. A change here requires a new version
+//! of both formats.
 use crate::state::StoredOutcome;
 use bytes::Bytes;
 use model::command::Refusal;
@@ -12,12 +13,13 @@ use model::revision::{Millis, Revision};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Malformed;
 
-/// Whether the 8 bytes after a file's magic number are a format version and its complement. No checksum covers them, so
-/// each later format must write the complement where the present ones have zeros. Otherwise its files count as damaged.
+/// Whether the 8 bytes after a file's magic number are a format version and its complement. No
+/// checksum covers them, so each later format must write the complement where the present ones have
+/// zeros. Otherwise its files count as damaged.
 pub(crate) fn is_confirmed_version(bytes: &[u8]) -> bool {
-    bytes
-        .split_at_checked(4)
-        .is_some_and(|(version, complement)| version.iter().map(|byte| !byte).eq(complement.iter().copied()))
+    bytes.split_at_checked(4).is_some_and(|(version, complement)| {
+        version.iter().map(|byte| !byte).eq(complement.iter().copied())
+    })
 }
 
 /// Decodes parts from the front of a byte slice.
@@ -57,7 +59,8 @@ impl<'a> Decoder<'a> {
 }
 
 pub(crate) fn put(out: &mut Vec<u8>, part: &[u8]) {
-    let length = u32::try_from(part.len()).expect("parts are bounded by OBJECT_BYTES_MAX and the frame they came in");
+    let length = u32::try_from(part.len())
+        .expect("parts are bounded by OBJECT_BYTES_MAX and the frame they came in");
     out.extend_from_slice(&length.to_le_bytes());
     out.extend_from_slice(part);
 }
@@ -73,7 +76,8 @@ pub(crate) fn put_object(out: &mut Vec<u8>, object: &Object) {
     out.extend_from_slice(&object.hole.0.to_le_bytes());
     out.extend_from_slice(&object.hole.1.to_le_bytes());
     put(out, &object.bytes);
-    let facet = record::encode_facet(&object.facet).expect("a facet that was decoded from a record can be encoded");
+    let facet = record::encode_facet(&object.facet)
+        .expect("a facet that was decoded from a record can be encoded");
     put(out, &facet);
 }
 
@@ -87,7 +91,16 @@ pub(crate) fn object(parts: &mut Decoder<'_>) -> Result<Object, Malformed> {
         return Err(Malformed);
     }
     let facet = record::decode_facet(parts.part()?).map_err(|_| Malformed)?.into();
-    Ok(Object { hash: model::object::hash(&key, &bytes), key, uid, created, revision, bytes, hole, facet })
+    Ok(Object {
+        hash: model::object::hash(&key, &bytes),
+        key,
+        uid,
+        created,
+        revision,
+        bytes,
+        hole,
+        facet,
+    })
 }
 
 pub(crate) fn put_outcome(out: &mut Vec<u8>, kept: &StoredOutcome) {
@@ -95,8 +108,12 @@ pub(crate) fn put_outcome(out: &mut Vec<u8>, kept: &StoredOutcome) {
         StoredOutcome::Done { first, last } => (0_u8, 0, first.0, last.0, ""),
         StoredOutcome::Refused { write, refusal: Refusal::Exists } => (1, *write, 0, 0, ""),
         StoredOutcome::Refused { write, refusal: Refusal::NotFound } => (2, *write, 0, 0, ""),
-        StoredOutcome::Refused { write, refusal: Refusal::Conflict { current } } => (3, *write, current.0, 0, ""),
-        StoredOutcome::Refused { write, refusal: Refusal::Malformed(error) } => (4, *write, 0, 0, &**error),
+        StoredOutcome::Refused { write, refusal: Refusal::Conflict { current } } => {
+            (3, *write, current.0, 0, "")
+        }
+        StoredOutcome::Refused { write, refusal: Refusal::Malformed(error) } => {
+            (4, *write, 0, 0, &**error)
+        }
     };
     out.push(tag);
     out.extend_from_slice(&write.to_le_bytes());

@@ -1,7 +1,9 @@
-//! Reads the past: the view at any retained revision or time, and the events after it. It replays the log from the
-//! nearest cached state or base snapshot. The cache is bounded.
+//! Reads the past: the view at any retained revision or time, and the events after it. It replays
+//! the log from the nearest cached state or base snapshot. The cache is bounded.
 use crate::base_snapshot::{self, BasePosition, BaseSnapshot};
-use crate::limits::{CACHED_STATE_INTERVAL, CACHED_STATES_BYTES_MAX, CACHED_STATES_MAX, REBUILT_STATES_MAX};
+use crate::limits::{
+    CACHED_STATE_INTERVAL, CACHED_STATES_BYTES_MAX, CACHED_STATES_MAX, REBUILT_STATES_MAX,
+};
 use crate::log::frame::Kind;
 use crate::log::reader::Reader;
 use crate::log::{Log, Retention};
@@ -24,7 +26,8 @@ pub struct History {
 
 #[derive(Default)]
 struct StateCache {
-    /// States of the recent past, oldest first, with the bytes that were replaced since the one before.
+    /// States of the recent past, oldest first, with the bytes that were replaced since the one
+    /// before.
     recent: VecDeque<(State, usize)>,
     replaced: usize,
     /// The index of the last applied entry. Later entries may be uncommitted.
@@ -43,29 +46,39 @@ impl History {
     /// If the directory cannot be read.
     pub fn open(reader: Reader) -> Result<Self, HistoryError> {
         let bases = base_snapshot::list(&*reader.disk)?;
-        Ok(Self { reader, cache: Arc::new(Mutex::new(StateCache { bases, ..StateCache::default() })) })
+        Ok(Self {
+            reader,
+            cache: Arc::new(Mutex::new(StateCache { bases, ..StateCache::default() })),
+        })
     }
 
     fn cache(&self) -> MutexGuard<'_, StateCache> {
         self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Records the state and the events after each applied entry. Only the single writer calls it, and it is cheap.
+    /// Records the state and the events after each applied entry. Only the single writer calls it,
+    /// and it is cheap.
     pub fn note(&self, state: &State, events: &[Arc<WatchEvent>]) {
         let mut cache = self.cache();
         cache.applied = state.view.index;
         cache.timeline.note(state);
-        cache.replaced +=
-            events.iter().filter_map(|event| event.before.as_ref()).map(|before| before.bytes.len()).sum::<usize>();
-        let due =
-            cache.recent.back().is_none_or(|(newest, _)| newest.view.index + CACHED_STATE_INTERVAL <= state.view.index);
+        cache.replaced += events
+            .iter()
+            .filter_map(|event| event.before.as_ref())
+            .map(|before| before.bytes.len())
+            .sum::<usize>();
+        let due = cache.recent.back().is_none_or(|(newest, _)| {
+            newest.view.index + CACHED_STATE_INTERVAL <= state.view.index
+        });
         if due {
             let replaced = std::mem::take(&mut cache.replaced);
             cache.recent.push_back((state.clone(), replaced));
         }
         // A cached state keeps the objects in memory that were replaced after it.
         let mut alive: usize = cache.recent.iter().skip(1).map(|(_, replaced)| replaced).sum();
-        while cache.recent.len() > CACHED_STATES_MAX || (alive > CACHED_STATES_BYTES_MAX && cache.recent.len() > 1) {
+        while cache.recent.len() > CACHED_STATES_MAX
+            || (alive > CACHED_STATES_BYTES_MAX && cache.recent.len() > 1)
+        {
             cache.recent.pop_front();
             alive -= cache.recent.front().map_or(0, |(_, replaced)| *replaced);
         }
@@ -79,13 +92,15 @@ impl History {
         cache.timeline = Timeline::default();
     }
 
-    /// Returns the newest state in memory or on disk that satisfies `fits`, and whose next entry is still in the log.
+    /// Returns the newest state in memory or on disk that satisfies `fits`, and whose next entry is
+    /// still in the log.
     fn nearest(&self, fits: &dyn Fn(&View) -> bool) -> Result<State, HistoryError> {
         let start = self.reader.start();
         let (bases, best) = {
             let cache = self.cache();
             let kept_states = cache.recent.iter().map(|(state, _)| state).chain(&cache.rebuilt);
-            let fitting = kept_states.filter(|state| fits(&state.view) && state.view.index + 1 >= start);
+            let fitting =
+                kept_states.filter(|state| fits(&state.view) && state.view.index + 1 >= start);
             (cache.bases.clone(), fitting.max_by_key(|state| state.view.index).cloned())
         };
         if let Some(best) = best {
@@ -97,7 +112,11 @@ impl History {
                 return Ok(state);
             }
         }
-        if start == 0 { Ok(State::default()) } else { Err(HistoryError::NotRetained { oldest: self.oldest() }) }
+        if start == 0 {
+            Ok(State::default())
+        } else {
+            Err(HistoryError::NotRetained { oldest: self.oldest() })
+        }
     }
 
     /// Returns the first revision whose view can still be read.
@@ -108,19 +127,24 @@ impl History {
             return Revision(0);
         }
         let cache = self.cache();
-        let base = cache.bases.iter().find(|position| position.index + 1 >= start).map(|position| position.revision);
+        let base = cache
+            .bases
+            .iter()
+            .find(|position| position.index + 1 >= start)
+            .map(|position| position.revision);
         let root = cache.recent.front().map(|(state, _)| state.view.revision);
         base.or(root).unwrap_or_default()
     }
 
-    /// Returns the revision that was newest at `time` or up to a minute earlier. Only the last hour is known; for an
-    /// unknown time the result is a later revision.
+    /// Returns the revision that was newest at `time` or up to a minute earlier. Only the last hour
+    /// is known; for an unknown time the result is a later revision.
     #[must_use]
     pub fn revision_at(&self, time: Millis) -> Revision {
         self.cache().timeline.revision_at(time)
     }
 
-    /// Returns the start of a full replay: the empty state, or the oldest base snapshot that the log continues.
+    /// Returns the start of a full replay: the empty state, or the oldest base snapshot that the
+    /// log continues.
     ///
     /// # Errors
     /// `NoBaseSnapshot` if the log lacks its beginning and has no such snapshot.
@@ -129,7 +153,8 @@ impl History {
         if start == 0 {
             return Ok(BaseSnapshot::default());
         }
-        let position = self.cache().bases.iter().copied().find(|position| position.index + 1 >= start);
+        let position =
+            self.cache().bases.iter().copied().find(|position| position.index + 1 >= start);
         let position = position.ok_or(HistoryError::NoBaseSnapshot)?;
         base_snapshot::read(&self.reader.disk, position)
     }
@@ -140,7 +165,8 @@ impl History {
     /// If it cannot be read.
     pub fn base_before(&self, index: u64) -> Result<Option<BaseSnapshot>, HistoryError> {
         let start = self.reader.start();
-        let fits = |position: &&BasePosition| position.index <= index && position.index + 1 >= start;
+        let fits =
+            |position: &&BasePosition| position.index <= index && position.index + 1 >= start;
         let position = self.cache().bases.iter().rev().find(fits).copied();
         position.map(|position| base_snapshot::read(&self.reader.disk, position)).transpose()
     }
@@ -160,8 +186,8 @@ impl History {
         Ok(Some(replay.state().view()))
     }
 
-    /// Returns the view after the last entry whose timestamp is not after `time`. The time must be in the past, so that
-    /// no future entry can change the result.
+    /// Returns the view after the last entry whose timestamp is not after `time`. The time must be
+    /// in the past, so that no future entry can change the result.
     ///
     /// # Errors
     /// `NotRetained` if the time is too old.
@@ -185,7 +211,8 @@ impl History {
         Ok(replay)
     }
 
-    /// Returns a replay that starts at the nearest kept state before the entry that created `revision`.
+    /// Returns a replay that starts at the nearest kept state before the entry that created
+    /// `revision`.
     ///
     /// # Errors
     /// `NotRetained` if the revision is too old.
@@ -193,7 +220,8 @@ impl History {
         self.replay_from(&|view| view.revision < revision.max(Revision(1)))
     }
 
-    /// Returns the first change at or after the time `since` that is `wanted`, with the command that made it.
+    /// Returns the first change at or after the time `since` that is `wanted`, with the command
+    /// that made it.
     ///
     /// # Errors
     /// `NotRetained` if the time is too old.
@@ -202,15 +230,24 @@ impl History {
         since: Millis,
         wanted: &dyn Fn(&WatchEvent) -> bool,
     ) -> Result<Option<(Arc<WatchEvent>, Command)>, HistoryError> {
-        // This caches the state, so that reading the view that the command had read does not replay the log again.
+        // This caches the state, so that reading the view that the command had read does not replay
+        // the log again.
         self.view_at_time(Millis(since.0.saturating_sub(1)))?;
         let mut replay = self.replay_from(&|view| view.time < since)?;
         while let Some(entry) = replay.step()? {
-            let Some(event) = entry.events.into_iter().find(|event| event.time >= since && wanted(event)) else {
+            let Some(event) =
+                entry.events.into_iter().find(|event| event.time >= since && wanted(event))
+            else {
                 continue;
             };
-            let made = |outcome: &Outcome| matches!(outcome, Outcome::Done { first, last, .. } if (*first..=*last).contains(&event.revision));
-            let found = entry.commands.into_iter().zip(&entry.outcomes).find(|(_, outcome)| made(outcome));
+            let made = |outcome: &Outcome| {
+                matches!(
+                    outcome,
+                    Outcome::Done { first, last, .. } if (*first..=*last).contains(&event.revision)
+                )
+            };
+            let found =
+                entry.commands.into_iter().zip(&entry.outcomes).find(|(_, outcome)| made(outcome));
             return Ok(found.map(|(command, _)| (event, command)));
         }
         Ok(None)
@@ -256,15 +293,21 @@ impl History {
         Ok(newest.map_or(Ok(0), |position| base_snapshot::bytes(&*self.reader.disk, position))?)
     }
 
-    /// Calls `Log::delete_old_segments`, but keeps all entries after the newest base snapshot. Then deletes the base
-    /// snapshots that the log no longer continues.
+    /// Calls `Log::delete_old_segments`, but keeps all entries after the newest base snapshot. Then
+    /// deletes the base snapshots that the log no longer continues.
     ///
     /// # Errors
     /// If the disk fails.
-    pub fn delete_old_segments(&self, log: &Log, retention: &Retention) -> Result<usize, HistoryError> {
+    pub fn delete_old_segments(
+        &self,
+        log: &Log,
+        retention: &Retention,
+    ) -> Result<usize, HistoryError> {
         let newest = self.cache().bases.last().map_or(0, |position| position.index + 1);
-        let gone =
-            log.delete_old_segments(&Retention { needed_from: retention.needed_from.min(newest), ..*retention })?;
+        let gone = log.delete_old_segments(&Retention {
+            needed_from: retention.needed_from.min(newest),
+            ..*retention
+        })?;
         let start = self.reader.start();
         let mut useless = self.cache().bases.clone();
         useless.retain(|position| position.index + 1 < start);

@@ -1,7 +1,8 @@
-//! The log and the state that results from it: applying entries, views, watches, history and replay.
+//! The log and the state that results from it: applying entries, views, watches, history and
+//! replay.
 //!
-//! This crate is pure, except for the real disk (feature `files`) and RocksDB (feature `disk`). It does not know Raft,
-//! HTTP or users.
+//! This crate is pure, except for the real disk (feature `files`) and RocksDB (feature `disk`). It
+//! does not know Raft, HTTP or users.
 pub mod apply;
 pub mod base_snapshot;
 #[cfg(feature = "disk")]

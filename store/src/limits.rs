@@ -30,7 +30,8 @@ pub const BASE_NOTE_BYTES_MAX: u32 = 1024 * 1024;
 pub const CACHED_STATES_MAX: usize = 1_024;
 /// Total bytes of replaced objects that the cached states may keep in memory.
 pub const CACHED_STATES_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// Rebuilt states that are cached, because a client usually reads the same old revision several times.
+/// Rebuilt states that are cached, because a client usually reads the same old revision several
+/// times.
 pub const REBUILT_STATES_MAX: usize = 4;
 /// Minutes for which the timeline knows the newest revision.
 pub const TIMELINE_MINUTES: u64 = 60;

@@ -1,5 +1,6 @@
-//! The log: Raft's entries, votes and markers as one ordered stream of frames in segment files. It is also the
-//! cluster's history. One owner appends and flushes; this module starts no thread and no timer.
+//! The log: Raft's entries, votes and markers as one ordered stream of frames in segment files. It
+//! is also the cluster's history. One owner appends and flushes; this module starts no thread and
+//! no timer.
 use crate::disk::Disk;
 use crate::limits::{FRAME_BYTES_MAX, LOG_CACHE_BYTES, SEGMENT_BYTES, VOTE_BYTES_MAX};
 use crate::log::error::LogError;
@@ -22,7 +23,8 @@ mod torn_write;
 /// Settings of a log.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
-    /// The cluster's id. A new log stores it, and a log of another cluster is refused. `None` accepts any log.
+    /// The cluster's id. A new log stores it, and a log of another cluster is refused. `None`
+    /// accepts any log.
     pub cluster: Option<u128>,
     /// Bytes after which a segment is closed.
     pub segment_bytes: u64,
@@ -34,11 +36,17 @@ pub struct Options {
 
 impl Default for Options {
     fn default() -> Self {
-        Self { cluster: None, segment_bytes: SEGMENT_BYTES, cache_bytes: LOG_CACHE_BYTES, read_only: false }
+        Self {
+            cluster: None,
+            segment_bytes: SEGMENT_BYTES,
+            cache_bytes: LOG_CACHE_BYTES,
+            read_only: false,
+        }
     }
 }
 
-/// Selects the segments to delete. Whole segments are deleted, oldest first, when either limit requires it.
+/// Selects the segments to delete. Whole segments are deleted, oldest first, when either limit
+/// requires it.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Retention {
     /// Entries from this index on are kept regardless of the limits.
@@ -56,7 +64,8 @@ pub struct Log {
     options: Options,
     /// Locked during a flush, so that only one thread writes files.
     writing: Arc<Mutex<()>>,
-    /// Locked while segments are deleted. That never affects the last segment, so it does not block a flush.
+    /// Locked while segments are deleted. That never affects the last segment, so it does not block
+    /// a flush.
     retiring: Arc<Mutex<()>>,
 }
 
@@ -152,7 +161,8 @@ impl Log {
     pub fn truncate_after(&self, last: Option<u64>) -> Result<(), LogError> {
         let next = last.map_or(0, |last| last + 1);
         let before = match last {
-            // Read before the lock is taken; the one owner appends and truncates, so it cannot change in between.
+            // Read before the lock is taken; the one owner appends and truncates, so it cannot
+            // change in between.
             Some(last) if next < self.reader.next() => self.before_cut(last)?,
             _ => None,
         };
@@ -163,8 +173,10 @@ impl Log {
             return Err(LogError::Order { wanted: log_index.now.next, given: next });
         }
         if next < log_index.now.next {
-            let (last, time, chain) =
-                before.map_or((None, 0, ChainHash::default()), |(last, time, chain)| (Some(last), time, chain));
+            let (last, time, chain) = before
+                .map_or((None, 0, ChainHash::default()), |(last, time, chain)| {
+                    (Some(last), time, chain)
+                });
             log_index.truncate(last, time, chain);
         }
         Ok(())
@@ -174,7 +186,8 @@ impl Log {
     fn before_cut(&self, last: u64) -> Result<Option<(Position, u64, ChainHash)>, LogError> {
         {
             let log_index = self.reader.log_index();
-            let floor = log_index.segments.iter().rev().find(|segment| segment.header.next == last + 1);
+            let floor =
+                log_index.segments.iter().rev().find(|segment| segment.header.next == last + 1);
             if let Some(header) = floor.map(|segment| &segment.header)
                 && last < log_index.start
             {
@@ -185,9 +198,9 @@ impl Log {
         Ok(found.map(|(entry, chain)| (entry.position(), entry.time.0, chain)))
     }
 
-    /// Records that Raft no longer needs the entries up to `upto`. They stay as history until `delete_old_segments`.
-    /// After a snapshot was installed, `upto` may be ahead of the log. The log then continues after it, and `chain` is
-    /// the hash at `upto`.
+    /// Records that Raft no longer needs the entries up to `upto`. They stay as history until
+    /// `delete_old_segments`. After a snapshot was installed, `upto` may be ahead of the log. The
+    /// log then continues after it, and `chain` is the hash at `upto`.
     ///
     /// # Errors
     /// `Failed` after an earlier error.
@@ -204,11 +217,12 @@ impl Log {
         !self.reader.log_index().pending.is_empty()
     }
 
-    /// Makes all earlier appends, votes, truncations and purges durable, with one write and one sync. A truncation
-    /// needs another of each. Concurrent appends wait for the next flush.
+    /// Makes all earlier appends, votes, truncations and purges durable, with one write and one
+    /// sync. A truncation needs another of each. Concurrent appends wait for the next flush.
     ///
     /// # Errors
-    /// Any error of the disk. Unflushed data may then be lost, and the log refuses all further writes.
+    /// Any error of the disk. Unflushed data may then be lost, and the log refuses all further
+    /// writes.
     pub fn flush(&self) -> Result<(), LogError> {
         let _writing = lock(&self.writing);
         let mut left = self.reader.log_index().pending.len();
@@ -220,7 +234,10 @@ impl Log {
             };
             let Some(batch) = batch else { break };
             if let Err(error) = self.write(&batch) {
-                tracing::error!(%error, "writing to the log failed; it refuses all writes until the member is restarted");
+                tracing::error!(
+                    %error,
+                    "writing to the log failed; it refuses all writes until the member is restarted"
+                );
                 self.reader.log_index().failed = Some(error.clone());
                 return Err(error);
             }
@@ -236,7 +253,10 @@ impl Log {
         }
         let active = {
             let log_index = self.reader.log_index();
-            log_index.segments.last().map(|segment| (segment.name.clone(), segment.bytes, segment.header.clone()))
+            log_index
+                .segments
+                .last()
+                .map(|segment| (segment.name.clone(), segment.bytes, segment.header.clone()))
         };
         let size = batch.bytes.len() as u64;
         if let Some((name, bytes, header)) = &active
@@ -280,24 +300,30 @@ impl Log {
         self.reader.log_index().segments.iter().map(|segment| segment.bytes).sum()
     }
 
-    /// Deletes the oldest segments that `retention` selects and that Raft has purged. Returns their number.
+    /// Deletes the oldest segments that `retention` selects and that Raft has purged. Returns their
+    /// number.
     ///
     /// # Errors
     /// If the disk fails. Some segments may have been deleted.
     pub fn delete_old_segments(&self, retention: &Retention) -> Result<usize, LogError> {
         let _retiring = lock(&self.retiring);
-        // The count stays valid without the lock: other threads only append, and the purged index only grows.
+        // The count stays valid without the lock: other threads only append, and the purged index
+        // only grows.
         let going = {
             let log_index = self.reader.log_index();
             let purged = log_index.now.purged.map_or(0, |purged| purged.index + 1);
             let needed_from = purged.min(retention.needed_from);
-            retention.expired(&log_index.segments).take_while(|(end, _)| *end <= needed_from).count()
+            retention
+                .expired(&log_index.segments)
+                .take_while(|(end, _)| *end <= needed_from)
+                .count()
         };
         for _ in 0..going {
             let name = {
                 let mut log_index = self.reader.log_index();
                 let first = log_index.segments.remove(0);
-                log_index.start = index::LogIndex::first_readable(&log_index.segments).max(log_index.start);
+                log_index.start =
+                    index::LogIndex::first_readable(&log_index.segments).max(log_index.start);
                 first.name
             };
             self.reader.disk.remove(&name)?;
@@ -305,19 +331,21 @@ impl Log {
         Ok(going)
     }
 
-    /// Returns the new first index and the freed bytes if `retention` were applied, regardless of Raft's needs. Returns
-    /// `None` if it selects no segment.
+    /// Returns the new first index and the freed bytes if `retention` were applied, regardless of
+    /// Raft's needs. Returns `None` if it selects no segment.
     #[must_use]
     pub fn surplus(&self, retention: &Retention) -> Option<(u64, u64)> {
         let log_index = self.reader.log_index();
-        let going = retention.expired(&log_index.segments).take_while(|(end, _)| *end <= retention.needed_from);
+        let going = retention
+            .expired(&log_index.segments)
+            .take_while(|(end, _)| *end <= retention.needed_from);
         going.reduce(|(_, sum), (end, bytes)| (end, sum + bytes))
     }
 }
 
 impl Retention {
-    /// Lists the segments that exceed the limits, oldest first and never the last one. Each item is the log's first
-    /// index without that segment, and the segment's bytes.
+    /// Lists the segments that exceed the limits, oldest first and never the last one. Each item is
+    /// the log's first index without that segment, and the segment's bytes.
     fn expired<'s>(&'s self, segments: &'s [Segment]) -> impl Iterator<Item = (u64, u64)> + 's {
         let mut left: u64 = segments.iter().map(|segment| segment.bytes).sum();
         // No replay can use the segments before a gap.

@@ -1,4 +1,5 @@
-//! Applies the entries of a log one by one, starting from a given state. All reads of the past use it.
+//! Applies the entries of a log one by one, starting from a given state. All reads of the past use
+//! it.
 use crate::apply::{Applied, apply_entry};
 use crate::disk::DiskError;
 use crate::limits::READ_BYTES;
@@ -35,19 +36,23 @@ pub enum HistoryError {
         error: RecordError,
     },
     Snapshot(SnapshotError),
-    /// The entry's hash does not follow from the earlier entries, so the log was changed after it was written.
+    /// The entry's hash does not follow from the earlier entries, so the log was changed after it
+    /// was written.
     Chain {
         index: u64,
     },
 }
 
 impl HistoryError {
-    /// Whether existing bytes are corrupt. Missing data does not count, because retention may have deleted it.
+    /// Whether existing bytes are corrupt. Missing data does not count, because retention may have
+    /// deleted it.
     #[must_use]
     pub fn damaged(&self) -> bool {
         match self {
             Self::Log(error) => error.damaged(),
-            Self::Base { error, .. } | Self::Snapshot(error) => matches!(error, SnapshotError::Damaged(_)),
+            Self::Base { error, .. } | Self::Snapshot(error) => {
+                matches!(error, SnapshotError::Damaged(_))
+            }
             Self::Record { error, .. } => !matches!(error, RecordError::Version(_)),
             Self::Chain { .. } => true,
             Self::NoBaseSnapshot | Self::NotRetained { .. } => false,
@@ -59,11 +64,16 @@ impl std::fmt::Display for HistoryError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::NotRetained { oldest } => {
-                write!(f, "the requested state is no longer retained: the first revision that is kept is {oldest}")
+                write!(
+                    f,
+                    "the requested state is no longer retained: the first revision that is \
+                    kept is {oldest}"
+                )
             }
-            Self::NoBaseSnapshot => {
-                f.write_str("the log does not have its beginning, and no base snapshot replaces the missing entries")
-            }
+            Self::NoBaseSnapshot => f.write_str(
+                "the log does not have its beginning, and no base snapshot replaces \
+                    the missing entries",
+            ),
             Self::Base { name, error } => write!(f, "base snapshot {name}: {error}"),
             Self::Log(error) => error.fmt(f),
             Self::Record { index, error } => write!(f, "log entry {index}: {error}"),
@@ -71,7 +81,8 @@ impl std::fmt::Display for HistoryError {
             Self::Chain { index } => {
                 write!(
                     f,
-                    "log entry {index} does not continue the hash chain: the log was changed; compare with another member's"
+                    "log entry {index} does not continue the hash chain: the log was changed; \
+                     compare with another member's"
                 )
             }
         }
@@ -119,7 +130,8 @@ impl LogReplay {
     /// Starts a replay after `state` that ends with the entry at `through`.
     #[must_use]
     pub fn new(reader: Reader, state: State, through: u64) -> Self {
-        // Only a state before or after Raft's own first entry has index 0, and folding that entry again changes nothing.
+        // Only a state before or after Raft's own first entry has index 0, and folding that entry
+        // again changes nothing.
         let next = if state.view.index == 0 { 0 } else { state.view.index + 1 };
         Self { reader, state, next, through, ahead: VecDeque::new(), pending: Vec::new() }
     }
@@ -141,7 +153,8 @@ impl LogReplay {
     /// If the log cannot be read.
     pub fn peek(&mut self) -> Result<Option<&Frame>, HistoryError> {
         if self.ahead.is_empty() && self.next <= self.through {
-            self.ahead = self.reader.entries(self.next, self.through.saturating_add(1), READ_BYTES)?.into();
+            self.ahead =
+                self.reader.entries(self.next, self.through.saturating_add(1), READ_BYTES)?.into();
         }
         Ok(self.ahead.front().map(|(frame, _)| frame))
     }
@@ -153,8 +166,9 @@ impl LogReplay {
     pub fn step(&mut self) -> Result<Option<ReplayedEntry>, HistoryError> {
         self.peek()?;
         let Some((frame, chain)) = self.ahead.pop_front() else { return Ok(None) };
-        let (commands, Applied { outcomes, events }) = apply_entry(&mut self.state, frame.index, frame.record())
-            .map_err(|error| HistoryError::Record { index: frame.index, error })?;
+        let (commands, Applied { outcomes, events }) =
+            apply_entry(&mut self.state, frame.index, frame.record())
+                .map_err(|error| HistoryError::Record { index: frame.index, error })?;
         self.next = frame.index + 1;
         Ok(Some(ReplayedEntry { frame, chain, commands, outcomes, events }))
     }
@@ -173,12 +187,15 @@ impl LogReplay {
         Ok(())
     }
 
-    /// Returns the events of the next entries, at least `least` unless the replay ends, and the revision that they
-    /// reach.
+    /// Returns the events of the next entries, at least `least` unless the replay ends, and the
+    /// revision that they reach.
     ///
     /// # Errors
     /// The same as `step`.
-    pub fn events(&mut self, least: usize) -> Result<(Vec<Arc<WatchEvent>>, Revision), HistoryError> {
+    pub fn events(
+        &mut self,
+        least: usize,
+    ) -> Result<(Vec<Arc<WatchEvent>>, Revision), HistoryError> {
         let mut events = std::mem::take(&mut self.pending);
         while events.len() < least
             && let Some(step) = self.step()?

@@ -1,4 +1,5 @@
-//! One writer publishes views, many readers take the newest. A reader never waits for the writer, nor the writer for a reader.
+//! One writer publishes views, many readers take the newest. A reader never waits for the writer,
+//! nor the writer for a reader.
 use crate::view::View;
 use latest::Latest;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! Replays a log from a directory: rebuilds the state, verifies the hash chain, and describes each entry with its
-//! changes.
+//! Replays a log from a directory: rebuilds the state, verifies the hash chain, and describes each
+//! entry with its changes.
 use crate::base_snapshot::BaseSnapshot;
 use crate::disk::Disk;
 use crate::history::History;
@@ -34,13 +34,14 @@ pub fn open(disk: Arc<dyn Disk>) -> Result<Log, HistoryError> {
     Ok(Log::open(disk, Options { read_only: true, ..Options::default() })?)
 }
 
-/// Applies the log from its start or from the snapshot `from` (see `History::beginning`), until `done` returns true or
-/// the log ends. Verifies the hash chain at each entry.
+/// Applies the log from its start or from the snapshot `from` (see `History::beginning`), until
+/// `done` returns true or the log ends. Verifies the hash chain at each entry.
 ///
 /// It also applies entries that may be uncommitted. Use `done` to stop before them.
 ///
 /// # Errors
-/// `NotRetained` if the log lacks its start and `from` is `None`. `Chain` if an entry was changed after it was written.
+/// `NotRetained` if the log lacks its start and `from` is `None`. `Chain` if an entry was changed
+/// after it was written.
 pub fn replay(
     log: &Log,
     from: Option<BaseSnapshot>,
@@ -50,7 +51,11 @@ pub fn replay(
     let (state, mut chain) = match (from, reader.start()) {
         (Some(from), _) => (from.state, from.chain),
         (None, 0) => (State::default(), ChainHash::default()),
-        (None, _) => return Err(HistoryError::NotRetained { oldest: History::open(reader.clone())?.oldest() }),
+        (None, _) => {
+            return Err(HistoryError::NotRetained {
+                oldest: History::open(reader.clone())?.oldest(),
+            });
+        }
     };
     let mut replay = LogReplay::new(reader.clone(), state, u64::MAX);
     let mut entries = 0;
@@ -112,7 +117,8 @@ pub struct ChangeLine {
     pub event_type: EventType,
     pub key: Key,
     pub revision: Revision,
-    /// JSON pointers (RFC 6901) of the changed fields, at most `DIFFERENCES_MAX`. Empty for an added or deleted object.
+    /// JSON pointers (RFC 6901) of the changed fields, at most `DIFFERENCES_MAX`. Empty for an
+    /// added or deleted object.
     pub changed: Vec<String>,
 }
 
@@ -131,11 +137,14 @@ impl Lines {
     /// Describes the whole log.
     ///
     /// # Errors
-    /// `NotRetained` if the log lacks its start. Use `new` with a replay from a base snapshot instead.
+    /// `NotRetained` if the log lacks its start. Use `new` with a replay from a base snapshot
+    /// instead.
     pub fn of(log: &Log) -> Result<Self, HistoryError> {
         match log.reader().start() {
             0 => Ok(Self::new(LogReplay::new(log.reader().clone(), State::default(), u64::MAX))),
-            _ => Err(HistoryError::NotRetained { oldest: History::open(log.reader().clone())?.oldest() }),
+            _ => Err(HistoryError::NotRetained {
+                oldest: History::open(log.reader().clone())?.oldest(),
+            }),
         }
     }
 
@@ -149,8 +158,16 @@ impl Lines {
             time: step.frame.time,
             kind: step.frame.kind,
             chain: step.chain,
-            membership: if step.frame.kind == Kind::Membership { step.frame.payload.clone() } else { Bytes::new() },
-            revisions: step.events.first().zip(step.events.last()).map(|(first, last)| (first.revision, last.revision)),
+            membership: if step.frame.kind == Kind::Membership {
+                step.frame.payload.clone()
+            } else {
+                Bytes::new()
+            },
+            revisions: step
+                .events
+                .first()
+                .zip(step.events.last())
+                .map(|(first, last)| (first.revision, last.revision)),
             commands: Vec::new(),
         };
         let mut seen = BTreeSet::new();
@@ -172,13 +189,22 @@ impl Iterator for Lines {
     }
 }
 
-fn command_line(command: &Command, outcome: &Outcome, again: bool, events: &[Arc<WatchEvent>]) -> CommandLine {
+fn command_line(
+    command: &Command,
+    outcome: &Outcome,
+    again: bool,
+    events: &[Arc<WatchEvent>],
+) -> CommandLine {
     let (result, made) = match outcome {
         _ if again => (LineResult::Again, None),
         Outcome::Done { first, last, .. } => (LineResult::Done, Some(*first..=*last)),
-        Outcome::Refused { write, refusal } => (LineResult::Refused { write: *write, refusal: refusal.clone() }, None),
+        Outcome::Refused { write, refusal } => {
+            (LineResult::Refused { write: *write, refusal: refusal.clone() }, None)
+        }
     };
-    let made = events.iter().filter(|event| made.as_ref().is_some_and(|made| made.contains(&event.revision)));
+    let made = events
+        .iter()
+        .filter(|event| made.as_ref().is_some_and(|made| made.contains(&event.revision)));
     CommandLine {
         id: command.id,
         actor: command.actor.clone(),
@@ -196,10 +222,16 @@ fn change_line(event: &WatchEvent) -> ChangeLine {
     if let (EventType::Modified, Some(before)) = (event.event_type, &event.before) {
         differences(&before.value(), &event.object.value(), &mut String::new(), &mut changed);
     }
-    ChangeLine { event_type: event.event_type, key: event.object.key.clone(), revision: event.revision, changed }
+    ChangeLine {
+        event_type: event.event_type,
+        key: event.object.key.clone(),
+        revision: event.revision,
+        changed,
+    }
 }
 
-/// Collects the JSON pointers of the fields that differ between two values, except for `resourceVersion`.
+/// Collects the JSON pointers of the fields that differ between two values, except for
+/// `resourceVersion`.
 fn differences(before: &Value, after: &Value, at: &mut String, found: &mut Vec<String>) {
     if before == after || found.len() >= DIFFERENCES_MAX || at == "/metadata/resourceVersion" {
         return;
@@ -213,7 +245,12 @@ fn differences(before: &Value, after: &Value, at: &mut String, found: &mut Vec<S
         let length = at.len();
         at.push('/');
         at.push_str(&member.replace('~', "~0").replace('/', "~1"));
-        differences(old.get(member).unwrap_or(&Value::Null), new.get(member).unwrap_or(&Value::Null), at, found);
+        differences(
+            old.get(member).unwrap_or(&Value::Null),
+            new.get(member).unwrap_or(&Value::Null),
+            at,
+            found,
+        );
         at.truncate(length);
     }
 }

@@ -1,8 +1,9 @@
-//! The versioned and checksummed format of a whole state. Transfers to new members and base snapshots use it.
+//! The versioned and checksummed format of a whole state. Transfers to new members and base
+//! snapshots use it.
 //!
-//! `RUTTERSN`, version u32, zeros u32, then blocks: length u32, crc32c u32, payload. The first block is the summary
-//! (index, revision, time, state hash, chain, and the numbers of objects, outcomes and expired outcomes). Blocks of
-//! objects follow, then blocks of outcomes.
+//! `RUTTERSN`, version u32, zeros u32, then blocks: length u32, crc32c u32, payload. The first
+//! block is the summary (index, revision, time, state hash, chain, and the numbers of objects,
+//! outcomes and expired outcomes). Blocks of objects follow, then blocks of outcomes.
 use crate::encoding::{self, Decoder, Malformed};
 use crate::limits::SNAPSHOT_BLOCK_BYTES_MAX;
 use crate::log::frame::ChainHash;
@@ -38,10 +39,16 @@ impl std::fmt::Display for SnapshotError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Io(error) => write!(f, "the snapshot cannot be read: {error}; ask for it again"),
-            Self::Version => f.write_str("the snapshot's format is later than version 2: use a later Rutter"),
+            Self::Version => {
+                f.write_str("the snapshot's format is later than version 2: use a later Rutter")
+            }
             Self::Damaged(what) => write!(f, "the snapshot is damaged ({what}): ask for it again"),
             Self::Hash { wanted, found } => {
-                write!(f, "the snapshot's state has hash {found} where {wanted} was written: ask another member for it")
+                write!(
+                    f,
+                    "the snapshot's state has hash {found} where {wanted} was written: ask another \
+                     member for it"
+                )
             }
         }
     }
@@ -126,8 +133,13 @@ pub fn read(input: &mut dyn Read) -> Result<(State, ChainHash), SnapshotError> {
     if lead[..8] == MAGIC && encoding::is_confirmed_version(&lead[8..]) {
         return Err(SnapshotError::Version);
     }
-    if lead[..8] != MAGIC || !timed && lead[8..12] != FIRST_VERSION.to_le_bytes() || lead[12..] != [0; 4] {
-        return Err(SnapshotError::Damaged("it does not begin with a snapshot's magic number and version"));
+    if lead[..8] != MAGIC
+        || !timed && lead[8..12] != FIRST_VERSION.to_le_bytes()
+        || lead[12..] != [0; 4]
+    {
+        return Err(SnapshotError::Damaged(
+            "it does not begin with a snapshot's magic number and version",
+        ));
     }
     let summary = read_block(input)?;
     let mut parts = Decoder(&summary);
@@ -171,7 +183,9 @@ fn read_items(
         let block = read_block(input)?;
         let mut parts = Decoder(&block);
         while !parts.0.is_empty() {
-            left = left.checked_sub(1).ok_or(SnapshotError::Damaged("it has more items than its summary states"))?;
+            left = left
+                .checked_sub(1)
+                .ok_or(SnapshotError::Damaged("it has more items than its summary states"))?;
             item(&mut parts)?;
         }
     }
@@ -221,7 +235,11 @@ mod tests {
     fn the_first_version_is_still_read() {
         let mut state = State::default();
         state.view.restored(5, Revision(3), Millis(70));
-        state.outcomes.restore(CommandId(9), StoredOutcome::Done { first: Revision(1), last: Revision(3) }, Millis(70));
+        state.outcomes.restore(
+            CommandId(9),
+            StoredOutcome::Done { first: Revision(1), last: Revision(3) },
+            Millis(70),
+        );
         let mut bytes = Vec::new();
         write(&state, ChainHash([3; 16]), &mut bytes).expect("writes");
         let same = |(read, _): (State, ChainHash)| assert_eq!(read.outcomes, state.outcomes);

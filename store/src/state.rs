@@ -1,5 +1,5 @@
-//! The state that log entries change: the newest view, and the outcomes that are stored for retries. One writer owns
-//! it, and readers get its views.
+//! The state that log entries change: the newest view, and the outcomes that are stored for
+//! retries. One writer owns it, and readers get its views.
 use crate::view::{INDEXED_FIELDS, ResourceObjects, View, map_key};
 use model::command::{CommandId, Refusal};
 use model::limits::{OUTCOMES_KEPT, OUTCOMES_KEPT_MS, OUTCOMES_MAX};
@@ -17,7 +17,8 @@ pub struct State {
     pub(crate) outcomes: Outcomes,
 }
 
-/// Recent outcomes by command id, so that a retried command is not applied twice. Cloning takes O(1).
+/// Recent outcomes by command id, so that a retried command is not applied twice. Cloning takes
+/// O(1).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Outcomes {
     /// The number of outcomes that were dropped.
@@ -33,8 +34,8 @@ pub(crate) enum StoredOutcome {
     Refused { write: u32, refusal: Refusal },
 }
 
-/// Expired outcomes that each new outcome removes. More than one shrinks the map after a burst, and a small number
-/// keeps latency low.
+/// Expired outcomes that each new outcome removes. More than one shrinks the map after a burst, and
+/// a small number keeps latency low.
 const DROPPED_AT_ONCE: usize = 2;
 
 impl Outcomes {
@@ -43,7 +44,10 @@ impl Outcomes {
         self.restore(id, kept, now);
         for _ in 0..DROPPED_AT_ONCE {
             let many = self.order.len();
-            let old = self.order.front().is_some_and(|(_, time)| now.0.saturating_sub(time.0) > OUTCOMES_KEPT_MS);
+            let old = self
+                .order
+                .front()
+                .is_some_and(|(_, time)| now.0.saturating_sub(time.0) > OUTCOMES_KEPT_MS);
             if !(many > OUTCOMES_MAX || many > OUTCOMES_KEPT && old) {
                 return;
             }
@@ -54,9 +58,12 @@ impl Outcomes {
         }
     }
 
-    /// The revision after the last change before `time`; `None` if the outcomes that are kept begin later.
+    /// The revision after the last change before `time`; `None` if the outcomes that are kept begin
+    /// later.
     pub(crate) fn revision_before(&self, time: Millis) -> Option<Revision> {
-        let earlier = |(_, at): &(CommandId, Millis)| if *at < time { Ordering::Less } else { Ordering::Greater };
+        let earlier = |(_, at): &(CommandId, Millis)| {
+            if *at < time { Ordering::Less } else { Ordering::Greater }
+        };
         let end = self.order.binary_search_by(earlier).unwrap_or_else(|end| end);
         let done = (0..end).rev().find_map(|at| match self.by_id.get(&self.order.get(at)?.0)? {
             StoredOutcome::Done { last, .. } => Some(*last),
@@ -80,16 +87,25 @@ impl State {
         self.view.clone()
     }
 
-    /// Drops all stored outcomes, so that a retried command is applied again. Only an injected bug does this.
+    /// Drops all stored outcomes, so that a retried command is applied again. Only an injected bug
+    /// does this.
     pub fn forget_outcomes(&mut self) {
-        self.outcomes =
-            Outcomes { dropped: self.outcomes.dropped + self.outcomes.order.len() as u64, ..Outcomes::default() };
+        self.outcomes = Outcomes {
+            dropped: self.outcomes.dropped + self.outcomes.order.len() as u64,
+            ..Outcomes::default()
+        };
     }
 
-    /// Returns an equal key that shares its resource and namespace strings with existing objects, to save memory.
+    /// Returns an equal key that shares its resource and namespace strings with existing objects,
+    /// to save memory.
     pub(crate) fn shared(&self, key: &Key) -> Key {
-        let Some((resource, kind)) = self.view.kinds.get_key_value(&*key.resource) else { return key.clone() };
-        let namespace = kind.counts.get_key_value(&*key.namespace).map_or(&key.namespace, |(namespace, _)| namespace);
+        let Some((resource, kind)) = self.view.kinds.get_key_value(&*key.resource) else {
+            return key.clone();
+        };
+        let namespace = kind
+            .counts
+            .get_key_value(&*key.namespace)
+            .map_or(&key.namespace, |(namespace, _)| namespace);
         Key { resource: resource.clone(), namespace: namespace.clone(), name: key.name.clone() }
     }
 
@@ -137,7 +153,8 @@ impl State {
     }
 }
 
-/// Updates the index of owners. Unchanged entries are not touched, because each change copies a path of a shared map.
+/// Updates the index of owners. Unchanged entries are not touched, because each change copies a
+/// path of a shared map.
 fn index_owners(view: &mut View, key: &Key, old: &[Owner], new: &[Owner]) {
     if old == new {
         return;
@@ -150,7 +167,8 @@ fn index_owners(view: &mut View, key: &Key, old: &[Owner], new: &[Owner]) {
     }
 }
 
-/// Updates the indexes of the fields that differ between two states of the object with the map key `at`.
+/// Updates the indexes of the fields that differ between two states of the object with the map key
+/// `at`.
 fn index_fields(kind: &mut ResourceObjects, at: &str, old: Option<&Object>, new: Option<&Object>) {
     for (path, index) in INDEXED_FIELDS.into_iter().zip(&mut kind.fields) {
         let [old, new] = [old, new].map(|object| object?.facet.field(path));
@@ -169,7 +187,8 @@ mod tests {
 
     fn fill(outcomes: &mut Outcomes, ids: std::ops::Range<usize>, now: u64) {
         for id in ids {
-            let done = StoredOutcome::Done { first: Revision(id as u64), last: Revision(id as u64) };
+            let done =
+                StoredOutcome::Done { first: Revision(id as u64), last: Revision(id as u64) };
             outcomes.keep(CommandId(id as u128), done, Millis(now));
         }
     }
@@ -184,13 +203,22 @@ mod tests {
         let (few, age) = (OUTCOMES_KEPT, OUTCOMES_KEPT_MS);
         fill(&mut outcomes, 0..few, 0);
         fill(&mut outcomes, few..few + 10, 10 * age);
-        assert!(!knows(&outcomes, 9) && knows(&outcomes, 10), "old outcomes are dropped only above the minimum count");
+        assert!(
+            !knows(&outcomes, 9) && knows(&outcomes, 10),
+            "old outcomes are dropped only above the minimum count"
+        );
         fill(&mut outcomes, few + 10..3 * few, 10 * age);
-        assert!(outcomes.order.len() >= 2 * few, "recent outcomes are kept above the minimum count");
+        assert!(
+            outcomes.order.len() >= 2 * few,
+            "recent outcomes are kept above the minimum count"
+        );
         fill(&mut outcomes, 3 * few..3 * few + 10, 11 * age);
         assert!(knows(&outcomes, few), "an outcome is kept at exactly the maximum age");
         fill(&mut outcomes, 3 * few + 10..6 * few, 11 * age + 1);
-        assert!(!knows(&outcomes, few) && !knows(&outcomes, 2 * few), "the outcomes of a burst expire");
+        assert!(
+            !knows(&outcomes, few) && !knows(&outcomes, 2 * few),
+            "the outcomes of a burst expire"
+        );
         fill(&mut outcomes, 6 * few..6 * few + OUTCOMES_MAX, 11 * age + 1);
         assert_eq!((outcomes.order.len(), outcomes.by_id.len()), (OUTCOMES_MAX, OUTCOMES_MAX));
         assert_eq!(outcomes.dropped as usize + outcomes.order.len(), 6 * few + OUTCOMES_MAX);

@@ -1,5 +1,5 @@
-//! Maps each minute of the last hour to its newest revision. The map is in memory, and is rebuilt from the stored
-//! outcomes after a start.
+//! Maps each minute of the last hour to its newest revision. The map is in memory, and is rebuilt
+//! from the stored outcomes after a start.
 use crate::limits::TIMELINE_MINUTES;
 use crate::state::State;
 use model::revision::{Millis, Revision};
@@ -32,15 +32,18 @@ impl Timeline {
     /// Fills in the minutes before `now` from the outcomes of `state`, as far back as they reach.
     fn recall(&mut self, state: &State, now: u64) {
         for minute in now.saturating_sub(TIMELINE_MINUTES + 1)..now {
-            let Some(revision) = state.outcomes.revision_before(Millis((minute + 1) * MINUTE_MS)) else { continue };
+            let Some(revision) = state.outcomes.revision_before(Millis((minute + 1) * MINUTE_MS))
+            else {
+                continue;
+            };
             if self.minutes.back().is_none_or(|(_, last)| *last != revision) {
                 self.minutes.push_back((minute, revision));
             }
         }
     }
 
-    /// Returns the newest revision at the start of the minute of `time`. If that is unknown, returns the first known
-    /// revision.
+    /// Returns the newest revision at the start of the minute of `time`. If that is unknown,
+    /// returns the first known revision.
     pub(crate) fn revision_at(&self, time: Millis) -> Revision {
         let minute = time.0 / MINUTE_MS;
         let before = self.minutes.iter().rev().find(|(at, _)| *at < minute);
@@ -71,13 +74,23 @@ mod tests {
         let mut again = Timeline::default();
         again.note(&state);
         for timeline in [&timeline, &again] {
-            for (minute, want) in [(999, 0), (1_000, 0), (1_001, 7), (1_010, 7), (1_011, 8), (1_050, 8), (1_051, 20)] {
-                assert_eq!(timeline.revision_at(Millis(minute * MINUTE_MS + 1)), Revision(want), "minute {minute}");
+            for (minute, want) in
+                [(999, 0), (1_000, 0), (1_001, 7), (1_010, 7), (1_011, 8), (1_050, 8), (1_051, 20)]
+            {
+                assert_eq!(
+                    timeline.revision_at(Millis(minute * MINUTE_MS + 1)),
+                    Revision(want),
+                    "minute {minute}"
+                );
             }
         }
         enter(&mut state, 1_075, 30);
         timeline.note(&state);
-        assert_eq!(timeline.revision_at(Millis(1_015 * MINUTE_MS)), Revision(8), "what an hour begins with is kept");
+        assert_eq!(
+            timeline.revision_at(Millis(1_015 * MINUTE_MS)),
+            Revision(8),
+            "what an hour begins with is kept"
+        );
         assert_eq!(timeline.minutes.front(), Some(&(1_010, Revision(8))), "and nothing before it");
     }
 

@@ -1,4 +1,5 @@
-//! `View` holds all objects at one revision. It is immutable, cloned in O(1) and read without locks.
+//! `View` holds all objects at one revision. It is immutable, cloned in O(1) and read without
+//! locks.
 use imbl::OrdMap;
 use imbl::ordmap::DiffItem;
 use model::object::key::Key;
@@ -48,7 +49,8 @@ type Objects = OrdMap<Arc<str>, Arc<Object>>;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ResourceObjects {
     pub(crate) objects: Objects,
-    /// One index for each of `INDEXED_FIELDS`. A key is the field's value, NUL, and the object's map key.
+    /// One index for each of `INDEXED_FIELDS`. A key is the field's value, NUL, and the object's
+    /// map key.
     pub(crate) fields: [OrdMap<Arc<str>, ()>; INDEXED_FIELDS.len()],
     pub(crate) counts: OrdMap<Arc<str>, usize>,
 }
@@ -58,13 +60,14 @@ static EMPTY: LazyLock<Objects> = LazyLock::new(OrdMap::new);
 /// Facet fields by which a view finds objects in O(matches).
 pub const INDEXED_FIELDS: [&str; 1] = ["spec.nodeName"];
 
-/// Returns an object's key in the map of its resource. Names cannot contain NUL, so keys sort by namespace and then by
-/// name.
+/// Returns an object's key in the map of its resource. Names cannot contain NUL, so keys sort by
+/// namespace and then by name.
 pub(crate) fn map_key(namespace: &str, name: &str) -> String {
     [namespace, "\0", name].concat()
 }
 
-/// The longest usual map key: a DNS label, NUL, and a DNS subdomain. Looking up such a key allocates nothing.
+/// The longest usual map key: a DNS label, NUL, and a DNS subdomain. Looking up such a key
+/// allocates nothing.
 const MAP_KEY_BYTES: usize = 63 + 1 + 253;
 
 impl View {
@@ -126,10 +129,13 @@ impl View {
     ) -> impl Iterator<Item = &'a Arc<Object>> + use<'a> {
         // Controllers list empty collections for most events, so that case allocates nothing.
         let kind = self.kinds.get(resource);
-        let kind = kind.filter(|kind| namespace.is_none_or(|namespace| kind.counts.contains_key(namespace)));
+        let kind = kind
+            .filter(|kind| namespace.is_none_or(|namespace| kind.counts.contains_key(namespace)));
         let range = kind.map(|kind| {
             let start = match (after, namespace) {
-                (Some((namespace, name)), _) => Bound::Excluded(Arc::from(map_key(namespace, name))),
+                (Some((namespace, name)), _) => {
+                    Bound::Excluded(Arc::from(map_key(namespace, name)))
+                }
                 (None, Some(namespace)) => Bound::Included(Arc::from(map_key(namespace, ""))),
                 (None, None) => Bound::Unbounded,
             };
@@ -163,7 +169,9 @@ impl View {
         let matches = self.kinds.get(resource).zip(index).map(|(kind, index)| {
             let prefix: Arc<str> = map_key(value, "").into();
             let entries = kind.fields[index].range(prefix.clone()..);
-            entries.map_while(move |(entry, ())| entry.strip_prefix(&*prefix)).filter_map(|at| kind.objects.get(at))
+            entries
+                .map_while(move |(entry, ())| entry.strip_prefix(&*prefix))
+                .filter_map(|at| kind.objects.get(at))
         });
         matches.into_iter().flatten()
     }
@@ -186,19 +194,24 @@ impl View {
         counts.map(|namespace| &**namespace).filter(|namespace| !namespace.is_empty())
     }
 
-    /// Returns each object that differs in `newer` as (before, after), ordered by key, in O(differences).
+    /// Returns each object that differs in `newer` as (before, after), ordered by key, in
+    /// O(differences).
     pub fn diff<'a>(
         &'a self,
         newer: &'a Self,
     ) -> impl Iterator<Item = (Option<&'a Arc<Object>>, Option<&'a Arc<Object>>)> {
-        let resources: std::collections::BTreeSet<&Arc<str>> = self.kinds.keys().chain(newer.kinds.keys()).collect();
+        let resources: std::collections::BTreeSet<&Arc<str>> =
+            self.kinds.keys().chain(newer.kinds.keys()).collect();
         resources.into_iter().flat_map(move |resource| {
             let (old, new) = (self.kinds.get(resource), newer.kinds.get(resource));
-            let objects = |kind: Option<&'a ResourceObjects>| kind.map_or(&*EMPTY, |kind| &kind.objects);
+            let objects =
+                |kind: Option<&'a ResourceObjects>| kind.map_or(&*EMPTY, |kind| &kind.objects);
             let (old, new) = (objects(old), objects(new));
             old.diff(new).map(|item| match item {
                 DiffItem::Add(_, after) => (None, Some(after)),
-                DiffItem::Update { old: (_, before), new: (_, after) } => (Some(before), Some(after)),
+                DiffItem::Update { old: (_, before), new: (_, after) } => {
+                    (Some(before), Some(after))
+                }
                 DiffItem::Remove(_, before) => (Some(before), None),
             })
         })
@@ -207,15 +220,22 @@ impl View {
     /// The objects of `resources`, to be compared with those of another view.
     #[must_use]
     pub fn part(&self, resources: &[&'static str]) -> ResourceSubset {
-        let objects =
-            |resource: &str| self.kinds.get(resource).map_or_else(|| EMPTY.clone(), |kind| kind.objects.clone());
-        ResourceSubset { objects: resources.iter().map(|resource| (*resource, objects(resource))).collect() }
+        let objects = |resource: &str| {
+            self.kinds.get(resource).map_or_else(|| EMPTY.clone(), |kind| kind.objects.clone())
+        };
+        ResourceSubset {
+            objects: resources.iter().map(|resource| (*resource, objects(resource))).collect(),
+        }
     }
 
     /// Recomputes the hash from all objects. It equals `hash` unless memory or code is faulty.
     #[must_use]
     pub fn rehash(&self) -> StateHash {
-        StateHash(self.all().map(|object| model::object::hash(&object.key, &object.bytes)).fold(0, u128::wrapping_add))
+        StateHash(
+            self.all()
+                .map(|object| model::object::hash(&object.key, &object.bytes))
+                .fold(0, u128::wrapping_add),
+        )
     }
 
     /// Sets the position of a restored view.
@@ -247,8 +267,8 @@ pub struct ResourceSubset {
 }
 
 impl ResourceSubset {
-    /// Whether these resources are unchanged in `view`, in O(resources). It may return false after a change that was
-    /// reverted.
+    /// Whether these resources are unchanged in `view`, in O(resources). It may return false after
+    /// a change that was reverted.
     #[must_use]
     pub fn is_current(&self, view: &View) -> bool {
         let same = |(resource, objects): &(&str, Objects)| {
@@ -257,17 +277,23 @@ impl ResourceSubset {
         !self.objects.is_empty() && self.objects.iter().all(same)
     }
 
-    /// Returns each object that differs in `newer` as (before, after), in O(differences). Both subsets must have the
-    /// same resources.
+    /// Returns each object that differs in `newer` as (before, after), in O(differences). Both
+    /// subsets must have the same resources.
     pub fn diff<'a>(
         &'a self,
         newer: &'a Self,
     ) -> impl Iterator<Item = (Option<&'a Arc<Object>>, Option<&'a Arc<Object>>)> {
         newer.objects.iter().flat_map(|(resource, new)| {
-            let old = self.objects.iter().find(|(known, _)| known == resource).map_or(&*EMPTY, |(_, old)| old);
+            let old = self
+                .objects
+                .iter()
+                .find(|(known, _)| known == resource)
+                .map_or(&*EMPTY, |(_, old)| old);
             old.diff(new).map(|item| match item {
                 DiffItem::Add(_, after) => (None, Some(after)),
-                DiffItem::Update { old: (_, before), new: (_, after) } => (Some(before), Some(after)),
+                DiffItem::Update { old: (_, before), new: (_, after) } => {
+                    (Some(before), Some(after))
+                }
                 DiffItem::Remove(_, before) => (Some(before), None),
             })
         })

@@ -1,5 +1,6 @@
-//! Delivers events to watchers. Watchers with the same filter share a topic, which is a ring of the matching events. An
-//! event costs time only for matching topics. A slow watcher is only a cursor and never blocks the writer.
+//! Delivers events to watchers. Watchers with the same filter share a topic, which is a ring of the
+//! matching events. An event costs time only for matching topics. A slow watcher is only a cursor
+//! and never blocks the writer.
 use crate::limits::{RING_BYTES_MAX, RING_EVENTS_MAX, TOPICS_SWEPT, WATCH_BATCH_BYTES};
 use crate::sync::{AtomicU64, Mutex, MutexGuard};
 use model::injected_bugs::{Bug, injected};
@@ -11,7 +12,8 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, PoisonError};
 use std::task::{Context, Poll, Waker};
 
-/// Selects events by resource, namespace, name or field value. The field may match before or after the change.
+/// Selects events by resource, namespace, name or field value. The field may match before or after
+/// the change.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct WatchFilter {
     /// `None` selects all resources, as the controllers do.
@@ -26,7 +28,9 @@ impl WatchFilter {
     #[must_use]
     pub fn matches(&self, event: &WatchEvent) -> bool {
         let key = &event.object.key;
-        let is = |want: &Option<Arc<str>>, have: &Arc<str>| want.as_ref().is_none_or(|want| want == have);
+        let is = |want: &Option<Arc<str>>, have: &Arc<str>| {
+            want.as_ref().is_none_or(|want| want == have)
+        };
         is(&self.resource, &key.resource)
             && is(&self.namespace, &key.namespace)
             && is(&self.name, &key.name)
@@ -64,7 +68,8 @@ struct Registry {
     /// Events kept in `recent`.
     events_max: usize,
     topics: BTreeMap<WatchFilter, Arc<Topic>>,
-    /// The shapes of the filters in use, with their numbers of topics. Only these shapes are looked up for an event.
+    /// The shapes of the filters in use, with their numbers of topics. Only these shapes are looked
+    /// up for an event.
     shapes: BTreeMap<FilterShape, usize>,
     watchers: u64,
     /// The topic after which the next sweep begins.
@@ -191,7 +196,8 @@ impl Hub {
         for event in events {
             registry.recent.push(event.clone());
             registry.recent.drop_while(|ring| {
-                ring.events.len() > events_max || (ring.bytes > RING_BYTES_MAX && ring.events.len() > 1)
+                ring.events.len() > events_max
+                    || (ring.bytes > RING_BYTES_MAX && ring.events.len() > 1)
             });
             for topic in registry.topics_of(event) {
                 let mut state = lock(&topic.state);
@@ -210,7 +216,8 @@ impl Hub {
         woken.into_iter().for_each(Waker::wake);
     }
 
-    /// Jumps to `revision` without events, after a snapshot was installed. Watchers before it get `RevisionTooOld`.
+    /// Jumps to `revision` without events, after a snapshot was installed. Watchers before it get
+    /// `RevisionTooOld`.
     pub fn skip_to(&self, revision: Revision) {
         let mut registry = lock(&self.shared.registry);
         registry.recent = Ring::from(revision);
@@ -244,13 +251,16 @@ impl Hub {
 }
 
 impl Registry {
-    /// Adds a watcher to the topic of `filter`, and makes sure that the topic has every event after `from`.
+    /// Adds a watcher to the topic of `filter`, and makes sure that the topic has every event after
+    /// `from`.
     fn topic(&mut self, filter: &WatchFilter, from: Revision) -> Arc<Topic> {
         let topic = self.topics.get(filter).cloned().unwrap_or_else(|| {
             *self.shapes.entry(FilterShape::of(filter)).or_insert(0) += 1;
-            let newest = self.recent.events.back().map_or(self.recent.after, |event| event.revision);
+            let newest =
+                self.recent.events.back().map_or(self.recent.after, |event| event.revision);
             let ring = Ring::from(newest.max(from));
-            let topic = Arc::new(Topic { state: Mutex::new(TopicState { ring, ..TopicState::default() }) });
+            let topic =
+                Arc::new(Topic { state: Mutex::new(TopicState { ring, ..TopicState::default() }) });
             self.topics.insert(filter.clone(), topic.clone());
             topic
         });
@@ -302,7 +312,9 @@ impl Registry {
             Some(swept) => std::ops::Bound::Excluded(swept),
             None => std::ops::Bound::Unbounded,
         };
-        for (filter, topic) in self.topics.range((from, std::ops::Bound::Unbounded)).take(TOPICS_SWEPT) {
+        for (filter, topic) in
+            self.topics.range((from, std::ops::Bound::Unbounded)).take(TOPICS_SWEPT)
+        {
             lock(&topic.state).ring.drop_up_to(after);
             self.swept = Some(filter.clone());
         }
@@ -321,8 +333,13 @@ impl Watcher {
     ///
     /// # Errors
     /// `RevisionTooOld` if the events after the cursor are no longer in memory.
-    pub fn poll(&mut self, context: &mut Context<'_>, max: usize) -> Poll<Result<Batch, RevisionTooOld>> {
-        // Read this before the ring. Then every event up to `newest` is either in the ring or does not match.
+    pub fn poll(
+        &mut self,
+        context: &mut Context<'_>,
+        max: usize,
+    ) -> Poll<Result<Batch, RevisionTooOld>> {
+        // Read this before the ring. Then every event up to `newest` is either in the ring or does
+        // not match.
         let newest = Revision(self.shared.newest.load(Ordering::Acquire));
         let mut state = lock(&self.topic.state);
         if self.cursor < state.ring.after {
@@ -334,7 +351,8 @@ impl Watcher {
             bytes += event.object.bytes.len();
             had < WATCH_BATCH_BYTES
         };
-        let events: Vec<_> = state.ring.after(self.cursor).take(max.max(1)).take_while(fits).cloned().collect();
+        let events: Vec<_> =
+            state.ring.after(self.cursor).take(max.max(1)).take_while(fits).cloned().collect();
         let newest = if cfg!(feature = "weakened") {
             drop(state);
             let later = Revision(self.shared.newest.load(Ordering::Acquire));
@@ -363,7 +381,8 @@ impl Watcher {
     pub fn cursor(&self) -> Revision {
         let newest = Revision(self.shared.newest.load(Ordering::Acquire));
         let state = lock(&self.topic.state);
-        let nothing_waits = self.cursor >= state.ring.after && state.ring.after(self.cursor).next().is_none();
+        let nothing_waits =
+            self.cursor >= state.ring.after && state.ring.after(self.cursor).next().is_none();
         if nothing_waits { self.cursor.max(newest) } else { self.cursor }
     }
 }

@@ -1,5 +1,6 @@
-//! A queue from many producers to one worker, for group commit. Items that arrive while the worker is busy form its
-//! next batch. It needs no timer and no runtime. `tests/loom_work_queue.rs` checks every interleaving.
+//! A queue from many producers to one worker, for group commit. Items that arrive while the worker
+//! is busy form its next batch. It needs no timer and no runtime. `tests/loom_work_queue.rs` checks
+//! every interleaving.
 use crate::sync::{Mutex, MutexGuard};
 use std::future::poll_fn;
 use std::sync::PoisonError;
@@ -22,7 +23,14 @@ struct Inner<T> {
 
 impl<T> Default for WorkQueue<T> {
     fn default() -> Self {
-        Self { inner: Mutex::new(Inner { waiting: Vec::new(), waker: None, closed: false, failed: None }) }
+        Self {
+            inner: Mutex::new(Inner {
+                waiting: Vec::new(),
+                waker: None,
+                closed: false,
+                failed: None,
+            }),
+        }
     }
 }
 

@@ -49,7 +49,10 @@ proptest! {
                 let (reopened, loaded) = open(directory.path());
                 let (restored, chain, note) = loaded.expect("it was saved");
                 same(&restored.view(), &saved.view());
-                prop_assert_eq!((chain, note.as_slice()), (ChainHash([index as u8; 16]), &b"note"[..]));
+                prop_assert_eq!(
+                    (chain, note.as_slice()),
+                    (ChainHash([index as u8; 16]), &b"note"[..])
+                );
                 (checkpoint, state) = (reopened, restored);
             }
         }
@@ -59,7 +62,10 @@ proptest! {
         let (_, loaded) = open(directory.path());
         let (mut restored, ..) = loaded.expect("it was saved");
         for (index, entry) in (state.view().index() + 1..).zip(&entries) {
-            prop_assert_eq!(apply(&mut state, index, entry).outcomes, apply(&mut restored, index, entry).outcomes);
+            prop_assert_eq!(
+                apply(&mut state, index, entry).outcomes,
+                apply(&mut restored, index, entry).outcomes
+            );
         }
         same(&restored.view(), &state.view());
     }
@@ -68,15 +74,19 @@ proptest! {
 fn many(count: u64, index: u64) -> State {
     let mut state = State::default();
     let value = |n: u64| {
-        serde_json::json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": n.to_string()},
-        "data": {"text": "x".repeat(900), "at": index}})
+        serde_json::json!({
+            "apiVersion": "v1", "kind": "ConfigMap",
+            "metadata": {"name": n.to_string()},
+            "data": {"text": "x".repeat(900), "at": index},
+        })
     };
     let writes = |range: std::ops::Range<u64>| {
         let write = |n: u64| model::command::Write {
             key: model::object::key::Key::new("configmaps", "default", &n.to_string()),
             condition: model::command::Condition::Absent,
             change: model::command::Change::Put(
-                model::object::Body::new(&value(n), model::object::facet::Facet::default()).expect("a body"),
+                model::object::Body::new(&value(n), model::object::facet::Facet::default())
+                    .expect("a body"),
             ),
         };
         range.map(write).collect()
@@ -91,7 +101,11 @@ fn many(count: u64, index: u64) -> State {
             note: "".into(),
             writes: writes(first..count.min(first + 1_000)),
         };
-        let entry = model::command::Entry { time: model::revision::Millis(1), epoch: 1, commands: vec![command] };
+        let entry = model::command::Entry {
+            time: model::revision::Millis(1),
+            epoch: 1,
+            commands: vec![command],
+        };
         let events = apply(&mut state, index, &entry).events;
         assert!(events.iter().all(|event| event.event_type == EventType::Added));
     }
@@ -123,8 +137,9 @@ fn damaged_files_give_an_error_or_the_right_state() {
     drop(checkpoint);
     let wanted: Vec<Arc<Object>> = state.view().all().cloned().collect();
     let tables = std::fs::read_dir(directory.path()).expect("reads");
-    let tables =
-        tables.map(|entry| entry.expect("reads").path()).filter(|path| path.extension().is_some_and(|e| e == "sst"));
+    let tables = tables
+        .map(|entry| entry.expect("reads").path())
+        .filter(|path| path.extension().is_some_and(|e| e == "sst"));
     let tables: Vec<_> = tables.collect();
     assert!(!tables.is_empty());
     for table in tables {

@@ -1,5 +1,6 @@
-//! Logs written by earlier versions, kept for ever: each must replay to the revision, the state hash and the hash chain that it had
-//! when it was written. A file here is never written again; a new version of the record, the frame or the segment adds one.
+//! Logs written by earlier versions, kept for ever: each must replay to the revision, the state
+//! hash and the hash chain that it had when it was written. A file here is never written again; a
+//! new version of the record, the frame or the segment adds one.
 use model::command::{Change, Command, CommandId, Condition, Entry, Write};
 use model::object::Body;
 use model::object::key::Key;
@@ -25,10 +26,22 @@ fn place(name: &str) -> PathBuf {
 }
 
 fn pod(name: &str, phase: &str) -> Value {
-    json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "namespace": "default", "labels": {"app": "a"},
-        "ownerReferences": [{"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "r", "uid": "00000000-0000-0000-0000-000000000007", "controller": true}]},
-        "spec": {"nodeName": "n1", "containers": [{"name": "c", "image": "i", "resources": {"requests": {"cpu": "100m"}}}]},
-        "status": {"phase": phase}})
+    json!({
+        "apiVersion": "v1", "kind": "Pod",
+        "metadata": {
+            "name": name, "namespace": "default",
+            "labels": {"app": "a"},
+            "ownerReferences": [{
+                "apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "r",
+                "uid": "00000000-0000-0000-0000-000000000007", "controller": true,
+            }],
+        },
+        "spec": {
+            "nodeName": "n1",
+            "containers": [{"name": "c", "image": "i", "resources": {"requests": {"cpu": "100m"}}}],
+        },
+        "status": {"phase": phase},
+    })
 }
 
 fn put(condition: Condition, resource: &str, value: &Value) -> Write {
@@ -38,11 +51,19 @@ fn put(condition: Condition, resource: &str, value: &Value) -> Write {
     Write { key: Key::new(resource, namespace, name), condition, change: Change::Put(body) }
 }
 
-/// Everything that an entry may hold: every condition, both changes, refusals, retries, many writes at once, non-ASCII, an empty entry.
+/// Everything that an entry may hold: every condition, both changes, refusals, retries, many writes
+/// at once, non-ASCII, an empty entry.
 fn entries() -> Vec<Entry> {
     let map = |name: &str, text: &str| {
-        json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "namespace": "default",
-        "finalizers": ["a/b"], "deletionTimestamp": "2026-01-01T00:00:00Z", "generation": 3}, "data": {"k": text}})
+        json!({
+            "apiVersion": "v1", "kind": "ConfigMap",
+            "metadata": {
+                "name": name, "namespace": "default",
+                "finalizers": ["a/b"],
+                "deletionTimestamp": "2026-01-01T00:00:00Z", "generation": 3,
+            },
+            "data": {"k": text},
+        })
     };
     let gone = |name: &str| Write {
         key: Key::new("pods", "default", name),
@@ -87,13 +108,26 @@ fn entries() -> Vec<Entry> {
 }
 
 fn frames() -> Vec<Frame> {
-    let frame = |index, kind, time, payload| Frame { index, term: 1, leader: 1, time, kind, flags: 0, payload };
+    let frame = |index, kind, time, payload| Frame {
+        index,
+        term: 1,
+        leader: 1,
+        time,
+        kind,
+        flags: 0,
+        payload,
+    };
     let mut frames = vec![
         frame(0, Kind::Membership, Millis(0), bytes::Bytes::from_static(b"members")),
         frame(1, Kind::Blank, Millis(0), bytes::Bytes::new()),
     ];
     for (index, entry) in (2..).zip(entries()) {
-        frames.push(frame(index, Kind::Normal, entry.time, record::encode(&entry).expect("encodes")));
+        frames.push(frame(
+            index,
+            Kind::Normal,
+            entry.time,
+            record::encode(&entry).expect("encodes"),
+        ));
     }
     frames
 }
@@ -101,7 +135,8 @@ fn frames() -> Vec<Frame> {
 /// The log as this binary writes it.
 fn written() -> Vec<u8> {
     let disk = MemoryDisk::default();
-    let log = Log::open(Arc::new(disk.clone()), Options { cluster: Some(7), ..Options::default() }).expect("opens");
+    let log = Log::open(Arc::new(disk.clone()), Options { cluster: Some(7), ..Options::default() })
+        .expect("opens");
     log.save_vote(b"a vote").expect("saves");
     log.append(&frames()).expect("appends");
     log.save_committed(log.reader().last()).expect("saves");
@@ -117,7 +152,8 @@ fn every_golden_log_replays_to_what_it_was() {
     for (name, revision, hash, chain) in GOLDEN {
         let bytes = std::fs::read(place(name)).expect("a golden log is there");
         let disk = MemoryDisk::from(std::collections::BTreeMap::from([(FIRST.to_owned(), bytes)]));
-        let log = Log::open(Arc::new(disk), Options { read_only: true, ..Options::default() }).expect("opens");
+        let log = Log::open(Arc::new(disk), Options { read_only: true, ..Options::default() })
+            .expect("opens");
         assert_eq!(log.vote(), b"a vote", "{name}");
         assert_eq!(log.committed(), log.reader().last(), "{name}");
         let replayed = replay(&log, None, &mut |_| false).expect("replays");
@@ -125,7 +161,11 @@ fn every_golden_log_replays_to_what_it_was() {
         let found = (view.revision().0, view.hash().to_string(), replayed.chain.to_string());
         assert_eq!(found, (*revision, (*hash).to_owned(), (*chain).to_owned()), "{name}");
         let pod = view.get("pods", "default", "a").expect("the pod is there");
-        assert_eq!((pod.facet.field("spec.nodeName"), pod.facet.amount("cpu")), (Some("n1"), 100), "{name}");
+        assert_eq!(
+            (pod.facet.field("spec.nodeName"), pod.facet.amount("cpu")),
+            (Some("n1"), 100),
+            "{name}"
+        );
     }
 }
 
@@ -135,9 +175,16 @@ fn this_binary_writes_the_newest_version() {
     let (name, ..) = GOLDEN.last().expect("there is one");
     let bytes = written();
     if !place(name).exists() {
-        std::fs::create_dir_all(place("")).and_then(|()| std::fs::write(place(name), &bytes)).expect("writes");
-        panic!("{name} was not there and has been written: fill in what it replays to, and keep it");
+        std::fs::create_dir_all(place(""))
+            .and_then(|()| std::fs::write(place(name), &bytes))
+            .expect("writes");
+        panic!(
+            "{name} was not there and has been written: fill in what it replays to, and keep it"
+        );
     }
     let kept = std::fs::read(place(name)).expect("reads");
-    assert!(kept == bytes, "the format has changed: give it a new version, and add a golden log of it");
+    assert!(
+        kept == bytes,
+        "the format has changed: give it a new version, and add a golden log of it"
+    );
 }

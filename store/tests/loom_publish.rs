@@ -1,5 +1,6 @@
-//! Checks every interleaving of the writer and the readers of `store::publish`. With `--cfg weakened` a reader
-//! decrements its count without release ordering, and a model must fail. tools/scripts/loom runs it.
+//! Checks every interleaving of the writer and the readers of `store::publish`. With
+//! `--cfg weakened` a reader decrements its count without release ordering, and a model must fail.
+//! tools/scripts/loom runs it.
 
 #[path = "../src/publish/latest.rs"]
 mod latest;

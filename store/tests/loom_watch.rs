@@ -1,5 +1,5 @@
-//! Checks every interleaving of the publisher and a watcher. With `--cfg weakened` the watcher reads the newest
-//! revision after the ring, and the model must fail. tools/scripts/loom runs it.
+//! Checks every interleaving of the publisher and a watcher. With `--cfg weakened` the watcher
+//! reads the newest revision after the ring, and the model must fail. tools/scripts/loom runs it.
 
 mod sleeper;
 
@@ -13,9 +13,13 @@ use std::sync::Arc;
 use store::watch::{Hub, WatchFilter};
 
 fn event(revision: u64, resource: &str) -> Arc<WatchEvent> {
-    let value = serde_json::json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p", "namespace": "d"}});
+    let value = serde_json::json!({
+        "apiVersion": "v1", "kind": "Pod",
+        "metadata": {"name": "p", "namespace": "d"},
+    });
     let body = api::kinds::body(resource, &value).expect("a body");
-    let object = Arc::new(body.join(Key::new(resource, "d", "p"), Uid(1), Millis(1), Revision(revision)));
+    let object =
+        Arc::new(body.join(Key::new(resource, "d", "p"), Uid(1), Millis(1), Revision(revision)));
     Arc::new(WatchEvent {
         event_type: EventType::Added,
         revision: Revision(revision),
@@ -25,8 +29,8 @@ fn event(revision: u64, resource: &str) -> Arc<WatchEvent> {
     })
 }
 
-/// Events 1 and 3 match, and event 2 does not. The watcher must have received all matching events up to its reported
-/// revision.
+/// Events 1 and 3 match, and event 2 does not. The watcher must have received all matching events
+/// up to its reported revision.
 #[test]
 fn a_watcher_is_given_everything_up_to_where_it_is_told() {
     let events = [event(1, "pods"), event(2, "configmaps"), event(3, "pods")];
@@ -47,7 +51,8 @@ fn a_watcher_is_given_everything_up_to_where_it_is_told() {
         while given.len() < 2 {
             let batch = wait_for(|context| watcher.poll(context, 8)).expect("memory holds it");
             given.extend(batch.events.iter().map(|event| event.revision.0));
-            let wanted: Vec<u64> = [1, 3].into_iter().filter(|revision| *revision <= batch.through.0).collect();
+            let wanted: Vec<u64> =
+                [1, 3].into_iter().filter(|revision| *revision <= batch.through.0).collect();
             assert_eq!(given, wanted, "through {:?}", batch.through);
         }
         publisher.join().expect("it ends");

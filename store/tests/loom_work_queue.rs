@@ -1,5 +1,5 @@
-//! Checks every interleaving of the work queue's producers and its worker. With `--cfg weakened` the worker registers
-//! its waker too late, and the model must fail. tools/scripts/loom runs it.
+//! Checks every interleaving of the work queue's producers and its worker. With `--cfg weakened`
+//! the worker registers its waker too late, and the model must fail. tools/scripts/loom runs it.
 
 mod sleeper;
 

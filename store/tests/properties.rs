@@ -1,5 +1,5 @@
-//! Properties of every log: applying is deterministic, hash and indexes equal their rebuild, and past views are
-//! unchanged.
+//! Properties of every log: applying is deterministic, hash and indexes equal their rebuild, and
+//! past views are unchanged.
 mod random_log;
 
 use model::command::{Entry, Outcome};
@@ -23,7 +23,8 @@ use store::view::View;
 
 fn fold(entries: &[Entry]) -> (State, Vec<Applied>) {
     let mut state = State::default();
-    let applied = (1..).zip(entries).map(|(index, entry)| apply(&mut state, index, entry)).collect();
+    let applied =
+        (1..).zip(entries).map(|(index, entry)| apply(&mut state, index, entry)).collect();
     (state, applied)
 }
 
@@ -48,7 +49,8 @@ fn indexes_equal_rebuild(view: &View) {
             let wanted: Vec<_> = all
                 .iter()
                 .filter(|o| {
-                    &*o.key.resource == resource && namespace.is_none_or(|namespace| &*o.key.namespace == namespace)
+                    &*o.key.resource == resource
+                        && namespace.is_none_or(|namespace| &*o.key.namespace == namespace)
                 })
                 .cloned()
                 .collect();
@@ -61,9 +63,14 @@ fn indexes_equal_rebuild(view: &View) {
             }
         }
         for node in ["n0", "n1", "n2", "n3"] {
-            let on = |o: &&Arc<Object>| &*o.key.resource == resource && o.facet.field("spec.nodeName") == Some(node);
+            let on = |o: &&Arc<Object>| {
+                &*o.key.resource == resource && o.facet.field("spec.nodeName") == Some(node)
+            };
             let wanted: Vec<_> = all.iter().filter(on).cloned().collect();
-            assert_eq!(view.list_by_field(resource, "spec.nodeName", node).cloned().collect::<Vec<_>>(), wanted);
+            assert_eq!(
+                view.list_by_field(resource, "spec.nodeName", node).cloned().collect::<Vec<_>>(),
+                wanted
+            );
         }
     }
     for owner in [1, 2, 3, 9, 77] {
@@ -173,7 +180,10 @@ proptest! {
             for revision in 0..=state.view().revision().0 {
                 let wanted = views.iter().find(|view| view.revision().0 >= revision).expect("made by some entry");
                 let found = history.view_at(Revision(revision)).expect("reads").expect("is there");
-                prop_assert_eq!((found.revision(), found.hash()), (wanted.revision(), wanted.hash()));
+                prop_assert_eq!(
+                    (found.revision(), found.hash()),
+                    (wanted.revision(), wanted.hash())
+                );
                 let mut walk = history.replay_after(Revision(revision)).expect("reads");
                 let mut told = Vec::new();
                 loop {
@@ -184,12 +194,21 @@ proptest! {
                     told.extend(more.iter().map(|event| (event.revision, event.event_type, event.object.clone())));
                 }
                 let rest = events.iter().filter(|event| event.revision.0 > revision);
-                prop_assert_eq!(told, rest.map(|event| (event.revision, event.event_type, event.object.clone())).collect::<Vec<_>>());
+                prop_assert_eq!(
+                    told,
+                    rest.map(
+                        |event| (event.revision, event.event_type, event.object.clone())
+                    ).collect::<Vec<_>>()
+                );
             }
             for time in 999..1_000 + 3 * entries.len() as u64 {
-                let wanted = views.iter().rfind(|view| view.time().0 <= time).expect("the empty view at least");
+                let wanted = views.iter().rfind(|view| view.time().0 <= time).expect("the empty \
+                    view at least");
                 let found = history.view_at_time(Millis(time)).expect("reads");
-                prop_assert_eq!((found.revision(), found.hash()), (wanted.revision(), wanted.hash()));
+                prop_assert_eq!(
+                    (found.revision(), found.hash()),
+                    (wanted.revision(), wanted.hash())
+                );
             }
             prop_assert!(history.view_at(state.view().revision().next()).expect("reads").is_none());
         }
@@ -201,7 +220,9 @@ proptest! {
         let (state, applied) = fold(&entries);
         let replayed = replay(&log, None, &mut |_| false).expect("replays");
         same(&state.view(), &replayed.state.view());
-        prop_assert_eq!(Some(replayed.chain), log.reader().chain_at(entries.len() as u64).expect("reads"));
+        prop_assert_eq!(
+            Some(replayed.chain), log.reader().chain_at(entries.len() as u64).expect("reads")
+        );
         let log = store::replay::open(Arc::new(disk)).expect("opens");
         let lines: Vec<_> = Lines::of(&log).expect("reads").collect::<Result<_, HistoryError>>().expect("reads");
         prop_assert_eq!(lines.len(), entries.len() + 1);
@@ -253,8 +274,11 @@ proptest! {
 
 #[test]
 fn a_changed_entry_breaks_the_chain_of_replay() {
-    let frame =
-        |index, payload: &'static [u8]| Frame { payload: payload.into(), index, ..random_log::frames(&[])[0].clone() };
+    let frame = |index, payload: &'static [u8]| Frame {
+        payload: payload.into(),
+        index,
+        ..random_log::frames(&[])[0].clone()
+    };
     let disk = MemoryDisk::default();
     let log = Log::open(Arc::new(disk.clone()), Options::default()).expect("opens");
     log.append(&[frame(0, b"a"), frame(1, b"b")]).expect("appends");
@@ -270,12 +294,16 @@ fn a_changed_entry_breaks_the_chain_of_replay() {
     let first = bytes.windows(8).position(|w| w == [1, 0, 0, 0, 0, 0, 0, 0]).expect("some frame");
     assert!(first < bytes.len());
     // The first entry's frame is the 80 bytes that differ before the second entry's chain does.
-    let start = bytes.iter().zip(&forged[&name]).position(|(a, b)| a != b).expect("they differ") / 16 * 16;
+    let start =
+        bytes.iter().zip(&forged[&name]).position(|(a, b)| a != b).expect("they differ") / 16 * 16;
     let mut swapped = bytes.clone();
     swapped[start..start + 80].copy_from_slice(&forged[&name][start..start + 80]);
     files.insert(name, swapped);
-    let log =
-        Log::open(Arc::new(MemoryDisk::from(files)), Options { read_only: true, ..Options::default() }).expect("opens");
+    let log = Log::open(
+        Arc::new(MemoryDisk::from(files)),
+        Options { read_only: true, ..Options::default() },
+    )
+    .expect("opens");
     assert!(matches!(replay(&log, None, &mut |_| false), Err(HistoryError::Chain { index: 1 })));
 }
 
@@ -283,10 +311,20 @@ fn a_changed_entry_breaks_the_chain_of_replay() {
 fn history_goes_no_further_back_than_it_can_and_says_so() {
     let entries: Vec<Entry> = (0..400)
         .map(|n| {
-            let value = serde_json::json!({"apiVersion": "v1", "kind": "X", "metadata": {"name": "x"}, "n": n});
-            let body = model::object::Body::new(&value, model::object::facet::Facet::default()).expect("a body");
-            let (key, change) = (model::object::key::Key::new("xs", "", "x"), model::command::Change::Put(body));
-            let condition = if n == 0 { model::command::Condition::Absent } else { model::command::Condition::Exists };
+            let value = serde_json::json!({
+                "apiVersion": "v1", "kind": "X",
+                "metadata": {"name": "x"},
+                "n": n,
+            });
+            let body = model::object::Body::new(&value, model::object::facet::Facet::default())
+                .expect("a body");
+            let (key, change) =
+                (model::object::key::Key::new("xs", "", "x"), model::command::Change::Put(body));
+            let condition = if n == 0 {
+                model::command::Condition::Absent
+            } else {
+                model::command::Condition::Exists
+            };
             let command = model::command::Command {
                 id: model::command::CommandId(n),
                 actor: "a".into(),
@@ -308,12 +346,25 @@ fn history_goes_no_further_back_than_it_can_and_says_so() {
     let purged = log.reader().last().expect("entries");
     log.purge(purged, None).expect("purges");
     log.flush().expect("flushes");
-    assert_eq!(history.delete_old_segments(&log, &keep).expect("retires"), 0, "without a base, nothing may go");
+    assert_eq!(
+        history.delete_old_segments(&log, &keep).expect("retires"),
+        0,
+        "without a base, nothing may go"
+    );
     let (middle, _) = fold(&entries[..350]);
     history.save_base(&BaseSnapshot { state: middle, ..BaseSnapshot::default() }).expect("saves");
     assert!(history.delete_old_segments(&log, &keep).expect("retires") > 0);
-    assert_eq!(history.view_at(Revision(360)).expect("reads").expect("there").revision(), Revision(360));
+    assert_eq!(
+        history.view_at(Revision(360)).expect("reads").expect("there").revision(),
+        Revision(360)
+    );
     assert_eq!(history.view_at(last).expect("reads").expect("there").hash(), state.view().hash());
-    assert!(matches!(history.view_at(Revision(340)), Err(HistoryError::NotRetained { oldest: Revision(350) })));
-    assert!(matches!(history.replay_after(Revision(10)), Err(HistoryError::NotRetained { oldest: Revision(350) })));
+    assert!(matches!(
+        history.view_at(Revision(340)),
+        Err(HistoryError::NotRetained { oldest: Revision(350) })
+    ));
+    assert!(matches!(
+        history.replay_after(Revision(10)),
+        Err(HistoryError::NotRetained { oldest: Revision(350) })
+    ));
 }

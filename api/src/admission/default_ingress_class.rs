@@ -1,11 +1,12 @@
-//! The admission plug-in DefaultIngressClass: an Ingress without a class gets the default class. If there are several,
-//! the newest wins.
+//! The admission plug-in DefaultIngressClass: an Ingress without a class gets the default class. If
+//! there are several, the newest wins.
 use super::request::{AdmissionRequest, Operation, Plugin, annotation};
 use crate::status::Status;
 use serde_json::Value;
 use std::cmp::Reverse;
 
-pub const PLUGIN: Plugin = Plugin { name: "DefaultIngressClass", admit: Some(admit), validate: None };
+pub const PLUGIN: Plugin =
+    Plugin { name: "DefaultIngressClass", admit: Some(admit), validate: None };
 
 const CLASSES: &str = "ingressclasses.networking.k8s.io";
 const DEFAULT: &str = "ingressclass.kubernetes.io/is-default-class";
@@ -13,14 +14,19 @@ const DEFAULT: &str = "ingressclass.kubernetes.io/is-default-class";
 const CLASS_BETA: &str = "kubernetes.io/ingress.class";
 
 fn admit(request: &AdmissionRequest<'_>, ingress: &mut Value) -> Result<(), Status> {
-    let named =
-        !ingress["spec"]["ingressClassName"].is_null() || ingress["metadata"]["annotations"].get(CLASS_BETA).is_some();
-    if !request.is(Operation::Create, "ingresses.networking.k8s.io") || !ingress["spec"].is_object() || named {
+    let named = !ingress["spec"]["ingressClassName"].is_null()
+        || ingress["metadata"]["annotations"].get(CLASS_BETA).is_some();
+    if !request.is(Operation::Create, "ingresses.networking.k8s.io")
+        || !ingress["spec"].is_object()
+        || named
+    {
         return Ok(());
     }
     let classes = request.cluster.list(CLASSES, None);
     let defaults = classes.iter().filter(|class| annotation(&class.value(), DEFAULT) == "true");
-    if let Some(class) = defaults.max_by_key(|class| (class.created, Reverse(class.key.name.clone()))) {
+    if let Some(class) =
+        defaults.max_by_key(|class| (class.created, Reverse(class.key.name.clone())))
+    {
         ingress["spec"]["ingressClassName"] = (*class.key.name).into();
     }
     Ok(())

@@ -1,10 +1,11 @@
-//! DefaultTolerationSeconds: makes a pod tolerate a not-ready or unreachable node for five minutes, unless it has its
-//! own tolerations for these taints.
+//! DefaultTolerationSeconds: makes a pod tolerate a not-ready or unreachable node for five minutes,
+//! unless it has its own tolerations for these taints.
 use super::request::{AdmissionRequest, Operation, Plugin, text};
 use crate::status::Status;
 use serde_json::{Value, json};
 
-pub const PLUGIN: Plugin = Plugin { name: "DefaultTolerationSeconds", admit: Some(admit), validate: None };
+pub const PLUGIN: Plugin =
+    Plugin { name: "DefaultTolerationSeconds", admit: Some(admit), validate: None };
 
 /// How long a pod stays on a node that is not ready or unreachable.
 const SECONDS: i64 = 300;
@@ -24,7 +25,10 @@ fn admit(request: &AdmissionRequest<'_>, pod: &mut Value) -> Result<(), Status> 
             (own == key || own.is_empty()) && (effect == "NoExecute" || effect.is_empty())
         };
         if !list.iter().any(covers) {
-            list.push(json!({"key": key, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": SECONDS}));
+            list.push(json!({
+                "key": key, "operator": "Exists", "effect": "NoExecute",
+                "tolerationSeconds": SECONDS,
+            }));
         }
     }
     Ok(())

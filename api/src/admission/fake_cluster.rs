@@ -26,7 +26,12 @@ impl FakeCluster {
         value["kind"] = (*kind.kind).into();
         let body = crate::kinds::body(resource, &value).expect("an object");
         let number = u64::try_from(self.objects.len()).expect("few") + 1;
-        self.objects.push(Arc::new(body.join(key, Uid(number.into()), Millis(number * 1_000), Revision(number))));
+        self.objects.push(Arc::new(body.join(
+            key,
+            Uid(number.into()),
+            Millis(number * 1_000),
+            Revision(number),
+        )));
         self
     }
 
@@ -86,7 +91,8 @@ impl ObjectReader for FakeCluster {
 
     fn list(&self, resource: &str, namespace: Option<&str>) -> Vec<Arc<Object>> {
         let is = |object: &&Arc<Object>| {
-            &*object.key.resource == resource && namespace.is_none_or(|namespace| &*object.key.namespace == namespace)
+            &*object.key.resource == resource
+                && namespace.is_none_or(|namespace| &*object.key.namespace == namespace)
         };
         self.objects.iter().filter(is).cloned().collect()
     }

@@ -1,5 +1,5 @@
-//! LimitRanger: applies the default requests and limits of a namespace's LimitRanges, and rejects pods and claims
-//! outside their bounds.
+//! LimitRanger: applies the default requests and limits of a namespace's LimitRanges, and rejects
+//! pods and claims outside their bounds.
 mod amounts;
 #[cfg(test)]
 mod tests;
@@ -12,14 +12,20 @@ use amounts::{ResourceRequirements, of_claim, of_container, of_pod};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
-pub const PLUGIN: Plugin = Plugin { name: "LimitRanger", admit: Some(admit), validate: Some(validate) };
+pub const PLUGIN: Plugin =
+    Plugin { name: "LimitRanger", admit: Some(admit), validate: Some(validate) };
 
 const RANGES: &str = "limitranges";
 const ANNOTATION: &str = "kubernetes.io/limit-ranger";
 
 /// The LimitRanges of the request's namespace, decoded.
 fn ranges(request: &AdmissionRequest<'_>) -> Vec<Value> {
-    request.cluster.list(RANGES, Some(request.namespace)).iter().map(|range| range.value()).collect()
+    request
+        .cluster
+        .list(RANGES, Some(request.namespace))
+        .iter()
+        .map(|range| range.value())
+        .collect()
 }
 
 fn admit(request: &AdmissionRequest<'_>, pod: &mut Value) -> Result<(), Status> {
@@ -30,7 +36,9 @@ fn admit(request: &AdmissionRequest<'_>, pod: &mut Value) -> Result<(), Status> 
     for range in &ranges {
         let mut applied = Vec::new();
         for (list, what) in [("containers", "container"), ("initContainers", "init container")] {
-            for container in pod["spec"].get_mut(list).and_then(Value::as_array_mut).into_iter().flatten() {
+            for container in
+                pod["spec"].get_mut(list).and_then(Value::as_array_mut).into_iter().flatten()
+            {
                 apply_defaults(range, container, what, &mut applied);
             }
         }
@@ -45,7 +53,8 @@ fn admit(request: &AdmissionRequest<'_>, pod: &mut Value) -> Result<(), Status> 
     Ok(())
 }
 
-/// Applies the defaults of a LimitRange to a container, and describes them for the pod's annotation.
+/// Applies the defaults of a LimitRange to a container, and describes them for the pod's
+/// annotation.
 fn apply_defaults(range: &Value, container: &mut Value, what: &str, applied: &mut Vec<String>) {
     let mut set = [("requests", "defaultRequest", Vec::new()), ("limits", "default", Vec::new())];
     for item in items(&range["spec"], "limits").iter().filter(|item| item["type"] == "Container") {
@@ -67,13 +76,21 @@ fn apply_defaults(range: &Value, container: &mut Value, what: &str, applied: &mu
     for ((_, _, mut names), side) in set.into_iter().zip(["request", "limit"]) {
         if !names.is_empty() {
             names.sort();
-            applied.push(format!("{} {side} for {what} {}", names.join(", "), text(container, "name")));
+            applied.push(format!(
+                "{} {side} for {what} {}",
+                names.join(", "),
+                text(container, "name")
+            ));
         }
     }
 }
 
 /// Checks a pod only on create and on `/resize`: no other request changes its resources.
-fn validate(request: &AdmissionRequest<'_>, object: &Value, _: &mut AdmissionResponse) -> Result<(), Status> {
+fn validate(
+    request: &AdmissionRequest<'_>,
+    object: &Value,
+    _: &mut AdmissionResponse,
+) -> Result<(), Status> {
     let pods = &*request.kind.resource == "pods";
     let concerns = match (request.operation, request.subresource) {
         (Operation::Create, "") => pods || &*request.kind.resource == "persistentvolumeclaims",
@@ -81,16 +98,20 @@ fn validate(request: &AdmissionRequest<'_>, object: &Value, _: &mut AdmissionRes
         (Operation::Update, "resize") => pods,
         _ => false,
     };
-    let terminating = request.old.is_some_and(|old| !text(&old["metadata"], "deletionTimestamp").is_empty());
+    let terminating =
+        request.old.is_some_and(|old| !text(&old["metadata"], "deletionTimestamp").is_empty());
     if !concerns || terminating {
         return Ok(());
     }
     for range in ranges(request) {
-        let errors: Vec<String> =
-            items(&range["spec"], "limits").iter().flat_map(|item| check_item(item, object, pods)).collect();
+        let errors: Vec<String> = items(&range["spec"], "limits")
+            .iter()
+            .flat_map(|item| check_item(item, object, pods))
+            .collect();
         // Report each violation once.
         let mut seen = BTreeSet::new();
-        let errors: Vec<String> = errors.into_iter().filter(|message| seen.insert(message.clone())).collect();
+        let errors: Vec<String> =
+            errors.into_iter().filter(|message| seen.insert(message.clone())).collect();
         match errors.as_slice() {
             [] => {}
             [one] => return Err(request.forbidden(object, one)),
@@ -105,16 +126,22 @@ fn check_item(item: &Value, object: &Value, pods: bool) -> Vec<String> {
     let kind = text(item, "type");
     match (kind, pods) {
         ("Container", true) => {
-            let all = ["containers", "initContainers"].iter().flat_map(|list| items(&object["spec"], list));
+            let all = ["containers", "initContainers"]
+                .iter()
+                .flat_map(|list| items(&object["spec"], list));
             all.flat_map(|container| check_bounds(item, kind, &of_container(container))).collect()
         }
         ("Pod", true) => check_bounds(item, kind, &of_pod(&object["spec"])),
         ("PersistentVolumeClaim", false) => {
             let asked = of_claim(object);
-            let mut errors: Vec<String> =
-                amounts(&item["min"]).iter().filter_map(|(name, least)| check_min(kind, name, least, &asked)).collect();
+            let mut errors: Vec<String> = amounts(&item["min"])
+                .iter()
+                .filter_map(|(name, least)| check_min(kind, name, least, &asked))
+                .collect();
             let most = amounts(&item["max"]);
-            errors.extend(most.iter().filter_map(|(name, most)| check_max_request(kind, name, most, &asked)));
+            errors.extend(
+                most.iter().filter_map(|(name, most)| check_max_request(kind, name, most, &asked)),
+            );
             errors
         }
         _ => Vec::new(),
@@ -122,7 +149,8 @@ fn check_item(item: &Value, object: &Value, pods: bool) -> Vec<String> {
 }
 
 fn check_bounds(item: &Value, kind: &str, resources: &ResourceRequirements) -> Vec<String> {
-    let (min, max, ratio) = (amounts(&item["min"]), amounts(&item["max"]), amounts(&item["maxLimitRequestRatio"]));
+    let (min, max, ratio) =
+        (amounts(&item["min"]), amounts(&item["max"]), amounts(&item["maxLimitRequestRatio"]));
     let mut errors: Vec<String> =
         min.iter().filter_map(|(name, least)| check_min(kind, name, least, resources)).collect();
     errors.extend(max.iter().filter_map(|(name, most)| check_max(kind, name, most, resources)));
@@ -132,9 +160,16 @@ fn check_bounds(item: &Value, kind: &str, resources: &ResourceRequirements) -> V
 
 type Amount = crate::quantity::Quantity;
 
-fn check_min(kind: &str, name: &str, least: &Amount, resources: &ResourceRequirements) -> Option<String> {
+fn check_min(
+    kind: &str,
+    name: &str,
+    least: &Amount,
+    resources: &ResourceRequirements,
+) -> Option<String> {
     let message = format!("minimum {name} usage per {kind} is {}", least.canonical());
-    let below = |side: &Amounts| side.get(name).filter(|amount| least.exceeds(amount)).map(Amount::canonical);
+    let below = |side: &Amounts| {
+        side.get(name).filter(|amount| least.exceeds(amount)).map(Amount::canonical)
+    };
     if !resources.requests.contains_key(name) {
         return Some(format!("{message}.  No request is specified"));
     }
@@ -144,9 +179,16 @@ fn check_min(kind: &str, name: &str, least: &Amount, resources: &ResourceRequire
     below(&resources.limits).map(|limit| format!("{message}, but limit is {limit}"))
 }
 
-fn check_max(kind: &str, name: &str, most: &Amount, resources: &ResourceRequirements) -> Option<String> {
+fn check_max(
+    kind: &str,
+    name: &str,
+    most: &Amount,
+    resources: &ResourceRequirements,
+) -> Option<String> {
     let message = format!("maximum {name} usage per {kind} is {}", most.canonical());
-    let above = |side: &Amounts| side.get(name).filter(|amount| amount.exceeds(most)).map(Amount::canonical);
+    let above = |side: &Amounts| {
+        side.get(name).filter(|amount| amount.exceeds(most)).map(Amount::canonical)
+    };
     if !resources.limits.contains_key(name) {
         return Some(format!("{message}.  No limit is specified"));
     }
@@ -157,15 +199,27 @@ fn check_max(kind: &str, name: &str, most: &Amount, resources: &ResourceRequirem
 }
 
 /// Checks the maximum for a claim, where only requests count.
-fn check_max_request(kind: &str, name: &str, most: &Amount, resources: &ResourceRequirements) -> Option<String> {
+fn check_max_request(
+    kind: &str,
+    name: &str,
+    most: &Amount,
+    resources: &ResourceRequirements,
+) -> Option<String> {
     let message = format!("maximum {name} usage per {kind} is {}", most.canonical());
     match resources.requests.get(name) {
         None => Some(format!("{message}.  No request is specified")),
-        Some(request) => request.exceeds(most).then(|| format!("{message}, but request is {}", request.canonical())),
+        Some(request) => request
+            .exceeds(most)
+            .then(|| format!("{message}, but request is {}", request.canonical())),
     }
 }
 
-fn check_ratio(kind: &str, name: &str, most: &Amount, resources: &ResourceRequirements) -> Option<String> {
+fn check_ratio(
+    kind: &str,
+    name: &str,
+    most: &Amount,
+    resources: &ResourceRequirements,
+) -> Option<String> {
     let message = format!("{name} max limit to request ratio per {kind} is {}", most.canonical());
     let non_zero = |side: &Amounts| side.get(name).copied().filter(|amount| !amount.is_zero());
     let Some(request) = non_zero(&resources.requests) else {
@@ -174,5 +228,7 @@ fn check_ratio(kind: &str, name: &str, most: &Amount, resources: &ResourceRequir
     let Some(limit) = non_zero(&resources.limits) else {
         return Some(format!("{message}, but no limit is specified or limit is 0"));
     };
-    limit.exceeds_times(&request, most).then(|| format!("{message}, but provided ratio is {}", limit.ratio(&request)))
+    limit
+        .exceeds_times(&request, most)
+        .then(|| format!("{message}, but provided ratio is {}", limit.ratio(&request)))
 }

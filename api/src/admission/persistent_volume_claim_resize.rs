@@ -1,20 +1,26 @@
-//! The admission plug-in PersistentVolumeClaimResize: a claim may grow only if it is bound and its StorageClass allows
-//! expansion.
+//! The admission plug-in PersistentVolumeClaimResize: a claim may grow only if it is bound and its
+//! StorageClass allows expansion.
 use super::request::{AdmissionRequest, AdmissionResponse, Operation, Plugin};
 use crate::quantity::Quantity;
 use crate::status::Status;
 use crate::volume_binding::objects::{CLASSES, class_name};
 use serde_json::Value;
 
-pub const PLUGIN: Plugin = Plugin { name: "PersistentVolumeClaimResize", admit: None, validate: Some(validate) };
+pub const PLUGIN: Plugin =
+    Plugin { name: "PersistentVolumeClaimResize", admit: None, validate: Some(validate) };
 
 fn size(claim: &Value) -> Quantity {
     let text = claim["spec"]["resources"]["requests"]["storage"].as_str().unwrap_or_default();
     Quantity::parse(text).unwrap_or(Quantity::ZERO)
 }
 
-fn validate(request: &AdmissionRequest<'_>, claim: &Value, _: &mut AdmissionResponse) -> Result<(), Status> {
-    let Some(old) = request.old.filter(|_| request.is(Operation::Update, "persistentvolumeclaims")) else {
+fn validate(
+    request: &AdmissionRequest<'_>,
+    claim: &Value,
+    _: &mut AdmissionResponse,
+) -> Result<(), Status> {
+    let Some(old) = request.old.filter(|_| request.is(Operation::Update, "persistentvolumeclaims"))
+    else {
         return Ok(());
     };
     if !size(claim).exceeds(&size(old)) {
@@ -28,6 +34,7 @@ fn validate(request: &AdmissionRequest<'_>, claim: &Value, _: &mut AdmissionResp
     if grows && class_name(claim) == class_name(old) {
         return Ok(());
     }
-    let detail = "only dynamically provisioned pvc can be resized and the storageclass that provisions the pvc must support resize";
+    let detail = "only dynamically provisioned pvc can be resized and the storageclass that \
+        provisions the pvc must support resize";
     Err(request.forbidden(claim, detail))
 }

@@ -1,5 +1,5 @@
-//! PodTopologyLabels (KEP-4742): copies the region and zone labels of a node to its pods, where containers can read
-//! them. Existing labels are kept.
+//! PodTopologyLabels (KEP-4742): copies the region and zone labels of a node to its pods, where
+//! containers can read them. Existing labels are kept.
 use super::request::{AdmissionRequest, Operation, Plugin, text};
 use crate::status::Status;
 use model::object::Object;
@@ -15,7 +15,8 @@ fn admit(request: &AdmissionRequest<'_>, pod: &mut Value) -> Result<(), Status> 
         return Ok(());
     }
     let name = text(&pod["spec"], "nodeName");
-    if let Some(node) = (!name.is_empty()).then(|| request.cluster.get("nodes", "", name)).flatten() {
+    if let Some(node) = (!name.is_empty()).then(|| request.cluster.get("nodes", "", name)).flatten()
+    {
         copy_from_node(pod, &node);
     }
     Ok(())

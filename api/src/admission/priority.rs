@@ -1,9 +1,11 @@
-//! Priority: sets a pod's priority from its PriorityClass or the default class, and allows only one default class.
+//! Priority: sets a pod's priority from its PriorityClass or the default class, and allows only one
+//! default class.
 use super::request::{AdmissionRequest, AdmissionResponse, Operation, Plugin, text};
 use crate::status::Status;
 use serde_json::{Value, json};
 
-pub const PLUGIN: Plugin = Plugin { name: "Priority", admit: Some(admit), validate: Some(validate) };
+pub const PLUGIN: Plugin =
+    Plugin { name: "Priority", admit: Some(admit), validate: Some(validate) };
 
 const CLASSES: &str = "priorityclasses.scheduling.k8s.io";
 
@@ -16,7 +18,8 @@ fn admit(request: &AdmissionRequest<'_>, pod: &mut Value) -> Result<(), Status> 
         // Keep the stored values if the client omits these fields.
         Operation::Update => {
             for field in ["priority", "preemptionPolicy"] {
-                let had = request.old.and_then(|old| old["spec"].get(field)).filter(|had| !had.is_null());
+                let had =
+                    request.old.and_then(|old| old["spec"].get(field)).filter(|had| !had.is_null());
                 if let Some(had) = had.filter(|_| pod["spec"][field].is_null()) {
                     pod["spec"][field] = had.clone();
                 }
@@ -40,16 +43,21 @@ fn set_priority(request: &AdmissionRequest<'_>, pod: &mut Value) -> Result<(), S
     let asked = &pod["spec"]["priority"];
     if asked.as_i64().is_some_and(|asked| asked != computed) {
         let detail = format!(
-            "the integer value of priority ({asked}) must not be provided in pod spec; priority admission controller computed {computed} from the given PriorityClass name"
+            "the integer value of priority ({asked}) must not be provided in pod spec; priority \
+             admission controller computed {computed} from the given PriorityClass name"
         );
         return Err(request.forbidden(pod, &detail));
     }
-    let policy = class.as_ref().map(|class| text(class, "preemptionPolicy")).filter(|policy| !policy.is_empty());
+    let policy = class
+        .as_ref()
+        .map(|class| text(class, "preemptionPolicy"))
+        .filter(|policy| !policy.is_empty());
     let policy = policy.unwrap_or("PreemptLowerPriority");
     let asked = text(&pod["spec"], "preemptionPolicy");
     if !asked.is_empty() && asked != policy {
         let detail = format!(
-            "the string value of PreemptionPolicy ({asked}) must not be provided in pod spec; priority admission controller computed {policy} from the given PriorityClass name"
+            "the string value of PreemptionPolicy ({asked}) must not be provided in pod spec; \
+             priority admission controller computed {policy} from the given PriorityClass name"
         );
         return Err(request.forbidden(pod, &detail));
     }
@@ -64,10 +72,16 @@ fn set_priority(request: &AdmissionRequest<'_>, pod: &mut Value) -> Result<(), S
 /// Returns the default class. If a race created two, the one with the lower value is used.
 fn default_class(request: &AdmissionRequest<'_>) -> Option<Value> {
     let classes = request.cluster.list(CLASSES, None).into_iter().map(|class| class.value());
-    classes.filter(|class| class["globalDefault"] == true).min_by_key(|class| class["value"].as_i64().unwrap_or(0))
+    classes
+        .filter(|class| class["globalDefault"] == true)
+        .min_by_key(|class| class["value"].as_i64().unwrap_or(0))
 }
 
-fn validate(request: &AdmissionRequest<'_>, class: &Value, _: &mut AdmissionResponse) -> Result<(), Status> {
+fn validate(
+    request: &AdmissionRequest<'_>,
+    class: &Value,
+    _: &mut AdmissionResponse,
+) -> Result<(), Status> {
     let changes = matches!(request.operation, Operation::Create | Operation::Update);
     if !request.is_for(CLASSES) || !changes || class["globalDefault"] != true {
         return Ok(());
@@ -76,7 +90,9 @@ fn validate(request: &AdmissionRequest<'_>, class: &Value, _: &mut AdmissionResp
     match default_class(request).map(|other| other["metadata"]["name"].clone()) {
         Some(other) if request.operation == Operation::Create || other != json!(name) => {
             let other = other.as_str().unwrap_or_default();
-            let detail = format!("PriorityClass {other} is already marked as default. Only one default can exist");
+            let detail = format!(
+                "PriorityClass {other} is already marked as default. Only one default can exist"
+            );
             Err(request.forbidden(class, &detail))
         }
         _ => Ok(()),

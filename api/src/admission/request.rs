@@ -52,7 +52,8 @@ impl AdmissionRequest<'_> {
         self.subresource.is_empty() && &*self.kind.resource == resource
     }
 
-    /// Builds the 403 of an admission plug-in. An object without a name is identified by its `generateName`.
+    /// Builds the 403 of an admission plug-in. An object without a name is identified by its
+    /// `generateName`.
     #[must_use]
     pub fn forbidden(&self, object: &Value, detail: &str) -> Status {
         let said = |field: &str| object["metadata"][field].as_str().filter(|text| !text.is_empty());
@@ -76,8 +77,8 @@ pub type Admit = fn(&AdmissionRequest<'_>, &mut Value) -> Result<(), Status>;
 /// Rejects an object, or adds warnings and audit annotations.
 pub type Validate = fn(&AdmissionRequest<'_>, &Value, &mut AdmissionResponse) -> Result<(), Status>;
 
-/// A plug-in's name in Kubernetes and its function for each pass. On delete, the functions receive the object being
-/// deleted.
+/// A plug-in's name in Kubernetes and its function for each pass. On delete, the functions receive
+/// the object being deleted.
 #[derive(Clone, Copy, Debug)]
 pub struct Plugin {
     pub name: &'static str,

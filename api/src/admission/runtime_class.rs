@@ -1,14 +1,16 @@
-//! RuntimeClass (KEP-688, KEP-585): copies the overhead, node selector and tolerations of a RuntimeClass to the pods
-//! that name it.
+//! RuntimeClass (KEP-688, KEP-585): copies the overhead, node selector and tolerations of a
+//! RuntimeClass to the pods that name it.
 use super::request::{AdmissionRequest, AdmissionResponse, Operation, Plugin, items, text};
 use crate::quantity::Quantity;
 use crate::status::Status;
 use serde_json::{Value, json};
 
-pub const PLUGIN: Plugin = Plugin { name: "RuntimeClass", admit: Some(admit), validate: Some(validate) };
+pub const PLUGIN: Plugin =
+    Plugin { name: "RuntimeClass", admit: Some(admit), validate: Some(validate) };
 
 const CLASSES: &str = "runtimeclasses.node.k8s.io";
-const OVERHEAD_MISMATCH: &str = "pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead";
+const OVERHEAD_MISMATCH: &str =
+    "pod rejected: Pod's Overhead doesn't match RuntimeClass's defined Overhead";
 
 /// The pod's class, if it names one.
 fn class(request: &AdmissionRequest<'_>, pod: &Value) -> Result<Option<Value>, Status> {
@@ -16,7 +18,8 @@ fn class(request: &AdmissionRequest<'_>, pod: &Value) -> Result<Option<Value>, S
     if name.is_empty() {
         return Ok(None);
     }
-    let missing = || request.forbidden(pod, &format!("pod rejected: RuntimeClass {name:?} not found"));
+    let missing =
+        || request.forbidden(pod, &format!("pod rejected: RuntimeClass {name:?} not found"));
     request.cluster.get(CLASSES, "", name).map(|class| Some(class.value())).ok_or_else(missing)
 }
 
@@ -41,13 +44,19 @@ fn admit(request: &AdmissionRequest<'_>, pod: &mut Value) -> Result<(), Status> 
     Ok(())
 }
 
-fn apply_scheduling(request: &AdmissionRequest<'_>, scheduling: &Value, pod: &mut Value) -> Result<(), Status> {
+fn apply_scheduling(
+    request: &AdmissionRequest<'_>,
+    scheduling: &Value,
+    pod: &mut Value,
+) -> Result<(), Status> {
     for (key, value) in scheduling["nodeSelector"].as_object().into_iter().flatten() {
         let own = &pod["spec"]["nodeSelector"][key];
         if own.as_str().is_some_and(|own| Some(own) != value.as_str()) {
-            let (theirs, own) = (value.as_str().unwrap_or_default(), own.as_str().unwrap_or_default());
+            let (theirs, own) =
+                (value.as_str().unwrap_or_default(), own.as_str().unwrap_or_default());
             let detail = format!(
-                "conflict: runtimeClass.scheduling.nodeSelector[{key}] = {theirs}; pod.spec.nodeSelector[{key}] = {own}"
+                "conflict: runtimeClass.scheduling.nodeSelector[{key}] = {theirs}; \
+                 pod.spec.nodeSelector[{key}] = {own}"
             );
             return Err(request.forbidden(pod, &detail));
         }
@@ -63,22 +72,27 @@ fn apply_scheduling(request: &AdmissionRequest<'_>, scheduling: &Value, pod: &mu
     Ok(())
 }
 
-/// Merges two lists of tolerations and drops those that another one covers. Of two equal ones, the first is kept.
+/// Merges two lists of tolerations and drops those that another one covers. Of two equal ones, the
+/// first is kept.
 fn merge_tolerations(own: &[Value], theirs: &[Value]) -> Value {
     let all: Vec<&Value> = own.iter().chain(theirs).collect();
     let kept = all.iter().enumerate().filter(|(at, one)| {
         let others = all.iter().enumerate().filter(|(other_at, _)| other_at != at);
-        !others.into_iter().any(|(other_at, other)| covers(other, one) && (other_at < *at || !covers(one, other)))
+        !others
+            .into_iter()
+            .any(|(other_at, other)| covers(other, one) && (other_at < *at || !covers(one, other)))
     });
     kept.map(|(_, one)| (*one).clone()).collect()
 }
 
 /// Whether `broad` tolerates every taint that `narrow` tolerates, for at least as long.
 fn covers(broad: &Value, narrow: &Value) -> bool {
-    let operator = |one| if text(one, "operator").is_empty() { "Equal" } else { text(one, "operator") };
+    let operator =
+        |one| if text(one, "operator").is_empty() { "Equal" } else { text(one, "operator") };
     let any = text(broad, "key").is_empty() && operator(broad) == "Exists";
     let keyed = any || text(broad, "key") == text(narrow, "key");
-    let effect = text(broad, "effect") == text(narrow, "effect") || text(broad, "effect").is_empty();
+    let effect =
+        text(broad, "effect") == text(narrow, "effect") || text(broad, "effect").is_empty();
     let lasts = match (broad["tolerationSeconds"].as_i64(), narrow["tolerationSeconds"].as_i64()) {
         _ if text(broad, "effect") != "NoExecute" => true,
         (None, _) => true,
@@ -93,7 +107,11 @@ fn covers(broad: &Value, narrow: &Value) -> bool {
     keyed && effect && lasts && valued
 }
 
-fn validate(request: &AdmissionRequest<'_>, pod: &Value, _: &mut AdmissionResponse) -> Result<(), Status> {
+fn validate(
+    request: &AdmissionRequest<'_>,
+    pod: &Value,
+    _: &mut AdmissionResponse,
+) -> Result<(), Status> {
     if !request.is(Operation::Create, "pods") {
         return Ok(());
     }
@@ -104,7 +122,8 @@ fn validate(request: &AdmissionRequest<'_>, pod: &Value, _: &mut AdmissionRespon
             Err(request.forbidden(pod, OVERHEAD_MISMATCH))
         }
         None if !overhead.is_null() => {
-            let detail = "pod rejected: Pod Overhead set without corresponding RuntimeClass defined Overhead";
+            let detail = "pod rejected: Pod Overhead set without corresponding RuntimeClass \
+                defined Overhead";
             Err(request.forbidden(pod, detail))
         }
         _ => Ok(()),

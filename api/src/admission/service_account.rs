@@ -17,7 +17,9 @@ fn admit(request: &AdmissionRequest<'_>, pod: &mut Value) -> Result<(), Status> 
     let name = service_account::of_pod(pod).to_owned();
     let Some(account) = request.cluster.get("serviceaccounts", request.namespace, &name) else {
         let namespace = request.namespace;
-        let detail = format!("error looking up service account {namespace}/{name}: serviceaccount {name:?} not found");
+        let detail = format!(
+            "error looking up service account {namespace}/{name}: serviceaccount {name:?} not found"
+        );
         return Err(request.forbidden(pod, &detail));
     };
     let suffix = suffix(request, pod);
@@ -37,8 +39,8 @@ fn check_mirror_pod(request: &AdmissionRequest<'_>, pod: &Value) -> Result<(), S
     Ok(())
 }
 
-/// Returns the suffix of the token volume's name. It must be unique only within the pod, so it is derived from the
-/// pod's name.
+/// Returns the suffix of the token volume's name. It must be unique only within the pod, so it is
+/// derived from the pod's name.
 fn suffix(request: &AdmissionRequest<'_>, pod: &Value) -> String {
     let said = |field: &str| pod["metadata"][field].as_str().unwrap_or_default();
     let called = format!("{}/{}{}", request.namespace, said("name"), said("generateName"));

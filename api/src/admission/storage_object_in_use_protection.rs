@@ -1,10 +1,11 @@
-//! StorageObjectInUseProtection: adds a finalizer to new claims and volumes. A controller removes it when the object is
-//! deleted and no longer in use.
+//! StorageObjectInUseProtection: adds a finalizer to new claims and volumes. A controller removes
+//! it when the object is deleted and no longer in use.
 use super::request::{AdmissionRequest, Operation, Plugin, items};
 use crate::status::Status;
 use serde_json::{Value, json};
 
-pub const PLUGIN: Plugin = Plugin { name: "StorageObjectInUseProtection", admit: Some(admit), validate: None };
+pub const PLUGIN: Plugin =
+    Plugin { name: "StorageObjectInUseProtection", admit: Some(admit), validate: None };
 
 /// Blocks deletion of a claim that a pod uses.
 pub const CLAIM: &str = "kubernetes.io/pvc-protection";

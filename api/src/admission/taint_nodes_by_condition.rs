@@ -1,10 +1,11 @@
-//! The admission plug-in TaintNodesByCondition: a new Node gets the not-ready taint. The node lifecycle controller
-//! removes it.
+//! The admission plug-in TaintNodesByCondition: a new Node gets the not-ready taint. The node
+//! lifecycle controller removes it.
 use super::request::{AdmissionRequest, Operation, Plugin, items, text};
 use crate::status::Status;
 use serde_json::{Value, json};
 
-pub const PLUGIN: Plugin = Plugin { name: "TaintNodesByCondition", admit: Some(admit), validate: None };
+pub const PLUGIN: Plugin =
+    Plugin { name: "TaintNodesByCondition", admit: Some(admit), validate: None };
 
 const KEY: &str = "node.kubernetes.io/not-ready";
 const EFFECT: &str = "NoSchedule";

@@ -1,8 +1,8 @@
 //! Table tests of the smaller admission plug-ins.
 use super::fake_cluster::FakeCluster;
 use super::{
-    default_storage_class, default_toleration_seconds, pod_topology_labels, priority, runtime_class,
-    storage_object_in_use_protection,
+    default_storage_class, default_toleration_seconds, pod_topology_labels, priority,
+    runtime_class, storage_object_in_use_protection,
 };
 use serde_json::{Value, json};
 
@@ -12,10 +12,16 @@ fn pod(spec: Value) -> Value {
 
 #[test]
 fn a_priority_is_that_of_its_class() {
-    let class = |name: &str, value: i64, default: bool| json!({"metadata": {"name": name}, "value": value, "globalDefault": default, "preemptionPolicy": "Never"});
+    let class = |name: &str, value: i64, default: bool| {
+        json!({
+            "metadata": {"name": name},
+            "value": value, "globalDefault": default, "preemptionPolicy": "Never",
+        })
+    };
     let resource = "priorityclasses.scheduling.k8s.io";
-    let cluster =
-        FakeCluster::default().with(resource, &class("high", 100, false)).with(resource, &class("usual", 5, true));
+    let cluster = FakeCluster::default()
+        .with(resource, &class("high", 100, false))
+        .with(resource, &class("usual", 5, true));
     let plugins = [&priority::PLUGIN];
     let table = [
         (json!({"priorityClassName": "high"}), Ok(("high", 100))),
@@ -24,14 +30,15 @@ fn a_priority_is_that_of_its_class() {
         (json!({"priorityClassName": "none"}), Err("no PriorityClass with name none was found")),
         (
             json!({"priority": 7}),
-            Err(
-                "the integer value of priority (7) must not be provided in pod spec; priority admission controller computed 5 from the given PriorityClass name",
-            ),
+            Err("the integer value of priority (7) must not be provided in pod spec; priority \
+                 admission controller computed 5 from the given PriorityClass name"),
         ),
         (
             json!({"priorityClassName": "high", "preemptionPolicy": "PreemptLowerPriority"}),
             Err(
-                "the string value of PreemptionPolicy (PreemptLowerPriority) must not be provided in pod spec; priority admission controller computed Never from the given PriorityClass name",
+                "the string value of PreemptionPolicy (PreemptLowerPriority) must not be provided \
+                 in pod spec; priority admission controller computed Never from the given \
+                 PriorityClass name",
             ),
         ),
     ];
@@ -45,28 +52,47 @@ fn a_priority_is_that_of_its_class() {
                 );
                 assert_eq!(pod["spec"]["preemptionPolicy"], "Never");
             }
-            (Err(refused), Err(want)) => assert_eq!(refused.message, format!("pods \"p\" is forbidden: {want}")),
+            (Err(refused), Err(want)) => {
+                assert_eq!(refused.message, format!("pods \"p\" is forbidden: {want}"))
+            }
             (found, _) => panic!("{found:?} of {pod}"),
         }
     }
-    let refused = cluster.create(&plugins, resource, &mut class("other", 6, true)).expect_err("one default");
-    let want = "priorityclasses.scheduling.k8s.io \"other\" is forbidden: PriorityClass usual is already marked as default. Only one default can exist";
+    let refused =
+        cluster.create(&plugins, resource, &mut class("other", 6, true)).expect_err("one default");
+    let want = "priorityclasses.scheduling.k8s.io \"other\" is forbidden: PriorityClass usual is \
+        already marked as default. Only one default can exist";
     assert_eq!(refused.message, want);
     let old = class("usual", 5, true);
-    assert!(cluster.admit_and_validate(&plugins, resource, "", Some(&old), &mut old.clone()).is_ok());
+    assert!(
+        cluster.admit_and_validate(&plugins, resource, "", Some(&old), &mut old.clone()).is_ok()
+    );
 }
 
 #[test]
 fn a_runtime_class_costs_and_places() {
-    let class = json!({"metadata": {"name": "vm"}, "handler": "vm", "overhead": {"podFixed": {"cpu": "250m"}},
-        "scheduling": {"nodeSelector": {"vm": "yes"}, "tolerations": [{"key": "vm", "operator": "Exists"}]}});
+    let class = json!({
+        "metadata": {"name": "vm"},
+        "handler": "vm",
+        "overhead": {"podFixed": {"cpu": "250m"}},
+        "scheduling": {
+            "nodeSelector": {"vm": "yes"},
+            "tolerations": [{"key": "vm", "operator": "Exists"}],
+        },
+    });
     let cluster = FakeCluster::default().with("runtimeclasses.node.k8s.io", &class);
     let plugins = [&runtime_class::PLUGIN];
     let own = json!({"key": "vm", "operator": "Equal", "value": "x"});
-    let mut made = pod(json!({"runtimeClassName": "vm", "tolerations": [own, {"key": "b", "operator": "Exists"}]}));
+    let mut made = pod(
+        json!({"runtimeClassName": "vm", "tolerations": [own, {"key": "b", "operator": "Exists"}]}),
+    );
     assert!(cluster.create(&plugins, "pods", &mut made).is_ok());
-    let want = json!({"runtimeClassName": "vm", "overhead": {"cpu": "250m"}, "nodeSelector": {"vm": "yes"},
-        "tolerations": [{"key": "b", "operator": "Exists"}, {"key": "vm", "operator": "Exists"}]});
+    let want = json!({
+        "runtimeClassName": "vm",
+        "overhead": {"cpu": "250m"},
+        "nodeSelector": {"vm": "yes"},
+        "tolerations": [{"key": "b", "operator": "Exists"}, {"key": "vm", "operator": "Exists"}],
+    });
     assert_eq!(made["spec"], want);
     let table = [
         (json!({"runtimeClassName": "none"}), "pod rejected: RuntimeClass \"none\" not found"),
@@ -80,25 +106,40 @@ fn a_runtime_class_costs_and_places() {
         ),
         (
             json!({"runtimeClassName": "vm", "nodeSelector": {"vm": "no"}}),
-            "conflict: runtimeClass.scheduling.nodeSelector[vm] = yes; pod.spec.nodeSelector[vm] = no",
+            "conflict: runtimeClass.scheduling.nodeSelector[vm] = yes; pod.spec.nodeSelector[vm] = \
+             no",
         ),
     ];
     for (spec, want) in table {
         let refused = cluster.create(&plugins, "pods", &mut pod(spec)).expect_err(want);
-        assert_eq!((refused.code, &*refused.message), (403, &*format!("pods \"p\" is forbidden: {want}")));
+        assert_eq!(
+            (refused.code, &*refused.message),
+            (403, &*format!("pods \"p\" is forbidden: {want}"))
+        );
     }
 }
 
 #[test]
 fn a_claim_gets_the_newest_default_class_and_is_held() {
-    let class = |name: &str, default: &str| json!({"metadata": {"name": name, "annotations": {"storageclass.kubernetes.io/is-default-class": default}}});
+    let class = |name: &str, default: &str| {
+        json!({
+            "metadata": {
+                "name": name,
+                "annotations": {"storageclass.kubernetes.io/is-default-class": default},
+            }
+        })
+    };
     let resource = "storageclasses.storage.k8s.io";
-    let cluster = FakeCluster::default().with(resource, &class("old", "true")).with(resource, &class("new", "true"));
+    let cluster = FakeCluster::default()
+        .with(resource, &class("old", "true"))
+        .with(resource, &class("new", "true"));
     let cluster = cluster.with(resource, &class("newest", "false"));
     let plugins = [&default_storage_class::PLUGIN, &storage_object_in_use_protection::PLUGIN];
-    for (spec, want) in
-        [(json!({}), "new"), (json!({"storageClassName": ""}), ""), (json!({"storageClassName": "x"}), "x")]
-    {
+    for (spec, want) in [
+        (json!({}), "new"),
+        (json!({"storageClassName": ""}), ""),
+        (json!({"storageClassName": "x"}), "x"),
+    ] {
         let mut claim = json!({"metadata": {"name": "c", "namespace": "a"}, "spec": spec});
         assert!(cluster.create(&plugins, "persistentvolumeclaims", &mut claim).is_ok());
         assert_eq!(claim["spec"]["storageClassName"], want);
@@ -138,7 +179,9 @@ fn tolerations_are_completed_when_a_pod_changes_too() {
     assert!(cluster.admit_and_validate(&plugins, "pods", "", Some(&old), &mut new).is_ok());
     assert_eq!(new["spec"]["tolerations"].as_array().map(Vec::len), Some(2));
     let mut status = old.clone();
-    assert!(cluster.admit_and_validate(&plugins, "pods", "status", Some(&old), &mut status).is_ok());
+    assert!(
+        cluster.admit_and_validate(&plugins, "pods", "status", Some(&old), &mut status).is_ok()
+    );
     assert_eq!(status, old);
 }
 
@@ -146,8 +189,15 @@ fn tolerations_are_completed_when_a_pod_changes_too() {
 fn a_mirror_pod_may_not_refer_to_a_secret_outside_its_volumes_either() {
     let mut mirror = pod(json!({"containers": [{"name": "c"}]}));
     mirror["metadata"]["annotations"] = json!({"kubernetes.io/config.mirror": "x"});
-    let create = |pod: &mut Value| FakeCluster::default().create(&[&super::service_account::PLUGIN], "pods", pod);
+    let create = |pod: &mut Value| {
+        FakeCluster::default().create(&[&super::service_account::PLUGIN], "pods", pod)
+    };
     assert!(create(&mut mirror).is_ok());
     mirror["spec"]["containers"][0]["envFrom"] = json!([{"secretRef": {"name": "s"}}]);
-    assert!(create(&mut mirror).expect_err("rejected").message.ends_with("a mirror pod may not reference secrets"));
+    assert!(
+        create(&mut mirror)
+            .expect_err("rejected")
+            .message
+            .ends_with("a mirror pod may not reference secrets")
+    );
 }

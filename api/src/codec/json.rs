@@ -10,7 +10,9 @@ use model::limits::STRICT_ERRORS_MAX;
 /// # Errors
 /// 400 if `bytes` are not one JSON value, or nest too deeply.
 pub fn parse(bytes: &[u8]) -> Result<Parsed, Status> {
-    read(bytes).map_err(|why| Status::bad_request(format!("couldn't get version/kind; json parse error: {why}")))
+    read(bytes).map_err(|why| {
+        Status::bad_request(format!("couldn't get version/kind; json parse error: {why}"))
+    })
 }
 
 /// Like [`parse`]. Invalid Unicode becomes U+FFFD, as in Go.
@@ -28,8 +30,9 @@ pub fn read(bytes: &[u8]) -> Result<Parsed, String> {
     }
 }
 
-/// Sorts strict decoding errors (`unknown field "…"`, `duplicate field "…"`) by position in the document, as Kubernetes
-/// does, and truncates them to the limit. If the body is not JSON, the order is unchanged.
+/// Sorts strict decoding errors (`unknown field "…"`, `duplicate field "…"`) by position in the
+/// document, as Kubernetes does, and truncates them to the limit. If the body is not JSON, the
+/// order is unchanged.
 #[must_use]
 pub fn in_document_order(bytes: &[u8], mut errors: Vec<String>) -> Vec<String> {
     if errors.len() < 2 {
@@ -76,9 +79,14 @@ mod positions {
             Self { path: String::new(), count: 0, lengths, found }
         }
 
-        /// Returns the position of `path` after skipping `skip` occurrences, or `usize::MAX` if there is none.
+        /// Returns the position of `path` after skipping `skip` occurrences, or `usize::MAX` if
+        /// there is none.
         pub(super) fn nth(&self, path: &str, skip: usize) -> usize {
-            self.found.get(path).and_then(|positions| positions.get(skip)).copied().unwrap_or(usize::MAX)
+            self.found
+                .get(path)
+                .and_then(|positions| positions.get(skip))
+                .copied()
+                .unwrap_or(usize::MAX)
         }
 
         fn note(&mut self) {
@@ -175,14 +183,16 @@ mod tests {
 
     #[test]
     fn duplicates_are_named_and_the_last_counts() {
-        let parsed = parse(br#"{"a":{"b":1,"b":2,"l":[{"x":1},{"x":1,"x":null}]},"a2":1,"a2":3}"#).expect("JSON");
+        let parsed = parse(br#"{"a":{"b":1,"b":2,"l":[{"x":1},{"x":1,"x":null}]},"a2":1,"a2":3}"#)
+            .expect("JSON");
         assert_eq!(parsed.value, json!({"a": {"b": 2, "l": [{"x": 1}, {"x": null}]}, "a2": 3}));
         assert_eq!(parsed.duplicates, ["a.b", "a.l[1].x", "a2"]);
     }
 
     #[test]
     fn complaints_stand_in_the_order_of_the_document() {
-        let body = br#"{"metadata":{"name":"st","foo":1},"dta":{"a":"b"},"data":{"a":"1","a":"2"}}"#;
+        let body =
+            br#"{"metadata":{"name":"st","foo":1},"dta":{"a":"b"},"data":{"a":"1","a":"2"}}"#;
         let errors = vec![
             "duplicate field \"data.a\"".into(),
             "unknown field \"dta\"".into(),
@@ -190,34 +200,49 @@ mod tests {
         ];
         assert_eq!(
             in_document_order(body, errors),
-            ["unknown field \"metadata.foo\"", "unknown field \"dta\"", "duplicate field \"data.a\""]
+            [
+                "unknown field \"metadata.foo\"",
+                "unknown field \"dta\"",
+                "duplicate field \"data.a\""
+            ]
         );
     }
 
     /// The body is large enough that searching it once per error would be noticeably slow.
     #[test]
     fn many_complaints_of_a_long_body_are_few_in_the_end() {
-        let members: Vec<String> = (0..20_000).map(|at| format!("\"m{at}\":0,\"m{at}\":0")).collect();
+        let members: Vec<String> =
+            (0..20_000).map(|at| format!("\"m{at}\":0,\"m{at}\":0")).collect();
         let body = format!("{{\"{}\":{{{}}}}}", "x".repeat(300), members.join(","));
         let parsed = parse(body.as_bytes()).expect("JSON");
         assert_eq!(parsed.duplicates.len(), model::limits::STRICT_ERRORS_MAX);
-        let errors = (0..20_000).rev().map(|at| format!("unknown field \"{}.m{at}\"", "x".repeat(300))).collect();
+        let errors = (0..20_000)
+            .rev()
+            .map(|at| format!("unknown field \"{}.m{at}\"", "x".repeat(300)))
+            .collect();
         let errors = in_document_order(body.as_bytes(), errors);
         assert_eq!(errors.len(), model::limits::STRICT_ERRORS_MAX);
         assert!(errors[1].ends_with(".m1\""), "{}", errors[1]);
         let long = format!("{{\"{}\":{{\"a\":0,\"a\":0}}}}", "x".repeat(1_000_000));
         let duplicates = parse(long.as_bytes()).expect("JSON").duplicates;
-        assert!(duplicates.len() == 1 && duplicates[0].len() <= model::limits::FIELD_PATH_BYTES_MAX);
+        assert!(
+            duplicates.len() == 1 && duplicates[0].len() <= model::limits::FIELD_PATH_BYTES_MAX
+        );
     }
 
     #[test]
     fn numbers_keep_their_64_bits() {
-        assert_eq!(parse(b"[9223372036854775807,-1,1.5]").expect("JSON").value, json!([i64::MAX, -1, 1.5]));
+        assert_eq!(
+            parse(b"[9223372036854775807,-1,1.5]").expect("JSON").value,
+            json!([i64::MAX, -1, 1.5])
+        );
     }
 
     #[test]
     fn depth_has_its_limit() {
-        for levels in [0, 99, 100, 101, 127, 128, 200, 201, JSON_DEPTH_MAX - 1, JSON_DEPTH_MAX, 100_000] {
+        for levels in
+            [0, 99, 100, 101, 127, 128, 200, 201, JSON_DEPTH_MAX - 1, JSON_DEPTH_MAX, 100_000]
+        {
             let lists = "[".repeat(levels) + "7" + &"]".repeat(levels);
             let members = "{\"a\":".repeat(levels) + "7" + &"}".repeat(levels);
             let twice = format!("{{\"b\":{members},\"b\":{members}}}");

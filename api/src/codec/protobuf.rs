@@ -1,7 +1,9 @@
-//! Decodes protobuf bodies to JSON, using the field table (`schema::structure`). `encode` does the reverse.
+//! Decodes protobuf bodies to JSON, using the field table (`schema::structure`). `encode` does the
+//! reverse.
 //!
-//! The envelope is `k8s\0` and a `runtime.Unknown` {1 typeMeta {1 apiVersion, 2 kind}, 2 raw}. Messages are proto2.
-//! Kubernetes always writes non-pointer scalars, so a zero is dropped unless the table marks it as significant.
+//! The envelope is `k8s\0` and a `runtime.Unknown` {1 typeMeta {1 apiVersion, 2 kind}, 2 raw}.
+//! Messages are proto2. Kubernetes always writes non-pointer scalars, so a zero is dropped unless
+//! the table marks it as significant.
 use crate::codec::protobuf::envelope::{MAGIC, SCHEMA, is_marker, of_kind};
 use crate::codec::protobuf::wire::{DecodeError, Payload, WireField, items};
 use crate::format::base64;
@@ -24,8 +26,9 @@ mod wire;
 /// 400 if the envelope is missing, the kind is unknown or the message is malformed.
 pub fn parse(bytes: &[u8]) -> Result<Value, Status> {
     let Unknown { api_version, kind, raw } = decode_envelope(bytes)?;
-    let message = of_kind(&api_version, &kind)
-        .ok_or_else(|| malformed(&format!("no kind {kind:?} is known in version {api_version:?}")))?;
+    let message = of_kind(&api_version, &kind).ok_or_else(|| {
+        malformed(&format!("no kind {kind:?} is known in version {api_version:?}"))
+    })?;
     let mut members = members(message, raw)?;
     members.insert("apiVersion".into(), api_version.into());
     members.insert("kind".into(), kind.into());
@@ -49,7 +52,8 @@ struct Unknown<'a> {
 }
 
 fn decode_envelope(bytes: &[u8]) -> Result<Unknown<'_>, Status> {
-    let envelope = bytes.strip_prefix(MAGIC).ok_or_else(|| malformed("it does not begin with k8s"))?;
+    let envelope =
+        bytes.strip_prefix(MAGIC).ok_or_else(|| malformed("it does not begin with k8s"))?;
     let (mut api_version, mut kind, mut raw) = (String::new(), String::new(), &[][..]);
     for item in items(envelope) {
         match item.map_err(|error| malformed(error.text()))? {
@@ -74,7 +78,8 @@ fn decode_envelope(bytes: &[u8]) -> Result<Unknown<'_>, Status> {
 }
 
 struct Decoder {
-    /// The number of values decoded so far. It is limited, because a small body can expand to many values.
+    /// The number of values decoded so far. It is limited, because a small body can expand to many
+    /// values.
     values: usize,
 }
 
@@ -89,7 +94,9 @@ impl Decoder {
         let mut members = Map::new();
         for item in items(bytes) {
             let WireField { number, payload } = item?;
-            let Some(field) = message.fields.iter().find(|field| field.number == number) else { continue };
+            let Some(field) = message.fields.iter().find(|field| field.number == number) else {
+                continue;
+            };
             self.values += 1;
             if self.values > PROTOBUF_VALUES_MAX {
                 return Err(DecodeError::TooMany);
@@ -110,7 +117,9 @@ impl Decoder {
         members: &mut Map<String, Value>,
         left: usize,
     ) -> Result<(), DecodeError> {
-        if let (true, Some(inner), Payload::Bytes(bytes)) = (field.name.is_empty(), field.message(), payload) {
+        if let (true, Some(inner), Payload::Bytes(bytes)) =
+            (field.name.is_empty(), field.message(), payload)
+        {
             members.extend(self.message(inner, bytes, left)?);
             return Ok(());
         }
@@ -167,7 +176,9 @@ impl Decoder {
         for item in items(bytes) {
             match item? {
                 WireField { number: 1, payload: Payload::Bytes(text) } => key = text_of(text)?,
-                WireField { number: 2, payload } => value = self.value(field.kind, payload, left)?,
+                WireField { number: 2, payload } => {
+                    value = self.value(field.kind, payload, left)?
+                }
                 _ => {}
             }
         }
@@ -183,11 +194,18 @@ impl Decoder {
     }
 
     /// Decodes one value. Returns `None` for a value that means unset, such as a zero time.
-    fn value(&mut self, kind: Type, payload: Payload<'_>, left: usize) -> Result<Option<Value>, DecodeError> {
+    fn value(
+        &mut self,
+        kind: Type,
+        payload: Payload<'_>,
+        left: usize,
+    ) -> Result<Option<Value>, DecodeError> {
         Ok(Some(match (kind, payload) {
             (Type::Bool, Payload::Number(number)) => Value::Bool(number != 0),
             // Negative numbers are written as 64 bits in two's complement.
-            (Type::Int32 | Type::Int64, Payload::Number(number)) => Value::from(number.cast_signed()),
+            (Type::Int32 | Type::Int64, Payload::Number(number)) => {
+                Value::from(number.cast_signed())
+            }
             (Type::Double, Payload::Fixed(bits)) => Value::from(f64::from_bits(bits)),
             (Type::String | Type::Duration, Payload::Bytes(text)) => Value::String(text_of(text)?),
             (Type::Bytes, Payload::Bytes(bytes)) => Value::String(base64::encode(bytes)),
@@ -197,7 +215,11 @@ impl Decoder {
             }
             (Type::Quantity, Payload::Bytes(bytes)) => {
                 let text = first_text(bytes)?;
-                Value::String(quantity::canonical(&text).unwrap_or(if text.is_empty() { "0".into() } else { text }))
+                Value::String(quantity::canonical(&text).unwrap_or(if text.is_empty() {
+                    "0".into()
+                } else {
+                    text
+                }))
             }
             (Type::IntOrString, Payload::Bytes(bytes)) => int_or_string(bytes)?,
             (Type::Time, Payload::Bytes(bytes)) => return time(bytes, false),
@@ -217,13 +239,16 @@ impl Decoder {
         }))
     }
 
-    /// JSONSchemaPropsOrArray {1 schema, 2 schemas}, OrBool {1 allows, 2 schema}, OrStringArray {1 schema, 2 strings}.
+    /// JSONSchemaPropsOrArray {1 schema, 2 schemas}, OrBool {1 allows, 2 schema}, OrStringArray {1
+    /// schema, 2 strings}.
     fn schema_or(&mut self, other: &str, bytes: &[u8], left: usize) -> Result<Value, DecodeError> {
         let schema = message(SCHEMA).ok_or(DecodeError::Type)?;
         let (mut one, mut list, mut allows) = (None, Vec::new(), false);
         for item in items(bytes) {
             match (other, item?) {
-                ("bool", WireField { number: 1, payload: Payload::Number(flag) }) => allows = flag != 0,
+                ("bool", WireField { number: 1, payload: Payload::Number(flag) }) => {
+                    allows = flag != 0
+                }
                 ("bool", WireField { number: 2, payload: Payload::Bytes(inner) })
                 | (_, WireField { number: 1, payload: Payload::Bytes(inner) }) => {
                     one = Some(self.message(schema, inner, left)?)
@@ -251,9 +276,11 @@ fn is_zero(field: &Field, value: &Value) -> bool {
         _ if field.kind == Type::Any => false,
         // `additionalProperties: false` differs from unset.
         Value::Bool(flag) => !flag && field.kind == Type::Bool,
-        // A zero `targetPort` means unset. Every other IntOrString is a pointer, so its zero is significant.
+        // A zero `targetPort` means unset. Every other IntOrString is a pointer, so its zero is
+        // significant.
         Value::Number(number) => {
-            number.as_f64() == Some(0.0) && (field.kind != Type::IntOrString || field.name == "targetPort")
+            number.as_f64() == Some(0.0)
+                && (field.kind != Type::IntOrString || field.name == "targetPort")
         }
         Value::String(text) => text.is_empty() && field.kind != Type::IntOrString,
         _ => false,
@@ -279,7 +306,9 @@ fn int_or_string(bytes: &[u8]) -> Result<Value, DecodeError> {
     for item in items(bytes) {
         match item? {
             WireField { number: 1, payload: Payload::Number(kind) } => is_text = kind == 1,
-            WireField { number: 2, payload: Payload::Number(value) } => number = value.cast_signed(),
+            WireField { number: 2, payload: Payload::Number(value) } => {
+                number = value.cast_signed()
+            }
             WireField { number: 3, payload: Payload::Bytes(value) } => text = text_of(value)?,
             _ => {}
         }
@@ -292,7 +321,9 @@ fn time(bytes: &[u8], micro: bool) -> Result<Option<Value>, DecodeError> {
     let (mut seconds, mut nanos) = (0, 0);
     for item in items(bytes) {
         match item? {
-            WireField { number: 1, payload: Payload::Number(value) } => seconds = value.cast_signed(),
+            WireField { number: 1, payload: Payload::Number(value) } => {
+                seconds = value.cast_signed()
+            }
             WireField { number: 2, payload: Payload::Number(value) } => nanos = value.cast_signed(),
             _ => {}
         }
@@ -303,7 +334,11 @@ fn time(bytes: &[u8], micro: bool) -> Result<Option<Value>, DecodeError> {
     let stamp = jiff::Timestamp::from_second(seconds).map_err(|_| DecodeError::Time)?;
     let mut text = stamp.to_string();
     if micro {
-        text = format!("{}.{:06}Z", text.trim_end_matches('Z'), nanos.rem_euclid(1_000_000_000) / 1_000);
+        text = format!(
+            "{}.{:06}Z",
+            text.trim_end_matches('Z'),
+            nanos.rem_euclid(1_000_000_000) / 1_000
+        );
     }
     Ok(Some(Value::String(text)))
 }

@@ -13,14 +13,16 @@ use serde_json::Value;
 /// # Errors
 /// 400 if `bytes` are not one YAML document, or nest too deeply.
 pub fn parse(bytes: &[u8]) -> Result<Parsed, Status> {
-    // Clients often send JSON as YAML, and the JSON parser is ten times faster. Errors still come from the YAML parser.
+    // Clients often send JSON as YAML, and the JSON parser is ten times faster. Errors still come
+    // from the YAML parser.
     if bytes.trim_ascii_start().starts_with(b"{")
         && let Ok(parsed) = json::read(bytes)
         && parsed.duplicates.is_empty()
     {
         return Ok(parsed);
     }
-    let bad = |error: String| Status::bad_request(format!("error converting YAML to JSON: {error}"));
+    let bad =
+        |error: String| Status::bad_request(format!("error converting YAML to JSON: {error}"));
     let text = std::str::from_utf8(bytes).map_err(|error| bad(error.to_string()))?;
     let options = serde_saphyr::options! {
         duplicate_keys: serde_saphyr::DuplicateKeyPolicy::PassThrough,
@@ -34,8 +36,8 @@ pub fn parse(bytes: &[u8]) -> Result<Parsed, Status> {
             max_total_replayed_events: YAML_ALIAS_EVENTS_MAX,
         },
     };
-    let parsed: Parsed =
-        serde_saphyr::from_str_with_options(first_document(text), options).map_err(|error| bad(error.to_string()))?;
+    let parsed: Parsed = serde_saphyr::from_str_with_options(first_document(text), options)
+        .map_err(|error| bad(error.to_string()))?;
     if depth::readable(&parsed.value) { Ok(parsed) } else { Err(bad("it nests too deeply".into())) }
 }
 
@@ -59,7 +61,8 @@ fn first_document(text: &str) -> &str {
 /// # Errors
 /// 500 if the value has no YAML form.
 pub fn print(value: &Value) -> Result<String, Status> {
-    serde_saphyr::to_string(value).map_err(|error| Status::internal(format!("the object has no YAML form: {error}")))
+    serde_saphyr::to_string(value)
+        .map_err(|error| Status::internal(format!("the object has no YAML form: {error}")))
 }
 
 #[cfg(test)]
@@ -70,12 +73,15 @@ mod tests {
 
     #[test]
     fn a_manifest_is_read() {
-        let text = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: y1}\ndata:\n  port: \"80\"\n  on: \"true\"\n  text: |\n    a\n    b\n";
+        let text = "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: y1}\ndata:\n  port: \
+            \"80\"\n  on: \"true\"\n  text: |\n    a\n    b\n";
         let value = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "y1"},
             "data": {"port": "80", "on": "true", "text": "a\nb\n"}});
         assert_eq!(parse(text.as_bytes()).expect("YAML").value, value);
         assert_eq!(
-            parse(b"spec:\n  replicas: 3\n  cpu: 1.5\n  x: null\n  paused: false\n").expect("YAML").value,
+            parse(b"spec:\n  replicas: 3\n  cpu: 1.5\n  x: null\n  paused: false\n")
+                .expect("YAML")
+                .value,
             json!({"spec": {"replicas": 3, "cpu": 1.5, "x": null, "paused": false}})
         );
         assert_eq!(parse(b"a: 1\na: 2\n").expect("YAML").duplicates, ["a"]);
@@ -87,13 +93,18 @@ mod tests {
         ] {
             assert_eq!(parse(many.as_bytes()).expect("YAML").value, json!({"a": 1}), "{many}");
         }
-        assert_eq!(parse(b"a: |\n  x\n  ---\n  y\n").expect("YAML").value, json!({"a": "x\n---\ny\n"}));
+        assert_eq!(
+            parse(b"a: |\n  x\n  ---\n  y\n").expect("YAML").value,
+            json!({"a": "x\n---\ny\n"})
+        );
     }
 
     #[test]
     fn bad_yaml_is_a_bad_request() {
-        let bomb = "a: &a [x,x,x,x,x,x,x,x,x,x]\nb: &b [*a,*a,*a,*a,*a,*a,*a,*a,*a,*a]\nc: &c [*b,*b,*b,*b,*b,*b,*b,*b,*b,*b]\n\
-                    d: &d [*c,*c,*c,*c,*c,*c,*c,*c,*c,*c]\ne: &e [*d,*d,*d,*d,*d,*d,*d,*d,*d,*d]\nf: &f [*e,*e,*e,*e,*e,*e,*e,*e,*e,*e]\n\
+        let bomb = "a: &a [x,x,x,x,x,x,x,x,x,x]\nb: &b [*a,*a,*a,*a,*a,*a,*a,*a,*a,*a]\nc: &c \
+            [*b,*b,*b,*b,*b,*b,*b,*b,*b,*b]\n\
+                    d: &d [*c,*c,*c,*c,*c,*c,*c,*c,*c,*c]\ne: &e [*d,*d,*d,*d,*d,*d,*d,*d,*d,*d]\n\
+                    f: &f [*e,*e,*e,*e,*e,*e,*e,*e,*e,*e]\n\
                     g: &g [*f,*f,*f,*f,*f,*f,*f,*f,*f,*f]\n";
         let nine = ["*a"; 9].join(",");
         let many: String = (0..1_300).map(|at| format!("m{at}: [{nine}]\n")).collect();
@@ -111,7 +122,8 @@ mod tests {
             any::<bool>().prop_map(Value::from),
             any::<i64>().prop_map(Value::from),
             "[ -~\n]{0,12}".prop_map(Value::from),
-            prop_oneof!["yes", "1", "null", "~", "0x1f", "1e3", "- a", "a: b"].prop_map(Value::from)
+            prop_oneof!["yes", "1", "null", "~", "0x1f", "1e3", "- a", "a: b"]
+                .prop_map(Value::from)
         ];
         leaf.prop_recursive(3, 24, 4, |inner| {
             prop_oneof![

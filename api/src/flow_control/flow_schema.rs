@@ -63,10 +63,14 @@ impl FlowSchema {
 
     /// Whether any rule matches the user and the request.
     #[must_use]
-    pub fn matches(&self, requester: Requester<'_>, attributes: &AuthorizationAttributes<'_>) -> bool {
-        self.rules
-            .iter()
-            .any(|rule| rule.subjects.iter().any(|subject| subject.is(requester)) && rule.covers(attributes))
+    pub fn matches(
+        &self,
+        requester: Requester<'_>,
+        attributes: &AuthorizationAttributes<'_>,
+    ) -> bool {
+        self.rules.iter().any(|rule| {
+            rule.subjects.iter().any(|subject| subject.is(requester)) && rule.covers(attributes)
+        })
     }
 }
 
@@ -85,14 +89,18 @@ impl RulesWithSubjects {
             return self.resources.iter().any(|rule| rule.covers(attributes));
         }
         let below = |start: &str| start.ends_with('/') && attributes.path.starts_with(start);
-        let covers = |url: &str| matches(url, attributes.path) || url.strip_suffix('*').is_some_and(below);
-        self.paths.iter().any(|(verbs, urls)| has(verbs, attributes.verb) && urls.iter().any(|url| covers(url)))
+        let covers =
+            |url: &str| matches(url, attributes.path) || url.strip_suffix('*').is_some_and(below);
+        self.paths
+            .iter()
+            .any(|(verbs, urls)| has(verbs, attributes.verb) && urls.iter().any(|url| covers(url)))
     }
 }
 
 impl Subject {
     fn of(subject: &Value) -> Option<Self> {
-        let text = |field: &str, name: &str| subject[field][name].as_str().unwrap_or_default().into();
+        let text =
+            |field: &str, name: &str| subject[field][name].as_str().unwrap_or_default().into();
         match subject["kind"].as_str()? {
             "User" => Some(Self::User(text("user", "name"))),
             "Group" => Some(Self::Group(text("group", "name"))),
@@ -109,8 +117,10 @@ impl Subject {
             Self::User(name) => matches(name, requester.user),
             Self::Group(name) => &**name == "*" || requester.groups.contains(name),
             Self::ServiceAccount { namespace, name } => {
-                let account =
-                    requester.user.strip_prefix("system:serviceaccount:").and_then(|rest| rest.split_once(':'));
+                let account = requester
+                    .user
+                    .strip_prefix("system:serviceaccount:")
+                    .and_then(|rest| rest.split_once(':'));
                 account.is_some_and(|account| account.0 == &**namespace && matches(name, account.1))
             }
         }
@@ -130,7 +140,8 @@ impl ResourceRule {
 
     fn covers(&self, attributes: &AuthorizationAttributes<'_>) -> bool {
         let wanted = (attributes.resource, attributes.subresource);
-        let names = |known: &str| known == "*" || known.split_once('/').unwrap_or((known, "")) == wanted;
+        let names =
+            |known: &str| known == "*" || known.split_once('/').unwrap_or((known, "")) == wanted;
         let placed = match attributes.namespace {
             "" => self.cluster_scope,
             namespace => has(&self.namespaces, namespace),

@@ -7,7 +7,10 @@ use serde_json::Value;
 #[test]
 fn what_every_cluster_has_is_valid_and_needs_no_defaults() {
     let kinds = KindRegistry::new([]);
-    assert_eq!((objects().iter().filter(|(at, _)| *at == LEVELS).count(), objects().len()), (8, 21));
+    assert_eq!(
+        (objects().iter().filter(|(at, _)| *at == LEVELS).count(), objects().len()),
+        (8, 21)
+    );
     for (resource, object) in objects() {
         let kind = kinds.by_resource(resource).expect("a kind");
         let mut filled = object.clone();
@@ -19,8 +22,11 @@ fn what_every_cluster_has_is_valid_and_needs_no_defaults() {
 
 #[test]
 fn a_request_belongs_to_the_first_that_takes_it() {
-    let mut flows: Vec<FlowSchema> =
-        objects().iter().filter(|(at, _)| *at == SCHEMAS).map(|(_, one)| FlowSchema::of(one)).collect();
+    let mut flows: Vec<FlowSchema> = objects()
+        .iter()
+        .filter(|(at, _)| *at == SCHEMAS)
+        .map(|(_, one)| FlowSchema::of(one))
+        .collect();
     flows.sort_by(|a, b| (a.precedence, &a.name).cmp(&(b.precedence, &b.name)));
     let read = |resource, namespace| AuthorizationAttributes {
         verb: "get",
@@ -35,7 +41,8 @@ fn a_request_belongs_to_the_first_that_takes_it() {
         namespace: "n",
         ..AuthorizationAttributes::default()
     };
-    let path = |path| AuthorizationAttributes { verb: "get", path, ..AuthorizationAttributes::default() };
+    let path =
+        |path| AuthorizationAttributes { verb: "get", path, ..AuthorizationAttributes::default() };
     let status = AuthorizationAttributes { subresource: "status", ..read("nodes", "") };
     for (user, groups, attributes, want) in [
         ("admin", &["system:masters", "system:authenticated"][..], read("pods", "n"), "exempt"),
@@ -43,9 +50,19 @@ fn a_request_belongs_to_the_first_that_takes_it() {
         ("ann", &["system:authenticated"], path("/healthz"), "probes"),
         ("ann", &["system:authenticated"], path("/healthz/ping"), "global-default"),
         ("system:anonymous", &["system:unauthenticated"], path("/version"), "global-default"),
-        ("system:node:n1", &["system:nodes", "system:authenticated"], read("nodes", ""), "system-node-high"),
+        (
+            "system:node:n1",
+            &["system:nodes", "system:authenticated"],
+            read("nodes", ""),
+            "system-node-high",
+        ),
         ("system:node:n1", &["system:nodes", "system:authenticated"], status, "system-node-high"),
-        ("system:node:n1", &["system:nodes", "system:authenticated"], read("pods", "n"), "system-nodes"),
+        (
+            "system:node:n1",
+            &["system:nodes", "system:authenticated"],
+            read("pods", "n"),
+            "system-nodes",
+        ),
         ("system:kube-scheduler", &["system:authenticated"], lease, "system-leader-election"),
         ("system:kube-scheduler", &["system:authenticated"], read("pods", "n"), "kube-scheduler"),
         (
@@ -54,12 +71,23 @@ fn a_request_belongs_to_the_first_that_takes_it() {
             read("pods", "n"),
             "kube-system-service-accounts",
         ),
-        ("system:serviceaccount:kube-system:endpoint-controller", &[], read("endpoints", "n"), "endpoint-controller"),
-        ("system:serviceaccount:a:x", &["system:serviceaccounts"], read("pods", "n"), "service-accounts"),
+        (
+            "system:serviceaccount:kube-system:endpoint-controller",
+            &[],
+            read("endpoints", "n"),
+            "endpoint-controller",
+        ),
+        (
+            "system:serviceaccount:a:x",
+            &["system:serviceaccounts"],
+            read("pods", "n"),
+            "service-accounts",
+        ),
     ] {
         let groups: Vec<Box<str>> = groups.iter().map(|group| (*group).into()).collect();
         let requester = Requester { user, groups: &groups };
-        let found = flows.iter().find(|flow| flow.matches(requester, &attributes)).map(|flow| &*flow.name);
+        let found =
+            flows.iter().find(|flow| flow.matches(requester, &attributes)).map(|flow| &*flow.name);
         assert_eq!(found, Some(want), "{user} {attributes:?}");
     }
 }

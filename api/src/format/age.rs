@@ -16,7 +16,11 @@ pub fn between(milliseconds: u64) -> String {
     let seconds = milliseconds / 1_000;
     let (minutes, hours) = (seconds / 60, seconds / 3_600);
     let pair = |large: u64, large_unit: &str, small: u64, small_unit: &str| {
-        if small == 0 { format!("{large}{large_unit}") } else { format!("{large}{large_unit}{small}{small_unit}") }
+        if small == 0 {
+            format!("{large}{large_unit}")
+        } else {
+            format!("{large}{large_unit}{small}{small_unit}")
+        }
     };
     match () {
         () if seconds < 120 => format!("{seconds}s"),

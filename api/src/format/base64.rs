@@ -6,7 +6,10 @@ const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwx
 pub fn encode(bytes: &[u8]) -> String {
     let mut out = String::with_capacity(bytes.len().div_ceil(3) * 4);
     for chunk in bytes.chunks(3) {
-        let group = chunk.iter().enumerate().fold(0_u32, |sum, (at, byte)| sum | u32::from(*byte) << (16 - 8 * at));
+        let group = chunk
+            .iter()
+            .enumerate()
+            .fold(0_u32, |sum, (at, byte)| sum | u32::from(*byte) << (16 - 8 * at));
         for at in 0..4 {
             let sign = ALPHABET[(group >> (18 - 6 * at) & 63) as usize];
             out.push(if at <= chunk.len() { char::from(sign) } else { '=' });
@@ -32,7 +35,8 @@ pub fn decode(text: &str) -> Option<Vec<u8>> {
         let own = if last { 4 - padding } else { 4 };
         let mut group = 0_u32;
         for (place, sign) in chunk.iter().enumerate() {
-            let six = if place < own { ALPHABET.iter().position(|known| known == sign)? } else { 0 };
+            let six =
+                if place < own { ALPHABET.iter().position(|known| known == sign)? } else { 0 };
             group |= u32::try_from(six).ok()? << (18 - 6 * place);
         }
         out.extend_from_slice(&group.to_be_bytes()[1..own]);
@@ -47,8 +51,13 @@ mod tests {
 
     #[test]
     fn examples_of_the_rfc() {
-        for (plain, text) in [("", ""), ("f", "Zg=="), ("fo", "Zm8="), ("foo", "Zm9v"), ("foob", "Zm9vYg==")] {
-            assert_eq!((encode(plain.as_bytes()).as_str(), decode(text).as_deref()), (text, Some(plain.as_bytes())));
+        for (plain, text) in
+            [("", ""), ("f", "Zg=="), ("fo", "Zm8="), ("foo", "Zm9v"), ("foob", "Zm9vYg==")]
+        {
+            assert_eq!(
+                (encode(plain.as_bytes()).as_str(), decode(text).as_deref()),
+                (text, Some(plain.as_bytes()))
+            );
         }
         for text in ["Z", "Zg=", "Z===", "====", "Zg==Zg==", "Zm9!", "Zm 9"] {
             assert_eq!(decode(text), None, "{text}");

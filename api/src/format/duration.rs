@@ -1,8 +1,16 @@
 //! Parses Go durations, as in `timeout=1m30s` and `@every 1h`.
 use std::time::Duration;
 
-const UNITS: [(&str, f64); 8] =
-    [("ns", 1.0), ("us", 1e3), ("µs", 1e3), ("μs", 1e3), ("ms", 1e6), ("s", 1e9), ("m", 60e9), ("h", 3_600e9)];
+const UNITS: [(&str, f64); 8] = [
+    ("ns", 1.0),
+    ("us", 1e3),
+    ("µs", 1e3),
+    ("μs", 1e3),
+    ("ms", 1e6),
+    ("s", 1e9),
+    ("m", 60e9),
+    ("h", 3_600e9),
+];
 /// Go counts nanoseconds in 63 bits.
 const NANOS_END: f64 = 9.2e18;
 
@@ -31,7 +39,8 @@ pub fn nanos(text: &str) -> Result<i64, String> {
             return Err(format!("missing unit in duration {text:?}"));
         }
         let known = UNITS.iter().find(|(name, _)| *name == unit);
-        let (_, each) = known.ok_or_else(|| format!("unknown unit {unit:?} in duration {text:?}"))?;
+        let (_, each) =
+            known.ok_or_else(|| format!("unknown unit {unit:?} in duration {text:?}"))?;
         total += value * each;
         rest = tail;
     }

@@ -48,7 +48,8 @@ pub fn format_value(value: &Value) -> String {
         Value::Object(members) => {
             let mut members: Vec<_> = members.iter().collect();
             members.sort_by_key(|(name, _)| *name);
-            let parts = members.into_iter().map(|(name, value)| format!("{name}:{}", format_value(value)));
+            let parts =
+                members.into_iter().map(|(name, value)| format!("{name}:{}", format_value(value)));
             format!("map[{}]", joined(parts.collect()))
         }
     }

@@ -38,13 +38,18 @@ fn object(values: impl Strategy<Value = Value>) -> impl Strategy<Value = Value> 
 }
 
 fn value() -> impl Strategy<Value = Value> {
-    let scalar =
-        prop_oneof![text(), select(vec![json!(null), json!(true), json!(-1.5), json!({"type": "PodScheduled"})])];
-    scalar.prop_recursive(3, 16, 4, |inner| prop_oneof![vec(inner.clone(), 0..4).prop_map(Value::from), object(inner)])
+    let scalar = prop_oneof![
+        text(),
+        select(vec![json!(null), json!(true), json!(-1.5), json!({"type": "PodScheduled"})])
+    ];
+    scalar.prop_recursive(3, 16, 4, |inner| {
+        prop_oneof![vec(inner.clone(), 0..4).prop_map(Value::from), object(inner)]
+    })
 }
 
 fn stored(resource: &str, kind: &str, mut value: Value) -> Object {
-    (value["apiVersion"], value["kind"], value["metadata"]["name"]) = ("v1".into(), kind.into(), "x".into());
+    (value["apiVersion"], value["kind"], value["metadata"]["name"]) =
+        ("v1".into(), kind.into(), "x".into());
     let body = crate::kinds::body(resource, &value).expect("an object");
     body.join(Key::new(resource, "", "x"), Uid(1), Millis(1), Revision(2))
 }
@@ -76,7 +81,9 @@ proptest! {
         unset(&mut expected, &["status", "nominatedNodeName"]);
         conditions::mark_scheduled(&mut expected, Millis(7_000));
         let write = binding::bind(&pod, &node, Millis(7_000)).expect("a write");
-        prop_assert_eq!(write.change, Change::Put(crate::kinds::body("pods", &expected).expect("a pod")));
+        prop_assert_eq!(
+            write.change, Change::Put(crate::kinds::body("pods", &expected).expect("a pod"))
+        );
     }
 
     #[test]

@@ -1,5 +1,5 @@
-//! Custom kinds: the strategy that they all share, and the `Kind` of each version that a CustomResourceDefinition
-//! serves.
+//! Custom kinds: the strategy that they all share, and the `Kind` of each version that a
+//! CustomResourceDefinition serves.
 use crate::admission::request::AdmissionRequest;
 use crate::kind::{DeleteReturns, Kind, PrinterColumn, ScalePaths, Schema, Subresource};
 use crate::kinds::names::builtin;
@@ -19,13 +19,18 @@ pub const STRATEGY: Strategy = Strategy {
     unqualified_finalizers: true,
     validate_create: |kind, object, errors| validate(kind, None, object, errors),
     validate_update,
-    subresources: &[SubresourceStrategy { validate_update, metadata: &[], ..SubresourceStrategy::STATUS }],
+    subresources: &[SubresourceStrategy {
+        validate_update,
+        metadata: &[],
+        ..SubresourceStrategy::STATUS
+    }],
     generation: true,
     prepare: |request, _| check_not_terminating(request),
     ..Strategy::NONE
 };
 
-const VERBS: [&str; 8] = ["create", "delete", "deletecollection", "get", "list", "patch", "update", "watch"];
+const VERBS: [&str; 8] =
+    ["create", "delete", "deletecollection", "get", "list", "patch", "update", "watch"];
 const GROUP: &str = "apiextensions.k8s.io";
 
 fn default(kind: &Kind, object: &mut Value) {
@@ -34,7 +39,8 @@ fn default(kind: &Kind, object: &mut Value) {
     }
 }
 
-/// Checks the object against the schema, and the metadata of its embedded resources unless they are unchanged.
+/// Checks the object against the schema, and the metadata of its embedded resources unless they are
+/// unchanged.
 fn validate(kind: &Kind, old: Option<&Value>, new: &Value, errors: &mut FieldErrors) {
     let Schema::Custom(schema) = &kind.schema else { return };
     schema.check(new, old, errors);
@@ -50,8 +56,8 @@ fn validate_update(kind: &Kind, old: &Value, new: &Value, errors: &mut FieldErro
     validate(kind, Some(old), new, errors);
 }
 
-/// Returns one kind for each served version, under the accepted names. It does not check that the definition is valid
-/// or established.
+/// Returns one kind for each served version, under the accepted names. It does not check that the
+/// definition is valid or established.
 ///
 /// # Errors
 /// 422 if a schema cannot be read.
@@ -61,16 +67,22 @@ pub fn from_crd(definition: &Value) -> Result<Vec<Kind>, Status> {
     let mut kinds = Vec::new();
     for (at, version) in versions(spec).enumerate() {
         if version["served"] == true {
-            kinds.push(read_kind(definition, version, &format!("spec.versions[{at}]"), &mut errors));
+            kinds.push(read_kind(
+                definition,
+                version,
+                &format!("spec.versions[{at}]"),
+                &mut errors,
+            ));
         }
     }
     if errors.causes.is_empty() {
         return Ok(kinds);
     }
-    let definition_kind =
-        builtin().iter().find(|kind| &*kind.group == GROUP && &*kind.kind == "CustomResourceDefinition");
-    let definition_kind =
-        definition_kind.ok_or_else(|| Status::internal("the kind CustomResourceDefinition is not known"))?;
+    let definition_kind = builtin()
+        .iter()
+        .find(|kind| &*kind.group == GROUP && &*kind.kind == "CustomResourceDefinition");
+    let definition_kind = definition_kind
+        .ok_or_else(|| Status::internal("the kind CustomResourceDefinition is not known"))?;
     let name = definition["metadata"]["name"].as_str().unwrap_or_default();
     errors.into_result(definition_kind, name).map(|()| Vec::new())
 }
@@ -84,8 +96,9 @@ fn read_kind(definition: &Value, version: &Value, path: &str, errors: &mut Field
     let names = if text(given, "plural").is_empty() { &spec["names"] } else { given };
     let group = text(spec, "group");
     let (name, plural, kind) = (text(version, "name"), text(names, "plural"), text(names, "kind"));
-    let words =
-        |list: &Value| list.as_array().into_iter().flatten().filter_map(Value::as_str).map(Into::into).collect();
+    let words = |list: &Value| {
+        list.as_array().into_iter().flatten().filter_map(Value::as_str).map(Into::into).collect()
+    };
     let or = |text: &str, other: String| if text.is_empty() { other.into() } else { text.into() };
     let schema_path = format!("{path}.schema.openAPIV3Schema");
     let schema = Structural::read(&version["schema"]["openAPIV3Schema"], &schema_path, errors);
@@ -121,8 +134,8 @@ fn read_kind(definition: &Value, version: &Value, path: &str, errors: &mut Field
     }
 }
 
-/// Returns the warning for a deprecated version: its `deprecationWarning`, or a text that names the version to use
-/// instead.
+/// Returns the warning for a deprecated version: its `deprecationWarning`, or a text that names the
+/// version to use instead.
 fn deprecation_warning(spec: &Value, version: &Value) -> Option<Box<str>> {
     if version["deprecated"] != true {
         return None;
@@ -130,7 +143,8 @@ fn deprecation_warning(spec: &Value, version: &Value) -> Option<Box<str>> {
     if let Some(warning) = version["deprecationWarning"].as_str() {
         return Some(warning.into());
     }
-    let (group, kind, name) = (text(spec, "group"), text(&spec["names"], "kind"), text(version, "name"));
+    let (group, kind, name) =
+        (text(spec, "group"), text(&spec["names"], "kind"), text(version, "name"));
     let better = |other: &&Value| {
         other["served"] == true
             && other["deprecated"] != true
@@ -188,12 +202,23 @@ fn read_columns(source: &Value) -> Vec<PrinterColumn> {
 
 /// Rejects a new object while its CustomResourceDefinition is being deleted.
 fn check_not_terminating(request: &AdmissionRequest<'_>) -> Result<(), Status> {
-    let definition =
-        || request.cluster.get("customresourcedefinitions.apiextensions.k8s.io", "", &request.kind.resource);
-    if request.old.is_some() || definition().is_none_or(|definition| definition.facet.deleting.is_none()) {
+    let definition = || {
+        request.cluster.get(
+            "customresourcedefinitions.apiextensions.k8s.io",
+            "",
+            &request.kind.resource,
+        )
+    };
+    if request.old.is_some()
+        || definition().is_none_or(|definition| definition.facet.deleting.is_none())
+    {
         return Ok(());
     }
-    Err(Status::new(405, "MethodNotAllowed", "create not allowed while custom resource definition is terminating"))
+    Err(Status::new(
+        405,
+        "MethodNotAllowed",
+        "create not allowed while custom resource definition is terminating",
+    ))
 }
 
 #[cfg(test)]
@@ -202,13 +227,33 @@ mod tests {
     use serde_json::json;
 
     fn boats() -> serde_json::Value {
-        json!({"metadata": {"name": "boats.rutter.dev"}, "spec": {"group": "rutter.dev", "scope": "Namespaced",
-            "names": {"plural": "boats", "kind": "Boat", "shortNames": ["bt"]},
-            "versions": [
-                {"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": {"type": "object"}},
-                 "subresources": {"status": {}, "scale": {"specReplicasPath": ".spec.masts", "statusReplicasPath": ".status.masts"}},
-                 "additionalPrinterColumns": [{"name": "Masts", "type": "integer", "jsonPath": ".spec.masts"}]},
-                {"name": "v2", "served": false, "storage": false, "schema": {"openAPIV3Schema": {"type": "object"}}}]}})
+        json!({
+            "metadata": {"name": "boats.rutter.dev"},
+            "spec": {
+                "group": "rutter.dev", "scope": "Namespaced",
+                "names": {"plural": "boats", "kind": "Boat", "shortNames": ["bt"]},
+                "versions": [
+                    {
+                        "name": "v1", "served": true, "storage": true,
+                        "schema": {"openAPIV3Schema": {"type": "object"}},
+                        "subresources": {
+                            "status": {},
+                            "scale": {
+                                "specReplicasPath": ".spec.masts",
+                                "statusReplicasPath": ".status.masts",
+                            },
+                        },
+                        "additionalPrinterColumns": [{
+                            "name": "Masts", "type": "integer", "jsonPath": ".spec.masts",
+                        }],
+                    },
+                    {
+                        "name": "v2", "served": false, "storage": false,
+                        "schema": {"openAPIV3Schema": {"type": "object"}},
+                    },
+                ],
+            },
+        })
     }
 
     #[test]
@@ -216,7 +261,10 @@ mod tests {
         let kinds = from_crd(&boats()).expect("the definition is valid");
         assert_eq!(kinds.len(), 1, "v2 is not served");
         let kind = &kinds[0];
-        assert_eq!((&*kind.resource, &*kind.singular, &*kind.list_kind), ("boats.rutter.dev", "boat", "BoatList"));
+        assert_eq!(
+            (&*kind.resource, &*kind.singular, &*kind.list_kind),
+            ("boats.rutter.dev", "boat", "BoatList")
+        );
         assert!(kind.namespaced && kind.custom() && kind.subresource("scale").is_some());
         assert_eq!(&*kind.columns[0].json_path, ".spec.masts");
     }
@@ -232,7 +280,10 @@ mod tests {
         definition["spec"]["versions"][0]["deprecated"] = json!(true);
         assert_eq!(warning(&definition).as_deref(), Some("rutter.dev/v1 Boat is deprecated"));
         definition["spec"]["versions"][1]["served"] = json!(true);
-        assert_eq!(warning(&definition).as_deref(), Some("rutter.dev/v1 Boat is deprecated; use rutter.dev/v2 Boat"));
+        assert_eq!(
+            warning(&definition).as_deref(),
+            Some("rutter.dev/v1 Boat is deprecated; use rutter.dev/v2 Boat")
+        );
         definition["spec"]["versions"][0]["deprecationWarning"] = json!("row instead");
         assert_eq!(warning(&definition).as_deref(), Some("row instead"));
     }

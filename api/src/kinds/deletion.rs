@@ -1,15 +1,18 @@
-//! Starts the deletion of an object for a controller or the scheduler, as a client's DELETE without options would.
+//! Starts the deletion of an object for a controller or the scheduler, as a client's DELETE without
+//! options would.
 use crate::unstructured::{bump_generation, list, set};
 use model::object::Object;
 use model::revision::Millis;
 use serde_json::Value;
 
-/// Sets the deletion timestamp and grace period in `value`, the new content of `object`. Returns false if the object has
-/// neither a grace period nor finalizers, and must be removed at once.
+/// Sets the deletion timestamp and grace period in `value`, the new content of `object`. Returns
+/// false if the object has neither a grace period nor finalizers, and must be removed at once.
 #[must_use]
 pub fn mark_deleted(object: &Object, value: &mut Value, now: Millis) -> bool {
-    let grace =
-        crate::kinds::strategy_of(&object.key.resource).delete.grace_seconds.map_or(0, |seconds| seconds(value, None));
+    let grace = crate::kinds::strategy_of(&object.key.resource)
+        .delete
+        .grace_seconds
+        .map_or(0, |seconds| seconds(value, None));
     if grace == 0 && list(value, "/metadata/finalizers").is_empty() {
         return false;
     }

@@ -4,7 +4,9 @@ use serde_json::{Map, Value};
 /// Sets the field to `default` if it is missing, null or an empty string.
 pub(crate) fn set(value: &mut Value, member: &str, default: Value) {
     if let Some(members) = value.as_object_mut()
-        && members.get(member).is_none_or(|present| present.is_null() || (present == "" && default.is_string()))
+        && members
+            .get(member)
+            .is_none_or(|present| present.is_null() || (present == "" && default.is_string()))
     {
         members.insert(member.to_owned(), default);
     }
@@ -14,8 +16,8 @@ pub(crate) fn is_missing(value: &Value, member: &str) -> bool {
     value.get(member).is_none_or(Value::is_null)
 }
 
-/// Returns the field as an object, creating it if needed. If `value` is not an object, returns `value`, on which
-/// defaults have no effect.
+/// Returns the field as an object, creating it if needed. If `value` is not an object, returns
+/// `value`, on which defaults have no effect.
 pub(crate) fn object_mut<'a>(value: &'a mut Value, member: &str) -> &'a mut Value {
     if !value.is_object() {
         return value;
@@ -28,7 +30,10 @@ pub(crate) fn object_mut<'a>(value: &'a mut Value, member: &str) -> &'a mut Valu
 }
 
 /// Iterates over a list field, which may be missing.
-pub(crate) fn items_mut<'a>(value: &'a mut Value, member: &str) -> impl Iterator<Item = &'a mut Value> {
+pub(crate) fn items_mut<'a>(
+    value: &'a mut Value,
+    member: &str,
+) -> impl Iterator<Item = &'a mut Value> {
     value.get_mut(member).and_then(Value::as_array_mut).into_iter().flatten()
 }
 

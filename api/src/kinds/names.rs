@@ -1,12 +1,15 @@
-//! Names, verbs and subresources of the built-in kinds, parsed once from the embedded `data/kinds.tsv`.
+//! Names, verbs and subresources of the built-in kinds, parsed once from the embedded
+//! `data/kinds.tsv`.
 use crate::kind::{DeleteReturns, Kind, Schema, Subresource};
 use crate::status::qualified;
 use std::sync::LazyLock;
 
 static TABLE: &str = include_str!("../../data/kinds.tsv");
-static KINDS: LazyLock<Vec<Kind>> = LazyLock::new(|| TABLE.lines().skip(1).filter_map(parse_row).collect());
+static KINDS: LazyLock<Vec<Kind>> =
+    LazyLock::new(|| TABLE.lines().skip(1).filter_map(parse_row).collect());
 
-const VERBS: [&str; 8] = ["create", "delete", "deletecollection", "get", "list", "patch", "update", "watch"];
+const VERBS: [&str; 8] =
+    ["create", "delete", "deletecollection", "get", "list", "patch", "update", "watch"];
 
 pub(super) fn builtin() -> &'static [Kind] {
     &KINDS
@@ -16,7 +19,8 @@ fn parse_row(line: &str) -> Option<Kind> {
     let mut cells = line.split('\t');
     let mut next = || cells.next();
     let (group, version, kind, plural, singular) = (next()?, next()?, next()?, next()?, next()?);
-    let (short_names, categories, scope, verbs, subresources) = (next()?, next()?, next()?, next()?, next()?);
+    let (short_names, categories, scope, verbs, subresources) =
+        (next()?, next()?, next()?, next()?, next()?);
     let (returns, message) = (next()?, next()?);
     // The last column is optional: a deprecation warning.
     let deprecated = next().map(Into::into);
@@ -35,8 +39,16 @@ fn parse_row(line: &str) -> Option<Kind> {
             .split(';')
             .filter_map(|text| parse_subresource(text, group, version, kind))
             .collect(),
-        delete_returns: if returns == "object" { DeleteReturns::Object } else { DeleteReturns::Status },
-        resource: if group == "events.k8s.io" { plural.into() } else { qualified(group, plural).into() },
+        delete_returns: if returns == "object" {
+            DeleteReturns::Object
+        } else {
+            DeleteReturns::Status
+        },
+        resource: if group == "events.k8s.io" {
+            plural.into()
+        } else {
+            qualified(group, plural).into()
+        },
         schema: Schema::Message(message.into()),
         columns: Vec::new(),
         selectable: Vec::new(),
@@ -49,7 +61,9 @@ fn parse_row(line: &str) -> Option<Kind> {
 
 fn parse_verbs(text: &str) -> Vec<Box<str>> {
     match text.strip_prefix('-') {
-        Some(without) => VERBS.iter().filter(|verb| **verb != without).map(|verb| (*verb).into()).collect(),
+        Some(without) => {
+            VERBS.iter().filter(|verb| **verb != without).map(|verb| (*verb).into()).collect()
+        }
         None if text == "*" => VERBS.iter().map(|verb| (*verb).into()).collect(),
         None => split_list(text, ','),
     }
@@ -92,11 +106,15 @@ mod tests {
 
     #[test]
     fn pods_are_what_they_are() {
-        let pods = builtin().iter().find(|kind| &*kind.plural == "pods").expect("pods are built in");
+        let pods =
+            builtin().iter().find(|kind| &*kind.plural == "pods").expect("pods are built in");
         assert_eq!((&*pods.resource, &*pods.api_version(), pods.namespaced), ("pods", "v1", true));
         assert_eq!(pods.delete_returns, DeleteReturns::Object);
         let eviction = pods.subresource("eviction").expect("pods can be evicted");
-        assert_eq!((&*eviction.group, &*eviction.version, &*eviction.kind), ("policy", "v1", "Eviction"));
+        assert_eq!(
+            (&*eviction.group, &*eviction.version, &*eviction.kind),
+            ("policy", "v1", "Eviction")
+        );
         assert_eq!(&*pods.subresource("status").expect("pods have a status").kind, "Pod");
         assert!(pods.has("deletecollection") && pods.stored());
     }

@@ -4,7 +4,8 @@ use crate::kinds::names::builtin;
 use crate::kinds::version_order;
 use std::sync::Arc;
 
-/// All served kinds. A registry is immutable: a new one is built when a CustomResourceDefinition changes.
+/// All served kinds. A registry is immutable: a new one is built when a CustomResourceDefinition
+/// changes.
 #[derive(Clone, Debug)]
 pub struct KindRegistry {
     /// In the order of discovery.
@@ -20,8 +21,9 @@ impl KindRegistry {
         let mut all: Vec<Arc<Kind>> = builtin().iter().cloned().map(Arc::new).collect();
         let builtin_count = all.len();
         for kind in custom {
-            let taken =
-                all[..builtin_count].iter().any(|known| known.group == kind.group && known.plural == kind.plural);
+            let taken = all[..builtin_count]
+                .iter()
+                .any(|known| known.group == kind.group && known.plural == kind.plural);
             if !taken {
                 all.push(kind);
             }
@@ -45,7 +47,9 @@ impl KindRegistry {
 
     #[must_use]
     pub fn by_kind(&self, group: &str, version: &str, kind: &str) -> Option<&Arc<Kind>> {
-        self.all.iter().find(|known| (&*known.group, &*known.version, &*known.kind) == (group, version, kind))
+        self.all
+            .iter()
+            .find(|known| (&*known.group, &*known.version, &*known.kind) == (group, version, kind))
     }
 
     /// Finds a kind by an object's `apiVersion` and `kind`.
@@ -65,11 +69,15 @@ impl KindRegistry {
     #[must_use]
     pub fn by_name(&self, name: &str) -> Option<&Arc<Kind>> {
         let plain = |kind: &&Arc<Kind>| {
-            &*kind.plural == name || &*kind.singular == name || kind.short_names.iter().any(|short| &**short == name)
+            &*kind.plural == name
+                || &*kind.singular == name
+                || kind.short_names.iter().any(|short| &**short == name)
         };
         self.all.iter().find(plain).or_else(|| {
             let (plural, group) = name.split_once('.')?;
-            self.all.iter().find(|kind| &*kind.group == group && (&*kind.plural == plural || &*kind.singular == plural))
+            self.all.iter().find(|kind| {
+                &*kind.group == group && (&*kind.plural == plural || &*kind.singular == plural)
+            })
         })
     }
 
@@ -104,7 +112,11 @@ impl KindRegistry {
     }
 
     /// The kinds of one group and version.
-    pub fn by_group_version<'a>(&'a self, group: &'a str, version: &'a str) -> impl Iterator<Item = &'a Arc<Kind>> {
+    pub fn by_group_version<'a>(
+        &'a self,
+        group: &'a str,
+        version: &'a str,
+    ) -> impl Iterator<Item = &'a Arc<Kind>> {
         self.all.iter().filter(move |kind| &*kind.group == group && &*kind.version == version)
     }
 }
@@ -123,8 +135,14 @@ mod tests {
         assert_eq!(&*kinds.get("apps", "v1", "deployments").expect("built in").kind, "Deployment");
         assert!(kinds.get("apps", "v1", "pods").is_none());
         assert_eq!(&*kinds.by_name("deploy").expect("short name").plural, "deployments");
-        assert_eq!(&*kinds.by_name("events.events.k8s.io").expect("qualified").group, "events.k8s.io");
-        assert_eq!(&*kinds.by_api_version("apps/v1", "ReplicaSet").expect("built in").plural, "replicasets");
+        assert_eq!(
+            &*kinds.by_name("events.events.k8s.io").expect("qualified").group,
+            "events.k8s.io"
+        );
+        assert_eq!(
+            &*kinds.by_api_version("apps/v1", "ReplicaSet").expect("built in").plural,
+            "replicasets"
+        );
         assert_eq!(kinds.by_resource("events").map(|kind| &*kind.group), Some(""));
         assert_eq!(kinds.groups()[0], "");
         assert!(kinds.by_category("all").any(|kind| &*kind.plural == "services"));

@@ -1,5 +1,6 @@
-//! The fields of a built-in kind that field selectors may name. Their values are stored in the facet.
-//! `metadata.name` and `metadata.namespace` are not among them: selectors read those from the key.
+//! The fields of a built-in kind that field selectors may name. Their values are stored in the
+//! facet. `metadata.name` and `metadata.namespace` are not among them: selectors read those from
+//! the key.
 use serde_json::Value;
 
 pub struct SelectableField {
@@ -22,7 +23,9 @@ impl SelectableField {
     fn read(&self, object: &Value) -> String {
         match self.compute {
             Some(compute) => compute(object),
-            None => scalar_or(self.path.split('.').fold(object, |parent, field| &parent[field]), ""),
+            None => {
+                scalar_or(self.path.split('.').fold(object, |parent, field| &parent[field]), "")
+            }
         }
     }
 }
@@ -33,7 +36,10 @@ pub(crate) fn values<'a>(
     object: &Value,
 ) -> Vec<(Box<str>, Box<str>)> {
     let values = fields.into_iter().map(|field| (field.path, field.read(object)));
-    values.filter(|(_, value)| !value.is_empty()).map(|(path, value)| (path.into(), value.into())).collect()
+    values
+        .filter(|(_, value)| !value.is_empty())
+        .map(|(path, value)| (path.into(), value.into()))
+        .collect()
 }
 
 /// Formats a scalar, or returns `missing` for any other value.

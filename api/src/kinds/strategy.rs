@@ -1,5 +1,6 @@
-//! `Strategy`: the behavior of one kind, as a struct of pure functions (Kubernetes: `pkg/registry/*/*/strategy.go`).
-//! Each kind fills it in and takes the remaining fields from `Strategy::NONE`.
+//! `Strategy`: the behavior of one kind, as a struct of pure functions (Kubernetes:
+//! `pkg/registry/*/*/strategy.go`). Each kind fills it in and takes the remaining fields from
+//! `Strategy::NONE`.
 use crate::admission::request::AdmissionRequest;
 use crate::kind::Kind;
 use crate::kinds::selectable_fields::SelectableField;
@@ -20,21 +21,25 @@ use std::borrow::Cow;
 pub type Validate = fn(&Kind, &Value, &mut FieldErrors);
 /// Validates the change from the old object (first) to the new one (second).
 pub type ValidateUpdate = fn(&Kind, &Value, &Value, &mut FieldErrors);
-/// Completes `spec` with unique values and returns those that the stored object does not have yet. The last argument gives random numbers.
-pub type Allocate = fn(&AdmissionRequest<'_>, &mut Value, fn() -> u64) -> Result<Vec<Allocation>, Status>;
+/// Completes `spec` with unique values and returns those that the stored object does not have yet.
+/// The last argument gives random numbers.
+pub type Allocate =
+    fn(&AdmissionRequest<'_>, &mut Value, fn() -> u64) -> Result<Vec<Allocation>, Status>;
 /// Returns an object's grace period, given the one that the client requested.
 pub type GraceSeconds = fn(&Value, Option<u64>) -> u64;
 /// Returns the objects to create together with the new object of this name.
 pub type InitialObjects = fn(&dyn ObjectReader, &str) -> Vec<(Key, Value)>;
 
-/// One strategy serves all versions of a storage resource. A function that takes a `Kind` receives the object in that
-/// version. Selectable fields, amounts, columns and quotas read the storage version.
+/// One strategy serves all versions of a storage resource. A function that takes a `Kind` receives
+/// the object in that version. Selectable fields, amounts, columns and quotas read the storage
+/// version.
 pub struct Strategy {
     /// The storage resource of a built-in kind (`Kind::resource`), such as `deployments.apps`.
     pub resource: &'static str,
     /// Fills in missing fields. It must be idempotent.
     pub default: fn(&Kind, &mut Value),
-    /// The fields that a status has before its first update: those that Kubernetes' encoder never omits.
+    /// The fields that a status has before its first update: those that Kubernetes' encoder never
+    /// omits.
     pub default_status: fn(&Kind) -> Value,
     /// Whether a create keeps the client's status although the kind has `/status`.
     pub status_on_create: bool,
@@ -42,16 +47,19 @@ pub struct Strategy {
     pub create_on_update: bool,
     /// Whether `metadata.generation` counts the changes outside metadata and status.
     pub generation: bool,
-    /// Overwrites fields that the client may not set. Runs before defaults, managed fields and admission, on create and on an update of
-    /// the object itself or of its scale.
+    /// Overwrites fields that the client may not set. Runs before defaults, managed fields and
+    /// admission, on create and on an update of the object itself or of its scale.
     pub reset_fields: fn(&AdmissionRequest<'_>, &mut Value),
-    /// Kubernetes' `PrepareForCreate` and `PrepareForUpdate`. Runs between mutating admission and validation, but not for subresources.
+    /// Kubernetes' `PrepareForCreate` and `PrepareForUpdate`. Runs between mutating admission and
+    /// validation, but not for subresources.
     pub prepare: fn(&AdmissionRequest<'_>, &mut Value) -> Result<(), Status>,
-    /// Runs on each update (old, new) after managed fields are recorded, so the client does not own the changes.
+    /// Runs on each update (old, new) after managed fields are recorded, so the client does not own
+    /// the changes.
     pub update_unmanaged_fields: fn(&Value, &mut Value),
     /// Returns the reasons why a name is invalid.
     pub validate_name: fn(&Kind, &str) -> Vec<String>,
-    /// Whether any finalizer may lack a `domain/` prefix. Otherwise only the standard finalizers may.
+    /// Whether any finalizer may lack a `domain/` prefix. Otherwise only the standard finalizers
+    /// may.
     pub unqualified_finalizers: bool,
     /// Runs on create, and on an update that changes more than metadata and status.
     pub validate: Validate,
@@ -67,17 +75,20 @@ pub struct Strategy {
     pub allocated_keys: fn(&Value) -> Vec<Key>,
     pub initial_objects: InitialObjects,
     pub delete: DeleteStrategy,
-    /// The subresources that have rules of their own. `Kind::subresources` says which ones are served.
+    /// The subresources that have rules of their own. `Kind::subresources` says which ones are
+    /// served.
     pub subresources: &'static [SubresourceStrategy],
     /// A served version whose fields differ from those of the storage version.
     pub conversion: Option<Conversion>,
     /// The fields that a field selector may name besides name and namespace, sorted by path.
     pub selectable_fields: &'static [SelectableField],
-    /// Further fields of the facet, which controllers read and selectors cannot name. Objects from old logs lack them.
+    /// Further fields of the facet, which controllers read and selectors cannot name. Objects from
+    /// old logs lack them.
     pub internal_fields: &'static [SelectableField],
     /// Computes `Facet::amounts`, which the scheduler reads.
     pub amounts: fn(&Value) -> Vec<(Box<str>, i64)>,
-    /// The columns of `kubectl get`. If there are none, a table shows the name and `Kind::columns` or the creation time.
+    /// The columns of `kubectl get`. If there are none, a table shows the name and `Kind::columns`
+    /// or the creation time.
     pub columns: &'static [Column],
     pub quota: QuotaEvaluator,
     /// The path of the pod template, such as `spec.template`.
@@ -119,7 +130,11 @@ impl Strategy {
     /// Returns the kind's rules for a subresource, or the generic rules if it has none.
     #[must_use]
     pub fn subresource(&self, name: &str) -> &'static SubresourceStrategy {
-        let generic = if name == "status" { &SubresourceStrategy::STATUS } else { &SubresourceStrategy::NONE };
+        let generic = if name == "status" {
+            &SubresourceStrategy::STATUS
+        } else {
+            &SubresourceStrategy::NONE
+        };
         self.subresources.iter().find(|subresource| subresource.name == name).unwrap_or(generic)
     }
 }
@@ -127,11 +142,13 @@ impl Strategy {
 /// The rules for an update through a subresource such as `/status`.
 pub struct SubresourceStrategy {
     pub name: &'static str,
-    /// Copies the fields that the subresource may change from the request's body into a copy of the stored object.
+    /// Copies the fields that the subresource may change from the request's body into a copy of the
+    /// stored object.
     pub copy_fields: fn(&AdmissionRequest<'_>, &Value, &mut Value),
     /// The fields of the metadata that the subresource may change.
     pub metadata: &'static [&'static str],
-    /// Restores fields of the old object (first) that the client may not change or omit. Runs after the fields are copied.
+    /// Restores fields of the old object (first) that the client may not change or omit. Runs after
+    /// the fields are copied.
     pub reset_fields: fn(&Value, &mut Value),
     /// Runs instead of `Strategy::validate` and `Strategy::validate_update`.
     pub validate_update: ValidateUpdate,
@@ -152,12 +169,14 @@ impl SubresourceStrategy {
         ..Self::NONE
     };
     /// A `/status` that cannot change labels.
-    pub const STATUS_WITHOUT_LABELS: Self = Self { metadata: &["annotations", "managedFields"], ..Self::STATUS };
+    pub const STATUS_WITHOUT_LABELS: Self =
+        Self { metadata: &["annotations", "managedFields"], ..Self::STATUS };
 }
 
 /// The rules for deleting an object.
 pub struct DeleteStrategy {
-    /// The reason why the object of this name cannot be deleted. As in Kubernetes, deleting the collection ignores it.
+    /// The reason why the object of this name cannot be deleted. As in Kubernetes, deleting the
+    /// collection ignores it.
     pub protection: fn(&str) -> Option<&'static str>,
     /// `None` if the kind has no graceful deletion.
     pub grace_seconds: Option<GraceSeconds>,
@@ -182,7 +201,8 @@ impl DeleteStrategy {
     };
 }
 
-/// A value that only one object may have, such as a cluster IP. The owner's command creates `object` if `key` does not exist.
+/// A value that only one object may have, such as a cluster IP. The owner's command creates
+/// `object` if `key` does not exist.
 pub struct Allocation {
     pub key: Key,
     pub object: Value,
@@ -208,10 +228,15 @@ impl Conversion {
         *kind.group == *self.group && *kind.version == *self.version
     }
 
-    /// Returns an object of `kind` in the storage version. It is copied only if it must be converted.
+    /// Returns an object of `kind` in the storage version. It is copied only if it must be
+    /// converted.
     #[must_use]
     pub fn storage_form<'a>(&self, kind: &Kind, object: &'a Value) -> Cow<'a, Value> {
-        if self.applies_to(kind) { Cow::Owned((self.to_storage)(object.clone())) } else { Cow::Borrowed(object) }
+        if self.applies_to(kind) {
+            Cow::Owned((self.to_storage)(object.clone()))
+        } else {
+            Cow::Borrowed(object)
+        }
     }
 }
 
@@ -228,17 +253,21 @@ pub enum QuotaEvaluator {
     Usage(&'static UsageEvaluator),
 }
 
-/// The quota rules of a kind whose usage depends on the content of its objects (Kubernetes: `quota.Evaluator`).
+/// The quota rules of a kind whose usage depends on the content of its objects (Kubernetes:
+/// `quota.Evaluator`).
 pub struct UsageEvaluator {
-    /// Whether a name in `spec.hard` belongs to this kind. A name that no kind tracks is a resource of pods.
+    /// Whether a name in `spec.hard` belongs to this kind. A name that no kind tracks is a resource
+    /// of pods.
     pub tracks: fn(&str) -> bool,
     /// Adds the usage of one object.
     pub usage: fn(&Value, &mut Amounts),
     /// Whether an object is in a scope. If this is `None`, quotas with scopes ignore the kind.
     pub matches_scope: Option<fn(&Scope, &Value) -> bool>,
-    /// Describes the resources in `spec.hard` that a new object must specify but does not. Empty if there are none.
+    /// Describes the resources in `spec.hard` that a new object must specify but does not. Empty if
+    /// there are none.
     pub missing_resources: fn(&Amounts, &Value) -> String,
-    /// Builds enough of an object to count it without decoding, for a quota that limits only the number of objects.
+    /// Builds enough of an object to count it without decoding, for a quota that limits only the
+    /// number of objects.
     pub from_facet: Option<fn(&Facet) -> Value>,
 }
 
@@ -252,7 +281,8 @@ impl UsageEvaluator {
     };
 }
 
-/// Gives `field` of `to` the value that it has in `from`, or removes it if it is missing or null there.
+/// Gives `field` of `to` the value that it has in `from`, or removes it if it is missing or null
+/// there.
 pub(crate) fn copy_field(from: &Value, to: &mut Value, field: &str) {
     let Some(fields) = to.as_object_mut() else { return };
     match &from[field] {

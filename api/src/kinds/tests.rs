@@ -13,7 +13,9 @@ fn missing_parts(kinds: &[Kind], strategies: &[&Strategy]) -> Vec<String> {
         }
         let count = strategies.iter().filter(|strategy| strategy.resource == resource).count();
         if kind.stored() && count != 1 {
-            missing.push(format!("{resource}: list one STRATEGY of kinds/<group>/<kind>.rs in kinds.rs, not {count}"));
+            missing.push(format!(
+                "{resource}: list one STRATEGY of kinds/<group>/<kind>.rs in kinds.rs, not {count}"
+            ));
         }
     }
     for Strategy { resource, subresources, .. } in strategies {
@@ -21,8 +23,13 @@ fn missing_parts(kinds: &[Kind], strategies: &[&Strategy]) -> Vec<String> {
             missing.push(format!("{resource}: add a row to data/kinds.tsv"));
             continue;
         };
-        for subresource in subresources.iter().filter(|subresource| kind.subresource(subresource.name).is_none()) {
-            missing.push(format!("{resource}: add the subresource {} to data/kinds.tsv", subresource.name));
+        for subresource in
+            subresources.iter().filter(|subresource| kind.subresource(subresource.name).is_none())
+        {
+            missing.push(format!(
+                "{resource}: add the subresource {} to data/kinds.tsv",
+                subresource.name
+            ));
         }
     }
     missing
@@ -37,9 +44,17 @@ fn every_builtin_kind_is_complete() {
 #[test]
 fn each_missing_part_of_a_new_kind_is_named() {
     let secrets = builtin().iter().find(|kind| &*kind.resource == "secrets").expect("built in");
-    let boats = Kind { resource: "boats".into(), schema: Schema::Message("v1.Boat".into()), ..secrets.clone() };
+    let boats = Kind {
+        resource: "boats".into(),
+        schema: Schema::Message("v1.Boat".into()),
+        ..secrets.clone()
+    };
     let ships = Strategy { resource: "ships", ..Strategy::NONE };
-    let with_status = Strategy { resource: "secrets", subresources: &[SubresourceStrategy::STATUS], ..Strategy::NONE };
+    let with_status = Strategy {
+        resource: "secrets",
+        subresources: &[SubresourceStrategy::STATUS],
+        ..Strategy::NONE
+    };
     assert_eq!(
         missing_parts(&[boats, secrets.clone()], &[&ships, &with_status]),
         [

@@ -1,5 +1,5 @@
-//! Encodes the OpenAPI v2 document as protobuf (gnostic's `OpenAPIv2.proto`), using tables of JSON names and field
-//! numbers. Only the fields in Rutter's document are supported.
+//! Encodes the OpenAPI v2 document as protobuf (gnostic's `OpenAPIv2.proto`), using tables of JSON
+//! names and field numbers. Only the fields in Rutter's document are supported.
 use crate::codec::protobuf::reverse_writer::ReverseWriter;
 use serde_json::Value;
 
@@ -45,7 +45,8 @@ static DOCUMENT: [GnosticField; 4] = [
     member("paths", 8, Encoding::Named(2, &Encoding::One(&PATH))),
     member("definitions", 9, Encoding::Named(1, &Encoding::One(&SCHEMA))),
 ];
-static INFO: [GnosticField; 2] = [member("title", 1, Encoding::Text), member("version", 2, Encoding::Text)];
+static INFO: [GnosticField; 2] =
+    [member("title", 1, Encoding::Text), member("version", 2, Encoding::Text)];
 static PATH: [GnosticField; 6] = [
     member("get", 2, Encoding::One(&OPERATION)),
     member("put", 3, Encoding::One(&OPERATION)),
@@ -65,8 +66,10 @@ static OPERATION: [GnosticField; 9] = [
     member("schemes", 10, Encoding::Texts),
     member(VENDOR, 13, Encoding::Any),
 ];
-static RESPONSE: [GnosticField; 2] =
-    [member("description", 1, Encoding::Text), member("schema", 2, Encoding::Case(&[1], &Encoding::One(&SCHEMA)))];
+static RESPONSE: [GnosticField; 2] = [
+    member("description", 1, Encoding::Text),
+    member("schema", 2, Encoding::Case(&[1], &Encoding::One(&SCHEMA))),
+];
 static BODY: [GnosticField; 5] = [
     member("description", 1, Encoding::Text),
     member("name", 2, Encoding::Text),
@@ -146,7 +149,9 @@ fn write(out: &mut ReverseWriter, number: u32, rule: &Encoding, value: &Value) {
     match rule {
         Encoding::Text => return out.text(number, value.as_str().unwrap_or_default().as_bytes()),
         Encoding::Flag => return out.number(number, u64::from(value == &Value::Bool(true))),
-        Encoding::Int => return out.number(number, value.as_i64().unwrap_or_default().cast_unsigned()),
+        Encoding::Int => {
+            return out.number(number, value.as_i64().unwrap_or_default().cast_unsigned());
+        }
         Encoding::Double => return out.double(number, value.as_f64().unwrap_or_default()),
         Encoding::Any => out.text(2, value.to_string().as_bytes()),
         Encoding::One(members) => message(out, members, value),
@@ -162,8 +167,12 @@ fn write(out: &mut ReverseWriter, number: u32, rule: &Encoding, value: &Value) {
                 out.close(*at, mark);
             }
         }
-        Encoding::Texts => return items(value).for_each(|item| write(out, number, &Encoding::Text, item)),
-        Encoding::Anys => return items(value).for_each(|item| write(out, number, &Encoding::Any, item)),
+        Encoding::Texts => {
+            return items(value).for_each(|item| write(out, number, &Encoding::Text, item));
+        }
+        Encoding::Anys => {
+            return items(value).for_each(|item| write(out, number, &Encoding::Any, item));
+        }
         Encoding::Parameters => return items(value).for_each(|item| parameter(out, number, item)),
     }
     out.close(number, mark);
@@ -174,7 +183,12 @@ fn items(value: &Value) -> impl Iterator<Item = &Value> {
     value.as_array().into_iter().flatten().rev()
 }
 
-fn message_in(out: &mut ReverseWriter, number: u32, members: &'static [GnosticField], value: &Value) {
+fn message_in(
+    out: &mut ReverseWriter,
+    number: u32,
+    members: &'static [GnosticField],
+    value: &Value,
+) {
     let mark = out.written();
     message(out, members, value);
     out.close(number, mark);

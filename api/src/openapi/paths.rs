@@ -1,4 +1,5 @@
-//! The OpenAPI paths and operations of a kind. kubectl reads the query parameters of PATCH from them.
+//! The OpenAPI paths and operations of a kind. kubectl reads the query parameters of PATCH from
+//! them.
 use crate::kind::{DeleteReturns, Kind, Subresource};
 use crate::openapi::schemas;
 use serde_json::{Map, Value, json};
@@ -24,12 +25,22 @@ pub(super) fn add_kind(kind: &Kind, paths: &mut Map<String, Value>) {
     let at_collection = [("get", "list"), ("post", "create"), ("delete", "deletecollection")];
     insert(paths, &collection, kind, &at_collection, false);
     let one = format!("{collection}/{{name}}");
-    insert(paths, &one, kind, &[("get", "get"), ("put", "update"), ("patch", "patch"), ("delete", "delete")], true);
+    insert(
+        paths,
+        &one,
+        kind,
+        &[("get", "get"), ("put", "update"), ("patch", "patch"), ("delete", "delete")],
+        true,
+    );
     for subresource in &kind.subresources {
         let mut item = Map::new();
-        for (method, verb) in
-            [("get", "get"), ("put", "update"), ("patch", "patch"), ("post", "create"), ("delete", "delete")]
-        {
+        for (method, verb) in [
+            ("get", "get"),
+            ("put", "update"),
+            ("patch", "patch"),
+            ("post", "create"),
+            ("delete", "delete"),
+        ] {
             if subresource.verbs.iter().any(|known| &**known == verb) {
                 item.insert(method.into(), operation(kind, verb, Some(subresource), ""));
             }
@@ -39,7 +50,13 @@ pub(super) fn add_kind(kind: &Kind, paths: &mut Map<String, Value>) {
     }
 }
 
-fn insert(paths: &mut Map<String, Value>, path: &str, kind: &Kind, methods: &[(&str, &str)], named: bool) {
+fn insert(
+    paths: &mut Map<String, Value>,
+    path: &str,
+    kind: &Kind,
+    methods: &[(&str, &str)],
+    named: bool,
+) {
     let mut item = Map::new();
     for (method, verb) in methods.iter().filter(|(_, verb)| kind.has(verb)) {
         item.insert((*method).to_owned(), operation(kind, verb, None, ""));
@@ -52,7 +69,12 @@ fn insert(paths: &mut Map<String, Value>, path: &str, kind: &Kind, methods: &[(&
 
 /// Returns the path parameters.
 fn path_parameters(kind: &Kind, named: bool) -> Value {
-    let parameter = |name: &str| json!({"name": name, "in": "path", "required": true, "schema": {"type": "string", "uniqueItems": true}});
+    let parameter = |name: &str| {
+        json!({
+            "name": name, "in": "path", "required": true,
+            "schema": {"type": "string", "uniqueItems": true},
+        })
+    };
     let mut list = Vec::new();
     if named {
         list.push(parameter("name"));
@@ -73,8 +95,10 @@ const MEDIA: [&str; 5] = [
 ];
 
 fn operation(kind: &Kind, verb: &str, subresource: Option<&Subresource>, tail: &str) -> Value {
-    let (group, version, name) =
-        subresource.map_or((&kind.group, &kind.version, &kind.kind), |body| (&body.group, &body.version, &body.kind));
+    let (group, version, name) = subresource
+        .map_or((&kind.group, &kind.version, &kind.kind), |body| {
+            (&body.group, &body.version, &body.kind)
+        });
     let connects = subresource.is_some_and(connects);
     let body = match subresource {
         _ if connects => json!({"type": "string"}),
@@ -84,7 +108,9 @@ fn operation(kind: &Kind, verb: &str, subresource: Option<&Subresource>, tail: &
     let answer = match verb {
         "list" => schemas::reference(&format!("{}List", schemas::name(kind))),
         "deletecollection" => schemas::reference(schemas::STATUS),
-        "delete" if !connects && kind.delete_returns == DeleteReturns::Status => schemas::reference(schemas::STATUS),
+        "delete" if !connects && kind.delete_returns == DeleteReturns::Status => {
+            schemas::reference(schemas::STATUS)
+        }
         _ => body.clone(),
     };
     let action = match verb {
@@ -106,7 +132,9 @@ fn operation(kind: &Kind, verb: &str, subresource: Option<&Subresource>, tail: &
         _ if connects => return operation,
         "create" | "update" => json!({"*/*": {"schema": body}}),
         "patch" => patches(kind),
-        "delete" | "deletecollection" => json!({"*/*": {"schema": schemas::reference(schemas::DELETE_OPTIONS)}}),
+        "delete" | "deletecollection" => {
+            json!({"*/*": {"schema": schemas::reference(schemas::DELETE_OPTIONS)}})
+        }
         _ => return operation,
     };
     operation["requestBody"] = json!({ "content": content });
@@ -122,12 +150,18 @@ fn connects(subresource: &Subresource) -> bool {
 }
 
 fn patches(kind: &Kind) -> Value {
-    let mut kinds = vec!["application/apply-patch+yaml", "application/json-patch+json", "application/merge-patch+json"];
+    let mut kinds = vec![
+        "application/apply-patch+yaml",
+        "application/json-patch+json",
+        "application/merge-patch+json",
+    ];
     if !kind.custom() {
         kinds.push("application/strategic-merge-patch+json");
     }
     let patch = schemas::reference(schemas::PATCH);
-    Value::Object(kinds.into_iter().map(|kind| (kind.to_owned(), json!({ "schema": patch }))).collect())
+    Value::Object(
+        kinds.into_iter().map(|kind| (kind.to_owned(), json!({ "schema": patch }))).collect(),
+    )
 }
 
 fn responses(kind: &Kind, verb: &str, answer: &Value, connects: bool) -> Value {
@@ -156,17 +190,23 @@ fn responses(kind: &Kind, verb: &str, answer: &Value, connects: bool) -> Value {
 
 /// `RbacAuthorization`, `core`.
 fn group_name(group: &str, capital: bool) -> String {
-    let group = if group.is_empty() { "core" } else { group.strip_suffix(".k8s.io").unwrap_or(group) };
+    let group =
+        if group.is_empty() { "core" } else { group.strip_suffix(".k8s.io").unwrap_or(group) };
     let words = group.split(['.', '-']).enumerate();
-    words.map(|(at, word)| if at > 0 || capital { capitalised(word) } else { word.to_owned() }).collect()
+    words
+        .map(|(at, word)| if at > 0 || capital { capitalised(word) } else { word.to_owned() })
+        .collect()
 }
 
 fn capitalised(word: &str) -> String {
     let mut letters = word.chars();
-    letters.next().map_or_else(String::new, |first| first.to_ascii_uppercase().to_string() + letters.as_str())
+    letters
+        .next()
+        .map_or_else(String::new, |first| first.to_ascii_uppercase().to_string() + letters.as_str())
 }
 
-/// Returns an id such as `createAppsV1NamespacedDeployment`. Generated clients use it as the function name.
+/// Returns an id such as `createAppsV1NamespacedDeployment`. Generated clients use it as the
+/// function name.
 fn operation_id(kind: &Kind, verb: &str, subresource: Option<&Subresource>, tail: &str) -> String {
     let (word, collection) = match verb {
         "get" => ("read", ""),
@@ -190,9 +230,12 @@ fn operation_id(kind: &Kind, verb: &str, subresource: Option<&Subresource>, tail
 
 fn query(verb: &str) -> Value {
     let names: &[(&str, &str)] = match verb {
-        "create" | "update" => {
-            &[("dryRun", "string"), ("fieldManager", "string"), ("fieldValidation", "string"), ("pretty", "string")]
-        }
+        "create" | "update" => &[
+            ("dryRun", "string"),
+            ("fieldManager", "string"),
+            ("fieldValidation", "string"),
+            ("pretty", "string"),
+        ],
         "patch" => &[
             ("dryRun", "string"),
             ("fieldManager", "string"),
@@ -239,8 +282,11 @@ fn query(verb: &str) -> Value {
         ],
         _ => &[("pretty", "string")],
     };
-    let list = names
-        .iter()
-        .map(|(name, kind)| json!({"name": name, "in": "query", "schema": {"type": kind, "uniqueItems": true}}));
+    let list = names.iter().map(|(name, kind)| {
+        json!({
+            "name": name, "in": "query",
+            "schema": {"type": kind, "uniqueItems": true},
+        })
+    });
     list.collect()
 }

@@ -1,4 +1,5 @@
-//! The schemas of an OpenAPI document: all messages reachable from its kinds, and the schemas of custom kinds.
+//! The schemas of an OpenAPI document: all messages reachable from its kinds, and the schemas of
+//! custom kinds.
 use crate::codec::protobuf::envelope::of_kind;
 use crate::kind::{Kind, Schema, Subresource};
 use crate::schema::structure::{Field, Message, OBJECT_META, Shape, Type, message};
@@ -12,23 +13,43 @@ const LIST_META: &str = "apimachinery.pkg.apis.meta.v1.ListMeta";
 
 /// Descriptions by field name, used in every message.
 const DESCRIPTIONS: [(&str, &str); 23] = [
-    ("apiVersion", "APIVersion defines the group and version of the schema that this object is written in."),
+    (
+        "apiVersion",
+        "APIVersion defines the group and version of the schema that this object is written in.",
+    ),
     ("kind", "Kind is the name of the object's type within its API group."),
-    ("metadata", "Standard object's metadata: name, labels and the other fields that all objects have."),
+    (
+        "metadata",
+        "Standard object's metadata: name, labels and the other fields that all objects have.",
+    ),
     (
         "creationTimestamp",
-        "CreationTimestamp is a timestamp of when the object was created, in RFC 3339 and UTC. Set by the system.",
+        "CreationTimestamp is a timestamp of when the object was created, in RFC 3339 and UTC. Set \
+         by the system.",
     ),
-    ("deletionTimestamp", "When the grace period of a deletion ends. Finalizers can delay the removal."),
-    ("deletionGracePeriodSeconds", "The seconds that the object has to terminate after a delete request."),
+    (
+        "deletionTimestamp",
+        "When the grace period of a deletion ends. Finalizers can delay the removal.",
+    ),
+    (
+        "deletionGracePeriodSeconds",
+        "The seconds that the object has to terminate after a delete request.",
+    ),
     ("finalizers", "The object is not removed until this list is empty."),
     ("generateName", "A prefix from which the system generates a name, if none is given."),
     ("generation", "Increases with each change of the desired state. Set by the system."),
     ("managedFields", "Which manager owns which fields, for server-side apply."),
     ("ownerReferences", "The owners of the object. It is deleted when all its owners are deleted."),
-    ("resourceVersion", "The revision of the last write. An update with a different value is rejected."),
+    (
+        "resourceVersion",
+        "The revision of the last write. An update with a different value is rejected.",
+    ),
     ("selfLink", "Unused."),
-    ("uid", "A unique id, which differs even between objects that had the same name. Set by the system."),
+    (
+        "uid",
+        "A unique id, which differs even between objects that had the same name. Set by the \
+         system.",
+    ),
     ("spec", "The desired state."),
     ("status", "The observed state. Set by the system."),
     ("labels", "Keys and values by which objects are grouped and selected."),
@@ -55,7 +76,8 @@ const REQUIRED: [(&str, &[&str]); 10] = [
 ];
 
 /// Messages whose list key includes `protocol`, which has a default.
-const PROTOCOLS: [&str; 3] = ["api.core.v1.ContainerPort", "api.core.v1.ServicePort", "api.core.v1.EndpointPort"];
+const PROTOCOLS: [&str; 3] =
+    ["api.core.v1.ContainerPort", "api.core.v1.ServicePort", "api.core.v1.EndpointPort"];
 
 /// `io.k8s.api.apps.v1.Deployment`, `com.example.v1.Foo`.
 pub(super) fn name(kind: &Kind) -> String {
@@ -75,16 +97,21 @@ pub(super) fn reference(name: &str) -> Value {
 
 /// Returns the schema of a subresource's request and response body.
 pub(super) fn body(kind: &Kind, subresource: &Subresource) -> Value {
-    if (&subresource.group, &subresource.version, &subresource.kind) == (&kind.group, &kind.version, &kind.kind) {
+    if (&subresource.group, &subresource.version, &subresource.kind)
+        == (&kind.group, &kind.version, &kind.kind)
+    {
         return reference(&name(kind));
     }
-    of_body(subresource)
-        .map_or_else(|| json!({"type": "object"}), |message| reference(&format!("io.k8s.{}", message.name)))
+    of_body(subresource).map_or_else(
+        || json!({"type": "object"}),
+        |message| reference(&format!("io.k8s.{}", message.name)),
+    )
 }
 
 fn of_body(subresource: &Subresource) -> Option<&'static Message> {
     let Subresource { group, version, kind, .. } = subresource;
-    let api_version = if group.is_empty() { version.to_string() } else { format!("{group}/{version}") };
+    let api_version =
+        if group.is_empty() { version.to_string() } else { format!("{group}/{version}") };
     of_kind(&api_version, kind)
 }
 
@@ -92,9 +119,12 @@ fn of_body(subresource: &Subresource) -> Option<&'static Message> {
 pub(super) fn collect(kinds: &[&Kind]) -> Map<String, Value> {
     let mut found: BTreeMap<&'static str, Value> = BTreeMap::new();
     let mut out = Map::new();
-    for root in
-        ["apimachinery.pkg.apis.meta.v1.Status", "apimachinery.pkg.apis.meta.v1.DeleteOptions", OBJECT_META, LIST_META]
-    {
+    for root in [
+        "apimachinery.pkg.apis.meta.v1.Status",
+        "apimachinery.pkg.apis.meta.v1.DeleteOptions",
+        OBJECT_META,
+        LIST_META,
+    ] {
         add_reachable(root, &mut found);
     }
     for kind in kinds {
@@ -112,7 +142,10 @@ pub(super) fn collect(kinds: &[&Kind]) -> Map<String, Value> {
     }
     out.insert(PATCH.into(), json!({"type": "object"}));
     out.extend(found.into_iter().map(|(name, schema)| (format!("io.k8s.{name}"), schema)));
-    let options = json!([{"group": "", "version": "v1", "kind": "DeleteOptions"}, {"group": "apps", "version": "v1", "kind": "DeleteOptions"}]);
+    let options = json!([
+        {"group": "", "version": "v1", "kind": "DeleteOptions"},
+        {"group": "apps", "version": "v1", "kind": "DeleteOptions"},
+    ]);
     out[DELETE_OPTIONS]["x-kubernetes-group-version-kind"] = options;
     for kind in kinds {
         let id = json!([{"group": kind.group, "version": kind.version, "kind": kind.kind}]);
@@ -137,13 +170,18 @@ fn list(kind: &Kind, own: &str) -> Value {
             "metadata": wrap_in_all_of(reference(&format!("io.k8s.{LIST_META}"))),
             "items": {"type": "array", "items": wrap_in_all_of(reference(own))},
         },
-        "x-kubernetes-group-version-kind": [{"group": kind.group, "version": kind.version, "kind": kind.list_kind}],
+        "x-kubernetes-group-version-kind": [{
+            "group": kind.group, "version": kind.version, "kind": kind.list_kind,
+        }],
     })
 }
 
 fn custom(source: &Value) -> Value {
-    let mut schema =
-        if source.is_object() { source.clone() } else { json!({"x-kubernetes-preserve-unknown-fields": true}) };
+    let mut schema = if source.is_object() {
+        source.clone()
+    } else {
+        json!({"x-kubernetes-preserve-unknown-fields": true})
+    };
     embed(&mut schema);
     schema["type"] = "object".into();
     add_object_members(&mut schema);
@@ -162,7 +200,10 @@ fn embed(schema: &mut Value) {
     if schema["x-kubernetes-embedded-resource"] == true {
         add_object_members(schema);
         let required = schema["required"].as_array().cloned().unwrap_or_default();
-        let more = ["kind", "apiVersion"].into_iter().map(Value::from).filter(|name| !required.contains(name));
+        let more = ["kind", "apiVersion"]
+            .into_iter()
+            .map(Value::from)
+            .filter(|name| !required.contains(name));
         schema["required"] = required.iter().cloned().chain(more).collect();
     }
 }
@@ -200,7 +241,8 @@ fn schema(message: &Message, members: &[&'static Field]) -> Value {
         members.iter().map(|field| (field.name.to_owned(), property(field))).collect();
     if message.typed() {
         for name in ["apiVersion", "kind"] {
-            properties.insert(name.into(), json!({"type": "string", "description": description(name)}));
+            properties
+                .insert(name.into(), json!({"type": "string", "description": description(name)}));
         }
     }
     let mut schema = json!({"type": "object", "properties": properties});
@@ -228,9 +270,13 @@ fn property(field: &Field) -> Value {
         property["description"] = known.into();
     }
     if field.patch.merge || field.patch.retain_keys || field.patch.replace {
-        let words =
-            [(field.patch.merge, "merge"), (field.patch.retain_keys, "retainKeys"), (field.patch.replace, "replace")];
-        let words: Vec<&str> = words.iter().filter(|(set, _)| *set).map(|(_, word)| *word).collect();
+        let words = [
+            (field.patch.merge, "merge"),
+            (field.patch.retain_keys, "retainKeys"),
+            (field.patch.replace, "replace"),
+        ];
+        let words: Vec<&str> =
+            words.iter().filter(|(set, _)| *set).map(|(_, word)| *word).collect();
         property["x-kubernetes-patch-strategy"] = words.join(",").into();
     }
     if !field.patch.key.is_empty() {
@@ -269,17 +315,24 @@ fn value(kind: Type) -> Value {
 /// Returns name and schema of the scalar types that have a named schema.
 fn named_scalar(kind: Type) -> Option<(&'static str, fn() -> Value)> {
     Some(match kind {
-        Type::Quantity => {
-            ("apimachinery.pkg.api.resource.Quantity", || json!({"oneOf": [{"type": "string"}, {"type": "number"}]}))
-        }
-        Type::IntOrString => (
-            "apimachinery.pkg.util.intstr.IntOrString",
-            || json!({"format": "int-or-string", "oneOf": [{"type": "integer"}, {"type": "string"}]}),
+        Type::Quantity => (
+            "apimachinery.pkg.api.resource.Quantity",
+            || json!({"oneOf": [{"type": "string"}, {"type": "number"}]}),
         ),
-        Type::Time => ("apimachinery.pkg.apis.meta.v1.Time", || json!({"type": "string", "format": "date-time"})),
-        Type::MicroTime => {
-            ("apimachinery.pkg.apis.meta.v1.MicroTime", || json!({"type": "string", "format": "date-time"}))
-        }
+        Type::IntOrString => ("apimachinery.pkg.util.intstr.IntOrString", || {
+            json!({
+                "format": "int-or-string",
+                "oneOf": [{"type": "integer"}, {"type": "string"}],
+            })
+        }),
+        Type::Time => (
+            "apimachinery.pkg.apis.meta.v1.Time",
+            || json!({"type": "string", "format": "date-time"}),
+        ),
+        Type::MicroTime => (
+            "apimachinery.pkg.apis.meta.v1.MicroTime",
+            || json!({"type": "string", "format": "date-time"}),
+        ),
         _ => return None,
     })
 }

@@ -1,4 +1,5 @@
-//! Tests that all references in the OpenAPI documents resolve, and that the parts kubectl needs are present.
+//! Tests that all references in the OpenAPI documents resolve, and that the parts kubectl needs are
+//! present.
 use super::{document, document_v2, hash, index, protobuf_v2};
 use crate::kinds::registry::KindRegistry;
 use serde_json::Value;
@@ -27,8 +28,12 @@ fn every_reference_is_met() {
             let mut found = Vec::new();
             references(&document, &mut found);
             for reference in found {
-                let name = reference.strip_prefix("#/components/schemas/").expect("of this document");
-                assert!(document["components"]["schemas"].get(name).is_some(), "{reference} in {group}/{version}");
+                let name =
+                    reference.strip_prefix("#/components/schemas/").expect("of this document");
+                assert!(
+                    document["components"]["schemas"].get(name).is_some(),
+                    "{reference} in {group}/{version}"
+                );
             }
         }
     }
@@ -43,15 +48,25 @@ fn kubectl_finds_what_it_looks_for() {
     assert_eq!(patch["x-kubernetes-group-version-kind"]["kind"], "Deployment");
     for name in ["fieldValidation", "dryRun", "fieldManager"] {
         assert!(
-            patch["parameters"].as_array().expect("a list").iter().any(|parameter| parameter["name"] == name),
+            patch["parameters"]
+                .as_array()
+                .expect("a list")
+                .iter()
+                .any(|parameter| parameter["name"] == name),
             "{name}"
         );
     }
     let schemas = &apps["components"]["schemas"];
-    assert_eq!(schemas["io.k8s.api.apps.v1.Deployment"]["x-kubernetes-group-version-kind"][0]["group"], "apps");
+    assert_eq!(
+        schemas["io.k8s.api.apps.v1.Deployment"]["x-kubernetes-group-version-kind"][0]["group"],
+        "apps"
+    );
     let containers = &schemas["io.k8s.api.core.v1.PodSpec"]["properties"]["containers"];
     assert_eq!(
-        (containers["x-kubernetes-patch-merge-key"].as_str(), containers["x-kubernetes-patch-strategy"].as_str()),
+        (
+            containers["x-kubernetes-patch-merge-key"].as_str(),
+            containers["x-kubernetes-patch-strategy"].as_str()
+        ),
         (Some("name"), Some("merge"))
     );
     let volumes = &schemas["io.k8s.api.core.v1.PodSpec"]["properties"]["volumes"];
@@ -76,18 +91,28 @@ fn every_operation_says_what_it_takes() {
         for version in kinds.versions(group) {
             let document = document(&kinds, group, version).expect("served");
             for (path, item) in document["paths"].as_object().expect("paths") {
-                for (method, operation) in
-                    item.as_object().expect("methods").iter().filter(|(name, _)| *name != "parameters")
+                for (method, operation) in item
+                    .as_object()
+                    .expect("methods")
+                    .iter()
+                    .filter(|(name, _)| *name != "parameters")
                 {
                     let id = operation["operationId"].as_str().expect("a name").to_owned();
                     assert!(names.insert(id.clone()), "{id} twice");
-                    assert!(operation["x-kubernetes-group-version-kind"]["kind"].is_string(), "{path} {method}");
+                    assert!(
+                        operation["x-kubernetes-group-version-kind"]["kind"].is_string(),
+                        "{path} {method}"
+                    );
                     assert!(operation["x-kubernetes-action"].is_string(), "{path} {method}");
                     let action = operation["x-kubernetes-action"].as_str().expect("an action");
                     let parameters = operation["parameters"].as_array().expect("a list");
-                    let has = |name: &str| parameters.iter().any(|parameter| parameter["name"] == name);
+                    let has =
+                        |name: &str| parameters.iter().any(|parameter| parameter["name"] == name);
                     if matches!(action, "post" | "put" | "patch") {
-                        assert!(has("dryRun") && has("fieldManager") && has("fieldValidation"), "{path} {method}");
+                        assert!(
+                            has("dryRun") && has("fieldManager") && has("fieldValidation"),
+                            "{path} {method}"
+                        );
                         assert!(operation["requestBody"]["content"].is_object(), "{path} {method}");
                     }
                     assert_eq!(has("force"), action == "patch", "{path} {method}");
@@ -114,7 +139,8 @@ fn v2_is_one_document_without_what_it_cannot_say() {
     let mut found = Vec::new();
     references(&document, &mut found);
     for reference in found {
-        let name = reference.strip_prefix("#/definitions/").unwrap_or_else(|| panic!("{reference}"));
+        let name =
+            reference.strip_prefix("#/definitions/").unwrap_or_else(|| panic!("{reference}"));
         assert!(document["definitions"].get(name).is_some(), "{reference}");
     }
     let mut messages = document.clone();
@@ -122,18 +148,27 @@ fn v2_is_one_document_without_what_it_cannot_say() {
     let schema = "io.k8s.apiextensions-apiserver.pkg.apis.apiextensions.v1.JSONSchemaProps";
     messages["definitions"].as_object_mut().expect("definitions").remove(schema).expect("known");
     let text = messages.to_string();
-    for word in ["\"oneOf\":", "\"allOf\":", "\"requestBody\":", "\"nullable\":", "components/schemas"] {
+    for word in
+        ["\"oneOf\":", "\"allOf\":", "\"requestBody\":", "\"nullable\":", "components/schemas"]
+    {
         assert!(!text.contains(word), "{word}");
     }
     let quantity = &document["definitions"]["io.k8s.apimachinery.pkg.api.resource.Quantity"];
     assert_eq!(quantity, &serde_json::json!({"type": "string"}));
-    let containers = &document["definitions"]["io.k8s.api.core.v1.PodSpec"]["properties"]["containers"];
+    let containers =
+        &document["definitions"]["io.k8s.api.core.v1.PodSpec"]["properties"]["containers"];
     assert_eq!(containers["x-kubernetes-patch-merge-key"], "name");
     assert_eq!(containers["items"]["$ref"], "#/definitions/io.k8s.api.core.v1.Container");
     let post = &document["paths"]["/apis/apps/v1/namespaces/{namespace}/deployments"]["post"];
-    assert_eq!(post["parameters"][0]["schema"]["$ref"], "#/definitions/io.k8s.api.apps.v1.Deployment");
+    assert_eq!(
+        post["parameters"][0]["schema"]["$ref"],
+        "#/definitions/io.k8s.api.apps.v1.Deployment"
+    );
     assert_eq!(post["parameters"][0]["required"], true);
-    assert_eq!(post["responses"]["201"]["schema"]["$ref"], "#/definitions/io.k8s.api.apps.v1.Deployment");
+    assert_eq!(
+        post["responses"]["201"]["schema"]["$ref"],
+        "#/definitions/io.k8s.api.apps.v1.Deployment"
+    );
 }
 
 /// Returns number and bytes of each length-delimited field in a protobuf message.
@@ -169,12 +204,16 @@ fn parts(mut bytes: &[u8]) -> Vec<(u64, &[u8])> {
 /// The value of the entry called `name` among repeated {1 name, 2 value}.
 fn named<'a>(entries: &[(u64, &'a [u8])], number: u64, name: &str) -> Vec<(u64, &'a [u8])> {
     let inner = entries.iter().filter(|(known, _)| *known == number).map(|(_, bytes)| parts(bytes));
-    let found = inner.into_iter().find(|entry| entry[0] == (1, name.as_bytes())).unwrap_or_else(|| panic!("no {name}"));
+    let found = inner
+        .into_iter()
+        .find(|entry| entry[0] == (1, name.as_bytes()))
+        .unwrap_or_else(|| panic!("no {name}"));
     parts(found[1].1)
 }
 
 fn below<'a>(members: &[(u64, &'a [u8])], number: u64) -> Vec<(u64, &'a [u8])> {
-    let found = members.iter().find(|(known, _)| *known == number).unwrap_or_else(|| panic!("no {number}"));
+    let found =
+        members.iter().find(|(known, _)| *known == number).unwrap_or_else(|| panic!("no {number}"));
     parts(found.1)
 }
 

@@ -1,5 +1,5 @@
-//! Converts the v3 documents to the single OpenAPI v2 document that older clients and Argo CD read. Custom schemas lose
-//! the features that v2 lacks, as in Kubernetes' `ToStructuralOpenAPIV2`.
+//! Converts the v3 documents to the single OpenAPI v2 document that older clients and Argo CD read.
+//! Custom schemas lose the features that v2 lacks, as in Kubernetes' `ToStructuralOpenAPIV2`.
 use crate::kind::{Kind, Schema};
 use crate::openapi::schemas::{DELETE_OPTIONS, add_object_members, name};
 use serde_json::{Map, Value, json};
@@ -38,16 +38,21 @@ pub(super) fn from_v3(documents: impl Iterator<Item = Value>, kinds: &[&Kind]) -
         }
     }
     for kind in kinds {
-        if let (Schema::Custom(schema), Some(known)) = (&kind.schema, definitions.get_mut(&name(kind))) {
+        if let (Schema::Custom(schema), Some(known)) =
+            (&kind.schema, definitions.get_mut(&name(kind)))
+        {
             let mut converted = custom(&schema.source, known["properties"].take());
-            converted["x-kubernetes-group-version-kind"] = known["x-kubernetes-group-version-kind"].take();
+            converted["x-kubernetes-group-version-kind"] =
+                known["x-kubernetes-group-version-kind"].take();
             *known = converted;
         }
     }
     // Every group accepts DeleteOptions.
     let all: Vec<Value> = groups(kinds)
         .into_iter()
-        .map(|(group, version)| json!({"group": group, "version": version, "kind": "DeleteOptions"}))
+        .map(
+            |(group, version)| json!({"group": group, "version": version, "kind": "DeleteOptions"}),
+        )
         .collect();
     if let Some(options) = definitions.get_mut(DELETE_OPTIONS) {
         options["x-kubernetes-group-version-kind"] = all.into();
@@ -61,7 +66,8 @@ pub(super) fn from_v3(documents: impl Iterator<Item = Value>, kinds: &[&Kind]) -
 }
 
 fn groups<'a>(kinds: &[&'a Kind]) -> Vec<(&'a str, &'a str)> {
-    let mut groups: Vec<(&str, &str)> = kinds.iter().map(|kind| (&*kind.group, &*kind.version)).collect();
+    let mut groups: Vec<(&str, &str)> =
+        kinds.iter().map(|kind| (&*kind.group, &*kind.version)).collect();
     groups.sort_unstable();
     groups.dedup();
     groups
@@ -101,16 +107,21 @@ fn parameter(mut parameter: Value) -> Value {
 }
 
 fn operation(mut operation: Value) -> Value {
-    let mut parameters: Vec<Value> = list(operation["parameters"].take()).into_iter().map(parameter).collect();
+    let mut parameters: Vec<Value> =
+        list(operation["parameters"].take()).into_iter().map(parameter).collect();
     let (mut consumes, mut produces) = (vec![Value::from("*/*")], Vec::new());
     let body = operation["requestBody"].take();
-    if let Some((_, content)) = body["content"].as_object().and_then(|content| content.iter().next()) {
-        let mut parameter = json!({"name": "body", "in": "body", "schema": builtin(content["schema"].clone())});
+    if let Some((_, content)) =
+        body["content"].as_object().and_then(|content| content.iter().next())
+    {
+        let mut parameter =
+            json!({"name": "body", "in": "body", "schema": builtin(content["schema"].clone())});
         if body["required"] == true {
             parameter["required"] = true.into();
         }
         parameters.insert(0, parameter);
-        consumes = members(body["content"].clone()).into_iter().map(|(media, _)| media.into()).collect();
+        consumes =
+            members(body["content"].clone()).into_iter().map(|(media, _)| media.into()).collect();
     }
     let mut responses = Map::new();
     for (code, mut response) in members(operation["responses"].take()) {
@@ -141,25 +152,34 @@ fn builtin(schema: Value) -> Value {
     let mut converted = Map::new();
     for (name, field) in members(schema) {
         match name.as_str() {
-            "allOf" => converted.extend(list(field).into_iter().flat_map(|one| members(builtin(one)))),
+            "allOf" => {
+                converted.extend(list(field).into_iter().flat_map(|one| members(builtin(one))))
+            }
             "oneOf" => drop(converted.insert("type".into(), "string".into())),
             "$ref" => {
-                let text = field.as_str().unwrap_or_default().replace("#/components/schemas/", "#/definitions/");
+                let text = field
+                    .as_str()
+                    .unwrap_or_default()
+                    .replace("#/components/schemas/", "#/definitions/");
                 converted.insert(name, text.into());
             }
             "properties" => {
-                let inner = members(field).into_iter().map(|(name, schema)| (name, builtin(schema)));
+                let inner =
+                    members(field).into_iter().map(|(name, schema)| (name, builtin(schema)));
                 converted.insert(name, Value::Object(inner.collect()));
             }
             "items" => drop(converted.insert(name, builtin(field))),
-            "additionalProperties" if field.is_object() => drop(converted.insert(name, builtin(field))),
+            "additionalProperties" if field.is_object() => {
+                drop(converted.insert(name, builtin(field)))
+            }
             _ => drop(converted.insert(name, field)),
         }
     }
     Value::Object(converted)
 }
 
-/// Converts a custom kind's schema. `known` holds its v3 properties, which provide the standard object fields.
+/// Converts a custom kind's schema. `known` holds its v3 properties, which provide the standard
+/// object fields.
 fn custom(source: &Value, mut known: Value) -> Value {
     if !source.is_object() || source["x-kubernetes-preserve-unknown-fields"] == true {
         // With any properties listed, clients would reject the unknown fields.
@@ -192,7 +212,9 @@ fn structural(source: &Value) -> Value {
     required(source, &mut converted);
     for (name, field) in &mut converted {
         match (name.as_str(), &mut *field) {
-            ("properties", Value::Object(members)) => members.values_mut().for_each(|inner| *inner = structural(inner)),
+            ("properties", Value::Object(members)) => {
+                members.values_mut().for_each(|inner| *inner = structural(inner))
+            }
             ("items" | "additionalProperties", Value::Object(_)) => *field = structural(field),
             _ => {}
         }
@@ -210,7 +232,8 @@ fn structural(source: &Value) -> Value {
 /// Removes nullable fields from `required`, because v2 has no null.
 fn required(source: &Value, converted: &mut Map<String, Value>) {
     let Some(Value::Array(names)) = converted.get_mut("required") else { return };
-    names.retain(|name| source["properties"][name.as_str().unwrap_or_default()]["nullable"] != true);
+    names
+        .retain(|name| source["properties"][name.as_str().unwrap_or_default()]["nullable"] != true);
     if names.is_empty() || source["additionalProperties"]["nullable"] == true {
         converted.remove("required");
     }

@@ -1,5 +1,5 @@
-//! JSON Patch (RFC 6902) using the `json_patch` crate, with Kubernetes' extensions and limits on operations, size and
-//! depth.
+//! JSON Patch (RFC 6902) using the `json_patch` crate, with Kubernetes' extensions and limits on
+//! operations, size and depth.
 use crate::status::Status;
 use json_patch::PatchOperation;
 use model::json::depth;
@@ -7,14 +7,19 @@ use model::limits::{OBJECT_BYTES_MAX, PATCH_OPERATIONS_MAX, PATCH_VALUES_MAX};
 use serde_json::Value;
 
 /// # Errors
-/// 400 for a malformed patch, 413 for too many operations, 422 if an operation fails (RFC 6902, section 5).
+/// 400 for a malformed patch, 413 for too many operations, 422 if an operation fails (RFC 6902,
+/// section 5).
 pub fn apply(old: &Value, patch: &Value) -> Result<Value, Status> {
     let Some(list) = patch.as_array() else {
-        return Err(Status::bad_request("error decoding patch: a JSON patch is a list of operations"));
+        return Err(Status::bad_request(
+            "error decoding patch: a JSON patch is a list of operations",
+        ));
     };
     if list.len() > PATCH_OPERATIONS_MAX {
-        let message =
-            format!("The allowed maximum operations in a JSON patch is {PATCH_OPERATIONS_MAX}, got {}", list.len());
+        let message = format!(
+            "The allowed maximum operations in a JSON patch is {PATCH_OPERATIONS_MAX}, got {}",
+            list.len()
+        );
         return Err(Status::new(413, "RequestEntityTooLarge", message));
     }
     let mut new = old.clone();
@@ -40,13 +45,14 @@ pub fn apply(old: &Value, patch: &Value) -> Result<Value, Status> {
         if brought > PATCH_VALUES_MAX {
             return Err(refused());
         }
-        json_patch::patch_unsafe(&mut new, std::slice::from_ref(&operation)).map_err(|_| refused())?;
+        json_patch::patch_unsafe(&mut new, std::slice::from_ref(&operation))
+            .map_err(|_| refused())?;
     }
     Ok(new)
 }
 
-/// Rewrites Kubernetes' extensions as plain RFC 6902: a negative index counts from the end of a list, and a `test`
-/// without a value tests for null.
+/// Rewrites Kubernetes' extensions as plain RFC 6902: a negative index counts from the end of a
+/// list, and a `test` without a value tests for null.
 fn normalize(document: &Value, operation: &Value) -> Value {
     let mut operation = operation.clone();
     let Some(members) = operation.as_object_mut() else { return operation };
@@ -58,7 +64,8 @@ fn normalize(document: &Value, operation: &Value) -> Value {
         let Some(path) = members.get(field).and_then(Value::as_str) else { continue };
         if path.contains("/-") {
             // An insertion can also target the position after the last item.
-            let after = usize::from(field == "path" && matches!(what.as_str(), "add" | "copy" | "move"));
+            let after =
+                usize::from(field == "path" && matches!(what.as_str(), "add" | "copy" | "move"));
             let counted = resolve_negative_indices(document, path, after);
             members.insert(field.into(), counted.into());
         }
@@ -72,9 +79,13 @@ fn resolve_negative_indices(document: &Value, path: &str, after: usize) -> Strin
     let mut parts = path.split('/').skip(1).peekable();
     while let Some(part) = parts.next() {
         let back = part.strip_prefix('-').and_then(|number| number.parse::<usize>().ok());
-        let length =
-            at.and_then(Value::as_array).map(|list| list.len() + if parts.peek().is_none() { after } else { 0 });
-        let index = back.zip(length).and_then(|(back, length)| length.checked_sub(back)).filter(|_| back != Some(0));
+        let length = at
+            .and_then(Value::as_array)
+            .map(|list| list.len() + if parts.peek().is_none() { after } else { 0 });
+        let index = back
+            .zip(length)
+            .and_then(|(back, length)| length.checked_sub(back))
+            .filter(|_| back != Some(0));
         let part = index.map_or_else(|| part.to_owned(), |index| index.to_string());
         at = at.and_then(|value| value.pointer(&format!("/{part}")));
         counted.push('/');
@@ -83,8 +94,8 @@ fn resolve_negative_indices(document: &Value, path: &str, after: usize) -> Strin
     counted
 }
 
-/// Whether the operation tests a missing field of an existing object for null. Clients use this to check that a field
-/// is unset.
+/// Whether the operation tests a missing field of an existing object for null. Clients use this to
+/// check that a field is unset.
 fn tests_missing_field(document: &Value, operation: &Value) -> bool {
     if operation["op"] != "test" || !operation["value"].is_null() {
         return false;
@@ -94,7 +105,8 @@ fn tests_missing_field(document: &Value, operation: &Value) -> bool {
     document.pointer(path).is_none() && document.pointer(parent).is_some_and(Value::is_object)
 }
 
-/// Rejects an operation whose result would nest too deeply. Returns the number of values that it inserts.
+/// Rejects an operation whose result would nest too deeply. Returns the number of values that it
+/// inserts.
 fn check_depth(document: &Value, operation: &PatchOperation) -> Result<usize, Status> {
     let (path, value) = match operation {
         PatchOperation::Add(add) => (&add.path, Some(&add.value)),
@@ -112,7 +124,8 @@ fn check_depth(document: &Value, operation: &PatchOperation) -> Result<usize, St
 
 /// Kubernetes gives no reason.
 fn refused() -> Status {
-    Status::new(422, "Invalid", "the server rejected our request due to an error in our request").detailed()
+    Status::new(422, "Invalid", "the server rejected our request due to an error in our request")
+        .detailed()
 }
 
 #[cfg(test)]
@@ -123,9 +136,17 @@ mod tests {
     #[test]
     fn operations_apply_in_order() {
         let old = json!({"data": {"k": "w"}, "list": [1, 2]});
-        let patch = json!([{"op": "add", "path": "/data/x", "value": "y"}, {"op": "move", "from": "/data/k", "path": "/data/a~1b"},
-            {"op": "remove", "path": "/list/0"}, {"op": "add", "path": "/list/-", "value": 3}, {"op": "test", "path": "/list/0", "value": 2}]);
-        assert_eq!(apply(&old, &patch), Ok(json!({"data": {"x": "y", "a/b": "w"}, "list": [2, 3]})));
+        let patch = json!([
+            {"op": "add", "path": "/data/x", "value": "y"},
+            {"op": "move", "from": "/data/k", "path": "/data/a~1b"},
+            {"op": "remove", "path": "/list/0"},
+            {"op": "add", "path": "/list/-", "value": 3},
+            {"op": "test", "path": "/list/0", "value": 2},
+        ]);
+        assert_eq!(
+            apply(&old, &patch),
+            Ok(json!({"data": {"x": "y", "a/b": "w"}, "list": [2, 3]}))
+        );
     }
 
     #[test]
@@ -150,9 +171,15 @@ mod tests {
     #[test]
     fn clients_of_kubernetes_find_what_they_know() {
         let old = json!({"metadata": {"name": "x"}, "list": [1, 2, 3], "deep": [{"a": [1, 2]}]});
-        let patch = json!([{"op": "test", "path": "/metadata/finalizers", "value": null}, {"op": "test", "path": "/metadata/labels"},
-            {"op": "remove", "path": "/list/-1"}, {"op": "add", "path": "/list/-1", "value": 4}, {"op": "replace", "path": "/list/-3", "value": 0},
-            {"op": "remove", "path": "/deep/-1/a/-2"}, {"op": "test", "path": "/list/-1", "value": 4}]);
+        let patch = json!([
+            {"op": "test", "path": "/metadata/finalizers", "value": null},
+            {"op": "test", "path": "/metadata/labels"},
+            {"op": "remove", "path": "/list/-1"},
+            {"op": "add", "path": "/list/-1", "value": 4},
+            {"op": "replace", "path": "/list/-3", "value": 0},
+            {"op": "remove", "path": "/deep/-1/a/-2"},
+            {"op": "test", "path": "/list/-1", "value": 4},
+        ]);
         let new = json!({"metadata": {"name": "x"}, "list": [0, 2, 4], "deep": [{"a": [2]}]});
         assert_eq!(apply(&old, &patch), Ok(new));
         for patch in [
@@ -168,18 +195,28 @@ mod tests {
     #[test]
     fn copies_cannot_grow_without_bound() {
         let old = json!({"a": "x".repeat(100_000)});
-        let patch: Vec<_> = (0..30).map(|at| json!({"op": "copy", "from": "", "path": format!("/c{at}")})).collect();
+        let patch: Vec<_> = (0..30)
+            .map(|at| json!({"op": "copy", "from": "", "path": format!("/c{at}")}))
+            .collect();
         assert_eq!(apply(&old, &json!(patch)).expect_err("too large").code, 422);
     }
     #[test]
     fn a_patch_cannot_nest_without_bound() {
         let copies: Vec<_> = (0..20)
-            .map(|at| json!({"op": "copy", "from": "/a", "path": format!("/a{}", "/a".repeat(1 << at))}))
+            .map(|at| {
+                json!({
+                    "op": "copy", "from": "/a", "path": format!("/a{}", "/a".repeat(1 << at)),
+                })
+            })
             .collect();
         let half = model::json::depth::LEVELS_MAX / 2 + 40;
         let nested = (0..half).fold(json!({"a": 1}), |value, _| json!({"a": value}));
-        let add = json!([{"op": "add", "path": format!("/a{}", "/a".repeat(half - 1)), "value": nested}]);
-        let moved = json!([{"op": "add", "path": "/b", "value": nested}, {"op": "move", "from": "/b", "path": format!("/a{}", "/a".repeat(half - 1))}]);
+        let add =
+            json!([{"op": "add", "path": format!("/a{}", "/a".repeat(half - 1)), "value": nested}]);
+        let moved = json!([
+            {"op": "add", "path": "/b", "value": nested},
+            {"op": "move", "from": "/b", "path": format!("/a{}", "/a".repeat(half - 1))},
+        ]);
         assert_eq!(apply(&json!({"a": {"a": 1}}), &json!(copies)).expect_err("too deep").code, 422);
         assert_eq!(apply(&nested, &add).expect_err("too deep").code, 422);
         assert_eq!(apply(&nested, &moved).expect_err("too deep").code, 422);

@@ -1,8 +1,9 @@
-//! Strategic merge patch, which merges lists by a key from the schema. It applies only to built-in kinds.
+//! Strategic merge patch, which merges lists by a key from the schema. It applies only to built-in
+//! kinds.
 //!
 //! Directives: `$patch: replace | delete | merge`, `$retainKeys`, `$setElementOrder/LIST`,
-//! `$deleteFromPrimitiveList/LIST`. The rules are those of apimachinery's `strategicpatch`, which `kubectl apply` uses
-//! to compute patches.
+//! `$deleteFromPrimitiveList/LIST`. The rules are those of apimachinery's `strategicpatch`, which
+//! `kubectl apply` uses to compute patches.
 use crate::format::go;
 use crate::schema::structure::{Field, Message, Patch, Shape};
 use crate::status::Status;
@@ -30,7 +31,9 @@ enum PatchSchema {
 /// 400 for a malformed directive, 422 for an unknown one or a list item without its merge key.
 pub fn apply(message: &'static Message, old: &Value, patch: &Value) -> Result<Value, Status> {
     let (Value::Object(old), Value::Object(patch)) = (old, patch) else {
-        return Err(Status::bad_request("error decoding patch: a strategic merge patch is a JSON object"));
+        return Err(Status::bad_request(
+            "error decoding patch: a strategic merge patch is a JSON object",
+        ));
     };
     merge_map(old.clone(), patch.clone(), PatchSchema::Message(message)).map(Value::Object)
 }
@@ -57,7 +60,11 @@ impl PatchSchema {
     }
 }
 
-fn merge_map(mut old: JsonObject, mut patch: JsonObject, place: PatchSchema) -> Result<JsonObject, Status> {
+fn merge_map(
+    mut old: JsonObject,
+    mut patch: JsonObject,
+    place: PatchSchema,
+) -> Result<JsonObject, Status> {
     let whole = patch.contains_key(PATCH).then(|| Value::Object(patch.clone()));
     match patch.remove(PATCH) {
         None => {}
@@ -94,7 +101,8 @@ fn merge_map(mut old: JsonObject, mut patch: JsonObject, place: PatchSchema) -> 
     Ok(old)
 }
 
-/// Merges a field that is in both object and patch. With `deletes`, the patch value lists items to remove.
+/// Merges a field that is in both object and patch. With `deletes`, the patch value lists items to
+/// remove.
 fn merge_value(
     present: Value,
     value: Value,
@@ -102,24 +110,34 @@ fn merge_value(
     (inner, strategy): (PatchSchema, Patch),
 ) -> Result<Value, Status> {
     Ok(match (present, value) {
-        (Value::Object(_), Value::Object(value)) if strategy.replace => Value::Object(drop_from_map(value)),
-        (Value::Object(present), Value::Object(value)) => Value::Object(merge_map(present, value, inner)?),
-        (Value::Array(items), Value::Array(deleted)) if deletes => Value::Array(without(items, &deleted)),
-        (Value::Array(items), Value::Array(value)) => Value::Array(merge_list(items, value, inner, strategy)?),
+        (Value::Object(_), Value::Object(value)) if strategy.replace => {
+            Value::Object(drop_from_map(value))
+        }
+        (Value::Object(present), Value::Object(value)) => {
+            Value::Object(merge_map(present, value, inner)?)
+        }
+        (Value::Array(items), Value::Array(deleted)) if deletes => {
+            Value::Array(without(items, &deleted))
+        }
+        (Value::Array(items), Value::Array(value)) => {
+            Value::Array(merge_list(items, value, inner, strategy)?)
+        }
         (present, _) if deletes => present,
         (_, value) => drop_directives(value),
     })
 }
 
-/// `$retainKeys` deletes all unlisted fields, and the patch may set only listed ones. Nulls are exempt: `kubectl apply`
-/// sends one for each field that it removed.
+/// `$retainKeys` deletes all unlisted fields, and the patch may set only listed ones. Nulls are
+/// exempt: `kubectl apply` sends one for each field that it removed.
 fn retain_keys(old: &mut JsonObject, patch: &mut JsonObject) -> Result<(), Status> {
     let Some(keys) = patch.remove(RETAIN_KEYS) else { return Ok(()) };
     let bad = || Status::bad_request("invalid patch format of retainKeys");
     let keys = keys.as_array().ok_or_else(bad)?;
     let names: BTreeSet<&str> = keys.iter().filter_map(Value::as_str).collect();
     let named = |name: &str| names.contains(name);
-    let unnamed = |(name, value): (&String, &Value)| !value.is_null() && !name.starts_with('$') && !named(name);
+    let unnamed = |(name, value): (&String, &Value)| {
+        !value.is_null() && !name.starts_with('$') && !named(name)
+    };
     if keys.iter().any(|key| !key.is_string()) || patch.iter().any(unnamed) {
         return Err(bad());
     }
@@ -128,8 +146,13 @@ fn retain_keys(old: &mut JsonObject, patch: &mut JsonObject) -> Result<(), Statu
 }
 
 /// `$setElementOrder/LIST` merges the list, then sorts the named items in the given order.
-fn set_element_order(old: &mut JsonObject, patch: &mut JsonObject, place: PatchSchema) -> Result<(), Status> {
-    let orders: Vec<String> = patch.keys().filter(|name| name.starts_with(SET_ORDER)).cloned().collect();
+fn set_element_order(
+    old: &mut JsonObject,
+    patch: &mut JsonObject,
+    place: PatchSchema,
+) -> Result<(), Status> {
+    let orders: Vec<String> =
+        patch.keys().filter(|name| name.starts_with(SET_ORDER)).cloned().collect();
     for directive in orders {
         let bad = || Status::bad_request("invalid patch format of setElementOrder list");
         let Some(Value::Array(order)) = patch.remove(&directive) else { return Err(bad()) };
@@ -139,7 +162,8 @@ fn set_element_order(old: &mut JsonObject, patch: &mut JsonObject, place: PatchS
         let (live, mut merged) = match (old.remove(name), patch.remove(name)) {
             (None | Some(_), Some(Value::Null)) | (None, None) => continue,
             (Some(Value::Array(live)), Some(Value::Array(items))) => {
-                let named = |item: &Value| item.get(PATCH).is_some() || order.position(item).is_some();
+                let named =
+                    |item: &Value| item.get(PATCH).is_some() || order.position(item).is_some();
                 if !items.iter().all(named) {
                     return Err(bad());
                 }
@@ -159,18 +183,31 @@ fn set_element_order(old: &mut JsonObject, patch: &mut JsonObject, place: PatchS
             Some(_) => return Err(Status::bad_request("invalid patch format of primitive list")),
             None => {}
         }
-        old.insert(name.to_owned(), Value::Array(sort_items(merged, &order, &MergeKeyIndex::of(&live, strategy.key))));
+        old.insert(
+            name.to_owned(),
+            Value::Array(sort_items(merged, &order, &MergeKeyIndex::of(&live, strategy.key))),
+        );
     }
     Ok(())
 }
 
-fn merge_list(old: Vec<Value>, patch: Vec<Value>, place: PatchSchema, strategy: Patch) -> Result<Vec<Value>, Status> {
+fn merge_list(
+    old: Vec<Value>,
+    patch: Vec<Value>,
+    place: PatchSchema,
+    strategy: Patch,
+) -> Result<Vec<Value>, Status> {
     if !strategy.merge {
         return Ok(drop_from_list(patch));
     }
     if !old.iter().chain(&patch).any(Value::is_object) {
         let mut seen = BTreeSet::new();
-        let both = old.iter().chain(&patch).filter(|item| seen.insert(item.to_string())).cloned().collect();
+        let both = old
+            .iter()
+            .chain(&patch)
+            .filter(|item| seen.insert(item.to_string()))
+            .cloned()
+            .collect();
         return Ok(sort_items(both, &MergeKeyIndex::of(&patch, ""), &MergeKeyIndex::of(&old, "")));
     }
     if strategy.key.is_empty() || old.iter().chain(&patch).any(|item| !item.is_object()) {
@@ -183,7 +220,9 @@ fn merge_list(old: Vec<Value>, patch: Vec<Value>, place: PatchSchema, strategy: 
         let id = identity(item, strategy.key).ok_or_else(|| no_key(item, strategy.key))?;
         match positions.get(&id).and_then(|at| items.get_mut(*at)) {
             Some(known) => {
-                if let (Value::Object(members), Value::Object(changes)) = (known.take(), item.clone()) {
+                if let (Value::Object(members), Value::Object(changes)) =
+                    (known.take(), item.clone())
+                {
                     *known = Value::Object(merge_map(members, changes, place)?);
                 }
             }
@@ -196,8 +235,13 @@ fn merge_list(old: Vec<Value>, patch: Vec<Value>, place: PatchSchema, strategy: 
     Ok(sort_items(items, &MergeKeyIndex::of(&patch, strategy.key), &live))
 }
 
-/// Applies the `$patch` directives in list items. Returns the resulting list and the remaining patch items.
-fn apply_item_directives(old: Vec<Value>, patch: Vec<Value>, key: &str) -> Result<(Vec<Value>, Vec<Value>), Status> {
+/// Applies the `$patch` directives in list items. Returns the resulting list and the remaining
+/// patch items.
+fn apply_item_directives(
+    old: Vec<Value>,
+    patch: Vec<Value>,
+    key: &str,
+) -> Result<(Vec<Value>, Vec<Value>), Status> {
     let (mut rest, mut deleted, mut replace) = (Vec::new(), BTreeSet::new(), false);
     for item in patch {
         match item.get(PATCH).map(|directive| directive.as_str().unwrap_or_default()) {
@@ -206,20 +250,28 @@ fn apply_item_directives(old: Vec<Value>, patch: Vec<Value>, key: &str) -> Resul
                 deleted.insert(identity(&item, key).ok_or_else(|| no_key(&item, key))?);
             }
             Some("replace") => replace = true,
-            Some("merge") => return Err(unprocessable("merging lists cannot yet be specified in the patch")),
+            Some("merge") => {
+                return Err(unprocessable("merging lists cannot yet be specified in the patch"));
+            }
             Some(other) => return Err(unknown(other, Some(&item))),
         }
     }
     if replace {
         return Ok((drop_from_list(rest), Vec::new()));
     }
-    let stays = |item: &Value| deleted.is_empty() || identity(item, key).is_none_or(|id| !deleted.contains(&id));
+    let stays = |item: &Value| {
+        deleted.is_empty() || identity(item, key).is_none_or(|id| !deleted.contains(&id))
+    };
     Ok((old.into_iter().filter(stays).collect(), rest))
 }
 
-/// Sorts the items named in `order` by that order and the others by the live list, then interleaves both by their live
-/// positions.
-fn sort_items(items: Vec<Value>, order: &MergeKeyIndex<'_>, live: &MergeKeyIndex<'_>) -> Vec<Value> {
+/// Sorts the items named in `order` by that order and the others by the live list, then interleaves
+/// both by their live positions.
+fn sort_items(
+    items: Vec<Value>,
+    order: &MergeKeyIndex<'_>,
+    live: &MergeKeyIndex<'_>,
+) -> Vec<Value> {
     let (mut named, mut others) = (Vec::new(), Vec::new());
     for item in items {
         let at = live.position(&item);
@@ -287,13 +339,18 @@ fn drop_directives(value: Value) -> Value {
 }
 
 fn drop_from_list(items: Vec<Value>) -> Vec<Value> {
-    let kept = items.into_iter().filter(|item| item.get(PATCH).is_none_or(|directive| directive == "merge"));
+    let kept = items
+        .into_iter()
+        .filter(|item| item.get(PATCH).is_none_or(|directive| directive == "merge"));
     kept.map(drop_directives).collect()
 }
 
 fn drop_from_map(members: JsonObject) -> JsonObject {
     let directive = |name: &str| {
-        name == PATCH || name == RETAIN_KEYS || name.starts_with(SET_ORDER) || name.starts_with(DELETE_FROM)
+        name == PATCH
+            || name == RETAIN_KEYS
+            || name.starts_with(SET_ORDER)
+            || name.starts_with(DELETE_FROM)
     };
     let kept = members.into_iter().filter(|(name, value)| !directive(name) && !value.is_null());
     kept.map(|(name, value)| (name, drop_directives(value))).collect()
@@ -305,7 +362,10 @@ fn unknown(directive: &str, whole: Option<&Value>) -> Status {
 }
 
 fn no_key(item: &Value, key: &str) -> Status {
-    unprocessable(&format!("map: {} does not contain declared merge key: {key}", go::format_value(item)))
+    unprocessable(&format!(
+        "map: {} does not contain declared merge key: {key}",
+        go::format_value(item)
+    ))
 }
 
 fn unprocessable(message: &str) -> Status {

@@ -1,4 +1,5 @@
-//! Parses the `scopes` and `scopeSelector` of a quota. A kind's `UsageEvaluator` matches objects against them.
+//! Parses the `scopes` and `scopeSelector` of a quota. A kind's `UsageEvaluator` matches objects
+//! against them.
 use serde_json::Value;
 
 /// One requirement of a scope selector. An item of `scopes` has the operator `Exists`.
@@ -16,10 +17,13 @@ pub(super) fn read(spec: &Value) -> Vec<Scope> {
     };
     let plain = texts(&spec["scopes"]).into_iter();
     let plain = plain.map(|name| Scope { name, operator: "Exists".into(), values: Vec::new() });
-    let selected = spec["scopeSelector"]["matchExpressions"].as_array().into_iter().flatten().map(|one| Scope {
-        name: one["scopeName"].as_str().unwrap_or_default().to_owned(),
-        operator: one["operator"].as_str().unwrap_or_default().to_owned(),
-        values: texts(&one["values"]),
-    });
+    let selected =
+        spec["scopeSelector"]["matchExpressions"].as_array().into_iter().flatten().map(|one| {
+            Scope {
+                name: one["scopeName"].as_str().unwrap_or_default().to_owned(),
+                operator: one["operator"].as_str().unwrap_or_default().to_owned(),
+                values: texts(&one["values"]),
+            }
+        });
     plain.chain(selected).collect()
 }

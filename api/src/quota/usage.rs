@@ -1,4 +1,5 @@
-//! Maps the names in a quota to kinds, and computes the usage of one object with its kind's `QuotaEvaluator`.
+//! Maps the names in a quota to kinds, and computes the usage of one object with its kind's
+//! `QuotaEvaluator`.
 use crate::kinds::core::pod;
 use crate::kinds::strategy::{QuotaEvaluator, Strategy, UsageEvaluator};
 use crate::kinds::{STRATEGIES, strategy_of};
@@ -8,14 +9,17 @@ use std::sync::LazyLock;
 
 /// The few kinds that have quota names other than `count/<resource>`.
 static NAMED: LazyLock<Vec<&Strategy>> = LazyLock::new(|| {
-    let named = |strategy: &&Strategy| !matches!(strategy.quota, QuotaEvaluator::Exempt | QuotaEvaluator::Count);
+    let named = |strategy: &&Strategy| {
+        !matches!(strategy.quota, QuotaEvaluator::Exempt | QuotaEvaluator::Count)
+    };
     STRATEGIES.iter().copied().filter(named).collect()
 });
 
 /// Returns the resource whose objects count under `name`, or `None` if that resource is exempt.
 pub(super) fn resource(name: &str) -> Option<&str> {
     if let Some(resource) = name.strip_prefix("count/") {
-        return (!matches!(strategy_of(resource).quota, QuotaEvaluator::Exempt)).then_some(resource);
+        return (!matches!(strategy_of(resource).quota, QuotaEvaluator::Exempt))
+            .then_some(resource);
     }
     let tracking = NAMED.iter().find(|strategy| match strategy.quota {
         QuotaEvaluator::Usage(evaluator) => (evaluator.tracks)(name),

@@ -1,17 +1,20 @@
-//! Computes the rules of an aggregated ClusterRole: the union of the ClusterRoles that its `aggregationRule` selects. A
-//! controller keeps the stored role up to date.
+//! Computes the rules of an aggregated ClusterRole: the union of the ClusterRoles that its
+//! `aggregationRule` selects. A controller keeps the stored role up to date.
 use crate::selector::LabelSelector;
 use serde_json::Value;
 
-/// Returns the selectors of a role's `aggregationRule`, or `None` if it has no selectors or one is invalid.
+/// Returns the selectors of a role's `aggregationRule`, or `None` if it has no selectors or one is
+/// invalid.
 #[must_use]
 pub fn selectors(role: &Value) -> Option<Vec<LabelSelector>> {
     let selectors = role.get("aggregationRule")?.get("clusterRoleSelectors")?.as_array()?;
-    let selectors: Vec<LabelSelector> = selectors.iter().map(LabelSelector::of).collect::<Result<_, _>>().ok()?;
+    let selectors: Vec<LabelSelector> =
+        selectors.iter().map(LabelSelector::of).collect::<Result<_, _>>().ok()?;
     (!selectors.is_empty()).then_some(selectors)
 }
 
-/// Returns the rules of `roles` without duplicates. The caller orders `roles` by selector, then by name.
+/// Returns the rules of `roles` without duplicates. The caller orders `roles` by selector, then by
+/// name.
 pub fn union(roles: impl Iterator<Item = Value>) -> Vec<Value> {
     let mut rules: Vec<Value> = Vec::new();
     for mut role in roles {
@@ -47,11 +50,19 @@ mod tests {
     #[test]
     fn the_union_has_each_rule_once_and_never_its_own() {
         let rule = |verb: &str| json!({"verbs": [verb], "apiGroups": [""], "resources": ["pods"]});
-        let role =
-            |name: &str, rules: Value| json!({"metadata": {"name": name, "labels": {"to": "x"}}, "rules": rules});
+        let role = |name: &str, rules: Value| {
+            json!({
+                "metadata": {"name": name, "labels": {"to": "x"}},
+                "rules": rules,
+            })
+        };
         let mut whole = role("b", json!([rule("delete")]));
         whole["aggregationRule"] = json!({"clusterRoleSelectors": [{"matchLabels": {"to": "x"}}]});
-        let roles = [role("a", json!([rule("get"), rule("list")])), whole.clone(), role("c", json!([rule("list")]))];
+        let roles = [
+            role("a", json!([rule("get"), rule("list")])),
+            whole.clone(),
+            role("c", json!([rule("list")])),
+        ];
         assert_eq!(rules(&whole, &roles), Some(vec![rule("get"), rule("list")]));
         assert_eq!(rules(&roles[0], &roles), None);
         whole["aggregationRule"]["clusterRoleSelectors"] =

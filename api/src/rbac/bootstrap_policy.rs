@@ -1,5 +1,6 @@
-//! The default roles and bindings (`data/access.txt`; Kubernetes: `bootstrappolicy`) and their reconciliation, which
-//! keeps additions by users and skips objects annotated with `autoupdate: "false"`.
+//! The default roles and bindings (`data/access.txt`; Kubernetes: `bootstrappolicy`) and their
+//! reconciliation, which keeps additions by users and skips objects annotated with
+//! `autoupdate: "false"`.
 use super::rule::{Rule, missing};
 use super::{CLUSTER_ROLE_BINDINGS, CLUSTER_ROLES, GROUP, ROLE_BINDINGS, ROLES, aggregation};
 use serde_json::{Value, json};
@@ -13,7 +14,8 @@ const WRITE: [&str; 5] = ["create", "delete", "deletecollection", "patch", "upda
 
 static OBJECTS: LazyLock<Vec<(&'static str, Value)>> = LazyLock::new(parse_policy);
 
-/// Returns each default role and binding with its storage resource. Aggregated roles already have their rules.
+/// Returns each default role and binding with its storage resource. Aggregated roles already have
+/// their rules.
 #[must_use]
 pub fn objects() -> &'static [(&'static str, Value)] {
     &OBJECTS
@@ -26,14 +28,18 @@ fn parse_policy() -> Vec<(&'static str, Value)> {
     for line in DATA.lines().filter(|line| !line.is_empty() && !line.starts_with('#')) {
         let words: Vec<&str> = line.split_whitespace().collect();
         if line.starts_with(' ') {
-            if let Some(rules) = objects.get_mut(role).and_then(|(_, role)| role["rules"].as_array_mut()) {
+            if let Some(rules) =
+                objects.get_mut(role).and_then(|(_, role)| role["rules"].as_array_mut())
+            {
                 rules.push(rule(&words).to_value());
             }
             continue;
         }
         role = objects.len();
         match words[..] {
-            ["ClusterRole", name, ref relations @ ..] => objects.push((CLUSTER_ROLES, cluster_role(name, relations))),
+            ["ClusterRole", name, ref relations @ ..] => {
+                objects.push((CLUSTER_ROLES, cluster_role(name, relations)))
+            }
             ["Role", place] => objects.push((ROLES, object("Role", place, "rules"))),
             ["Controller", name] => {
                 let full = format!("system:controller:{name}");
@@ -47,7 +53,8 @@ fn parse_policy() -> Vec<(&'static str, Value)> {
                 objects.push((CLUSTER_ROLE_BINDINGS, binding(kinds, name, name, subjects)));
             }
             ["RoleBinding", place, name, ref subjects @ ..] => {
-                objects.push((ROLE_BINDINGS, binding(("RoleBinding", "Role"), place, name, subjects)));
+                objects
+                    .push((ROLE_BINDINGS, binding(("RoleBinding", "Role"), place, name, subjects)));
             }
             _ => {}
         }
@@ -56,12 +63,18 @@ fn parse_policy() -> Vec<(&'static str, Value)> {
     objects
 }
 
-/// Fills in the rules of aggregated roles. Aggregation can be nested, so this repeats until nothing changes.
+/// Fills in the rules of aggregated roles. Aggregation can be nested, so this repeats until nothing
+/// changes.
 fn aggregate_roles(objects: &mut [(&'static str, Value)]) {
     loop {
-        let roles = objects.iter().filter(|(resource, _)| *resource == CLUSTER_ROLES).map(|(_, role)| role.clone());
+        let roles = objects
+            .iter()
+            .filter(|(resource, _)| *resource == CLUSTER_ROLES)
+            .map(|(_, role)| role.clone());
         let mut roles: Vec<Value> = roles.collect();
-        roles.sort_by(|one, other| one["metadata"]["name"].as_str().cmp(&other["metadata"]["name"].as_str()));
+        roles.sort_by(|one, other| {
+            one["metadata"]["name"].as_str().cmp(&other["metadata"]["name"].as_str())
+        });
         let mut changed = false;
         for (_, object) in objects.iter_mut() {
             let Some(rules) = aggregation::rules(object, &roles) else { continue };
@@ -77,8 +90,15 @@ fn aggregate_roles(objects: &mut [(&'static str, Value)]) {
 /// `place` is `name` or `namespace/name`.
 fn object(kind: &str, place: &str, field: &str) -> Value {
     let (namespace, name) = place.split_once('/').unwrap_or(("", place));
-    let mut object = json!({"apiVersion": format!("{GROUP}/v1"), "kind": kind, "metadata": {"name": name,
-        "labels": {"kubernetes.io/bootstrapping": "rbac-defaults"}, "annotations": {AUTO_UPDATE: "true"}}, field: []});
+    let mut object = json!({
+        "apiVersion": format!("{GROUP}/v1"), "kind": kind,
+        "metadata": {
+            "name": name,
+            "labels": {"kubernetes.io/bootstrapping": "rbac-defaults"},
+            "annotations": {AUTO_UPDATE: "true"},
+        },
+        field: [],
+    });
     if !namespace.is_empty() {
         object["metadata"]["namespace"] = namespace.into();
     }
@@ -145,11 +165,11 @@ fn rule(words: &[&str]) -> Rule {
     }
 }
 
-/// Returns `existing` plus the labels, annotations, rules, selectors and subjects of `expected` that it lacks, or
-/// `None` if it is complete or has auto-update off.
+/// Returns `existing` plus the labels, annotations, rules, selectors and subjects of `expected`
+/// that it lacks, or `None` if it is complete or has auto-update off.
 ///
-/// For a binding to a different role it returns `expected`. The caller must recreate that binding, because `roleRef` is
-/// immutable.
+/// For a binding to a different role it returns `expected`. The caller must recreate that binding,
+/// because `roleRef` is immutable.
 #[must_use]
 pub fn reconcile(expected: &Value, existing: &Value) -> Option<Value> {
     if existing["metadata"]["annotations"][AUTO_UPDATE] == "false" {
@@ -175,7 +195,10 @@ pub fn reconcile(expected: &Value, existing: &Value) -> Option<Value> {
         append(&mut complete["rules"], more.iter().map(Rule::to_value).collect());
     }
     if expected.get("subjects").is_some() {
-        append(&mut complete["subjects"], missing_items(expected.get("subjects"), existing.get("subjects")));
+        append(
+            &mut complete["subjects"],
+            missing_items(expected.get("subjects"), existing.get("subjects")),
+        );
     }
     (complete != *existing).then_some(complete)
 }
@@ -199,7 +222,9 @@ mod tests {
     use super::*;
 
     fn named<'a>(resource: &str, name: &str) -> &'a Value {
-        let of_it = |(known, value): &&(&str, Value)| *known == resource && value["metadata"]["name"] == name;
+        let of_it = |(known, value): &&(&str, Value)| {
+            *known == resource && value["metadata"]["name"] == name
+        };
         &objects().iter().find(of_it).unwrap_or_else(|| panic!("{name} is there")).1
     }
 
@@ -212,20 +237,31 @@ mod tests {
                     .or(value["metadata"]["name"].as_str())
                     .is_some_and(|name| name.starts_with("system:controller:"))
             };
-            objects().iter().filter(|(known, value)| *known == resource && of_controller(value) == controllers).count()
+            objects()
+                .iter()
+                .filter(|(known, value)| *known == resource && of_controller(value) == controllers)
+                .count()
         };
         assert_eq!((count(CLUSTER_ROLES, false), count(CLUSTER_ROLE_BINDINGS, false)), (31, 12));
         assert_eq!((count(CLUSTER_ROLES, true), count(CLUSTER_ROLE_BINDINGS, true)), (37, 37));
-        let namespaced = |resource: &str| objects().iter().filter(|(known, _)| *known == resource).count();
+        let namespaced =
+            |resource: &str| objects().iter().filter(|(known, _)| *known == resource).count();
         assert_eq!((namespaced(ROLES), namespaced(ROLE_BINDINGS)), (7, 7));
     }
 
     #[test]
     fn every_object_is_valid_and_of_its_kind() {
         for (resource, value) in objects() {
-            let kind = crate::kinds::builtin().iter().find(|kind| &*kind.resource == *resource).expect("a kind");
+            let kind = crate::kinds::builtin()
+                .iter()
+                .find(|kind| &*kind.resource == *resource)
+                .expect("a kind");
             let mut defaulted = value.clone();
-            assert_eq!(crate::schema::check_fields(kind, &mut defaulted), Ok(Vec::new()), "{value}");
+            assert_eq!(
+                crate::schema::check_fields(kind, &mut defaulted),
+                Ok(Vec::new()),
+                "{value}"
+            );
             crate::kinds::default(kind, &mut defaulted);
             assert_eq!(defaulted, *value, "it has its defaults");
             assert_eq!(crate::validation::create(kind, value), Ok(()), "{value}");
@@ -239,7 +275,9 @@ mod tests {
     #[test]
     fn aggregated_roles_have_their_rules_from_the_first_moment() {
         let allows = |role: &str, verb: &str, group: &str, resource: &str| {
-            Rule::all_of(named(CLUSTER_ROLES, role)).iter().any(|rule| rule.allows(verb, group, resource, "", "x"))
+            Rule::all_of(named(CLUSTER_ROLES, role))
+                .iter()
+                .any(|rule| rule.allows(verb, group, resource, "", "x"))
         };
         for (role, verb, group, resource, may) in [
             ("view", "get", "", "pods", true),
@@ -286,6 +324,10 @@ mod tests {
         let edit = named(CLUSTER_ROLES, "edit");
         let mut existing = edit.clone();
         existing["rules"] = json!([]);
-        assert_eq!(reconcile(edit, &existing), None, "only the aggregation controller sets these rules");
+        assert_eq!(
+            reconcile(edit, &existing),
+            None,
+            "only the aggregation controller sets these rules"
+        );
     }
 }

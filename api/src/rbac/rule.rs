@@ -64,7 +64,14 @@ impl Rule {
 
     /// Whether the rule allows `verb` on a resource. `subresource` and `name` may be empty.
     #[must_use]
-    pub fn allows(&self, verb: &str, group: &str, resource: &str, subresource: &str, name: &str) -> bool {
+    pub fn allows(
+        &self,
+        verb: &str,
+        group: &str,
+        resource: &str,
+        subresource: &str,
+        name: &str,
+    ) -> bool {
         has_or_all(&self.verbs, verb)
             && has_or_all(&self.groups, group)
             && self.resources.iter().any(|known| matches(known, resource, subresource))
@@ -80,11 +87,15 @@ impl Rule {
     /// Whether this rule alone allows everything that `other` allows.
     #[must_use]
     pub fn covers(&self, other: &Self) -> bool {
-        let all = |mine: &[Box<str>], theirs: &[Box<str>]| has(mine, ALL) || theirs.iter().all(|text| has(mine, text));
+        let all = |mine: &[Box<str>], theirs: &[Box<str>]| {
+            has(mine, ALL) || theirs.iter().all(|text| has(mine, text))
+        };
         let resource = |text: &str| {
             let sub = text.split_once('/').map(|(_, sub)| sub);
             has_or_all(&self.resources, text)
-                || sub.is_some_and(|sub| self.resources.iter().any(|known| known.strip_prefix("*/") == Some(sub)))
+                || sub.is_some_and(|sub| {
+                    self.resources.iter().any(|known| known.strip_prefix("*/") == Some(sub))
+                })
         };
         let names = match other.names.is_empty() {
             true => self.names.is_empty(),
@@ -94,16 +105,23 @@ impl Rule {
             && all(&self.groups, &other.groups)
             && names
             && other.resources.iter().all(|text| resource(text))
-            && other.paths.iter().all(|path| self.paths.iter().any(|known| path_covers(known, path)))
+            && other
+                .paths
+                .iter()
+                .all(|path| self.paths.iter().any(|known| path_covers(known, path)))
     }
 
-    /// Splits the rule into rules of one verb, group, resource and name, or one verb and path. A rule that would have
-    /// more than `RULE_PARTS_MAX` parts is returned whole.
+    /// Splits the rule into rules of one verb, group, resource and name, or one verb and path. A
+    /// rule that would have more than `RULE_PARTS_MAX` parts is returned whole.
     #[must_use]
     pub fn parts(&self) -> Vec<Self> {
         let counts = [&self.verbs, &self.groups, &self.resources].map(|list| list.len());
-        let of_resources = counts.into_iter().chain([self.names.len().max(1)]).try_fold(1_usize, usize::checked_mul);
-        let count = of_resources.and_then(|count| count.checked_add(self.paths.len().checked_mul(self.verbs.len())?));
+        let of_resources = counts
+            .into_iter()
+            .chain([self.names.len().max(1)])
+            .try_fold(1_usize, usize::checked_mul);
+        let count = of_resources
+            .and_then(|count| count.checked_add(self.paths.len().checked_mul(self.verbs.len())?));
         if count.is_none_or(|count| count > RULE_PARTS_MAX) {
             return vec![self.clone()];
         }
@@ -117,7 +135,11 @@ impl Rule {
                         resources: vec![resource.clone()],
                         ..Self::default()
                     };
-                    parts.extend(self.names.iter().map(|name| Self { names: vec![name.clone()], ..part.clone() }));
+                    parts.extend(
+                        self.names
+                            .iter()
+                            .map(|name| Self { names: vec![name.clone()], ..part.clone() }),
+                    );
                     if self.names.is_empty() {
                         parts.push(part);
                     }
@@ -151,7 +173,8 @@ impl Rule {
         format!("{{{}}}", shown.collect::<Vec<_>>().join(", "))
     }
 
-    /// Returns group, resource and name if the rule has one group, one resource, at most one name and no paths.
+    /// Returns group, resource and name if the rule has one group, one resource, at most one name
+    /// and no paths.
     fn simple(&self) -> Option<(&str, &str, Option<&str>)> {
         match (&self.groups[..], &self.resources[..], &self.names[..], self.paths.is_empty()) {
             ([group], [resource], [], true) => Some((group, resource, None)),
@@ -169,12 +192,16 @@ fn matches(known: &str, resource: &str, subresource: &str) -> bool {
     if subresource.is_empty() {
         return known == resource;
     }
-    known.split_once('/').is_some_and(|(of, sub)| sub == subresource && (of == ALL || of == resource))
+    known
+        .split_once('/')
+        .is_some_and(|(of, sub)| sub == subresource && (of == ALL || of == resource))
 }
 
 /// Whether a rule's path, which may end with `*`, matches `path`.
 fn path_covers(known: &str, path: &str) -> bool {
-    known == ALL || known == path || known.ends_with('*') && path.starts_with(known.trim_end_matches('*'))
+    known == ALL
+        || known == path
+        || known.ends_with('*') && path.starts_with(known.trim_end_matches('*'))
 }
 
 /// Returns the parts of `wanted` that no rule in `have` covers.
@@ -189,7 +216,9 @@ pub fn missing(have: &[Rule], wanted: &[Rule]) -> Vec<Rule> {
 pub fn compact(rules: &[Rule]) -> Vec<Rule> {
     let mut compacted: Vec<Rule> = Vec::new();
     for rule in rules {
-        let known = rule.simple().and_then(|of| compacted.iter_mut().find(|known| known.simple() == Some(of)));
+        let known = rule
+            .simple()
+            .and_then(|of| compacted.iter_mut().find(|known| known.simple() == Some(of)));
         let Some(known) = known else {
             compacted.push(rule.clone());
             continue;
@@ -208,12 +237,16 @@ mod tests {
     use super::*;
 
     fn rule(text: &str) -> Rule {
-        let lists: Vec<Vec<Box<str>>> =
-            text.split(' ')
-                .map(|list| {
-                    if list == "." { Vec::new() } else { list.split(',').map(|w| w.trim_matches('-').into()).collect() }
-                })
-                .collect();
+        let lists: Vec<Vec<Box<str>>> = text
+            .split(' ')
+            .map(|list| {
+                if list == "." {
+                    Vec::new()
+                } else {
+                    list.split(',').map(|w| w.trim_matches('-').into()).collect()
+                }
+            })
+            .collect();
         let list = |at: usize| lists.get(at).cloned().unwrap_or_default();
         Rule { verbs: list(0), groups: list(1), resources: list(2), names: list(3), paths: list(4) }
     }
@@ -237,17 +270,29 @@ mod tests {
         ];
         for (of, asked, may) in table {
             let words: Vec<&str> = asked.split(' ').collect();
-            assert_eq!(rule(of).allows(words[0], words[1], words[2], words[3], words[4]), may, "{of}: {asked}");
+            assert_eq!(
+                rule(of).allows(words[0], words[1], words[2], words[3], words[4]),
+                may,
+                "{of}: {asked}"
+            );
         }
         let paths = rule("get . . . /api/*,/version");
         assert!(paths.allows_path("get", "/api/v1") && paths.allows_path("get", "/version"));
         assert!(!paths.allows_path("get", "/version/x") && !paths.allows_path("post", "/version"));
-        assert!(rule("get . . . *").allows_path("get", "/x") && !rule("get * *").allows_path("get", "/x"));
+        assert!(
+            rule("get . . . *").allows_path("get", "/x")
+                && !rule("get * *").allows_path("get", "/x")
+        );
     }
 
     #[test]
     fn what_is_missing_is_named_in_parts_and_shown_together() {
-        let have = [rule("get,list - pods"), rule("* - */scale"), rule("get - secrets a"), rule("get . . . /a/*")];
+        let have = [
+            rule("get,list - pods"),
+            rule("* - */scale"),
+            rule("get - secrets a"),
+            rule("get . . . /a/*"),
+        ];
         let wanted = [
             rule("get,list,watch,delete - pods"),
             rule("update - things/scale,things/status"),
@@ -269,9 +314,15 @@ mod tests {
 
     #[test]
     fn a_rule_of_too_many_parts_stays_whole() {
-        let many = |what: &str| (0..100).map(|n| format!("{what}{n}").into()).collect::<Vec<Box<str>>>();
-        let rule =
-            Rule { verbs: many("v"), groups: many("g"), resources: many("r"), names: many("n"), ..Rule::default() };
+        let many =
+            |what: &str| (0..100).map(|n| format!("{what}{n}").into()).collect::<Vec<Box<str>>>();
+        let rule = Rule {
+            verbs: many("v"),
+            groups: many("g"),
+            resources: many("r"),
+            names: many("n"),
+            ..Rule::default()
+        };
         assert_eq!(rule.parts().len(), 1);
         assert!(missing(&[self::rule("* * *")], std::slice::from_ref(&rule)).is_empty());
         assert_eq!(missing(&[self::rule("* * r1")], std::slice::from_ref(&rule)).len(), 1);

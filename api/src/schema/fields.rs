@@ -1,6 +1,6 @@
-//! Checks an object of a built-in kind against its message, like Kubernetes' typed decoder. It removes and reports
-//! unknown fields, rejects wrong types, and drops nulls, empty lists and zeros that mean unset, so that equal objects
-//! have equal bytes.
+//! Checks an object of a built-in kind against its message, like Kubernetes' typed decoder. It
+//! removes and reports unknown fields, rejects wrong types, and drops nulls, empty lists and zeros
+//! that mean unset, so that equal objects have equal bytes.
 use crate::format::base64;
 use crate::quantity;
 use crate::schema::structure::{Field, Message, Shape, Type, message};
@@ -11,7 +11,8 @@ use serde_json::{Map, Value};
 /// The state of one traversal.
 struct FieldChecker {
     unknown: Vec<String>,
-    /// The struct field names from the root, without list indices and map keys, as Go's decoder reports them.
+    /// The struct field names from the root, without list indices and map keys, as Go's decoder
+    /// reports them.
     stack: Vec<&'static str>,
 }
 
@@ -26,13 +27,21 @@ pub fn check(message: &'static Message, value: &mut Value) -> Result<Vec<String>
 }
 
 impl FieldChecker {
-    fn object(&mut self, message: &'static Message, value: &mut Value, path: &str) -> Result<(), String> {
+    fn object(
+        &mut self,
+        message: &'static Message,
+        value: &mut Value,
+        path: &str,
+    ) -> Result<(), String> {
         let Value::Object(members) = value else {
             return Err(self.mismatch(value, "", &format!("v1.{}", message.short())));
         };
         let names: Vec<String> = members.keys().cloned().collect();
         for name in names {
-            if matches!(name.as_str(), "apiVersion" | "kind") && message.typed() && message.field(&name).is_none() {
+            if matches!(name.as_str(), "apiVersion" | "kind")
+                && message.typed()
+                && message.field(&name).is_none()
+            {
                 if members.get(&name).is_some_and(|value| !value.is_string() && !value.is_null()) {
                     let found = members.get(&name).cloned().unwrap_or_default();
                     return Err(format!(
@@ -77,7 +86,11 @@ impl FieldChecker {
             Shape::One => self.one(owner, field, value, path),
             Shape::List => {
                 let Value::Array(items) = value else {
-                    return Err(self.mismatch(value, owner.short(), &format!("[]{}", go_type(field.kind))));
+                    return Err(self.mismatch(
+                        value,
+                        owner.short(),
+                        &format!("[]{}", go_type(field.kind)),
+                    ));
                 };
                 for (at, item) in items.iter_mut().enumerate() {
                     self.element(owner, field, item, &field_path::item(path, at))?;
@@ -86,7 +99,11 @@ impl FieldChecker {
             }
             Shape::Map => {
                 let Value::Object(members) = value else {
-                    return Err(self.mismatch(value, owner.short(), &format!("map[string]{}", go_type(field.kind))));
+                    return Err(self.mismatch(
+                        value,
+                        owner.short(),
+                        &format!("map[string]{}", go_type(field.kind)),
+                    ));
                 };
                 for (name, member) in members.iter_mut() {
                     self.element(owner, field, member, &field_path::member(path, name))?;
@@ -121,38 +138,60 @@ impl FieldChecker {
             Type::Message(name) => {
                 let Some(inner) = message(name) else { return Ok(true) };
                 if !value.is_object() {
-                    return Err(self.mismatch(value, owner.short(), &format!("v1.{}", inner.short())));
+                    return Err(self.mismatch(
+                        value,
+                        owner.short(),
+                        &format!("v1.{}", inner.short()),
+                    ));
                 }
                 self.object(inner, value, path)?;
                 return Ok(true);
             }
             Type::Any => return Ok(true),
-            Type::SchemaOr(other) => return self.schema_or(other, owner, value, path).map(|()| true),
-            Type::Strings => value.as_array().is_some_and(|items| items.iter().all(Value::is_string)),
+            Type::SchemaOr(other) => {
+                return self.schema_or(other, owner, value, path).map(|()| true);
+            }
+            Type::Strings => {
+                value.as_array().is_some_and(|items| items.iter().all(Value::is_string))
+            }
             Type::String => value.is_string(),
             Type::Bool => value.is_boolean(),
             Type::Double => value.is_number(),
             Type::Int32 => value.as_i64().is_some_and(|number| i32::try_from(number).is_ok()),
             Type::Int64 => value.as_i64().is_some(),
             Type::IntOrString => {
-                value.is_string() || value.as_i64().is_some_and(|number| i32::try_from(number).is_ok())
+                value.is_string()
+                    || value.as_i64().is_some_and(|number| i32::try_from(number).is_ok())
             }
             Type::Quantity => return normalize_quantity(value).map(|()| true),
             Type::Time => return normalize_time(value, 0).map(|()| !value.is_null()),
             Type::MicroTime => return normalize_time(value, 6).map(|()| !value.is_null()),
             Type::Duration => value.is_string(),
-            Type::Bytes => return is_base64(value).then_some(true).ok_or_else(|| self.bad_bytes(value, owner)),
+            Type::Bytes => {
+                return is_base64(value)
+                    .then_some(true)
+                    .ok_or_else(|| self.bad_bytes(value, owner));
+            }
         };
         if !fits {
             return Err(self.mismatch(value, owner.short(), go_type(field.kind)));
         }
         // An IntOrString is a pointer, so its zero is significant. The exception is `targetPort`.
-        let counts = field.keeps_zero || field.kind == Type::IntOrString && field.name != "targetPort";
+        let counts =
+            field.keeps_zero || field.kind == Type::IntOrString && field.name != "targetPort";
         Ok(counts || !is_zero(value))
     }
 
-    fn schema_or(&mut self, other: &str, owner: &'static Message, value: &mut Value, path: &str) -> Result<(), String> {
-        let Some(schema) = message("apiextensions-apiserver.pkg.apis.apiextensions.v1.JSONSchemaProps") else {
+    fn schema_or(
+        &mut self,
+        other: &str,
+        owner: &'static Message,
+        value: &mut Value,
+        path: &str,
+    ) -> Result<(), String> {
+        let Some(schema) =
+            message("apiextensions-apiserver.pkg.apis.apiextensions.v1.JSONSchemaProps")
+        else {
             return Ok(());
         };
         match (other, &mut *value) {
@@ -178,11 +217,15 @@ impl FieldChecker {
 
     fn mismatch(&self, value: &Value, owner: &str, wanted: &str) -> String {
         let number = value.as_number().filter(|_| matches!(wanted, "int32" | "int64"));
-        let found = number.map_or_else(|| json_type(value).to_owned(), |number| format!("number {number}"));
+        let found =
+            number.map_or_else(|| json_type(value).to_owned(), |number| format!("number {number}"));
         if self.stack.is_empty() {
             return format!("json: cannot unmarshal {found} into Go value of type {wanted}");
         }
-        format!("json: cannot unmarshal {found} into Go struct field {owner}.{} of type {wanted}", self.stack.join("."))
+        format!(
+            "json: cannot unmarshal {found} into Go struct field {owner}.{} of type {wanted}",
+            self.stack.join(".")
+        )
     }
 }
 
@@ -255,17 +298,25 @@ fn normalize_quantity(value: &mut Value) -> Result<(), String> {
 /// Normalizes a time to RFC 3339 in UTC with `digits` decimals. An empty string becomes null.
 fn normalize_time(value: &mut Value, digits: u8) -> Result<(), String> {
     let Value::String(text) = value else {
-        return Err(format!("json: cannot unmarshal {} into Go value of type string", json_type(value)));
+        return Err(format!(
+            "json: cannot unmarshal {} into Go value of type string",
+            json_type(value)
+        ));
     };
     if text.is_empty() {
         *value = Value::Null;
         return Ok(());
     }
     let stamp: jiff::Timestamp = text.parse().map_err(|_| {
-        format!("parsing time {text:?} as \"2006-01-02T15:04:05Z07:00\": cannot parse {text:?} as \"2006\"")
+        format!(
+            "parsing time {text:?} as \"2006-01-02T15:04:05Z07:00\": cannot parse {text:?} as \
+            \"2006\""
+        )
     })?;
     let nanos = i64::from(stamp.subsec_nanosecond());
-    let Ok(whole) = jiff::Timestamp::from_second(stamp.as_second() - i64::from(nanos < 0)) else { return Ok(()) };
+    let Ok(whole) = jiff::Timestamp::from_second(stamp.as_second() - i64::from(nanos < 0)) else {
+        return Ok(());
+    };
     let mut printed = whole.to_string();
     if digits > 0 {
         let micros = nanos.rem_euclid(1_000_000_000) / 1_000;
@@ -289,33 +340,56 @@ mod tests {
     #[test]
     fn unknown_members_are_named_and_gone() {
         let pod = message("api.core.v1.Pod").expect("known");
-        let mut value = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p", "foo": 1, "creationTimestamp": null},
-            "dta": {}, "spec": {"hostNetwork": false, "containers": [{"name": "c", "emptyDir": {}, "resources": {"limits": {"cpu": 0.5, "memory": "1024Mi"}}}],
-                "volumes": [{"name": "v", "emptyDir": {}}], "nodeSelector": {}}});
+        let mut value = json!({
+            "apiVersion": "v1", "kind": "Pod",
+            "metadata": {"name": "p", "foo": 1, "creationTimestamp": null},
+            "dta": {},
+            "spec": {
+                "hostNetwork": false,
+                "containers": [{
+                    "name": "c", "emptyDir": {},
+                    "resources": {"limits": {"cpu": 0.5, "memory": "1024Mi"}},
+                }],
+                "volumes": [{"name": "v", "emptyDir": {}}],
+                "nodeSelector": {},
+            },
+        });
         let unknown = check(pod, &mut value).expect("the types are right");
         assert_eq!(unknown, ["dta", "metadata.foo", "spec.containers[0].emptyDir"]);
         assert_eq!(
             value,
-            json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p"}, "spec": {"containers": [{"name": "c",
-                "resources": {"limits": {"cpu": "500m", "memory": "1Gi"}}}], "volumes": [{"name": "v", "emptyDir": {}}]}})
+            json!({
+                "apiVersion": "v1", "kind": "Pod",
+                "metadata": {"name": "p"},
+                "spec": {
+                    "containers": [{
+                        "name": "c",
+                        "resources": {"limits": {"cpu": "500m", "memory": "1Gi"}},
+                    }],
+                    "volumes": [{"name": "v", "emptyDir": {}}],
+                },
+            })
         );
     }
 
     #[test]
     fn wrong_types_are_told_as_go_does() {
-        let messages =
-            |name: &str, mut value| check(message(name).expect("known"), &mut value).expect_err("wrong type");
+        let messages = |name: &str, mut value| {
+            check(message(name).expect("known"), &mut value).expect_err("wrong type")
+        };
         assert_eq!(
             messages("api.core.v1.ConfigMap", json!({"data": {"a": 1}})),
             "json: cannot unmarshal number into Go struct field ConfigMap.data of type string"
         );
         assert_eq!(
             messages("api.apps.v1.Deployment", json!({"spec": {"replicas": "3"}})),
-            "json: cannot unmarshal string into Go struct field DeploymentSpec.spec.replicas of type int32"
+            "json: cannot unmarshal string into Go struct field DeploymentSpec.spec.replicas of \
+             type int32"
         );
         assert_eq!(
             messages("api.apps.v1.Deployment", json!({"spec": {"replicas": 3.5}})),
-            "json: cannot unmarshal number 3.5 into Go struct field DeploymentSpec.spec.replicas of type int32"
+            "json: cannot unmarshal number 3.5 into Go struct field DeploymentSpec.spec.replicas \
+             of type int32"
         );
         for value in [
             json!(7),
@@ -331,14 +405,24 @@ mod tests {
     #[test]
     fn a_zero_that_means_something_stays() {
         let mut value = json!({"spec": {"replicas": 0, "paused": false, "minReadySeconds": 0}});
-        check(message("api.apps.v1.Deployment").expect("known"), &mut value).expect("the types are right");
+        check(message("api.apps.v1.Deployment").expect("known"), &mut value)
+            .expect("the types are right");
         assert_eq!(value, json!({"spec": {"replicas": 0}}));
-        let mut lease =
-            json!({"spec": {"renewTime": "2026-01-01T01:00:00+01:00", "acquireTime": "2026-01-01T00:00:00.1234567Z"}});
+        let mut lease = json!({
+            "spec": {
+                "renewTime": "2026-01-01T01:00:00+01:00",
+                "acquireTime": "2026-01-01T00:00:00.1234567Z",
+            }
+        });
         check(message("api.coordination.v1.Lease").expect("known"), &mut lease).expect("times");
         assert_eq!(
             lease,
-            json!({"spec": {"renewTime": "2026-01-01T00:00:00.000000Z", "acquireTime": "2026-01-01T00:00:00.123456Z"}})
+            json!({
+                "spec": {
+                    "renewTime": "2026-01-01T00:00:00.000000Z",
+                    "acquireTime": "2026-01-01T00:00:00.123456Z",
+                }
+            })
         );
     }
 }

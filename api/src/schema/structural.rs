@@ -1,5 +1,5 @@
-//! The structural schema of a CustomResourceDefinition (apiextensions.k8s.io/v1). It is parsed once, then used to
-//! prune, default and validate objects.
+//! The structural schema of a CustomResourceDefinition (apiextensions.k8s.io/v1). It is parsed
+//! once, then used to prune, default and validate objects.
 mod all_of;
 mod check;
 mod default;
@@ -49,7 +49,8 @@ impl Structural {
         default::root(&self.root, value);
     }
 
-    /// Validates `value`. Parts that are unchanged from `old` are skipped (validation ratcheting, KEP-4008).
+    /// Validates `value`. Parts that are unchanged from `old` are skipped (validation ratcheting,
+    /// KEP-4008).
     pub fn check(&self, value: &Value, old: Option<&Value>, errors: &mut FieldErrors) {
         check::root(&self.root, value, old, errors);
     }

@@ -1,10 +1,11 @@
-//! The messages of the built-in kinds, parsed once from `data/fields.txt`: fields, types, protobuf numbers and merge
-//! keys.
+//! The messages of the built-in kinds, parsed once from `data/fields.txt`: fields, types, protobuf
+//! numbers and merge keys.
 //!
-//! The file has a line per message (`api.core.v1.PodSpec`, with `atomic` if server-side apply treats it as one value),
-//! followed by a line per field: number, JSON name (`~` for an inlined message), type (`[]` list, `{}` map, `!` if zero
-//! differs from unset), then `p=` patch strategy and merge key, `l=` list type and keys, `m=` map type. A type without
-//! a dot is in the same package.
+//! The file has a line per message (`api.core.v1.PodSpec`, with `atomic` if server-side apply
+//! treats it as one value), followed by a line per field: number, JSON name (`~` for an inlined
+//! message), type (`[]` list, `{}` map, `!` if zero differs from unset), then `p=` patch strategy
+//! and merge key, `l=` list type and keys, `m=` map type. A type without a dot is in the same
+//! package.
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
@@ -70,7 +71,8 @@ pub enum Type {
     Any,
     /// A list of strings that protobuf wraps in a message: ExtraValue, Verbs.
     Strings,
-    /// A schema or an alternative: `array` of schemas, `bool` or `strings`. Used by JSONSchemaProps.
+    /// A schema or an alternative: `array` of schemas, `bool` or `strings`. Used by
+    /// JSONSchemaProps.
     SchemaOr(&'static str),
 }
 
@@ -94,7 +96,8 @@ pub fn message(name: &str) -> Option<&'static Message> {
 /// Returns a hash of the whole table, as a cache key for documents built from it.
 #[must_use]
 pub fn fingerprint() -> &'static str {
-    static HASH: LazyLock<String> = LazyLock::new(|| blake3::hash(TEXT.as_bytes()).to_hex().to_string());
+    static HASH: LazyLock<String> =
+        LazyLock::new(|| blake3::hash(TEXT.as_bytes()).to_hex().to_string());
     &HASH
 }
 
@@ -131,7 +134,8 @@ impl Message {
     #[must_use]
     pub fn typed(&self) -> bool {
         let meta = self.fields.iter().any(|field| field.kind == Type::Message(OBJECT_META));
-        let part = self.name.ends_with("TemplateSpec") || self.short() == "PersistentVolumeClaimTemplate";
+        let part =
+            self.name.ends_with("TemplateSpec") || self.short() == "PersistentVolumeClaimTemplate";
         (meta && !part) || matches!(self.name, DELETE_OPTIONS | STATUS)
     }
 
@@ -165,8 +169,12 @@ pub fn short(name: &str) -> &str {
 impl Structure {
     fn read(text: &'static str) -> Self {
         let mut messages: BTreeMap<&'static str, Message> = BTreeMap::new();
-        let names: BTreeMap<&str, &'static str> =
-            text.lines().filter(|line| !line.starts_with('\t')).map(heading).map(|(name, _)| (name, name)).collect();
+        let names: BTreeMap<&str, &'static str> = text
+            .lines()
+            .filter(|line| !line.starts_with('\t'))
+            .map(heading)
+            .map(|(name, _)| (name, name))
+            .collect();
         let mut current = None;
         for line in text.lines() {
             if !line.starts_with('\t') {
@@ -204,15 +212,29 @@ fn field(line: &'static str, owner: &str, names: &BTreeMap<&str, &'static str>) 
         match what {
             "p" => {
                 let has = |word: &str| value.split('+').any(|known| known == word);
-                patch =
-                    Patch { merge: has("merge"), replace: has("replace"), retain_keys: has("retainKeys"), key: keys };
+                patch = Patch {
+                    merge: has("merge"),
+                    replace: has("replace"),
+                    retain_keys: has("retainKeys"),
+                    key: keys,
+                };
             }
             "l" => (list, list_keys) = (value, keys),
             _ => map = value,
         }
     }
     let name = if name == "~" { "" } else { name };
-    Some(Field { number, name, shape, kind: kind(text, owner, names)?, keeps_zero, patch, list, list_keys, map })
+    Some(Field {
+        number,
+        name,
+        shape,
+        kind: kind(text, owner, names)?,
+        keeps_zero,
+        patch,
+        list,
+        list_keys,
+        map,
+    })
 }
 
 fn kind(text: &'static str, owner: &str, names: &BTreeMap<&str, &'static str>) -> Option<Type> {
@@ -249,7 +271,11 @@ mod tests {
     fn every_line_is_read() {
         let lines = TEXT.lines().filter(|line| line.starts_with('\t')).count();
         assert_eq!(messages().map(|message| message.fields.len()).sum::<usize>(), lines);
-        assert!(crate::kinds::builtin().iter().all(|kind| kind.message().is_some_and(|name| message(name).is_some())));
+        assert!(
+            crate::kinds::builtin()
+                .iter()
+                .all(|kind| kind.message().is_some_and(|name| message(name).is_some()))
+        );
     }
 
     #[test]

@@ -40,14 +40,20 @@ fn the_grammar_of_query_strings() {
 
 #[test]
 fn bad_label_selectors_are_bad_requests() {
-    for text in ["==", "a=b=c", "a in", "a in (", "a in (b", "a,,b", "a,", "!!a", "a b", "a>x", "-a=1", "a=?", "(a)"] {
+    for text in [
+        "==", "a=b=c", "a in", "a in (", "a in (b", "a,,b", "a,", "!!a", "a b", "a>x", "-a=1",
+        "a=?", "(a)",
+    ] {
         let status = LabelSelector::parse(text).expect_err(text);
         assert_eq!((status.code, status.reason), (400, "BadRequest"), "{text}");
     }
     let status = LabelSelector::parse("==").expect_err("no key");
     assert_eq!(status.message, "found '==', expected: !, identifier, or 'end of string'");
     let status = LabelSelector::parse("a in (").expect_err("no values");
-    assert_eq!(status.message, "unable to parse requirement: found '', expected: ',', ')' or identifier");
+    assert_eq!(
+        status.message,
+        "unable to parse requirement: found '', expected: ',', ')' or identifier"
+    );
 }
 
 #[test]
@@ -56,11 +62,19 @@ fn selector_objects() {
     assert_eq!(of(json!(null)), Ok(false));
     assert_eq!(of(json!({})), Ok(true));
     assert_eq!(
-        of(json!({"matchLabels": {"a": "1"}, "matchExpressions": [{"key": "b", "operator": "In", "values": ["2"]}]})),
+        of(json!({
+            "matchLabels": {"a": "1"},
+            "matchExpressions": [{"key": "b", "operator": "In", "values": ["2"]}],
+        })),
         Ok(true)
     );
-    assert_eq!(of(json!({"matchExpressions": [{"key": "b", "operator": "DoesNotExist"}]})), Ok(false));
-    assert!(of(json!({"matchExpressions": [{"key": "b", "operator": "In", "values": []}]})).is_err());
+    assert_eq!(
+        of(json!({"matchExpressions": [{"key": "b", "operator": "DoesNotExist"}]})),
+        Ok(false)
+    );
+    assert!(
+        of(json!({"matchExpressions": [{"key": "b", "operator": "In", "values": []}]})).is_err()
+    );
     assert!(of(json!({"matchExpressions": [{"key": "b", "operator": "Like"}]})).is_err());
     assert!(LabelSelector::of_map(&json!({"a": "1"})).matches_map(&json!({"a": "1", "z": "y"})));
 }
@@ -75,7 +89,9 @@ fn field_selectors() {
     assert_eq!(of("status.phase!=Failed"), Ok(true));
     assert_eq!(of("status.phase="), Ok(true));
     assert_eq!(
-        FieldSelector::parse("spec.nodeName=a\\,b", &known).expect("escaped").exact("spec.nodeName"),
+        FieldSelector::parse("spec.nodeName=a\\,b", &known)
+            .expect("escaped")
+            .exact("spec.nodeName"),
         Some("a,b")
     );
     let status = FieldSelector::parse("data.k=v", &[]).expect_err("unknown path");

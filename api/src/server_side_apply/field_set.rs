@@ -42,7 +42,8 @@ impl std::fmt::Display for PathElement {
             Self::Value(value) => write!(f, "[={value}]"),
             Self::Key(keys) => {
                 let keys: Map<String, Value> = serde_json::from_str(keys).unwrap_or_default();
-                let keys: Vec<String> = keys.iter().map(|(name, value)| format!("{name}={value}")).collect();
+                let keys: Vec<String> =
+                    keys.iter().map(|(name, value)| format!("{name}={value}")).collect();
                 write!(f, "[{}]", keys.join(","))
             }
         }
@@ -94,25 +95,38 @@ impl FieldSet {
     /// Whether the sets have a path in common.
     #[must_use]
     pub fn intersects(&self, other: &Self) -> bool {
-        let below =
-            |(step, theirs): (&PathElement, &Self)| self.below.get(step).is_some_and(|mine| mine.intersects(theirs));
+        let below = |(step, theirs): (&PathElement, &Self)| {
+            self.below.get(step).is_some_and(|mine| mine.intersects(theirs))
+        };
         (self.member && other.member) || other.below.iter().any(below)
     }
 
     #[must_use]
     pub fn intersection(&self, other: &Self) -> Self {
-        let both = self.below.iter().filter_map(|(step, below)| Some((step, below, other.below.get(step)?)));
+        let both = self
+            .below
+            .iter()
+            .filter_map(|(step, below)| Some((step, below, other.below.get(step)?)));
         let below = both.map(|(step, mine, theirs)| (step.clone(), mine.intersection(theirs)));
-        Self { member: self.member && other.member, below: below.filter(|(_, set)| !set.is_empty()).collect() }
+        Self {
+            member: self.member && other.member,
+            below: below.filter(|(_, set)| !set.is_empty()).collect(),
+        }
     }
 
     #[must_use]
     pub fn difference(&self, other: &Self) -> Self {
         let below = self.below.iter().map(|(step, mine)| {
-            let left = other.below.get(step).map_or_else(|| mine.clone(), |theirs| mine.difference(theirs));
+            let left = other
+                .below
+                .get(step)
+                .map_or_else(|| mine.clone(), |theirs| mine.difference(theirs));
             (step.clone(), left)
         });
-        Self { member: self.member && !other.member, below: below.filter(|(_, set)| !set.is_empty()).collect() }
+        Self {
+            member: self.member && !other.member,
+            below: below.filter(|(_, set)| !set.is_empty()).collect(),
+        }
     }
 
     /// Removes `path`, but keeps the paths below it.
@@ -174,17 +188,20 @@ impl FieldSet {
 
     fn is_valid_below(value: &Value, depth: usize) -> bool {
         let step = |(text, below): (&String, &Value)| {
-            text == "." || (PathElement::read(text).is_some() && Self::is_valid_below(below, depth + 1))
+            text == "."
+                || (PathElement::read(text).is_some() && Self::is_valid_below(below, depth + 1))
         };
         depth < Self::DEPTH_MAX && value.as_object().is_some_and(|members| members.iter().all(step))
     }
 
     fn read_below(value: &Value, depth: usize) -> Self {
         let whole = Self { member: true, below: BTreeMap::new() };
-        let Some(members) = value.as_object().filter(|_| depth < Self::DEPTH_MAX) else { return whole };
-        let steps = members
-            .iter()
-            .filter_map(|(text, below)| Some((PathElement::read(text)?, Self::read_below(below, depth + 1))));
+        let Some(members) = value.as_object().filter(|_| depth < Self::DEPTH_MAX) else {
+            return whole;
+        };
+        let steps = members.iter().filter_map(|(text, below)| {
+            Some((PathElement::read(text)?, Self::read_below(below, depth + 1)))
+        });
         let below: BTreeMap<PathElement, Self> = steps.collect();
         Self { member: members.contains_key(".") || below.is_empty(), below }
     }
@@ -206,8 +223,11 @@ impl Difference {
 
     /// Adds the differences found below `step`.
     pub(crate) fn put(&mut self, step: PathElement, below: Self) {
-        let parts =
-            [(&mut self.added, below.added), (&mut self.modified, below.modified), (&mut self.removed, below.removed)];
+        let parts = [
+            (&mut self.added, below.added),
+            (&mut self.modified, below.modified),
+            (&mut self.removed, below.removed),
+        ];
         for (all, below) in parts {
             if !below.is_empty() {
                 all.below.insert(step.clone(), below);

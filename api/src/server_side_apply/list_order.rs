@@ -9,10 +9,11 @@ pub(super) enum Origin {
     Both(usize, usize),
 }
 
-/// Merges two lists of unique keys. The order of `right` wins. An item only in `left` keeps its position between the
-/// shared items, before any new items of `right` at that position.
+/// Merges two lists of unique keys. The order of `right` wins. An item only in `left` keeps its
+/// position between the shared items, before any new items of `right` at that position.
 pub(super) fn merge_order<T: Ord>(left: &[T], right: &[T]) -> Vec<Origin> {
-    let of_left: BTreeMap<&T, usize> = left.iter().enumerate().map(|(at, name)| (name, at)).collect();
+    let of_left: BTreeMap<&T, usize> =
+        left.iter().enumerate().map(|(at, name)| (name, at)).collect();
     let in_right: BTreeSet<&T> = right.iter().collect();
     // The shared items in the order of `right`. The left cursor stops at the next one.
     let mut shared = right.iter().filter(|name| of_left.contains_key(name)).peekable();

@@ -53,30 +53,46 @@ impl Manager {
     }
 
     pub(crate) fn before_first_apply(api_version: &str, time: &str) -> Self {
-        Self::updater(FieldManager { name: "before-first-apply", api_version, subresource: "", time, force: false })
+        Self::updater(FieldManager {
+            name: "before-first-apply",
+            api_version,
+            subresource: "",
+            time,
+            force: false,
+        })
     }
 
     fn is(&self, other: &Self) -> bool {
         // The API version is not part of an applier's identity.
-        (&self.name, self.applies, &self.subresource) == (&other.name, other.applies, &other.subresource)
+        (&self.name, self.applies, &self.subresource)
+            == (&other.name, other.applies, &other.subresource)
             && (self.applies || self.api_version == other.api_version)
     }
 
     fn read(entry: &Value) -> Option<Self> {
-        let text = |member: &str| entry.get(member).and_then(Value::as_str).unwrap_or_default().to_owned();
+        let text =
+            |member: &str| entry.get(member).and_then(Value::as_str).unwrap_or_default().to_owned();
         let applies = match entry.get("operation").and_then(Value::as_str)? {
             "Apply" => true,
             "Update" => false,
             _ => return None,
         };
         let (name, api_version) = (text("manager"), text("apiVersion"));
-        Some(Self { name, applies, api_version, subresource: text("subresource"), time: text("time") })
+        Some(Self {
+            name,
+            applies,
+            api_version,
+            subresource: text("subresource"),
+            time: text("time"),
+        })
     }
 
     /// Whether an entry from a client has all required fields and valid path elements.
     fn is_valid(entry: &Value) -> bool {
         let says = |member: &str| entry[member].as_str().is_some_and(|text| !text.is_empty());
-        says("apiVersion") && entry["fieldsType"] == "FieldsV1" && FieldSet::is_valid(&entry["fieldsV1"])
+        says("apiVersion")
+            && entry["fieldsType"] == "FieldsV1"
+            && FieldSet::is_valid(&entry["fieldsV1"])
     }
 
     fn operation(&self) -> &'static str {
@@ -133,12 +149,21 @@ fn read(entry: &Value) -> Option<(Manager, FieldSet)> {
 impl<'o> ManagedFields<'o> {
     /// Parses the entries of a stored object.
     pub(crate) fn of(object: &'o Value) -> Self {
-        let owner = |entry| read(entry).map(|(manager, set)| ManagedFieldsEntry { manager, set, entry: Some(entry) });
-        Self { owners: entries(object).into_iter().flatten().filter_map(owner).collect(), sent: false }
+        let owner = |entry| {
+            read(entry).map(|(manager, set)| ManagedFieldsEntry {
+                manager,
+                set,
+                entry: Some(entry),
+            })
+        };
+        Self {
+            owners: entries(object).into_iter().flatten().filter_map(owner).collect(),
+            sent: false,
+        }
     }
 
-    /// Parses the entries that a client sent. Returns `None` if they are missing, unchanged or invalid. A single empty
-    /// entry clears all managers.
+    /// Parses the entries that a client sent. Returns `None` if they are missing, unchanged or
+    /// invalid. A single empty entry clears all managers.
     pub(crate) fn from_request(new: &Value, old: &Value) -> Option<Self> {
         let requested = entries(new).filter(|requested| Some(*requested) != entries(old))?;
         if let [Value::Object(entry)] = requested.as_slice()
@@ -169,7 +194,9 @@ impl<'o> ManagedFields<'o> {
     /// Replaces the field set of `manager`.
     pub(crate) fn put(&mut self, manager: &Manager, set: FieldSet) {
         let known = self.owners.iter_mut().find(|owner| owner.manager.is(manager));
-        if known.as_ref().is_some_and(|known| known.set == set && known.manager.api_version == manager.api_version) {
+        if known.as_ref().is_some_and(|known| {
+            known.set == set && known.manager.api_version == manager.api_version
+        }) {
             return;
         }
         let owner = ManagedFieldsEntry { manager: manager.clone(), set, entry: None };
@@ -191,10 +218,16 @@ impl<'o> ManagedFields<'o> {
         force: bool,
     ) -> Result<(), Status> {
         let changed = difference.set();
-        let others = self.owners.iter().filter(|owner| !owner.manager.is(own) && owner.set.intersects(&changed));
-        let paths = |owner: &ManagedFieldsEntry<'_>| owner.set.intersection(&changed).difference(allowed).paths();
-        let conflicts: Vec<(&Manager, String)> =
-            others.flat_map(|owner| paths(owner).into_iter().map(|path| (&owner.manager, path))).collect();
+        let others = self
+            .owners
+            .iter()
+            .filter(|owner| !owner.manager.is(own) && owner.set.intersects(&changed));
+        let paths = |owner: &ManagedFieldsEntry<'_>| {
+            owner.set.intersection(&changed).difference(allowed).paths()
+        };
+        let conflicts: Vec<(&Manager, String)> = others
+            .flat_map(|owner| paths(owner).into_iter().map(|path| (&owner.manager, path)))
+            .collect();
         if !force && !conflicts.is_empty() {
             return Err(conflict(&conflicts));
         }
@@ -208,7 +241,8 @@ impl<'o> ManagedFields<'o> {
         let changed = difference.set();
         self.remove_from_others(own, &changed);
         self.remove_from_others(own, &difference.removed);
-        let same = |set: &&FieldSet| set.is_superset(&changed) && !set.intersects(&difference.removed);
+        let same =
+            |set: &&FieldSet| set.is_superset(&changed) && !set.intersects(&difference.removed);
         if self.get(own).filter(same).is_none() {
             let before = self.get(own).cloned().unwrap_or_default();
             let owned = before.union(&changed).difference(&difference.removed);
@@ -222,7 +256,11 @@ impl<'o> ManagedFields<'o> {
     }
 
     fn remove_from_others(&mut self, own: &Manager, removed: &FieldSet) {
-        for owner in self.owners.iter_mut().filter(|owner| !owner.manager.is(own) && owner.set.intersects(removed)) {
+        for owner in self
+            .owners
+            .iter_mut()
+            .filter(|owner| !owner.manager.is(own) && owner.set.intersects(removed))
+        {
             owner.set = owner.set.difference(removed);
             owner.entry = None;
         }
@@ -231,11 +269,14 @@ impl<'o> ManagedFields<'o> {
 
     /// Merges the oldest updaters into one entry.
     fn merge_oldest_updaters(&mut self) {
-        let mut updaters: Vec<usize> = (0..self.owners.len()).filter(|at| !self.owners[*at].manager.applies).collect();
+        let mut updaters: Vec<usize> =
+            (0..self.owners.len()).filter(|at| !self.owners[*at].manager.applies).collect();
         if updaters.len() <= UPDATERS_MAX {
             return;
         }
-        updaters.sort_by(|left, right| self.owners[*left].manager.time.cmp(&self.owners[*right].manager.time));
+        updaters.sort_by(|left, right| {
+            self.owners[*left].manager.time.cmp(&self.owners[*right].manager.time)
+        });
         let mut old: Vec<usize> = updaters[..=updaters.len() - UPDATERS_MAX].to_vec();
         old.sort_unstable_by(|left, right| right.cmp(left));
         let mut all = FieldSet::default();
@@ -243,7 +284,9 @@ impl<'o> ManagedFields<'o> {
         for at in old {
             let ManagedFieldsEntry { manager, set, .. } = self.owners.remove(at);
             all = all.union(&set);
-            kept = Some(kept.map_or(manager.clone(), |kept| if kept.time < manager.time { manager } else { kept }));
+            kept = Some(kept.map_or(manager.clone(), |kept| {
+                if kept.time < manager.time { manager } else { kept }
+            }));
         }
         if let Some(newest) = kept {
             let manager = Manager { name: ANCIENT.into(), subresource: String::new(), ..newest };
@@ -258,8 +301,9 @@ impl<'o> ManagedFields<'o> {
         }
         self.owners.retain(|owner| !owner.set.is_empty());
         self.owners.sort_by(|left, right| left.manager.order().cmp(&right.manager.order()));
-        let whole =
-            |owner: &ManagedFieldsEntry<'_>| owner.entry.cloned().unwrap_or_else(|| entry(&owner.manager, &owner.set));
+        let whole = |owner: &ManagedFieldsEntry<'_>| {
+            owner.entry.cloned().unwrap_or_else(|| entry(&owner.manager, &owner.set))
+        };
         let entries: Vec<Value> = self.owners.iter().map(whole).collect();
         let Some(meta) = new.get_mut("metadata").and_then(Value::as_object_mut) else { return };
         if entries.is_empty() {
@@ -271,7 +315,9 @@ impl<'o> ManagedFields<'o> {
 
     fn keep_unchanged_times(&mut self, before: &ManagedFields<'_>) {
         for owner in &mut self.owners {
-            let same = |other: &&ManagedFieldsEntry<'_>| other.manager.is(&owner.manager) && other.set == owner.set;
+            let same = |other: &&ManagedFieldsEntry<'_>| {
+                other.manager.is(&owner.manager) && other.set == owner.set
+            };
             if let Some(known) = before.owners.iter().find(same)
                 && known.manager.api_version == owner.manager.api_version
             {
@@ -300,9 +346,12 @@ fn entry(manager: &Manager, set: &FieldSet) -> Value {
 
 fn conflict(conflicts: &[(&Manager, String)]) -> Status {
     let message = match conflicts {
-        [(manager, path)] => format!("Apply failed with 1 conflict: conflict with {}: {path}", manager.describe()),
+        [(manager, path)] => {
+            format!("Apply failed with 1 conflict: conflict with {}: {path}", manager.describe())
+        }
         many => {
-            let mut names: Vec<String> = many.iter().map(|(manager, _)| manager.describe()).collect();
+            let mut names: Vec<String> =
+                many.iter().map(|(manager, _)| manager.describe()).collect();
             names.sort();
             names.dedup();
             let of = |name: &String| {

@@ -17,7 +17,9 @@ enum TypedValue<'v> {
 
 fn form<'v>(schema: SchemaPath<'_>, value: &'v Value) -> TypedValue<'v> {
     match value {
-        Value::Object(members) if !matches!(schema, SchemaPath::Atomic) => TypedValue::Members(members),
+        Value::Object(members) if !matches!(schema, SchemaPath::Atomic) => {
+            TypedValue::Members(members)
+        }
         Value::Array(items) => {
             let list_type = schema.items();
             let step = |item: &Value| match &list_type {
@@ -28,7 +30,9 @@ fn form<'v>(schema: SchemaPath<'_>, value: &'v Value) -> TypedValue<'v> {
             if matches!(list_type, ListType::Atomic) {
                 return TypedValue::Leaf;
             }
-            TypedValue::Items(deduplicate(items.iter().filter_map(|item| Some((step(item)?, item))).collect()))
+            TypedValue::Items(deduplicate(
+                items.iter().filter_map(|item| Some((step(item)?, item))).collect(),
+            ))
         }
         _ => TypedValue::Leaf,
     }
@@ -47,7 +51,9 @@ fn deduplicate(items: Vec<(PathElement, &Value)>) -> Vec<(PathElement, &Value)> 
 pub(super) fn check(schema: SchemaPath<'_>, value: &Value, path: &str) -> Result<(), String> {
     match value {
         Value::Object(members) if !matches!(schema, SchemaPath::Atomic) => {
-            members.iter().try_for_each(|(name, value)| check(schema.member(name).0, value, &format!("{path}.{name}")))
+            members.iter().try_for_each(|(name, value)| {
+                check(schema.member(name).0, value, &format!("{path}.{name}"))
+            })
         }
         Value::Array(items) => {
             let list_type = schema.items();
@@ -58,9 +64,14 @@ pub(super) fn check(schema: SchemaPath<'_>, value: &Value, path: &str) -> Result
                     ListType::Values => PathElement::Value(item.to_string()),
                     ListType::Keys(keys) => match schema.key(keys, item) {
                         key if key == NO_KEY => {
-                            let detail = "associative list with keys has an element that omits all key fields";
+                            let detail = "associative list with keys has an element that omits all \
+                                key fields";
                             let more = "(and doesn't have default values for any key fields)";
-                            let keys = keys.iter().map(|key| go::quoted(key)).collect::<Vec<_>>().join(" ");
+                            let keys = keys
+                                .iter()
+                                .map(|key| go::quoted(key))
+                                .collect::<Vec<_>>()
+                                .join(" ");
                             return Err(format!("{path}: element {at}: {detail} [{keys}] {more}"));
                         }
                         key => PathElement::Key(key),
@@ -89,7 +100,8 @@ pub(super) fn collect_fields(schema: SchemaPath<'_>, value: &Value, set: &mut Fi
                 let (inner, named) = schema.member(name);
                 let below = set.at(PathElement::Field(name.clone()));
                 collect_fields(inner, value, below);
-                let empty = value.as_object().is_some_and(Map::is_empty) || value.as_array().is_some_and(Vec::is_empty);
+                let empty = value.as_object().is_some_and(Map::is_empty)
+                    || value.as_array().is_some_and(Vec::is_empty);
                 below.member |= !named || value.is_null() || empty;
             }
         }
@@ -111,7 +123,8 @@ pub(super) fn merge(schema: SchemaPath<'_>, live: &Value, config: &Value) -> Val
     match (form(schema, live), form(schema, config)) {
         (TypedValue::Members(live), TypedValue::Members(config)) => {
             let both = live.iter().map(|(name, live)| {
-                let config = config.get(name).map(|config| merge(schema.member(name).0, live, config));
+                let config =
+                    config.get(name).map(|config| merge(schema.member(name).0, live, config));
                 (name.clone(), config.unwrap_or_else(|| live.clone()))
             });
             let mut merged: Map<_, _> = both.collect();
@@ -141,7 +154,11 @@ pub(super) fn compare(schema: SchemaPath<'_>, old: &Value, new: &Value) -> Diffe
     compare_optional(schema, Some(old), Some(new))
 }
 
-fn compare_optional<'v>(schema: SchemaPath<'_>, old: Option<&'v Value>, new: Option<&'v Value>) -> Difference {
+fn compare_optional<'v>(
+    schema: SchemaPath<'_>,
+    old: Option<&'v Value>,
+    new: Option<&'v Value>,
+) -> Difference {
     let mut difference = Difference::default();
     if old == new {
         return difference;
@@ -156,10 +173,14 @@ fn compare_optional<'v>(schema: SchemaPath<'_>, old: Option<&'v Value>, new: Opt
         _ if empty(old) && empty(new) => {}
         (None | Some(TypedValue::Members(_)), None | Some(TypedValue::Members(_))) => {
             let (old, new) = (old.and_then(Value::as_object), new.and_then(Value::as_object));
-            let added =
-                new.into_iter().flat_map(Map::keys).filter(|name| old.is_none_or(|old| !old.contains_key(*name)));
+            let added = new
+                .into_iter()
+                .flat_map(Map::keys)
+                .filter(|name| old.is_none_or(|old| !old.contains_key(*name)));
             for name in old.into_iter().flat_map(Map::keys).chain(added) {
-                let at = |members: Option<&'v Map<String, Value>>| members.and_then(|members| members.get(name));
+                let at = |members: Option<&'v Map<String, Value>>| {
+                    members.and_then(|members| members.get(name))
+                };
                 let below = compare_optional(schema.member(name).0, at(old), at(new));
                 difference.put(PathElement::Field(name.clone()), below);
             }
@@ -168,7 +189,11 @@ fn compare_optional<'v>(schema: SchemaPath<'_>, old: Option<&'v Value>, new: Opt
             let (old, new) = (items(old), items(new));
             let steps = old.keys().chain(new.keys().filter(|step| !old.contains_key(*step)));
             for step in steps {
-                let inner = if matches!(step, PathElement::Key(_)) { schema.item() } else { SchemaPath::Atomic };
+                let inner = if matches!(step, PathElement::Key(_)) {
+                    schema.item()
+                } else {
+                    SchemaPath::Atomic
+                };
                 let below = compare_optional(inner, old.get(step).copied(), new.get(step).copied());
                 difference.put(step.clone(), below);
             }
@@ -188,7 +213,8 @@ fn items(form: Option<TypedValue<'_>>) -> BTreeMap<PathElement, &Value> {
     }
 }
 
-/// Returns `set` plus every declared field on the way to its paths (upstream: `EnsureNamedFieldsAreMembers`).
+/// Returns `set` plus every declared field on the way to its paths (upstream:
+/// `EnsureNamedFieldsAreMembers`).
 pub(super) fn with_named_fields(schema: SchemaPath<'_>, set: &FieldSet) -> FieldSet {
     let below = set.below.iter().map(|(step, below)| {
         let (inner, by_name) = match step {
@@ -209,17 +235,20 @@ pub(super) fn remove(schema: SchemaPath<'_>, value: Value, removed: &FieldSet) -
 
 /// Returns the remaining value, or `None` if nothing remains.
 fn remove_below(schema: SchemaPath<'_>, value: &Value, removed: &FieldSet) -> Option<Value> {
-    let left = |inner: SchemaPath<'_>, step: &PathElement, value: &Value| match removed.below.get(step) {
-        Some(below) if below.member => None,
-        Some(below) => remove_below(inner, value, below),
-        None => Some(value.clone()),
-    };
+    let left =
+        |inner: SchemaPath<'_>, step: &PathElement, value: &Value| match removed.below.get(step) {
+            Some(below) if below.member => None,
+            Some(below) => remove_below(inner, value, below),
+            None => Some(value.clone()),
+        };
     match form(schema, value) {
         TypedValue::Leaf => Some(value.clone()),
         TypedValue::Members(members) => {
             let mut kept = Map::new();
             for (name, value) in members {
-                if let Some(value) = left(schema.member(name).0, &PathElement::Field(name.clone()), value) {
+                if let Some(value) =
+                    left(schema.member(name).0, &PathElement::Field(name.clone()), value)
+                {
                     kept.insert(name.clone(), value);
                 }
             }

@@ -44,7 +44,8 @@ impl SchemaPath<'_> {
 }
 
 impl<'s> SchemaPath<'s> {
-    /// Returns the schema of the field `name`, and whether it is a declared field rather than a map key.
+    /// Returns the schema of the field `name`, and whether it is a declared field rather than a map
+    /// key.
     pub(crate) fn member(self, name: &str) -> (Self, bool) {
         match self {
             Self::Message(message) => {
@@ -71,7 +72,9 @@ impl<'s> SchemaPath<'s> {
             _ if field.map == "atomic" || field.kind == Type::Any => Self::Atomic,
             Shape::Map => Self::Map(field.message()),
             // A field can make an atomic message granular.
-            Shape::One if field.map == "granular" => field.message().map_or(Self::Untyped, Self::Message),
+            Shape::One if field.map == "granular" => {
+                field.message().map_or(Self::Untyped, Self::Message)
+            }
             Shape::One => field.message().map_or(Self::Untyped, Self::one),
         }
     }
@@ -88,7 +91,9 @@ impl<'s> SchemaPath<'s> {
     /// Returns how the items of this list are identified.
     pub(crate) fn items(self) -> ListType<'s> {
         match self {
-            Self::List(field) if field.list == "map" => ListType::Keys(field.list_keys.split(',').collect()),
+            Self::List(field) if field.list == "map" => {
+                ListType::Keys(field.list_keys.split(',').collect())
+            }
             Self::List(_) => ListType::Values,
             Self::Custom(node, _) => match &node.unique {
                 Unique::No => ListType::Atomic,
@@ -108,14 +113,17 @@ impl<'s> SchemaPath<'s> {
         }
     }
 
-    /// Returns an item's key fields as canonical JSON. A missing key takes its default, or is omitted if it has none.
+    /// Returns an item's key fields as canonical JSON. A missing key takes its default, or is
+    /// omitted if it has none.
     pub(crate) fn key(self, keys: &[&str], item: &Value) -> String {
         let mut found = Map::new();
         for &key in keys {
             let default = || match self {
                 // A port's protocol is the only key of a built-in list that has a default.
                 Self::List(_) if key == "protocol" => Some(Value::from("TCP")),
-                Self::Custom(node, _) => node.items.as_deref()?.properties.get(key)?.default.clone(),
+                Self::Custom(node, _) => {
+                    node.items.as_deref()?.properties.get(key)?.default.clone()
+                }
                 _ => None,
             };
             let value = item.get(key).filter(|value| !value.is_null()).cloned().or_else(default);

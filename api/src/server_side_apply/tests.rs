@@ -20,21 +20,40 @@ fn owned(object: &Value, manager: &str) -> Value {
 }
 
 fn deployment(replicas: u32) -> Value {
-    json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "d"}, "spec": {"replicas": replicas,
-        "selector": {"matchLabels": {"a": "b"}}, "template": {"metadata": {"labels": {"a": "b"}},
-        "spec": {"containers": [{"name": "c", "image": "i", "ports": [{"containerPort": 80}]}]}}}})
+    json!({
+        "apiVersion": "apps/v1", "kind": "Deployment",
+        "metadata": {"name": "d"},
+        "spec": {
+            "replicas": replicas,
+            "selector": {"matchLabels": {"a": "b"}},
+            "template": {
+                "metadata": {"labels": {"a": "b"}},
+                "spec": {
+                    "containers": [{"name": "c", "image": "i", "ports": [{"containerPort": 80}]}]
+                },
+            },
+        },
+    })
 }
 
 #[test]
 fn appliers_conflict_and_force_as_recorded() {
     let schema = SchemaPath::of(kind("deployments"));
     let first = apply(schema, None, &deployment(1), writer("m1", "apps/v1")).expect("applies");
-    let ports = json!({"k:{\"containerPort\":80,\"protocol\":\"TCP\"}": {".": {}, "f:containerPort": {}}});
-    let template = json!({"f:metadata": {"f:labels": {"f:a": {}}}, "f:spec": {"f:containers": {"k:{\"name\":\"c\"}":
-        {".": {}, "f:image": {}, "f:name": {}, "f:ports": ports}}}});
+    let ports =
+        json!({"k:{\"containerPort\":80,\"protocol\":\"TCP\"}": {".": {}, "f:containerPort": {}}});
+    let template = json!({
+        "f:metadata": {"f:labels": {"f:a": {}}},
+        "f:spec": {
+            "f:containers": {
+                "k:{\"name\":\"c\"}": {".": {}, "f:image": {}, "f:name": {}, "f:ports": ports}
+            }
+        },
+    });
     let m1 = json!({"f:spec": {"f:replicas": {}, "f:selector": {}, "f:template": template}});
     assert_eq!(owned(&first, "m1"), m1);
-    let refused = apply(schema, Some(&first), &deployment(3), writer("m2", "apps/v1")).expect_err("it is m1's");
+    let refused = apply(schema, Some(&first), &deployment(3), writer("m2", "apps/v1"))
+        .expect_err("it is m1's");
     assert_eq!(
         (refused.code, refused.message.as_str()),
         (409, "Apply failed with 1 conflict: conflict with \"m1\": .spec.replicas")
@@ -49,7 +68,8 @@ fn appliers_conflict_and_force_as_recorded() {
     assert_eq!(owned(&second, "m2"), m1);
     assert_eq!(owned(&second, "m1"), json!({"f:spec": {"f:selector": {}, "f:template": template}}));
     let again =
-        apply(schema, Some(&second), &deployment(3), FieldManager { time: "later", ..forced }).expect("applies");
+        apply(schema, Some(&second), &deployment(3), FieldManager { time: "later", ..forced })
+            .expect("applies");
     assert_eq!(again, second, "what changes nothing changes no time");
 }
 
@@ -57,8 +77,11 @@ fn appliers_conflict_and_force_as_recorded() {
 fn updates_are_noted_as_recorded() {
     let schema = SchemaPath::of(kind("configmaps"));
     let object = |data: Value, labels: Option<Value>| {
-        let mut object =
-            json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "c0", "uid": "u"}, "data": data});
+        let mut object = json!({
+            "apiVersion": "v1", "kind": "ConfigMap",
+            "metadata": {"name": "c0", "uid": "u"},
+            "data": data,
+        });
         if let Some(labels) = labels {
             object["metadata"]["labels"] = labels;
         }
@@ -88,34 +111,52 @@ fn updates_are_noted_as_recorded() {
 #[test]
 fn what_an_applier_no_longer_says_goes_unless_somebody_else_owns_it() {
     let schema = SchemaPath::of(kind("configmaps"));
-    let config =
-        |data: Value| json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "c"}, "data": data});
-    let one = apply(schema, None, &config(json!({"a": "1", "b": "1"})), writer("one", "v1")).expect("applies");
-    let two = apply(schema, Some(&one), &config(json!({"b": "1"})), writer("two", "v1")).expect("agrees");
+    let config = |data: Value| {
+        json!({
+            "apiVersion": "v1", "kind": "ConfigMap",
+            "metadata": {"name": "c"},
+            "data": data,
+        })
+    };
+    let one = apply(schema, None, &config(json!({"a": "1", "b": "1"})), writer("one", "v1"))
+        .expect("applies");
+    let two =
+        apply(schema, Some(&one), &config(json!({"b": "1"})), writer("two", "v1")).expect("agrees");
     let less = apply(schema, Some(&two), &config(json!({})), writer("one", "v1")).expect("applies");
     assert_eq!(less["data"], json!({"b": "1"}), "two still wants b");
-    let none = apply(schema, Some(&less), &config(json!({})), writer("two", "v1")).expect("applies");
+    let none =
+        apply(schema, Some(&less), &config(json!({})), writer("two", "v1")).expect("applies");
     assert!(none.get("data").is_none(), "{none}");
     // An apply does not remove fields that an update wrote.
     let mut by_hand = config(json!({"a": "1", "h": "1"}));
     record_update(schema, Some(&one), &mut by_hand, writer("kubectl-edit", "v1"));
-    let after = apply(schema, Some(&by_hand), &config(json!({"a": "1"})), writer("one", "v1")).expect("applies");
+    let after = apply(schema, Some(&by_hand), &config(json!({"a": "1"})), writer("one", "v1"))
+        .expect("applies");
     assert_eq!(after["data"], json!({"a": "1", "h": "1"}));
-    let refused =
-        apply(schema, Some(&after), &config(json!({"h": "2"})), writer("one", "v1")).expect_err("h is another's");
+    let refused = apply(schema, Some(&after), &config(json!({"h": "2"})), writer("one", "v1"))
+        .expect_err("h is another's");
     assert_eq!(
         refused.message,
-        "Apply failed with 1 conflict: conflict with \"kubectl-edit\" using v1 at 2026-11-25T00:00:00Z: .data.h"
+        "Apply failed with 1 conflict: conflict with \"kubectl-edit\" using v1 at \
+         2026-11-25T00:00:00Z: .data.h"
     );
 }
 
 #[test]
 fn items_of_lists_are_owned_one_by_one() {
     let schema = SchemaPath::of(kind("services"));
-    let ports = |ports: Value| json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "s"}, "spec": {"ports": ports}});
-    let (web, dns) = (json!({"name": "web", "port": 80}), json!({"name": "dns", "port": 53, "protocol": "UDP"}));
+    let ports = |ports: Value| {
+        json!({
+            "apiVersion": "v1", "kind": "Service",
+            "metadata": {"name": "s"},
+            "spec": {"ports": ports},
+        })
+    };
+    let (web, dns) =
+        (json!({"name": "web", "port": 80}), json!({"name": "dns", "port": 53, "protocol": "UDP"}));
     let one = apply(schema, None, &ports(json!([web])), writer("one", "v1")).expect("applies");
-    let two = apply(schema, Some(&one), &ports(json!([dns])), writer("two", "v1")).expect("applies");
+    let two =
+        apply(schema, Some(&one), &ports(json!([dns])), writer("two", "v1")).expect("applies");
     assert_eq!(
         two["spec"]["ports"],
         json!([dns, web])
@@ -123,14 +164,17 @@ fn items_of_lists_are_owned_one_by_one() {
             .map(|all| {
                 let mut all = all.clone();
                 all.sort_by_key(|port| {
-                    two["spec"]["ports"].as_array().and_then(|ports| ports.iter().position(|other| other == port))
+                    two["spec"]["ports"]
+                        .as_array()
+                        .and_then(|ports| ports.iter().position(|other| other == port))
                 });
                 Value::Array(all)
             })
             .expect("a list")
     );
     assert_eq!(two["spec"]["ports"].as_array().map(Vec::len), Some(2));
-    let removed = apply(schema, Some(&two), &ports(json!([])), writer("one", "v1")).expect("applies");
+    let removed =
+        apply(schema, Some(&two), &ports(json!([])), writer("one", "v1")).expect("applies");
     assert_eq!(removed["spec"]["ports"], json!([dns]));
     // Applying an empty list again changes nothing, not even a timestamp.
     let none = apply(schema, None, &ports(json!([])), writer("one", "v1")).expect("applies");
@@ -138,10 +182,12 @@ fn items_of_lists_are_owned_one_by_one() {
     assert_eq!(apply(schema, Some(&none), &ports(json!([])), later).expect("applies"), none);
     // This item has no port, but its defaulted protocol is a key.
     assert_eq!(check(schema, &ports(json!([{"name": "x"}]))), Ok(()));
-    let refused = check(SchemaPath::of(kind("pods")), &json!({"spec": {"containers": [{"image": "i"}]}}));
+    let refused =
+        check(SchemaPath::of(kind("pods")), &json!({"spec": {"containers": [{"image": "i"}]}}));
     assert_eq!(
         refused.expect_err("no key"),
-        ".spec.containers: element 0: associative list with keys has an element that omits all key fields [\"name\"] (and doesn't \
+        ".spec.containers: element 0: associative list with keys has an element that omits all key \
+         fields [\"name\"] (and doesn't \
          have default values for any key fields)"
     );
 }
@@ -149,9 +195,16 @@ fn items_of_lists_are_owned_one_by_one() {
 #[test]
 fn what_was_there_before_anybody_was_noted_is_kept() {
     let schema = SchemaPath::of(kind("configmaps"));
-    let live =
-        json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "c", "uid": "u"}, "data": {"a": "1"}});
-    let config = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "c"}, "data": {"b": "2"}});
+    let live = json!({
+        "apiVersion": "v1", "kind": "ConfigMap",
+        "metadata": {"name": "c", "uid": "u"},
+        "data": {"a": "1"},
+    });
+    let config = json!({
+        "apiVersion": "v1", "kind": "ConfigMap",
+        "metadata": {"name": "c"},
+        "data": {"b": "2"},
+    });
     let new = apply(schema, Some(&live), &config, writer("one", "v1")).expect("applies");
     assert_eq!(new["data"], json!({"a": "1", "b": "2"}));
     assert_eq!(owned(&new, "before-first-apply"), json!({"f:data": {"f:a": {}}}));
@@ -160,13 +213,27 @@ fn what_was_there_before_anybody_was_noted_is_kept() {
 #[test]
 fn of_many_updaters_the_oldest_become_one() {
     let schema = SchemaPath::of(kind("configmaps"));
-    let mut object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "c"}, "data": {"u0": "1"}});
-    record_update(schema, None, &mut object, FieldManager { time: "2026-11-25T00:00:00Z", ..writer("u0", "v1") });
+    let mut object = json!({
+        "apiVersion": "v1", "kind": "ConfigMap",
+        "metadata": {"name": "c"},
+        "data": {"u0": "1"},
+    });
+    record_update(
+        schema,
+        None,
+        &mut object,
+        FieldManager { time: "2026-11-25T00:00:00Z", ..writer("u0", "v1") },
+    );
     for turn in 1..14 {
         let (name, time) = (format!("u{turn}"), format!("2026-11-25T00:00:{turn:02}Z"));
         let mut new = object.clone();
         new["data"][&name] = "1".into();
-        record_update(schema, Some(&object), &mut new, FieldManager { time: &time, ..writer(&name, "v1") });
+        record_update(
+            schema,
+            Some(&object),
+            &mut new,
+            FieldManager { time: &time, ..writer(&name, "v1") },
+        );
         object = new;
     }
     let entries = object["metadata"]["managedFields"].as_array().expect("managers");
@@ -184,7 +251,14 @@ fn odd_managed_fields_are_read_with_care() {
     for _ in 0..100 {
         deep = json!({"f:a": deep});
     }
-    for fields in [json!(null), json!(7), json!({"x": {}}), json!({"k:nonsense": {}}), json!({"f:a": 1}), deep] {
+    for fields in [
+        json!(null),
+        json!(7),
+        json!({"x": {}}),
+        json!({"k:nonsense": {}}),
+        json!({"f:a": 1}),
+        deep,
+    ] {
         let read = FieldSet::read(&fields);
         assert_eq!(FieldSet::read(&read.to_value()), read);
     }
@@ -205,11 +279,17 @@ fn a_list_of_many_values_keeps_its_order_and_the_first_of_equals() {
 #[test]
 fn with_the_last_label_the_metadata_does_not_go() {
     let schema = SchemaPath::of(kind("configmaps"));
-    let config = |meta: Value| json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": meta, "data": {"k": "v"}});
+    let config = |meta: Value| {
+        json!({
+            "apiVersion": "v1", "kind": "ConfigMap", "metadata": meta,
+            "data": {"k": "v"},
+        })
+    };
     let labelled = config(json!({"name": "c", "labels": {"a": "b"}}));
     let mut live = apply(schema, None, &labelled, writer("m", "v1")).expect("applies");
     live["metadata"]["uid"] = "u".into();
-    let new = apply(schema, Some(&live), &config(json!({"name": "c"})), writer("m", "v1")).expect("applies");
+    let new = apply(schema, Some(&live), &config(json!({"name": "c"})), writer("m", "v1"))
+        .expect("applies");
     let meta = &new["metadata"];
     assert_eq!((&meta["name"], &meta["uid"], meta.get("labels")), (&json!("c"), &json!("u"), None));
     assert_eq!(owned(&new, "m"), json!({"f:data": {"f:k": {}}}));

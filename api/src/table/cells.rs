@@ -1,4 +1,5 @@
-//! Formatting that the table columns of several kinds share. A missing value gives a placeholder, never an error.
+//! Formatting that the table columns of several kinds share. A missing value gives a placeholder,
+//! never an error.
 use crate::format::age;
 use model::revision::Millis;
 use serde_json::Value;
@@ -8,7 +9,10 @@ const SHOWN_MAX: usize = 3;
 
 /// Formats the time that has passed since a timestamp.
 pub fn since(stamp: &Value, now: Millis) -> String {
-    stamp.as_str().and_then(Millis::parse).map_or_else(|| "<unknown>".into(), |then| age::since(then, now))
+    stamp
+        .as_str()
+        .and_then(Millis::parse)
+        .map_or_else(|| "<unknown>".into(), |then| age::since(then, now))
 }
 
 pub(crate) fn scalar(value: &Value) -> Option<String> {
@@ -39,7 +43,10 @@ pub(crate) fn join_truncated(items: impl Iterator<Item = String>, none: &str) ->
 
 pub(crate) fn pairs(map: &Value) -> String {
     let members = map.as_object().into_iter().flatten();
-    join(members.map(|(key, value)| format!("{key}={}", scalar(value).unwrap_or_default())), "<none>")
+    join(
+        members.map(|(key, value)| format!("{key}={}", scalar(value).unwrap_or_default())),
+        "<none>",
+    )
 }
 
 /// Formats a LabelSelector in the syntax of `--selector`.

@@ -35,15 +35,37 @@ impl Column {
         description: &'static str,
         cell: fn(&Value, Millis) -> String,
     ) -> Self {
-        Self { name, declared_type: "string", format: "", description, priority: 0, cell: Cell::Text(cell) }
+        Self {
+            name,
+            declared_type: "string",
+            format: "",
+            description,
+            priority: 0,
+            cell: Cell::Text(cell),
+        }
     }
 
-    pub(crate) const fn integer(name: &'static str, description: &'static str, cell: fn(&Value) -> i64) -> Self {
-        Self { name, declared_type: "integer", format: "", description, priority: 0, cell: Cell::Number(cell) }
+    pub(crate) const fn integer(
+        name: &'static str,
+        description: &'static str,
+        cell: fn(&Value) -> i64,
+    ) -> Self {
+        Self {
+            name,
+            declared_type: "integer",
+            format: "",
+            description,
+            priority: 0,
+            cell: Cell::Number(cell),
+        }
     }
 
     /// A column that Kubernetes declares as a string but fills with a number.
-    pub(crate) const fn count(name: &'static str, description: &'static str, cell: fn(&Value) -> i64) -> Self {
+    pub(crate) const fn count(
+        name: &'static str,
+        description: &'static str,
+        cell: fn(&Value) -> i64,
+    ) -> Self {
         Self { declared_type: "string", ..Self::integer(name, description, cell) }
     }
 

@@ -18,7 +18,8 @@ pub struct Field<T> {
 }
 
 impl<T> Field<T> {
-    pub(super) const ROOT: Self = Self { names: [""; DEPTH_MAX], depth: 0, field_type: PhantomData };
+    pub(super) const ROOT: Self =
+        Self { names: [""; DEPTH_MAX], depth: 0, field_type: PhantomData };
 
     #[inline]
     pub(super) const fn child<U>(self, name: &'static str) -> Field<U> {

@@ -27,8 +27,14 @@ fn a_view_reads_lists_maps_enums_and_inlined_messages() {
     assert_eq!(pod.metadata().labels().get("app"), Some("web"));
     assert_eq!(pod.metadata().deletion_timestamp().millis().map(|time| time.0), Some(5_000));
     assert_eq!(pod.spec().restart_policy(), RestartPolicy::Unrecognized);
-    assert_eq!(pod.spec().volumes().first().map(|volume| volume.config_map().name()), Some("settings"));
-    assert_eq!(pod.status().pod_ips().iter().map(|address| address.ip()).collect::<Vec<_>>(), ["10.0.0.1"]);
+    assert_eq!(
+        pod.spec().volumes().first().map(|volume| volume.config_map().name()),
+        Some("settings")
+    );
+    assert_eq!(
+        pod.status().pod_ips().iter().map(|address| address.ip()).collect::<Vec<_>>(),
+        ["10.0.0.1"]
+    );
     assert!(pod.status().phase().is_terminal());
 }
 
@@ -50,7 +56,8 @@ fn writing_a_field_creates_its_parents_and_removing_does_not() {
 fn the_longest_path_fits() {
     let pod = batch_v1::CronJob::FIELD.spec().job_template().spec().template().spec();
     let affinity = pod.affinity().node_affinity();
-    let terms = affinity.required_during_scheduling_ignored_during_execution().node_selector_terms();
+    let terms =
+        affinity.required_during_scheduling_ignored_during_execution().node_selector_terms();
     assert_eq!(terms.len(), 9);
 }
 
@@ -58,6 +65,10 @@ fn the_longest_path_fits() {
 fn a_kinds_names_are_those_of_the_table_of_kinds() {
     use autoscaling_v2::HorizontalPodAutoscaler as Autoscaler;
     for (kind, resource) in [(Pod::KIND, Pod::RESOURCE), (Autoscaler::KIND, Autoscaler::RESOURCE)] {
-        assert!(crate::kinds::builtin().iter().any(|one| &*one.kind == kind && &*one.resource == resource));
+        assert!(
+            crate::kinds::builtin()
+                .iter()
+                .any(|one| &*one.kind == kind && &*one.resource == resource)
+        );
     }
 }

@@ -126,7 +126,11 @@ impl<'a, T: FromJson<'a>> Map<'a, T> {
 
     /// The entries, ordered by key.
     pub fn iter(&self) -> impl Iterator<Item = (&'a str, T)> + use<'a, T> {
-        self.0.as_object().into_iter().flatten().map(|(key, value)| (key.as_str(), T::from_json(value)))
+        self.0
+            .as_object()
+            .into_iter()
+            .flatten()
+            .map(|(key, value)| (key.as_str(), T::from_json(value)))
     }
 
     pub fn is_empty(&self) -> bool {

@@ -1,4 +1,5 @@
-//! Helpers for validation: reading JSON fields, common checks, and Go's formatting of values in errors.
+//! Helpers for validation: reading JSON fields, common checks, and Go's formatting of values in
+//! errors.
 use crate::status::Cause;
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
@@ -18,7 +19,10 @@ pub(crate) fn items<'a>(value: &'a Value, member: &str) -> &'a [Value] {
 }
 
 /// Iterates over a map field, which may be missing.
-pub(crate) fn members<'a>(value: &'a Value, member: &str) -> impl Iterator<Item = (&'a str, &'a Value)> {
+pub(crate) fn members<'a>(
+    value: &'a Value,
+    member: &str,
+) -> impl Iterator<Item = (&'a str, &'a Value)> {
     value[member].as_object().into_iter().flatten().map(|(name, value)| (name.as_str(), value))
 }
 
@@ -28,7 +32,12 @@ pub(crate) fn number(value: &Value, member: &str) -> i64 {
 }
 
 /// Reports an invalid value once for each message.
-pub(crate) fn invalid_each(field: &str, value: &str, details: Vec<String>, errors: &mut FieldErrors) {
+pub(crate) fn invalid_each(
+    field: &str,
+    value: &str,
+    details: Vec<String>,
+    errors: &mut FieldErrors,
+) {
     for detail in details {
         errors.invalid_text(field, value, &detail);
     }
@@ -50,8 +59,13 @@ pub(crate) fn duplicate_formatted(field: &str, shown: &str, errors: &mut FieldEr
 pub(crate) fn one_of(field: &str, value: &str, known: &[&str], errors: &mut FieldErrors) {
     if !known.contains(&value) {
         let known: Vec<String> = known.iter().map(|known| format!("{known:?}")).collect();
-        let message = format!("Unsupported value: {value:?}: supported values: {}", known.join(", "));
-        errors.causes.push(Cause { reason: "FieldValueNotSupported", message, field: field.into() });
+        let message =
+            format!("Unsupported value: {value:?}: supported values: {}", known.join(", "));
+        errors.causes.push(Cause {
+            reason: "FieldValueNotSupported",
+            message,
+            field: field.into(),
+        });
     }
 }
 
@@ -74,7 +88,9 @@ pub(crate) fn go_map(map: &Value) -> String {
     match map.as_object() {
         None => "map[string]string(nil)".into(),
         Some(map) => {
-            let pairs = map.iter().map(|(key, value)| format!("{key:?}:{:?}", value.as_str().unwrap_or_default()));
+            let pairs = map
+                .iter()
+                .map(|(key, value)| format!("{key:?}:{:?}", value.as_str().unwrap_or_default()));
             format!("map[string]string{{{}}}", pairs.collect::<Vec<_>>().join(", "))
         }
     }
@@ -101,7 +117,10 @@ pub(crate) fn go_selector(selector: &Value) -> String {
             let one = |item: &Value| {
                 let (key, operator) = (text(item, "key"), text(item, "operator"));
                 let values = go_texts(&item["values"]);
-                format!("v1.LabelSelectorRequirement{{Key:{key:?}, Operator:{operator:?}, Values:{values}}}")
+                format!(
+                    "v1.LabelSelectorRequirement{{Key:{key:?}, Operator:{operator:?}, \
+                     Values:{values}}}"
+                )
             };
             let list: Vec<String> = list.iter().map(one).collect();
             format!("[]v1.LabelSelectorRequirement{{{}}}", list.join(", "))
@@ -117,7 +136,12 @@ pub(crate) fn child_path(path: &str, member: &str) -> String {
 }
 
 /// Returns a required string field, and reports an error if it is missing.
-pub(crate) fn require_text<'a>(value: &'a Value, member: &str, path: &str, errors: &mut FieldErrors) -> &'a str {
+pub(crate) fn require_text<'a>(
+    value: &'a Value,
+    member: &str,
+    path: &str,
+    errors: &mut FieldErrors,
+) -> &'a str {
     let found = text(value, member);
     if found.is_empty() {
         errors.required(child_path(path, member), "");
@@ -126,7 +150,13 @@ pub(crate) fn require_text<'a>(value: &'a Value, member: &str, path: &str, error
 }
 
 /// Validates an optional enum field.
-pub(crate) fn optional_one_of(value: &Value, member: &str, path: &str, known: &[&str], errors: &mut FieldErrors) {
+pub(crate) fn optional_one_of(
+    value: &Value,
+    member: &str,
+    path: &str,
+    known: &[&str],
+    errors: &mut FieldErrors,
+) {
     let found = text(value, member);
     if !found.is_empty() {
         one_of(&child_path(path, member), found, known, errors);
@@ -167,7 +197,11 @@ pub(crate) fn texts<'a>(value: &'a Value, member: &str) -> Vec<&'a str> {
 }
 
 /// Checks that a port is between 1 and 65535.
-pub(crate) fn validate_port_number(value: &Value, path: impl Into<String>, errors: &mut FieldErrors) {
+pub(crate) fn validate_port_number(
+    value: &Value,
+    path: impl Into<String>,
+    errors: &mut FieldErrors,
+) {
     let number = value.as_i64().unwrap_or(0);
     if !(1..=65_535).contains(&number) {
         errors.invalid(path, &number.into(), PORT_RANGE);

@@ -14,7 +14,12 @@ impl FieldErrors {
     }
 
     pub fn invalid(&mut self, field: impl Into<String>, value: &Value, detail: &str) {
-        self.add("FieldValueInvalid", &format!("Invalid value: {}", format_value(value)), field, detail);
+        self.add(
+            "FieldValueInvalid",
+            &format!("Invalid value: {}", format_value(value)),
+            field,
+            detail,
+        );
     }
 
     pub fn invalid_text(&mut self, field: impl Into<String>, value: &str, detail: &str) {
@@ -26,7 +31,12 @@ impl FieldErrors {
     }
 
     pub fn duplicate(&mut self, field: impl Into<String>, value: &Value) {
-        self.add("FieldValueDuplicate", &format!("Duplicate value: {}", format_value(value)), field, "");
+        self.add(
+            "FieldValueDuplicate",
+            &format!("Duplicate value: {}", format_value(value)),
+            field,
+            "",
+        );
     }
 
     pub fn not_found(&mut self, field: impl Into<String>, value: &str) {
@@ -34,21 +44,41 @@ impl FieldErrors {
     }
 
     pub fn too_long(&mut self, field: impl Into<String>, most: usize) {
-        self.add("FieldValueTooLong", "Too long", field, &format!("may not be more than {most} bytes"));
+        self.add(
+            "FieldValueTooLong",
+            "Too long",
+            field,
+            &format!("may not be more than {most} bytes"),
+        );
     }
 
     pub fn unsupported(&mut self, field: impl Into<String>, value: &Value, known: &[&str]) {
         let mut known: Vec<String> = known.iter().map(|known| format!("{known:?}")).collect();
         known.sort();
         let detail = format!("supported values: {}", known.join(", "));
-        self.add("FieldValueNotSupported", &format!("Unsupported value: {}", format_value(value)), field, &detail);
+        self.add(
+            "FieldValueNotSupported",
+            &format!("Unsupported value: {}", format_value(value)),
+            field,
+            &detail,
+        );
     }
 
     /// Like `unsupported`, but keeps the order of the supported values.
-    pub fn unsupported_unsorted(&mut self, field: impl Into<String>, value: &Value, known: &[&str]) {
+    pub fn unsupported_unsorted(
+        &mut self,
+        field: impl Into<String>,
+        value: &Value,
+        known: &[&str],
+    ) {
         let known: Vec<String> = known.iter().map(|known| format!("{known:?}")).collect();
         let detail = format!("supported values: {}", known.join(", "));
-        self.add("FieldValueNotSupported", &format!("Unsupported value: {}", format_value(value)), field, &detail);
+        self.add(
+            "FieldValueNotSupported",
+            &format!("Unsupported value: {}", format_value(value)),
+            field,
+            &detail,
+        );
     }
 
     /// `found` is the name of the actual type.

@@ -11,17 +11,25 @@ impl FieldErrors {
     }
 }
 
-/// Builds `Deployment.apps "x" is invalid: spec.selector: Required value`. Several causes are listed in brackets.
+/// Builds `Deployment.apps "x" is invalid: spec.selector: Required value`. Several causes are
+/// listed in brackets.
 #[must_use]
 pub fn invalid(kind: &Kind, name: &str, causes: Vec<Cause>) -> Status {
-    let messages: Vec<String> = causes.iter().map(|cause| format!("{}: {}", cause.field, cause.message)).collect();
-    let messages = if messages.len() == 1 { messages.concat() } else { format!("[{}]", messages.join(", ")) };
-    let full = if kind.group.is_empty() { kind.kind.to_string() } else { format!("{}.{}", kind.kind, kind.group) };
-    let mut status = Status::new(422, "Invalid", format!("{full} \"{name}\" is invalid: {messages}")).about(
-        &kind.group,
-        &kind.kind,
-        name,
-    );
+    let messages: Vec<String> =
+        causes.iter().map(|cause| format!("{}: {}", cause.field, cause.message)).collect();
+    let messages =
+        if messages.len() == 1 { messages.concat() } else { format!("[{}]", messages.join(", ")) };
+    let full = if kind.group.is_empty() {
+        kind.kind.to_string()
+    } else {
+        format!("{}.{}", kind.kind, kind.group)
+    };
+    let mut status = Status::new(
+        422,
+        "Invalid",
+        format!("{full} \"{name}\" is invalid: {messages}"),
+    )
+    .about(&kind.group, &kind.kind, name);
     status.causes = causes;
     status
 }

@@ -1,10 +1,11 @@
-//! Parses and validates IP addresses and CIDRs. As in Kubernetes, legacy fields accept leading zeros, and newer fields
-//! require the canonical form.
+//! Parses and validates IP addresses and CIDRs. As in Kubernetes, legacy fields accept leading
+//! zeros, and newer fields require the canonical form.
 use crate::validation::errors::FieldErrors;
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 pub(crate) const INVALID_IP: &str = "must be a valid IP address, (e.g. 10.9.8.7 or 2001:db8::ffff)";
-pub(crate) const INVALID_CIDR: &str = "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)";
+pub(crate) const INVALID_CIDR: &str =
+    "must be a valid CIDR value, (e.g. 10.9.8.0/24 or 2001:db8::/64)";
 
 /// Parses an IP address, accepting leading zeros.
 pub(crate) fn parse(text: &str) -> Option<IpAddr> {
@@ -25,7 +26,8 @@ pub(crate) fn parse_cidr(text: &str) -> Option<(IpAddr, u8)> {
     let (address, bits) = text.split_once('/')?;
     let address = parse(address)?;
     let max = if address.is_ipv4() { 32 } else { 128 };
-    let bits = bits.parse::<u8>().ok().filter(|number| *number <= max && number.to_string() == bits)?;
+    let bits =
+        bits.parse::<u8>().ok().filter(|number| *number <= max && number.to_string() == bits)?;
     Some((address, bits))
 }
 
@@ -65,7 +67,11 @@ pub(crate) fn check_canonical_cidr(text: &str) -> Vec<String> {
         return vec!["must not have bits set beyond the prefix length".into()];
     }
     let canonical = format!("{first}/{bits}");
-    if canonical == text { Vec::new() } else { vec![format!("must be in canonical form ({canonical:?})")] }
+    if canonical == text {
+        Vec::new()
+    } else {
+        vec![format!("must be in canonical form ({canonical:?})")]
+    }
 }
 
 /// Clears the host bits of an address.
@@ -87,7 +93,9 @@ pub(crate) fn validate_not_special(text: &str, path: &str, errors: &mut FieldErr
     let Some(address) = parse(text) else { return };
     let (link, group) = match address {
         IpAddr::V4(four) => (four.is_link_local(), four.octets()[..3] == [224, 0, 0]),
-        IpAddr::V6(six) => (six.segments()[0] & 0xffc0 == 0xfe80, six.segments()[0] & 0xff0f == 0xff02),
+        IpAddr::V6(six) => {
+            (six.segments()[0] & 0xffc0 == 0xfe80, six.segments()[0] & 0xff0f == 0xff02)
+        }
     };
     if address.is_unspecified() {
         errors.invalid_text(path, text, &format!("may not be unspecified ({text})"));
@@ -96,10 +104,18 @@ pub(crate) fn validate_not_special(text: &str, path: &str, errors: &mut FieldErr
         errors.invalid_text(path, text, "may not be in the loopback range (127.0.0.0/8, ::1/128)");
     }
     if link {
-        errors.invalid_text(path, text, "may not be in the link-local range (169.254.0.0/16, fe80::/10)");
+        errors.invalid_text(
+            path,
+            text,
+            "may not be in the link-local range (169.254.0.0/16, fe80::/10)",
+        );
     }
     if group {
-        errors.invalid_text(path, text, "may not be in the link-local multicast range (224.0.0.0/24, ff02::/10)");
+        errors.invalid_text(
+            path,
+            text,
+            "may not be in the link-local multicast range (224.0.0.0/24, ff02::/10)",
+        );
     }
 }
 
@@ -116,14 +132,26 @@ mod tests {
             assert!(parse(bad).is_none(), "{bad}");
         }
         assert_eq!(check_canonical("010.0.0.1"), ["must not have leading 0s"]);
-        assert_eq!(check_canonical("2001:0db8::1"), ["must be in canonical form (\"2001:db8::1\")"]);
-        assert!(check_canonical("2001:db8::1").is_empty() && check_canonical("::ffff:1.2.3.4").len() == 1);
+        assert_eq!(
+            check_canonical("2001:0db8::1"),
+            ["must be in canonical form (\"2001:db8::1\")"]
+        );
+        assert!(
+            check_canonical("2001:db8::1").is_empty()
+                && check_canonical("::ffff:1.2.3.4").len() == 1
+        );
         assert!(
             parse_cidr("10.0.0.0/8").is_some()
                 && parse_cidr("10.0.0.0/33").is_none()
                 && parse_cidr("10.0.0.0/08").is_none()
         );
-        assert!(check_canonical_cidr("10.0.0.0/8").is_empty() && check_canonical_cidr("::/0").is_empty());
-        assert_eq!(check_canonical_cidr("10.0.0.1/8"), ["must not have bits set beyond the prefix length"]);
+        assert!(
+            check_canonical_cidr("10.0.0.0/8").is_empty()
+                && check_canonical_cidr("::/0").is_empty()
+        );
+        assert_eq!(
+            check_canonical_cidr("10.0.0.1/8"),
+            ["must not have bits set beyond the prefix length"]
+        );
     }
 }

@@ -1,6 +1,8 @@
 //! Validates labels, annotations and label selectors.
 use crate::selector::LabelSelector;
-use crate::validation::checks::{go_selector, invalid_each, invalid_formatted, items, members, text};
+use crate::validation::checks::{
+    go_selector, invalid_each, invalid_formatted, items, members, text,
+};
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
 use serde_json::Value;
@@ -36,33 +38,57 @@ pub(crate) fn validate_selector(selector: &Value, path: &str, errors: &mut Field
         let (key, values) = (text(expression, "key"), items(expression, "values"));
         match text(expression, "operator") {
             "In" | "NotIn" if values.is_empty() => {
-                errors.required(format!("{path}.values"), "must be specified when `operator` is 'In' or 'NotIn'");
+                errors.required(
+                    format!("{path}.values"),
+                    "must be specified when `operator` is 'In' or 'NotIn'",
+                );
             }
             "Exists" | "DoesNotExist" if !values.is_empty() => {
                 let detail = "may not be specified when `operator` is 'Exists' or 'DoesNotExist'";
                 errors.forbidden(format!("{path}.values"), detail);
             }
             "In" | "NotIn" | "Exists" | "DoesNotExist" => {}
-            other => errors.invalid_text(format!("{path}.operator"), other, "not a valid selector operator"),
+            other => errors.invalid_text(
+                format!("{path}.operator"),
+                other,
+                "not a valid selector operator",
+            ),
         }
         invalid_each(&format!("{path}.key"), key, names::qualified(key), errors);
         for (index, value) in values.iter().enumerate() {
             let value = value.as_str().unwrap_or_default();
-            invalid_each(&format!("{path}.values[{index}]"), value, names::label_value(value), errors);
+            invalid_each(
+                &format!("{path}.values[{index}]"),
+                value,
+                names::label_value(value),
+                errors,
+            );
         }
     }
 }
 
-/// Validates a workload's selector, which must not be empty, and returns it parsed. `of` names the kind in errors.
-pub(crate) fn validate_workload_selector(spec: &Value, of: &str, errors: &mut FieldErrors) -> Option<LabelSelector> {
+/// Validates a workload's selector, which must not be empty, and returns it parsed. `of` names the
+/// kind in errors.
+pub(crate) fn validate_workload_selector(
+    spec: &Value,
+    of: &str,
+    errors: &mut FieldErrors,
+) -> Option<LabelSelector> {
     let (label_selector, path) = (&spec["selector"], "spec.selector");
     if label_selector.is_null() {
         errors.required(path, "");
         return LabelSelector::of(label_selector).ok();
     }
     validate_selector(label_selector, path, errors);
-    if items(label_selector, "matchExpressions").is_empty() && members(label_selector, "matchLabels").next().is_none() {
-        invalid_formatted(path, &go_selector(label_selector), &format!("empty selector is invalid for {of}"), errors);
+    if items(label_selector, "matchExpressions").is_empty()
+        && members(label_selector, "matchLabels").next().is_none()
+    {
+        invalid_formatted(
+            path,
+            &go_selector(label_selector),
+            &format!("empty selector is invalid for {of}"),
+            errors,
+        );
         return None;
     }
     let read = LabelSelector::of(label_selector);

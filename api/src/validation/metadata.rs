@@ -9,7 +9,12 @@ use serde_json::Value;
 /// Finalizers that need no domain prefix.
 const STANDARD_FINALIZERS: [&str; 3] = ["orphan", "foregroundDeletion", "kubernetes"];
 
-pub(crate) fn validate_create(kind: &Kind, strategy: &Strategy, value: &Value, errors: &mut FieldErrors) {
+pub(crate) fn validate_create(
+    kind: &Kind,
+    strategy: &Strategy,
+    value: &Value,
+    errors: &mut FieldErrors,
+) {
     let meta = &value["metadata"];
     let check = |name: &str| (strategy.validate_name)(kind, name);
     let prefix = text(meta, "generateName");
@@ -51,11 +56,16 @@ pub(crate) fn validate_embedded(value: &Value, path: &str, errors: &mut FieldErr
         let at = format!("{path}.{member}");
         match &value[member] {
             Value::Null => errors.required(at, "must not be empty"),
-            Value::String(text) if text.is_empty() => errors.invalid_text(at, "", "must not be empty"),
+            Value::String(text) if text.is_empty() => {
+                errors.invalid_text(at, "", "must not be empty")
+            }
             Value::String(text) if member == "kind" => {
                 let details = names::label_1035(&text.to_lowercase());
                 if !details.is_empty() {
-                    let detail = format!("may have mixed case, but should otherwise match: {}", details.join(","));
+                    let detail = format!(
+                        "may have mixed case, but should otherwise match: {}",
+                        details.join(",")
+                    );
                     errors.invalid_text(at, text, &detail);
                 }
             }
@@ -103,9 +113,11 @@ fn validate_owner_references(meta: &Value, errors: &mut FieldErrors) {
         if version.is_empty() || version.ends_with('/') {
             errors.invalid_text(format!("{path}.apiVersion"), version, "version must not be empty");
         }
-        for (member, detail) in
-            [("kind", "kind must not be empty"), ("name", "name must not be empty"), ("uid", "uid must not be empty")]
-        {
+        for (member, detail) in [
+            ("kind", "kind must not be empty"),
+            ("name", "name must not be empty"),
+            ("uid", "uid must not be empty"),
+        ] {
             if text(owner, member).is_empty() {
                 errors.invalid_text(format!("{path}.{member}"), "", detail);
             }
@@ -119,7 +131,8 @@ fn validate_owner_references(meta: &Value, errors: &mut FieldErrors) {
                 None => first = Some(this),
                 Some(first) => {
                     let detail = format!(
-                        "Only one reference can have Controller set to true. Found \"true\" in references for {first} and {this}"
+                        "Only one reference can have Controller set to true. Found \"true\" in \
+                         references for {first} and {this}"
                     );
                     errors.invalid(path, &meta["ownerReferences"], &detail);
                 }
@@ -133,7 +146,10 @@ fn validate_finalizers(strategy: &Strategy, meta: &Value, errors: &mut FieldErro
     let list: Vec<&str> = items(meta, "finalizers").iter().filter_map(Value::as_str).collect();
     for finalizer in &list {
         invalid_each(path, finalizer, names::qualified(finalizer), errors);
-        if !strategy.unqualified_finalizers && !finalizer.contains('/') && !STANDARD_FINALIZERS.contains(finalizer) {
+        if !strategy.unqualified_finalizers
+            && !finalizer.contains('/')
+            && !STANDARD_FINALIZERS.contains(finalizer)
+        {
             let detail = "name is neither a standard finalizer name nor is it fully qualified";
             errors.invalid_text(path, finalizer, detail);
         }

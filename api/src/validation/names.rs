@@ -3,7 +3,8 @@
 //! Each check returns Kubernetes' error messages. An empty list means that the name is valid.
 use model::limits::NAME_BYTES_MAX;
 
-/// The characters of generated suffixes. Vowels are left out to avoid words, as are 0, 1 and 3, which look like vowels.
+/// The characters of generated suffixes. Vowels are left out to avoid words, as are 0, 1 and 3,
+/// which look like vowels.
 const ALPHABET: &[u8; 27] = b"bcdfghjklmnpqrstvwxz2456789";
 const SUFFIX_LENGTH: usize = 5;
 /// The longest prefix that fits into a 63-byte label together with the suffix.
@@ -44,7 +45,8 @@ pub fn subdomain(name: &str) -> Vec<String> {
     let mut problems = too_long(name, NAME_BYTES_MAX);
     if name.is_empty() || !name.split('.').all(is_label) {
         problems.push(
-            "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, '-' or '.', and must start and \
+            "a lowercase RFC 1123 subdomain must consist of lower case alphanumeric characters, \
+             '-' or '.', and must start and \
              end with an alphanumeric character (e.g. 'example.com', regex used for validation is \
              '[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')"
                 .into(),
@@ -59,8 +61,10 @@ pub fn label(name: &str) -> Vec<String> {
     let mut problems = too_long(name, 63);
     if !is_label(name) {
         problems.push(
-            "a lowercase RFC 1123 label must consist of lower case alphanumeric characters or '-', and must start and end with \
-             an alphanumeric character (e.g. 'my-name',  or '123-abc', regex used for validation is \
+            "a lowercase RFC 1123 label must consist of lower case alphanumeric characters or '-', \
+             and must start and end with \
+             an alphanumeric character (e.g. 'my-name',  or '123-abc', regex used for validation \
+             is \
              '[a-z0-9]([-a-z0-9]*[a-z0-9])?')"
                 .into(),
         );
@@ -74,8 +78,10 @@ pub fn label_1035(name: &str) -> Vec<String> {
     let mut problems = too_long(name, 63);
     if !is_label(name) || !name.starts_with(|c: char| c.is_ascii_lowercase()) {
         problems.push(
-            "a DNS-1035 label must consist of lower case alphanumeric characters or '-', start with an alphabetic character, and \
-             end with an alphanumeric character (e.g. 'my-name',  or 'abc-123', regex used for validation is \
+            "a DNS-1035 label must consist of lower case alphanumeric characters or '-', start \
+             with an alphabetic character, and \
+             end with an alphanumeric character (e.g. 'my-name',  or 'abc-123', regex used for \
+             validation is \
              '[a-z]([-a-z0-9]*[a-z0-9])?')"
                 .into(),
         );
@@ -93,7 +99,8 @@ pub fn path_segment(name: &str) -> Vec<String> {
     found.map(|c| format!("may not contain '{c}'")).collect()
 }
 
-/// Validates `[prefix/]name`, where the prefix is a subdomain: keys of labels, annotations and taints, and finalizers.
+/// Validates `[prefix/]name`, where the prefix is a subdomain: keys of labels, annotations and
+/// taints, and finalizers.
 #[must_use]
 pub fn qualified(key: &str) -> Vec<String> {
     let mut problems = Vec::new();
@@ -102,13 +109,15 @@ pub fn qualified(key: &str) -> Vec<String> {
         [prefix, name] => (Some(prefix), name),
         _ => {
             return vec![format!(
-                "a qualified name {QUALIFIED} with an optional DNS subdomain prefix and '/' (e.g. 'example.com/MyName')"
+                "a qualified name {QUALIFIED} with an optional DNS subdomain prefix and '/' (e.g. \
+                 'example.com/MyName')"
             )];
         }
     };
     match prefix {
         Some("") => problems.push("prefix part must be non-empty".into()),
-        Some(prefix) => problems.extend(subdomain(prefix).into_iter().map(|problem| format!("prefix part {problem}"))),
+        Some(prefix) => problems
+            .extend(subdomain(prefix).into_iter().map(|problem| format!("prefix part {problem}"))),
         None => {}
     }
     if name.is_empty() {
@@ -121,8 +130,10 @@ pub fn qualified(key: &str) -> Vec<String> {
     problems
 }
 
-const QUALIFIED: &str = "must consist of alphanumeric characters, '-', '_' or '.', and must start and end with an alphanumeric \
-                         character (e.g. 'MyName',  or 'my.name',  or '123-abc', regex used for validation is \
+const QUALIFIED: &str = "must consist of alphanumeric characters, '-', '_' or '.', and must start \
+    and end with an alphanumeric \
+                         character (e.g. 'MyName',  or 'my.name',  or '123-abc', regex used for \
+                         validation is \
                          '([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9]')";
 
 /// Validates a label value.
@@ -131,8 +142,10 @@ pub fn label_value(value: &str) -> Vec<String> {
     let mut problems = too_long(value, 63);
     if !value.is_empty() && !is_qualified_part(value) {
         problems.push(
-            "a valid label must be an empty string or consist of alphanumeric characters, '-', '_' or '.', and must start and \
-             end with an alphanumeric character (e.g. 'MyValue',  or 'my_value',  or '12345', regex used for validation is \
+            "a valid label must be an empty string or consist of alphanumeric characters, '-', '_' \
+             or '.', and must start and \
+             end with an alphanumeric character (e.g. 'MyValue',  or 'my_value',  or '12345', \
+             regex used for validation is \
              '(([A-Za-z0-9][-A-Za-z0-9_.]*)?[A-Za-z0-9])?')"
                 .into(),
         );
@@ -147,9 +160,12 @@ pub fn wildcard(name: &str) -> Vec<String> {
     let rest = name.strip_prefix("*.");
     if !rest.is_some_and(|rest| !rest.is_empty() && rest.split('.').all(is_label)) {
         problems.push(
-            "a wildcard DNS-1123 subdomain must start with '*.', followed by a valid DNS subdomain, which must consist of \
-             lower case alphanumeric characters, '-' or '.' and end with an alphanumeric character (e.g. '*.example.com', regex \
-             used for validation is '\\*\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')"
+            "a wildcard DNS-1123 subdomain must start with '*.', followed by a valid DNS \
+             subdomain, which must consist of \
+             lower case alphanumeric characters, '-' or '.' and end with an alphanumeric character \
+             (e.g. '*.example.com', regex \
+             used for validation is \
+             '\\*\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')"
                 .into(),
         );
     }
@@ -165,7 +181,11 @@ pub fn variable(name: &str) -> Vec<String> {
     if name.bytes().all(|byte| (b' '..=b'~').contains(&byte) && byte != b'=') {
         return Vec::new();
     }
-    vec!["a valid environment variable name must consist only of printable ASCII characters other than '='".into()]
+    vec![
+        "a valid environment variable name must consist only of printable ASCII characters other \
+        than '='"
+            .into(),
+    ]
 }
 
 /// Validates a port name (RFC 6335).
@@ -197,7 +217,8 @@ pub fn config_key(key: &str) -> Vec<String> {
     let allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
     if key.is_empty() || !key.chars().all(allowed) {
         problems.push(
-            "a valid config key must consist of alphanumeric characters, '-', '_' or '.' (e.g. 'key.name',  or 'KEY_NAME',  or \
+            "a valid config key must consist of alphanumeric characters, '-', '_' or '.' (e.g. \
+             'key.name',  or 'KEY_NAME',  or \
              'key-name', regex used for validation is '[-._a-zA-Z0-9]+')"
                 .into(),
         );
@@ -212,11 +233,16 @@ pub fn config_key(key: &str) -> Vec<String> {
 }
 
 fn too_long(text: &str, most: usize) -> Vec<String> {
-    if text.len() > most { vec![format!("must be no more than {most} characters")] } else { Vec::new() }
+    if text.len() > most {
+        vec![format!("must be no more than {most} characters")]
+    } else {
+        Vec::new()
+    }
 }
 
 fn is_label(text: &str) -> bool {
-    let edge = |byte: Option<&u8>| byte.is_some_and(|b| b.is_ascii_lowercase() || b.is_ascii_digit());
+    let edge =
+        |byte: Option<&u8>| byte.is_some_and(|b| b.is_ascii_lowercase() || b.is_ascii_digit());
     let bytes = text.as_bytes();
     edge(bytes.first()) && edge(bytes.last()) && bytes.iter().all(|b| edge(Some(b)) || *b == b'-')
 }
@@ -224,7 +250,9 @@ fn is_label(text: &str) -> bool {
 fn is_qualified_part(text: &str) -> bool {
     let edge = |byte: Option<&u8>| byte.is_some_and(u8::is_ascii_alphanumeric);
     let bytes = text.as_bytes();
-    edge(bytes.first()) && edge(bytes.last()) && bytes.iter().all(|b| edge(Some(b)) || matches!(b, b'-' | b'_' | b'.'))
+    edge(bytes.first())
+        && edge(bytes.last())
+        && bytes.iter().all(|b| edge(Some(b)) || matches!(b, b'-' | b'_' | b'.'))
 }
 
 #[cfg(test)]
@@ -240,18 +268,36 @@ mod tests {
         for bad in ["", "Bad_Name", "a..b", "-a", "a-", "a.", "ü", "x".repeat(254).as_str()] {
             assert!(!subdomain(bad).is_empty(), "{bad}");
         }
-        assert!(wildcard("*.example.com").is_empty() && wildcard("*").len() == 1 && wildcard("a.*.b").len() == 1);
-        assert!(variable("a.B-c 1").is_empty() && variable("a=b").len() == 1 && variable("").len() == 1);
-        assert!(label("a.b").len() == 1 && label_1035("1a").len() == 1 && label_1035("a1").is_empty());
+        assert!(
+            wildcard("*.example.com").is_empty()
+                && wildcard("*").len() == 1
+                && wildcard("a.*.b").len() == 1
+        );
+        assert!(
+            variable("a.B-c 1").is_empty() && variable("a=b").len() == 1 && variable("").len() == 1
+        );
+        assert!(
+            label("a.b").len() == 1 && label_1035("1a").len() == 1 && label_1035("a1").is_empty()
+        );
         assert!(
             qualified("example.com/My_Name").is_empty()
                 && !qualified("a/b/c").is_empty()
                 && !qualified("/x").is_empty()
         );
-        assert!(label_value("").is_empty() && !label_value("-").is_empty() && label_value("A.b_c").is_empty());
-        assert!(config_key("a_B.c").is_empty() && !config_key("..x").is_empty() && !config_key("a/b").is_empty());
         assert!(
-            path_segment("system:node").is_empty() && !path_segment("a/b").is_empty() && !path_segment("..").is_empty()
+            label_value("").is_empty()
+                && !label_value("-").is_empty()
+                && label_value("A.b_c").is_empty()
+        );
+        assert!(
+            config_key("a_B.c").is_empty()
+                && !config_key("..x").is_empty()
+                && !config_key("a/b").is_empty()
+        );
+        assert!(
+            path_segment("system:node").is_empty()
+                && !path_segment("a/b").is_empty()
+                && !path_segment("..").is_empty()
         );
     }
 

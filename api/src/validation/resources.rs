@@ -37,13 +37,19 @@ pub(crate) fn validate_container_resource_name(name: &str, path: &str, errors: &
 }
 
 /// Checks that a quantity is not negative, and is an integer if the resource requires that.
-pub(crate) fn validate_quantity(resource: &str, amount: &Value, path: &str, errors: &mut FieldErrors) {
+pub(crate) fn validate_quantity(
+    resource: &str,
+    amount: &Value,
+    path: &str,
+    errors: &mut FieldErrors,
+) {
     let amount = amount.as_str().unwrap_or_default();
     if Quantity::parse(amount).is_ok_and(|amount| amount.is_negative()) {
         errors.invalid_text(path, amount, NOT_NEGATIVE);
     }
     let extended = resource.contains('/') && !resource.contains("kubernetes.io/");
-    let counted = INTEGER_RESOURCES.contains(&resource) || resource.starts_with("count/") || extended;
+    let counted =
+        INTEGER_RESOURCES.contains(&resource) || resource.starts_with("count/") || extended;
     if counted && thousandths(amount) % 1_000 != 0 {
         errors.invalid_text(path, amount, "must be an integer");
     }

@@ -30,7 +30,10 @@ fn changed(of: &str, old: &Value, new: &Value) -> Result<(), Status> {
 }
 
 fn fields(result: Result<(), Status>) -> Vec<String> {
-    result.err().map(|status| status.causes.iter().map(|cause| cause.field.clone()).collect()).unwrap_or_default()
+    result
+        .err()
+        .map(|status| status.causes.iter().map(|cause| cause.field.clone()).collect())
+        .unwrap_or_default()
 }
 
 fn message(result: Result<(), Status>) -> String {
@@ -42,17 +45,32 @@ fn pod(containers: Value) -> Value {
 }
 
 fn deployment() -> Value {
-    json!({"metadata": {"name": "d"}, "spec": {"replicas": 3, "selector": {"matchLabels": {"a": "b"}},
-        "template": {"metadata": {"labels": {"a": "b"}}, "spec": {"containers": [{"name": "c", "image": "i"}]}}}})
+    json!({
+        "metadata": {"name": "d"},
+        "spec": {
+            "replicas": 3,
+            "selector": {"matchLabels": {"a": "b"}},
+            "template": {
+                "metadata": {"labels": {"a": "b"}},
+                "spec": {"containers": [{"name": "c", "image": "i"}]},
+            },
+        },
+    })
 }
 
 #[test]
 fn names_as_recorded() {
     assert_eq!(
-        message(created("ConfigMap", json!({"metadata": {"name": "Bad_Name"}, "data": {"k": "v"}}))),
-        "ConfigMap \"Bad_Name\" is invalid: metadata.name: Invalid value: \"Bad_Name\": a lowercase RFC 1123 subdomain must \
-         consist of lower case alphanumeric characters, '-' or '.', and must start and end with an alphanumeric character \
-         (e.g. 'example.com', regex used for validation is '[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')"
+        message(created(
+            "ConfigMap",
+            json!({"metadata": {"name": "Bad_Name"}, "data": {"k": "v"}})
+        )),
+        "ConfigMap \"Bad_Name\" is invalid: metadata.name: Invalid value: \"Bad_Name\": a \
+         lowercase RFC 1123 subdomain must \
+         consist of lower case alphanumeric characters, '-' or '.', and must start and end with an \
+         alphanumeric character \
+         (e.g. 'example.com', regex used for validation is \
+         '[a-z0-9]([-a-z0-9]*[a-z0-9])?(\\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*')"
     );
     assert_eq!(
         message(created("ConfigMap", json!({"metadata": {}}))),
@@ -63,9 +81,14 @@ fn names_as_recorded() {
 #[test]
 fn a_deployment_as_recorded() {
     assert_eq!(
-        message(created("Deployment", json!({"metadata": {"name": "bad"}, "spec": {"selector": {}, "template": {}}}))),
-        "Deployment.apps \"bad\" is invalid: [spec.selector: Invalid value: v1.LabelSelector{MatchLabels:map[string]string(nil), \
-         MatchExpressions:[]v1.LabelSelectorRequirement(nil)}: empty selector is invalid for deployment, \
+        message(created(
+            "Deployment",
+            json!({"metadata": {"name": "bad"}, "spec": {"selector": {}, "template": {}}})
+        )),
+        "Deployment.apps \"bad\" is invalid: [spec.selector: Invalid value: \
+         v1.LabelSelector{MatchLabels:map[string]string(nil), \
+         MatchExpressions:[]v1.LabelSelectorRequirement(nil)}: empty selector is invalid for \
+         deployment, \
          spec.template.spec.containers: Required value]"
     );
     let old = deployment();
@@ -73,9 +96,12 @@ fn a_deployment_as_recorded() {
     new["spec"]["selector"]["matchLabels"]["z"] = "z".into();
     assert_eq!(
         message(changed("Deployment", &old, &new)),
-        "Deployment.apps \"d\" is invalid: [spec.template.metadata.labels: Invalid value: map[string]string{\"a\":\"b\"}: \
-         `selector` does not match template `labels`, spec.selector: Invalid value: v1.LabelSelector{MatchLabels:\
-         map[string]string{\"a\":\"b\", \"z\":\"z\"}, MatchExpressions:[]v1.LabelSelectorRequirement(nil)}: field is immutable]"
+        "Deployment.apps \"d\" is invalid: [spec.template.metadata.labels: Invalid value: \
+         map[string]string{\"a\":\"b\"}: \
+         `selector` does not match template `labels`, spec.selector: Invalid value: \
+         v1.LabelSelector{MatchLabels:\
+         map[string]string{\"a\":\"b\", \"z\":\"z\"}, \
+         MatchExpressions:[]v1.LabelSelectorRequirement(nil)}: field is immutable]"
     );
 }
 
@@ -88,9 +114,12 @@ fn a_pod_keeps_its_node_as_recorded() {
     let messages = message(changed("Pod", &old, &new));
     assert!(
         messages.starts_with(
-            "Pod \"p\" is invalid: spec: Forbidden: pod updates may not change fields other than `spec.containers[*].image`,\
-             `spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.tolerations` (only additions to existing \
-             tolerations),`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was previously negative)\n"
+            "Pod \"p\" is invalid: spec: Forbidden: pod updates may not change fields other than \
+             `spec.containers[*].image`,\
+             `spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.tolerations` (only \
+             additions to existing \
+             tolerations),`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was \
+             previously negative)\n"
         ),
         "{messages}"
     );
@@ -106,7 +135,8 @@ fn what_may_change_of_a_pod() {
     new["metadata"]["labels"] = json!({"a": "b"});
     new["spec"]["containers"][0]["image"] = "j:2".into();
     new["spec"]["activeDeadlineSeconds"] = 5.into();
-    new["spec"]["tolerations"] = json!([{"key": "k", "operator": "Exists"}, {"key": "l", "operator": "Exists"}]);
+    new["spec"]["tolerations"] =
+        json!([{"key": "k", "operator": "Exists"}, {"key": "l", "operator": "Exists"}]);
     new["spec"]["nodeSelector"] = json!({"a": "b"});
     if let Some(spec) = new["spec"].as_object_mut() {
         spec.remove("schedulingGates");
@@ -114,7 +144,10 @@ fn what_may_change_of_a_pod() {
     // The pull policy was defaulted at creation.
     new["spec"]["containers"][0]["imagePullPolicy"] = "Always".into();
     assert_eq!(message(changed("Pod", &old, &new)), "");
-    assert_eq!(fields(changed("Pod", &new, &old)).first().map(String::as_str), Some("spec.activeDeadlineSeconds"));
+    assert_eq!(
+        fields(changed("Pod", &new, &old)).first().map(String::as_str),
+        Some("spec.activeDeadlineSeconds")
+    );
     let more = pod(json!([{"name": "c", "image": "i"}, {"name": "d", "image": "i"}]));
     assert_eq!(fields(changed("Pod", &old, &more)), ["spec.containers"]);
 }
@@ -130,8 +163,11 @@ fn a_gated_pod_may_only_narrow_its_choice_of_nodes() {
         pod
     };
     let affinity = |terms: &[&[&str]]| {
-        let exists = |keys: &[&str]| Value::from_iter(keys.iter().map(|key| json!({"key": key, "operator": "Exists"})));
-        let terms = Value::from_iter(terms.iter().map(|keys| json!({"matchExpressions": exists(keys)})));
+        let exists = |keys: &[&str]| {
+            Value::from_iter(keys.iter().map(|key| json!({"key": key, "operator": "Exists"})))
+        };
+        let terms =
+            Value::from_iter(terms.iter().map(|keys| json!({"matchExpressions": exists(keys)})));
         json!({"affinity": {"nodeAffinity": {REQUIRED: {"nodeSelectorTerms": terms}}}})
     };
     let selector = |labels| json!({"nodeSelector": labels});
@@ -150,7 +186,11 @@ fn a_gated_pod_may_only_narrow_its_choice_of_nodes() {
         (affinity(&[&["a"]]), json!({}), &terms),
         (apart, json!({}), "spec"),
     ] {
-        assert_eq!(fields(changed("Pod", &gated(old), &gated(new.clone()))).concat(), refused, "{new}");
+        assert_eq!(
+            fields(changed("Pod", &gated(old), &gated(new.clone()))).concat(),
+            refused,
+            "{new}"
+        );
     }
 }
 
@@ -160,9 +200,10 @@ fn what_a_pod_may_say() {
     assert_eq!(
         fields(created(
             "Pod",
-            pod(
-                json!([{"name": "C", "ports": [{"containerPort": 70000, "protocol": "X"}]}, {"name": "C", "image": "i"}])
-            )
+            pod(json!([
+                {"name": "C", "ports": [{"containerPort": 70000, "protocol": "X"}]},
+                {"name": "C", "image": "i"},
+            ]))
         )),
         [
             "spec.containers[0].name",
@@ -173,18 +214,30 @@ fn what_a_pod_may_say() {
             "spec.containers[1].name"
         ]
     );
-    let valid = json!([{"name": "c", "image": "i", "ports": [{"containerPort": 80, "name": "http"}],
-        "env": [{"name": "A", "value": "b"}, {"name": "N", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}}],
+    let valid = json!([{
+        "name": "c", "image": "i",
+        "ports": [{"containerPort": 80, "name": "http"}],
+        "env": [
+            {"name": "A", "value": "b"},
+            {"name": "N", "valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}},
+        ],
         "resources": {"requests": {"cpu": "100m"}, "limits": {"cpu": "1", "memory": "1Gi"}},
-        "livenessProbe": {"httpGet": {"port": 80}}, "readinessProbe": {"exec": {"command": ["true"]}, "successThreshold": 2},
-        "lifecycle": {"preStop": {"sleep": {"seconds": 1}}}}]);
+        "livenessProbe": {"httpGet": {"port": 80}},
+        "readinessProbe": {"exec": {"command": ["true"]}, "successThreshold": 2},
+        "lifecycle": {"preStop": {"sleep": {"seconds": 1}}},
+    }]);
     assert_eq!(message(created("Pod", pod(valid))), "");
-    let over = json!([{"name": "c", "image": "i", "resources": {"requests": {"cpu": "2"}, "limits": {"cpu": "1"}}}]);
+    let over = json!([{
+        "name": "c", "image": "i",
+        "resources": {"requests": {"cpu": "2"}, "limits": {"cpu": "1"}},
+    }]);
     assert_eq!(
         message(created("Pod", pod(over))),
-        "Pod \"p\" is invalid: spec.containers[0].resources.requests: Invalid value: \"2\": must be less than or equal to cpu limit of 1"
+        "Pod \"p\" is invalid: spec.containers[0].resources.requests: Invalid value: \"2\": must \
+         be less than or equal to cpu limit of 1"
     );
-    let lost = json!([{"name": "c", "image": "i", "volumeMounts": [{"name": "v", "mountPath": "/v"}]}]);
+    let lost =
+        json!([{"name": "c", "image": "i", "volumeMounts": [{"name": "v", "mountPath": "/v"}]}]);
     assert_eq!(
         message(created("Pod", pod(lost))),
         "Pod \"p\" is invalid: spec.containers[0].volumeMounts[0].name: Not found: \"v\""
@@ -195,15 +248,28 @@ fn what_a_pod_may_say() {
 fn generated_names_and_metadata() {
     let meta = |meta: Value| fields(created("ConfigMap", json!({"metadata": meta})));
     assert!(meta(json!({"generateName": "a-", "name": "a-x"})).is_empty());
-    assert_eq!(meta(json!({"generateName": "AB-", "name": "AB-x"})), ["metadata.generateName", "metadata.name"]);
+    assert_eq!(
+        meta(json!({"generateName": "AB-", "name": "AB-x"})),
+        ["metadata.generateName", "metadata.name"]
+    );
     assert_eq!(meta(json!({"name": "a", "labels": {"-": "b"}})), ["metadata.labels"]);
-    assert_eq!(meta(json!({"name": "a", "annotations": {"k": "x".repeat(256 * 1024)}})), ["metadata.annotations"]);
+    assert_eq!(
+        meta(json!({"name": "a", "annotations": {"k": "x".repeat(256 * 1024)}})),
+        ["metadata.annotations"]
+    );
     assert_eq!(meta(json!({"name": "a", "finalizers": ["loose"]})), ["metadata.finalizers"]);
     assert!(meta(json!({"name": "a", "finalizers": ["orphan", "example.com/f"]})).is_empty());
-    let owner = json!({"apiVersion": "v1", "kind": "Pod", "name": "p", "uid": "u", "controller": true});
+    let owner =
+        json!({"apiVersion": "v1", "kind": "Pod", "name": "p", "uid": "u", "controller": true});
     assert!(meta(json!({"name": "a", "ownerReferences": [owner]})).is_empty());
-    assert_eq!(meta(json!({"name": "a", "ownerReferences": [owner, owner]})), ["metadata.ownerReferences"]);
-    assert_eq!(fields(created("Namespace", json!({"metadata": {"name": "a.b"}}))), ["metadata.name"]);
+    assert_eq!(
+        meta(json!({"name": "a", "ownerReferences": [owner, owner]})),
+        ["metadata.ownerReferences"]
+    );
+    assert_eq!(
+        fields(created("Namespace", json!({"metadata": {"name": "a.b"}}))),
+        ["metadata.name"]
+    );
     assert!(created("ClusterRole", json!({"metadata": {"name": "system:a"}})).is_ok());
     let named = |name: &str| json!({"metadata": {"name": name, "uid": "u"}});
     assert_eq!(fields(changed("ConfigMap", &named("a"), &named("b"))), ["metadata.name"]);
@@ -215,10 +281,16 @@ fn workloads() {
     let mut bad = deployment();
     bad["spec"]["replicas"] = (-1).into();
     bad["spec"]["template"]["spec"]["restartPolicy"] = "Never".into();
-    assert_eq!(fields(created("Deployment", bad)), ["spec.replicas", "spec.template.spec.restartPolicy"]);
+    assert_eq!(
+        fields(created("Deployment", bad)),
+        ["spec.replicas", "spec.template.spec.restartPolicy"]
+    );
     let mut none = deployment();
     none["spec"]["selector"] = Value::Null;
-    assert_eq!(fields(created("ReplicaSet", none.clone())), ["spec.selector", "spec.template.metadata.labels"]);
+    assert_eq!(
+        fields(created("ReplicaSet", none.clone())),
+        ["spec.selector", "spec.template.metadata.labels"]
+    );
     for of in ["ReplicaSet", "DaemonSet", "StatefulSet"] {
         let mut one = deployment();
         if of == "DaemonSet" {
@@ -229,9 +301,14 @@ fn workloads() {
     let mut set = deployment();
     set["spec"]["volumeClaimTemplates"] =
         json!([{"metadata": {"name": "v"}, "spec": {"accessModes": ["ReadWriteOnce"]}}]);
-    set["spec"]["template"]["spec"]["containers"][0]["volumeMounts"] = json!([{"name": "v", "mountPath": "/v"}]);
-    assert_eq!(fields(created("StatefulSet", set.clone())), ["spec.volumeClaimTemplates[0].spec.resources[storage]"]);
-    set["spec"]["volumeClaimTemplates"][0]["spec"]["resources"] = json!({"requests": {"storage": "1Gi"}});
+    set["spec"]["template"]["spec"]["containers"][0]["volumeMounts"] =
+        json!([{"name": "v", "mountPath": "/v"}]);
+    assert_eq!(
+        fields(created("StatefulSet", set.clone())),
+        ["spec.volumeClaimTemplates[0].spec.resources[storage]"]
+    );
+    set["spec"]["volumeClaimTemplates"][0]["spec"]["resources"] =
+        json!({"requests": {"storage": "1Gi"}});
     assert_eq!(message(created("StatefulSet", set.clone())), "");
     let mut scaled = set.clone();
     scaled["spec"]["replicas"] = 5.into();
@@ -248,7 +325,11 @@ fn workloads() {
     assert_eq!(fields(changed("Job", &job, &other)), ["spec.template"]);
     let labels = job["spec"]["template"]["metadata"]["labels"].clone();
     job["spec"]["selector"] = json!({"matchLabels": labels});
-    assert_eq!(fields(created("Job", job.clone())), ["spec.selector"], "it is not the client's to say");
+    assert_eq!(
+        fields(created("Job", job.clone())),
+        ["spec.selector"],
+        "it is not the client's to say"
+    );
     job["spec"]["manualSelector"] = true.into();
     assert_eq!(message(created("Job", job.clone())), "");
     job["spec"]["selector"] = json!({"matchLabels": {"other": "label"}});
@@ -266,20 +347,35 @@ fn services() {
         json!({"clusterIP": "None"}),
         json!({"type": "ExternalName", "externalName": "example.com"}),
         json!({"type": "NodePort", "ports": [{"port": 80, "nodePort": 30080}]}),
-        json!({"ports": [{"port": 53, "name": "u", "protocol": "UDP"}, {"port": 53, "name": "t", "targetPort": "dns"}]}),
+        json!({
+            "ports": [
+                {"port": 53, "name": "u", "protocol": "UDP"},
+                {"port": 53, "name": "t", "targetPort": "dns"},
+            ]
+        }),
     ] {
         assert_eq!(message(created("Service", service(valid))), "");
     }
     let two = json!({"ports": [{"port": 80}, {"port": 80}]});
-    assert_eq!(fields(created("Service", service(two))), ["spec.ports[0].name", "spec.ports[1].name", "spec.ports[1]"]);
+    assert_eq!(
+        fields(created("Service", service(two))),
+        ["spec.ports[0].name", "spec.ports[1].name", "spec.ports[1]"]
+    );
     let at = |ip: &str| service(json!({"ports": [{"port": 80}], "clusterIP": ip}));
     assert_eq!(
         message(changed("Service", &at("10.0.0.1"), &at("10.0.0.2"))),
-        "Service \"s\" is invalid: spec.clusterIPs[0]: Invalid value: \"10.0.0.2\": may not change once set"
+        "Service \"s\" is invalid: spec.clusterIPs[0]: Invalid value: \"10.0.0.2\": may not change \
+         once set"
     );
-    assert_eq!(message(changed("Service", &at("10.0.0.1"), &service(json!({"ports": [{"port": 81}]})))), "");
     assert_eq!(
-        fields(created("Service", json!({"metadata": {"name": "1s"}, "spec": {"ports": [{"port": 1}]}}))),
+        message(changed("Service", &at("10.0.0.1"), &service(json!({"ports": [{"port": 81}]})))),
+        ""
+    );
+    assert_eq!(
+        fields(created(
+            "Service",
+            json!({"metadata": {"name": "1s"}, "spec": {"ports": [{"port": 1}]}})
+        )),
         ["metadata.name"]
     );
 }
@@ -288,42 +384,82 @@ fn services() {
 fn what_is_kept_for_others() {
     let map = |data: Value| json!({"metadata": {"name": "m"}, "data": data, "immutable": true});
     assert_eq!(fields(created("ConfigMap", map(json!({"a/b": ""})))), ["data[a/b]"]);
-    assert_eq!(fields(created("ConfigMap", map(json!({"a": "x".repeat(1024 * 1024 + 1)})))), ["[]"]);
-    assert_eq!(fields(changed("ConfigMap", &map(json!({"a": "b"})), &map(json!({"a": "c"})))), ["data"]);
-    let secret = |of: &str, data: Value| json!({"metadata": {"name": "s"}, "type": of, "data": data});
-    assert_eq!(fields(created("Secret", secret("kubernetes.io/tls", json!({})))), ["data[tls.crt]", "data[tls.key]"]);
+    assert_eq!(
+        fields(created("ConfigMap", map(json!({"a": "x".repeat(1024 * 1024 + 1)})))),
+        ["[]"]
+    );
+    assert_eq!(
+        fields(changed("ConfigMap", &map(json!({"a": "b"})), &map(json!({"a": "c"})))),
+        ["data"]
+    );
+    let secret =
+        |of: &str, data: Value| json!({"metadata": {"name": "s"}, "type": of, "data": data});
+    assert_eq!(
+        fields(created("Secret", secret("kubernetes.io/tls", json!({})))),
+        ["data[tls.crt]", "data[tls.key]"]
+    );
     assert!(created("Secret", secret("Opaque", json!({"a": "Yg=="}))).is_ok());
-    assert_eq!(fields(changed("Secret", &secret("Opaque", json!({})), &secret("mine", json!({})))), ["type"]);
-    let lease = |seconds: i64| json!({"metadata": {"name": "l"}, "spec": {"leaseDurationSeconds": seconds}});
+    assert_eq!(
+        fields(changed("Secret", &secret("Opaque", json!({})), &secret("mine", json!({})))),
+        ["type"]
+    );
+    let lease = |seconds: i64| {
+        json!({
+            "metadata": {"name": "l"},
+            "spec": {"leaseDurationSeconds": seconds},
+        })
+    };
     assert!(created("Lease", lease(15)).is_ok() && created("Lease", lease(-1)).is_err());
 }
 
 #[test]
 fn nodes_classes_and_access() {
     let node = |taints: Value| json!({"metadata": {"name": "n"}, "spec": {"taints": taints}});
-    assert_eq!(fields(created("Node", node(json!([{"key": "k", "effect": "No"}])))), ["spec.taints[0].effect"]);
+    assert_eq!(
+        fields(created("Node", node(json!([{"key": "k", "effect": "No"}])))),
+        ["spec.taints[0].effect"]
+    );
     assert!(created("Node", node(json!([{"key": "k", "effect": "NoSchedule"}]))).is_ok());
     let class = |name: &str, value: i64| json!({"metadata": {"name": name}, "value": value});
     assert_eq!(fields(created("PriorityClass", class("a", 1_000_000_001))), ["value"]);
     assert!(created("PriorityClass", class("system-node-critical", 2_000_001_000)).is_ok());
     assert_eq!(fields(changed("PriorityClass", &class("a", 1), &class("a", 2))), ["value"]);
     let binding = |role: &str| {
-        json!({"metadata": {"name": "b"}, "roleRef": {"kind": "ClusterRole", "name": role},
-        "subjects": [{"kind": "ServiceAccount", "name": "s", "namespace": "n"}, {"kind": "User", "name": "u"}]})
+        json!({
+            "metadata": {"name": "b"},
+            "roleRef": {"kind": "ClusterRole", "name": role},
+            "subjects": [
+                {"kind": "ServiceAccount", "name": "s", "namespace": "n"},
+                {"kind": "User", "name": "u"},
+            ],
+        })
     };
     assert_eq!(message(created("ClusterRoleBinding", binding("a"))), "");
     assert_eq!(
         message(changed("ClusterRoleBinding", &binding("a"), &binding("b"))),
         "ClusterRoleBinding.rbac.authorization.k8s.io \"b\" is invalid: roleRef: Invalid value: \
-         rbac.RoleRef{APIGroup:\"rbac.authorization.k8s.io\", Kind:\"ClusterRole\", Name:\"b\"}: cannot change roleRef"
+         rbac.RoleRef{APIGroup:\"rbac.authorization.k8s.io\", Kind:\"ClusterRole\", Name:\"b\"}: \
+         cannot change roleRef"
     );
     let role = |rule: Value| json!({"metadata": {"name": "r"}, "rules": [rule]});
-    assert!(created("ClusterRole", role(json!({"verbs": ["get"], "nonResourceURLs": ["/x"]}))).is_ok());
-    assert_eq!(fields(created("Role", role(json!({"verbs": ["get"], "resources": ["pods"]})))), ["rules[0].apiGroups"]);
-    let of_others =
-        |selectors: Value| json!({"metadata": {"name": "r"}, "aggregationRule": {"clusterRoleSelectors": selectors}});
+    assert!(
+        created("ClusterRole", role(json!({"verbs": ["get"], "nonResourceURLs": ["/x"]}))).is_ok()
+    );
+    assert_eq!(
+        fields(created("Role", role(json!({"verbs": ["get"], "resources": ["pods"]})))),
+        ["rules[0].apiGroups"]
+    );
+    let of_others = |selectors: Value| {
+        json!({
+            "metadata": {"name": "r"},
+            "aggregationRule": {"clusterRoleSelectors": selectors},
+        })
+    };
     assert!(created("ClusterRole", of_others(json!([{"matchLabels": {"a": "b"}}]))).is_ok());
-    assert_eq!(fields(created("ClusterRole", of_others(json!([])))), ["aggregationRule.clusterRoleSelectors"]);
+    assert_eq!(
+        fields(created("ClusterRole", of_others(json!([])))),
+        ["aggregationRule.clusterRoleSelectors"]
+    );
     assert_eq!(
         fields(created("ClusterRole", of_others(json!([{"matchLabels": {"a b": "c"}}])))),
         ["aggregationRule.clusterRoleSelectors[0].matchLabels"]
@@ -333,15 +469,26 @@ fn nodes_classes_and_access() {
 #[test]
 fn definitions() {
     let definition = |scope: &str| {
-        json!({"metadata": {"name": "ws.example.com"}, "status": {"storedVersions": ["v1"]}, "spec": {"group": "example.com", "scope": scope,
-            "names": {"plural": "ws", "kind": "W"}, "versions": [{"name": "v1", "served": true, "storage": true,
-                "schema": {"openAPIV3Schema": {"type": "object"}}}]}})
+        json!({
+            "metadata": {"name": "ws.example.com"},
+            "status": {"storedVersions": ["v1"]},
+            "spec": {
+                "group": "example.com", "scope": scope,
+                "names": {"plural": "ws", "kind": "W"},
+                "versions": [{
+                    "name": "v1", "served": true, "storage": true,
+                    "schema": {"openAPIV3Schema": {"type": "object"}},
+                }],
+            },
+        })
     };
     let of = "CustomResourceDefinition";
     assert_eq!(message(created(of, definition("Namespaced"))), "");
     let mut established = definition("Namespaced");
-    established["status"] =
-        json!({"storedVersions": ["v1"], "conditions": [{"type": "Established", "status": "True"}]});
+    established["status"] = json!({
+        "storedVersions": ["v1"],
+        "conditions": [{"type": "Established", "status": "True"}],
+    });
     assert_eq!(fields(changed(of, &established, &definition("Cluster"))), ["spec.scope"]);
     let mut bad = definition("Both");
     bad["metadata"]["name"] = "w".into();

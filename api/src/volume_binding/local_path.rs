@@ -1,5 +1,5 @@
-//! The built-in provisioner. Its volume is a directory of one node, which the node creates for the first pod, so
-//! provisioning is only a write.
+//! The built-in provisioner. Its volume is a directory of one node, which the node creates for the
+//! first pod, so provisioning is only a write.
 use super::objects::{Claim, Class, PROVISIONED_BY, SELECTED_NODE};
 use crate::admission::storage_object_in_use_protection::VOLUME;
 use crate::kinds::storage::storage_class::LOCAL_PATH_PROVISIONER;
@@ -15,12 +15,14 @@ pub const FINALIZER: &str = "rutter.dev/local-path";
 const DEFAULT_DIRECTORY: &str = "/var/lib/rutter/storage";
 const HOSTNAME: &str = "kubernetes.io/hostname";
 
-/// Returns the node that has the volume's directory, or `None` if this provisioner did not create the volume.
+/// Returns the node that has the volume's directory, or `None` if this provisioner did not create
+/// the volume.
 #[must_use]
 pub fn node_of(volume: &Value) -> Option<&str> {
     let ours = annotation(volume, PROVISIONED_BY) == LOCAL_PATH_PROVISIONER;
     // A copy under another name is a static volume, which must keep the path of the original.
-    let named = text(volume, "/spec/local/path").rsplit('/').next() == volume["metadata"]["name"].as_str();
+    let named =
+        text(volume, "/spec/local/path").rsplit('/').next() == volume["metadata"]["name"].as_str();
     (ours && named).then(|| annotation(volume, SELECTED_NODE))
 }
 
@@ -31,7 +33,10 @@ pub fn node_of(volume: &Value) -> Option<&str> {
 pub fn check(claim: &Claim) -> Result<(), &'static str> {
     let spec = &claim.value["spec"];
     if claim.has_mode("ReadWriteMany") || claim.has_mode("ReadOnlyMany") {
-        Err("a volume is a directory of one node; use the access mode ReadWriteOnce, which pods on that node can share")
+        Err(
+            "a volume is a directory of one node; use the access mode ReadWriteOnce, which pods on \
+             that node can share",
+        )
     } else if spec["volumeMode"] == "Block" {
         Err("a volume is a directory; use volumeMode Filesystem")
     } else if !spec["selector"].is_null() {
@@ -56,20 +61,32 @@ pub fn volume_name(claim: &Claim) -> String {
 pub fn new_volume(claim: &Claim, class: &Class, node: &Object) -> Value {
     let (name, node_value) = (volume_name(claim), node.value());
     let valid = |path: &&str| path.starts_with('/') && !path.split('/').any(|part| part == "..");
-    let directory = Some(annotation(&node_value, STORAGE_DIRECTORY)).filter(valid).unwrap_or(DEFAULT_DIRECTORY);
-    // Another node could give itself the same label, but kube-scheduler ignores the name. So the term has both.
+    let directory =
+        Some(annotation(&node_value, STORAGE_DIRECTORY)).filter(valid).unwrap_or(DEFAULT_DIRECTORY);
+    // Another node could give itself the same label, but kube-scheduler ignores the name. So the
+    // term has both.
     let equal = |key: &str, value: &str| json!([{"key": key, "operator": "In", "values": [value]}]);
     let mut term = json!({"matchFields": equal(crate::scheduling::NAME, &node.key.name)});
     if let Some(hostname) = node.facet.label(HOSTNAME) {
         term["matchExpressions"] = equal(HOSTNAME, hostname);
     }
     let spec = &claim.value["spec"];
-    json!({"apiVersion": "v1", "kind": "PersistentVolume",
-        "metadata": {"name": name, "finalizers": [VOLUME, FINALIZER],
-            "annotations": {PROVISIONED_BY: LOCAL_PATH_PROVISIONER, SELECTED_NODE: &*node.key.name}},
-        "spec": {"accessModes": spec["accessModes"], "capacity": {"storage": spec["resources"]["requests"]["storage"]},
+    json!({
+        "apiVersion": "v1", "kind": "PersistentVolume",
+        "metadata": {
+            "name": name,
+            "finalizers": [VOLUME, FINALIZER],
+            "annotations": {PROVISIONED_BY: LOCAL_PATH_PROVISIONER, SELECTED_NODE: &*node.key.name},
+        },
+        "spec": {
+            "accessModes": spec["accessModes"],
+            "capacity": {"storage": spec["resources"]["requests"]["storage"]},
             "storageClassName": claim.class_name(), "volumeMode": "Filesystem",
-            "persistentVolumeReclaimPolicy": class.value["reclaimPolicy"].as_str().unwrap_or("Delete"),
+            "persistentVolumeReclaimPolicy": class.value[
+                "reclaimPolicy"
+            ].as_str().unwrap_or("Delete"),
             "local": {"path": format!("{directory}/{name}")},
-            "nodeAffinity": {"required": {"nodeSelectorTerms": [term]}}}})
+            "nodeAffinity": {"required": {"nodeSelectorTerms": [term]}},
+        },
+    })
 }

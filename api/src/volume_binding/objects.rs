@@ -1,4 +1,5 @@
-//! Decoded claims, volumes and classes: which volume fits a claim, and the writes that bind the two.
+//! Decoded claims, volumes and classes: which volume fits a claim, and the writes that bind the
+//! two.
 use crate::kinds::core::persistent_volume::{CLAIM_FIELD, RECLAIM_NODE, bound_claim};
 use crate::kinds::storage::storage_class::LOCAL_PATH_PROVISIONER;
 use crate::parts::{self, Choice, Part};
@@ -37,26 +38,32 @@ const TOPOLOGY_LABELS: [[&str; 2]; 2] = [
 #[must_use]
 pub fn is_enabled(reader: &dyn ObjectReader) -> bool {
     let key = parts::key();
-    Part::Storage.choice(reader.get(&key.resource, &key.namespace, &key.name).as_ref()) == Choice::Builtin
+    Part::Storage.choice(reader.get(&key.resource, &key.namespace, &key.name).as_ref())
+        == Choice::Builtin
 }
 
-/// Searches a pod's bytes for a claim or a claim template. If the result is false, the pod need not be decoded.
+/// Searches a pod's bytes for a claim or a claim template. If the result is false, the pod need not
+/// be decoded.
 #[must_use]
 pub fn may_use_claims(pod: &Object) -> bool {
     // This is the common part of `persistentVolumeClaim` and `volumeClaimTemplate`.
     std::str::from_utf8(&pod.bytes).is_ok_and(|json| json.contains("olumeClaim"))
 }
 
-/// Returns the class of a claim or a volume. The former annotation has precedence, as in Kubernetes.
+/// Returns the class of a claim or a volume. The former annotation has precedence, as in
+/// Kubernetes.
 #[must_use]
 pub fn class_name(object: &Value) -> &str {
-    object["metadata"]["annotations"][CLASS_BETA].as_str().unwrap_or_else(|| text(object, "/spec/storageClassName"))
+    object["metadata"]["annotations"][CLASS_BETA]
+        .as_str()
+        .unwrap_or_else(|| text(object, "/spec/storageClassName"))
 }
 
 /// Whether a claim leaves the choice of its class to the cluster. An empty name asks for no class.
 #[must_use]
 pub fn wants_default_class(claim: &Value) -> bool {
-    claim["spec"]["storageClassName"].is_null() && claim["metadata"]["annotations"].get(CLASS_BETA).is_none()
+    claim["spec"]["storageClassName"].is_null()
+        && claim["metadata"]["annotations"].get(CLASS_BETA).is_none()
 }
 
 fn quantity(object: &Value, pointer: &str) -> Quantity {
@@ -75,7 +82,10 @@ impl Class {
     #[must_use]
     pub fn read(reader: &dyn ObjectReader, name: &str) -> Option<Self> {
         let value = reader.get(CLASSES, "", name)?.value();
-        Some(Self { builtin: value["provisioner"] == LOCAL_PATH_PROVISIONER && is_enabled(reader), value })
+        Some(Self {
+            builtin: value["provisioner"] == LOCAL_PATH_PROVISIONER && is_enabled(reader),
+            value,
+        })
     }
 
     #[must_use]
@@ -99,9 +109,13 @@ impl Class {
     pub fn allows(&self, node: &Object) -> bool {
         let holds = |requirement: &Value| {
             let label = node.facet.label(text(requirement, "/key"));
-            label.is_some_and(|label| list(requirement, "/values").iter().any(|value| value == label))
+            label.is_some_and(|label| {
+                list(requirement, "/values").iter().any(|value| value == label)
+            })
         };
-        let Some(terms) = self.value["allowedTopologies"].as_array().filter(|terms| !terms.is_empty()) else {
+        let Some(terms) =
+            self.value["allowedTopologies"].as_array().filter(|terms| !terms.is_empty())
+        else {
             return true;
         };
         let mut terms = terms.iter().map(|term| list(term, "/matchLabelExpressions"));
@@ -133,11 +147,13 @@ impl Volume {
         self.value["spec"]["claimRef"].is_object()
     }
 
-    /// Whether the volume is bound to or reserved for `claim`, and not an earlier claim of the same name.
+    /// Whether the volume is bound to or reserved for `claim`, and not an earlier claim of the same
+    /// name.
     #[must_use]
     pub fn belongs_to(&self, claim: &Object) -> bool {
         let uid = text(&self.value, "/spec/claimRef/uid");
-        bound_claim(&self.value).as_ref() == Some(&claim.key) && (uid.is_empty() || uid == claim.uid.to_string())
+        bound_claim(&self.value).as_ref() == Some(&claim.key)
+            && (uid.is_empty() || uid == claim.uid.to_string())
     }
 
     #[must_use]
@@ -157,12 +173,15 @@ pub fn affinity_matches(volume: &Value, name: &str, labels: &crate::scheduling::
     terms.is_none_or(|terms| terms.iter().any(|term| term_matches(term, name, labels)))
 }
 
-/// A node without topology labels accepts every volume. A volume's label may list several zones, joined by `__`.
+/// A node without topology labels accepts every volume. A volume's label may list several zones,
+/// joined by `__`.
 pub(super) fn zone_allows(volume: &Value, node: &Object) -> bool {
-    let of_node = TOPOLOGY_LABELS.map(|names| names.into_iter().find_map(|name| node.facet.label(name)));
+    let of_node =
+        TOPOLOGY_LABELS.map(|names| names.into_iter().find_map(|name| node.facet.label(name)));
     of_node == [None, None]
         || TOPOLOGY_LABELS.into_iter().zip(of_node).all(|(names, of_node)| {
-            let mut of_volume = names.into_iter().filter_map(|name| volume["metadata"]["labels"][name].as_str());
+            let mut of_volume =
+                names.into_iter().filter_map(|name| volume["metadata"]["labels"][name].as_str());
             of_volume.all(|zones| zones.split("__").any(|zone| Some(zone) == of_node))
         })
 }
@@ -225,7 +244,8 @@ impl Claim {
         list(&self.value, "/spec/accessModes").iter().any(|own| own == mode)
     }
 
-    /// Checks everything except the selector and the node. The class of a reserved volume does not matter.
+    /// Checks everything except the selector and the node. The class of a reserved volume does not
+    /// matter.
     ///
     /// # Errors
     /// The first difference, in Kubernetes' words.
@@ -250,12 +270,14 @@ impl Claim {
         }
     }
 
-    /// Returns the volumes that fit: those reserved for the claim first, then by the fewest access modes, size and
-    /// name. Volumes of other claims are not decoded.
+    /// Returns the volumes that fit: those reserved for the claim first, then by the fewest access
+    /// modes, size and name. Volumes of other claims are not decoded.
     #[must_use]
     pub fn candidates(&self, reader: &dyn ObjectReader) -> Vec<Volume> {
         let own = (&*self.object.key.namespace, &*self.object.key.name);
-        let selector = self.value["spec"].get("selector").map_or(Ok(LabelSelector::default()), LabelSelector::of);
+        let selector = self.value["spec"]
+            .get("selector")
+            .map_or(Ok(LabelSelector::default()), LabelSelector::of);
         let mut objects = reader.list(VOLUMES, None);
         objects.retain(|volume| match volume.facet.field(CLAIM_FIELD) {
             Some(claim) => claim.split_once('/') == Some(own),
@@ -265,13 +287,17 @@ impl Claim {
         volumes.retain(|volume| !volume.is_claimed() || volume.belongs_to(&self.object));
         volumes.retain(|volume| self.check_volume(volume).is_ok());
         volumes.sort_by_cached_key(|volume| {
-            (!volume.is_claimed(), list(&volume.value, "/spec/accessModes").len(), volume.capacity().thousandths())
+            (
+                !volume.is_claimed(),
+                list(&volume.value, "/spec/accessModes").len(),
+                volume.capacity().thousandths(),
+            )
         });
         volumes
     }
 
-    /// Returns the writes that bind the claim and `volume`, which replaces `old` or is new. There are none if both are
-    /// bound already. The result is `None` if an object would be too large.
+    /// Returns the writes that bind the claim and `volume`, which replaces `old` or is new. There
+    /// are none if both are bound already. The result is `None` if an object would be too large.
     #[must_use]
     pub fn bind(&self, old: Option<&Object>, mut volume: Value, now: Millis) -> Option<Vec<Write>> {
         let (key, uid) = (&self.object.key, self.object.uid.to_string());
@@ -279,8 +305,10 @@ impl Claim {
             set(&mut volume, &["metadata", "annotations", BOUND_BY_CONTROLLER], "yes");
         }
         if text(&volume, "/spec/claimRef/uid") != uid {
-            let reference = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "namespace": &*key.namespace,
-                "name": &*key.name, "uid": uid, "resourceVersion": self.object.revision.to_string()});
+            let reference = json!({
+                "apiVersion": "v1", "kind": "PersistentVolumeClaim", "namespace": &*key.namespace,
+                "name": &*key.name, "uid": uid, "resourceVersion": self.object.revision.to_string(),
+            });
             set(&mut volume, &["spec", "claimRef"], reference);
         }
         remove_annotation(&mut volume, RECLAIM_NODE);

@@ -1,6 +1,6 @@
-//! The admission plug-ins CertificateApproval, CertificateSigning and CertificateSubjectRestriction. Approving or
-//! signing a CertificateSigningRequest needs a permission for its signer. A request may not ask for an administrator
-//! group or a member's name.
+//! The admission plug-ins CertificateApproval, CertificateSigning and
+//! CertificateSubjectRestriction. Approving or signing a CertificateSigningRequest needs a
+//! permission for its signer. A request may not ask for an administrator group or a member's name.
 use api::admission::request::{AdmissionRequest, AdmissionResponse, Operation, Plugin, text};
 use api::authorization::AuthorizationAttributes;
 use api::status::Status;
@@ -10,9 +10,12 @@ use x509_parser::certification_request::X509CertificationRequest;
 use x509_parser::pem::parse_x509_pem;
 use x509_parser::prelude::FromDer;
 
-pub const APPROVAL: Plugin = Plugin { name: "CertificateApproval", admit: None, validate: Some(approval) };
-pub const SIGNING: Plugin = Plugin { name: "CertificateSigning", admit: None, validate: Some(signing) };
-pub const SUBJECT: Plugin = Plugin { name: "CertificateSubjectRestriction", admit: None, validate: Some(subject) };
+pub const APPROVAL: Plugin =
+    Plugin { name: "CertificateApproval", admit: None, validate: Some(approval) };
+pub const SIGNING: Plugin =
+    Plugin { name: "CertificateSigning", admit: None, validate: Some(signing) };
+pub const SUBJECT: Plugin =
+    Plugin { name: "CertificateSubjectRestriction", admit: None, validate: Some(subject) };
 
 const REQUESTS: &str = "certificatesigningrequests.certificates.k8s.io";
 const CLIENT_SIGNER: &str = "kubernetes.io/kube-apiserver-client";
@@ -33,21 +36,34 @@ fn is_authorized(request: &AdmissionRequest<'_>, verb: &str, signer: &str) -> bo
         resource: "signers",
         ..AuthorizationAttributes::default()
     };
-    [signer, domain.as_str()].into_iter().any(|name| (request.may)(&AuthorizationAttributes { name, ..also }))
+    [signer, domain.as_str()]
+        .into_iter()
+        .any(|name| (request.may)(&AuthorizationAttributes { name, ..also }))
 }
 
-fn approval(request: &AdmissionRequest<'_>, object: &Value, _: &mut AdmissionResponse) -> Result<(), Status> {
+fn approval(
+    request: &AdmissionRequest<'_>,
+    object: &Value,
+    _: &mut AdmissionResponse,
+) -> Result<(), Status> {
     match signer(request, "approval") {
         Some(signer) if !is_authorized(request, "approve", signer) => {
-            let reason = format!("user not permitted to approve requests with signerName {signer:?}");
+            let reason =
+                format!("user not permitted to approve requests with signerName {signer:?}");
             Err(request.forbidden(object, &reason))
         }
         _ => Ok(()),
     }
 }
 
-fn signing(request: &AdmissionRequest<'_>, object: &Value, _: &mut AdmissionResponse) -> Result<(), Status> {
-    let same = request.old.is_some_and(|old| old["status"]["certificate"] == object["status"]["certificate"]);
+fn signing(
+    request: &AdmissionRequest<'_>,
+    object: &Value,
+    _: &mut AdmissionResponse,
+) -> Result<(), Status> {
+    let same = request
+        .old
+        .is_some_and(|old| old["status"]["certificate"] == object["status"]["certificate"]);
     match signer(request, "status") {
         Some(signer) if !same && !is_authorized(request, "sign", signer) => {
             let reason = format!("user not permitted to sign requests with signerName {signer:?}");
@@ -57,21 +73,28 @@ fn signing(request: &AdmissionRequest<'_>, object: &Value, _: &mut AdmissionResp
     }
 }
 
-fn subject(request: &AdmissionRequest<'_>, object: &Value, _: &mut AdmissionResponse) -> Result<(), Status> {
+fn subject(
+    request: &AdmissionRequest<'_>,
+    object: &Value,
+    _: &mut AdmissionResponse,
+) -> Result<(), Status> {
     if !request.is(Operation::Create, REQUESTS) {
         return Ok(());
     }
     let client = text(&object["spec"], "signerName") == CLIENT_SIGNER;
     match parse_subject(text(&object["spec"], "request")) {
-        None if client => {
-            Err(request.forbidden(object, "failed to parse CSR: PEM block type must be CERTIFICATE REQUEST"))
-        }
+        None if client => Err(request
+            .forbidden(object, "failed to parse CSR: PEM block type must be CERTIFICATE REQUEST")),
         Some(subject) if subject.reserved => {
-            let reason = "names that begin with system:rutter: are reserved for members of the cluster";
+            let reason =
+                "names that begin with system:rutter: are reserved for members of the cluster";
             Err(request.forbidden(object, reason))
         }
         Some(subject) if client => {
-            let Some(all) = subject.groups.iter().find(|group| [MASTERS, ADMINISTRATORS].contains(&group.as_str()))
+            let Some(all) = subject
+                .groups
+                .iter()
+                .find(|group| [MASTERS, ADMINISTRATORS].contains(&group.as_str()))
             else {
                 return Ok(());
             };
@@ -96,7 +119,11 @@ fn parse_subject(request: &str) -> Option<RequestSubject> {
     let (_, pem) = parse_x509_pem(&pem).ok()?;
     let (_, request) = X509CertificationRequest::from_der(&pem.contents).ok()?;
     let subject = &request.certification_request_info.subject;
-    let groups = subject.iter_organization().filter_map(|name| name.as_str().ok()).map(str::to_owned).collect();
+    let groups = subject
+        .iter_organization()
+        .filter_map(|name| name.as_str().ok())
+        .map(str::to_owned)
+        .collect();
     Some(RequestSubject { groups, reserved: model::reserved_names::in_subject(subject.as_raw()) })
 }
 
@@ -108,9 +135,17 @@ mod tests {
     use serde_json::json;
 
     /// Runs the three plug-ins for a user whose only permission is `may`: a verb and a signer name.
-    fn validate(may: (&str, &str), subresource: &str, old: Option<&Value>, new: &Value) -> Result<(), String> {
+    fn validate(
+        may: (&str, &str),
+        subresource: &str,
+        old: Option<&Value>,
+        new: &Value,
+    ) -> Result<(), String> {
         let view = store::view::View::default();
-        let kind = api::kinds::builtin().iter().find(|kind| &*kind.resource == REQUESTS).expect("the kind");
+        let kind = api::kinds::builtin()
+            .iter()
+            .find(|kind| &*kind.resource == REQUESTS)
+            .expect("the kind");
         let request = AdmissionRequest {
             operation: if old.is_some() { Operation::Update } else { Operation::Create },
             kind,
@@ -126,7 +161,9 @@ mod tests {
             may: &|also| (also.verb, also.name) == may && also.resource == "signers",
         };
         let all = [&APPROVAL, &SIGNING, &SUBJECT];
-        api::admission::validate(&all, &request, new).map(|_| ()).map_err(|status| status.message.clone())
+        api::admission::validate(&all, &request, new)
+            .map(|_| ())
+            .map_err(|status| status.message.clone())
     }
 
     #[test]
@@ -134,8 +171,11 @@ mod tests {
         let old = json!({"spec": {"signerName": "a.io/b"}, "status": {}});
         let signed = json!({"spec": {"signerName": "c.io/d"}, "status": {"certificate": "x"}});
         let refused = |what: &str| {
-            let detail = format!("user not permitted to {what} requests with signerName \"a.io/b\"");
-            Err(format!("certificatesigningrequests.certificates.k8s.io \"r\" is forbidden: {detail}"))
+            let detail =
+                format!("user not permitted to {what} requests with signerName \"a.io/b\"");
+            Err(format!(
+                "certificatesigningrequests.certificates.k8s.io \"r\" is forbidden: {detail}"
+            ))
         };
         let table = [
             (("approve", "a.io/b"), "approval", &old, Ok(())),
@@ -159,11 +199,21 @@ mod tests {
             let key = rcgen::KeyPair::generate().expect("a key");
             params.serialize_request(&key).expect("a request").pem().expect("PEM")
         };
-        let object = |signer: &str, pem: &str| json!({"spec": {"signerName": signer, "request": api::format::base64::encode(pem.as_bytes())}});
+        let object = |signer: &str, pem: &str| {
+            json!({
+                "spec": {
+                    "signerName": signer, "request": api::format::base64::encode(pem.as_bytes()),
+                }
+            })
+        };
         let masters = request(MASTERS);
         for group in [MASTERS, ADMINISTRATORS] {
-            let detail = validate(("", ""), "", None, &object(CLIENT_SIGNER, &request(group))).expect_err("refused");
-            let want = format!("use of kubernetes.io/kube-apiserver-client signer with {group} group is not allowed");
+            let detail = validate(("", ""), "", None, &object(CLIENT_SIGNER, &request(group)))
+                .expect_err("refused");
+            let want = format!(
+                "use of kubernetes.io/kube-apiserver-client signer with {group} group is not \
+                 allowed"
+            );
             assert!(detail.ends_with(&want), "{detail}");
         }
         assert_eq!(validate(("", ""), "", None, &object("a.io/b", &masters)), Ok(()));
@@ -171,8 +221,12 @@ mod tests {
         assert!(validate(("", ""), "", None, &object(CLIENT_SIGNER, "nonsense")).is_err());
         assert_eq!(validate(("", ""), "", None, &object("a.io/b", "nonsense")), Ok(()));
         for signer in [CLIENT_SIGNER, "kubernetes.io/kubelet-serving", "a.io/b"] {
-            let detail = validate(("", ""), "", None, &object(signer, &request("system:rutter:member:m1")));
-            assert!(detail.expect_err("refused").ends_with("are reserved for members of the cluster"), "{signer}");
+            let detail =
+                validate(("", ""), "", None, &object(signer, &request("system:rutter:member:m1")));
+            assert!(
+                detail.expect_err("refused").ends_with("are reserved for members of the cluster"),
+                "{signer}"
+            );
         }
     }
 }

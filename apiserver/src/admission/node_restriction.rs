@@ -1,5 +1,6 @@
-//! The admission plug-in NodeRestriction: a node may write only its own Node, its own pods and a few related objects,
-//! and no field that would attract other pods. The plug-in never changes an object.
+//! The admission plug-in NodeRestriction: a node may write only its own Node, its own pods and a
+//! few related objects, and no field that would attract other pods. The plug-in never changes an
+//! object.
 pub mod addresses;
 mod labels;
 mod pods;
@@ -12,15 +13,18 @@ use serde_json::Value;
 use store::view::View;
 use x509_parser::prelude::{FromDer, X509CertificationRequest};
 
-pub const PLUGIN: Plugin = Plugin { name: "NodeRestriction", admit: Some(admit), validate: Some(validate) };
+pub const PLUGIN: Plugin =
+    Plugin { name: "NodeRestriction", admit: Some(admit), validate: Some(validate) };
 
 pub(crate) const LEASES: &str = "kube-node-lease";
 const OWN_LEASE: &str = "can only access node lease with the same name as the requesting node";
 const OWN_CSI_NODE: &str = "can only access CSINode with the same name as the requesting node";
 /// The signers of node certificates.
-const SIGNERS: [&str; 2] = ["kubernetes.io/kubelet-serving", "kubernetes.io/kube-apiserver-client-kubelet"];
+const SIGNERS: [&str; 2] =
+    ["kubernetes.io/kubelet-serving", "kubernetes.io/kube-apiserver-client-kubelet"];
 
-/// Checks creates and updates. As in Kubernetes, this is part of the mutating pass, so it comes before validation.
+/// Checks creates and updates. As in Kubernetes, this is part of the mutating pass, so it comes
+/// before validation.
 fn admit(request: &AdmissionRequest<'_>, object: &mut Value) -> Result<(), Status> {
     let Some(node) = restricted_node(request.user) else { return Ok(()) };
     let reason = match request.old {
@@ -31,7 +35,11 @@ fn admit(request: &AdmissionRequest<'_>, object: &mut Value) -> Result<(), Statu
 }
 
 /// Checks deletions and evictions, which have no mutating pass.
-fn validate(request: &AdmissionRequest<'_>, object: &Value, _: &mut AdmissionResponse) -> Result<(), Status> {
+fn validate(
+    request: &AdmissionRequest<'_>,
+    object: &Value,
+    _: &mut AdmissionResponse,
+) -> Result<(), Status> {
     let deletes = request.operation == Operation::Delete || request.subresource == "eviction";
     let Some(node) = restricted_node(request.user).filter(|_| deletes) else { return Ok(()) };
     forbid(request, check_delete(request, node, object))
@@ -47,20 +55,29 @@ fn forbid(request: &AdmissionRequest<'_>, reason: Option<String>) -> Result<(), 
     })
 }
 
-/// The reason why the node may not create the object. Fails with 404 for a mirror pod of a Node that does not exist.
-fn check_create(request: &AdmissionRequest<'_>, node: &str, new: &Value) -> Result<Option<String>, Status> {
+/// The reason why the node may not create the object. Fails with 404 for a mirror pod of a Node
+/// that does not exist.
+fn check_create(
+    request: &AdmissionRequest<'_>,
+    node: &str,
+    new: &Value,
+) -> Result<Option<String>, Status> {
     let name = request.name;
     Ok(match &*request.kind.resource {
-        "nodes" if request.user.extra.contains_key(AGENT) => {
-            Some("a Rutter agent cannot create its Node through the API; it must register with a join token".into())
+        "nodes" if request.user.extra.contains_key(AGENT) => Some(
+            "a Rutter agent cannot create its Node through the API; it must register with a \
+                join token"
+                .into(),
+        ),
+        "nodes" => {
+            check_new_node(node, name, new).or_else(|| check_addresses(request, &Value::Null, new))
         }
-        "nodes" => check_new_node(node, name, new).or_else(|| check_addresses(request, &Value::Null, new)),
         "pods" => pods::check_create(request.cluster, node, new)?,
         "leases.coordination.k8s.io" => check_lease(request, node, name),
         "csinodes.storage.k8s.io" if name != node => Some(OWN_CSI_NODE.into()),
-        "resourceslices.resource.k8s.io" if new["spec"]["nodeName"] != node => {
-            Some("can only create ResourceSlice with the same NodeName as the requesting node".into())
-        }
+        "resourceslices.resource.k8s.io" if new["spec"]["nodeName"] != node => Some(
+            "can only create ResourceSlice with the same NodeName as the requesting node".into(),
+        ),
         "certificatesigningrequests.certificates.k8s.io" => check_certificate_request(node, new),
         _ => None,
     })
@@ -73,17 +90,20 @@ pub fn check_new_node(node: &str, name: &str, new: &Value) -> Option<String> {
         return Some(format!("node {node:?} is not allowed to modify node {name:?}"));
     }
     if new["spec"]["configSource"].is_object() {
-        return Some(format!("node {node:?} is not allowed to create pods with a non-nil configSource"));
+        return Some(format!(
+            "node {node:?} is not allowed to create pods with a non-nil configSource"
+        ));
     }
     if let Some(reason) = check_pod_cidr(node, &Value::Null, new) {
         return Some(reason);
     }
     let labels = labels::forbidden(&new["metadata"]["labels"], &Value::Null);
-    (!labels.is_empty()).then(|| format!("node {node:?} is not allowed to set the following labels: {labels}"))
+    (!labels.is_empty())
+        .then(|| format!("node {node:?} is not allowed to set the following labels: {labels}"))
 }
 
-/// The reason why the node may not report the addresses in a Node's or pod's status. A status that was already invalid
-/// passes.
+/// The reason why the node may not report the addresses in a Node's or pod's status. A status that
+/// was already invalid passes.
 fn check_addresses(request: &AdmissionRequest<'_>, old: &Value, new: &Value) -> Option<String> {
     let local = request.from_loopback;
     let known = addresses::check_status(&old["status"], local).is_some();
@@ -106,7 +126,8 @@ fn check_certificate_request(node: &str, request: &Value) -> Option<String> {
     let Some(name) = common_name(request["spec"]["request"].as_str().unwrap_or_default()) else {
         return Some("unable to parse csr: PEM block type must be CERTIFICATE REQUEST".into());
     };
-    (name != format!("system:node:{node}")).then(|| format!("can only create a node CSR with CN=system:node:{node}"))
+    (name != format!("system:node:{node}"))
+        .then(|| format!("can only create a node CSR with CN=system:node:{node}"))
 }
 
 fn common_name(request: &str) -> Option<String> {
@@ -118,17 +139,26 @@ fn common_name(request: &str) -> Option<String> {
 }
 
 /// The reason why the node may not make the change.
-fn check_update(request: &AdmissionRequest<'_>, node: &str, old: &Value, new: &Value) -> Option<String> {
+fn check_update(
+    request: &AdmissionRequest<'_>,
+    node: &str,
+    old: &Value,
+    new: &Value,
+) -> Option<String> {
     let name = request.name;
     match (&*request.kind.resource, request.subresource) {
-        ("nodes", _) => check_node_update(node, name, old, new).or_else(|| check_addresses(request, old, new)),
-        ("pods", "status") => pods::check_status(node, old, new).or_else(|| check_addresses(request, old, new)),
-        ("pods", "") => {
-            Some(format!("unexpected operation \"UPDATE\", node {node:?} can only create and delete mirror pods"))
+        ("nodes", _) => {
+            check_node_update(node, name, old, new).or_else(|| check_addresses(request, old, new))
         }
-        ("pods", other) => {
-            Some(format!("unexpected pod subresource {other:?}, only 'status' and 'eviction' are allowed"))
+        ("pods", "status") => {
+            pods::check_status(node, old, new).or_else(|| check_addresses(request, old, new))
         }
+        ("pods", "") => Some(format!(
+            "unexpected operation \"UPDATE\", node {node:?} can only create and delete mirror pods"
+        )),
+        ("pods", other) => Some(format!(
+            "unexpected pod subresource {other:?}, only 'status' and 'eviction' are allowed"
+        )),
         ("persistentvolumeclaims", "status") => check_claim_status(node, old, new),
         ("persistentvolumeclaims", _) => Some("may only update PVC status".into()),
         ("leases.coordination.k8s.io", _) => check_lease(request, node, name),
@@ -149,7 +179,9 @@ pub fn check_node_update(node: &str, name: &str, old: &Value, new: &Value) -> Op
     };
     let source = spec(new, "configSource");
     if !source.is_null() && source != spec(old, "configSource") {
-        return Some(format!("node {node:?} is not allowed to update configSource to a new non-nil configSource"));
+        return Some(format!(
+            "node {node:?} is not allowed to update configSource to a new non-nil configSource"
+        ));
     }
     if spec(old, "taints") != spec(new, "taints") {
         return Some(format!("node {node:?} is not allowed to modify taints"));
@@ -157,7 +189,9 @@ pub fn check_node_update(node: &str, name: &str, old: &Value, new: &Value) -> Op
     if let Some(reason) = check_pod_cidr(node, old, new) {
         return Some(reason);
     }
-    let owners = |value: &Value| value["metadata"]["ownerReferences"].as_array().cloned().unwrap_or_default();
+    let owners = |value: &Value| {
+        value["metadata"]["ownerReferences"].as_array().cloned().unwrap_or_default()
+    };
     if owners(old) != owners(new) {
         return Some(format!("node {node:?} is not allowed to modify ownerReferences"));
     }
@@ -167,8 +201,12 @@ pub fn check_node_update(node: &str, name: &str, old: &Value, new: &Value) -> Op
 
 /// A node may not choose its pod CIDR, because other nodes route traffic by it.
 fn check_pod_cidr(node: &str, old: &Value, new: &Value) -> Option<String> {
-    let changed = ["podCIDR", "podCIDRs"].into_iter().find(|field| old["spec"][*field] != new["spec"][*field])?;
-    Some(format!("node {node:?} is not allowed to set {changed}: the cluster chooses the range of its pods"))
+    let changed = ["podCIDR", "podCIDRs"]
+        .into_iter()
+        .find(|field| old["spec"][*field] != new["spec"][*field])?;
+    Some(format!(
+        "node {node:?} is not allowed to set {changed}: the cluster chooses the range of its pods"
+    ))
 }
 
 /// A node may update only the resize status of a PersistentVolumeClaim.
@@ -180,14 +218,20 @@ fn check_claim_status(node: &str, old: &Value, new: &Value) -> Option<String> {
             meta.remove("managedFields");
         }
         if let Some(status) = value["status"].as_object_mut() {
-            for field in ["capacity", "conditions", "allocatedResourceStatuses", "allocatedResources"] {
+            for field in
+                ["capacity", "conditions", "allocatedResourceStatuses", "allocatedResources"]
+            {
                 status.remove(field);
             }
         }
         value
     };
-    let reason =
-        || format!("node {node:?} is not allowed to update fields other than status.quantity and status.conditions");
+    let reason = || {
+        format!(
+            "node {node:?} is not allowed to update fields other than status.quantity and \
+             status.conditions"
+        )
+    };
     (rest(old) != rest(new)).then(reason)
 }
 
@@ -202,23 +246,31 @@ fn check_delete(request: &AdmissionRequest<'_>, node: &str, object: &Value) -> O
         ("pods", "") if elsewhere() => {
             Some(format!("node {node:?} can only delete pods with spec.nodeName set to itself"))
         }
-        ("nodes", _) if name != node => Some(format!("node {node:?} is not allowed to modify node {name:?}")),
+        ("nodes", _) if name != node => {
+            Some(format!("node {node:?} is not allowed to modify node {name:?}"))
+        }
         ("persistentvolumeclaims", _) => Some("may only update PVC status".into()),
         ("leases.coordination.k8s.io", _) => check_lease(request, node, name),
         ("csinodes.storage.k8s.io", _) if name != node => Some(OWN_CSI_NODE.into()),
-        ("resourceslices.resource.k8s.io", _) if elsewhere() => {
-            Some("can only delete ResourceSlice with the same NodeName as the requesting node".into())
-        }
+        ("resourceslices.resource.k8s.io", _) if elsewhere() => Some(
+            "can only delete ResourceSlice with the same NodeName as the requesting node".into(),
+        ),
         _ => None,
     }
 }
 
-/// A node may request only tokens that are bound to one of its pods. `request` is a TokenRequest for the service
-/// account `name`.
+/// A node may request only tokens that are bound to one of its pods. `request` is a TokenRequest
+/// for the service account `name`.
 ///
 /// # Errors
 /// 403 for any other token; 404 if the pod does not exist.
-pub fn token(user: &UserInfo, view: &View, namespace: &str, name: &str, request: &Value) -> Result<(), Status> {
+pub fn token(
+    user: &UserInfo,
+    view: &View,
+    namespace: &str,
+    name: &str,
+    request: &Value,
+) -> Result<(), Status> {
     let Some(node) = restricted_node(user) else { return Ok(()) };
     let refuse = |reason: &str| Err(Status::forbidden("", "serviceaccounts", name, reason));
     let bound = &request["spec"]["boundObjectRef"];
@@ -234,7 +286,8 @@ pub fn token(user: &UserInfo, view: &View, namespace: &str, name: &str, request:
     if pod.uid.to_string() != text("uid") {
         let uid = text("uid");
         return refuse(&format!(
-            "the UID in the bound object reference ({uid}) does not match the UID in record. The object might have been deleted and then recreated"
+            "the UID in the bound object reference ({uid}) does not match the UID in record. The \
+             object might have been deleted and then recreated"
         ));
     }
     if pod.facet.field("spec.nodeName") != Some(node) {
@@ -260,14 +313,25 @@ mod tests {
         };
         let signer = SIGNERS[0];
         assert_eq!(check_certificate_request("n1", &request("system:node:n1", signer)), None);
-        assert_eq!(check_certificate_request("n1", &request("admin", "kubernetes.io/kube-apiserver-client")), None);
+        assert_eq!(
+            check_certificate_request(
+                "n1",
+                &request("admin", "kubernetes.io/kube-apiserver-client")
+            ),
+            None
+        );
         let want = "can only create a node CSR with CN=system:node:n1";
         for other in ["system:node:n2", "admin", "n1"] {
-            assert_eq!(check_certificate_request("n1", &request(other, signer)).as_deref(), Some(want), "{other}");
+            assert_eq!(
+                check_certificate_request("n1", &request(other, signer)).as_deref(),
+                Some(want),
+                "{other}"
+            );
         }
         let broken = json!({"spec": {"signerName": signer, "request": "eA=="}});
         assert!(
-            check_certificate_request("n1", &broken).is_some_and(|reason| reason.starts_with("unable to parse csr"))
+            check_certificate_request("n1", &broken)
+                .is_some_and(|reason| reason.starts_with("unable to parse csr"))
         );
     }
 }

@@ -128,7 +128,11 @@ impl<'a> AuditEvent<'a> {
                 resource_version: Cow::Borrowed(""),
                 subresource: &target.subresource,
             }),
-            response_status: ended.then(|| ResponseStatus { metadata: Empty {}, code, status_fields: BTreeMap::new() }),
+            response_status: ended.then(|| ResponseStatus {
+                metadata: Empty {},
+                code,
+                status_fields: BTreeMap::new(),
+            }),
             request_object: None,
             response_object: None,
             request_received_timestamp: Millis(context.received).rfc3339_micro(),
@@ -152,6 +156,7 @@ const LINE_BYTES: usize = 1_024;
 
 /// The authorization annotations. A request without an allowing rule counts as forbidden.
 fn decision(context: &RequestContext) -> BTreeMap<&'static str, &str> {
-    let (decision, reason) = context.rule.as_ref().map_or(("forbid", ""), |rule| ("allow", &**rule));
+    let (decision, reason) =
+        context.rule.as_ref().map_or(("forbid", ""), |rule| ("allow", &**rule));
     BTreeMap::from([(DECISION, decision), (REASON, reason)])
 }

@@ -9,7 +9,8 @@ pub trait Sink: Send + Sync {
     /// Queues one line, including its newline. Returns `false` if the line was dropped.
     fn take(&self, line: Bytes) -> bool;
 
-    /// A full sink in blocking mode returns a future that completes when it has capacity. `None`: no need to wait.
+    /// A full sink in blocking mode returns a future that completes when it has capacity. `None`:
+    /// no need to wait.
     fn wait_for_capacity(&self) -> Option<BoxFuture<'_, ()>> {
         None
     }

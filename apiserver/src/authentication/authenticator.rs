@@ -2,7 +2,8 @@
 use api::user::UserInfo;
 use futures::future::BoxFuture;
 
-/// The user and audiences of a valid token. A token without audiences is valid for the API server's own audience.
+/// The user and audiences of a valid token. A token without audiences is valid for the API server's
+/// own audience.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TokenInfo {
     pub user: UserInfo,
@@ -17,5 +18,9 @@ pub trait Authenticator: Send + Sync {
     ///
     /// # Errors
     /// Kubernetes' message, if the authenticator recognizes the token and it is invalid.
-    fn authenticate<'a>(&'a self, token: &'a str, audiences: &'a [String]) -> BoxFuture<'a, TokenResult>;
+    fn authenticate<'a>(
+        &'a self,
+        token: &'a str,
+        audiences: &'a [String],
+    ) -> BoxFuture<'a, TokenResult>;
 }

@@ -1,5 +1,5 @@
-//! Extracts a bearer token (RFC 6750) from the `Authorization` header, or from a WebSocket subprotocol (for browsers,
-//! which cannot set that header).
+//! Extracts a bearer token (RFC 6750) from the `Authorization` header, or from a WebSocket
+//! subprotocol (for browsers, which cannot set that header).
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use hyper::HeaderMap;
@@ -17,7 +17,10 @@ pub fn token(headers: &HeaderMap) -> Option<Cow<'_, str>> {
         return scheme.eq_ignore_ascii_case("bearer").then_some(Cow::Borrowed(token));
     }
     let found = offered(headers).find_map(|protocol| protocol.strip_prefix(PROTOCOL))?;
-    String::from_utf8(URL_SAFE_NO_PAD.decode(found).ok()?).ok().filter(|token| !token.is_empty()).map(Cow::Owned)
+    String::from_utf8(URL_SAFE_NO_PAD.decode(found).ok()?)
+        .ok()
+        .filter(|token| !token.is_empty())
+        .map(Cow::Owned)
 }
 
 /// The WebSocket subprotocols that the client offers, except the one that carries a token.
@@ -26,7 +29,8 @@ pub fn protocols(headers: &HeaderMap) -> impl Iterator<Item = &str> {
 }
 
 fn offered(headers: &HeaderMap) -> impl Iterator<Item = &str> {
-    let lists = headers.get_all(SEC_WEBSOCKET_PROTOCOL).iter().filter_map(|value| value.to_str().ok());
+    let lists =
+        headers.get_all(SEC_WEBSOCKET_PROTOCOL).iter().filter_map(|value| value.to_str().ok());
     lists.flat_map(|list| list.split(',')).map(str::trim)
 }
 
@@ -42,7 +46,11 @@ mod tests {
             ("authorization", "Bearer  abc", None),
             ("authorization", "Bearer", None),
             ("authorization", "Basic abc", None),
-            ("sec-websocket-protocol", "v5.channel.k8s.io, base64url.bearer.authorization.k8s.io.YWJj", Some("abc")),
+            (
+                "sec-websocket-protocol",
+                "v5.channel.k8s.io, base64url.bearer.authorization.k8s.io.YWJj",
+                Some("abc"),
+            ),
             ("sec-websocket-protocol", "base64url.bearer.authorization.k8s.io.%%", None),
             ("sec-websocket-protocol", "v5.channel.k8s.io", None),
         ];

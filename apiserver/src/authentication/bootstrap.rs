@@ -1,5 +1,5 @@
-//! Bootstrap tokens (`abcdef.0123456789abcdef`), stored as Secrets in kube-system. A new machine uses one to request
-//! its first certificate.
+//! Bootstrap tokens (`abcdef.0123456789abcdef`), stored as Secrets in kube-system. A new machine
+//! uses one to request its first certificate.
 //!
 //! Rutter's join tokens have the same Secret names, but store only a hash and are not valid here.
 use super::authenticator::{Authenticator, TokenInfo, TokenResult};
@@ -29,14 +29,23 @@ impl BootstrapTokens {
 }
 
 impl Authenticator for BootstrapTokens {
-    fn authenticate<'a>(&'a self, token: &'a str, _audiences: &'a [String]) -> BoxFuture<'a, TokenResult> {
+    fn authenticate<'a>(
+        &'a self,
+        token: &'a str,
+        _audiences: &'a [String],
+    ) -> BoxFuture<'a, TokenResult> {
         let result = async move {
             let Some((id, secret)) = split_token(token) else { return Ok(None) };
             let now = Millis(rt::wall());
             let mut user = check_secret(&self.member.view(), id, secret, now);
             if user.is_none() && self.member.leading().is_none() {
                 // This follower may lag behind the member that created the token.
-                user = check_secret(&*self.member.linearizable().await.map_err(|error| error.0)?, id, secret, now);
+                user = check_secret(
+                    &*self.member.linearizable().await.map_err(|error| error.0)?,
+                    id,
+                    secret,
+                    now,
+                );
             }
             Ok(user.map(|user| TokenInfo { user, audiences: Vec::new() }))
         };
@@ -47,14 +56,17 @@ impl Authenticator for BootstrapTokens {
 /// Splits a token into its id (6 characters) and secret (16 characters).
 fn split_token(token: &str) -> Option<(&str, &str)> {
     let (id, secret) = token.split_once('.')?;
-    let valid = |text: &str| text.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit());
+    let valid =
+        |text: &str| text.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit());
     (id.len() == 6 && secret.len() == 16 && valid(id) && valid(secret)).then_some((id, secret))
 }
 
 fn check_secret(view: &View, id: &str, secret: &str, now: Millis) -> Option<UserInfo> {
     let object = view.get("secrets", NAMESPACE, &format!("bootstrap-token-{id}"))?;
     let stored = object.value();
-    let data = |member: &str| String::from_utf8(STANDARD.decode(stored["data"][member].as_str()?).ok()?).ok();
+    let data = |member: &str| {
+        String::from_utf8(STANDARD.decode(stored["data"][member].as_str()?).ok()?).ok()
+    };
     let same = |left: &str, right: &str| {
         digest(&SHA256, left.as_bytes()).as_ref() == digest(&SHA256, right.as_bytes()).as_ref()
     };
@@ -78,7 +90,8 @@ fn groups(extra: &str) -> Option<Vec<String>> {
     let mut groups: Vec<String> = vec![GROUP.into()];
     for group in extra.split(',').filter(|group| !group.is_empty()) {
         let tail = group.strip_prefix("system:bootstrappers:")?;
-        let valid = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, ':' | '-');
+        let valid =
+            |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || matches!(c, ':' | '-');
         let ends = tail.starts_with(|c: char| c.is_ascii_alphanumeric())
             && tail.ends_with(|c: char| c.is_ascii_alphanumeric());
         if !ends || !tail.chars().all(valid) {

@@ -46,31 +46,44 @@ impl Claims {
         };
         let Some(expires) = self.expires else {
             let secret = self.secret.as_ref().map_or("", |secret| secret.name.as_str());
-            return json!({"iss": LEGACY_ISSUER, "sub": subject, format!("{LEGACY}namespace"): self.namespace,
-                format!("{LEGACY}secret.name"): secret, format!("{LEGACY}service-account.name"): self.account.name,
-                format!("{LEGACY}service-account.uid"): self.account.uid});
+            return json!({
+                "iss": LEGACY_ISSUER, "sub": subject, format!("{LEGACY}namespace"): self.namespace,
+                format!("{LEGACY}secret.name"): secret,
+                format!("{LEGACY}service-account.name"): self.account.name,
+                format!("{LEGACY}service-account.uid"): self.account.uid,
+            });
         };
-        let mut private = json!({"namespace": self.namespace, "serviceaccount": encoded(&self.account)});
-        for (member, bound) in [("pod", &self.pod), ("node", &self.node), ("secret", &self.secret)] {
+        let mut private =
+            json!({"namespace": self.namespace, "serviceaccount": encoded(&self.account)});
+        for (member, bound) in [("pod", &self.pod), ("node", &self.node), ("secret", &self.secret)]
+        {
             if let Some(bound) = bound {
                 private[member] = encoded(bound);
             }
         }
-        json!({"iss": ISSUER, "sub": subject, "aud": self.audiences, "iat": self.issued, "nbf": self.not_before,
-            "exp": expires, "jti": self.id, "kubernetes.io": private})
+        json!({
+            "iss": ISSUER, "sub": subject, "aud": self.audiences, "iat": self.issued,
+            "nbf": self.not_before, "exp": expires, "jti": self.id, "kubernetes.io": private,
+        })
     }
 
     /// Parses a verified JWT payload; `None` if it is not a service account token.
     #[must_use]
     pub fn read(claims: &Value) -> Option<Self> {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
-        let named = |value: &Value| NameAndUid { name: text(&value["name"]), uid: text(&value["uid"]) };
+        let named =
+            |value: &Value| NameAndUid { name: text(&value["name"]), uid: text(&value["uid"]) };
         let optional = |value: &Value| value.is_object().then(|| named(value));
         // Timestamps may have a fraction.
-        let seconds = |value: &Value| value.as_u64().or_else(|| value.as_f64().map(|seconds| seconds.max(0.0) as u64));
+        let seconds = |value: &Value| {
+            value.as_u64().or_else(|| value.as_f64().map(|seconds| seconds.max(0.0) as u64))
+        };
         let read = if claims["iss"] == LEGACY_ISSUER {
             let legacy = |member: &str| text(&claims[format!("{LEGACY}{member}")]);
-            let account = NameAndUid { name: legacy("service-account.name"), uid: legacy("service-account.uid") };
+            let account = NameAndUid {
+                name: legacy("service-account.name"),
+                uid: legacy("service-account.uid"),
+            };
             let secret = Some(NameAndUid { name: legacy("secret.name"), uid: String::new() });
             Self { namespace: legacy("namespace"), account, secret, ..Self::default() }
         } else {
@@ -89,7 +102,9 @@ impl Claims {
                 secret: optional(&private["secret"]),
             }
         };
-        let complete = !read.namespace.is_empty() && !read.account.name.is_empty() && !read.account.uid.is_empty();
+        let complete = !read.namespace.is_empty()
+            && !read.account.name.is_empty()
+            && !read.account.uid.is_empty();
         let subject = format!("system:serviceaccount:{}:{}", read.namespace, read.account.name);
         (complete && claims["sub"] == subject).then_some(read)
     }
@@ -134,13 +149,25 @@ mod tests {
         };
         let value = bound.to_value();
         assert_eq!(Claims::read(&value), Some(bound.clone()));
-        let want = json!({"aud": ["a"], "exp": 9, "iat": 5, "iss": ISSUER, "jti": "j", "nbf": 5, "sub": "system:serviceaccount:n:s",
-            "kubernetes.io": {"namespace": "n", "node": {"name": "w"}, "pod": {"name": "p", "uid": "2"}, "serviceaccount": {"name": "s", "uid": "1"}}});
+        let want = json!({
+            "aud": ["a"],
+            "exp": 9, "iat": 5, "iss": ISSUER, "jti": "j", "nbf": 5,
+            "sub": "system:serviceaccount:n:s",
+            "kubernetes.io": {
+                "namespace": "n",
+                "node": {"name": "w"},
+                "pod": {"name": "p", "uid": "2"},
+                "serviceaccount": {"name": "s", "uid": "1"},
+            },
+        });
         assert_eq!(value, want);
         let secret = Some(named("t", ""));
-        let legacy = Claims { namespace: "n".into(), account: named("s", "1"), secret, ..Claims::default() };
+        let legacy =
+            Claims { namespace: "n".into(), account: named("s", "1"), secret, ..Claims::default() };
         assert_eq!(Claims::read(&legacy.to_value()), Some(legacy));
-        for (member, bad) in [("exp", Value::Null), ("sub", json!("admin")), ("kubernetes.io", json!({}))] {
+        for (member, bad) in
+            [("exp", Value::Null), ("sub", json!("admin")), ("kubernetes.io", json!({}))]
+        {
             let mut other = value.clone();
             other[member] = bad;
             assert_eq!(Claims::read(&other), None, "{member}");

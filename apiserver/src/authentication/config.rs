@@ -1,5 +1,6 @@
-//! Parses the configuration of external authenticators: an AuthenticationConfiguration (apiserver.config.k8s.io) for
-//! OIDC issuers, and a kubeconfig for a token webhook. The caller reads the files.
+//! Parses the configuration of external authenticators: an AuthenticationConfiguration
+//! (apiserver.config.k8s.io) for OIDC issuers, and a kubeconfig for a token webhook. The caller
+//! reads the files.
 use super::authenticator::Authenticator;
 use super::oidc::{ClaimMapping, IssuerConfig, Oidc};
 use super::webhook::Webhook;
@@ -21,8 +22,8 @@ const EXPRESSIONS: [&str; 5] = [
     "/userValidationRules",
 ];
 
-/// Builds the authenticators of an AuthenticationConfiguration. `roots` (PEM) is used for issuers without a CA of their
-/// own.
+/// Builds the authenticators of an AuthenticationConfiguration. `roots` (PEM) is used for issuers
+/// without a CA of their own.
 ///
 /// # Errors
 /// A one-line description of the invalid field.
@@ -39,7 +40,10 @@ pub fn issuers(text: &str, roots: &[u8]) -> Result<Vec<Arc<dyn Authenticator>>, 
     for (number, jwt) in list.iter().enumerate() {
         let wrong = |error: String| format!("jwt[{number}]: {error}");
         let issuer = issuer(jwt).map_err(wrong)?;
-        let own = jwt["issuer"]["certificateAuthority"].as_str().filter(|pem| !pem.is_empty()).map(str::as_bytes);
+        let own = jwt["issuer"]["certificateAuthority"]
+            .as_str()
+            .filter(|pem| !pem.is_empty())
+            .map(str::as_bytes);
         let client = HttpsClient::new(own.unwrap_or(roots), None).map_err(wrong)?;
         all.push(Arc::new(Oidc::new(issuer, client)));
     }
@@ -51,7 +55,8 @@ pub fn issuers(text: &str, roots: &[u8]) -> Result<Vec<Arc<dyn Authenticator>>, 
 /// # Errors
 /// A description of the invalid field.
 pub fn issuer(jwt: &Value) -> Result<IssuerConfig, String> {
-    let text = |pointer: &str| jwt.pointer(pointer).and_then(Value::as_str).unwrap_or_default().to_owned();
+    let text =
+        |pointer: &str| jwt.pointer(pointer).and_then(Value::as_str).unwrap_or_default().to_owned();
     if let Some(known) = EXPRESSIONS.iter().find(|pointer| jwt.pointer(pointer).is_some()) {
         return Err(format!("{known}: expressions are not supported; name a claim"));
     }
@@ -67,9 +72,12 @@ pub fn issuer(jwt: &Value) -> Result<IssuerConfig, String> {
     let claim = |member: &str| -> Result<ClaimMapping, String> {
         let name = text(&format!("/claimMappings/{member}/claim"));
         let prefix = jwt["claimMappings"][member]["prefix"].as_str();
-        // Unprefixed names can collide with the cluster's own users, so an empty prefix must be explicit.
+        // Unprefixed names can collide with the cluster's own users, so an empty prefix must be
+        // explicit.
         if !name.is_empty() && prefix.is_none() {
-            return Err(format!("claimMappings.{member}.prefix is required when claim is set; it may be empty"));
+            return Err(format!(
+                "claimMappings.{member}.prefix is required when claim is set; it may be empty"
+            ));
         }
         Ok(ClaimMapping { name, prefix: prefix.unwrap_or_default().to_owned() })
     };
@@ -96,8 +104,8 @@ pub fn issuer(jwt: &Value) -> Result<IssuerConfig, String> {
     })
 }
 
-/// Builds a webhook authenticator from the kubeconfig's current context, or else its first cluster and user. `read`
-/// reads a file that the kubeconfig refers to.
+/// Builds a webhook authenticator from the kubeconfig's current context, or else its first cluster
+/// and user. `read` reads a file that the kubeconfig refers to.
 ///
 /// # Errors
 /// A one-line description of the invalid field.
@@ -119,8 +127,9 @@ pub fn webhook(
     let server = server.ok_or("cluster.server must begin with https://")?;
     let pem = |of: &Value, member: &str| -> Result<Option<Vec<u8>>, String> {
         if let Some(data) = of[format!("{member}-data")].as_str() {
-            let decoded =
-                STANDARD.decode(data).map_err(|error| format!("{member}-data is not valid base64: {error}"))?;
+            let decoded = STANDARD
+                .decode(data)
+                .map_err(|error| format!("{member}-data is not valid base64: {error}"))?;
             return Ok(Some(decoded));
         }
         of[member].as_str().map(|path| read(path).map(String::into_bytes)).transpose()
@@ -134,7 +143,7 @@ pub fn webhook(
 }
 
 fn yaml(text: &str) -> Result<Value, String> {
-    let parsed =
-        api::codec::yaml::parse(text.as_bytes()).map_err(|error| format!("invalid YAML: {}", error.message))?;
+    let parsed = api::codec::yaml::parse(text.as_bytes())
+        .map_err(|error| format!("invalid YAML: {}", error.message))?;
     Ok(parsed.value)
 }

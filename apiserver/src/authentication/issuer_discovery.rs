@@ -1,5 +1,5 @@
-//! Service account issuer discovery (OpenID Connect Discovery 1.0, KEP-1393): lets external systems verify the
-//! cluster's tokens.
+//! Service account issuer discovery (OpenID Connect Discovery 1.0, KEP-1393): lets external systems
+//! verify the cluster's tokens.
 use crate::authentication::keys::PublicKey;
 use crate::authentication::signer::ISSUER;
 use crate::http::request::{Content, JSON, Response};
@@ -16,16 +16,23 @@ const KEY_SET: &str = "application/jwk-set+json";
 
 #[must_use]
 pub fn configuration() -> Response {
-    let body = json!({"issuer": ISSUER, "jwks_uri": format!("{ISSUER}{KEYS}"), "response_types_supported": ["id_token"],
-        "subject_types_supported": ["public"], "id_token_signing_alg_values_supported": ["ES256"]});
-    Response::new(200, JSON, Content::Whole(body.to_string().into())).with(CACHE_CONTROL, CACHE_POLICY)
+    let body = json!({
+        "issuer": ISSUER, "jwks_uri": format!("{ISSUER}{KEYS}"),
+        "response_types_supported": ["id_token"],
+        "subject_types_supported": ["public"],
+        "id_token_signing_alg_values_supported": ["ES256"],
+    });
+    Response::new(200, JSON, Content::Whole(body.to_string().into()))
+        .with(CACHE_CONTROL, CACHE_POLICY)
 }
 
 /// # Errors
 /// 406 if the client does not accept a JWK set.
 pub fn key_set(accept: Option<&str>, key: &PublicKey) -> Result<Response, Status> {
-    let mut accepted =
-        accept.unwrap_or("*/*").split(',').map(|clause| clause.split(';').next().unwrap_or_default().trim());
+    let mut accepted = accept
+        .unwrap_or("*/*")
+        .split(',')
+        .map(|clause| clause.split(';').next().unwrap_or_default().trim());
     if !accepted.any(|media| matches!(media, "" | "*/*" | "application/*" | KEY_SET)) {
         let message = format!("406: Not Acceptable\n\nAvailable representations: {KEY_SET}");
         return Err(Status::new(406, "NotAcceptable", message).detailed());

@@ -45,11 +45,15 @@ impl<'a> Jwt<'a> {
         self.claims["iss"].as_str().unwrap_or_default()
     }
 
-    /// Returns the claims if one of `keys` signed them. A `kid` header restricts which keys are tried.
+    /// Returns the claims if one of `keys` signed them. A `kid` header restricts which keys are
+    /// tried.
     #[must_use]
     pub fn verify<'k>(&self, keys: impl IntoIterator<Item = &'k PublicKey>) -> Option<&Value> {
-        let mut named = keys.into_iter().filter(|key| self.key.is_empty() || key.id.is_empty() || key.id == self.key);
-        let proved = named.any(|key| key.verifies(&self.algorithm, self.signed.as_bytes(), &self.signature));
+        let mut named = keys
+            .into_iter()
+            .filter(|key| self.key.is_empty() || key.id.is_empty() || key.id == self.key);
+        let proved =
+            named.any(|key| key.verifies(&self.algorithm, self.signed.as_bytes(), &self.signature));
         proved.then_some(&self.claims)
     }
 }
@@ -78,7 +82,10 @@ mod tests {
         assert_eq!((read.issuer(), read.verify([ours.key()]).is_some()), ("me", true));
         assert!(read.verify([other.key()]).is_none() && read.verify([]).is_none());
         let nameless = PublicKey { id: String::new(), ..other.key().clone() };
-        assert!(read.verify([&nameless, &PublicKey { id: String::new(), ..ours.key().clone() }]).is_some());
+        assert!(
+            read.verify([&nameless, &PublicKey { id: String::new(), ..ours.key().clone() }])
+                .is_some()
+        );
         let parts: Vec<&str> = token.split('.').collect();
         let forged = URL_SAFE_NO_PAD.encode(r#"{"iss":"me","sub":"y"}"#);
         let none = URL_SAFE_NO_PAD.encode(r#"{"alg":"none"}"#);
@@ -87,9 +94,13 @@ mod tests {
             format!("{none}.{}.", parts[1]),
             format!("{none}.{}.{}", parts[1], parts[2]),
         ] {
-            assert!(Jwt::read(&bad).is_none_or(|read| read.verify([ours.key()]).is_none()), "{bad}");
+            assert!(
+                Jwt::read(&bad).is_none_or(|read| read.verify([ours.key()]).is_none()),
+                "{bad}"
+            );
         }
-        for bad in ["", "..", "a.b.c", "abcdef.0123456789abcdef", &"x".repeat(TOKEN_BYTES_MAX + 1)] {
+        for bad in ["", "..", "a.b.c", "abcdef.0123456789abcdef", &"x".repeat(TOKEN_BYTES_MAX + 1)]
+        {
             assert!(Jwt::read(bad).is_none(), "{bad}");
         }
     }
@@ -97,8 +108,12 @@ mod tests {
     /// The key and token were generated with OpenSSL.
     #[test]
     fn rs256_is_checked() {
-        let key = json!({"keys": [{"kty": "RSA", "e": "AQAB",
-            "n": "n_Foi-LQGX_en1MWOKHMuM01iI3LjYmeWCWSFAlN82gOj8wkwgKTjj0smsqLiYq7hEYE0QI82aJCoIDwSoEgRSAP6OC94c-pqoDd0Ii-8bJMg3CjFwFVDEBwgALsgM27F1Smghu935y-Vwo4sleX-zbdd2B_I0wODlkxA6hV1JYIapFq8qzzZnKUPZU-3VHcXSxYVxAF1zT4e80-1pELnjtb_tBk2Fxm8xgifBGX5boVJvigP7xYlh7HV-J3qqqDocWP5wPNFFN0Lqh98hdW8ziiGpkT9Jj071SNp2GM16HsinypDaPaO81yFKorTpABwCbSyUU1I82urvcja121KQ"}]});
+        let key = json!({
+            "keys": [{
+                "kty": "RSA", "e": "AQAB",
+                "n": "n_Foi-LQGX_en1MWOKHMuM01iI3LjYmeWCWSFAlN82gOj8wkwgKTjj0smsqLiYq7hEYE0QI82aJCoIDwSoEgRSAP6OC94c-pqoDd0Ii-8bJMg3CjFwFVDEBwgALsgM27F1Smghu935y-Vwo4sleX-zbdd2B_I0wODlkxA6hV1JYIapFq8qzzZnKUPZU-3VHcXSxYVxAF1zT4e80-1pELnjtb_tBk2Fxm8xgifBGX5boVJvigP7xYlh7HV-J3qqqDocWP5wPNFFN0Lqh98hdW8ziiGpkT9Jj071SNp2GM16HsinypDaPaO81yFKorTpABwCbSyUU1I82urvcja121KQ",
+            }]
+        });
         let token = "eyJhbGciOiJSUzI1NiJ9.eyJpc3MiOiJqb2UifQ.k1zUL3BFOn5_YKaDirDiHvFuKmYNfPTrun6AjC-pAjjugQEi08UM8aqhG6qDLFIYWJt8HNFny2WPpby1FTYX6rZO0aiWRiX51ysGVafm2VcZ3JVyC1DtjCQDGwLviFIIFKuNojQQKymOCj1Ux_GY3l4aUuE4dOqdbTF2ece-vlz7mpBnb8dttP0_gnZ_EWucwj437EJXgSdMkz5xT5jt22N8vioHmtsF3HT_JQdfBMwVyyPNqZjZchAaqn_emp-TT1i_WlkrqnQQ0pTsXyDzZJy9kBDdgDqK9AEUH3IwIEvmGttDHzsxD_4sG9aNEf5suWtwHRwe8Z3MlZSQgWCOgg";
         let keys = PublicKey::from_jwks(&key);
         let read = Jwt::read(token).expect("a token");

@@ -1,8 +1,11 @@
-//! P-256 and RSA public keys: conversion from and to JSON Web Keys (RFC 7517), and signature verification.
+//! P-256 and RSA public keys: conversion from and to JSON Web Keys (RFC 7517), and signature
+//! verification.
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use ring::digest::{SHA256, digest};
-use ring::signature::{ECDSA_P256_SHA256_FIXED, RSA_PKCS1_2048_8192_SHA256, RsaPublicKeyComponents, UnparsedPublicKey};
+use ring::signature::{
+    ECDSA_P256_SHA256_FIXED, RSA_PKCS1_2048_8192_SHA256, RsaPublicKeyComponents, UnparsedPublicKey,
+};
 use serde_json::{Value, json};
 
 /// A key and its `kid`, which may be empty.
@@ -22,8 +25,8 @@ pub enum Material {
 
 /// The bytes before the point in a P-256 key's SubjectPublicKeyInfo (RFC 5480).
 const P256_HEAD: [u8; 26] = [
-    0x30, 0x59, 0x30, 0x13, 0x06, 0x07, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x02, 0x01, 0x06, 0x08, 0x2a, 0x86, 0x48, 0xce,
-    0x3d, 0x03, 0x01, 0x07, 0x03, 0x42, 0x00,
+    0x30, 0x59, 0x30, 0x13, 0x06, 0x07, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x02, 0x01, 0x06, 0x08, 0x2a,
+    0x86, 0x48, 0xce, 0x3d, 0x03, 0x01, 0x07, 0x03, 0x42, 0x00,
 ];
 
 impl PublicKey {
@@ -38,11 +41,14 @@ impl PublicKey {
     #[must_use]
     pub fn from_jwks(set: &Value) -> Vec<Self> {
         let keys = set["keys"].as_array().into_iter().flatten();
-        keys.filter(|key| key["use"].as_str().is_none_or(|used| used == "sig")).filter_map(Self::of).collect()
+        keys.filter(|key| key["use"].as_str().is_none_or(|used| used == "sig"))
+            .filter_map(Self::of)
+            .collect()
     }
 
     fn of(key: &Value) -> Option<Self> {
-        let bytes = |member: &str| URL_SAFE_NO_PAD.decode(key[member].as_str()?.trim_end_matches('=')).ok();
+        let bytes =
+            |member: &str| URL_SAFE_NO_PAD.decode(key[member].as_str()?.trim_end_matches('=')).ok();
         let material = match key["kty"].as_str()? {
             "EC" if key["crv"] == "P-256" => {
                 let mut point = [4; 65];
@@ -64,25 +70,32 @@ impl PublicKey {
     pub fn to_jwk(&self) -> Value {
         let text = |bytes: &[u8]| URL_SAFE_NO_PAD.encode(bytes);
         match &self.material {
-            Material::P256(point) => json!({"use": "sig", "kty": "EC", "kid": self.id, "crv": "P-256", "alg": "ES256",
-                "x": text(&point[1..33]), "y": text(&point[33..])}),
+            Material::P256(point) => {
+                json!({"use": "sig", "kty": "EC", "kid": self.id, "crv": "P-256", "alg": "ES256",
+                "x": text(&point[1..33]), "y": text(&point[33..])})
+            }
             Material::Rsa { n, e } => {
-                json!({"use": "sig", "kty": "RSA", "kid": self.id, "alg": "RS256", "n": text(n), "e": text(e)})
+                json!({
+                    "use": "sig", "kty": "RSA", "kid": self.id, "alg": "RS256", "n": text(n),
+                    "e": text(e),
+                })
             }
         }
     }
 
-    /// Verifies a signature (RFC 7518: `ES256`, `RS256`). Each key type accepts only one algorithm, so a token cannot
-    /// choose another.
+    /// Verifies a signature (RFC 7518: `ES256`, `RS256`). Each key type accepts only one algorithm,
+    /// so a token cannot choose another.
     #[must_use]
     pub fn verifies(&self, algorithm: &str, message: &[u8], signature: &[u8]) -> bool {
         match (&self.material, algorithm) {
             (Material::P256(point), "ES256") => {
-                UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, point).verify(message, signature).is_ok()
+                UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, point)
+                    .verify(message, signature)
+                    .is_ok()
             }
-            (Material::Rsa { n, e }, "RS256") => {
-                RsaPublicKeyComponents { n, e }.verify(&RSA_PKCS1_2048_8192_SHA256, message, signature).is_ok()
-            }
+            (Material::Rsa { n, e }, "RS256") => RsaPublicKeyComponents { n, e }
+                .verify(&RSA_PKCS1_2048_8192_SHA256, message, signature)
+                .is_ok(),
             _ => false,
         }
     }

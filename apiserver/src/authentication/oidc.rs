@@ -1,5 +1,5 @@
-//! The OpenID Connect authenticator (Core 1.0, Discovery 1.0). It fetches the issuer's keys on first use, and again
-//! when no known key verifies a token.
+//! The OpenID Connect authenticator (Core 1.0, Discovery 1.0). It fetches the issuer's keys on
+//! first use, and again when no known key verifies a token.
 use super::authenticator::{Authenticator, TokenInfo, TokenResult};
 use super::jwt::{Jwt, audiences};
 use super::keys::PublicKey;
@@ -15,7 +15,8 @@ use tokio::sync::Mutex;
 /// The configuration of one issuer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct IssuerConfig {
-    /// The `iss` claim of its tokens. Also the base of the discovery URL, unless `discovery` is set.
+    /// The `iss` claim of its tokens. Also the base of the discovery URL, unless `discovery` is
+    /// set.
     pub url: String,
     pub discovery: String,
     /// A token must have one of these audiences.
@@ -91,15 +92,21 @@ impl Oidc {
         };
         let document = self.client.request_json(&at, None, None).await?;
         if document["issuer"] != url.as_str() {
-            return Err(format!("{at}: the discovery document belongs to another issuer: {}", document["issuer"]));
+            return Err(format!(
+                "{at}: the discovery document belongs to another issuer: {}",
+                document["issuer"]
+            ));
         }
-        let keys =
-            document["jwks_uri"].as_str().ok_or_else(|| format!("{at}: the discovery document has no jwks_uri"))?;
+        let keys = document["jwks_uri"]
+            .as_str()
+            .ok_or_else(|| format!("{at}: the discovery document has no jwks_uri"))?;
         Ok(PublicKey::from_jwks(&self.client.request_json(keys, None, None).await?))
     }
 
     async fn check_token(&self, token: &str) -> TokenResult {
-        let Some(read) = Jwt::read(token).filter(|read| read.issuer() == self.issuer.url) else { return Ok(None) };
+        let Some(read) = Jwt::read(token).filter(|read| read.issuer() == self.issuer.url) else {
+            return Ok(None);
+        };
         let keys = self.keys(ISSUER_KEYS_TTL).await?;
         let claims = match read.verify(&*keys) {
             Some(claims) => claims.clone(),
@@ -107,7 +114,10 @@ impl Oidc {
                 // The issuer may have rotated its keys.
                 let keys = self.keys(ISSUER_REFRESH_MIN).await?;
                 let proved = read.verify(&*keys).cloned();
-                proved.ok_or("oidc: verify token: failed to verify signature: failed to verify id token signature")?
+                proved.ok_or(
+                    "oidc: verify token: failed to verify signature: failed to verify id \
+                    token signature",
+                )?
             }
         };
         let user = self.issuer.user(&claims, rt::wall() / 1_000)?;
@@ -116,7 +126,11 @@ impl Oidc {
 }
 
 impl Authenticator for Oidc {
-    fn authenticate<'a>(&'a self, token: &'a str, _audiences: &'a [String]) -> BoxFuture<'a, TokenResult> {
+    fn authenticate<'a>(
+        &'a self,
+        token: &'a str,
+        _audiences: &'a [String],
+    ) -> BoxFuture<'a, TokenResult> {
         self.check_token(token).boxed()
     }
 }
@@ -125,7 +139,8 @@ impl IssuerConfig {
     /// Maps verified claims to a user. `now` is in seconds since the epoch.
     ///
     /// # Errors
-    /// If the audience is wrong, the token is expired or not yet valid, or a required claim is missing.
+    /// If the audience is wrong, the token is expired or not yet valid, or a required claim is
+    /// missing.
     pub fn user(&self, claims: &Value, now: u64) -> Result<UserInfo, String> {
         let seconds = |name: &str| claims[name].as_f64().map(|seconds| seconds.max(0.0) as u64);
         match seconds("exp") {
@@ -138,7 +153,10 @@ impl IssuerConfig {
         }
         let has = audiences(claims);
         if !self.audiences.iter().any(|one| has.contains(one)) {
-            return Err(format!("oidc: verify token: oidc: expected audience in {:?} got {has:?}", self.audiences));
+            return Err(format!(
+                "oidc: verify token: oidc: expected audience in {:?} got {has:?}",
+                self.audiences
+            ));
         }
         for (name, value) in &self.required {
             if claims[name] != value.as_str() {
@@ -146,29 +164,39 @@ impl IssuerConfig {
             }
         }
         let name = claims[&self.username.name].as_str().filter(|name| !name.is_empty());
-        let name =
-            name.ok_or_else(|| format!("oidc: parse username claims {:?}: claim not present", self.username.name))?;
-        if self.username.name == "email" && claims.get("email_verified").is_some_and(|verified| *verified != true) {
+        let name = name.ok_or_else(|| {
+            format!("oidc: parse username claims {:?}: claim not present", self.username.name)
+        })?;
+        if self.username.name == "email"
+            && claims.get("email_verified").is_some_and(|verified| *verified != true)
+        {
             return Err("oidc: email not verified".into());
         }
         let groups = self.groups(&claims[&self.groups.name])?;
-        let groups: Vec<String> = groups.iter().map(|group| format!("{}{group}", self.groups.prefix)).collect();
+        let groups: Vec<String> =
+            groups.iter().map(|group| format!("{}{group}", self.groups.prefix)).collect();
         let groups: Vec<&str> = groups.iter().map(String::as_str).collect();
         let mut user = UserInfo::new(&format!("{}{name}", self.username.prefix), &groups);
-        user.uid = claims[&self.uid].as_str().filter(|_| !self.uid.is_empty()).unwrap_or_default().into();
+        user.uid =
+            claims[&self.uid].as_str().filter(|_| !self.uid.is_empty()).unwrap_or_default().into();
         Ok(user)
     }
 
     /// One group or a list of them.
     fn groups(&self, claim: &Value) -> Result<Vec<String>, String> {
-        let wrong =
-            || format!("oidc: parse groups claim {:?}: must be a string or a list of strings", self.groups.name);
+        let wrong = || {
+            format!(
+                "oidc: parse groups claim {:?}: must be a string or a list of strings",
+                self.groups.name
+            )
+        };
         match claim {
             Value::Null => Ok(Vec::new()),
             Value::String(one) => Ok(vec![one.clone()]),
-            Value::Array(list) => {
-                list.iter().map(|group| group.as_str().map(str::to_owned).ok_or_else(wrong)).collect()
-            }
+            Value::Array(list) => list
+                .iter()
+                .map(|group| group.as_str().map(str::to_owned).ok_or_else(wrong))
+                .collect(),
             _ => Err(wrong()),
         }
     }

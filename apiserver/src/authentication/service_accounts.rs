@@ -1,5 +1,5 @@
-//! The service account token authenticator. Signature checks are cached. The account and the bound object are looked up
-//! on every request, so a token becomes invalid as soon as its pod is deleted.
+//! The service account token authenticator. Signature checks are cached. The account and the bound
+//! object are looked up on every request, so a token becomes invalid as soon as its pod is deleted.
 use super::authenticator::{Authenticator, TokenInfo, TokenResult};
 use super::claims::{Claims, LEGACY_ISSUER, NameAndUid};
 use super::jwt::Jwt;
@@ -36,7 +36,9 @@ impl ServiceAccounts {
         if let Some(known) = self.verified.get(token) {
             return Ok(Some(known));
         }
-        let Some(read) = Jwt::read(token).filter(|read| matches!(read.issuer(), ISSUER | LEGACY_ISSUER)) else {
+        let Some(read) =
+            Jwt::read(token).filter(|read| matches!(read.issuer(), ISSUER | LEGACY_ISSUER))
+        else {
             return Ok(None);
         };
         let claims = read.verify([self.signer.key()]).and_then(Claims::read).map(Arc::new);
@@ -63,27 +65,40 @@ impl ServiceAccounts {
 }
 
 impl Authenticator for ServiceAccounts {
-    fn authenticate<'a>(&'a self, token: &'a str, audiences: &'a [String]) -> BoxFuture<'a, TokenResult> {
+    fn authenticate<'a>(
+        &'a self,
+        token: &'a str,
+        audiences: &'a [String],
+    ) -> BoxFuture<'a, TokenResult> {
         self.check_token(token, audiences).boxed()
     }
 }
 
-/// The requested audiences for which the token is valid. Empty for a legacy token, which has no audience.
+/// The requested audiences for which the token is valid. Empty for a legacy token, which has no
+/// audience.
 fn valid_audiences(claims: &Claims, requested: &[String]) -> Result<Vec<String>, String> {
     if claims.expires.is_none() {
         return Ok(Vec::new());
     }
-    let both: Vec<String> = requested.iter().filter(|one| claims.audiences.contains(one)).cloned().collect();
+    let both: Vec<String> =
+        requested.iter().filter(|one| claims.audiences.contains(one)).cloned().collect();
     if both.is_empty() {
         let has = &claims.audiences;
-        return Err(format!("token audiences {has:?} is invalid for the target audiences {requested:?}"));
+        return Err(format!(
+            "token audiences {has:?} is invalid for the target audiences {requested:?}"
+        ));
     }
     Ok(both)
 }
 
-/// Checks that the account and the bound objects exist, have the claimed uids, and are not past their deletion time
-/// plus leeway.
-fn check_objects_exist(view: &View, claims: &Claims, token: &str, now: Millis) -> Result<(), String> {
+/// Checks that the account and the bound objects exist, have the claimed uids, and are not past
+/// their deletion time plus leeway.
+fn check_objects_exist(
+    view: &View,
+    claims: &Claims,
+    token: &str,
+    now: Millis,
+) -> Result<(), String> {
     let Claims { namespace, account, .. } = claims;
     let live = |object: &&Arc<Object>| {
         let leeway = u64::try_from(TOKEN_LEEWAY.as_millis()).unwrap_or_default();
@@ -100,12 +115,16 @@ fn check_objects_exist(view: &View, claims: &Claims, token: &str, now: Millis) -
     }
     let bound = |resource: &str, what: &str, namespace: &str, named: &NameAndUid| {
         let invalidated = || "service account token has been invalidated".to_owned();
-        let found = view.get(resource, namespace, &named.name).filter(live).ok_or_else(invalidated)?;
+        let found =
+            view.get(resource, namespace, &named.name).filter(live).ok_or_else(invalidated)?;
         let uid = found.uid.to_string();
         if named.uid.is_empty() || uid == named.uid {
             return Ok(found);
         }
-        Err(format!("{what} UID ({uid}) does not match service account {what} ref claim ({})", named.uid))
+        Err(format!(
+            "{what} UID ({uid}) does not match service account {what} ref claim ({})",
+            named.uid
+        ))
     };
     if let Some(secret) = &claims.secret {
         let found = bound("secrets", "secret", namespace, secret)?;
@@ -128,13 +147,16 @@ fn stored_token(secret: &Value) -> Option<String> {
 
 fn user(claims: &Claims) -> UserInfo {
     let Claims { namespace, account, .. } = claims;
-    let groups = ["system:serviceaccounts".to_owned(), format!("system:serviceaccounts:{namespace}")];
+    let groups =
+        ["system:serviceaccounts".to_owned(), format!("system:serviceaccounts:{namespace}")];
     let groups: Vec<&str> = groups.iter().map(String::as_str).collect();
-    let mut user = UserInfo::new(&format!("system:serviceaccount:{namespace}:{}", account.name), &groups);
+    let mut user =
+        UserInfo::new(&format!("system:serviceaccount:{namespace}:{}", account.name), &groups);
     user.uid = account.uid.as_str().into();
     let mut add_extra = |name: &str, value: String| {
         if !value.is_empty() {
-            user.extra.insert(format!("authentication.kubernetes.io/{name}").into(), vec![value.into()]);
+            user.extra
+                .insert(format!("authentication.kubernetes.io/{name}").into(), vec![value.into()]);
         }
     };
     if !claims.id.is_empty() {

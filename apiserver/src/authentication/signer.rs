@@ -1,8 +1,8 @@
 //! The key that signs service account tokens with ES256 (RFC 7518).
 //!
-//! Every member derives the seed from the cluster's CA key. So all members have the same signing key without storing or
-//! replicating it, and read access to Secrets, the log or a backup does not allow forging tokens. The cost: the key can
-//! only be rotated together with the CA.
+//! Every member derives the seed from the cluster's CA key. So all members have the same signing
+//! key without storing or replicating it, and read access to Secrets, the log or a backup does not
+//! allow forging tokens. The cost: the key can only be rotated together with the CA.
 //!
 //! Signatures are deterministic (RFC 6979), which keeps simulations reproducible.
 use super::keys::PublicKey;

@@ -44,7 +44,13 @@ pub struct IssuedToken {
 ///
 /// # Errors
 /// 404, 400, 409 or 422 with Kubernetes' message.
-pub fn issue(view: &View, signer: &Signer, spec: TokenSpec, now: Millis, id: u128) -> Result<IssuedToken, Status> {
+pub fn issue(
+    view: &View,
+    signer: &Signer,
+    spec: TokenSpec,
+    now: Millis,
+    id: u128,
+) -> Result<IssuedToken, Status> {
     let TokenSpec { namespace, account: name, audiences, seconds, bound } = spec;
     let found = view.get("serviceaccounts", &namespace, &name);
     let account = found.ok_or_else(|| Status::not_found("", "serviceaccounts", &name))?;
@@ -64,7 +70,11 @@ pub fn issue(view: &View, signer: &Signer, spec: TokenSpec, now: Millis, id: u12
     if let Some(reference) = &bound {
         bind(view, &mut claims, reference)?;
     }
-    Ok(IssuedToken { token: signer.sign(&claims.to_value()), expires: Millis((begins + seconds) * 1_000), audiences })
+    Ok(IssuedToken {
+        token: signer.sign(&claims.to_value()),
+        expires: Millis((begins + seconds) * 1_000),
+        audiences,
+    })
 }
 
 fn name_and_uid(object: &Object) -> NameAndUid {
@@ -77,7 +87,8 @@ fn check_lifetime(seconds: i64) -> Result<u64, Status> {
         SECONDS_MIN..=SECONDS_MAX => return Ok(seconds.unsigned_abs()),
         _ => "may not specify a duration larger than 2^32 seconds",
     };
-    let (message, field) = (format!("Invalid value: {seconds}: {reason}"), "spec.expirationSeconds");
+    let (message, field) =
+        (format!("Invalid value: {seconds}: {reason}"), "spec.expirationSeconds");
     let text = format!("TokenRequest.authentication.k8s.io \"\" is invalid: {field}: {message}");
     let mut status = Status::new(422, "Invalid", text);
     status.causes = vec![Cause { reason: "FieldValueInvalid", message, field: field.into() }];
@@ -88,7 +99,9 @@ fn check_lifetime(seconds: i64) -> Result<u64, Status> {
 fn bind(view: &View, claims: &mut Claims, reference: &BoundObjectRef) -> Result<(), Status> {
     let BoundObjectRef { api_version, kind, name, uid } = reference;
     let find = |resource: &str, namespace: &str| -> Result<Arc<Object>, Status> {
-        view.get(resource, namespace, name).cloned().ok_or_else(|| Status::not_found("", resource, name))
+        view.get(resource, namespace, name)
+            .cloned()
+            .ok_or_else(|| Status::not_found("", resource, name))
     };
     let object = match (api_version.contains('/'), kind.as_str()) {
         (false, "Pod") => {
@@ -96,7 +109,8 @@ fn bind(view: &View, claims: &mut Claims, reference: &BoundObjectRef) -> Result<
             let value = pod.value();
             if api::kinds::core::service_account::of_pod(&value) != claims.account.name {
                 return Err(Status::bad_request(format!(
-                    "cannot bind token for serviceaccount {:?} to pod running with different serviceaccount name.",
+                    "cannot bind token for serviceaccount {:?} to pod running with different \
+                     serviceaccount name.",
                     claims.account.name
                 )));
             }
@@ -138,8 +152,10 @@ fn bind(view: &View, claims: &mut Claims, reference: &BoundObjectRef) -> Result<
 #[must_use]
 pub fn metadata_mismatch(account: &str, member: &str, given: &str, what: &str) -> Status {
     let field = format!("metadata.{member}");
-    let message = format!("Invalid value: {given:?}: must match the service account {what} if specified");
-    let text = format!("TokenRequest.authentication.k8s.io {account:?} is invalid: {field}: {message}");
+    let message =
+        format!("Invalid value: {given:?}: must match the service account {what} if specified");
+    let text =
+        format!("TokenRequest.authentication.k8s.io {account:?} is invalid: {field}: {message}");
     let mut status = Status::new(422, "Invalid", text);
     status.causes = vec![Cause { reason: "FieldValueInvalid", message, field }];
     status.about("authentication.k8s.io", "TokenRequest", account)
@@ -149,7 +165,11 @@ pub fn metadata_mismatch(account: &str, member: &str, given: &str, what: &str) -
 ///
 /// # Errors
 /// 422 if its metadata names another account.
-pub fn parse_spec(request: &serde_json::Value, namespace: &str, account: &str) -> Result<TokenSpec, Status> {
+pub fn parse_spec(
+    request: &serde_json::Value,
+    namespace: &str,
+    account: &str,
+) -> Result<TokenSpec, Status> {
     for (member, own, what) in [("name", account, "name"), ("namespace", namespace, "namespace")] {
         let given = metadata::text(request, member);
         if !given.is_empty() && given != own {

@@ -1,5 +1,6 @@
-//! Secrets that hold a legacy service account token. Every member has the signing key, so the token is filled in when
-//! the Secret is written, and not later by a controller. It is valid as long as the Secret contains it.
+//! Secrets that hold a legacy service account token. Every member has the signing key, so the token
+//! is filled in when the Secret is written, and not later by a controller. It is valid as long as
+//! the Secret contains it.
 use crate::authentication::claims::{Claims, NameAndUid};
 use crate::authentication::union::AuthenticationConfig;
 use crate::request::resource::ResourceRequest;
@@ -13,9 +14,12 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use store::view::View;
 
-/// Completes `object` if it is a service account token Secret. Returns whether the client sent no token.
+/// Completes `object` if it is a service account token Secret. Returns whether the client sent no
+/// token.
 pub fn prepare(request: &ResourceRequest, view: &View, object: &mut Value) -> bool {
-    if &*request.kind.resource != api::kinds::core::secret::STRATEGY.resource || object["type"] != TOKEN_SECRET {
+    if &*request.kind.resource != api::kinds::core::secret::STRATEGY.resource
+        || object["type"] != TOKEN_SECRET
+    {
         return false;
     }
     let lacks_token = object["data"]["token"].as_str().unwrap_or_default().is_empty();
@@ -23,7 +27,8 @@ pub fn prepare(request: &ResourceRequest, view: &View, object: &mut Value) -> bo
     lacks_token
 }
 
-/// Removes the new token from a response: permission to create Secrets does not imply permission to read them.
+/// Removes the new token from a response: permission to create Secrets does not imply permission to
+/// read them.
 pub fn hide_token(secret: &mut Value) {
     if let Some(data) = secret["data"].as_object_mut() {
         data.remove("token");
@@ -37,15 +42,18 @@ pub fn hide_token(secret: &mut Value) {
 pub fn without_token(secret: &Object) -> Result<Arc<Object>, Status> {
     let mut value = secret.value();
     hide_token(&mut value);
-    let body = api::kinds::body(&secret.key.resource, &value).map_err(|error| Status::internal(error.to_string()))?;
+    let body = api::kinds::body(&secret.key.resource, &value)
+        .map_err(|error| Status::internal(error.to_string()))?;
     Ok(Arc::new(body.join(secret.key.clone(), secret.uid, secret.created, secret.revision)))
 }
 
-/// Adds the missing token, namespace and CA certificate to a token Secret. Does nothing if the service account does not
-/// exist.
+/// Adds the missing token, namespace and CA certificate to a token Secret. Does nothing if the
+/// service account does not exist.
 fn fill(view: &View, authentication: &AuthenticationConfig, secret: &mut Value) {
-    let (namespace, name) = (metadata::text(secret, "namespace").to_owned(), metadata::text(secret, "name").to_owned());
-    let account = secret["metadata"]["annotations"][ACCOUNT_NAME].as_str().unwrap_or_default().to_owned();
+    let (namespace, name) =
+        (metadata::text(secret, "namespace").to_owned(), metadata::text(secret, "name").to_owned());
+    let account =
+        secret["metadata"]["annotations"][ACCOUNT_NAME].as_str().unwrap_or_default().to_owned();
     let Some(found) = view.get("serviceaccounts", &namespace, &account) else { return };
     let uid = found.uid.to_string();
     match secret["metadata"]["annotations"][ACCOUNT_UID].as_str().unwrap_or_default() {
@@ -69,8 +77,9 @@ fn fill(view: &View, authentication: &AuthenticationConfig, secret: &mut Value) 
     put("token", &|| {
         let account = NameAndUid { name: account.clone(), uid: uid.clone() };
         let secret = Some(NameAndUid { name: name.clone(), uid: String::new() });
-        authentication
-            .signer
-            .sign(&Claims { namespace: namespace.clone(), account, secret, ..Claims::default() }.to_value())
+        authentication.signer.sign(
+            &Claims { namespace: namespace.clone(), account, secret, ..Claims::default() }
+                .to_value(),
+        )
     });
 }

@@ -37,7 +37,10 @@ impl TokenAuthenticators {
             Arc::new(ServiceAccounts::new(member.clone(), authentication.signer.clone()));
         let bootstrap: Arc<dyn Authenticator> = Arc::new(BootstrapTokens::new(member.clone()));
         Self {
-            all: [accounts, bootstrap].into_iter().chain(authentication.others.iter().cloned()).collect(),
+            all: [accounts, bootstrap]
+                .into_iter()
+                .chain(authentication.others.iter().cloned())
+                .collect(),
             own: vec![ISSUER.to_owned()],
         }
     }
@@ -53,7 +56,8 @@ impl TokenAuthenticators {
             match each.authenticate(token, requested).await {
                 Ok(Some(info)) if !info.audiences.is_empty() => return Ok(Some(info)),
                 Ok(Some(TokenInfo { user, .. })) => {
-                    let both: Vec<String> = requested.iter().filter(|each| self.own.contains(each)).cloned().collect();
+                    let both: Vec<String> =
+                        requested.iter().filter(|each| self.own.contains(each)).cloned().collect();
                     if !both.is_empty() {
                         return Ok(Some(TokenInfo { user, audiences: both }));
                     }

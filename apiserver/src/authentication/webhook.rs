@@ -1,7 +1,10 @@
-//! The token webhook authenticator: sends a TokenReview (authentication.k8s.io/v1) to an external server.
+//! The token webhook authenticator: sends a TokenReview (authentication.k8s.io/v1) to an external
+//! server.
 use super::authenticator::{Authenticator, TokenInfo, TokenResult};
 use super::token_cache::TokenCache;
-use crate::limits::{WEBHOOK_ACCEPTED_TTL, WEBHOOK_ATTEMPTS, WEBHOOK_REJECTED_TTL, WEBHOOK_RETRY_DELAY};
+use crate::limits::{
+    WEBHOOK_ACCEPTED_TTL, WEBHOOK_ATTEMPTS, WEBHOOK_REJECTED_TTL, WEBHOOK_RETRY_DELAY,
+};
 use crate::outbound_https::HttpsClient;
 use api::user::UserInfo;
 use futures::FutureExt;
@@ -29,18 +32,23 @@ impl Webhook {
             return result;
         }
         let review = self.review(token, audiences).await;
-        let review = review
-            .inspect_err(|error| tracing::warn!(url = self.url, error, "token webhook failed; rejecting the token"));
+        let review = review.inspect_err(|error| {
+            tracing::warn!(url = self.url, error, "token webhook failed; rejecting the token")
+        });
         let result = parse_status(&review?["status"], audiences);
-        let lifetime = if matches!(result, Ok(Some(_))) { WEBHOOK_ACCEPTED_TTL } else { WEBHOOK_REJECTED_TTL };
+        let lifetime =
+            if matches!(result, Ok(Some(_))) { WEBHOOK_ACCEPTED_TTL } else { WEBHOOK_REJECTED_TTL };
         self.cache.insert(&cache_key, result.clone(), lifetime);
         result
     }
 
     /// Sends the TokenReview, with retries. Failures are not cached.
     async fn review(&self, token: &str, audiences: &[String]) -> Result<Value, String> {
-        let review = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "metadata": {"creationTimestamp": null},
-            "spec": {"token": token, "audiences": audiences}});
+        let review = json!({
+            "apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview",
+            "metadata": {"creationTimestamp": null},
+            "spec": {"token": token, "audiences": audiences},
+        });
         let bearer = Some(self.bearer.as_str()).filter(|bearer| !bearer.is_empty());
         let mut attempt = 1;
         loop {
@@ -57,7 +65,11 @@ impl Webhook {
 }
 
 impl Authenticator for Webhook {
-    fn authenticate<'a>(&'a self, token: &'a str, audiences: &'a [String]) -> BoxFuture<'a, TokenResult> {
+    fn authenticate<'a>(
+        &'a self,
+        token: &'a str,
+        audiences: &'a [String],
+    ) -> BoxFuture<'a, TokenResult> {
         self.check_token(token, audiences).boxed()
     }
 }
@@ -82,7 +94,9 @@ fn parse_status(status: &Value, requested: &[String]) -> TokenResult {
     user.uid = returned["uid"].as_str().unwrap_or_default().into();
     let extra = returned["extra"].as_object().into_iter().flatten();
     user.extra = extra
-        .map(|(name, values)| (name.as_str().into(), texts(values).into_iter().map(Into::into).collect()))
+        .map(|(name, values)| {
+            (name.as_str().into(), texts(values).into_iter().map(Into::into).collect())
+        })
         .collect();
     let mut audiences = texts(&status["audiences"]);
     let returned = !audiences.is_empty();
@@ -103,7 +117,8 @@ mod tests {
             (json!(["there", "here"]), Some(vec!["here".to_owned()])),
             (json!(["there"]), None),
         ] {
-            let status = json!({"authenticated": true, "user": {"username": "a"}, "audiences": returned});
+            let status =
+                json!({"authenticated": true, "user": {"username": "a"}, "audiences": returned});
             let known = parse_status(&status, &requested).expect("no refusal");
             assert_eq!(known.map(|known| known.audiences), expected, "{returned}");
         }

@@ -1,4 +1,5 @@
-//! Authentication by client certificate: the common name is the user, and the organizations are the groups.
+//! Authentication by client certificate: the common name is the user, and the organizations are the
+//! groups.
 use api::user::{AGENT, CREDENTIAL, UserInfo};
 use model::reserved_names::AGENT_PURPOSE;
 use ring::digest::{SHA256, digest};
@@ -13,7 +14,8 @@ pub fn user(der: &[u8]) -> Option<UserInfo> {
     let (_, certificate) = X509Certificate::from_der(der).ok()?;
     let subject = certificate.subject();
     let name = subject.iter_common_name().next()?.as_str().ok().filter(|name| !name.is_empty())?;
-    let groups: Vec<&str> = subject.iter_organization().filter_map(|group| group.as_str().ok()).collect();
+    let groups: Vec<&str> =
+        subject.iter_organization().filter_map(|group| group.as_str().ok()).collect();
     let mut credential = "X509SHA256=".to_owned();
     for byte in digest(&SHA256, der).as_ref() {
         // Writing to a String cannot fail.
@@ -49,11 +51,15 @@ mod tests {
         let key = rcgen::KeyPair::generate().expect("a key");
         let der = params.self_signed(&key).expect("a certificate").der().to_vec();
         let bob = user(&der).expect("a user");
-        assert_eq!((&*bob.name, bob.in_group("devs"), bob.in_group(AUTHENTICATED)), ("bob", true, true));
+        assert_eq!(
+            (&*bob.name, bob.in_group("devs"), bob.in_group(AUTHENTICATED)),
+            ("bob", true, true)
+        );
         let credential = bob.extra[CREDENTIAL].concat();
         let digits = credential.strip_prefix("X509SHA256=").expect("the digest of a certificate");
-        let read: Vec<u8> =
-            (0..32).map(|at| u8::from_str_radix(&digits[2 * at..2 * at + 2], 16).expect("digits")).collect();
+        let read: Vec<u8> = (0..32)
+            .map(|at| u8::from_str_radix(&digits[2 * at..2 * at + 2], 16).expect("digits"))
+            .collect();
         assert_eq!((read.as_slice(), digits.len()), (digest(&SHA256, &der).as_ref(), 64));
     }
 }

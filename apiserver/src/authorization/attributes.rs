@@ -2,16 +2,21 @@
 use crate::request::info::RequestInfo;
 use api::authorization::AuthorizationAttributes;
 
-/// The attributes of `verb` on the target. In a list or watch, a `metadata.name` in `fields` counts as the object's
-/// name.
+/// The attributes of `verb` on the target. In a list or watch, a `metadata.name` in `fields` counts
+/// as the object's name.
 #[must_use]
-pub fn of<'a>(target: &'a RequestInfo, verb: &'a str, fields: &'a [(String, String)]) -> AuthorizationAttributes<'a> {
+pub fn of<'a>(
+    target: &'a RequestInfo,
+    verb: &'a str,
+    fields: &'a [(String, String)],
+) -> AuthorizationAttributes<'a> {
     let named = fields.iter().find(|(path, value)| path == "metadata.name" && is_valid_name(value));
     let name = match target.name.as_str() {
         "" if matches!(verb, "list" | "watch") => named.map_or("", |(_, name)| name),
         name => name,
     };
-    // A Namespace object counts as inside itself, so that a Role in the namespace can allow reading it.
+    // A Namespace object counts as inside itself, so that a Role in the namespace can allow reading
+    // it.
     let itself = target.group.is_empty() && target.resource == "namespaces";
     AuthorizationAttributes {
         verb,
@@ -29,7 +34,8 @@ fn is_valid_name(name: &str) -> bool {
     !matches!(name, "" | "." | "..") && !name.contains(['/', '%'])
 }
 
-/// The equality terms of a field selector. Terms with escapes are ignored, which can only make authorization stricter.
+/// The equality terms of a field selector. Terms with escapes are ignored, which can only make
+/// authorization stricter.
 #[must_use]
 pub fn required_fields(selector: Option<&str>) -> Vec<(String, String)> {
     let terms = selector.unwrap_or_default().split(',').filter(|term| !term.contains(['\\', '!']));
@@ -43,8 +49,13 @@ mod tests {
 
     #[test]
     fn a_selected_name_is_a_name_where_one_reads_many() {
-        let fields = required_fields(Some("metadata.name=x,spec.nodeName==n1,status.phase!=Failed"));
-        let target = RequestInfo { resource: "pods".into(), namespace: "a".into(), ..RequestInfo::default() };
+        let fields =
+            required_fields(Some("metadata.name=x,spec.nodeName==n1,status.phase!=Failed"));
+        let target = RequestInfo {
+            resource: "pods".into(),
+            namespace: "a".into(),
+            ..RequestInfo::default()
+        };
         let list = of(&target, "list", &fields);
         assert_eq!(
             (list.name, list.required_value("spec.nodeName"), list.required_value("status.phase")),
@@ -53,7 +64,11 @@ mod tests {
         assert_eq!(of(&target, "deletecollection", &fields).name, "");
         let odd = required_fields(Some(r"metadata.name=a\,b,metadata.name=../x"));
         assert_eq!(of(&target, "list", &odd).name, "");
-        let itself = RequestInfo { resource: "namespaces".into(), name: "a".into(), ..RequestInfo::default() };
+        let itself = RequestInfo {
+            resource: "namespaces".into(),
+            name: "a".into(),
+            ..RequestInfo::default()
+        };
         assert_eq!(of(&itself, "get", &[]).namespace, "a");
     }
 }

@@ -1,8 +1,8 @@
 //! Access control for reading history.
 //!
-//! Requests under `/asof/` need `get moments.history.rutter.dev`. Exact lists and watches need it only for revisions
-//! older than an hour. The values of old Secrets are hidden, and so are objects of an earlier namespace of the same
-//! name.
+//! Requests under `/asof/` need `get moments.history.rutter.dev`. Exact lists and watches need it
+//! only for revisions older than an hour. The values of old Secrets are hidden, and so are objects
+//! of an earlier namespace of the same name.
 use crate::authorization;
 use crate::http::request::Response;
 use crate::limits::{SECRET_HISTORY, UNRESTRICTED_HISTORY};
@@ -32,7 +32,8 @@ const REVIEW_GROUPS: [&str; 2] = ["authorization.k8s.io", "authentication.k8s.io
 const READ: [&str; 3] = ["get", "list", "watch"];
 /// `kubectl apply` keeps the whole object there, values included.
 const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
-const PERMISSION_HINT: &str = "reading the past needs this permission, which the roles admin and edit have";
+const PERMISSION_HINT: &str =
+    "reading the past needs this permission, which the roles admin and edit have";
 
 /// The permission to read the history of `namespace`, or of the whole cluster if it is empty.
 fn moments(namespace: &str) -> AuthorizationAttributes<'_> {
@@ -45,7 +46,8 @@ fn moments(namespace: &str) -> AuthorizationAttributes<'_> {
     }
 }
 
-/// Whether the request is a review of permissions or identity. These POSTs are allowed under `/asof/`.
+/// Whether the request is a review of permissions or identity. These POSTs are allowed under
+/// `/asof/`.
 #[must_use]
 pub fn is_review(method: &Method, target: &RequestInfo) -> bool {
     *method == Method::POST && REVIEW_GROUPS.contains(&&*target.group)
@@ -58,11 +60,16 @@ pub fn check_read_only(method: &Method, route: &Route) -> Result<(), Status> {
     if review || matches!(*method, Method::GET | Method::HEAD) {
         return Ok(());
     }
-    Err(Status::new(405, "MethodNotAllowed", "the past cannot be changed: under /asof/ there is only reading"))
+    Err(Status::new(
+        405,
+        "MethodNotAllowed",
+        "the past cannot be changed: under /asof/ there is only reading",
+    ))
 }
 
 /// # Errors
-/// 403 if `user` may not read the history of the requested namespace. The message names the missing permission.
+/// 403 if `user` may not read the history of the requested namespace. The message names the missing
+/// permission.
 pub async fn authorize(
     state: &ServerState,
     user: &UserInfo,
@@ -73,7 +80,8 @@ pub async fn authorize(
     answer.map(|_| ()).map_err(|_| authorization::forbidden(user, &moments, PERMISSION_HINT))
 }
 
-/// Whether `user` may read the history of at least one namespace. This also allows past discovery documents.
+/// Whether `user` may read the history of at least one namespace. This also allows past discovery
+/// documents.
 #[must_use]
 pub fn allowed_in_any_namespace(state: &ServerState, user: &UserInfo) -> bool {
     let view = state.member().view();
@@ -91,16 +99,21 @@ pub async fn evaluate(
     attributes: &AuthorizationAttributes<'_>,
 ) -> Result<Result<Arc<str>, String>, Status> {
     let present = authorization::evaluate(state, user, attributes).await?;
-    if present.is_err() || REVIEW_GROUPS.contains(&attributes.group) || !attributes.path.is_empty() {
+    if present.is_err() || REVIEW_GROUPS.contains(&attributes.group) || !attributes.path.is_empty()
+    {
         return Ok(present);
     }
     if !READ.contains(&attributes.verb) {
         return Ok(Err("the past cannot be changed".into()));
     }
     if matches!(attributes.subresource, "log" | "exec" | "attach" | "portforward" | "proxy") {
-        return Ok(Err("logs, exec, attach, port-forward and proxy are not available under /asof/".into()));
+        return Ok(Err(
+            "logs, exec, attach, port-forward and proxy are not available under /asof/".into(),
+        ));
     }
-    Ok(authorization::evaluate(state, user, &moments(attributes.namespace)).await?.map_err(|_| PERMISSION_HINT.into()))
+    Ok(authorization::evaluate(state, user, &moments(attributes.namespace))
+        .await?
+        .map_err(|_| PERMISSION_HINT.into()))
 }
 
 /// Reduces the user's `rules` in `namespace` to those that also apply under `/asof/`.
@@ -113,8 +126,9 @@ pub fn restrict_rules(
     rules: Vec<Rule>,
 ) -> Vec<Rule> {
     let may = authorization::authorize_at(state, view, user, &moments(namespace)).is_ok();
-    let allows_reviews =
-        |rule: &Rule| !rule.groups.is_empty() && rule.groups.iter().all(|group| REVIEW_GROUPS.contains(&&**group));
+    let allows_reviews = |rule: &Rule| {
+        !rule.groups.is_empty() && rule.groups.iter().all(|group| REVIEW_GROUPS.contains(&&**group))
+    };
     let left = rules.into_iter().filter_map(|mut rule| {
         if allows_reviews(&rule) {
             return Some(rule);
@@ -130,15 +144,20 @@ pub fn restrict_rules(
     left.collect()
 }
 
-/// Whether the requested namespace has the same uid as in `past`, or `user` may read the history of all namespaces.
+/// Whether the requested namespace has the same uid as in `past`, or `user` may read the history of
+/// all namespaces.
 async fn same_namespace(
     state: &ServerState,
     user: &UserInfo,
     attributes: &AuthorizationAttributes<'_>,
     past: &View,
 ) -> Result<bool, Status> {
-    let uid = |view: &View| -> Option<Uid> { view.get("namespaces", "", attributes.namespace).map(|found| found.uid) };
-    let Some(then) = uid(past).filter(|_| !attributes.namespace.is_empty()) else { return Ok(true) };
+    let uid = |view: &View| -> Option<Uid> {
+        view.get("namespaces", "", attributes.namespace).map(|found| found.uid)
+    };
+    let Some(then) = uid(past).filter(|_| !attributes.namespace.is_empty()) else {
+        return Ok(true);
+    };
     if uid(&state.member().view()) == Some(then) {
         return Ok(true);
     }
@@ -150,7 +169,8 @@ async fn same_namespace(
 /// The view for a request under `/asof/`.
 ///
 /// # Errors
-/// As `consistency::past`; 403 if the namespace has since been deleted and `user` lacks cluster-wide access.
+/// As `consistency::past`; 403 if the namespace has since been deleted and `user` lacks
+/// cluster-wide access.
 pub async fn view_at(
     state: &ServerState,
     moment: &AsOf,
@@ -165,7 +185,11 @@ pub async fn view_at(
         "the namespace {:?} of that time was deleted; reading it requires cluster-wide permission",
         attributes.namespace
     );
-    Err(authorization::forbidden(user, &AuthorizationAttributes { namespace: "", ..*attributes }, &reason))
+    Err(authorization::forbidden(
+        user,
+        &AuthorizationAttributes { namespace: "", ..*attributes },
+        &reason,
+    ))
 }
 
 /// The revision that was current `ago` before now.
@@ -174,8 +198,8 @@ fn revision_before(state: &ServerState, ago: Duration) -> Revision {
     state.member().revision_at(Millis(rt::wall().saturating_sub(ago)))
 }
 
-/// The oldest revision from which the user may list and watch; 0 if there is no restriction. The last hour needs no
-/// extra permission.
+/// The oldest revision from which the user may list and watch; 0 if there is no restriction. The
+/// last hour needs no extra permission.
 async fn oldest(
     request: &ResourceRequest,
     attributes: &AuthorizationAttributes<'_>,
@@ -183,19 +207,24 @@ async fn oldest(
 ) -> Result<Revision, Status> {
     let open = revision_before(&request.state, UNRESTRICTED_HISTORY);
     if revision >= open
-        || authorization::evaluate(&request.state, &request.user, &moments(attributes.namespace)).await?.is_ok()
+        || authorization::evaluate(&request.state, &request.user, &moments(attributes.namespace))
+            .await?
+            .is_ok()
     {
         return Ok(Revision(0));
     }
     Ok(open)
 }
 
-/// The view for a list at an exact revision. `None` if the revision is not retained or the user may not read it; the
-/// client must then relist.
+/// The view for a list at an exact revision. `None` if the revision is not retained or the user may
+/// not read it; the client must then relist.
 ///
 /// # Errors
 /// 503 if the log cannot be read.
-pub async fn exact_view(request: &ResourceRequest, revision: Revision) -> Result<Option<Arc<View>>, Status> {
+pub async fn exact_view(
+    request: &ResourceRequest,
+    revision: Revision,
+) -> Result<Option<Arc<View>>, Status> {
     let attributes = crate::authorization::attributes::of(&request.target, "list", &[]);
     if revision >= request.state.member().view().revision() {
         return consistency::at(&request.state, revision).await;
@@ -212,13 +241,17 @@ pub async fn exact_view(request: &ResourceRequest, revision: Revision) -> Result
 pub struct WatchBounds {
     /// The oldest allowed start revision.
     pub oldest: Revision,
-    /// Creation time of the watched namespace. Older objects belong to an earlier namespace of the same name.
+    /// Creation time of the watched namespace. Older objects belong to an earlier namespace of the
+    /// same name.
     pub namespace: Option<Millis>,
 }
 
 /// # Errors
 /// 503 if a denial cannot be confirmed.
-pub async fn watch_bounds(request: &ResourceRequest, revision: Revision) -> Result<WatchBounds, Status> {
+pub async fn watch_bounds(
+    request: &ResourceRequest,
+    revision: Revision,
+) -> Result<WatchBounds, Status> {
     let attributes = crate::authorization::attributes::of(&request.target, "watch", &[]);
     let view = request.state.member().view();
     if revision >= view.revision() {
@@ -234,7 +267,8 @@ pub async fn watch_bounds(request: &ResourceRequest, revision: Revision) -> Resu
         &request.user,
         &AuthorizationAttributes { namespace: "", ..attributes },
     );
-    let namespace = view.get("namespaces", "", attributes.namespace).filter(|_| everywhere.is_err());
+    let namespace =
+        view.get("namespaces", "", attributes.namespace).filter(|_| everywhere.is_err());
     Ok(WatchBounds { oldest, namespace: namespace.map(|found| found.created) })
 }
 
@@ -282,7 +316,8 @@ fn redact(mut secret: Value) -> Value {
     secret
 }
 
-/// Whether the target is a Moment. `GET /apis/history.rutter.dev/v1/moments/-15m` resolves a time to a revision.
+/// Whether the target is a Moment. `GET /apis/history.rutter.dev/v1/moments/-15m` resolves a time
+/// to a revision.
 #[must_use]
 pub fn is_moment(target: &RequestInfo) -> bool {
     (&*target.group, &*target.version, &*target.resource) == (GROUP, "v1", MOMENTS)
@@ -295,12 +330,17 @@ pub fn is_moment(target: &RequestInfo) -> bool {
 /// # Errors
 /// 400 if the moment is invalid or in the future, 410 if it is no longer retained.
 pub async fn resolve_moment(state: &ServerState, target: &RequestInfo) -> Result<Response, Status> {
-    let past =
-        consistency::past(state, &AsOf::parse(&target.name).ok_or_else(|| info::invalid_moment(&target.name))?).await?;
+    let past = consistency::past(
+        state,
+        &AsOf::parse(&target.name).ok_or_else(|| info::invalid_moment(&target.name))?,
+    )
+    .await?;
     let revision = past.revision().to_string();
     let meta = json!({"name": target.name, "resourceVersion": revision});
-    let moment =
-        json!({"apiVersion": format!("{GROUP}/v1"), "kind": "Moment", "metadata": meta, "time": past.time().rfc3339()});
+    let moment = json!({
+        "apiVersion": format!("{GROUP}/v1"), "kind": "Moment", "metadata": meta,
+        "time": past.time().rfc3339(),
+    });
     Ok(Response::value(200, &moment))
 }
 
@@ -311,11 +351,17 @@ mod tests {
     #[test]
     fn a_withheld_secret_has_its_keys_and_no_value() {
         let applied = r#"{"data":{"password":"c2VjcmV0"}}"#;
-        let secret = json!({"metadata": {"name": "s", "annotations": {LAST_APPLIED: applied, "mine": "x"}},
-            "data": {"password": "c2VjcmV0"}, "type": "Opaque"});
+        let secret = json!({
+            "metadata": {"name": "s", "annotations": {LAST_APPLIED: applied, "mine": "x"}},
+            "data": {"password": "c2VjcmV0"},
+            "type": "Opaque",
+        });
         let want = json!({"metadata": {"name": "s", "annotations": {WITHHELD: "true", "mine": "x"}},
             "data": {"password": ""}, "type": "Opaque"});
         assert_eq!(redact(secret), want);
-        assert_eq!(redact(json!({"metadata": {"name": "s"}}))["metadata"]["annotations"][WITHHELD], "true");
+        assert_eq!(
+            redact(json!({"metadata": {"name": "s"}}))["metadata"]["annotations"][WITHHELD],
+            "true"
+        );
     }
 }

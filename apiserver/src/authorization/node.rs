@@ -1,6 +1,6 @@
-//! Kubernetes' Node authorizer with `AuthorizeNodeWithSelectors` (KEP-4601). A node may access its own objects, the
-//! objects that its pods refer to, and the resources that every node needs. The NodeRestriction admission plug-in
-//! limits its writes further.
+//! Kubernetes' Node authorizer with `AuthorizeNodeWithSelectors` (KEP-4601). A node may access its
+//! own objects, the objects that its pods refer to, and the resources that every node needs. The
+//! NodeRestriction admission plug-in limits its writes further.
 mod references;
 
 use crate::authorization::rbac::authorizer::any_allows;
@@ -27,7 +27,11 @@ const LEASES: &str = "kube-node-lease";
 ///
 /// # Errors
 /// The reason for not allowing it.
-pub fn authorize(view: &View, user: &UserInfo, attributes: &AuthorizationAttributes<'_>) -> Result<bool, String> {
+pub fn authorize(
+    view: &View,
+    user: &UserInfo,
+    attributes: &AuthorizationAttributes<'_>,
+) -> Result<bool, String> {
     let Some(node) = user.node() else { return Ok(false) };
     if node.is_empty() {
         return Err(format!("unknown node for user {:?}", user.name));
@@ -39,10 +43,12 @@ pub fn authorize(view: &View, user: &UserInfo, attributes: &AuthorizationAttribu
     match (attributes.group, attributes.resource) {
         ("", "secrets") => request.read_one(ReferencedResource::Secret),
         ("", "configmaps") => request.read_one(ReferencedResource::ConfigMap),
-        ("", "persistentvolumeclaims") if attributes.subresource == "status" => match attributes.verb {
-            "update" | "patch" => request.check_related(ReferencedResource::Claim),
-            _ => Err("can only get/update/patch this type".into()),
-        },
+        ("", "persistentvolumeclaims") if attributes.subresource == "status" => {
+            match attributes.verb {
+                "update" | "patch" => request.check_related(ReferencedResource::Claim),
+                _ => Err("can only get/update/patch this type".into()),
+            }
+        }
         ("", "persistentvolumeclaims") => request.get(ReferencedResource::Claim),
         ("", "persistentvolumes") => request.get(ReferencedResource::Volume),
         ("resource.k8s.io", "resourceclaims") => request.get(ReferencedResource::ResourceClaim),
@@ -68,7 +74,13 @@ impl NodeRequest<'_> {
         if self.attributes.name.is_empty() {
             return Err("No Object name found".into());
         }
-        if node_may_access(self.view, self.node, of, self.attributes.namespace, self.attributes.name) {
+        if node_may_access(
+            self.view,
+            self.node,
+            of,
+            self.attributes.namespace,
+            self.attributes.name,
+        ) {
             return Ok(true);
         }
         Err(format!("no relationship found between node '{}' and this object", self.node))
@@ -120,7 +132,10 @@ impl NodeRequest<'_> {
     }
 
     fn lease(&self) -> Result<bool, String> {
-        let result = self.own("node lease", "can only access node lease with the same name as the requesting node");
+        let result = self.own(
+            "node lease",
+            "can only access node lease with the same name as the requesting node",
+        );
         match (&result, self.attributes.namespace) {
             (Err(reason), _) if reason.starts_with("can only get") => result,
             (_, LEASES) => result,
@@ -141,12 +156,24 @@ impl NodeRequest<'_> {
         }
         match self.attributes.verb {
             "create" => Ok(true),
-            "get" | "update" | "patch" | "delete" => self.check_related(ReferencedResource::ResourceSlice),
-            "list" | "watch" | "deletecollection" if self.selects("spec.nodeName") || self.selects("nodeName") => Ok(true),
-            "list" | "watch" | "deletecollection" => {
-                Err("can only list/watch/deletecollection resourceslices with nodeName field selector".into())
+            "get" | "update" | "patch" | "delete" => {
+                self.check_related(ReferencedResource::ResourceSlice)
             }
-            _ => Err("only the following verbs are allowed for a ResourceSlice: get, watch, list, create, update, patch, delete, deletecollection".into()),
+            "list" | "watch" | "deletecollection"
+                if self.selects("spec.nodeName") || self.selects("nodeName") =>
+            {
+                Ok(true)
+            }
+            "list" | "watch" | "deletecollection" => {
+                Err("can only list/watch/deletecollection resourceslices with nodeName field \
+                    selector"
+                    .into())
+            }
+            _ => {
+                Err("only the following verbs are allowed for a ResourceSlice: get, watch, list, \
+                create, update, patch, delete, deletecollection"
+                    .into())
+            }
         }
     }
 
@@ -173,9 +200,15 @@ impl NodeRequest<'_> {
         match (self.attributes.subresource, self.attributes.verb) {
             ("", "get") => self.check_related(ReferencedResource::Pod),
             ("", "list" | "watch") if self.selects("spec.nodeName") => Ok(true),
-            ("", "list" | "watch") if !self.attributes.name.is_empty() => self.check_related(ReferencedResource::Pod),
-            ("", "list" | "watch") => Err("can only list/watch pods with spec.nodeName field selector".into()),
-            ("", "create" | "delete") | ("status", "update" | "patch") | ("eviction", "create") => Ok(true),
+            ("", "list" | "watch") if !self.attributes.name.is_empty() => {
+                self.check_related(ReferencedResource::Pod)
+            }
+            ("", "list" | "watch") => {
+                Err("can only list/watch pods with spec.nodeName field selector".into())
+            }
+            ("", "create" | "delete") | ("status", "update" | "patch") | ("eviction", "create") => {
+                Ok(true)
+            }
             _ => Ok(false),
         }
     }

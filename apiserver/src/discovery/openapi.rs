@@ -1,11 +1,13 @@
-//! Serves the documents of `api::openapi`: v2 as JSON or protobuf, and v3 per group version, with ETags and hashes for
-//! caching.
+//! Serves the documents of `api::openapi`: v2 as JSON or protobuf, and v3 per group version, with
+//! ETags and hashes for caching.
 use crate::encoding::negotiation::preferred_of;
 use crate::http::request::{Content, JSON, Request, Response, TEXT};
 use crate::state::ServedKinds;
 use api::openapi;
 use bytes::Bytes;
-use hyper::header::{CACHE_CONTROL, CONTENT_TYPE, ETAG, EXPIRES, HeaderValue, IF_NONE_MATCH, LOCATION, VARY};
+use hyper::header::{
+    CACHE_CONTROL, CONTENT_TYPE, ETAG, EXPIRES, HeaderValue, IF_NONE_MATCH, LOCATION, VARY,
+};
 use model::revision::Millis;
 use serde_json::Value;
 
@@ -23,9 +25,16 @@ pub fn with_etag(request: &Request, document: Option<Bytes>, media: HeaderValue)
     conditional_response(request, &tag, document, media)
 }
 
-fn conditional_response(request: &Request, tag: &str, document: Bytes, media: HeaderValue) -> Response {
+fn conditional_response(
+    request: &Request,
+    tag: &str,
+    document: Bytes,
+    media: HeaderValue,
+) -> Response {
     let tag = format!("\"{tag}\"");
-    let known = request.header(IF_NONE_MATCH).is_some_and(|tags| tags.split(',').any(|known| known.trim() == tag));
+    let known = request
+        .header(IF_NONE_MATCH)
+        .is_some_and(|tags| tags.split(',').any(|known| known.trim() == tag));
     let response = if known {
         let mut response = Response::new(304, media, Content::Whole(Bytes::new()));
         response.headers.remove(CONTENT_TYPE);
@@ -38,17 +47,22 @@ fn conditional_response(request: &Request, tag: &str, document: Bytes, media: He
 
 /// FNV-1a. It only distinguishes documents and is not used for security.
 fn fingerprint(bytes: &[u8]) -> u64 {
-    bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3))
+    bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
+        (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3)
+    })
 }
 
 /// `GET /openapi/v2`.
 #[must_use]
 pub fn v2(served: &ServedKinds, request: &Request) -> Response {
     let accept = request.header(hyper::header::ACCEPT);
-    let Some(format) = preferred_of(accept, &["application/json", V2_PROTOBUF_DEPRECATED, V2_PROTOBUF]) else {
+    let Some(format) =
+        preferred_of(accept, &["application/json", V2_PROTOBUF_DEPRECATED, V2_PROTOBUF])
+    else {
         return not_acceptable();
     };
-    let Some(json) = served.document("/openapi/v2", |kinds| Some(openapi::document_v2(kinds))) else {
+    let Some(json) = served.document("/openapi/v2", |kinds| Some(openapi::document_v2(kinds)))
+    else {
         return Response::page_not_found();
     };
     let tag = format!("{:016X}", fingerprint(&json));
@@ -76,7 +90,8 @@ pub fn index(served: &ServedKinds, request: &Request) -> Response {
     with_etag(request, served.document("/openapi/v3", |kinds| Some(openapi::index(kinds))), TEXT)
 }
 
-/// `GET /openapi/v3/NAME`. With the current `hash` the response is immutable; an outdated hash is redirected.
+/// `GET /openapi/v3/NAME`. With the current `hash` the response is immutable; an outdated hash is
+/// redirected.
 #[must_use]
 pub fn v3(served: &ServedKinds, request: &Request, name: &str, hash: Option<&str>) -> Response {
     let (group, version) = match name.split('/').collect::<Vec<_>>()[..] {
@@ -87,7 +102,8 @@ pub fn v3(served: &ServedKinds, request: &Request, name: &str, hash: Option<&str
     if preferred_of(request.header(hyper::header::ACCEPT), &["application/json"]).is_none() {
         return not_acceptable();
     }
-    let Some(document) = served.document(name, |kinds| openapi::document(kinds, group, version)) else {
+    let Some(document) = served.document(name, |kinds| openapi::document(kinds, group, version))
+    else {
         return Response::page_not_found();
     };
     let tag = openapi::hash(&served.kinds, group, version);
@@ -101,7 +117,10 @@ pub fn v3(served: &ServedKinds, request: &Request, name: &str, hash: Option<&str
         Some(_) => {
             let location = format!("/openapi/v3/{name}?hash={tag}");
             let response = Response::new(301, JSON, Content::Whole(Bytes::new()));
-            response.with(ETAG, &format!("\"{tag}\"")).with(VARY, "Accept").with(LOCATION, &location)
+            response
+                .with(ETAG, &format!("\"{tag}\""))
+                .with(VARY, "Accept")
+                .with(LOCATION, &location)
         }
     }
 }

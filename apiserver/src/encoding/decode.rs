@@ -1,4 +1,5 @@
-//! Decodes request bodies from JSON, YAML or protobuf, and reports unknown and duplicate fields (`fieldValidation`).
+//! Decodes request bodies from JSON, YAML or protobuf, and reports unknown and duplicate fields
+//! (`fieldValidation`).
 use crate::encoding::negotiation::{self, BodyFormat};
 use crate::http::request::Request;
 use crate::limits::{PLAIN_BYTES_MAX, YAML_INLINE_BYTES_MAX};
@@ -22,16 +23,26 @@ pub struct Decoded {
 /// Decodes the body of a POST or PUT. The result has the `apiVersion` and `kind` of the URL.
 ///
 /// # Errors
-/// 415 for an unsupported media type. 400 for a malformed body or, under Strict, for unknown and duplicate fields.
-pub async fn object(request: &ResourceRequest, validation: FieldValidation) -> Result<Decoded, Status> {
+/// 415 for an unsupported media type. 400 for a malformed body or, under Strict, for unknown and
+/// duplicate fields.
+pub async fn object(
+    request: &ResourceRequest,
+    validation: FieldValidation,
+) -> Result<Decoded, Status> {
     let format = negotiation::body_format(request.http.header(CONTENT_TYPE))?;
     let kind = request.kind.clone();
-    let (value, field_errors) =
-        decode_blocking(format, &request.http.body, move |bytes| decode_object(&kind, format, bytes)).await?;
-    Ok(Decoded { value, warnings: apply_field_validation(&request.kind, validation, field_errors)? })
+    let (value, field_errors) = decode_blocking(format, &request.http.body, move |bytes| {
+        decode_object(&kind, format, bytes)
+    })
+    .await?;
+    Ok(Decoded {
+        value,
+        warnings: apply_field_validation(&request.kind, validation, field_errors)?,
+    })
 }
 
-/// Calls `read`, on a blocking thread if the body is large YAML: YAML costs a hundred times as much as JSON.
+/// Calls `read`, on a blocking thread if the body is large YAML: YAML costs a hundred times as much
+/// as JSON.
 ///
 /// # Errors
 /// The error of `read`.
@@ -45,10 +56,13 @@ pub async fn decode_blocking<T: Send + 'static>(
     }
     let body = body.clone();
     let done = rt::blocking("yaml", move || read(&body)).await;
-    done.unwrap_or_else(|_| Err(Status::internal("decoding the request body was interrupted; retry")))
+    done.unwrap_or_else(|_| {
+        Err(Status::internal("decoding the request body was interrupted; retry"))
+    })
 }
 
-/// Turns unknown and duplicate fields into warnings, an error or nothing, as `fieldValidation` asks.
+/// Turns unknown and duplicate fields into warnings, an error or nothing, as `fieldValidation`
+/// asks.
 ///
 /// # Errors
 /// 400 under Strict.
@@ -72,19 +86,26 @@ fn validate_fields(
         FieldValidation::Strict if field_errors.is_empty() => Ok(field_errors),
         FieldValidation::Strict => {
             let detail = field_errors.join(", ");
-            let message =
-                format!("{name} in version {version:?} cannot be handled as a {name}: strict decoding error: {detail}");
+            let message = format!(
+                "{name} in version {version:?} cannot be handled as a {name}: strict decoding \
+                 error: {detail}"
+            );
             Err(Status::bad_request(message))
         }
     }
 }
 
-/// Decodes a body whose kind is not that of the URL: options, a Scale, a Binding. `name` is its message in `schema::structure`.
-/// Returns `None` for an empty body.
+/// Decodes a body whose kind is not that of the URL: options, a Scale, a Binding. `name` is its
+/// message in `schema::structure`. Returns `None` for an empty body.
 ///
 /// # Errors
-/// As `untyped`; 400 for a value of the wrong type or, under Strict, for unknown and duplicate fields.
-pub fn message(request: &Request, name: &str, validation: FieldValidation) -> Result<Option<Decoded>, Status> {
+/// As `untyped`; 400 for a value of the wrong type or, under Strict, for unknown and duplicate
+/// fields.
+pub fn message(
+    request: &Request,
+    name: &str,
+    validation: FieldValidation,
+) -> Result<Option<Decoded>, Status> {
     let Some((mut value, duplicates)) = parse_small_object(request)? else { return Ok(None) };
     let mut field_errors = check_message_fields(name, &mut value)?;
     field_errors.extend(duplicates);
@@ -96,7 +117,8 @@ pub fn message(request: &Request, name: &str, validation: FieldValidation) -> Re
 /// Decodes a small body without a schema. Returns `None` for an empty body.
 ///
 /// # Errors
-/// 413 if it is too large, 415 for an unsupported media type, 400 if it is malformed or not an object.
+/// 413 if it is too large, 415 for an unsupported media type, 400 if it is malformed or not an
+/// object.
 pub fn untyped(request: &Request) -> Result<Option<Value>, Status> {
     Ok(parse_small_object(request)?.map(|(value, _)| value))
 }
@@ -106,10 +128,13 @@ fn parse_small_object(request: &Request) -> Result<Option<(Value, Vec<String>)>,
         return Ok(None);
     }
     if request.body.len() > PLAIN_BYTES_MAX {
-        let message = format!("Request entity too large: limit is {PLAIN_BYTES_MAX} for options and subresources");
+        let message = format!(
+            "Request entity too large: limit is {PLAIN_BYTES_MAX} for options and subresources"
+        );
         return Err(Status::new(413, "RequestEntityTooLarge", message));
     }
-    let (value, duplicates) = parse(negotiation::body_format(request.header(CONTENT_TYPE))?, &request.body)?;
+    let (value, duplicates) =
+        parse(negotiation::body_format(request.header(CONTENT_TYPE))?, &request.body)?;
     if !value.is_object() {
         return Err(Status::bad_request("the request body is not a JSON object"));
     }
@@ -142,16 +167,22 @@ pub fn parse(format: BodyFormat, bytes: &[u8]) -> Result<(Value, Vec<String>), S
 /// # Errors
 /// 400 for a value of the wrong type.
 pub fn check_message_fields(name: &str, value: &mut Value) -> Result<Vec<String>, Status> {
-    let known =
-        structure::message(name).ok_or_else(|| Status::internal(format!("the schema has no message {name}")))?;
+    let known = structure::message(name)
+        .ok_or_else(|| Status::internal(format!("the schema has no message {name}")))?;
     let short = known.short();
-    let wrong = |reason| format!("{short} in version \"v1\" cannot be handled as a {short}: {reason}");
-    let unknown = schema::fields::check(known, value).map_err(|reason| Status::bad_request(wrong(reason)))?;
+    let wrong =
+        |reason| format!("{short} in version \"v1\" cannot be handled as a {short}: {reason}");
+    let unknown =
+        schema::fields::check(known, value).map_err(|reason| Status::bad_request(wrong(reason)))?;
     Ok(unknown.into_iter().map(|path| format!("unknown field \"{path}\"")).collect())
 }
 
 /// Decodes an object of `kind`. Also returns its unknown and duplicate fields, in document order.
-fn decode_object(kind: &Kind, format: BodyFormat, bytes: &[u8]) -> Result<(Value, Vec<String>), Status> {
+fn decode_object(
+    kind: &Kind,
+    format: BodyFormat,
+    bytes: &[u8],
+) -> Result<(Value, Vec<String>), Status> {
     let (mut value, duplicates) = parse(format, bytes).map_err(|mut status| {
         if status.code == 400 {
             status.message = unrecognized(kind, &status.message, bytes);
@@ -160,8 +191,10 @@ fn decode_object(kind: &Kind, format: BodyFormat, bytes: &[u8]) -> Result<(Value
     })?;
     if let Some(found) = go_type_name(&value).filter(|_| format == BodyFormat::Json) {
         let reason = format!(
-            "couldn't get version/kind; json parse error: json: cannot unmarshal {found} into Go value of type struct \
-             {{ APIVersion string \"json:\\\"apiVersion,omitempty\\\"\"; Kind string \"json:\\\"kind,omitempty\\\"\" }}"
+            "couldn't get version/kind; json parse error: json: cannot unmarshal {found} into Go \
+             value of type struct \
+             {{ APIVersion string \"json:\\\"apiVersion,omitempty\\\"\"; Kind string \
+             \"json:\\\"kind,omitempty\\\"\" }}"
         );
         return Err(Status::bad_request(unrecognized(kind, &reason, bytes)));
     }
@@ -177,7 +210,8 @@ fn decode_object(kind: &Kind, format: BodyFormat, bytes: &[u8]) -> Result<(Value
 /// How many bytes of a malformed body the error shows.
 const EXCERPT_BYTES: usize = 30;
 
-/// Kubernetes' message for a malformed body. It shows the first bytes, in hexadecimal unless they start with `{`.
+/// Kubernetes' message for a malformed body. It shows the first bytes, in hexadecimal unless they
+/// start with `{`.
 fn unrecognized(kind: &Kind, reason: &str, bytes: &[u8]) -> String {
     let head = &bytes[..bytes.len().min(EXCERPT_BYTES)];
     let mut excerpt = match head.first() {
@@ -188,10 +222,14 @@ fn unrecognized(kind: &Kind, reason: &str, bytes: &[u8]) -> String {
     if bytes.len() > EXCERPT_BYTES {
         excerpt.push_str(" ...");
     }
-    format!("the object provided is unrecognized (must be of type {}): {reason} ({excerpt})", kind.kind)
+    format!(
+        "the object provided is unrecognized (must be of type {}): {reason} ({excerpt})",
+        kind.kind
+    )
 }
 
-/// Go's name for the type of a value. `None` for an object and for null, which counts as an empty object.
+/// Go's name for the type of a value. `None` for an object and for null, which counts as an empty
+/// object.
 pub(crate) fn go_type_name(value: &Value) -> Option<&'static str> {
     match value {
         Value::Null | Value::Object(_) => None,

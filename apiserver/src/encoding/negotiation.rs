@@ -44,22 +44,28 @@ pub enum PatchType {
 ///
 /// # Errors
 /// 406 if there is none.
-pub fn response_format(accept: Option<&str>, supported: SupportedFormats) -> Result<ResponseFormat, Status> {
+pub fn response_format(
+    accept: Option<&str>,
+    supported: SupportedFormats,
+) -> Result<ResponseFormat, Status> {
     let accept = accept.unwrap_or_default();
     if accept.trim().is_empty() {
         return Ok(ResponseFormat::Json);
     }
     let clauses = clauses(accept);
-    let found = clauses
-        .iter()
-        .flat_map(|clause| MEDIA.map(|media| (clause, media)))
-        .find_map(|(clause, media)| if clause.accepts(media) { clause.format(media, supported) } else { None });
+    let found = clauses.iter().flat_map(|clause| MEDIA.map(|media| (clause, media))).find_map(
+        |(clause, media)| {
+            if clause.accepts(media) { clause.format(media, supported) } else { None }
+        },
+    );
     match found {
-        Some(ResponseFormat::Yaml) if supported.watch => {
-            Err(not_acceptable("application/json;stream=watch, application/vnd.kubernetes.protobuf;stream=watch"))
-        }
+        Some(ResponseFormat::Yaml) if supported.watch => Err(not_acceptable(
+            "application/json;stream=watch, application/vnd.kubernetes.protobuf;stream=watch",
+        )),
         Some(format) => Ok(format),
-        None => Err(not_acceptable("application/json, application/yaml, application/vnd.kubernetes.protobuf")),
+        None => Err(not_acceptable(
+            "application/json, application/yaml, application/vnd.kubernetes.protobuf",
+        )),
     }
 }
 
@@ -76,14 +82,19 @@ pub fn error_format(accept: Option<&str>) -> ResponseFormat {
 /// 406 with the message of Kubernetes' router.
 pub fn check_acceptable(accept: Option<&str>, list: bool) -> Result<(), Status> {
     let accept = accept.unwrap_or_default();
-    if accept.trim().is_empty() || clauses(accept).iter().any(|clause| MEDIA.iter().any(|media| clause.accepts(media)))
+    if accept.trim().is_empty()
+        || clauses(accept).iter().any(|clause| MEDIA.iter().any(|media| clause.accepts(media)))
     {
         return Ok(());
     }
-    let streams =
-        if list { ", application/json;stream=watch, application/vnd.kubernetes.protobuf;stream=watch" } else { "" };
+    let streams = if list {
+        ", application/json;stream=watch, application/vnd.kubernetes.protobuf;stream=watch"
+    } else {
+        ""
+    };
     let message = format!(
-        "406: Not Acceptable\n\nAvailable representations: application/json, application/yaml, application/vnd.kubernetes.protobuf{streams}"
+        "406: Not Acceptable\n\nAvailable representations: application/json, application/yaml, \
+         application/vnd.kubernetes.protobuf{streams}"
     );
     Err(Status::new(406, "NotAcceptable", message).detailed())
 }
@@ -93,13 +104,19 @@ pub fn check_acceptable(accept: Option<&str>, list: bool) -> Result<(), Status> 
 pub fn preferred_of<'a>(accept: Option<&str>, known: &[&'a str]) -> Option<&'a str> {
     let accept = accept.filter(|accept| !accept.trim().is_empty()).unwrap_or("*/*");
     clauses(accept).iter().find_map(|clause| {
-        let accepts = |media: &&&str| media.split_once('/').is_some_and(|(_, subtype)| clause.accepts(subtype));
+        let accepts = |media: &&&str| {
+            media.split_once('/').is_some_and(|(_, subtype)| clause.accepts(subtype))
+        };
         known.iter().find(accepts).copied()
     })
 }
 
 fn not_acceptable(known: &str) -> Status {
-    Status::new(406, "NotAcceptable", format!("only the following media types are accepted: {known}"))
+    Status::new(
+        406,
+        "NotAcceptable",
+        format!("only the following media types are accepted: {known}"),
+    )
 }
 
 const MEDIA: [&str; 3] = ["json", "yaml", "vnd.kubernetes.protobuf"];
@@ -116,7 +133,8 @@ struct Clause<'a> {
 /// Sorts the clauses by weight, then specific types before wildcards, then in the client's order.
 fn clauses(accept: &str) -> Vec<Clause<'_>> {
     let mut clauses: Vec<Clause<'_>> = accept.split(',').filter_map(Clause::parse).collect();
-    clauses.sort_by_key(|clause| (1_000 - clause.weight, clause.kind == "*", clause.subtype == "*"));
+    clauses
+        .sort_by_key(|clause| (1_000 - clause.weight, clause.kind == "*", clause.subtype == "*"));
     clauses
 }
 
@@ -149,7 +167,9 @@ impl<'a> Clause<'a> {
         let (mut converts, mut kind, mut version, mut group) = (false, "", "", "");
         for (name, value) in &self.parameters {
             match *name {
-                "stream" if !value.is_empty() && (*value != "watch" || media == "yaml") => return None,
+                "stream" if !value.is_empty() && (*value != "watch" || media == "yaml") => {
+                    return None;
+                }
                 "as" => (kind, converts) = (value, true),
                 "v" => (version, converts) = (value, true),
                 "g" => (group, converts) = (value, true),
@@ -167,7 +187,9 @@ impl<'a> Clause<'a> {
             ("PartialObjectMetadata" | "PartialObjectMetadataList", "json") if converted => {
                 Some(ResponseFormat::Metadata)
             }
-            ("PartialObjectMetadata" | "PartialObjectMetadataList", "vnd.kubernetes.protobuf") if converted => {
+            ("PartialObjectMetadata" | "PartialObjectMetadataList", "vnd.kubernetes.protobuf")
+                if converted =>
+            {
                 Some(ResponseFormat::MetadataProtobuf)
             }
             _ => None,
@@ -181,7 +203,15 @@ pub fn aggregated(accept: Option<&str>) -> Option<&'static str> {
     for clause in accept.unwrap_or_default().split(',') {
         let mut parts: Vec<&str> = clause.split(';').map(str::trim).collect();
         parts.sort_unstable();
-        let is = |version| parts == ["application/json", "as=APIGroupDiscoveryList", "g=apidiscovery.k8s.io", version];
+        let is = |version| {
+            parts
+                == [
+                    "application/json",
+                    "as=APIGroupDiscoveryList",
+                    "g=apidiscovery.k8s.io",
+                    version,
+                ]
+        };
         if is("v=v2") {
             return Some("v2");
         }
@@ -205,7 +235,8 @@ pub fn body_format(content_type: Option<&str>) -> Result<BodyFormat, Status> {
         "application/yaml" => Ok(BodyFormat::Yaml),
         "application/vnd.kubernetes.protobuf" => Ok(BodyFormat::Protobuf),
         _ => {
-            let message = "the body of the request was in an unknown format - accepted media types include: \
+            let message = "the body of the request was in an unknown format - accepted media types \
+                include: \
                 application/json, application/yaml, application/vnd.kubernetes.protobuf";
             Err(Status::new(415, "UnsupportedMediaType", message))
         }
@@ -229,21 +260,42 @@ mod tests {
             (None, Some(ResponseFormat::Json)),
             (Some("application/json, */*"), Some(ResponseFormat::Json)),
             (Some("*/*"), Some(ResponseFormat::Json)),
-            (Some("application/vnd.kubernetes.protobuf,application/json"), Some(ResponseFormat::Protobuf)),
+            (
+                Some("application/vnd.kubernetes.protobuf,application/json"),
+                Some(ResponseFormat::Protobuf),
+            ),
             (Some("application/vnd.kubernetes.protobuf, */*"), Some(ResponseFormat::Protobuf)),
-            (Some("application/json,application/vnd.kubernetes.protobuf"), Some(ResponseFormat::Json)),
+            (
+                Some("application/json,application/vnd.kubernetes.protobuf"),
+                Some(ResponseFormat::Json),
+            ),
             (Some("*/*,application/vnd.kubernetes.protobuf"), Some(ResponseFormat::Protobuf)),
-            (Some("application/vnd.kubernetes.protobuf;q=0.5,application/yaml;q=0.7"), Some(ResponseFormat::Yaml)),
-            (Some("application/vnd.kubernetes.protobuf;stream=watch"), Some(ResponseFormat::Protobuf)),
-            (Some("application/json;as=Table;v=v1;g=meta.k8s.io,application/json"), Some(ResponseFormat::Table)),
-            (Some("application/json;as=Table;v=v1beta1;g=meta.k8s.io,application/json"), Some(ResponseFormat::Json)),
+            (
+                Some("application/vnd.kubernetes.protobuf;q=0.5,application/yaml;q=0.7"),
+                Some(ResponseFormat::Yaml),
+            ),
+            (
+                Some("application/vnd.kubernetes.protobuf;stream=watch"),
+                Some(ResponseFormat::Protobuf),
+            ),
+            (
+                Some("application/json;as=Table;v=v1;g=meta.k8s.io,application/json"),
+                Some(ResponseFormat::Table),
+            ),
+            (
+                Some("application/json;as=Table;v=v1beta1;g=meta.k8s.io,application/json"),
+                Some(ResponseFormat::Json),
+            ),
             (
                 Some(
                     "application/vnd.kubernetes.protobuf;as=Table;g=meta.k8s.io;v=v1,application/json;as=Table;g=meta.k8s.io;v=v1",
                 ),
                 Some(ResponseFormat::Table),
             ),
-            (Some("application/json;as=PartialObjectMetadataList;v=v1;g=meta.k8s.io"), Some(ResponseFormat::Metadata)),
+            (
+                Some("application/json;as=PartialObjectMetadataList;v=v1;g=meta.k8s.io"),
+                Some(ResponseFormat::Metadata),
+            ),
             (
                 Some(
                     "application/vnd.kubernetes.protobuf;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1,application/json",
@@ -261,16 +313,24 @@ mod tests {
             Ok(ResponseFormat::Json)
         );
         assert_eq!(
-            response_format(Some("application/vnd.kubernetes.protobuf"), custom).map_err(|status| status.code),
+            response_format(Some("application/vnd.kubernetes.protobuf"), custom)
+                .map_err(|status| status.code),
             Err(406)
         );
-        let metadata = "application/vnd.kubernetes.protobuf;as=PartialObjectMetadata;g=meta.k8s.io;v=v1";
+        let metadata =
+            "application/vnd.kubernetes.protobuf;as=PartialObjectMetadata;g=meta.k8s.io;v=v1";
         assert_eq!(response_format(Some(metadata), custom), Ok(ResponseFormat::MetadataProtobuf));
         let watch = SupportedFormats { watch: true, ..all };
-        assert_eq!(response_format(Some("application/yaml"), watch).map_err(|status| status.code), Err(406));
         assert_eq!(
-            response_format(Some("application/json;as=Table;v=v1;g=meta.k8s.io"), SupportedFormats::default())
-                .map_err(|s| s.code),
+            response_format(Some("application/yaml"), watch).map_err(|status| status.code),
+            Err(406)
+        );
+        assert_eq!(
+            response_format(
+                Some("application/json;as=Table;v=v1;g=meta.k8s.io"),
+                SupportedFormats::default()
+            )
+            .map_err(|s| s.code),
             Err(406)
         );
         assert!(
@@ -282,8 +342,12 @@ mod tests {
             error_format(Some(&format!("{metadata},application/vnd.kubernetes.protobuf"))),
             ResponseFormat::Protobuf
         );
-        let v2 = "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList,application/json";
-        assert_eq!((aggregated(Some(v2)), aggregated(Some("application/json"))), (Some("v2"), None));
+        let v2 =
+            "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList,application/json";
+        assert_eq!(
+            (aggregated(Some(v2)), aggregated(Some("application/json"))),
+            (Some("v2"), None)
+        );
         assert_eq!(body_format(Some("application/json; charset=utf-8")), Ok(BodyFormat::Json));
         assert_eq!(body_format(Some("text/plain")).map_err(|status| status.code), Err(415));
     }

@@ -1,5 +1,5 @@
-//! Encodes objects in the requested version and format: JSON, YAML, protobuf, Table or metadata only. Stored JSON is
-//! sent unchanged when possible.
+//! Encodes objects in the requested version and format: JSON, YAML, protobuf, Table or metadata
+//! only. Stored JSON is sent unchanged when possible.
 use crate::encoding::negotiation::{ResponseFormat, error_format};
 use crate::http::request::{Content, Response};
 use crate::request::resource::ResourceRequest;
@@ -33,7 +33,8 @@ impl VersionEncoder {
         Self { kind: kind.clone(), head: head.into() }
     }
 
-    /// The stored bytes, converted only if the object has another version or is older than its schema.
+    /// The stored bytes, converted only if the object has another version or is older than its
+    /// schema.
     #[must_use]
     pub fn bytes(&self, object: &Object) -> Bytes {
         if self.needs_no_conversion(object) {
@@ -90,7 +91,11 @@ pub fn partial_metadata(object: &Value) -> Value {
 ///
 /// # Errors
 /// 400 for an unknown `includeObject`.
-pub fn respond(request: &ResourceRequest, code: u16, object: &Arc<Object>) -> Result<Response, Status> {
+pub fn respond(
+    request: &ResourceRequest,
+    code: u16,
+    object: &Arc<Object>,
+) -> Result<Response, Status> {
     match request.format {
         ResponseFormat::Json => Ok(Response::json(code, bytes(request, object))),
         ResponseFormat::Yaml => yaml(code, &value(request, object)),
@@ -99,8 +104,11 @@ pub fn respond(request: &ResourceRequest, code: u16, object: &Arc<Object>) -> Re
         }
         ResponseFormat::Metadata => Ok(Response::value(code, &metadata(object))),
         ResponseFormat::Table => {
-            let mut response =
-                table(request, json!({"resourceVersion": object.revision.to_string()}), std::slice::from_ref(object))?;
+            let mut response = table(
+                request,
+                json!({"resourceVersion": object.revision.to_string()}),
+                std::slice::from_ref(object),
+            )?;
             response.code = hyper::StatusCode::from_u16(code).unwrap_or(hyper::StatusCode::OK);
             Ok(response)
         }
@@ -111,7 +119,11 @@ pub fn respond(request: &ResourceRequest, code: u16, object: &Arc<Object>) -> Re
 ///
 /// # Errors
 /// 500 if encoding fails.
-pub fn respond_value(request: &ResourceRequest, code: u16, value: &Value) -> Result<Response, Status> {
+pub fn respond_value(
+    request: &ResourceRequest,
+    code: u16,
+    value: &Value,
+) -> Result<Response, Status> {
     respond_value_in(request.format, code, value)
 }
 
@@ -119,7 +131,11 @@ pub fn respond_value(request: &ResourceRequest, code: u16, value: &Value) -> Res
 ///
 /// # Errors
 /// 500 if encoding fails.
-pub fn respond_value_in(format: ResponseFormat, code: u16, value: &Value) -> Result<Response, Status> {
+pub fn respond_value_in(
+    format: ResponseFormat,
+    code: u16,
+    value: &Value,
+) -> Result<Response, Status> {
     match format {
         ResponseFormat::Metadata => Ok(Response::value(code, &partial_metadata(value))),
         ResponseFormat::MetadataProtobuf => {
@@ -134,9 +150,16 @@ pub fn respond_value_in(format: ResponseFormat, code: u16, value: &Value) -> Res
 ///
 /// # Errors
 /// 500 if encoding fails.
-pub fn respond_unconverted(format: ResponseFormat, code: u16, value: &Value) -> Result<Response, Status> {
+pub fn respond_unconverted(
+    format: ResponseFormat,
+    code: u16,
+    value: &Value,
+) -> Result<Response, Status> {
     let protobuf = matches!(format, ResponseFormat::Protobuf | ResponseFormat::MetadataProtobuf);
-    let names = (value["apiVersion"].as_str().unwrap_or_default(), value["kind"].as_str().unwrap_or_default());
+    let names = (
+        value["apiVersion"].as_str().unwrap_or_default(),
+        value["kind"].as_str().unwrap_or_default(),
+    );
     match if protobuf { Encoder::of_kind(names.0, names.1) } else { None } {
         Some(printer) => {
             let json = serde_json::to_vec(value).unwrap_or_default();
@@ -192,7 +215,8 @@ impl ProtobufEncoder {
             });
         }
         let printer = kind.message().and_then(Encoder::of);
-        let printer = printer.ok_or_else(|| Status::internal(format!("{} has no protobuf form", kind.kind)))?;
+        let printer = printer
+            .ok_or_else(|| Status::internal(format!("{} has no protobuf form", kind.kind)))?;
         let (api_version, list_kind) = (kind.api_version(), kind.list_kind.to_string());
         Ok(Self { printer, version, api_version, kind: kind.kind.to_string(), list_kind })
     }
@@ -221,19 +245,31 @@ impl ProtobufEncoder {
 /// 500 if the value has no YAML form.
 pub fn yaml(code: u16, value: &Value) -> Result<Response, Status> {
     let text = api::codec::yaml::print(value)?;
-    Ok(Response::new(code, HeaderValue::from_static("application/yaml"), Content::Whole(text.into())))
+    Ok(Response::new(
+        code,
+        HeaderValue::from_static("application/yaml"),
+        Content::Whole(text.into()),
+    ))
 }
 
 /// # Errors
 /// 400 for an unknown `includeObject`.
-pub fn table(request: &ResourceRequest, meta: Value, objects: &[Arc<Object>]) -> Result<Response, Status> {
+pub fn table(
+    request: &ResourceRequest,
+    meta: Value,
+    objects: &[Arc<Object>],
+) -> Result<Response, Status> {
     let include = IncludeObject::of(request)?;
     let columns = api::table::columns(&request.kind);
     // Under `/asof/`, ages are relative to that moment.
     let now = request.past.as_ref().map_or_else(|| Millis(rt::wall()), |past| past.time());
     let version = VersionEncoder::of(request);
-    let rows: Vec<Value> = objects.iter().map(|object| row(&version, include, object, now)).collect();
-    let table = json!({"kind": "Table", "apiVersion": "meta.k8s.io/v1", "metadata": meta, "columnDefinitions": columns, "rows": rows});
+    let rows: Vec<Value> =
+        objects.iter().map(|object| row(&version, include, object, now)).collect();
+    let table = json!({
+        "kind": "Table", "apiVersion": "meta.k8s.io/v1", "metadata": meta,
+        "columnDefinitions": columns, "rows": rows,
+    });
     Ok(Response::value(200, &table))
 }
 
@@ -262,7 +298,12 @@ impl IncludeObject {
 
 /// One row of a table, as of `now`.
 #[must_use]
-pub fn row(version: &VersionEncoder, include: IncludeObject, object: &Object, now: Millis) -> Value {
+pub fn row(
+    version: &VersionEncoder,
+    include: IncludeObject,
+    object: &Object,
+    now: Millis,
+) -> Value {
     let value = version.value(object);
     let cells = api::table::cells(&version.kind, &value, now);
     let shown = match include {

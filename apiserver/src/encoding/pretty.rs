@@ -1,4 +1,5 @@
-//! Indents JSON as Go's encoder does. It works chunk by chunk, so a long list is indented while it is sent.
+//! Indents JSON as Go's encoder does. It works chunk by chunk, so a long list is indented while it
+//! is sent.
 use crate::http::request::{Content, Request, Response};
 use crate::request::options::Parameters;
 use bytes::Bytes;
@@ -35,7 +36,8 @@ pub fn applies_to(path: &str) -> bool {
 /// The response indented, if it is JSON.
 #[must_use]
 pub fn indent(mut response: Response) -> Response {
-    let json = |value: &hyper::header::HeaderValue| value.as_bytes().starts_with(b"application/json");
+    let json =
+        |value: &hyper::header::HeaderValue| value.as_bytes().starts_with(b"application/json");
     if !response.headers.get(CONTENT_TYPE).is_some_and(json) {
         return response;
     }
@@ -124,14 +126,19 @@ mod tests {
 
     #[test]
     fn it_is_indented_as_go_does_however_it_is_cut() {
-        let value = json!({"a": [], "b": {}, "c": [1, {"d": "x\\\"}, {\n"}, [[]]], "e": null, "f": -1.5});
+        let value =
+            json!({"a": [], "b": {}, "c": [1, {"d": "x\\\"}, {\n"}, [[]]], "e": null, "f": -1.5});
         let want = serde_json::to_string_pretty(&value).expect("text");
         assert_eq!(text(&value), want);
         let plain = value.to_string() + "\n";
         for cut in 0..plain.len() {
             let mut indenter = Indenter::default();
             let (first, second) = plain.as_bytes().split_at(cut);
-            assert_eq!([indenter.chunk(first), indenter.chunk(second)].concat(), want.as_bytes(), "{cut}");
+            assert_eq!(
+                [indenter.chunk(first), indenter.chunk(second)].concat(),
+                want.as_bytes(),
+                "{cut}"
+            );
         }
         assert_eq!(Indenter::default().chunk(want.as_bytes()), want, "indenting is idempotent");
     }

@@ -27,8 +27,8 @@ struct ImpersonationHeaders {
     extra: BTreeMap<String, Vec<String>>,
 }
 
-/// Authorizes impersonation and returns the impersonated user; `None` without `Impersonate-User` (see
-/// `reject_without_user`).
+/// Authorizes impersonation and returns the impersonated user; `None` without `Impersonate-User`
+/// (see `reject_without_user`).
 ///
 /// # Errors
 /// 400 for unreadable or empty headers, 403 if `user` may not impersonate any part of the identity.
@@ -41,7 +41,11 @@ pub async fn impersonated_user(
     if headers.name.is_empty() {
         return Ok(None);
     }
-    let check = |group: &'static str, resource: &'static str, subresource: String, namespace: String, name: String| async move {
+    let check = |group: &'static str,
+                 resource: &'static str,
+                 subresource: String,
+                 namespace: String,
+                 name: String| async move {
         let attributes = AuthorizationAttributes {
             verb: "impersonate",
             group,
@@ -55,7 +59,9 @@ pub async fn impersonated_user(
     };
     let none = String::new;
     match split_service_account(&headers.name) {
-        Some((namespace, name)) => check("", "serviceaccounts", none(), namespace.into(), name.into()).await?,
+        Some((namespace, name)) => {
+            check("", "serviceaccounts", none(), namespace.into(), name.into()).await?
+        }
         None => check("", "users", none(), none(), headers.name.clone()).await?,
     };
     for group in &headers.groups {
@@ -74,23 +80,32 @@ pub async fn impersonated_user(
 
 /// Returns `None` if the request has no impersonation header.
 fn parse_headers(request: &Request) -> Result<Option<ImpersonationHeaders>, Status> {
-    let mut names = request.headers.keys().filter(|name| name.as_str().starts_with(PREFIX)).peekable();
+    let mut names =
+        request.headers.keys().filter(|name| name.as_str().starts_with(PREFIX)).peekable();
     if names.peek().is_none() {
         return Ok(None);
     }
     let all = |name: &HeaderName| -> Result<Vec<String>, Status> {
         Ok(request.credentials(name)?.into_iter().map(str::to_owned).collect())
     };
-    let first = |name: &HeaderName| Ok::<_, Status>(all(name)?.into_iter().next().unwrap_or_default());
+    let first =
+        |name: &HeaderName| Ok::<_, Status>(all(name)?.into_iter().next().unwrap_or_default());
     let mut extra = BTreeMap::new();
     for name in names {
         if let Some(key) = name.as_str().strip_prefix(EXTRA) {
             extra.insert(unescape(key, false).unwrap_or_else(|| key.to_owned()), all(name)?);
         }
     }
-    let headers = ImpersonationHeaders { name: first(&USER)?, uid: first(&UID)?, groups: all(&GROUP)?, extra };
-    let empty =
-        headers.name.is_empty() && headers.uid.is_empty() && headers.groups.is_empty() && headers.extra.is_empty();
+    let headers = ImpersonationHeaders {
+        name: first(&USER)?,
+        uid: first(&UID)?,
+        groups: all(&GROUP)?,
+        extra,
+    };
+    let empty = headers.name.is_empty()
+        && headers.uid.is_empty()
+        && headers.groups.is_empty()
+        && headers.extra.is_empty();
     if empty {
         // A proxy that has lost its user's name must not act with its own rights.
         return Err(Status::bad_request(
@@ -103,14 +118,16 @@ fn parse_headers(request: &Request) -> Result<Option<ImpersonationHeaders>, Stat
 /// The namespace and name of a service account's user.
 fn split_service_account(user: &str) -> Option<(&str, &str)> {
     let (namespace, name) = user.strip_prefix(ACCOUNT)?.split_once(':')?;
-    let valid =
-        api::validation::names::subdomain(namespace).is_empty() && api::validation::names::subdomain(name).is_empty();
+    let valid = api::validation::names::subdomain(namespace).is_empty()
+        && api::validation::names::subdomain(name).is_empty();
     valid.then_some((namespace, name))
 }
 
 fn to_user(headers: ImpersonationHeaders) -> UserInfo {
-    let mut groups: Vec<Box<str>> = headers.groups.iter().map(|group| group.as_str().into()).collect();
-    if let Some((namespace, _)) = split_service_account(&headers.name).filter(|_| groups.is_empty()) {
+    let mut groups: Vec<Box<str>> =
+        headers.groups.iter().map(|group| group.as_str().into()).collect();
+    if let Some((namespace, _)) = split_service_account(&headers.name).filter(|_| groups.is_empty())
+    {
         groups = vec![ACCOUNTS.into(), format!("{ACCOUNTS}:{namespace}").into()];
     }
     let has = |groups: &[Box<str>], known: &str| groups.iter().any(|group| &**group == known);
@@ -121,21 +138,26 @@ fn to_user(headers: ImpersonationHeaders) -> UserInfo {
     } else if !has(&groups, AUTHENTICATED) && !has(&groups, UNAUTHENTICATED) {
         groups.push(AUTHENTICATED.into());
     }
-    let extra = headers
-        .extra
-        .into_iter()
-        .map(|(key, values)| (key.into_boxed_str(), values.into_iter().map(String::into_boxed_str).collect()));
+    let extra = headers.extra.into_iter().map(|(key, values)| {
+        (key.into_boxed_str(), values.into_iter().map(String::into_boxed_str).collect())
+    });
     UserInfo { name: headers.name.into(), uid: headers.uid.into(), groups, extra: extra.collect() }
 }
 
-/// Kubernetes' plain-text 500 for impersonating groups, extras or a uid without a user. The text shows Go's
-/// `ObjectReference` fields: kind, namespace, name, uid, API version, resource version, field path.
+/// Kubernetes' plain-text 500 for impersonating groups, extras or a uid without a user. The text
+/// shows Go's `ObjectReference` fields: kind, namespace, name, uid, API version, resource version,
+/// field path.
 #[must_use]
 pub fn reject_without_user(request: &Request) -> Option<Response> {
     let headers = parse_headers(request).ok().flatten()?;
-    let mut references: Vec<String> = headers.groups.iter().map(|group| format!("{{Group  {group}    }}")).collect();
+    let mut references: Vec<String> =
+        headers.groups.iter().map(|group| format!("{{Group  {group}    }}")).collect();
     for (key, values) in &headers.extra {
-        references.extend(values.iter().map(|value| format!("{{UserExtra  {value}  {AUTHENTICATION}/v1  {key}}}")));
+        references.extend(
+            values
+                .iter()
+                .map(|value| format!("{{UserExtra  {value}  {AUTHENTICATION}/v1  {key}}}")),
+        );
     }
     if !headers.uid.is_empty() {
         references.push(format!("{{UID  {}  {AUTHENTICATION}/v1  }}", headers.uid));
@@ -145,7 +167,9 @@ pub fn reject_without_user(request: &Request) -> Option<Response> {
     }
     let uri = request.uri.path_and_query().map_or("", |uri| uri.as_str());
     let references = references.join(" ");
-    let text = format!("Internal Server Error: {uri:?}: requested [{references}] without impersonating a user\n");
+    let text = format!(
+        "Internal Server Error: {uri:?}: requested [{references}] without impersonating a user\n"
+    );
     let text = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
     Some(Response::text(500, text).with(X_CONTENT_TYPE_OPTIONS, "nosniff"))
 }

@@ -1,5 +1,5 @@
-//! Limits concurrent requests (Kubernetes' `maxinflight.go`). Read-only and mutating requests are counted separately;
-//! long-running requests are not counted.
+//! Limits concurrent requests (Kubernetes' `maxinflight.go`). Read-only and mutating requests are
+//! counted separately; long-running requests are not counted.
 use crate::limits::{MUTATIONS_IN_FLIGHT_MAX, READS_IN_FLIGHT_MAX};
 use api::status::Status;
 use std::sync::Arc;
@@ -20,10 +20,15 @@ pub struct InFlightGuard {
 
 impl MaxInFlight {
     fn counter(&self, mutating: bool) -> (&AtomicUsize, usize) {
-        if mutating { (&self.changes, MUTATIONS_IN_FLIGHT_MAX) } else { (&self.reads, READS_IN_FLIGHT_MAX) }
+        if mutating {
+            (&self.changes, MUTATIONS_IN_FLIGHT_MAX)
+        } else {
+            (&self.reads, READS_IN_FLIGHT_MAX)
+        }
     }
 
-    /// Admits a request. An `exempt` request is always admitted, so that overload does not lock out administrators.
+    /// Admits a request. An `exempt` request is always admitted, so that overload does not lock out
+    /// administrators.
     ///
     /// # Errors
     /// 429 at the limit.
@@ -31,7 +36,8 @@ impl MaxInFlight {
         let (counter, limit) = self.counter(mutating);
         if counter.fetch_add(1, Ordering::Relaxed) >= limit && !exempt {
             counter.fetch_sub(1, Ordering::Relaxed);
-            let mut status = Status::new(429, "TooManyRequests", "Too many requests, please try again later.");
+            let mut status =
+                Status::new(429, "TooManyRequests", "Too many requests, please try again later.");
             status.retry_after_seconds = 1;
             return Err(status);
         }
@@ -58,8 +64,9 @@ mod tests {
     #[test]
     fn only_exempt_requests_exceed_the_limit() {
         let counters = Arc::new(MaxInFlight::default());
-        let guards: Vec<InFlightGuard> =
-            (0..MUTATIONS_IN_FLIGHT_MAX).map(|_| counters.enter(true, false).expect("below the limit")).collect();
+        let guards: Vec<InFlightGuard> = (0..MUTATIONS_IN_FLIGHT_MAX)
+            .map(|_| counters.enter(true, false).expect("below the limit"))
+            .collect();
         let refused = counters.enter(true, false).err().expect("at the limit");
         assert_eq!((refused.code, refused.retry_after_seconds), (429, 1));
         let (reader, operator) = (counters.enter(false, false), counters.enter(true, true));

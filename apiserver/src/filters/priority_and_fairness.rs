@@ -1,5 +1,6 @@
-//! API Priority and Fairness (KEP-1040), classification only: two response headers name the request's flow schema and
-//! priority level. Requests are not queued by priority; `max_in_flight` limits them.
+//! API Priority and Fairness (KEP-1040), classification only: two response headers name the
+//! request's flow schema and priority level. Requests are not queued by priority; `max_in_flight`
+//! limits them.
 use crate::http::request::Response;
 use crate::request::context::RequestContext;
 use api::flow_control::{FlowSchema, LEVELS, Requester, SCHEMAS};
@@ -24,7 +25,12 @@ struct CachedSchemas {
 impl FlowClassifier {
     /// Adds the uids of the matching flow schema and its priority level to the response.
     #[must_use]
-    pub fn add_headers(&self, view: &View, context: &RequestContext, response: Response) -> Response {
+    pub fn add_headers(
+        &self,
+        view: &View,
+        context: &RequestContext,
+        response: Response,
+    ) -> Response {
         if context.actor().is_none() || context.long_running() && context.verb != "watch" {
             return response;
         }
@@ -40,7 +46,8 @@ impl FlowClassifier {
     fn of(&self, view: &View) -> Arc<[(FlowSchema, String, String)]> {
         let mut cached = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if !cached.part.is_current(view) {
-            *cached = CachedSchemas { part: view.part(&[SCHEMAS, LEVELS]), flows: flows(view).into() };
+            *cached =
+                CachedSchemas { part: view.part(&[SCHEMAS, LEVELS]), flows: flows(view).into() };
         }
         cached.flows.clone()
     }

@@ -19,9 +19,13 @@ pub fn of(query: &Parameters) -> Result<Duration, Status> {
 
 /// # Errors
 /// Kubernetes' 504 if `work` times out. A write that it has submitted may still be applied.
-pub async fn within<T>(limit: Duration, work: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
+pub async fn within<T>(
+    limit: Duration,
+    work: impl Future<Output = Result<T, Status>>,
+) -> Result<T, Status> {
     rt::timeout(limit, work).await.unwrap_or_else(|| {
-        let error = "Timeout: request did not complete within requested timeout - context deadline exceeded";
+        let error = "Timeout: request did not complete within requested timeout - context deadline \
+            exceeded";
         Err(Status::new(504, "Timeout", error).detailed())
     })
 }
@@ -32,7 +36,8 @@ mod tests {
 
     #[test]
     fn a_timeout_is_read_as_go_reads_it() {
-        let of = |text: &str| of(&Parameters::parse(Some(&format!("timeout={text}"))).expect("a query"));
+        let of =
+            |text: &str| of(&Parameters::parse(Some(&format!("timeout={text}"))).expect("a query"));
         for (text, want) in [
             ("", REQUEST_MAX),
             ("0", REQUEST_MAX),
@@ -65,7 +70,8 @@ mod tests {
     async fn what_takes_too_long_is_ended() {
         let done = within(Duration::from_secs(5), async { Ok(7) }).await;
         assert_eq!(done, Ok(7));
-        let late = within(Duration::from_millis(5), std::future::pending::<Result<(), Status>>()).await;
+        let late =
+            within(Duration::from_millis(5), std::future::pending::<Result<(), Status>>()).await;
         assert_eq!(late.map_err(|status| (status.code, status.reason)), Err((504, "Timeout")));
     }
 }

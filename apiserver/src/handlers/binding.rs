@@ -15,7 +15,9 @@ use serde_json::{Value, json};
 
 /// The success response to a Binding or an Eviction.
 pub(crate) fn created(request: &ResourceRequest) -> Result<Response, Status> {
-    let status = json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "code": 201});
+    let status = json!({
+        "kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "code": 201,
+    });
     object::respond_unconverted(request.format, 201, &status)
 }
 
@@ -41,7 +43,8 @@ pub async fn bind(request: &ResourceRequest) -> Result<Response, Status> {
         } else {
             consistency::newest(&request.state).await?
         };
-        let current = view.get_key(&key).cloned().ok_or_else(|| Status::not_found("", "pods", name))?;
+        let current =
+            view.get_key(&key).cloned().ok_or_else(|| Status::not_found("", "pods", name))?;
         let mut pod = current.value();
         let uid = metadata::text(&binding, "uid");
         if !uid.is_empty() && uid != current.uid.to_string() {
@@ -51,9 +54,13 @@ pub async fn bind(request: &ResourceRequest) -> Result<Response, Status> {
             )));
         }
         if current.facet.deleting.is_some() {
-            return Err(conflict(&format!("pod {name} is being deleted, cannot be assigned to a host")));
+            return Err(conflict(&format!(
+                "pod {name} is being deleted, cannot be assigned to a host"
+            )));
         }
-        if let Some(assigned) = pod["spec"]["nodeName"].as_str().filter(|assigned| !assigned.is_empty()) {
+        if let Some(assigned) =
+            pod["spec"]["nodeName"].as_str().filter(|assigned| !assigned.is_empty())
+        {
             return Err(conflict(&format!("pod {name} is already assigned to node {assigned:?}")));
         }
         if pod["spec"]["schedulingGates"].as_array().is_some_and(|gates| !gates.is_empty()) {
@@ -70,12 +77,18 @@ pub async fn bind(request: &ResourceRequest) -> Result<Response, Status> {
         if options.dry_run {
             return created(request).map(|answer| answer.warn(&warnings));
         }
-        let body = api::kinds::body("pods", &pod).map_err(|reason| Status::bad_request(reason.to_string()))?;
-        let write =
-            Write { key: key.clone(), condition: Condition::Revision(current.revision), change: Change::Put(body) };
+        let body = api::kinds::body("pods", &pod)
+            .map_err(|reason| Status::bad_request(reason.to_string()))?;
+        let write = Write {
+            key: key.clone(),
+            condition: Condition::Revision(current.revision),
+            change: Change::Put(body),
+        };
         match submit(request, view.revision(), vec![write]).await? {
             Ok(_) => return created(request).map(|answer| answer.warn(&warnings)),
-            Err(refused) if refused.refusal == Refusal::NotFound => return Err(Status::not_found("", "pods", name)),
+            Err(refused) if refused.refusal == Refusal::NotFound => {
+                return Err(Status::not_found("", "pods", name));
+            }
             Err(_) => {}
         }
     }
@@ -106,7 +119,9 @@ fn target_node(binding: &Value) -> Result<String, Status> {
 fn assign(pod: &mut Value, binding: &Value, node: &str) {
     pod["spec"]["nodeName"] = node.into();
     for field in ["annotations", "labels"] {
-        for (key, value) in binding["metadata"].get(field).and_then(Value::as_object).into_iter().flatten() {
+        for (key, value) in
+            binding["metadata"].get(field).and_then(Value::as_object).into_iter().flatten()
+        {
             // Existing labels are not overwritten.
             if field == "annotations" || pod["metadata"][field][key].is_null() {
                 pod["metadata"][field][key] = value.clone();

@@ -1,5 +1,5 @@
-//! Serves ComponentStatus, a deprecated kind that is not stored. One Rutter process is the whole control plane, so a
-//! member that reaches a quorum reports all components as healthy.
+//! Serves ComponentStatus, a deprecated kind that is not stored. One Rutter process is the whole
+//! control plane, so a member that reaches a quorum reports all components as healthy.
 use crate::encoding::object;
 use crate::http::request::Response;
 use crate::read::{consistency, list};
@@ -20,13 +20,20 @@ pub async fn serve(request: &ResourceRequest, verb: &str) -> Result<Response, St
     let view = consistency::newest(&request.state).await?;
     match verb {
         "get" => {
-            let name =
-                COMPONENTS.into_iter().find(|name| *name == request.target.name).ok_or_else(|| request.not_found())?;
+            let name = COMPONENTS
+                .into_iter()
+                .find(|name| *name == request.target.name)
+                .ok_or_else(|| request.not_found())?;
             object::respond(request, 200, &component(request, name))
         }
         "list" => {
             let meta = json!({"resourceVersion": view.revision().to_string()});
-            list::respond(request, meta, COMPONENTS.into_iter().map(|name| component(request, name)).collect()).await
+            list::respond(
+                request,
+                meta,
+                COMPONENTS.into_iter().map(|name| component(request, name)).collect(),
+            )
+            .await
         }
         _ => Err(not_allowed()),
     }

@@ -1,5 +1,7 @@
 //! Chooses the handler of a resource request by its verb and subresource.
-use crate::handlers::{binding, component_status, eviction, resource_metrics, reviews, scale, token};
+use crate::handlers::{
+    binding, component_status, eviction, resource_metrics, reviews, scale, token,
+};
 use crate::http::request::Response;
 use crate::read::{get, list, watch};
 use crate::request::options::list_options;
@@ -69,9 +71,15 @@ async fn subresource(request: ResourceRequest, verb: &str) -> Result<Response, S
         ("token", "create") => token::issue(&request).await,
         ("eviction", "create") => eviction::evict(&request).await,
         _ if streams::is_stream(&request.target) => streams::serve(request).await,
-        (_, "get") if write::subresource::supports(&request.kind, name, "get") => get::get(&request).await,
-        (_, "update") if write::subresource::supports(&request.kind, name, "update") => write::update(&request).await,
-        (_, "patch") if write::subresource::supports(&request.kind, name, "patch") => write::patch(&request).await,
+        (_, "get") if write::subresource::supports(&request.kind, name, "get") => {
+            get::get(&request).await
+        }
+        (_, "update") if write::subresource::supports(&request.kind, name, "update") => {
+            write::update(&request).await
+        }
+        (_, "patch") if write::subresource::supports(&request.kind, name, "patch") => {
+            write::patch(&request).await
+        }
         _ => Err(not_allowed()),
     }
 }

@@ -1,6 +1,6 @@
-//! `pods/eviction`: deletes a pod if its PodDisruptionBudget allows it. One command updates the budget and deletes the
-//! pod, so a failed eviction costs nothing and two evictions cannot use the same allowance. The disruption controller
-//! computes the allowance.
+//! `pods/eviction`: deletes a pod if its PodDisruptionBudget allows it. One command updates the
+//! budget and deletes the pod, so a failed eviction costs nothing and two evictions cannot use the
+//! same allowance. The disruption controller computes the allowance.
 use crate::encoding::decode;
 use crate::handlers::binding::created;
 use crate::http::request::Response;
@@ -28,7 +28,8 @@ const BUDGETS: &str = "poddisruptionbudgets.policy";
 pub async fn evict(request: &ResourceRequest) -> Result<Response, Status> {
     let validation = write_options("CreateOptions", &request.query)?.validation;
     let decoded = decode::message(&request.http, "api.policy.v1.Eviction", validation)?;
-    let (eviction, warnings) = decoded.map(|decoded| (decoded.value, decoded.warnings)).unwrap_or_default();
+    let (eviction, warnings) =
+        decoded.map(|decoded| (decoded.value, decoded.warnings)).unwrap_or_default();
     let named = crate::write::metadata::text(&eviction, "name");
     if !named.is_empty() && named != request.target.name {
         return Err(Status::bad_request("name in URL does not match name in Eviction object"));
@@ -36,7 +37,10 @@ pub async fn evict(request: &ResourceRequest) -> Result<Response, Status> {
     let options = delete_options(&request.query, eviction.get("deleteOptions"))?;
     for _ in 0..WRITE_ATTEMPTS {
         let view = consistency::newest(&request.state).await?;
-        let pod = view.get_key(&request.key(&request.target.name)).cloned().ok_or_else(|| request.not_found())?;
+        let pod = view
+            .get_key(&request.key(&request.target.name))
+            .cloned()
+            .ok_or_else(|| request.not_found())?;
         deletion::check_preconditions(request, &options, &pod)?;
         let mut writes = deletion_writes(request, &view, &options, &pod)?;
         writes.extend(consume_budget(request, &view, &pod)?);
@@ -68,49 +72,66 @@ fn deletion_writes(
     outcome.into_writes(request, pod)
 }
 
-/// Sets the DisruptionTarget condition, which tells the pod's controller that the pod did not fail (KEP-3329).
+/// Sets the DisruptionTarget condition, which tells the pod's controller that the pod did not fail
+/// (KEP-3329).
 fn set_disruption_target(pod: &mut Value) {
     if !conditions::is_true(pod, DISRUPTION_TARGET) {
         let (reason, message) = ("EvictionByEvictionAPI", "Eviction API: evicting");
-        let condition = StatusCondition { kind: DISRUPTION_TARGET, status: "True", reason, message };
+        let condition =
+            StatusCondition { kind: DISRUPTION_TARGET, status: "True", reason, message };
         conditions::replace(pod, condition, Millis(rt::wall()), None);
     }
 }
 
 /// The write that charges the eviction to the pod's budget; `None` if no budget is affected.
-fn consume_budget(request: &ResourceRequest, view: &View, pod: &Arc<Object>) -> Result<Option<Write>, Status> {
+fn consume_budget(
+    request: &ResourceRequest,
+    view: &View,
+    pod: &Arc<Object>,
+) -> Result<Option<Write>, Status> {
     let phase = pod.facet.field("status.phase").unwrap_or_default();
     if matches!(phase, "Succeeded" | "Failed" | "Pending") || pod.facet.deleting.is_some() {
         return Ok(None);
     }
     let budgets = matching_budgets(request, view, pod);
     let [budget] = &budgets[..] else {
-        let many = "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support.";
+        let many = "This pod has more than one PodDisruptionBudget, which the eviction subresource \
+            does not support.";
         return if budgets.is_empty() { Ok(None) } else { Err(Status::internal(many)) };
     };
     let mut value = budget.value();
     let healthy = count_healthy(view, &value, &request.target.namespace);
     let desired = status_number(&value, "desiredHealthy");
     if !is_ready(pod) {
-        let policy = value["spec"]["unhealthyPodEvictionPolicy"].as_str().unwrap_or("IfHealthyBudget");
+        let policy =
+            value["spec"]["unhealthyPodEvictionPolicy"].as_str().unwrap_or("IfHealthyBudget");
         let enough = healthy.min(status_number(&value, "currentHealthy")) >= desired && desired > 0;
         if policy == "AlwaysAllow" || enough {
             return Ok(None);
         }
     }
-    if status_number(&value, "observedGeneration") < value["metadata"]["generation"].as_i64().unwrap_or(0) {
-        let reason = format!("The disruption budget {} is still being processed by the server.", budget.key.name);
+    if status_number(&value, "observedGeneration")
+        < value["metadata"]["generation"].as_i64().unwrap_or(0)
+    {
+        let reason = format!(
+            "The disruption budget {} is still being processed by the server.",
+            budget.key.name
+        );
         return Err(budget_violation(reason, 10));
     }
     let allowed = status_number(&value, "disruptionsAllowed");
     // The view also shows pods that became unhealthy after the controller computed the status.
     if allowed.min(healthy - desired) <= 0 {
-        let (name, current) = (&budget.key.name, healthy.min(status_number(&value, "currentHealthy")));
-        let reason = format!("The disruption budget {name} needs {desired} healthy pods and has {current} currently");
+        let (name, current) =
+            (&budget.key.name, healthy.min(status_number(&value, "currentHealthy")));
+        let reason = format!(
+            "The disruption budget {name} needs {desired} healthy pods and has {current} currently"
+        );
         return Err(budget_violation(reason, 0));
     }
     record_eviction(&mut value, allowed - 1, &pod.key.name);
-    let body = api::kinds::body(BUDGETS, &value).map_err(|reason| Status::internal(reason.to_string()))?;
+    let body =
+        api::kinds::body(BUDGETS, &value).map_err(|reason| Status::internal(reason.to_string()))?;
     let condition = Condition::Revision(budget.revision);
     Ok(Some(Write { key: budget.key.clone(), condition, change: Change::Put(body) }))
 }
@@ -120,9 +141,13 @@ fn status_number(budget: &Value, field: &str) -> i64 {
 }
 
 fn budget_violation(reason: String, seconds: u32) -> Status {
-    let mut status =
-        Status::new(429, "TooManyRequests", "Cannot evict pod as it would violate the pod's disruption budget.");
-    status.causes = vec![Cause { reason: "DisruptionBudget", message: reason, field: String::new() }];
+    let mut status = Status::new(
+        429,
+        "TooManyRequests",
+        "Cannot evict pod as it would violate the pod's disruption budget.",
+    );
+    status.causes =
+        vec![Cause { reason: "DisruptionBudget", message: reason, field: String::new() }];
     status.retry_after_seconds = seconds;
     status
 }
@@ -133,8 +158,11 @@ fn record_eviction(budget: &mut Value, left: i64, pod: &str) {
     let status = &mut budget["status"];
     status["disruptionsAllowed"] = left.into();
     status["disruptedPods"][pod] = now.into();
-    let conditions = status.get_mut("conditions").and_then(Value::as_array_mut).into_iter().flatten();
-    for condition in conditions.filter(|condition| left == 0 && condition["type"] == "DisruptionAllowed") {
+    let conditions =
+        status.get_mut("conditions").and_then(Value::as_array_mut).into_iter().flatten();
+    for condition in
+        conditions.filter(|condition| left == 0 && condition["type"] == "DisruptionAllowed")
+    {
         condition["status"] = "False".into();
         condition["reason"] = "InsufficientPods".into();
         condition["lastTransitionTime"] = Millis(rt::wall()).rfc3339().into();
@@ -147,7 +175,9 @@ fn selector(budget: &Value) -> Option<LabelSelector> {
 
 /// The budgets whose selector matches the pod.
 fn matching_budgets(request: &ResourceRequest, view: &View, pod: &Object) -> Vec<Arc<Object>> {
-    let selects = |budget: &&Arc<Object>| selector(&budget.value()).is_some_and(|labels| labels.matches(&pod.facet));
+    let selects = |budget: &&Arc<Object>| {
+        selector(&budget.value()).is_some_and(|labels| labels.matches(&pod.facet))
+    };
     view.list(BUDGETS, Some(&request.target.namespace)).filter(selects).cloned().collect()
 }
 

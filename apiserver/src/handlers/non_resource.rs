@@ -41,7 +41,12 @@ fn trim_path(path: &str) -> &str {
 ///
 /// # Errors
 /// 403.
-pub async fn authorize(state: &ServerState, user: &UserInfo, method: &Method, path: &str) -> Result<Arc<str>, Status> {
+pub async fn authorize(
+    state: &ServerState,
+    user: &UserInfo,
+    method: &Method,
+    path: &str,
+) -> Result<Arc<str>, Status> {
     if let Some(pod) = trim_path(path).strip_prefix("/rutter/v1/").and_then(explained_pod) {
         return authorize_why(state, user, &pod).await;
     }
@@ -50,17 +55,30 @@ pub async fn authorize(state: &ServerState, user: &UserInfo, method: &Method, pa
     authorization::authorize(
         state,
         user,
-        &AuthorizationAttributes { verb, path: trim_path(path), ..AuthorizationAttributes::default() },
+        &AuthorizationAttributes {
+            verb,
+            path: trim_path(path),
+            ..AuthorizationAttributes::default()
+        },
     )
     .await
 }
 
-/// The explanation of a pod reveals the pod, its Events, its past and the nodes, so the user must be allowed to read all
-/// of them.
-async fn authorize_why(state: &ServerState, user: &UserInfo, pod: &Key) -> Result<Arc<str>, Status> {
-    let list =
-        |resource, namespace| AuthorizationAttributes { verb: "list", resource, namespace, ..Default::default() };
-    let get = AuthorizationAttributes { verb: "get", name: &pod.name, ..list("pods", &pod.namespace) };
+/// The explanation of a pod reveals the pod, its Events, its past and the nodes, so the user must
+/// be allowed to read all of them.
+async fn authorize_why(
+    state: &ServerState,
+    user: &UserInfo,
+    pod: &Key,
+) -> Result<Arc<str>, Status> {
+    let list = |resource, namespace| AuthorizationAttributes {
+        verb: "list",
+        resource,
+        namespace,
+        ..Default::default()
+    };
+    let get =
+        AuthorizationAttributes { verb: "get", name: &pod.name, ..list("pods", &pod.namespace) };
     let rule = authorization::authorize(state, user, &get).await?;
     authorization::authorize(state, user, &list("events", &pod.namespace)).await?;
     authorization::authorize(state, user, &list("nodes", "")).await?;
@@ -97,36 +115,53 @@ pub async fn serve(
             "/openapi/v2" => Ok(openapi::v2(&served, request.http)),
             "/openapi/v3" => Ok(openapi::index(&served, request.http)),
             issuer_discovery::CONFIGURATION => Ok(issuer_discovery::configuration()),
-            issuer_discovery::KEYS => {
-                issuer_discovery::key_set(request.http.header(ACCEPT), state.config.authentication.signer.key())
+            issuer_discovery::KEYS => issuer_discovery::key_set(
+                request.http.header(ACCEPT),
+                state.config.authentication.signer.key(),
+            ),
+            "/metrics" => {
+                Ok(Response::new(200, METRICS, Content::Whole(page::render(state).into())))
             }
-            "/metrics" => Ok(Response::new(200, METRICS, Content::Whole(page::render(state).into()))),
             "/healthz" | "/livez" | "/readyz" => Ok(health(state, &path, request.query).await),
             other if other.starts_with("/openapi/v3/") => {
                 let hash = request.query.get("hash").filter(|_| request.past.is_none());
                 Ok(openapi::v3(&served, request.http, &other["/openapi/v3/".len()..], hash))
             }
-            other if authorization::is_health_check(other) => Ok(health(state, other, request.query).await),
+            other if authorization::is_health_check(other) => {
+                Ok(health(state, other, request.query).await)
+            }
             _ => Ok(Response::page_not_found()),
         },
         Route::Resource(_) => Err(crate::request::resource::no_resource()),
     }
 }
 
-fn serve_discovery(state: &ServerState, served: &ServedKinds, route: &Route, request: &Request) -> Response {
+fn serve_discovery(
+    state: &ServerState,
+    served: &ServedKinds,
+    route: &Route,
+    request: &Request,
+) -> Response {
     let form = aggregated(request.header(ACCEPT));
     let found = match (route, form) {
         (Route::Groups { core }, Some(version)) => {
-            let list = served
-                .document(&format!("{version} {core}"), |kinds| Some(discovery::aggregated(kinds, *core, version)));
-            let media = format!("application/json;g=apidiscovery.k8s.io;v={version};as=APIGroupDiscoveryList");
+            let list = served.document(&format!("{version} {core}"), |kinds| {
+                Some(discovery::aggregated(kinds, *core, version))
+            });
+            let media = format!(
+                "application/json;g=apidiscovery.k8s.io;v={version};as=APIGroupDiscoveryList"
+            );
             let media = HeaderValue::from_str(&media).unwrap_or(JSON);
-            return with_etag(request, list, media).with(VARY, "Accept").with(CACHE_CONTROL, "public");
+            return with_etag(request, list, media)
+                .with(VARY, "Accept")
+                .with(CACHE_CONTROL, "public");
         }
         (Route::Groups { core: true }, None) => Some(discovery::core_versions(&address(state))),
         (Route::Groups { core: false }, None) => Some(discovery::groups(&served.kinds)),
         (Route::Group { group }, _) => discovery::group(&served.kinds, group),
-        (Route::Version { group, version }, _) => discovery::resources(&served.kinds, group, version),
+        (Route::Version { group, version }, _) => {
+            discovery::resources(&served.kinds, group, version)
+        }
         (Route::Resource(_) | Route::Other(_), _) => None,
     };
     found.map_or_else(Response::page_not_found, |value| Response::value(200, &value))
@@ -135,7 +170,8 @@ fn serve_discovery(state: &ServerState, served: &ServedKinds, route: &Route, req
 /// This member's client address; empty if it is unknown or has port 0.
 fn address(state: &ServerState) -> String {
     let (member, members) = (state.member(), state.member().members());
-    let own = members.into_iter().find(|entry| entry.info.id == member.id()).map(|entry| entry.info.api);
+    let own =
+        members.into_iter().find(|entry| entry.info.id == member.id()).map(|entry| entry.info.api);
     own.filter(|address| !address.ends_with(":0")).unwrap_or_default()
 }
 
@@ -143,14 +179,19 @@ fn root(kinds: &KindRegistry) -> Value {
     let mut paths = vec!["/api".to_owned(), "/apis".to_owned()];
     for group in kinds.groups() {
         for version in kinds.versions(group) {
-            paths.push(if group.is_empty() { format!("/api/{version}") } else { format!("/apis/{group}/{version}") });
+            paths.push(if group.is_empty() {
+                format!("/api/{version}")
+            } else {
+                format!("/apis/{group}/{version}")
+            });
         }
         if !group.is_empty() {
             paths.push(format!("/apis/{group}"));
         }
     }
     paths.extend(
-        ["/healthz", "/livez", "/metrics", "/openapi/v2", "/openapi/v3", "/readyz", "/version"].map(str::to_owned),
+        ["/healthz", "/livez", "/metrics", "/openapi/v2", "/openapi/v3", "/readyz", "/version"]
+            .map(str::to_owned),
     );
     paths.sort_unstable();
     json!({"paths": paths})
@@ -158,10 +199,13 @@ fn root(kinds: &KindRegistry) -> Value {
 
 /// Clients parse `gitVersion` as a semantic version.
 fn version() -> Value {
-    json!({"major": "1", "minor": "35", "gitVersion": concat!("v1.35.0+rutter-", env!("CARGO_PKG_VERSION")),
-        "gitCommit": "", "gitTreeState": "clean", "buildDate": "1970-01-01T00:00:00Z", "goVersion": "none",
-        "compiler": "rustc", "platform": "linux/amd64", "emulationMajor": "1", "emulationMinor": "35",
-        "minCompatibilityMajor": "1", "minCompatibilityMinor": "34"})
+    json!({
+        "major": "1", "minor": "35",
+        "gitVersion": concat!("v1.35.0+rutter-", env!("CARGO_PKG_VERSION")), "gitCommit": "",
+        "gitTreeState": "clean", "buildDate": "1970-01-01T00:00:00Z", "goVersion": "none",
+        "compiler": "rustc", "platform": "linux/amd64", "emulationMajor": "1",
+        "emulationMinor": "35", "minCompatibilityMajor": "1", "minCompatibilityMinor": "34",
+    })
 }
 
 async fn health(state: &ServerState, path: &str, query: &Parameters) -> Response {
@@ -185,7 +229,11 @@ async fn health(state: &ServerState, path: &str, query: &Parameters) -> Response
     let mut text = String::new();
     if query.has("verbose") || !healthy {
         for (name, healthy) in checks {
-            text.push_str(&if healthy { format!("[+]{name} ok\n") } else { format!("[-]{name} failed\n") });
+            text.push_str(&if healthy {
+                format!("[+]{name} ok\n")
+            } else {
+                format!("[-]{name} failed\n")
+            });
         }
         text.push_str(&format!("{probe} check {}\n", if healthy { "passed" } else { "failed" }));
     } else {
@@ -200,7 +248,8 @@ async fn serve_operation(
     verb: &str,
 ) -> Result<Response, Status> {
     let Some(operator) = &state.config.operator else { return Ok(Response::page_not_found()) };
-    let query = request.query.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
+    let query =
+        request.query.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
     let operation = Operation {
         actor: request.user.name.clone(),
         agent: request.http.agent().into(),

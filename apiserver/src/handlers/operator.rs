@@ -1,5 +1,6 @@
-//! The interface to cluster administration under `/rutter/v1/<verb>`: status, members, tokens, the log. `control`
-//! implements it. Requests are authorized before they arrive here: `why` by what it reveals, the others as URLs.
+//! The interface to cluster administration under `/rutter/v1/<verb>`: status, members, tokens, the
+//! log. `control` implements it. Requests are authorized before they arrive here: `why` by what it
+//! reveals, the others as URLs.
 use api::status::Status;
 use bytes::Bytes;
 use futures::future::BoxFuture;

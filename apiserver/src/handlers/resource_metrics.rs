@@ -1,5 +1,6 @@
-//! Serves NodeMetrics and PodMetrics of `metrics.k8s.io/v1beta1`, which `kubectl top` reads (upstream: metrics-server). Selectors apply
-//! to the Nodes and Pods themselves. Lists are not paginated.
+//! Serves NodeMetrics and PodMetrics of `metrics.k8s.io/v1beta1`, which `kubectl top` reads
+//! (upstream: metrics-server). Selectors apply to the Nodes and Pods themselves. Lists are not
+//! paginated.
 use crate::encoding::negotiation::ResponseFormat;
 use crate::encoding::object;
 use crate::http::request::Response;
@@ -16,51 +17,76 @@ use model::usage::{TimedSample, UsageSubject};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// Whether this handler serves `kind`. A CustomResourceDefinition in the same group has all verbs, and is stored as usual.
+/// Whether this handler serves `kind`. A CustomResourceDefinition in the same group has all verbs,
+/// and is stored as usual.
 #[must_use]
 pub fn serves(kind: &Kind) -> bool {
     &*kind.group == GROUP && !kind.has("create")
 }
 
 /// # Errors
-/// 404 for an object without a recent sample, 400 for a read of the past, 405 for other verbs than get and list, 503 without a leader.
+/// 404 for an object without a recent sample, 400 for a read of the past, 405 for other verbs than
+/// get and list, 503 without a leader.
 pub async fn serve(request: &ResourceRequest, verb: &str) -> Result<Response, Status> {
     if !request.kind.has(verb) {
         return Err(not_allowed());
     }
     if request.past.is_some() {
-        return Err(Status::bad_request("past usage is not recorded; read metrics.k8s.io without /asof/"));
+        return Err(Status::bad_request(
+            "past usage is not recorded; read metrics.k8s.io without /asof/",
+        ));
     }
     let view = consistency::newest(&request.state).await?;
     let resource = &*request.kind.plural;
     if verb == "get" {
         let found = view.get(resource, &request.target.namespace, &request.target.name);
-        let metrics = measure(request, found.as_slice()).await?.pop().ok_or_else(|| request.not_found())?;
+        let metrics =
+            measure(request, found.as_slice()).await?.pop().ok_or_else(|| request.not_found())?;
         return object::respond(request, 200, &metrics);
     }
     let selection = Selection::new(request, &list_options(&request.query, false)?)?;
-    let selected: Vec<_> =
-        view.list(resource, selection.namespace()).filter(|object| selection.matches(object)).collect();
+    let selected: Vec<_> = view
+        .list(resource, selection.namespace())
+        .filter(|object| selection.matches(object))
+        .collect();
     list::respond(request, json!({}), measure(request, &selected).await?).await
 }
 
 /// Returns the metrics of those `objects` that have a sample.
-async fn measure(request: &ResourceRequest, objects: &[&Arc<Object>]) -> Result<Vec<Arc<Object>>, Status> {
+async fn measure(
+    request: &ResourceRequest,
+    objects: &[&Arc<Object>],
+) -> Result<Vec<Arc<Object>>, Status> {
     let source = request.state.config.metrics.as_ref().ok_or_else(no_resource)?;
-    let subjects: Vec<UsageSubject> = objects.iter().map(|object| UsageSubject::of(object)).collect();
+    let subjects: Vec<UsageSubject> =
+        objects.iter().map(|object| UsageSubject::of(object)).collect();
     let samples = source.samples(&subjects).await?;
-    Ok(objects.iter().zip(samples).filter_map(|(object, sample)| Some(metrics(request, object, sample?))).collect())
+    Ok(objects
+        .iter()
+        .zip(samples)
+        .filter_map(|(object, sample)| Some(metrics(request, object, sample?)))
+        .collect())
 }
 
-fn metrics(request: &ResourceRequest, of: &Object, TimedSample { time, sample }: TimedSample) -> Arc<Object> {
+fn metrics(
+    request: &ResourceRequest,
+    of: &Object,
+    TimedSample { time, sample }: TimedSample,
+) -> Arc<Object> {
     let labels: Value = of.facet.labels.iter().map(|(name, value)| (&**name, &**value)).collect();
-    let mut value = json!({"apiVersion": request.kind.api_version(), "kind": &*request.kind.kind,
+    let mut value = json!({
+        "apiVersion": request.kind.api_version(), "kind": &*request.kind.kind,
         "metadata": {"name": &*of.key.name, "labels": labels, "creationTimestamp": time.rfc3339()},
-        "timestamp": time.rfc3339(), "window": format!("{}.{:03}s", sample.window / 1_000, sample.window % 1_000)});
+        "timestamp": time.rfc3339(),
+        "window": format!("{}.{:03}s", sample.window / 1_000, sample.window % 1_000),
+    });
     if request.kind.namespaced {
         value["metadata"]["namespace"] = (*of.key.namespace).into();
-        value["containers"] =
-            sample.containers.iter().map(|(name, usage)| json!({"name": name, "usage": usage.quantities()})).collect();
+        value["containers"] = sample
+            .containers
+            .iter()
+            .map(|(name, usage)| json!({"name": name, "usage": usage.quantities()}))
+            .collect();
     }
     // PodMetrics has no total, but its columns show one.
     if !request.kind.namespaced || request.format == ResponseFormat::Table {

@@ -26,19 +26,28 @@ pub async fn review(request: &ResourceRequest) -> Result<Response, Status> {
     if !review["metadata"].is_object() {
         review["metadata"] = json!({});
     }
-    review["metadata"]["creationTimestamp"] =
-        if &*request.kind.kind == "SelfSubjectReview" { Millis(rt::wall()).rfc3339().into() } else { Value::Null };
+    review["metadata"]["creationTimestamp"] = if &*request.kind.kind == "SelfSubjectReview" {
+        Millis(rt::wall()).rfc3339().into()
+    } else {
+        Value::Null
+    };
     object::respond_value(request, 201, &review)
 }
 
 /// The status of a TokenReview.
 async fn review_token(request: &ResourceRequest, spec: &Value) -> Result<Value, Status> {
     let text = spec["token"].as_str().filter(|token| !token.is_empty());
-    let text = text.ok_or_else(|| Status::bad_request("token is required for TokenReview in authentication"))?;
+    let text = text.ok_or_else(|| {
+        Status::bad_request("token is required for TokenReview in authentication")
+    })?;
     let audiences = spec["audiences"].as_array().into_iter().flatten().filter_map(Value::as_str);
     let audiences: Vec<String> = audiences.map(str::to_owned).collect();
     Ok(match request.state.authenticators.authenticate(text, &audiences).await {
-        Ok(Some(info)) => json!({"authenticated": true, "user": info.user.to_value(), "audiences": info.audiences}),
+        Ok(Some(info)) => {
+            json!({
+                "authenticated": true, "user": info.user.to_value(), "audiences": info.audiences,
+            })
+        }
         Ok(None) => json!({"user": {}, "error": "invalid bearer token"}),
         Err(reason) => json!({"user": {}, "error": reason}),
     })

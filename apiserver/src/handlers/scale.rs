@@ -27,7 +27,8 @@ pub async fn scale(request: &ResourceRequest) -> Result<Response, Status> {
         Method::PATCH => patch_scale(request).await?,
         _ => return Err(crate::request::resource::not_allowed()),
     };
-    Ok(respond(request.format, 200, &to_scale(request, &written.into_value(request)))?.warn(&warnings))
+    Ok(respond(request.format, 200, &to_scale(request, &written.into_value(request)))?
+        .warn(&warnings))
 }
 
 async fn get_scale(request: &ResourceRequest) -> Result<Response, Status> {
@@ -35,7 +36,8 @@ async fn get_scale(request: &ResourceRequest) -> Result<Response, Status> {
         Some(past) => past.clone(),
         None => consistency::newest(&request.state).await?,
     };
-    let object = view.get_key(&request.key(&request.target.name)).ok_or_else(|| request.not_found())?;
+    let object =
+        view.get_key(&request.key(&request.target.name)).ok_or_else(|| request.not_found())?;
     let object = object::value(request, object);
     if let Some(custom) = &request.kind.scale
         && object.pointer(&paths(request).0).is_none()
@@ -58,7 +60,8 @@ async fn update_scale(request: &ResourceRequest) -> Result<(Written, Warnings), 
         metadata::check_preconditions(request, current, &scale)?;
         Ok((with_replicas(request, old, &scale)?, warnings.clone()))
     };
-    write::guaranteed_update(request, &options, metadata::has_resource_version(&scale), change).await
+    write::guaranteed_update(request, &options, metadata::has_resource_version(&scale), change)
+        .await
 }
 
 async fn patch_scale(request: &ResourceRequest) -> Result<(Written, Warnings), Status> {
@@ -68,7 +71,9 @@ async fn patch_scale(request: &ResourceRequest) -> Result<(Written, Warnings), S
         let mut scale = match patch.patch_type {
             PatchType::Json => api::patch::json::apply(&to_scale(request, old), document)?,
             // A Scale has no lists, so a strategic merge patch is a merge patch.
-            PatchType::Merge | PatchType::Strategic => api::patch::merge::apply(&to_scale(request, old), document)?,
+            PatchType::Merge | PatchType::Strategic => {
+                api::patch::merge::apply(&to_scale(request, old), document)?
+            }
             PatchType::Apply => document.clone(),
         };
         metadata::check_preconditions(request, current, &scale)?;
@@ -76,7 +81,12 @@ async fn patch_scale(request: &ResourceRequest) -> Result<(Written, Warnings), S
         let warnings = decode::apply_field_validation(&request.kind, options.validation, unknown)?;
         let new = if patch.patch_type == PatchType::Apply {
             // The field manager owns the object's replicas and no other field.
-            managed_fields::apply(request, Some(old), &with_replicas(request, &json!({}), &scale)?, options)?
+            managed_fields::apply(
+                request,
+                Some(old),
+                &with_replicas(request, &json!({}), &scale)?,
+                options,
+            )?
         } else {
             with_replicas(request, old, &scale)?
         };
@@ -89,7 +99,9 @@ async fn patch_scale(request: &ResourceRequest) -> Result<(Written, Warnings), S
 fn to_scale(request: &ResourceRequest, object: &Value) -> Value {
     let (spec, status, selector) = paths(request);
     let meta = &object["metadata"];
-    let mut out = json!({"kind": "Scale", "apiVersion": "autoscaling/v1", "metadata": {}, "spec": {}, "status": {}});
+    let mut out = json!({
+        "kind": "Scale", "apiVersion": "autoscaling/v1", "metadata": {}, "spec": {}, "status": {},
+    });
     for field in ["name", "namespace", "uid", "resourceVersion", "creationTimestamp"] {
         if let Some(value) = meta.get(field) {
             out["metadata"][field] = value.clone();
@@ -114,7 +126,8 @@ fn respond(form: ResponseFormat, code: u16, scale: &Value) -> Result<Response, S
     if !matches!(form, ResponseFormat::Table) {
         return object::respond_value_in(form, code, scale);
     }
-    let columns = [("Name", "string"), ("Desired", "integer"), ("Available", "integer"), ("Age", "string")];
+    let columns =
+        [("Name", "string"), ("Desired", "integer"), ("Available", "integer"), ("Age", "string")];
     let columns: Vec<Value> = columns
         .into_iter()
         .map(|(name, kind)| {
@@ -126,8 +139,11 @@ fn respond(form: ResponseFormat, code: u16, scale: &Value) -> Result<Response, S
     let age = cells::since(&meta["creationTimestamp"], Millis(rt::wall()));
     let row = [meta["name"].clone(), count(&scale["spec"]), count(&scale["status"]), age.into()];
     let rows = [json!({"cells": row, "object": object::partial_metadata(scale)})];
-    let table = json!({"kind": "Table", "apiVersion": "meta.k8s.io/v1",
-        "metadata": {"resourceVersion": meta["resourceVersion"]}, "columnDefinitions": columns, "rows": rows});
+    let table = json!({
+        "kind": "Table", "apiVersion": "meta.k8s.io/v1",
+        "metadata": {"resourceVersion": meta["resourceVersion"]},
+        "columnDefinitions": columns, "rows": rows,
+    });
     Ok(Response::value(code, &table))
 }
 
@@ -136,20 +152,25 @@ fn count(part: &Value) -> Value {
 }
 
 /// The object with the replicas that a Scale asks for.
-fn with_replicas(request: &ResourceRequest, object: &Value, scale: &Value) -> Result<Value, Status> {
+fn with_replicas(
+    request: &ResourceRequest,
+    object: &Value,
+    scale: &Value,
+) -> Result<Value, Status> {
     let mut new = object.clone();
     let requested = scale.get("spec").and_then(|spec| spec.get("replicas"));
     let replicas = match requested {
         None | Some(Value::Null) => 0,
-        Some(value) => {
-            value.as_i64().ok_or_else(|| Status::bad_request("spec.replicas of a Scale must be an integer"))?
-        }
+        Some(value) => value
+            .as_i64()
+            .ok_or_else(|| Status::bad_request("spec.replicas of a Scale must be an integer"))?,
     };
     if !(0..=i64::from(i32::MAX)).contains(&replicas) {
         let message = format!("Invalid value: {replicas}: must be greater than or equal to 0");
         let cause = Cause { reason: "FieldValueInvalid", message, field: "spec.replicas".into() };
         let name = &request.target.name;
-        let detail = format!("Scale.{GROUP} {name:?} is invalid: {}: {}", cause.field, cause.message);
+        let detail =
+            format!("Scale.{GROUP} {name:?} is invalid: {}: {}", cause.field, cause.message);
         let mut status = Status::new(422, "Invalid", detail).about(GROUP, "Scale", name);
         status.causes = vec![cause];
         return Err(status);
@@ -158,7 +179,10 @@ fn with_replicas(request: &ResourceRequest, object: &Value, scale: &Value) -> Re
     let mut at = &mut new;
     for part in path[1..].split('/') {
         let Some(object) = at.as_object_mut() else {
-            return Err(Status::bad_request(format!("cannot set the replicas of {} at {path}", request.kind.kind)));
+            return Err(Status::bad_request(format!(
+                "cannot set the replicas of {} at {path}",
+                request.kind.kind
+            )));
         };
         at = object.entry(part).or_insert_with(|| json!({}));
     }
@@ -180,16 +204,25 @@ fn paths(request: &ResourceRequest) -> (String, String, Option<String>) {
 
 /// Formats a label selector as in a query.
 fn selector_text(selector: &Value) -> String {
-    let plain =
-        selector.get("matchLabels").or(if selector.get("matchExpressions").is_some() { None } else { Some(selector) });
+    let plain = selector.get("matchLabels").or(if selector.get("matchExpressions").is_some() {
+        None
+    } else {
+        Some(selector)
+    });
     let mut parts: Vec<String> = Vec::new();
     for (key, value) in plain.and_then(Value::as_object).into_iter().flatten() {
         parts.push(format!("{key}={}", value.as_str().unwrap_or_default()));
     }
-    for expression in selector.get("matchExpressions").and_then(Value::as_array).into_iter().flatten() {
+    for expression in
+        selector.get("matchExpressions").and_then(Value::as_array).into_iter().flatten()
+    {
         let key = expression["key"].as_str().unwrap_or_default();
-        let values: Vec<&str> =
-            expression["values"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
+        let values: Vec<&str> = expression["values"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(Value::as_str)
+            .collect();
         parts.push(match expression["operator"].as_str().unwrap_or_default() {
             "In" => format!("{key} in ({})", values.join(",")),
             "NotIn" => format!("{key} notin ({})", values.join(",")),

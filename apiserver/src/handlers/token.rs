@@ -19,10 +19,17 @@ pub async fn issue(request: &ResourceRequest) -> Result<Response, Status> {
     let ResourceRequest { target, state, .. } = request;
     let spec = token_request::parse_spec(&body, &target.namespace, &target.name)?;
     let view = consistency::for_write(state).await?;
-    crate::admission::node_restriction::token(&request.user, &view, &target.namespace, &target.name, &body)?;
+    crate::admission::node_restriction::token(
+        &request.user,
+        &view,
+        &target.namespace,
+        &target.name,
+        &body,
+    )?;
     let now = Millis(rt::wall());
     let seconds = spec.seconds;
-    let issued = token_request::issue(&view, &state.config.authentication.signer, spec, now, rt::unique())?;
+    let issued =
+        token_request::issue(&view, &state.config.authentication.signer, spec, now, rt::unique())?;
     if !body["metadata"].is_object() {
         body["metadata"] = json!({});
     }
@@ -30,8 +37,11 @@ pub async fn issue(request: &ResourceRequest) -> Result<Response, Status> {
     body["metadata"]["namespace"] = target.namespace.as_str().into();
     body["metadata"]["creationTimestamp"] = now.rfc3339().into();
     let bound = body["spec"]["boundObjectRef"].clone();
-    body["spec"] = json!({"audiences": issued.audiences, "expirationSeconds": seconds, "boundObjectRef": bound});
-    body["status"] = json!({"token": issued.token, "expirationTimestamp": issued.expires.rfc3339()});
+    body["spec"] = json!({
+        "audiences": issued.audiences, "expirationSeconds": seconds, "boundObjectRef": bound,
+    });
+    body["status"] =
+        json!({"token": issued.token, "expirationTimestamp": issued.expires.rfc3339()});
     object::respond_value(request, 201, &body)
 }
 

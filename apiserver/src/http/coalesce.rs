@@ -1,7 +1,8 @@
 //! Joins the frames of many HTTP/2 streams into one write to their connection.
 //!
-//! The HTTP/2 library flushes after each data frame, so one event for a hundred watchers of a connection would cost a hundred TLS records
-//! and system calls. Here a flush does nothing. The bytes leave after the other tasks that are ready have run; no timer is involved.
+//! The HTTP/2 library flushes after each data frame, so one event for a hundred watchers of a
+//! connection would cost a hundred TLS records and system calls. Here a flush does nothing. The
+//! bytes leave after the other tasks that are ready have run; no timer is involved.
 use crate::limits::COALESCED_BYTES_MAX;
 use bytes::{Buf as _, BytesMut};
 use std::io::{self, IoSlice};
@@ -10,8 +11,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, ready};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// Runs `serve` over `stream`, and sends what it has written whenever it waits. `serve` must write from its own task, and must shut the
-/// stream down if its last bytes matter.
+/// Runs `serve` over `stream`, and sends what it has written whenever it waits. `serve` must write
+/// from its own task, and must shut the stream down if its last bytes matter.
 ///
 /// # Errors
 /// If the stream cannot be written.
@@ -20,7 +21,11 @@ where
     S: AsyncWrite + Unpin,
     F: Future<Output = ()>,
 {
-    let own = Coalescing(Arc::new(Mutex::new(Buffered { stream, bytes: BytesMut::new(), unflushed: false })));
+    let own = Coalescing(Arc::new(Mutex::new(Buffered {
+        stream,
+        bytes: BytesMut::new(),
+        unflushed: false,
+    })));
     let mut serving = pin!(serve(Coalescing(own.0.clone())));
     let mut yielded = false;
     std::future::poll_fn(|context| {
@@ -79,13 +84,21 @@ impl<S: AsyncWrite + Unpin> Buffered<S> {
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for Coalescing<S> {
-    fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        into: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         Pin::new(&mut self.lock().stream).poll_read(context, into)
     }
 }
 
 impl<S: AsyncWrite + Unpin> AsyncWrite for Coalescing<S> {
-    fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         self.poll_write_vectored(context, &[IoSlice::new(bytes)])
     }
 

@@ -1,4 +1,5 @@
-//! Request and response types that do not depend on sockets. The HTTPS listener, the simulator and tests all use them.
+//! Request and response types that do not depend on sockets. The HTTPS listener, the simulator and
+//! tests all use them.
 use crate::limits::{AGENT_BYTES_MAX, WARNING_BYTES, WARNINGS_BYTES_MAX};
 use api::status::Status;
 use api::user::UserInfo;
@@ -35,8 +36,13 @@ impl Request {
     /// # Errors
     /// 400 for invalid UTF-8: ignoring the header would run the request as another user.
     pub fn credentials(&self, name: &HeaderName) -> Result<Vec<&str>, Status> {
-        let unreadable = |_| Status::bad_request(format!("the value of the header {name:?} is not UTF-8"));
-        self.headers.get_all(name).iter().map(|value| str::from_utf8(value.as_bytes()).map_err(unreadable)).collect()
+        let unreadable =
+            |_| Status::bad_request(format!("the value of the header {name:?} is not UTF-8"));
+        self.headers
+            .get_all(name)
+            .iter()
+            .map(|value| str::from_utf8(value.as_bytes()).map_err(unreadable))
+            .collect()
     }
 
     /// The user agent.
@@ -60,7 +66,8 @@ pub type PendingBody<'a> = BoxFuture<'a, Result<Bytes, Status>>;
 pub type Chunks = Pin<Box<dyn Stream<Item = Bytes> + Send>>;
 
 /// Takes over the connection after an HTTP upgrade.
-pub type Upgrade = Box<dyn FnOnce(Box<dyn Duplex>) -> Pin<Box<dyn Future<Output = ()> + Send>> + Send>;
+pub type Upgrade =
+    Box<dyn FnOnce(Box<dyn Duplex>) -> Pin<Box<dyn Future<Output = ()> + Send>> + Send>;
 
 /// A bidirectional byte stream.
 pub trait Duplex: tokio::io::AsyncRead + tokio::io::AsyncWrite + Send + Unpin {}
@@ -81,7 +88,8 @@ pub struct Response {
 
 pub const JSON: HeaderValue = HeaderValue::from_static("application/json");
 pub const PROTOBUF: HeaderValue = HeaderValue::from_static("application/vnd.kubernetes.protobuf");
-pub const PROTOBUF_WATCH: HeaderValue = HeaderValue::from_static("application/vnd.kubernetes.protobuf;stream=watch");
+pub const PROTOBUF_WATCH: HeaderValue =
+    HeaderValue::from_static("application/vnd.kubernetes.protobuf;stream=watch");
 pub const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 
 impl Response {
@@ -131,7 +139,8 @@ impl Response {
     /// Adds a `Warning` header (RFC 7234, code 299) for each text, up to `WARNINGS_BYTES_MAX`.
     #[must_use]
     pub fn warn(mut self, warnings: &[String]) -> Self {
-        let had: usize = self.headers.get_all(hyper::header::WARNING).iter().map(HeaderValue::len).sum();
+        let had: usize =
+            self.headers.get_all(hyper::header::WARNING).iter().map(HeaderValue::len).sum();
         let short = warnings.iter().map(String::len).sum::<usize>() > WARNINGS_BYTES_MAX;
         let mut remaining = WARNINGS_BYTES_MAX.saturating_sub(had);
         for warning in warnings {

@@ -5,7 +5,9 @@ use api::status::Status;
 use futures::future::{BoxFuture, select};
 use futures::stream::BoxStream;
 use futures::{SinkExt as _, StreamExt as _};
-use hyper::header::{CONNECTION, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_PROTOCOL, UPGRADE};
+use hyper::header::{
+    CONNECTION, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_PROTOCOL, UPGRADE,
+};
 use tokio_tungstenite::WebSocketStream;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
@@ -25,7 +27,9 @@ impl Handshake {
     /// Returns `None` if the request is not a WebSocket upgrade.
     #[must_use]
     pub fn of(request: &Request) -> Option<Self> {
-        let websocket = request.header(UPGRADE).is_some_and(|upgrade| upgrade.eq_ignore_ascii_case("websocket"));
+        let websocket = request
+            .header(UPGRADE)
+            .is_some_and(|upgrade| upgrade.eq_ignore_ascii_case("websocket"));
         let key = request.headers.get(SEC_WEBSOCKET_KEY).filter(|_| websocket)?;
         let offered = bearer::protocols(&request.headers).map(str::to_owned);
         Some(Self { accept: derive_accept_key(key.as_bytes()), offered: offered.collect() })
@@ -48,10 +52,16 @@ impl Handshake {
     /// 403, as from kube-apiserver, if none is supported.
     pub fn choose(&self, ours: &[&'static str]) -> Result<&'static str, Status> {
         let known = |offered: &str| ours.iter().find(|own| **own == offered).copied();
-        let chosen =
-            if self.offered.is_empty() { known("") } else { self.offered.iter().find_map(|offered| known(offered)) };
+        let chosen = if self.offered.is_empty() {
+            known("")
+        } else {
+            self.offered.iter().find_map(|offered| known(offered))
+        };
         chosen.ok_or_else(|| {
-            let message = format!("requested protocol(s) are not supported: {:?}; supports {ours:?}", self.offered);
+            let message = format!(
+                "requested protocol(s) are not supported: {:?}; supports {ours:?}",
+                self.offered
+            );
             Status::new(403, "Forbidden", message)
         })
     }
@@ -61,8 +71,10 @@ impl Handshake {
     pub fn accept(&self, protocol: &str, run: Upgrade) -> Response {
         let mut response = Response::new(101, TEXT, Content::Upgrade(run));
         response.headers.remove(hyper::header::CONTENT_TYPE);
-        let response =
-            response.with(UPGRADE, "websocket").with(CONNECTION, "Upgrade").with(SEC_WEBSOCKET_ACCEPT, &self.accept);
+        let response = response
+            .with(UPGRADE, "websocket")
+            .with(CONNECTION, "Upgrade")
+            .with(SEC_WEBSOCKET_ACCEPT, &self.accept);
         if protocol.is_empty() { response } else { response.with(SEC_WEBSOCKET_PROTOCOL, protocol) }
     }
 }
@@ -70,7 +82,9 @@ impl Handshake {
 /// Sends `messages` and closes, or stops when the client closes. Client messages are ignored.
 #[must_use]
 pub fn send_only(messages: BoxStream<'static, Message>) -> Upgrade {
-    Box::new(move |client: Box<dyn Duplex>| Box::pin(send(client, messages)) as BoxFuture<'static, ()>)
+    Box::new(move |client: Box<dyn Duplex>| {
+        Box::pin(send(client, messages)) as BoxFuture<'static, ()>
+    })
 }
 
 async fn send(client: Box<dyn Duplex>, mut messages: BoxStream<'static, Message>) {
@@ -86,7 +100,9 @@ async fn send(client: Box<dyn Duplex>, mut messages: BoxStream<'static, Message>
             }
         }
         // The client may have disconnected.
-        let _ = sink.send(Message::Close(Some(CloseFrame { code: CloseCode::Normal, reason: "".into() }))).await;
+        let _ = sink
+            .send(Message::Close(Some(CloseFrame { code: CloseCode::Normal, reason: "".into() })))
+            .await;
         let _ = sink.close().await;
     };
     let listening = async {

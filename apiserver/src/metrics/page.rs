@@ -12,13 +12,21 @@ use std::sync::atomic::{AtomicU64, Ordering};
 pub fn render(state: &ServerState) -> String {
     let mut page = MetricsPage::default();
     let metrics = &state.metrics;
-    page.family("apiserver_request_total", "counter", "Requests, by verb, resource and response code.");
+    page.family(
+        "apiserver_request_total",
+        "counter",
+        "Requests, by verb, resource and response code.",
+    );
     for (labels, value) in sorted(&metrics.requests) {
         page.line("apiserver_request_total", &labels, value);
     }
     page.durations(metrics);
     let (reads, changes) = state.in_flight.counts();
-    page.family("apiserver_current_inflight_requests", "gauge", "Requests in flight, excluding long-running ones.");
+    page.family(
+        "apiserver_current_inflight_requests",
+        "gauge",
+        "Requests in flight, excluding long-running ones.",
+    );
     page.line("apiserver_current_inflight_requests", "request_kind=\"readOnly\"", reads);
     page.line("apiserver_current_inflight_requests", "request_kind=\"mutating\"", changes);
     let watches = state.open_watches();
@@ -31,8 +39,18 @@ pub fn render(state: &ServerState) -> String {
             open,
         );
     }
-    page.one("apiserver_watch_events_total", "counter", "Events sent to watchers.", load(&metrics.watch_events));
-    page.one("apiserver_audit_event_total", "counter", "Audit events written.", load(&metrics.audit_events));
+    page.one(
+        "apiserver_watch_events_total",
+        "counter",
+        "Events sent to watchers.",
+        load(&metrics.watch_events),
+    );
+    page.one(
+        "apiserver_audit_event_total",
+        "counter",
+        "Audit events written.",
+        load(&metrics.audit_events),
+    );
     page.one(
         "apiserver_audit_error_total",
         "counter",
@@ -46,10 +64,24 @@ pub fn render(state: &ServerState) -> String {
         let count = view.count(name, None);
         let (resource, group) = name.split_once('.').unwrap_or((name, ""));
         page.line("apiserver_storage_objects", &format!("resource={name:?}"), count);
-        page.line("apiserver_resource_objects", &format!("group={group:?},resource={resource:?}"), count);
+        page.line(
+            "apiserver_resource_objects",
+            &format!("group={group:?},resource={resource:?}"),
+            count,
+        );
     }
-    page.one("rutter_revision", "gauge", "The newest revision that this member has seen.", view.revision().0);
-    page.one("rutter_log_index", "gauge", "The newest log index that this member has applied.", view.index());
+    page.one(
+        "rutter_revision",
+        "gauge",
+        "The newest revision that this member has seen.",
+        view.revision().0,
+    );
+    page.one(
+        "rutter_log_index",
+        "gauge",
+        "The newest log index that this member has applied.",
+        view.index(),
+    );
     page.one(
         "rutter_leader",
         "gauge",
@@ -78,11 +110,15 @@ struct MetricsPage {
 
 impl MetricsPage {
     fn family(&mut self, name: &str, kind: &str, help: &str) {
-        self.families.push((name.to_owned(), format!("# HELP {name} {help}\n# TYPE {name} {kind}\n")));
+        self.families
+            .push((name.to_owned(), format!("# HELP {name} {help}\n# TYPE {name} {kind}\n")));
     }
 
     fn line(&mut self, name: &str, labels: &str, value: impl std::fmt::Display) {
-        let series = name.strip_suffix("_bucket").or(name.strip_suffix("_sum")).or(name.strip_suffix("_count"));
+        let series = name
+            .strip_suffix("_bucket")
+            .or(name.strip_suffix("_sum"))
+            .or(name.strip_suffix("_count"));
         let of = |known: &&mut (String, String)| known.0 == name || series == Some(&*known.0);
         if let Some((_, text)) = self.families.iter_mut().find(of) {
             let braces = if labels.is_empty() { String::new() } else { format!("{{{labels}}}") };
@@ -100,27 +136,54 @@ impl MetricsPage {
     fn process(&mut self, usage: &Usage) {
         const CPU: &str = "process_cpu_seconds_total";
         self.family(CPU, "counter", "User and system CPU time.");
-        self.line(CPU, "", format!("{}.{:06}", usage.cpu_micros / 1_000_000, usage.cpu_micros % 1_000_000));
-        self.one("process_resident_memory_bytes", "gauge", "Resident memory.", usage.resident_bytes);
+        self.line(
+            CPU,
+            "",
+            format!("{}.{:06}", usage.cpu_micros / 1_000_000, usage.cpu_micros % 1_000_000),
+        );
+        self.one(
+            "process_resident_memory_bytes",
+            "gauge",
+            "Resident memory.",
+            usage.resident_bytes,
+        );
         self.one("process_virtual_memory_bytes", "gauge", "Virtual memory.", usage.virtual_bytes);
         self.one("process_open_fds", "gauge", "Open file descriptors.", usage.open_files);
-        self.one("process_start_time_seconds", "gauge", "When the process started, since the epoch.", usage.started);
+        self.one(
+            "process_start_time_seconds",
+            "gauge",
+            "When the process started, since the epoch.",
+            usage.started,
+        );
     }
 
     fn durations(&mut self, metrics: &Metrics) {
         const NAME: &str = "apiserver_request_duration_seconds";
         self.family(NAME, "histogram", "Request latency, excluding long-running requests.");
-        let known: BTreeMap<String, ()> = metrics.durations.iter().map(|entry| (entry.key().clone(), ())).collect();
+        let known: BTreeMap<String, ()> =
+            metrics.durations.iter().map(|entry| (entry.key().clone(), ())).collect();
         for labels in known.into_keys() {
             let Some(durations) = metrics.durations.get(&labels) else { continue };
             let mut below = 0;
             for (bound, bucket) in BOUNDS.iter().zip(&durations.buckets) {
                 below += load(bucket);
-                self.line(&format!("{NAME}_bucket"), &format!("{labels},le=\"{}\"", seconds(*bound)), below);
+                self.line(
+                    &format!("{NAME}_bucket"),
+                    &format!("{labels},le=\"{}\"", seconds(*bound)),
+                    below,
+                );
             }
-            self.line(&format!("{NAME}_bucket"), &format!("{labels},le=\"+Inf\""), load(&durations.count));
+            self.line(
+                &format!("{NAME}_bucket"),
+                &format!("{labels},le=\"+Inf\""),
+                load(&durations.count),
+            );
             let micros = load(&durations.micros);
-            self.line(&format!("{NAME}_sum"), &labels, format!("{}.{:06}", micros / 1_000_000, micros % 1_000_000));
+            self.line(
+                &format!("{NAME}_sum"),
+                &labels,
+                format!("{}.{:06}", micros / 1_000_000, micros % 1_000_000),
+            );
             self.line(&format!("{NAME}_count"), &labels, load(&durations.count));
         }
     }

@@ -1,4 +1,5 @@
-//! Chooses the view for a read: linearizable, possibly stale, at a given revision, or at a past time.
+//! Chooses the view for a read: linearizable, possibly stale, at a given revision, or at a past
+//! time.
 use crate::limits::REVISION_WAIT_MAX;
 use crate::request::options::ResourceVersionMatch;
 use crate::state::ServerState;
@@ -10,7 +11,10 @@ use store::view::View;
 
 /// # Errors
 /// 503 without a quorum, 504 for a future revision, 410 for one that is no longer retained.
-pub async fn view(state: &ServerState, freshness: ResourceVersionMatch) -> Result<Arc<View>, Status> {
+pub async fn view(
+    state: &ServerState,
+    freshness: ResourceVersionMatch,
+) -> Result<Arc<View>, Status> {
     match freshness {
         ResourceVersionMatch::Newest => newest(state).await,
         ResourceVersionMatch::Any => Ok(state.member().view()),
@@ -34,8 +38,8 @@ pub async fn newest(state: &ServerState) -> Result<Arc<View>, Status> {
     state.member().linearizable().await.map_err(|error| Status::unavailable(error.0))
 }
 
-/// The view on which a write is based. The leader's local view is enough, because the write's conditions detect stale
-/// data.
+/// The view on which a write is based. The leader's local view is enough, because the write's
+/// conditions detect stale data.
 ///
 /// # Errors
 /// 503 without a quorum.
@@ -51,11 +55,13 @@ pub async fn past(state: &ServerState, moment: &AsOf) -> Result<Arc<View>, Statu
     let now = Millis(rt::wall());
     let time = match *moment {
         AsOf::Revision(revision) => {
-            // This member may lag, so catch up first. Do not wait for a revision that does not exist yet.
+            // This member may lag, so catch up first. Do not wait for a revision that does not
+            // exist yet.
             if state.member().view().revision().0 < revision {
                 let newest = newest(state).await?.revision();
                 if newest.0 < revision {
-                    let message = format!("revision {revision} is in the future: the newest is {newest}");
+                    let message =
+                        format!("revision {revision} is in the future: the newest is {newest}");
                     return Err(Status::bad_request(message));
                 }
             }
@@ -71,7 +77,8 @@ pub async fn past(state: &ServerState, moment: &AsOf) -> Result<Arc<View>, Statu
     if time > now {
         return Err(Status::bad_request(format!("{} is in the future", time.rfc3339())));
     }
-    let found = state.member().view_at_time(time).await.map_err(|error| Status::unavailable(error.0))?;
+    let found =
+        state.member().view_at_time(time).await.map_err(|error| Status::unavailable(error.0))?;
     // The cluster did not exist before its first write, so an empty view would be misleading.
     match found.filter(|view| view.revision() > Revision(0)) {
         Some(found) => Ok(found),
@@ -82,7 +89,11 @@ pub async fn past(state: &ServerState, moment: &AsOf) -> Result<Arc<View>, Statu
 /// 410 for a moment before the retained history. The message names the oldest revision.
 async fn before_history(state: &ServerState, moment: &str) -> Status {
     let first = state.member().oldest().max(Revision(1));
-    let time = at(state, first).await.ok().flatten().map(|view| format!(", written at {}", view.time().rfc3339()));
+    let time = at(state, first)
+        .await
+        .ok()
+        .flatten()
+        .map(|view| format!(", written at {}", view.time().rfc3339()));
     let time = time.unwrap_or_default();
     Status::new(
         410,
@@ -110,8 +121,10 @@ pub async fn at(state: &ServerState, revision: Revision) -> Result<Option<Arc<Vi
 #[must_use]
 pub fn expired(state: &ServerState) -> Status {
     let first = state.member().oldest();
-    let message =
-        format!("The resourceVersion for the provided list is too old: the oldest retained revision is {first}.");
+    let message = format!(
+        "The resourceVersion for the provided list is too old: the oldest retained revision is \
+         {first}."
+    );
     Status::new(410, "Expired", message)
 }
 
@@ -121,7 +134,11 @@ async fn not_before(state: &ServerState, revision: Revision) -> Result<Arc<View>
         return Ok(view);
     }
     // The leader has every acknowledged write, so waiting would not help.
-    let wait = if state.member().leading().is_some() { std::time::Duration::ZERO } else { REVISION_WAIT_MAX };
+    let wait = if state.member().leading().is_some() {
+        std::time::Duration::ZERO
+    } else {
+        REVISION_WAIT_MAX
+    };
     let reached = rt::timeout(wait, state.member().reached(revision)).await;
     reached.ok_or_else(|| too_large(revision, state.member().view().revision()))
 }
@@ -131,7 +148,8 @@ pub fn too_large(requested: Revision, current: Revision) -> Status {
     let message = format!("Timeout: Too large resource version: {requested}, current: {current}");
     let mut status = Status::new(504, "Timeout", message);
     let reason = "ResourceVersionTooLarge";
-    status.causes = vec![Cause { reason, message: "Too large resource version".into(), field: String::new() }];
+    status.causes =
+        vec![Cause { reason, message: "Too large resource version".into(), field: String::new() }];
     status.retry_after_seconds = 1;
     status
 }

@@ -20,6 +20,7 @@ pub async fn get(request: &ResourceRequest) -> Result<Response, Status> {
         Some(past) => past.clone(),
         None => consistency::view(&request.state, freshness).await?,
     };
-    let object = view.get_key(&request.key(&request.target.name)).ok_or_else(|| request.not_found())?;
+    let object =
+        view.get_key(&request.key(&request.target.name)).ok_or_else(|| request.not_found())?;
     object::respond(request, 200, &SecretRedactor::of(request, &view).object(object)?)
 }

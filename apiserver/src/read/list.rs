@@ -1,4 +1,5 @@
-//! GET of a collection, with pagination. A JSON list concatenates the stored bytes without decoding them.
+//! GET of a collection, with pagination. A JSON list concatenates the stored bytes without decoding
+//! them.
 use crate::authorization::history::{self, SecretRedactor};
 use crate::encoding::negotiation::ResponseFormat;
 use crate::encoding::object;
@@ -46,28 +47,43 @@ pub async fn list(request: &ResourceRequest, options: &ListOptions) -> Result<Re
 ///
 /// # Errors
 /// 400 for an unknown `includeObject`, 500 if encoding fails.
-pub async fn respond(request: &ResourceRequest, meta: Value, objects: Vec<Arc<Object>>) -> Result<Response, Status> {
+pub async fn respond(
+    request: &ResourceRequest,
+    meta: Value,
+    objects: Vec<Arc<Object>>,
+) -> Result<Response, Status> {
     match request.format {
         ResponseFormat::Json => Ok(json_list(request, &meta, objects)),
         ResponseFormat::Protobuf | ResponseFormat::MetadataProtobuf => {
             let encoder = object::ProtobufEncoder::of(request)?;
-            if objects.iter().map(|object| object.bytes.len()).sum::<usize>() <= PROTOBUF_INLINE_BYTES_MAX {
+            if objects.iter().map(|object| object.bytes.len()).sum::<usize>()
+                <= PROTOBUF_INLINE_BYTES_MAX
+            {
                 return Ok(Response::protobuf(200, encoder.list(&meta, &objects)?));
             }
             let encoded = rt::blocking("protobuf", move || encoder.list(&meta, &objects)).await;
-            let encoded = encoded.unwrap_or_else(|_| Err(Status::internal("encoding of the list was interrupted")))?;
+            let encoded = encoded.unwrap_or_else(|_| {
+                Err(Status::internal("encoding of the list was interrupted"))
+            })?;
             Ok(Response::protobuf(200, encoded))
         }
         ResponseFormat::Table => object::table(request, meta, &objects),
         ResponseFormat::Metadata => {
             let items: Vec<Value> = objects.iter().map(|object| object::metadata(object)).collect();
-            let list = json!({"kind": "PartialObjectMetadataList", "apiVersion": "meta.k8s.io/v1", "metadata": meta, "items": items});
+            let list = json!({
+                "kind": "PartialObjectMetadataList", "apiVersion": "meta.k8s.io/v1",
+                "metadata": meta, "items": items,
+            });
             Ok(Response::value(200, &list))
         }
         ResponseFormat::Yaml => {
-            let items: Vec<Value> = objects.iter().map(|object| object::value(request, object)).collect();
+            let items: Vec<Value> =
+                objects.iter().map(|object| object::value(request, object)).collect();
             let (kind, version) = (&*request.kind.list_kind, request.kind.api_version());
-            object::yaml(200, &json!({"kind": kind, "apiVersion": version, "metadata": meta, "items": items}))
+            object::yaml(
+                200,
+                &json!({"kind": kind, "apiVersion": version, "metadata": meta, "items": items}),
+            )
         }
     }
 }
@@ -80,15 +96,27 @@ pub fn selected<'a>(
     after: Option<(&str, &str)>,
 ) -> Box<dyn Iterator<Item = &'a Arc<Object>> + Send + 'a> {
     let resource = &*request.kind.resource;
-    if let (Some(namespace), Some(name), None) =
-        (selection.namespace().or((!request.kind.namespaced).then_some("")), selection.name(), after)
-    {
-        return Box::new(view.get(resource, namespace, name).into_iter().filter(|object| selection.matches(object)));
+    if let (Some(namespace), Some(name), None) = (
+        selection.namespace().or((!request.kind.namespaced).then_some("")),
+        selection.name(),
+        after,
+    ) {
+        return Box::new(
+            view.get(resource, namespace, name)
+                .into_iter()
+                .filter(|object| selection.matches(object)),
+        );
     }
     if let (Some(node), "pods", None) = (selection.node(), resource, after) {
-        return Box::new(view.list_by_field("pods", "spec.nodeName", node).filter(|object| selection.matches(object)));
+        return Box::new(
+            view.list_by_field("pods", "spec.nodeName", node)
+                .filter(|object| selection.matches(object)),
+        );
     }
-    Box::new(view.list_after(resource, selection.namespace(), after).filter(|object| selection.matches(object)))
+    Box::new(
+        view.list_after(resource, selection.namespace(), after)
+            .filter(|object| selection.matches(object)),
+    )
 }
 
 /// # Errors
@@ -104,18 +132,26 @@ pub(crate) async fn page(
         (None, Some(token)) => token.view(request).await?,
         (None, None) => match options.freshness {
             ResourceVersionMatch::Exactly(revision) => {
-                consistency::view(&request.state, ResourceVersionMatch::NotBefore(revision)).await?;
-                history::exact_view(request, revision).await?.ok_or_else(|| consistency::expired(&request.state))?
+                consistency::view(&request.state, ResourceVersionMatch::NotBefore(revision))
+                    .await?;
+                history::exact_view(request, revision)
+                    .await?
+                    .ok_or_else(|| consistency::expired(&request.state))?
             }
             freshness => consistency::view(&request.state, freshness).await?,
         },
     };
     let after = token.as_ref().map(|token| (token.namespace.as_str(), token.name.as_str()));
     // With `resourceVersion=0` the limit is ignored, as by kube-apiserver's watch cache.
-    let limit = if token.is_none() && options.freshness == ResourceVersionMatch::Any { None } else { options.limit };
+    let limit = if token.is_none() && options.freshness == ResourceVersionMatch::Any {
+        None
+    } else {
+        options.limit
+    };
     let redactor = SecretRedactor::of(request, &view);
     let Some(limit) = limit else {
-        let objects = selected(request, &view, selection, after).map(|object| redactor.object(object));
+        let objects =
+            selected(request, &view, selection, after).map(|object| redactor.object(object));
         let objects = objects.collect::<Result<_, _>>()?;
         return Ok(ListPage { view, objects, continuing: None, remaining: None });
     };
@@ -134,14 +170,23 @@ pub(crate) async fn page(
         let before = token.as_ref().map_or(0, |token| token.returned);
         let returned = before + page.objects.len();
         let (namespace, name) = (last.key.namespace.to_string(), last.key.name.to_string());
-        let issued =
-            token.as_ref().filter(|token| token.revision.is_some()).map_or_else(rt::wall, |token| token.issued);
-        let next = ContinueToken { revision: Some(page.view.revision()), namespace, name, issued, returned };
+        let issued = token
+            .as_ref()
+            .filter(|token| token.revision.is_some())
+            .map_or_else(rt::wall, |token| token.issued);
+        let next = ContinueToken {
+            revision: Some(page.view.revision()),
+            namespace,
+            name,
+            issued,
+            returned,
+        };
         page.continuing = Some(next.text());
         request.state.keep_page(&page.view);
         if selection.is_all() {
             let whole = page.view.count(&request.kind.resource, selection.namespace());
-            page.remaining = Some(whole.saturating_sub(returned)).filter(|remaining| *remaining > 0);
+            page.remaining =
+                Some(whole.saturating_sub(returned)).filter(|remaining| *remaining > 0);
         }
     }
     Ok(page)
@@ -164,18 +209,28 @@ impl ContinueToken {
     fn text(&self) -> String {
         let revision = self.revision.map_or_else(|| json!(-1), |revision| json!(revision.0));
         let start = format!("{}\u{0}{}\u{0}", self.namespace, self.name);
-        let token =
-            json!({"v": "meta.k8s.io/v1", "rv": revision, "start": start, "t": self.issued, "n": self.returned});
+        let token = json!({
+            "v": "meta.k8s.io/v1", "rv": revision, "start": start, "t": self.issued,
+            "n": self.returned,
+        });
         URL_SAFE_NO_PAD.encode(token.to_string())
     }
 
     fn parse(text: &str) -> Result<Self, Status> {
-        let bad =
-            |error: &str| Status::bad_request(format!("invalid continue token: continue key is not valid: {error}"));
-        let bytes = URL_SAFE_NO_PAD.decode(text.trim_end_matches('=')).map_err(|error| bad(&error.to_string()))?;
-        let token: Value = serde_json::from_slice(&bytes).map_err(|error| bad(&error.to_string()))?;
-        let mut start = token["start"].as_str().ok_or_else(|| bad("the start key is missing"))?.split('\u{0}');
-        let (namespace, name) = start.next().zip(start.next()).ok_or_else(|| bad("the start key is malformed"))?;
+        let bad = |error: &str| {
+            Status::bad_request(format!(
+                "invalid continue token: continue key is not valid: {error}"
+            ))
+        };
+        let bytes = URL_SAFE_NO_PAD
+            .decode(text.trim_end_matches('='))
+            .map_err(|error| bad(&error.to_string()))?;
+        let token: Value =
+            serde_json::from_slice(&bytes).map_err(|error| bad(&error.to_string()))?;
+        let mut start =
+            token["start"].as_str().ok_or_else(|| bad("the start key is missing"))?.split('\u{0}');
+        let (namespace, name) =
+            start.next().zip(start.next()).ok_or_else(|| bad("the start key is malformed"))?;
         let number = |member: &str| token[member].as_u64();
         let revision = match token["rv"].as_i64() {
             Some(-1) => None,
@@ -186,16 +241,20 @@ impl ContinueToken {
         Ok(Self { revision, namespace, name, issued: number("t").unwrap_or(0), returned })
     }
 
-    /// Tokens expire long before history does, so that a client that pauses for minutes sees current data.
+    /// Tokens expire long before history does, so that a client that pauses for minutes sees
+    /// current data.
     async fn view(&self, request: &ResourceRequest) -> Result<Arc<View>, Status> {
         let revision = self.revision.filter(|_| !injected(Bug::PagesFromPresent));
         let Some(revision) = revision else { return consistency::newest(&request.state).await };
         let fresh = rt::wall().saturating_sub(self.issued) <= CONTINUE_MILLIS_MAX;
         let view = if fresh { history::exact_view(request, revision).await? } else { None };
         view.ok_or_else(|| {
-            let message = "The provided continue parameter is too old to display a consistent list result. You can start a new list \
-                without the continue parameter, or use the continue token in this response to retrieve the remainder of the results. \
-                Continuing with the provided token results in an inconsistent list - objects that were created, modified, or deleted \
+            let message = "The provided continue parameter is too old to display a consistent list \
+                result. You can start a new list \
+                without the continue parameter, or use the continue token in this response to \
+                retrieve the remainder of the results. \
+                Continuing with the provided token results in an inconsistent list - objects that \
+                were created, modified, or deleted \
                 between the time the first chunk was returned and now may show up in the list.";
             let mut status = Status::new(410, "Expired", message);
             status.continuing = Self { revision: None, ..self.clone() }.text();
@@ -226,24 +285,28 @@ fn json_list(request: &ResourceRequest, meta: &Value, objects: Vec<Arc<Object>>)
     }
     let version = object::VersionEncoder::of(request);
     let state = (Some(head.into_bytes()), objects.into_iter(), version, true);
-    let chunks = futures::stream::unfold(state, |(buffer, mut objects, version, mut first)| async move {
-        let mut buffer = buffer?;
-        buffer.reserve(CHUNK_BYTES);
-        loop {
-            let Some(object) = objects.next() else {
-                buffer.extend_from_slice(b"]}\n");
-                return Some((Bytes::from(buffer), (None, objects, version, first)));
-            };
-            if !first {
-                buffer.push(b',');
+    let chunks =
+        futures::stream::unfold(state, |(buffer, mut objects, version, mut first)| async move {
+            let mut buffer = buffer?;
+            buffer.reserve(CHUNK_BYTES);
+            loop {
+                let Some(object) = objects.next() else {
+                    buffer.extend_from_slice(b"]}\n");
+                    return Some((Bytes::from(buffer), (None, objects, version, first)));
+                };
+                if !first {
+                    buffer.push(b',');
+                }
+                first = false;
+                buffer.extend_from_slice(&version.bytes(&object));
+                if buffer.len() >= CHUNK_BYTES {
+                    return Some((
+                        Bytes::from(buffer),
+                        (Some(Vec::new()), objects, version, first),
+                    ));
+                }
             }
-            first = false;
-            buffer.extend_from_slice(&version.bytes(&object));
-            if buffer.len() >= CHUNK_BYTES {
-                return Some((Bytes::from(buffer), (Some(Vec::new()), objects, version, first)));
-            }
-        }
-    });
+        });
     Response::new(200, JSON, Content::Chunks(Box::pin(chunks)))
 }
 

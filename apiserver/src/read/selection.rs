@@ -1,5 +1,5 @@
-//! Applies the label and field selectors of a list or watch. They are evaluated on the facet; only selectable fields of
-//! custom kinds require decoding the object.
+//! Applies the label and field selectors of a list or watch. They are evaluated on the facet; only
+//! selectable fields of custom kinds require decoding the object.
 use crate::encoding::object::VersionEncoder;
 use crate::request::options::ListOptions;
 use crate::request::resource::ResourceRequest;
@@ -52,29 +52,36 @@ impl Selection {
         let mut known: Vec<&str> = named.iter().map(|(path, _)| *path).collect();
         known.extend(request.kind.selectable.iter().map(|path| &**path));
         if request.kind.custom() {
-            // With a non-empty list, an unknown field gets the message that Kubernetes uses for custom kinds.
+            // With a non-empty list, an unknown field gets the message that Kubernetes uses for
+            // custom kinds.
             known.push("metadata.name");
         }
         let mut fields = FieldSelector::parse(&options.fields, &known)?;
         for term in &mut fields.terms {
-            if let Some((_, stored)) = named.iter().find(|(path, stored)| *path == &*term.path && path != stored) {
+            if let Some((_, stored)) =
+                named.iter().find(|(path, stored)| *path == &*term.path && path != stored)
+            {
                 term.path = (*stored).into();
             }
         }
         let exact = |path: &str| fields.exact(path).map(Arc::from);
-        let namespace = (!request.target.namespace.is_empty()).then(|| Arc::from(request.target.namespace.as_str()));
+        let namespace = (!request.target.namespace.is_empty())
+            .then(|| Arc::from(request.target.namespace.as_str()));
         let name = if request.target.name.is_empty() {
             exact("metadata.name")
         } else {
             Some(request.target.name.as_str().into())
         };
-        let all = options.labels.trim().is_empty() && options.fields.trim().is_empty() && name.is_none();
+        let all =
+            options.labels.trim().is_empty() && options.fields.trim().is_empty() && name.is_none();
         let namespace = namespace.or_else(|| exact("metadata.namespace"));
         let mut terms = Vec::new();
         if request.kind.custom() {
-            (fields.terms, terms) = fields.terms.into_iter().partition(|term| term.path.starts_with("metadata."));
+            (fields.terms, terms) =
+                fields.terms.into_iter().partition(|term| term.path.starts_with("metadata."));
         }
-        let custom = (!terms.is_empty()).then(|| CustomFields { version: VersionEncoder::of(request), terms });
+        let custom = (!terms.is_empty())
+            .then(|| CustomFields { version: VersionEncoder::of(request), terms });
         Ok(Self { namespace, name, labels, fields, custom, all })
     }
 

@@ -1,7 +1,7 @@
 //! Watch: streams changes to the selected objects from any retained revision.
 //!
-//! A watcher is a cursor into the store's events and has no queue of its own. Events that are ready are sent in one
-//! write, or as one WebSocket message each.
+//! A watcher is a cursor into the store's events and has no queue of its own. Events that are ready
+//! are sent in one write, or as one WebSocket message each.
 mod chunk;
 mod definition;
 pub mod encoded_events;
@@ -11,7 +11,9 @@ use crate::authorization::history::{self, SecretRedactor};
 use crate::encoding::negotiation::ResponseFormat;
 use crate::http::request::{Chunks, Content, JSON, PROTOBUF_WATCH, Response};
 use crate::http::websocket::{self, Handshake};
-use crate::limits::{BOOKMARK_BEFORE_END, BOOKMARK_EVERY, CHUNK_BYTES, WATCH_END_MAX, WATCH_SECONDS_MIN};
+use crate::limits::{
+    BOOKMARK_BEFORE_END, BOOKMARK_EVERY, CHUNK_BYTES, WATCH_END_MAX, WATCH_SECONDS_MIN,
+};
 use crate::read::consistency;
 use crate::read::list::selected;
 use crate::read::selection::Selection;
@@ -36,19 +38,26 @@ use store::watch::{Batch, RevisionTooOld};
 use tokio_tungstenite::tungstenite::Message;
 
 /// # Errors
-/// As `Selection::new` and `consistency::view`. An expired revision is reported as an ERROR event, as in Kubernetes.
+/// As `Selection::new` and `consistency::view`. An expired revision is reported as an ERROR event,
+/// as in Kubernetes.
 pub async fn watch(request: ResourceRequest, options: &ListOptions) -> Result<Response, Status> {
     let selection = Selection::new(&request, options)?;
     let encoder = EventEncoder::of(&request)?;
-    let info = WatchInfo { resource: request.kind.resource.clone().into(), user: request.user.name.clone() };
+    let info = WatchInfo {
+        resource: request.kind.resource.clone().into(),
+        user: request.user.name.clone(),
+    };
     let guard = request.state.enter_watch(info)?;
     let (initial, from) = start(&request, options, &selection).await?;
     let (source, namespace) = source(&request, &selection, from).await?;
-    let seconds = options.timeout_seconds.unwrap_or_else(|| WATCH_SECONDS_MIN + rt::random() % WATCH_SECONDS_MIN);
+    let seconds = options
+        .timeout_seconds
+        .unwrap_or_else(|| WATCH_SECONDS_MIN + rt::random() % WATCH_SECONDS_MIN);
     let deadline = rt::now().after(Duration::from_secs(seconds));
     let state = request.state.clone();
     let handshake = Handshake::of(&request.http);
-    let protobuf = matches!(request.format, ResponseFormat::Protobuf | ResponseFormat::MetadataProtobuf);
+    let protobuf =
+        matches!(request.format, ResponseFormat::Protobuf | ResponseFormat::MetadataProtobuf);
     let definition = DefinitionWatch::of(&request);
     let stream = WatchStream {
         initial: initial.into_iter().flatten().collect::<Vec<_>>().into_iter(),
@@ -72,24 +81,29 @@ pub async fn watch(request: ResourceRequest, options: &ListOptions) -> Result<Re
         guard,
     };
     // `unfold` moves its state several times per chunk, and a box is cheap to move.
-    let chunks: Chunks = Box::pin(futures::stream::unfold(Box::new(stream), |mut stream| async move {
-        let chunk = stream.next().await?;
-        Some((chunk, stream))
-    }));
+    let chunks: Chunks =
+        Box::pin(futures::stream::unfold(Box::new(stream), |mut stream| async move {
+            let chunk = stream.next().await?;
+            Some((chunk, stream))
+        }));
     if let Some(handshake) = handshake {
         // Watches define no subprotocol. Echo the client's, as Kubernetes does.
-        let messages = chunks.flat_map(move |chunk| futures::stream::iter(messages(chunk, protobuf)));
+        let messages =
+            chunks.flat_map(move |chunk| futures::stream::iter(messages(chunk, protobuf)));
         return Ok(handshake.accept(handshake.first(), websocket::send_only(messages.boxed())));
     }
     Ok(Response::new(200, if protobuf { PROTOBUF_WATCH } else { JSON }, Content::Chunks(chunks)))
 }
 
-/// Splits a chunk into WebSocket messages: JSON lines as text, protobuf frames without their length prefix.
+/// Splits a chunk into WebSocket messages: JSON lines as text, protobuf frames without their length
+/// prefix.
 fn messages(mut chunk: Bytes, protobuf: bool) -> Vec<Message> {
     let mut messages = Vec::new();
     while !chunk.is_empty() {
         if let (true, Some((length, _))) = (protobuf, chunk.split_first_chunk::<4>()) {
-            let end = usize::try_from(u32::from_be_bytes(*length)).unwrap_or(usize::MAX).saturating_add(4);
+            let end = usize::try_from(u32::from_be_bytes(*length))
+                .unwrap_or(usize::MAX)
+                .saturating_add(4);
             let frame = chunk.split_to(end.min(chunk.len()));
             messages.push(Message::Binary(frame.slice(4..)));
             continue;
@@ -134,8 +148,8 @@ impl EventSource {
     }
 }
 
-/// The events after `from`. Also returns the namespace's creation time if the user may not see an earlier namespace of
-/// that name.
+/// The events after `from`. Also returns the namespace's creation time if the user may not see an
+/// earlier namespace of that name.
 async fn source(
     request: &ResourceRequest,
     selection: &Selection,
@@ -149,7 +163,10 @@ async fn source(
         return Ok((EventSource::Expired(RevisionTooOld { oldest: bounds.oldest }), None));
     }
     let watch = request.state.member().watch(selection.interest(&request.kind.resource), from);
-    Ok((watch.map_or_else(EventSource::Expired, |watch| EventSource::Live(Box::new(watch))), bounds.namespace))
+    Ok((
+        watch.map_or_else(EventSource::Expired, |watch| EventSource::Live(Box::new(watch))),
+        bounds.namespace,
+    ))
 }
 
 /// The initial state to send, if any, and the revision after which events follow.
@@ -166,7 +183,9 @@ async fn start(
         (None, freshness) => consistency::view(&request.state, freshness).await?,
     };
     match (options.freshness, options.initial_events) {
-        (ResourceVersionMatch::NotBefore(revision), None | Some(false)) => return Ok((None, revision)),
+        (ResourceVersionMatch::NotBefore(revision), None | Some(false)) => {
+            return Ok((None, revision));
+        }
         (_, Some(false)) => return Ok((None, view.revision())),
         _ => {}
     }
@@ -175,8 +194,8 @@ async fn start(
     Ok((Some(objects.collect::<Result<_, _>>()?), view.revision()))
 }
 
-/// When an idle watch wakes next: at its timeout, or for a bookmark. Bookmarks are sent every minute and shortly before
-/// the timeout, so that the client can resume there.
+/// When an idle watch wakes next: at its timeout, or for a bookmark. Bookmarks are sent every
+/// minute and shortly before the timeout, so that the client can resume there.
 fn next_wake(deadline: rt::Instant, bookmarks: bool) -> rt::Instant {
     let left = deadline.since(rt::now());
     if !bookmarks || left <= BOOKMARK_BEFORE_END {
@@ -191,14 +210,15 @@ struct WatchStream {
     initial_bookmark_due: bool,
     from: Revision,
     source: EventSource,
-    /// Creation time of the namespace. Older objects belong to an earlier namespace of that name, which the user may
-    /// not see.
+    /// Creation time of the namespace. Older objects belong to an earlier namespace of that name,
+    /// which the user may not see.
     namespace: Option<Millis>,
     selection: Selection,
     encoder: EventEncoder,
     bookmarks: bool,
     deadline: rt::Instant,
-    /// Wake-ups other than events. In this set they are polled only when they fire, not after every event.
+    /// Wake-ups other than events. In this set they are polled only when they fire, not after every
+    /// event.
     alarms: FuturesUnordered<BoxFuture<'static, WakeReason>>,
     waiting: std::vec::IntoIter<Arc<WatchEvent>>,
     /// The revision at which the kind's definition changed. Events up to it are still sent.
@@ -288,18 +308,23 @@ impl WatchStream {
             if self.namespace.is_some_and(|created| event.object.created < created) {
                 // Make the client relist, so that it sees only the current namespace.
                 self.finished = true;
-                return self.encoder.error(chunk.buffer(), &expired(RevisionTooOld { oldest: event.revision }));
+                return self
+                    .encoder
+                    .error(chunk.buffer(), &expired(RevisionTooOld { oldest: event.revision }));
             }
             let now = self.selection.matches(&event.object);
             let before = || event.before.as_deref().filter(|before| self.selection.matches(before));
             match event.event_type {
                 EventType::Added if now => chunk.add(self.encoder.event("ADDED", &event.object)),
-                EventType::Deleted if now => chunk.add(self.encoder.event("DELETED", &event.object)),
+                EventType::Deleted if now => {
+                    chunk.add(self.encoder.event("DELETED", &event.object))
+                }
                 EventType::Modified if now && (self.selection.is_all() || before().is_some()) => {
                     chunk.add(self.encoder.event("MODIFIED", &event.object));
                 }
                 EventType::Modified if now => chunk.add(self.encoder.event("ADDED", &event.object)),
-                // The object no longer matches: send its previous state as DELETED at this revision.
+                // The object no longer matches: send its previous state as DELETED at this
+                // revision.
                 EventType::Modified => {
                     if let Some(before) = before() {
                         chunk.add(self.encoder.event("DELETED", &before.at(event.revision)));
@@ -321,7 +346,8 @@ impl WatchStream {
         } else {
             rt::timeout(WATCH_END_MAX, watch.next()).await?
         };
-        let events: Vec<_> = batch.ok()?.events.into_iter().filter(|event| event.revision <= last).collect();
+        let events: Vec<_> =
+            batch.ok()?.events.into_iter().filter(|event| event.revision <= last).collect();
         (!events.is_empty()).then_some(events)
     }
 
@@ -350,6 +376,9 @@ fn expired(too_old: RevisionTooOld) -> Status {
     Status::new(
         410,
         "Expired",
-        format!("too old resource version: the oldest that can be watched from is {}", too_old.oldest),
+        format!(
+            "too old resource version: the oldest that can be watched from is {}",
+            too_old.oldest
+        ),
     )
 }

@@ -1,5 +1,5 @@
-//! The facts that the filters collect about a request: user, source address, verb, target and the authorizing rule.
-//! Audit events, metrics and the notes of commands are built from them.
+//! The facts that the filters collect about a request: user, source address, verb, target and the
+//! authorizing rule. Audit events, metrics and the notes of commands are built from them.
 use crate::authorization::attributes;
 use crate::http::request::Request;
 use crate::limits::AUDIT_ID_BYTES_MAX;
@@ -29,7 +29,8 @@ pub struct RequestOrigin {
 }
 
 impl RequestOrigin {
-    /// The note of a command: `{"audit": id, "by": impersonator, "from": address, "rule": authorizing rule}`.
+    /// The note of a command: `{"audit": id, "by": impersonator, "from": address, "rule":
+    /// authorizing rule}`.
     #[must_use]
     pub fn note(&self) -> Box<str> {
         let mut note = json!({"audit": &*self.audit_id, "rule": &*self.rule});
@@ -68,9 +69,11 @@ pub struct RequestContext {
 impl RequestContext {
     #[must_use]
     pub fn new(request: &Request) -> Self {
-        let supplied = request.header(AUDIT_ID).filter(|id| !id.is_empty() && id.len() <= AUDIT_ID_BYTES_MAX);
+        let supplied =
+            request.header(AUDIT_ID).filter(|id| !id.is_empty() && id.len() <= AUDIT_ID_BYTES_MAX);
         Self {
-            audit_id: supplied.map_or_else(|| model::object::Uid(rt::unique()).to_string().into(), Into::into),
+            audit_id: supplied
+                .map_or_else(|| model::object::Uid(rt::unique()).to_string().into(), Into::into),
             uri: request.uri.clone(),
             agent: request.headers.get(USER_AGENT).cloned(),
             from: request.from,
@@ -111,7 +114,11 @@ impl RequestContext {
             audit_id: self.audit_id.clone(),
             from: self.from,
             rule: self.describe_rule(),
-            impersonator: self.impersonated.as_ref().and(self.user.as_ref()).map(|user| user.name.clone()),
+            impersonator: self
+                .impersonated
+                .as_ref()
+                .and(self.user.as_ref())
+                .map(|user| user.name.clone()),
         }
     }
 
@@ -128,12 +135,15 @@ impl RequestContext {
     /// The attributes that audit policy rules match.
     #[must_use]
     pub fn facts(&self) -> AuditAttributes<'_> {
-        let (user, groups) = self.actor().map_or(("", &[][..]), |user| (&*user.name, &user.groups[..]));
+        let (user, groups) =
+            self.actor().map_or(("", &[][..]), |user| (&*user.name, &user.groups[..]));
         let attempt = match &self.target {
             Some(target) => attributes::of(target, self.verb, &[]),
-            None => {
-                AuthorizationAttributes { verb: self.verb, path: self.uri.path(), ..AuthorizationAttributes::default() }
-            }
+            None => AuthorizationAttributes {
+                verb: self.verb,
+                path: self.uri.path(),
+                ..AuthorizationAttributes::default()
+            },
         };
         AuditAttributes { user, groups, request: attempt }
     }
@@ -142,7 +152,10 @@ impl RequestContext {
     #[must_use]
     pub fn long_running(&self) -> bool {
         let stream = |target: &Arc<RequestInfo>| {
-            matches!(target.subresource.as_str(), "log" | "exec" | "attach" | "portforward" | "proxy")
+            matches!(
+                target.subresource.as_str(),
+                "log" | "exec" | "attach" | "portforward" | "proxy"
+            )
         };
         self.verb == "watch" || self.target.as_ref().is_some_and(stream)
     }

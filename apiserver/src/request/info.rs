@@ -1,5 +1,5 @@
-//! Parses request paths (Kubernetes' `endpoints/request/requestinfo.go`) and the `/asof/` prefix. It does not check
-//! that a resource exists.
+//! Parses request paths (Kubernetes' `endpoints/request/requestinfo.go`) and the `/asof/` prefix.
+//! It does not check that a resource exists.
 use api::as_of::AsOf;
 use api::status::Status;
 use hyper::Method;
@@ -54,16 +54,32 @@ pub fn parse(path: &str) -> Option<Route> {
     let (group, version, rest) = match parts.first().map(String::as_str) {
         Some("api") => match parts.len() {
             1 => return Some(Route::Groups { core: true }),
-            2 => return Some(Route::Version { group: String::new(), version: parts.swap_remove(1) }),
+            2 => {
+                return Some(Route::Version {
+                    group: String::new(),
+                    version: parts.swap_remove(1),
+                });
+            }
             _ => (String::new(), parts[1].clone(), parts.split_off(2)),
         },
         Some("apis") => match parts.len() {
             1 => return Some(Route::Groups { core: false }),
             2 => return Some(Route::Group { group: parts.swap_remove(1) }),
-            3 => return Some(Route::Version { version: parts.swap_remove(2), group: parts.swap_remove(1) }),
+            3 => {
+                return Some(Route::Version {
+                    version: parts.swap_remove(2),
+                    group: parts.swap_remove(1),
+                });
+            }
             _ => (parts[1].clone(), parts[2].clone(), parts.split_off(3)),
         },
-        _ => return Some(Route::Other(if trimmed.is_empty() { "/".into() } else { trimmed.into() })),
+        _ => {
+            return Some(Route::Other(if trimmed.is_empty() {
+                "/".into()
+            } else {
+                trimmed.into()
+            }));
+        }
     };
     target(group, version, rest).map(Route::Resource)
 }
@@ -74,8 +90,10 @@ fn target(group: String, version: String, mut parts: Vec<String>) -> Option<Requ
         target.watch_prefix = true;
         parts.remove(0);
     }
-    // `namespaces/n/pods/p` is a pod, but `namespaces/n`, `namespaces/n/status` and `namespaces/n/finalize` are a namespace.
-    let own = parts.len() <= 2 || (parts.len() == 3 && matches!(parts[2].as_str(), "status" | "finalize"));
+    // `namespaces/n/pods/p` is a pod, but `namespaces/n`, `namespaces/n/status` and
+    // `namespaces/n/finalize` are a namespace.
+    let own = parts.len() <= 2
+        || (parts.len() == 3 && matches!(parts[2].as_str(), "status" | "finalize"));
     if parts[0] == "namespaces" && !own {
         target.namespace = parts.remove(1);
         parts.remove(0);
@@ -92,7 +110,8 @@ fn target(group: String, version: String, mut parts: Vec<String>) -> Option<Requ
         // Namespaces are cluster-scoped.
         target.namespace.clear();
     }
-    let empty = target.resource.is_empty() || (target.name.is_empty() && !target.subresource.is_empty());
+    let empty =
+        target.resource.is_empty() || (target.name.is_empty() && !target.subresource.is_empty());
     (!empty && (target.rest.is_empty() || target.subresource == "proxy")).then_some(target)
 }
 
@@ -122,7 +141,9 @@ pub fn split_as_of(path: &str) -> Result<(Option<AsOf>, &str), String> {
 #[must_use]
 pub fn invalid_moment(text: &str) -> Status {
     let example = "/asof/1200, /asof/2026-11-22T09:00:00Z or /asof/-15m";
-    Status::bad_request(format!("invalid moment {text:?}; use a revision, an RFC 3339 time or an age: {example}"))
+    Status::bad_request(format!(
+        "invalid moment {text:?}; use a revision, an RFC 3339 time or an age: {example}"
+    ))
 }
 
 /// Percent-decoding; in a query `+` is a space.
@@ -136,7 +157,10 @@ pub fn unescape(text: &str, query: bool) -> Option<String> {
     while let Some(byte) = rest.next() {
         bytes.push(match byte {
             b'%' => {
-                let (high, low) = (char::from(rest.next()?).to_digit(16)?, char::from(rest.next()?).to_digit(16)?);
+                let (high, low) = (
+                    char::from(rest.next()?).to_digit(16)?,
+                    char::from(rest.next()?).to_digit(16)?,
+                );
                 u8::try_from(high * 16 + low).ok()?
             }
             b'+' if query => b' ',
@@ -146,11 +170,16 @@ pub fn unescape(text: &str, query: bool) -> Option<String> {
     String::from_utf8(bytes).ok()
 }
 
-/// The Kubernetes verb of a request; empty for an unknown method. `?watch=1` also works on a single object.
+/// The Kubernetes verb of a request; empty for an unknown method. `?watch=1` also works on a single
+/// object.
 #[must_use]
 pub fn verb(method: &Method, target: &RequestInfo, watch: bool) -> &'static str {
     match *method {
-        Method::GET | Method::HEAD if target.watch_prefix || (watch && target.subresource.is_empty()) => "watch",
+        Method::GET | Method::HEAD
+            if target.watch_prefix || (watch && target.subresource.is_empty()) =>
+        {
+            "watch"
+        }
         Method::GET | Method::HEAD if target.name.is_empty() => "list",
         Method::GET | Method::HEAD => "get",
         Method::POST => "create",
@@ -168,7 +197,9 @@ mod tests {
 
     fn target(path: &str) -> [String; 6] {
         match parse(path) {
-            Some(Route::Resource(t)) => [t.group, t.version, t.resource, t.namespace, t.name, t.subresource],
+            Some(Route::Resource(t)) => {
+                [t.group, t.version, t.resource, t.namespace, t.name, t.subresource]
+            }
             other => panic!("{path} led to {other:?}"),
         }
     }
@@ -183,7 +214,10 @@ mod tests {
             ("/api/v1/namespaces/a/finalize", ["", "v1", "namespaces", "", "a", "finalize"]),
             ("/api/v1/namespaces/a/pods", ["", "v1", "pods", "a", "", ""]),
             ("/api/v1/namespaces/a/pods/p/log", ["", "v1", "pods", "a", "p", "log"]),
-            ("/apis/apps/v1/namespaces/a/deployments/d/scale", ["apps", "v1", "deployments", "a", "d", "scale"]),
+            (
+                "/apis/apps/v1/namespaces/a/deployments/d/scale",
+                ["apps", "v1", "deployments", "a", "d", "scale"],
+            ),
             ("/apis/g.io/v1/things/t%2Fx", ["g.io", "v1", "things", "", "t/x", ""]),
             ("/api/v1/watch/namespaces/a/pods", ["", "v1", "pods", "a", "", ""]),
         ];
@@ -191,10 +225,18 @@ mod tests {
             assert_eq!(target(path), want, "{path}");
         }
         assert_eq!(parse("/apis/"), Some(Route::Groups { core: false }));
-        assert_eq!(parse("/apis/apps/v1"), Some(Route::Version { group: "apps".into(), version: "v1".into() }));
+        assert_eq!(
+            parse("/apis/apps/v1"),
+            Some(Route::Version { group: "apps".into(), version: "v1".into() })
+        );
         assert_eq!(parse("/version/"), Some(Route::Other("/version".into())));
         assert_eq!(parse("/"), Some(Route::Other("/".into())));
-        for bad in ["/api/v1/namespaces/a/pods/p/log/x", "/api/v1/pods/%zz", "/api/v1//x", "/api/v1/pods/%ff"] {
+        for bad in [
+            "/api/v1/namespaces/a/pods/p/log/x",
+            "/api/v1/pods/%zz",
+            "/api/v1//x",
+            "/api/v1/pods/%ff",
+        ] {
             assert_eq!(parse(bad), None, "{bad}");
         }
     }
@@ -207,7 +249,10 @@ mod tests {
             ("/api/v1/namespaces/a/services/b/proxy", ""),
         ] {
             let Some(Route::Resource(target)) = parse(path) else { panic!("{path}") };
-            assert_eq!(split_after_subresource(path, &target), (path.strip_suffix(follows).expect("its end"), follows));
+            assert_eq!(
+                split_after_subresource(path, &target),
+                (path.strip_suffix(follows).expect("its end"), follows)
+            );
         }
     }
 
@@ -217,7 +262,9 @@ mod tests {
         assert_eq!(split_as_of("/asof/-1h30m/api/v1"), Ok((Some(AsOf::Ago(5_400_000)), "/api/v1")));
         assert_eq!(split_as_of("/asof/1970-01-01T00:00:01Z"), Ok((Some(AsOf::At(1_000)), "/")));
         assert_eq!(split_as_of("/api"), Ok((None, "/api")));
-        for bad in ["/asof//api", "/asof/-/api", "/asof/yesterday/api", "/asof/-99999999999999999d/x"] {
+        for bad in
+            ["/asof//api", "/asof/-/api", "/asof/yesterday/api", "/asof/-99999999999999999d/x"]
+        {
             assert!(split_as_of(bad).is_err(), "{bad}");
         }
     }

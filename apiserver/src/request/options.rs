@@ -1,5 +1,6 @@
-//! Parses and validates query parameters: Kubernetes' Get-, List-, Create-, Update-, Patch- and DeleteOptions. An
-//! invalid value that would change the request's meaning is rejected, never ignored.
+//! Parses and validates query parameters: Kubernetes' Get-, List-, Create-, Update-, Patch- and
+//! DeleteOptions. An invalid value that would change the request's meaning is rejected, never
+//! ignored.
 use crate::limits::QUERY_PARAMETERS_MAX;
 use crate::request::info::unescape;
 use api::format::go;
@@ -18,14 +19,15 @@ impl Parameters {
         let mut list = Vec::new();
         for pair in query.unwrap_or_default().split('&').filter(|pair| !pair.is_empty()) {
             if list.len() == QUERY_PARAMETERS_MAX {
-                return Err(Status::bad_request(format!("more than {QUERY_PARAMETERS_MAX} query parameters")));
+                return Err(Status::bad_request(format!(
+                    "more than {QUERY_PARAMETERS_MAX} query parameters"
+                )));
             }
             let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
             let decoded = unescape(name, true).zip(unescape(value, true));
-            list.push(
-                decoded
-                    .ok_or_else(|| Status::bad_request(format!("invalid URL escape in query parameter {name:?}")))?,
-            );
+            list.push(decoded.ok_or_else(|| {
+                Status::bad_request(format!("invalid URL escape in query parameter {name:?}"))
+            })?);
         }
         Ok(Self(list))
     }
@@ -52,7 +54,9 @@ impl Parameters {
     /// As Go's conversion does: present and not `0` or `false` is true.
     #[must_use]
     pub fn flag(&self, name: &str) -> bool {
-        self.all(name).next().is_some_and(|value| !matches!(value.to_ascii_lowercase().as_str(), "0" | "false"))
+        self.all(name)
+            .next()
+            .is_some_and(|value| !matches!(value.to_ascii_lowercase().as_str(), "0" | "false"))
     }
 
     /// Parses a signed integer. An empty value is invalid.
@@ -103,19 +107,30 @@ pub fn write_options(kind: &str, query: &Parameters) -> Result<WriteOptions, Sta
         "Strict" => FieldValidation::Strict,
         "Warn" | "" => FieldValidation::Warn,
         other => {
-            let message =
-                format!("Unsupported value: {other:?}: supported values: \"\", \"Ignore\", \"Strict\", \"Warn\"");
+            let message = format!(
+                "Unsupported value: {other:?}: supported values: \"\", \"Ignore\", \"Strict\", \
+                 \"Warn\""
+            );
             return Err(invalid(kind, "fieldValidation", "FieldValueNotSupported", &message));
         }
     };
     let manager = query.get("fieldManager").unwrap_or_default().to_owned();
     if manager.len() > 128 {
-        return Err(invalid(kind, "fieldManager", "FieldValueTooLong", "Too long: may not be more than 128 bytes"));
+        return Err(invalid(
+            kind,
+            "fieldManager",
+            "FieldValueTooLong",
+            "Too long: may not be more than 128 bytes",
+        ));
     }
-    if let Some((at, c)) = manager.char_indices().find(|(_, c)| c.is_control() || (c.is_whitespace() && *c != ' ')) {
+    if let Some((at, c)) =
+        manager.char_indices().find(|(_, c)| c.is_control() || (c.is_whitespace() && *c != ' '))
+    {
         let code = u32::from(c);
-        let message =
-            format!("Invalid value: {}: invalid character U+{code:04X} (at position {at})", go::quoted(&manager));
+        let message = format!(
+            "Invalid value: {}: invalid character U+{code:04X} (at position {at})",
+            go::quoted(&manager)
+        );
         return Err(invalid(kind, "fieldManager", "FieldValueInvalid", &message));
     }
     Ok(WriteOptions { dry_run, validation, manager, force: query.flag("force"), applies: false })
@@ -125,7 +140,8 @@ fn dry_run<'a>(kind: &str, values: impl Iterator<Item = &'a str>) -> Result<bool
     let mut requested = false;
     for value in values.filter(|value| !value.is_empty()) {
         if value != "All" {
-            let message = format!("Unsupported value: []string{{{value:?}}}: supported values: \"All\"");
+            let message =
+                format!("Unsupported value: []string{{{value:?}}}: supported values: \"All\"");
             return Err(invalid(kind, "dryRun", "FieldValueNotSupported", &message));
         }
         requested = true;
@@ -152,16 +168,19 @@ pub struct DeleteOptions {
     pub accepts: bool,
 }
 
-/// Reads the options from the body if there is one, or else from the query, as in Kubernetes; `dryRun` from both.
-/// `decode::message` has checked the body's types.
+/// Reads the options from the body if there is one, or else from the query, as in Kubernetes;
+/// `dryRun` from both. `decode::message` has checked the body's types.
 ///
 /// # Errors
 /// 400 for values of the wrong type, 422 for unsupported or conflicting values.
 pub fn delete_options(query: &Parameters, body: Option<&Value>) -> Result<DeleteOptions, Status> {
     const KIND: &str = "DeleteOptions";
     let text = |value: &Value| value.as_str().map(str::to_owned);
-    if let Some(kind) = body.and_then(|body| body.get("kind")).and_then(text).filter(|kind| kind != KIND) {
-        let message = format!("the body is of kind {kind:?}, and cannot be converted to DeleteOptions");
+    if let Some(kind) =
+        body.and_then(|body| body.get("kind")).and_then(text).filter(|kind| kind != KIND)
+    {
+        let message =
+            format!("the body is of kind {kind:?}, and cannot be converted to DeleteOptions");
         return Err(Status::bad_request(message));
     }
     let (grace, policy, orphan) = match body {
@@ -173,17 +192,30 @@ pub fn delete_options(query: &Parameters, body: Option<&Value>) -> Result<Delete
         Some(body) => {
             let number = |value: &Value| {
                 value.as_i64().ok_or_else(|| {
-                    let reason =
-                        format!("gracePeriodSeconds: Invalid value: {value}: must be a whole number of seconds");
+                    let reason = format!(
+                        "gracePeriodSeconds: Invalid value: {value}: must be a whole \
+                            number of seconds"
+                    );
                     Status::bad_request(reason)
                 })
             };
-            let grace = body.get("gracePeriodSeconds").filter(|value| !value.is_null()).map(number).transpose()?;
-            (grace, body.get("propagationPolicy").and_then(text), body.get("orphanDependents").and_then(Value::as_bool))
+            let grace = body
+                .get("gracePeriodSeconds")
+                .filter(|value| !value.is_null())
+                .map(number)
+                .transpose()?;
+            (
+                grace,
+                body.get("propagationPolicy").and_then(text),
+                body.get("orphanDependents").and_then(Value::as_bool),
+            )
         }
     };
-    if let (Some(policy), Some(_)) = (policy.as_deref().filter(|policy| !policy.is_empty()), orphan) {
-        let message = format!("Invalid value: {policy:?}: orphanDependents and deletionPropagation cannot be both set");
+    if let (Some(policy), Some(_)) = (policy.as_deref().filter(|policy| !policy.is_empty()), orphan)
+    {
+        let message = format!(
+            "Invalid value: {policy:?}: orphanDependents and deletionPropagation cannot be both set"
+        );
         return Err(invalid(KIND, "propagationPolicy", "FieldValueInvalid", &message));
     }
     let propagation = match policy.as_deref() {
@@ -192,13 +224,18 @@ pub fn delete_options(query: &Parameters, body: Option<&Value>) -> Result<Delete
         Some("Orphan") => Some(DeletionPropagation::Orphan),
         Some(other) if !other.is_empty() => {
             let message = format!(
-                "Unsupported value: {other:?}: supported values: \"Foreground\", \"Background\", \"Orphan\", \"nil\""
+                "Unsupported value: {other:?}: supported values: \"Foreground\", \"Background\", \
+                 \"Orphan\", \"nil\""
             );
             return Err(invalid(KIND, "propagationPolicy", "FieldValueNotSupported", &message));
         }
-        _ => orphan.map(|orphan| if orphan { DeletionPropagation::Orphan } else { DeletionPropagation::Background }),
+        _ => orphan.map(|orphan| {
+            if orphan { DeletionPropagation::Orphan } else { DeletionPropagation::Background }
+        }),
     };
-    let in_body = |name: &str| body.and_then(|body| body.get("preconditions")).and_then(|p| p.get(name)).and_then(text);
+    let in_body = |name: &str| {
+        body.and_then(|body| body.get("preconditions")).and_then(|p| p.get(name)).and_then(text)
+    };
     let dry_in_body = body.and_then(|body| body.get("dryRun")).and_then(Value::as_array);
     let dry_in_body = dry_in_body.into_iter().flatten().filter_map(Value::as_str);
     Ok(DeleteOptions {
@@ -240,10 +277,14 @@ pub struct ListOptions {
 /// 400 or 422 with Kubernetes' message.
 pub fn list_options(query: &Parameters, watch_prefix: bool) -> Result<ListOptions, Status> {
     const KIND: &str = "ListOptions";
-    let forbid =
-        |field: &str, reason: String| invalid(KIND, field, "FieldValueForbidden", &format!("Forbidden: {reason}"));
+    let forbid = |field: &str, reason: String| {
+        invalid(KIND, field, "FieldValueForbidden", &format!("Forbidden: {reason}"))
+    };
     // A negative limit means no limit.
-    let limit = query.signed("limit")?.and_then(|limit| usize::try_from(limit).ok()).filter(|limit| *limit > 0);
+    let limit = query
+        .signed("limit")?
+        .and_then(|limit| usize::try_from(limit).ok())
+        .filter(|limit| *limit > 0);
     let watch = watch_prefix || query.flag("watch");
     let version = query.get("resourceVersion");
     let revision = version.map(revision).transpose()?;
@@ -251,7 +292,9 @@ pub fn list_options(query: &Parameters, watch_prefix: bool) -> Result<ListOption
     let initial_events = query.has("sendInitialEvents").then(|| query.flag("sendInitialEvents"));
     let continuing = query.get("continue").map(str::to_owned);
     if continuing.is_some() && version.is_some_and(|version| version != "0") {
-        return Err(Status::bad_request("specifying resource version is not allowed when using continue"));
+        return Err(Status::bad_request(
+            "specifying resource version is not allowed when using continue",
+        ));
     }
     if continuing.is_some() && matching.is_some() {
         let reason = "resourceVersionMatch is forbidden when continue is provided";
@@ -260,16 +303,24 @@ pub fn list_options(query: &Parameters, watch_prefix: bool) -> Result<ListOption
     if watch {
         match (initial_events, matching) {
             (None, Some(_)) => {
-                let reason = "resourceVersionMatch is forbidden for watch unless sendInitialEvents is provided";
+                let reason = "resourceVersionMatch is forbidden for watch unless sendInitialEvents \
+                    is provided";
                 return Err(forbid("resourceVersionMatch", reason.into()));
             }
             (Some(_), None) => {
-                let reason = "sendInitialEvents requires setting resourceVersionMatch to NotOlderThan";
+                let reason =
+                    "sendInitialEvents requires setting resourceVersionMatch to NotOlderThan";
                 return Err(forbid("resourceVersionMatch", reason.into()));
             }
             (Some(_), Some(other)) if other != "NotOlderThan" => {
-                let message = format!("Unsupported value: {other:?}: supported values: \"NotOlderThan\"");
-                return Err(invalid(KIND, "resourceVersionMatch", "FieldValueNotSupported", &message));
+                let message =
+                    format!("Unsupported value: {other:?}: supported values: \"NotOlderThan\"");
+                return Err(invalid(
+                    KIND,
+                    "resourceVersionMatch",
+                    "FieldValueNotSupported",
+                    &message,
+                ));
             }
             _ => {}
         }
@@ -287,7 +338,9 @@ pub fn list_options(query: &Parameters, watch_prefix: bool) -> Result<ListOption
         (Some("Exact"), Some(revision)) => ResourceVersionMatch::Exactly(revision),
         (Some("NotOlderThan") | None, _) if revision.is_none() => ResourceVersionMatch::Newest,
         (Some("NotOlderThan") | None, Some(Revision(0))) => ResourceVersionMatch::Any,
-        (None, Some(revision)) if limit.is_some() && !watch => ResourceVersionMatch::Exactly(revision),
+        (None, Some(revision)) if limit.is_some() && !watch => {
+            ResourceVersionMatch::Exactly(revision)
+        }
         (Some("NotOlderThan") | None, Some(revision)) => ResourceVersionMatch::NotBefore(revision),
         (other, _) => {
             let message = format!(
@@ -321,7 +374,9 @@ pub fn list_options(query: &Parameters, watch_prefix: bool) -> Result<ListOption
 pub fn revision(text: &str) -> Result<Revision, Status> {
     let digits = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     let reason = if digits { "value out of range" } else { "invalid syntax" };
-    let message = format!("resourceVersion: Invalid value: {text:?}: strconv.ParseUint: parsing {text:?}: {reason}");
+    let message = format!(
+        "resourceVersion: Invalid value: {text:?}: strconv.ParseUint: parsing {text:?}: {reason}"
+    );
     // Kubernetes also reports this as a server error.
     text.parse().map(Revision).map_err(|_| Status::new(500, "", message))
 }
@@ -329,7 +384,11 @@ pub fn revision(text: &str) -> Result<Revision, Status> {
 /// 422 about an options object of group meta.k8s.io.
 #[must_use]
 pub fn invalid(kind: &str, field: &str, reason: &'static str, message: &str) -> Status {
-    let mut status = Status::new(422, "Invalid", format!("{kind}.meta.k8s.io \"\" is invalid: {field}: {message}"));
+    let mut status = Status::new(
+        422,
+        "Invalid",
+        format!("{kind}.meta.k8s.io \"\" is invalid: {field}: {message}"),
+    );
     status.causes = vec![Cause { reason, message: message.into(), field: field.into() }];
     status.about("meta.k8s.io", kind, "")
 }
@@ -351,13 +410,19 @@ mod tests {
             ("limit=5", ResourceVersionMatch::Newest),
             ("limit=5&resourceVersion=0", ResourceVersionMatch::Any),
             ("limit=5&resourceVersion=7", ResourceVersionMatch::Exactly(Revision(7))),
-            ("resourceVersion=7&resourceVersionMatch=Exact", ResourceVersionMatch::Exactly(Revision(7))),
+            (
+                "resourceVersion=7&resourceVersionMatch=Exact",
+                ResourceVersionMatch::Exactly(Revision(7)),
+            ),
             (
                 "limit=5&resourceVersion=7&resourceVersionMatch=NotOlderThan",
                 ResourceVersionMatch::NotBefore(Revision(7)),
             ),
             ("watch=1&resourceVersion=7", ResourceVersionMatch::NotBefore(Revision(7))),
-            ("watch=1&sendInitialEvents=true&resourceVersionMatch=NotOlderThan", ResourceVersionMatch::Newest),
+            (
+                "watch=1&sendInitialEvents=true&resourceVersionMatch=NotOlderThan",
+                ResourceVersionMatch::Newest,
+            ),
         ];
         for (query, want) in table {
             assert_eq!(list(query).map(|options| options.freshness), Ok(want), "{query}");
@@ -386,14 +451,25 @@ mod tests {
 
     #[test]
     fn the_body_of_a_delete_goes_before_its_query() {
-        let query = Parameters::parse(Some("propagationPolicy=Orphan&gracePeriodSeconds=3")).expect("parses");
+        let query = Parameters::parse(Some("propagationPolicy=Orphan&gracePeriodSeconds=3"))
+            .expect("parses");
         let from_query = delete_options(&query, None).expect("options");
-        assert_eq!((from_query.propagation, from_query.grace_seconds), (Some(DeletionPropagation::Orphan), Some(3)));
-        let body = serde_json::json!({"propagationPolicy": "Foreground", "preconditions": {"uid": "u"}});
+        assert_eq!(
+            (from_query.propagation, from_query.grace_seconds),
+            (Some(DeletionPropagation::Orphan), Some(3))
+        );
+        let body =
+            serde_json::json!({"propagationPolicy": "Foreground", "preconditions": {"uid": "u"}});
         let from_body = delete_options(&query, Some(&body)).expect("options");
-        assert_eq!((from_body.propagation, from_body.grace_seconds), (Some(DeletionPropagation::Foreground), None));
+        assert_eq!(
+            (from_body.propagation, from_body.grace_seconds),
+            (Some(DeletionPropagation::Foreground), None)
+        );
         assert_eq!(from_body.uid.as_deref(), Some("u"));
         let bad = serde_json::json!({"gracePeriodSeconds": "soon"});
-        assert_eq!(delete_options(&query, Some(&bad)).map_err(|status| status.code).err(), Some(400));
+        assert_eq!(
+            delete_options(&query, Some(&bad)).map_err(|status| status.code).err(),
+            Some(400)
+        );
     }
 }

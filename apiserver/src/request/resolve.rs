@@ -1,4 +1,5 @@
-//! Resolves a request against the served kinds: finds its kind, chooses the response format, and checks the path.
+//! Resolves a request against the served kinds: finds its kind, chooses the response format, and
+//! checks the path.
 use crate::encoding::negotiation::{self, ResponseFormat, SupportedFormats};
 use crate::http::request::Request;
 use crate::read::consistency;
@@ -16,7 +17,11 @@ use store::view::View;
 ///
 /// # Errors
 /// 404 if the kind is not served, 503 if a follower cannot confirm that.
-pub async fn kind(state: &ServerState, target: &RequestInfo, past: Option<&View>) -> Result<Arc<Kind>, Status> {
+pub async fn kind(
+    state: &ServerState,
+    target: &RequestInfo,
+    past: Option<&View>,
+) -> Result<Arc<Kind>, Status> {
     if let Some(past) = past {
         return kind_in(state, past, target).ok_or_else(no_resource);
     }
@@ -52,7 +57,9 @@ pub fn response_format(
         negotiation::check_acceptable(accept, matches!(verb, "list" | "watch"))?;
     }
     let returns_object = matches!(&*target.subresource, "" | "scale")
-        || kind.subresource(&target.subresource).is_some_and(|subresource| subresource.kind == kind.kind);
+        || kind
+            .subresource(&target.subresource)
+            .is_some_and(|subresource| subresource.kind == kind.kind);
     let supported = SupportedFormats {
         converted: kind.stored() && returns_object,
         protobuf: !kind.custom(),
@@ -72,7 +79,8 @@ pub fn check_path(kind: &Kind, target: &RequestInfo, verb: &str) -> Result<(), S
     if !kind.namespaced && !target.namespace.is_empty() {
         return Err(no_resource());
     }
-    let errors = if kind.stored() { api::validation::names::path_segment(name) } else { Vec::new() };
+    let errors =
+        if kind.stored() { api::validation::names::path_segment(name) } else { Vec::new() };
     if errors.is_empty() {
         return Ok(());
     }

@@ -66,7 +66,12 @@ pub const MODIFIED: &str =
 /// Kubernetes' 405.
 #[must_use]
 pub fn not_allowed() -> Status {
-    Status::new(405, "MethodNotAllowed", "the server does not allow this method on the requested resource").detailed()
+    Status::new(
+        405,
+        "MethodNotAllowed",
+        "the server does not allow this method on the requested resource",
+    )
+    .detailed()
 }
 
 /// Kubernetes' 404 for an unknown resource.

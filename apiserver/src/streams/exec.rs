@@ -1,4 +1,5 @@
-//! Parses and validates exec and attach requests. `exec_websocket` and `exec_spdy` carry the streams.
+//! Parses and validates exec and attach requests. `exec_websocket` and `exec_spdy` carry the
+//! streams.
 use super::pod_target::{container, pod};
 use crate::request::resource::ResourceRequest;
 use crate::streams::nodes::StreamKind;
@@ -39,7 +40,9 @@ pub(super) async fn parse(request: &ResourceRequest) -> Result<ExecRequest, Stat
     let what = if request.target.subresource == "exec" {
         let command: Vec<String> = query.all("command").map(str::to_owned).collect();
         if command.is_empty() {
-            return Err(Status::bad_request("you must specify at least one command for the container"));
+            return Err(Status::bad_request(
+                "you must specify at least one command for the container",
+            ));
         }
         StreamKind::Exec { container, command, stdin, tty }
     } else {

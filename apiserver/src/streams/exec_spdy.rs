@@ -1,7 +1,9 @@
-//! Exec and attach over SPDY/3.1, with one stream each for error, stdin, stdout, stderr and resize (client-go's
-//! `remotecommand`).
+//! Exec and attach over SPDY/3.1, with one stream each for error, stdin, stdout, stderr and resize
+//! (client-go's `remotecommand`).
 use super::exec::ExecRequest;
-use super::node_frames::{END, NodeFrame, NodeFrameReader, RESIZE, STDERR, STDIN, STDOUT, exit_payload, send_frame};
+use super::node_frames::{
+    END, NodeFrame, NodeFrameReader, RESIZE, STDERR, STDIN, STDOUT, exit_payload, send_frame,
+};
 use super::pod_target::open;
 use super::spdy::{self, Frame, FrameReader, VERSION};
 use super::spdy_transport::{Outgoing, over_connection};
@@ -29,7 +31,10 @@ const ACCEPTED: &str = "x-accepted-stream-protocol-versions";
 ///
 /// # Errors
 /// 400 if the request is not an upgrade, or the node's error.
-pub(super) async fn upgrade(request: &ResourceRequest, exec: ExecRequest) -> Result<Response, Status> {
+pub(super) async fn upgrade(
+    request: &ResourceRequest,
+    exec: ExecRequest,
+) -> Result<Response, Status> {
     let http = &request.http;
     let names = |header: HeaderName, word: &str| {
         let text = http.header(header).unwrap_or_default().to_ascii_lowercase();
@@ -45,7 +50,8 @@ pub(super) async fn upgrade(request: &ResourceRequest, exec: ExecRequest) -> Res
         numbers: BTreeMap::new(),
         size: Vec::new(),
     };
-    let json = version.is_some_and(|version| version.starts_with("v5.") || version.starts_with("v4."));
+    let json =
+        version.is_some_and(|version| version.starts_with("v5.") || version.starts_with("v4."));
     let node = open(request, &exec.object, &exec.pod, exec.what).await?;
     let state = request.state.clone();
     let run = Box::new(move |client: Box<dyn Duplex>| {
@@ -66,25 +72,36 @@ pub(super) async fn upgrade(request: &ResourceRequest, exec: ExecRequest) -> Res
 
 fn offered(http: &Request) -> Vec<&str> {
     let values = http.headers.get_all(VERSION).iter().filter_map(|value| value.to_str().ok());
-    values.flat_map(|value| value.split(',')).map(str::trim).filter(|version| !version.is_empty()).collect()
+    values
+        .flat_map(|value| value.split(','))
+        .map(str::trim)
+        .filter(|version| !version.is_empty())
+        .collect()
 }
 
-/// The first offered version that is supported. `Some(None)` if the client offers none, `None` if none is supported.
+/// The first offered version that is supported. `Some(None)` if the client offers none, `None` if
+/// none is supported.
 fn version(http: &Request) -> Option<Option<&'static str>> {
     let offered = offered(http);
     if offered.is_empty() {
         return Some(None);
     }
-    offered.iter().find_map(|version| VERSIONS.iter().find(|own| *own == version)).map(|version| Some(*version))
+    offered
+        .iter()
+        .find_map(|version| VERSIONS.iter().find(|own| *own == version))
+        .map(|version| Some(*version))
 }
 
 fn unsupported_version(http: &Request) -> Response {
     let text = format!(
-        "unable to upgrade: unable to negotiate protocol: client supports {:?}, server accepts {VERSIONS:?}\n",
+        "unable to upgrade: unable to negotiate protocol: client supports {:?}, server accepts \
+         {VERSIONS:?}\n",
         offered(http)
     );
     let response = Response::text(403, text);
-    VERSIONS.iter().fold(response, |response, version| response.with(HeaderName::from_static(ACCEPTED), version))
+    VERSIONS.iter().fold(response, |response, version| {
+        response.with(HeaderName::from_static(ACCEPTED), version)
+    })
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -202,21 +219,31 @@ impl SpdyClient {
                 Ok(Some(frame)) => return Some(frame),
                 Ok(None) => self.reader.push(&self.incoming.next().await?),
                 Err(error) => {
-                    tracing::debug!(error = error.0, "invalid SPDY frame; no longer reading from the exec client");
+                    tracing::debug!(
+                        error = error.0,
+                        "invalid SPDY frame; no longer reading from the exec client"
+                    );
                     return None;
                 }
             }
         }
     }
 
-    /// Handles client frames until the client disconnects or, with `opening`, until its streams are open. Returns
-    /// whether it is still connected.
-    async fn receive(&mut self, streams: &mut Streams, node: &mut (impl AsyncWrite + Unpin), opening: bool) -> bool {
+    /// Handles client frames until the client disconnects or, with `opening`, until its streams are
+    /// open. Returns whether it is still connected.
+    async fn receive(
+        &mut self,
+        streams: &mut Streams,
+        node: &mut (impl AsyncWrite + Unpin),
+        opening: bool,
+    ) -> bool {
         while !(opening && streams.complete()) {
             let Some(frame) = self.frame().await else { return false };
             let connected = match frame {
                 Frame::Open { stream, headers } => {
-                    if let Some(role) = headers.get("streamtype").and_then(|kind| StreamType::of(kind)) {
+                    if let Some(role) =
+                        headers.get("streamtype").and_then(|kind| StreamType::of(kind))
+                    {
                         streams.numbers.insert(role, stream);
                     }
                     let reply = self.writer.reply(stream);
@@ -245,9 +272,15 @@ impl SpdyClient {
 async fn serve(client: Box<dyn Duplex>, node: Box<dyn Duplex>, mut streams: Streams, json: bool) {
     let (incoming, outgoing) = over_connection(client);
     let output = outgoing.clone();
-    let mut client = SpdyClient { incoming, outgoing, reader: FrameReader::new(), writer: spdy::FrameWriter::new() };
+    let mut client = SpdyClient {
+        incoming,
+        outgoing,
+        reader: FrameReader::new(),
+        writer: spdy::FrameWriter::new(),
+    };
     let (from_node, mut to_node) = tokio::io::split(node);
-    let opened = rt::timeout(STREAMS_WAIT_MAX, client.receive(&mut streams, &mut to_node, true)).await;
+    let opened =
+        rt::timeout(STREAMS_WAIT_MAX, client.receive(&mut streams, &mut to_node, true)).await;
     if opened != Some(true) {
         return tracing::debug!("the exec client did not open its streams; closing the session");
     }
@@ -258,12 +291,14 @@ async fn serve(client: Box<dyn Duplex>, node: Box<dyn Duplex>, mut streams: Stre
         let _ = to_node.shutdown().await;
     };
     let outward = send_output(NodeFrameReader::new(from_node), &numbers, &output, json);
-    // The session ends when the command exits. If the client's input ends first, keep sending output.
+    // The session ends when the command exits. If the client's input ends first, keep sending
+    // output.
     match select(std::pin::pin!(outward), std::pin::pin!(inward)).await {
         Either::Left(_) => {}
         Either::Right(((), outward)) => outward.await,
     }
-    // Drain the input before closing. Unread data would cause a reset, and the client could lose the last output.
+    // Drain the input before closing. Unread data would cause a reset, and the client could lose
+    // the last output.
     let SpdyClient { mut incoming, outgoing, .. } = client;
     drop((outgoing, output));
     rt::timeout(STREAMS_LINGER, async move { while incoming.next().await.is_some() {} }).await;
@@ -297,8 +332,9 @@ async fn send_output(
     if let Some(error) = numbers.get(&StreamType::Error) {
         let _ = output.send(spdy::data(*error, &exit_payload(&status, json), true)).await;
     }
-    for stream in
-        [StreamType::Stdout, StreamType::Stderr, StreamType::Stdin].iter().filter_map(|role| numbers.get(role))
+    for stream in [StreamType::Stdout, StreamType::Stderr, StreamType::Stdin]
+        .iter()
+        .filter_map(|role| numbers.get(role))
     {
         // The client may have disconnected.
         let _ = output.send(spdy::data(*stream, &[], true)).await;
@@ -314,12 +350,21 @@ mod tests {
         let text = b"{\"Width\":80,\"Height\":24}\n{\"Width\":81,\"Height\":25}\n{\"Wid";
         for size in [1, 5, text.len()] {
             let mut waiting = Vec::new();
-            let read: Vec<Vec<u8>> =
-                text.chunks(size).flat_map(|chunk| take_resize_messages(&mut waiting, chunk)).collect();
-            let read: Vec<Value> = read.iter().map(|size| serde_json::from_slice(size).expect("json")).collect();
-            assert_eq!((read.len(), &read[0]["Width"], &read[1]["Height"]), (2, &Value::from(80), &Value::from(25)));
+            let read: Vec<Vec<u8>> = text
+                .chunks(size)
+                .flat_map(|chunk| take_resize_messages(&mut waiting, chunk))
+                .collect();
+            let read: Vec<Value> =
+                read.iter().map(|size| serde_json::from_slice(size).expect("json")).collect();
+            assert_eq!(
+                (read.len(), &read[0]["Width"], &read[1]["Height"]),
+                (2, &Value::from(80), &Value::from(25))
+            );
         }
         let mut waiting = Vec::new();
-        assert!(take_resize_messages(&mut waiting, &vec![b'{'; RESIZE_BYTES_MAX + 1]).is_empty() && waiting.is_empty());
+        assert!(
+            take_resize_messages(&mut waiting, &vec![b'{'; RESIZE_BYTES_MAX + 1]).is_empty()
+                && waiting.is_empty()
+        );
     }
 }

@@ -1,8 +1,9 @@
-//! Exec and attach over WebSocket (KEP-4006 and the older channel protocols): translates between channels and node
-//! frames.
+//! Exec and attach over WebSocket (KEP-4006 and the older channel protocols): translates between
+//! channels and node frames.
 use super::exec::ExecRequest;
 use super::node_frames::{
-    END, ERROR, MESSAGE_BYTES_MAX, NodeFrame, NodeFrameReader, RESIZE, STDERR, STDIN, STDOUT, exit_payload, send_frame,
+    END, ERROR, MESSAGE_BYTES_MAX, NodeFrame, NodeFrameReader, RESIZE, STDERR, STDIN, STDOUT,
+    exit_payload, send_frame,
 };
 use super::pod_target::open;
 use super::websocket_message::ChannelEncoding;
@@ -21,9 +22,16 @@ use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role, WebSocketConfig
 
 /// Lets the client close stdin. Always chosen if offered.
 const NEWEST: &str = "v5.channel.k8s.io";
-/// Supported subprotocols, otherwise chosen in the client's order. Versions 2 and 3 exist only over SPDY.
-const PROTOCOLS: [&str; 6] =
-    [NEWEST, "v4.channel.k8s.io", "v4.base64.channel.k8s.io", "channel.k8s.io", "base64.channel.k8s.io", ""];
+/// Supported subprotocols, otherwise chosen in the client's order. Versions 2 and 3 exist only over
+/// SPDY.
+const PROTOCOLS: [&str; 6] = [
+    NEWEST,
+    "v4.channel.k8s.io",
+    "v4.base64.channel.k8s.io",
+    "channel.k8s.io",
+    "base64.channel.k8s.io",
+    "",
+];
 
 /// # Errors
 /// 403 if the client offers no supported subprotocol.
@@ -41,8 +49,8 @@ pub(super) async fn upgrade(
         stdout: exec.stdout,
         stderr: exec.stderr,
     };
-    // Report a node's error on the error channel. After a failed handshake the client would fall back to another
-    // protocol and show that error instead.
+    // Report a node's error on the error channel. After a failed handshake the client would fall
+    // back to another protocol and show that error instead.
     let node = open(request, &exec.object, &exec.pod, exec.what).await;
     let state = request.state.clone();
     let run = Box::new(move |client: Box<dyn Duplex>| {
@@ -99,9 +107,14 @@ impl ChannelOptions {
 
 type ClientSink = SplitSink<WebSocketStream<Box<dyn Duplex>>, Message>;
 
-async fn serve(client: Box<dyn Duplex>, node: Result<Box<dyn Duplex>, Status>, options: &ChannelOptions) {
-    let config =
-        WebSocketConfig::default().max_message_size(Some(MESSAGE_BYTES_MAX)).max_frame_size(Some(MESSAGE_BYTES_MAX));
+async fn serve(
+    client: Box<dyn Duplex>,
+    node: Result<Box<dyn Duplex>, Status>,
+    options: &ChannelOptions,
+) {
+    let config = WebSocketConfig::default()
+        .max_message_size(Some(MESSAGE_BYTES_MAX))
+        .max_frame_size(Some(MESSAGE_BYTES_MAX));
     let socket = WebSocketStream::from_raw_socket(client, Role::Server, Some(config)).await;
     match node {
         Ok(node) => relay(socket, node, options).await,
@@ -109,7 +122,8 @@ async fn serve(client: Box<dyn Duplex>, node: Result<Box<dyn Duplex>, Status>, o
     }
 }
 
-/// Sends the exit status and closes the socket. Ignores errors, as the client may have disconnected.
+/// Sends the exit status and closes the socket. Ignores errors, as the client may have
+/// disconnected.
 async fn close_with_status(client: &mut ClientSink, options: &ChannelOptions, status: &Value) {
     let payload = exit_payload(status, options.json);
     if !payload.is_empty() {
@@ -120,7 +134,11 @@ async fn close_with_status(client: &mut ClientSink, options: &ChannelOptions, st
     let _ = client.close().await;
 }
 
-async fn relay(socket: WebSocketStream<Box<dyn Duplex>>, node: Box<dyn Duplex>, options: &ChannelOptions) {
+async fn relay(
+    socket: WebSocketStream<Box<dyn Duplex>>,
+    node: Box<dyn Duplex>,
+    options: &ChannelOptions,
+) {
     let (mut to_client, mut from_client) = socket.split();
     let (from_node, mut to_node) = tokio::io::split(node);
     let inward = async {
@@ -129,7 +147,9 @@ async fn relay(socket: WebSocketStream<Box<dyn Duplex>>, node: Box<dyn Duplex>, 
                 break;
             }
             let Some((channel, bytes)) = options.encoding.read(message) else { continue };
-            if options.accepts_input(channel) && send_frame(&mut to_node, channel, &bytes).await.is_err() {
+            if options.accepts_input(channel)
+                && send_frame(&mut to_node, channel, &bytes).await.is_err()
+            {
                 break;
             }
         }
@@ -155,7 +175,8 @@ async fn relay(socket: WebSocketStream<Box<dyn Duplex>>, node: Box<dyn Duplex>, 
         close_with_status(&mut to_client, options, &status).await;
     };
     let (inward, outward) = (std::pin::pin!(inward), std::pin::pin!(outward));
-    // The session ends when the command exits. If the client's input ends first, keep sending output.
+    // The session ends when the command exits. If the client's input ends first, keep sending
+    // output.
     match select(outward, inward).await {
         Either::Left(_) => {}
         Either::Right(((), outward)) => outward.await,

@@ -27,9 +27,11 @@ pub(super) async fn log(request: &ResourceRequest) -> Result<Response, Status> {
     let query = &request.query;
     let since_time = query.get("sinceTime").map(|text| {
         let message = format!("Invalid value: {text:?}: must be an RFC 3339 time");
-        Millis::parse(text).ok_or_else(|| invalid("PodLogOptions", "sinceTime", "FieldValueInvalid", &message))
+        Millis::parse(text)
+            .ok_or_else(|| invalid("PodLogOptions", "sinceTime", "FieldValueInvalid", &message))
     });
-    let (since_seconds, since_time) = (query.signed("sinceSeconds")?, since_time.transpose()?.map(|millis| millis.0));
+    let (since_seconds, since_time) =
+        (query.signed("sinceSeconds")?, since_time.transpose()?.map(|millis| millis.0));
     if since_seconds.is_some() && since_time.is_some() {
         let message = "Forbidden: at most one of `sinceTime` or `sinceSeconds` may be specified";
         return Err(invalid("PodLogOptions", "sinceSeconds", "FieldValueForbidden", message));
@@ -49,7 +51,12 @@ pub(super) async fn log(request: &ResourceRequest) -> Result<Response, Status> {
     let size = |number: Option<i64>| number.and_then(|number| u64::try_from(number).ok());
     if query.get("stream").is_some() {
         // Kubernetes' message when PodLogsQuerySplitStreams is off.
-        return Err(invalid("PodLogOptions", "stream", "FieldValueForbidden", "Forbidden: may not be specified"));
+        return Err(invalid(
+            "PodLogOptions",
+            "stream",
+            "FieldValueForbidden",
+            "Forbidden: may not be specified",
+        ));
     }
     let container = container(request, &value)?;
     let what = StreamKind::Logs {
@@ -68,8 +75,9 @@ pub(super) async fn log(request: &ResourceRequest) -> Result<Response, Status> {
     }
     let handshake = Handshake::of(&request.http);
     let protocol = handshake.as_ref().map(|handshake| handshake.choose(&PROTOCOLS)).transpose()?;
-    let stream =
-        open(request, &object, &value, what).await.map_err(|error| with_waiting_reason(error, &value, &container))?;
+    let stream = open(request, &object, &value, what)
+        .await
+        .map_err(|error| with_waiting_reason(error, &value, &container))?;
     let state = request.state.clone();
     let chunks = futures::stream::unfold(stream, move |mut stream| {
         let state = state.clone();
@@ -97,7 +105,8 @@ pub(super) async fn log(request: &ResourceRequest) -> Result<Response, Status> {
     Ok(handshake.accept(protocol, websocket::send_only(messages.boxed())))
 }
 
-/// Puts the waiting reason from the pod's status into the node's "is waiting to start" error, in the kubelet's wording.
+/// Puts the waiting reason from the pod's status into the node's "is waiting to start" error, in
+/// the kubelet's wording.
 fn with_waiting_reason(mut error: Status, pod: &Value, container: &str) -> Status {
     const WAITS: &str = " is waiting to start: ";
     let lists = ["initContainerStatuses", "containerStatuses", "ephemeralContainerStatuses"];
@@ -124,15 +133,23 @@ mod tests {
     fn a_container_without_a_log_says_why_it_waits() {
         let message = |reason: &str, error: &str| {
             let status = json!([{"name": "c", "state": {"waiting": {"reason": reason}}}]);
-            with_waiting_reason(Status::bad_request(error), &json!({"status": {"containerStatuses": status}}), "c")
-                .message
-                .clone()
+            with_waiting_reason(
+                Status::bad_request(error),
+                &json!({"status": {"containerStatuses": status}}),
+                "c",
+            )
+            .message
+            .clone()
         };
         let node = "container \"c\" in pod \"p\" is waiting to start: ContainerCreating";
-        let expected = |reason: &str| format!("container \"c\" in pod \"p\" is waiting to start: {reason}");
+        let expected =
+            |reason: &str| format!("container \"c\" in pod \"p\" is waiting to start: {reason}");
         assert_eq!(message("ImagePullBackOff", node), expected("trying and failing to pull image"));
         assert_eq!(message("ErrImagePull", node), expected("image can't be pulled"));
-        assert_eq!(message("CreateContainerConfigError", node), expected("CreateContainerConfigError"));
+        assert_eq!(
+            message("CreateContainerConfigError", node),
+            expected("CreateContainerConfigError")
+        );
         assert_eq!(message("ErrImagePull", "another error"), "another error");
     }
 }

@@ -1,4 +1,5 @@
-//! The framing of exec and attach streams to a node (channel, length, data), and the exit Status for the client.
+//! The framing of exec and attach streams to a node (channel, length, data), and the exit Status
+//! for the client.
 use crate::limits::CHUNK_BYTES;
 use bytes::Bytes;
 use serde_json::{Value, json};
@@ -62,7 +63,11 @@ impl<R: AsyncRead + Unpin> NodeFrameReader<R> {
 }
 
 /// Sends one frame to the node.
-pub(super) async fn send_frame(node: &mut (impl AsyncWrite + Unpin), channel: u8, bytes: &[u8]) -> std::io::Result<()> {
+pub(super) async fn send_frame(
+    node: &mut (impl AsyncWrite + Unpin),
+    channel: u8,
+    bytes: &[u8],
+) -> std::io::Result<()> {
     let length = u32::try_from(bytes.len()).map_err(std::io::Error::other)?;
     let mut frame = Vec::with_capacity(bytes.len() + 5);
     frame.push(channel);
@@ -73,17 +78,23 @@ pub(super) async fn send_frame(node: &mut (impl AsyncWrite + Unpin), channel: u8
 }
 
 fn connection_lost(reason: &str) -> NodeFrame {
-    NodeFrame::End(
-        json!({"metadata": {}, "status": "Failure", "reason": "InternalError", "message": reason, "code": 500}),
-    )
+    NodeFrame::End(json!({
+        "metadata": {}, "status": "Failure", "reason": "InternalError", "message": reason,
+        "code": 500,
+    }))
 }
 
-/// Converts the node's exit message to the Status that kubectl expects, with the exit code as a cause.
+/// Converts the node's exit message to the Status that kubectl expects, with the exit code as a
+/// cause.
 fn exit_status(text: &[u8]) -> Value {
     let exit: Value = serde_json::from_slice(text).unwrap_or_default();
-    let (code, error) = (exit["code"].as_i64().unwrap_or(-1), exit["error"].as_str().unwrap_or_default());
+    let (code, error) =
+        (exit["code"].as_i64().unwrap_or(-1), exit["error"].as_str().unwrap_or_default());
     if !error.is_empty() {
-        return json!({"metadata": {}, "status": "Failure", "reason": "InternalError", "message": error, "code": 500});
+        return json!({
+            "metadata": {}, "status": "Failure", "reason": "InternalError", "message": error,
+            "code": 500,
+        });
     }
     if code == 0 {
         return json!({"metadata": {}, "status": "Success"});
@@ -93,7 +104,8 @@ fn exit_status(text: &[u8]) -> Value {
         "details": {"causes": [{"reason": "ExitCode", "message": code.to_string()}]}})
 }
 
-/// The payload for the error channel. Protocols before version 4 report only failures, as plain text.
+/// The payload for the error channel. Protocols before version 4 report only failures, as plain
+/// text.
 pub(super) fn exit_payload(status: &Value, json: bool) -> Bytes {
     if json {
         return status.to_string().into();

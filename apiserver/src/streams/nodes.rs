@@ -26,8 +26,9 @@ pub enum StreamKind {
         since_time: Option<u64>,
         limit_bytes: Option<u64>,
     },
-    /// Channel frames both ways: channel (u8: 0 stdin, 1 stdout, 2 stderr, 3 exit, 4 resize, 255 end of a channel), length (u32,
-    /// big endian), bytes. Channel 3 carries `{"code": i32, "error": string}` once, at the end.
+    /// Channel frames both ways: channel (u8: 0 stdin, 1 stdout, 2 stderr, 3 exit, 4 resize, 255
+    /// end of a channel), length (u32, big endian), bytes. Channel 3 carries
+    /// `{"code": i32, "error": string}` once, at the end.
     Exec { container: String, command: Vec<String>, stdin: bool, tty: bool },
     /// As `Exec`, but connected to the container's main process.
     Attach { container: String, stdin: bool, tty: bool },
@@ -40,5 +41,9 @@ pub trait Nodes: Send + Sync {
     ///
     /// # Errors
     /// The node's error, or 503 if the node has no session.
-    fn open(&self, node: &str, stream: PodStream) -> BoxFuture<'static, Result<Box<dyn Duplex>, Status>>;
+    fn open(
+        &self,
+        node: &str,
+        stream: PodStream,
+    ) -> BoxFuture<'static, Result<Box<dyn Duplex>, Status>>;
 }

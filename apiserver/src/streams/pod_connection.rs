@@ -6,8 +6,8 @@ use futures::future::{Either, select};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::mpsc;
 
-/// Copies client data to the node, and the node's data through `frame` to `outgoing`, until the pod closes. If the
-/// client closes first, the pod can still finish sending.
+/// Copies client data to the node, and the node's data through `frame` to `outgoing`, until the pod
+/// closes. If the client closes first, the pod can still finish sending.
 pub(super) async fn relay(
     node: Box<dyn Duplex>,
     mut chunks: mpsc::Receiver<Bytes>,

@@ -11,7 +11,10 @@ use std::sync::Arc;
 /// The requested pod, as stored and decoded.
 pub(super) async fn pod(request: &ResourceRequest) -> Result<(Arc<Object>, Value), Status> {
     let view = consistency::newest(&request.state).await?;
-    let object = view.get_key(&request.key(&request.target.name)).cloned().ok_or_else(|| request.not_found())?;
+    let object = view
+        .get_key(&request.key(&request.target.name))
+        .cloned()
+        .ok_or_else(|| request.not_found())?;
     let value = object.value();
     Ok((object, value))
 }
@@ -28,16 +31,24 @@ pub(super) fn container(request: &ResourceRequest, pod: &Value) -> Result<String
         Some(requested) => {
             let all = [main, of("initContainers"), of("ephemeralContainers")].concat();
             let known = all.iter().any(|known| known == requested);
-            let reason = || Status::bad_request(format!("container {requested} is not valid for pod {name}"));
+            let reason = || {
+                Status::bad_request(format!("container {requested} is not valid for pod {name}"))
+            };
             known.then(|| requested.to_owned()).ok_or_else(reason)
         }
         None => match main.as_slice() {
             [only] => Ok(only.clone()),
             _ => {
-                let default = pod["metadata"]["annotations"]["kubectl.kubernetes.io/default-container"].as_str();
-                let found = default.filter(|default| main.iter().any(|known| known == default)).map(str::to_owned);
+                let default =
+                    pod["metadata"]["annotations"]["kubectl.kubernetes.io/default-container"]
+                        .as_str();
+                let found = default
+                    .filter(|default| main.iter().any(|known| known == default))
+                    .map(str::to_owned);
                 let choices = main.join(" ");
-                let reason = format!("a container name must be specified for pod {name}, choose one of: [{choices}]");
+                let reason = format!(
+                    "a container name must be specified for pod {name}, choose one of: [{choices}]"
+                );
                 found.ok_or_else(|| Status::bad_request(reason))
             }
         },
@@ -58,7 +69,9 @@ pub(super) async fn open(
     }
     let nodes = request.state.config.nodes.as_ref();
     let nodes = nodes.ok_or_else(|| {
-        Status::unavailable("this API server is not connected to nodes; send the request to a control member")
+        Status::unavailable(
+            "this API server is not connected to nodes; send the request to a control member",
+        )
     })?;
     let stream = PodStream {
         namespace: request.target.namespace.clone(),

@@ -1,5 +1,6 @@
-//! Port-forward: SPDY/3.1 inside WebSocket messages (`SPDY/3.1+portforward.k8s.io`, KEP-4006) or after a raw upgrade. Each
-//! connection is a pair of streams, error and data; each becomes one stream to the pod's node.
+//! Port-forward: SPDY/3.1 inside WebSocket messages (`SPDY/3.1+portforward.k8s.io`, KEP-4006) or
+//! after a raw upgrade. Each connection is a pair of streams, error and data; each becomes one
+//! stream to the pod's node.
 use super::pod_connection::relay;
 use super::pod_target::{open, pod};
 use super::spdy::{self, Frame, FrameReader, VERSION};
@@ -51,7 +52,8 @@ pub(super) async fn upgrade(request: ResourceRequest) -> Result<Response, Status
     let state = session.request.state.clone();
     let run = Box::new(move |client: Box<dyn Duplex>| {
         let running = async move {
-            let (incoming, outgoing) = if tunneled { over_websocket(client).await } else { over_connection(client) };
+            let (incoming, outgoing) =
+                if tunneled { over_websocket(client).await } else { over_connection(client) };
             let serving = std::pin::pin!(serve(session, incoming, outgoing));
             select(serving, std::pin::pin!(state.stopped())).await;
         };
@@ -77,7 +79,8 @@ struct Session {
 async fn serve(session: Arc<Session>, mut incoming: BoxStream<'static, Bytes>, outgoing: Outgoing) {
     let (mut reader, mut writer) = (FrameReader::new(), spdy::FrameWriter::new());
     // Error streams by request id, and the input queue of each data stream.
-    let (mut errors, mut connections) = (BTreeMap::<String, u32>::new(), BTreeMap::<u32, mpsc::Sender<Bytes>>::new());
+    let (mut errors, mut connections) =
+        (BTreeMap::<String, u32>::new(), BTreeMap::<u32, mpsc::Sender<Bytes>>::new());
     while let Some(bytes) = incoming.next().await {
         reader.push(&bytes);
         loop {
@@ -85,7 +88,10 @@ async fn serve(session: Arc<Session>, mut incoming: BoxStream<'static, Bytes>, o
                 Ok(Some(frame)) => frame,
                 Ok(None) => break,
                 Err(error) => {
-                    return tracing::debug!(error = error.0, "invalid SPDY frame; closing the port-forward session");
+                    return tracing::debug!(
+                        error = error.0,
+                        "invalid SPDY frame; closing the port-forward session"
+                    );
                 }
             };
             match frame {
@@ -101,12 +107,22 @@ async fn serve(session: Arc<Session>, mut incoming: BoxStream<'static, Bytes>, o
                     }
                     connections.retain(|_, chunks| !chunks.is_closed());
                     if connections.len() >= CONNECTIONS_MAX {
-                        return tracing::info!("too many connections; closing the port-forward session");
+                        return tracing::info!(
+                            "too many connections; closing the port-forward session"
+                        );
                     }
                     let (send, receive) = mpsc::channel(WAITING_MAX);
                     connections.insert(stream, send);
-                    let connection = Connection { stream, error: errors.remove(&request_id), port, chunks: receive };
-                    drop(rt::spawn("port-forward", connect(session.clone(), connection, outgoing.clone())));
+                    let connection = Connection {
+                        stream,
+                        error: errors.remove(&request_id),
+                        port,
+                        chunks: receive,
+                    };
+                    drop(rt::spawn(
+                        "port-forward",
+                        connect(session.clone(), connection, outgoing.clone()),
+                    ));
                 }
                 Frame::Data { stream, bytes, end } => {
                     if let Some(chunks) = connections.get(&stream).filter(|_| !bytes.is_empty()) {
@@ -136,13 +152,17 @@ struct Connection {
 
 async fn connect(session: Arc<Session>, connection: Connection, outgoing: Outgoing) {
     let Connection { stream, error, port, chunks } = connection;
-    let opened = open(&session.request, &session.object, &session.value, StreamKind::Forward { port }).await;
+    let opened =
+        open(&session.request, &session.object, &session.value, StreamKind::Forward { port }).await;
     let mut message = Bytes::new();
     match opened {
         Ok(node) => relay(node, chunks, &outgoing, |bytes| spdy::data(stream, bytes, false)).await,
         Err(status) => {
-            message = format!("error forwarding port {port} to pod {}: {}", session.request.target.name, status.message)
-                .into()
+            message = format!(
+                "error forwarding port {port} to pod {}: {}",
+                session.request.target.name, status.message
+            )
+            .into()
         }
     }
     // The client may have disconnected.

@@ -1,5 +1,5 @@
-//! Port-forward over WebSocket channels, as used by the Python, JavaScript and Rust clients. For the i-th port, channel
-//! 2i carries data in both directions and channel 2i+1 carries errors.
+//! Port-forward over WebSocket channels, as used by the Python, JavaScript and Rust clients. For
+//! the i-th port, channel 2i carries data in both directions and channel 2i+1 carries errors.
 use super::pod_connection::relay;
 use super::pod_target::{open, pod};
 use super::websocket_message::ChannelEncoding;
@@ -46,7 +46,10 @@ pub(super) async fn upgrade(request: ResourceRequest) -> Result<Response, Status
         let running = async move {
             let mut connections = Vec::new();
             for port in ports {
-                connections.push((port, open(&request, &object, &value, StreamKind::Forward { port }).await));
+                connections.push((
+                    port,
+                    open(&request, &object, &value, StreamKind::Forward { port }).await,
+                ));
             }
             let serving = std::pin::pin!(serve(client, connections, ChannelEncoding::of(protocol)));
             select(serving, std::pin::pin!(state.stopped())).await;
@@ -67,7 +70,9 @@ fn ports(request: &ResourceRequest) -> Result<Vec<u16>, Status> {
     match ports.len() {
         0 => Err(Status::bad_request("query parameter \"ports\" is required")),
         1..=FORWARD_PORTS_MAX => Ok(ports),
-        _ => Err(Status::bad_request(format!("at most {FORWARD_PORTS_MAX} ports are forwarded at once"))),
+        _ => Err(Status::bad_request(format!(
+            "at most {FORWARD_PORTS_MAX} ports are forwarded at once"
+        ))),
     }
 }
 
@@ -82,7 +87,10 @@ async fn serve(client: Box<dyn Duplex>, connections: Vec<PortStream>, encoding: 
     for (at, (port, connection)) in (0_u8..).zip(connections) {
         let (chunks, from_client) = mpsc::channel::<Bytes>(WAITING_MAX);
         inward.push(chunks);
-        drop(rt::spawn("port-forward", serve_port(at * 2, port, connection, from_client, send.clone())));
+        drop(rt::spawn(
+            "port-forward",
+            serve_port(at * 2, port, connection, from_client, send.clone()),
+        ));
     }
     drop(send);
     let outward = async {
@@ -129,8 +137,11 @@ async fn serve_port(
     let node = match connection {
         Ok(node) => node,
         Err(status) => {
-            let message =
-                [&[channel + 1], format!("error forwarding port {port}: {}", status.message).as_bytes()].concat();
+            let message = [
+                &[channel + 1],
+                format!("error forwarding port {port}: {}", status.message).as_bytes(),
+            ]
+            .concat();
             // The client may have disconnected.
             let _ = outgoing.send(message.into()).await;
             return;

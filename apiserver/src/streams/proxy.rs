@@ -1,7 +1,8 @@
-//! `pods/NAME/proxy` and `services/NAME/proxy`: a reverse proxy to a port of a pod. The name may be `NAME`,
-//! `NAME:PORT`, `http:NAME:PORT` or `https:NAME:PORT`.
+//! `pods/NAME/proxy` and `services/NAME/proxy`: a reverse proxy to a port of a pod. The name may be
+//! `NAME`, `NAME:PORT`, `http:NAME:PORT` or `https:NAME:PORT`.
 //!
-//! It removes hop-by-hop headers and credentials, and rewrites links. `node_proxy` serves `nodes/NAME/proxy`.
+//! It removes hop-by-hop headers and credentials, and rewrites links. `node_proxy` serves
+//! `nodes/NAME/proxy`.
 use super::pod_target::open;
 use super::proxy_html::{self, ProxyBase};
 use super::{node_proxy, tls};
@@ -51,7 +52,9 @@ const SLICES: &str = "endpointslices.discovery.k8s.io";
 /// 400 for an invalid name, 404, 503 without a reachable endpoint, or the node's error.
 pub(super) async fn proxy(request: ResourceRequest) -> Result<Response, Status> {
     let path = request.http.uri.path();
-    if request.target.rest.is_empty() && !path.ends_with('/') && matches!(request.http.method.as_str(), "GET" | "HEAD")
+    if request.target.rest.is_empty()
+        && !path.ends_with('/')
+        && matches!(request.http.method.as_str(), "GET" | "HEAD")
     {
         let query = request.http.uri.query().map(|query| format!("?{query}")).unwrap_or_default();
         let response = Response::new(301, TEXT, Content::Whole(Bytes::new()));
@@ -70,7 +73,8 @@ pub(super) async fn proxy(request: ResourceRequest) -> Result<Response, Status> 
     let value = pod.value();
     let sending = async {
         let stream = open(&request, &pod, &value, StreamKind::Forward { port }).await?;
-        let stream = if use_tls { tls::connect(stream, &value["status"]["podIP"]).await? } else { stream };
+        let stream =
+            if use_tls { tls::connect(stream, &value["status"]["podIP"]).await? } else { stream };
         send(&request, stream, port).await
     };
     let response = rt::timeout(PROXY_RESPONSE_TIMEOUT, sending).await;
@@ -82,7 +86,9 @@ fn parse_name(text: &str) -> Result<(bool, &str, &str), Status> {
     match text.split(':').collect::<Vec<_>>()[..] {
         [name] if !name.is_empty() => Ok((false, name, "")),
         [name, port] if !name.is_empty() => Ok((false, name, port)),
-        [scheme @ ("http" | "https" | ""), name, port] if !name.is_empty() => Ok((scheme == "https", name, port)),
+        [scheme @ ("http" | "https" | ""), name, port] if !name.is_empty() => {
+            Ok((scheme == "https", name, port))
+        }
         _ => Err(Status::bad_request(format!("invalid service request {text:?}"))),
     }
 }
@@ -100,10 +106,17 @@ fn pod_backend(
         "" => {
             let value = pod.value();
             let containers = value["spec"]["containers"].as_array().into_iter().flatten();
-            let first = containers.filter_map(|container| container["ports"][0]["containerPort"].as_u64()).next();
-            first.and_then(|port| u16::try_from(port).ok()).unwrap_or(if use_tls { 443 } else { 80 })
+            let first = containers
+                .filter_map(|container| container["ports"][0]["containerPort"].as_u64())
+                .next();
+            first.and_then(|port| u16::try_from(port).ok()).unwrap_or(if use_tls {
+                443
+            } else {
+                80
+            })
         }
-        port => number(port).ok_or_else(|| Status::bad_request(format!("invalid pod request {port:?}")))?,
+        port => number(port)
+            .ok_or_else(|| Status::bad_request(format!("invalid pod request {port:?}")))?,
     };
     Ok((pod, port))
 }
@@ -115,18 +128,23 @@ fn service_backend(
     port: &str,
 ) -> Result<(Arc<Object>, u16), Status> {
     let namespace = &request.target.namespace;
-    let service = view.get("services", namespace, name).ok_or_else(|| request.kind.not_found(name))?.value();
+    let service =
+        view.get("services", namespace, name).ok_or_else(|| request.kind.not_found(name))?.value();
     let ports = service["spec"]["ports"].as_array().cloned().unwrap_or_default();
-    let is = |one: &&Value| one["name"] == port || number(port).is_some_and(|number| one["port"] == number);
+    let is = |one: &&Value| {
+        one["name"] == port || number(port).is_some_and(|number| one["port"] == number)
+    };
     let service_port = match (port, ports.as_slice()) {
         ("", [only]) => Some(only),
         ("", _) => None,
         (_, ports) => ports.iter().find(is),
     };
-    let service_port = service_port
-        .ok_or_else(|| Status::unavailable(format!("no service port {port:?} found for service {name:?}")))?;
+    let service_port = service_port.ok_or_else(|| {
+        Status::unavailable(format!("no service port {port:?} found for service {name:?}"))
+    })?;
     let port_name = service_port["name"].as_str().unwrap_or_default();
-    let of_service = |slice: &&Arc<Object>| slice.facet.label("kubernetes.io/service-name") == Some(name);
+    let of_service =
+        |slice: &&Arc<Object>| slice.facet.label("kubernetes.io/service-name") == Some(name);
     let mut found: Vec<(Arc<Object>, u16)> = Vec::new();
     for slice in view.list(SLICES, Some(namespace)).filter(of_service) {
         let value = slice.value();
@@ -138,7 +156,8 @@ fn service_backend(
         let endpoints = value["endpoints"].as_array().into_iter().flatten();
         let ready = endpoints.filter(|endpoint| endpoint["conditions"]["ready"] != false);
         let pods = ready.filter_map(|endpoint| endpoint["targetRef"]["name"].as_str());
-        found.extend(pods.filter_map(|pod| Some((view.get("pods", namespace, pod)?.clone(), port))));
+        found
+            .extend(pods.filter_map(|pod| Some((view.get("pods", namespace, pod)?.clone(), port))));
     }
     if found.is_empty() {
         return Err(Status::unavailable(format!("no endpoints available for service {name:?}")));
@@ -152,8 +171,14 @@ fn number(port: &str) -> Option<u16> {
 }
 
 /// Sends the request to the pod and returns its response. Supports protocol upgrades.
-async fn send(request: &ResourceRequest, stream: Box<dyn Duplex>, port: u16) -> Result<Response, Status> {
-    let broken = |error: hyper::Error| Status::unavailable(format!("error trying to reach service: {error}"));
+async fn send(
+    request: &ResourceRequest,
+    stream: Box<dyn Duplex>,
+    port: u16,
+) -> Result<Response, Status> {
+    let broken = |error: hyper::Error| {
+        Status::unavailable(format!("error trying to reach service: {error}"))
+    };
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(broken)?;
     drop(rt::spawn("proxy", async move {
         if let Err(error) = connection.with_upgrades().await {
@@ -168,7 +193,8 @@ async fn send(request: &ResourceRequest, stream: Box<dyn Duplex>, port: u16) -> 
     let (code, mut headers) = (head.status, head.headers);
     HOP_BY_HOP_HEADERS.iter().chain(&CORS_HEADERS).for_each(|name| drop(headers.remove(name)));
     let (base, _) = split_path(request, port);
-    let location = headers.get(header::LOCATION).and_then(|location| base.rewrite(location.to_str().ok()?));
+    let location =
+        headers.get(header::LOCATION).and_then(|location| base.rewrite(location.to_str().ok()?));
     if let Some(location) = location.and_then(|location| HeaderValue::from_str(&location).ok()) {
         headers.insert(header::LOCATION, location);
     }
@@ -188,7 +214,8 @@ async fn send(request: &ResourceRequest, stream: Box<dyn Duplex>, port: u16) -> 
 
 /// Whether an HTML response is gzip-compressed; `None` if it is not HTML or has another encoding.
 fn compressed_page(headers: &HeaderMap) -> Option<bool> {
-    let value_of = |name: HeaderName| headers.get(name).map_or(Some(""), |value| value.to_str().ok());
+    let value_of =
+        |name: HeaderName| headers.get(name).map_or(Some(""), |value| value.to_str().ok());
     let media = value_of(header::CONTENT_TYPE)?.split(';').next().unwrap_or_default().trim();
     match value_of(header::CONTENT_ENCODING)? {
         _ if !media.eq_ignore_ascii_case("text/html") => None,
@@ -219,13 +246,19 @@ fn client_host(request: &ResourceRequest) -> Option<&str> {
 }
 
 /// Builds the request to the pod.
-fn backend_request(request: &ResourceRequest, port: u16) -> Result<hyper::Request<Full<Bytes>>, Status> {
+fn backend_request(
+    request: &ResourceRequest,
+    port: u16,
+) -> Result<hyper::Request<Full<Bytes>>, Status> {
     let http = &request.http;
     let query = http.uri.query().map(|query| format!("?{query}")).unwrap_or_default();
     // Forward the raw path after `/proxy`, so that it is not decoded twice.
     let (base, path) = split_path(request, port);
     let mut headers: HeaderMap = http.headers.clone();
-    HOP_BY_HOP_HEADERS.iter().chain(&CREDENTIAL_HEADERS).for_each(|name| drop(headers.remove(name)));
+    HOP_BY_HOP_HEADERS
+        .iter()
+        .chain(&CREDENTIAL_HEADERS)
+        .for_each(|name| drop(headers.remove(name)));
     let own: Vec<HeaderName> =
         headers.keys().filter(|name| name.as_str().starts_with("impersonate-")).cloned().collect();
     own.iter().for_each(|name| drop(headers.remove(name)));
@@ -247,8 +280,12 @@ fn backend_request(request: &ResourceRequest, port: u16) -> Result<hyper::Reques
     set(HeaderName::from_static("x-forwarded-host"), client_host(request).unwrap_or_default());
     set(HeaderName::from_static("x-forwarded-proto"), "https");
     if let Some(from) = http.from {
-        let before = http.header(HeaderName::from_static(FORWARDED_FOR)).map(|before| format!("{before}, "));
-        set(HeaderName::from_static(FORWARDED_FOR), &format!("{}{from}", before.unwrap_or_default()));
+        let before =
+            http.header(HeaderName::from_static(FORWARDED_FOR)).map(|before| format!("{before}, "));
+        set(
+            HeaderName::from_static(FORWARDED_FOR),
+            &format!("{}{from}", before.unwrap_or_default()),
+        );
     }
     let bad = |_| Status::bad_request("the path to proxy is not a valid URI");
     let mut forwarded = hyper::Request::builder()
@@ -268,7 +305,8 @@ fn relay_upgraded(mut response: hyper::Response<hyper::body::Incoming>) -> Respo
             match upgraded.await {
                 Ok(pod) => {
                     // After the upgrade there is no way to report an error.
-                    let _ = tokio::io::copy_bidirectional(&mut client, &mut TokioIo::new(pod)).await;
+                    let _ =
+                        tokio::io::copy_bidirectional(&mut client, &mut TokioIo::new(pod)).await;
                 }
                 Err(error) => tracing::debug!(%error, "connection upgrade to a pod failed"),
             }

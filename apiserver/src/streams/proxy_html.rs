@@ -1,5 +1,5 @@
-//! Rewrites the links in proxied HTML pages and redirects so that they stay under the proxy path (apimachinery's
-//! `util/proxy`). Only start tags are parsed; all other bytes pass through.
+//! Rewrites the links in proxied HTML pages and redirects so that they stay under the proxy path
+//! (apimachinery's `util/proxy`). Only start tags are parsed; all other bytes pass through.
 use crate::limits::{GZIP_CHUNK_BYTES, TAG_BYTES_MAX};
 use bytes::Bytes;
 use flate2::write::GzDecoder;
@@ -27,8 +27,12 @@ const LINKS: [&str; 15] = [
     "usemap",
 ];
 /// Raw text elements and their end tags.
-const RAW_TEXT_ELEMENTS: [(&str, &str); 4] =
-    [("script", "</script"), ("style", "</style"), ("textarea", "</textarea"), ("title", "</title")];
+const RAW_TEXT_ELEMENTS: [(&str, &str); 4] = [
+    ("script", "</script"),
+    ("style", "</style"),
+    ("textarea", "</textarea"),
+    ("title", "</title"),
+];
 const COMMENT: &str = "<!--";
 
 /// The location of a proxied pod as the client sees it.
@@ -43,7 +47,8 @@ pub(super) struct ProxyBase {
 impl ProxyBase {
     /// Moves `link` under the proxy path. `None` if it is relative, external, or already there.
     pub fn rewrite(&self, link: &str) -> Option<String> {
-        let whole = link.split_once("//").filter(|(scheme, _)| matches!(*scheme, "" | "http:" | "https:"));
+        let whole =
+            link.split_once("//").filter(|(scheme, _)| matches!(*scheme, "" | "http:" | "https:"));
         let path = match whole {
             Some((_, rest)) => {
                 let (host, path) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
@@ -71,8 +76,9 @@ pub(super) fn rewrite_page(
     let mut page = PageRewriter { base, decoder, pending: Vec::new(), until: None };
     // Use small steps: gzip data can expand a thousandfold.
     let small = |chunk: Bytes| {
-        let ends =
-            (0..chunk.len()).step_by(GZIP_CHUNK_BYTES).map(|from| from..chunk.len().min(from + GZIP_CHUNK_BYTES));
+        let ends = (0..chunk.len())
+            .step_by(GZIP_CHUNK_BYTES)
+            .map(|from| from..chunk.len().min(from + GZIP_CHUNK_BYTES));
         stream::iter(ends.map(|range| chunk.slice(range)).collect::<Vec<_>>())
     };
     let chunks = chunks.flat_map(small).map(Some).chain(stream::iter([None]));
@@ -100,7 +106,9 @@ impl PageRewriter {
                     None => decoder.try_finish(),
                 };
                 if let Err(error) = unpacked {
-                    tracing::debug!(%error, "invalid gzip data in a proxied page; dropping the rest");
+                    tracing::debug!(
+                        %error, "invalid gzip data in a proxied page; dropping the rest"
+                    );
                 }
                 self.pending.append(decoder.get_mut());
             }
@@ -108,8 +116,10 @@ impl PageRewriter {
         }
         let pending = std::mem::take(&mut self.pending);
         let (mut out, mut at) = (Vec::with_capacity(pending.len()), 0);
-        while let Some(read) =
-            pending.get(at..).filter(|rest| !rest.is_empty()).and_then(|rest| self.part(rest, &mut out))
+        while let Some(read) = pending
+            .get(at..)
+            .filter(|rest| !rest.is_empty())
+            .and_then(|rest| self.part(rest, &mut out))
         {
             at += read;
         }
@@ -125,7 +135,10 @@ impl PageRewriter {
     /// Outputs the first token of `text` and returns its length; `None` if more input is needed.
     fn part(&mut self, text: &[u8], out: &mut Vec<u8>) -> Option<usize> {
         let (part, length) = match self.until {
-            Some(end) => match text.windows(end.len()).position(|found| found.eq_ignore_ascii_case(end.as_bytes())) {
+            Some(end) => match text
+                .windows(end.len())
+                .position(|found| found.eq_ignore_ascii_case(end.as_bytes()))
+            {
                 Some(at) => {
                     self.until = None;
                     (&text[..at], at)
@@ -165,7 +178,8 @@ impl PageRewriter {
         let (end, attributes) = start_tag(text)?;
         let mut passed = 0;
         for (name, value) in attributes {
-            let links = LINKS.iter().any(|link| text[name.clone()].eq_ignore_ascii_case(link.as_bytes()));
+            let links =
+                LINKS.iter().any(|link| text[name.clone()].eq_ignore_ascii_case(link.as_bytes()));
             let link = str::from_utf8(&text[value.clone()]).ok().filter(|_| links);
             if let Some(rewritten) = link.and_then(|link| self.base.rewrite(link.trim())) {
                 out.extend_from_slice(&text[passed..value.start]);
@@ -174,18 +188,22 @@ impl PageRewriter {
             }
         }
         out.extend_from_slice(&text[passed..end]);
-        let name = text[1..end].split(|byte| !byte.is_ascii_alphanumeric()).next().unwrap_or_default();
-        let plain = RAW_TEXT_ELEMENTS.iter().find(|(element, _)| name.eq_ignore_ascii_case(element.as_bytes()));
+        let name =
+            text[1..end].split(|byte| !byte.is_ascii_alphanumeric()).next().unwrap_or_default();
+        let plain = RAW_TEXT_ELEMENTS
+            .iter()
+            .find(|(element, _)| name.eq_ignore_ascii_case(element.as_bytes()));
         self.until = plain.map(|(_, end)| *end);
         Some(end)
     }
 }
 
-/// Parses the start tag at the beginning of `text`. Returns its end and the ranges of its attribute names and values;
-/// `None` if it is incomplete.
+/// Parses the start tag at the beginning of `text`. Returns its end and the ranges of its attribute
+/// names and values; `None` if it is incomplete.
 fn start_tag(text: &[u8]) -> Option<(usize, Vec<(Range<usize>, Range<usize>)>)> {
-    let next =
-        |from: usize, is: &dyn Fn(u8) -> bool| text[from..].iter().position(|byte| is(*byte)).map(|at| from + at);
+    let next = |from: usize, is: &dyn Fn(u8) -> bool| {
+        text[from..].iter().position(|byte| is(*byte)).map(|at| from + at)
+    };
     let no_space = |byte: u8| !byte.is_ascii_whitespace();
     let mut found = Vec::new();
     let mut at = next(1, &|byte| byte.is_ascii_whitespace() || matches!(byte, b'/' | b'>'))?;
@@ -194,7 +212,9 @@ fn start_tag(text: &[u8]) -> Option<(usize, Vec<(Range<usize>, Range<usize>)>)> 
         if text[at] == b'>' {
             return Some((at + 1, found));
         }
-        let name = at..next(at + 1, &|byte| byte.is_ascii_whitespace() || matches!(byte, b'/' | b'>' | b'='))?;
+        let name = at..next(at + 1, &|byte| {
+            byte.is_ascii_whitespace() || matches!(byte, b'/' | b'>' | b'=')
+        })?;
         at = next(name.end, &no_space)?;
         if text[at] != b'=' {
             continue;
@@ -241,10 +261,14 @@ mod tests {
         }
     }
 
-    const PAGE: &str = "<!DOCTYPE html><title></a href='/t'></title><A class=x HREF=\"/a\">1 < 2</a><a href='b'><img alt='>' src=/i.png>\
-        <!-- <a href=\"/c\"> --><script src='/s.js'>if (a<b) x='<a href=\"/d\">'</SCRIPT><a title=\"/t\" href = '/e' >ü</a><a href=\"/f";
-    const REWRITTEN: &str = "<!DOCTYPE html><title></a href='/t'></title><A class=x HREF=\"/p/proxy/a\">1 < 2</a><a href='b'><img alt='>' src=/p/proxy/i.png>\
-        <!-- <a href=\"/c\"> --><script src='/p/proxy/s.js'>if (a<b) x='<a href=\"/d\">'</SCRIPT><a title=\"/t\" href = '/p/proxy/e' >ü</a><a href=\"/f";
+    const PAGE: &str = "<!DOCTYPE html><title></a href='/t'></title><A class=x HREF=\"/a\">1 < \
+        2</a><a href='b'><img alt='>' src=/i.png>\
+        <!-- <a href=\"/c\"> --><script src='/s.js'>if (a<b) x='<a href=\"/d\">'</SCRIPT><a \
+        title=\"/t\" href = '/e' >ü</a><a href=\"/f";
+    const REWRITTEN: &str = "<!DOCTYPE html><title></a href='/t'></title><A class=x \
+        HREF=\"/p/proxy/a\">1 < 2</a><a href='b'><img alt='>' src=/p/proxy/i.png>\
+        <!-- <a href=\"/c\"> --><script src='/p/proxy/s.js'>if (a<b) x='<a \
+        href=\"/d\">'</SCRIPT><a title=\"/t\" href = '/p/proxy/e' >ü</a><a href=\"/f";
 
     /// Rewrites a page that arrives in chunks of `size` bytes.
     fn rewritten(bytes: &[u8], gzip: bool, size: usize) -> String {
@@ -262,8 +286,16 @@ mod tests {
         compressed.write_all(PAGE.as_bytes()).expect("written");
         let compressed = compressed.finish().expect("compressed");
         for size in [1, 2, 7, 64, 10_000] {
-            assert_eq!(rewritten(PAGE.as_bytes(), false, size), REWRITTEN, "{size} bytes at a time");
-            assert_eq!(rewritten(&compressed, true, size), REWRITTEN, "{size} compressed bytes at a time");
+            assert_eq!(
+                rewritten(PAGE.as_bytes(), false, size),
+                REWRITTEN,
+                "{size} bytes at a time"
+            );
+            assert_eq!(
+                rewritten(&compressed, true, size),
+                REWRITTEN,
+                "{size} compressed bytes at a time"
+            );
         }
         let endless = format!("<a {}", "x ".repeat(TAG_BYTES_MAX));
         assert_eq!(rewritten(endless.as_bytes(), false, 4_096), endless);

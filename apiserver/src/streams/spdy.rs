@@ -1,5 +1,5 @@
-//! The subset of SPDY/3.1 that port-forward, exec and attach need (draft-mbelshe-httpbis-spdy-00): frames and
-//! zlib-compressed header blocks. It does no I/O.
+//! The subset of SPDY/3.1 that port-forward, exec and attach need (draft-mbelshe-httpbis-spdy-00):
+//! frames and zlib-compressed header blocks. It does no I/O.
 use bytes::{Buf as _, Bytes, BytesMut};
 use flate2::{Compress, Compression, Decompress, FlushCompress, FlushDecompress, Status as Flate};
 use std::collections::BTreeMap;
@@ -74,7 +74,8 @@ impl FrameReader {
                 end: flags & 1 != 0,
             }));
         }
-        let stream = body.first_chunk::<4>().map(|number| u32::from_be_bytes(*number) & 0x7fff_ffff);
+        let stream =
+            body.first_chunk::<4>().map(|number| u32::from_be_bytes(*number) & 0x7fff_ffff);
         Ok(Some(match u16::from_be_bytes([c, d]) {
             1 if body.len() >= 10 => {
                 body.advance(10);
@@ -101,7 +102,9 @@ impl FrameReader {
                 out.reserve(1_024);
             }
             match self.inflate.decompress_vec(block, &mut out, FlushDecompress::Sync) {
-                Ok(Flate::StreamEnd) => return Err(InvalidFrame("a header block ends the compression")),
+                Ok(Flate::StreamEnd) => {
+                    return Err(InvalidFrame("a header block ends the compression"));
+                }
                 Ok(_) => {}
                 Err(reason) if reason.needs_dictionary().is_some() => {
                     self.inflate
@@ -115,7 +118,9 @@ impl FrameReader {
             if out.len() > HEADER_BYTES_MAX {
                 return Err(InvalidFrame("a header block is too long"));
             }
-            if block.is_empty() && out.len() < out.capacity() || (read == 0 && out.len() == before.1 && before.0 > 2) {
+            if block.is_empty() && out.len() < out.capacity()
+                || (read == 0 && out.len() == before.1 && before.0 > 2)
+            {
                 return pairs(&out).ok_or(InvalidFrame("a header block is malformed"));
             }
         }
@@ -194,16 +199,25 @@ fn head(flags: u8, length: usize) -> [u8; 4] {
 
 /// The dictionary that SPDY/3 primes both compressors with.
 fn dictionary() -> Vec<u8> {
-    const WORDS: &str = "options head post put delete trace accept accept-charset accept-encoding accept-language accept-ranges \
-        age allow authorization cache-control connection content-base content-encoding content-language content-length \
-        content-location content-md5 content-range content-type date etag expect expires from host if-match if-modified-since \
-        if-none-match if-range if-unmodified-since last-modified location max-forwards pragma proxy-authenticate \
-        proxy-authorization range referer retry-after server te trailer transfer-encoding upgrade user-agent vary via warning \
-        www-authenticate method get status 200_OK version HTTP/1.1 url public set-cookie keep-alive origin";
+    const WORDS: &str = "options head post put delete trace accept accept-charset accept-encoding \
+        accept-language accept-ranges \
+        age allow authorization cache-control connection content-base content-encoding \
+        content-language content-length \
+        content-location content-md5 content-range content-type date etag expect expires from host \
+        if-match if-modified-since \
+        if-none-match if-range if-unmodified-since last-modified location max-forwards pragma \
+        proxy-authenticate \
+        proxy-authorization range referer retry-after server te trailer transfer-encoding upgrade \
+        user-agent vary via warning \
+        www-authenticate method get status 200_OK version HTTP/1.1 url public set-cookie \
+        keep-alive origin";
     const TAIL: &str = "100101201202205206300302303304305306307402405406407408409410411412413414415416417502504505203 \
-        Non-Authoritative Information204 No Content301 Moved Permanently400 Bad Request401 Unauthorized403 Forbidden404 Not \
-        Found500 Internal Server Error501 Not Implemented503 Service UnavailableJan Feb Mar Apr May Jun Jul Aug Sept Oct Nov \
-        Dec 00:00:00 Mon, Tue, Wed, Thu, Fri, Sat, Sun, GMTchunked,text/html,image/png,image/jpg,image/gif,application/xml,\
+        Non-Authoritative Information204 No Content301 Moved Permanently400 Bad Request401 \
+        Unauthorized403 Forbidden404 Not \
+        Found500 Internal Server Error501 Not Implemented503 Service UnavailableJan Feb Mar Apr \
+        May Jun Jul Aug Sept Oct Nov \
+        Dec 00:00:00 Mon, Tue, Wed, Thu, Fri, Sat, Sun, \
+        GMTchunked,text/html,image/png,image/jpg,image/gif,application/xml,\
         application/xhtml+xml,text/plain,text/javascript,publicprivatemax-age=gzip,deflate,sdchcharset=utf-8charset=iso-8859-1,\
         utf-,*,enq=0.";
     let mut out = Vec::with_capacity(1_423);
@@ -265,10 +279,16 @@ mod tests {
                 }
             }
             assert_eq!(frames.len(), 4, "in pieces of {size}");
-            assert!(
-                matches!(&frames[1], Frame::Open { stream: 3, headers } if headers["port"] == "80" && headers["streamtype"] == "data")
+            assert!(matches!(
+                &frames[1],
+                Frame::Open {
+                    stream: 3, headers,
+                } if headers["port"] == "80" && headers["streamtype"] == "data"
+            ));
+            assert_eq!(
+                frames[2],
+                Frame::Data { stream: 3, bytes: Bytes::from_static(b"hello"), end: true }
             );
-            assert_eq!(frames[2], Frame::Data { stream: 3, bytes: Bytes::from_static(b"hello"), end: true });
         }
     }
 

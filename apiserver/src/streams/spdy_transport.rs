@@ -15,7 +15,9 @@ pub(super) const WAITING_MAX: usize = 64;
 
 pub(super) type Outgoing = mpsc::Sender<Bytes>;
 
-pub(super) async fn over_websocket(client: Box<dyn Duplex>) -> (BoxStream<'static, Bytes>, Outgoing) {
+pub(super) async fn over_websocket(
+    client: Box<dyn Duplex>,
+) -> (BoxStream<'static, Bytes>, Outgoing) {
     let socket = WebSocketStream::from_raw_socket(client, Role::Server, None).await;
     let (mut sink, stream) = socket.split();
     let (send, mut receive) = mpsc::channel::<Bytes>(WAITING_MAX);
@@ -28,8 +30,9 @@ pub(super) async fn over_websocket(client: Box<dyn Duplex>) -> (BoxStream<'stati
         // The client may have disconnected.
         let _ = sink.close().await;
     }));
-    let incoming =
-        stream.take_while(|message| std::future::ready(matches!(message, Ok(message) if !message.is_close())));
+    let incoming = stream.take_while(|message| {
+        std::future::ready(matches!(message, Ok(message) if !message.is_close()))
+    });
     let incoming = incoming.filter_map(|message| async move {
         match message {
             Ok(Message::Binary(bytes)) => Some(bytes),

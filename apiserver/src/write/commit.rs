@@ -1,4 +1,5 @@
-//! The last step of a write. The object, its allocations and its quota charges form one command, so all are stored or none.
+//! The last step of a write. The object, its allocations and its quota charges form one command, so
+//! all are stored or none.
 use crate::admission::AdmissionChain;
 use crate::encoding::object;
 use crate::http::request::Response;
@@ -20,7 +21,8 @@ use serde_json::Value;
 use std::sync::Arc;
 use store::view::View;
 
-const _: () = assert!(DRAW_ATTEMPTS > 1, "a random name or address must be retried after a conflict");
+const _: () =
+    assert!(DRAW_ATTEMPTS > 1, "a random name or address must be retried after a conflict");
 
 /// The object that a write returns to the client.
 pub enum Written {
@@ -53,11 +55,17 @@ pub(super) async fn create(
     view: &Arc<View>,
     mut value: Value,
 ) -> Result<Arc<Object>, Status> {
-    try_create(request, view.clone(), &mut value).await?.ok_or_else(|| already_exists(request, &value))
+    try_create(request, view.clone(), &mut value)
+        .await?
+        .ok_or_else(|| already_exists(request, &value))
 }
 
 /// Makes the checks of `create` on one view and stores nothing.
-pub(super) fn create_dry_run(request: &ResourceRequest, view: &View, value: &mut Value) -> Result<(), Status> {
+pub(super) fn create_dry_run(
+    request: &ResourceRequest,
+    view: &View,
+    value: &mut Value,
+) -> Result<(), Status> {
     if view.get_key(&request.key(metadata::text(value, "name"))).is_some() {
         return Err(already_exists(request, value));
     }
@@ -88,7 +96,9 @@ async fn try_create(
                 (view, linearizable) = (consistency::newest(&request.state).await?, true);
                 continue;
             }
-            Err(_) if quota_conflicts < QUOTA_ATTEMPTS && quota::recount(request, &view).await? => {
+            Err(_)
+                if quota_conflicts < QUOTA_ATTEMPTS && quota::recount(request, &view).await? =>
+            {
                 quota_conflicts += 1;
                 view = consistency::newest(&request.state).await?;
                 continue;
@@ -116,10 +126,13 @@ async fn try_create(
             Err(refused) => refused,
         };
         let Some(index) = refused.write.checked_sub(1) else { return Ok(None) };
-        let may_retry = refused.refusal == Refusal::Exists && allocation_conflicts + 1 < DRAW_ATTEMPTS;
+        let may_retry =
+            refused.refusal == Refusal::Exists && allocation_conflicts + 1 < DRAW_ATTEMPTS;
         match allocations.into_iter().nth(index) {
             Some(allocation) if allocation.random && may_retry => allocation_conflicts += 1,
-            Some(allocation) => return Err(invalid(&request.kind, name, vec![allocation.conflict])),
+            Some(allocation) => {
+                return Err(invalid(&request.kind, name, vec![allocation.conflict]));
+            }
             // Another request charged the quota or created one of the initial objects.
             None if quota_conflicts < QUOTA_ATTEMPTS => {
                 quota_conflicts += 1;
@@ -143,8 +156,9 @@ pub(super) struct UpdateAttempt<'a> {
     pub old: &'a Value,
 }
 
-/// Replaces the object if it is unchanged since it was read; removes it if `new` lacks the last finalizer of a deleted object.
-/// Returns `None` if the caller must read the object again and retry.
+/// Replaces the object if it is unchanged since it was read; removes it if `new` lacks the last
+/// finalizer of a deleted object. Returns `None` if the caller must read the object again and
+/// retry.
 pub(super) async fn update(
     request: &ResourceRequest,
     attempt: UpdateAttempt<'_>,
@@ -160,8 +174,11 @@ pub(super) async fn update(
         return Ok(Some(Written::NotStored(new)));
     }
     let key = current.key.clone();
-    let condition =
-        if injected(Bug::PatchesBlindly) { Condition::Exists } else { Condition::Revision(current.revision) };
+    let condition = if injected(Bug::PatchesBlindly) {
+        Condition::Exists
+    } else {
+        Condition::Revision(current.revision)
+    };
     let removes = metadata::can_be_removed(&request.kind, &new);
     let mut writes = if removes {
         remove(request, view, key, condition, old)
@@ -178,7 +195,9 @@ pub(super) async fn update(
             Ok(Some(Written::NotStored(new)))
         }
         Ok(objects) => Ok(Some(Written::Stored(objects.into_iter().next().unwrap_or(current)))),
-        Err(refused) if refused.write == 0 && refused.refusal == Refusal::NotFound => Err(request.not_found()),
+        Err(refused) if refused.write == 0 && refused.refusal == Refusal::NotFound => {
+            Err(request.not_found())
+        }
         // Only a quota changed, so even a conditional update may be retried.
         Err(refused) if refused.write >= first_charge && number < QUOTA_ATTEMPTS => Ok(None),
         Err(refused) if refused.write >= first_charge => Err(quota::contended()),
@@ -217,32 +236,45 @@ pub(super) fn remove(
     condition: Condition,
     old: &Value,
 ) -> Vec<Write> {
-    std::iter::once(Write { key, condition, change: Change::Delete }).chain(release(request, view, old)).collect()
+    std::iter::once(Write { key, condition, change: Change::Delete })
+        .chain(release(request, view, old))
+        .collect()
 }
 
 /// The write that stores `value` in its storage version. Fails with 413 if it is too large.
-pub(super) fn put(request: &ResourceRequest, key: Key, condition: Condition, value: &Value) -> Result<Write, Status> {
+pub(super) fn put(
+    request: &ResourceRequest,
+    key: Key,
+    condition: Condition,
+    value: &Value,
+) -> Result<Write, Status> {
     match kinds::body(&request.kind.resource, &kinds::to_storage(&request.kind, value)) {
         Ok(body) => Ok(Write { key, condition, change: Change::Put(body) }),
-        Err(error @ BodyError::TooLarge(_)) => Err(Status::new(413, "RequestEntityTooLarge", error.to_string())),
+        Err(error @ BodyError::TooLarge(_)) => {
+            Err(Status::new(413, "RequestEntityTooLarge", error.to_string()))
+        }
         Err(error) => Err(Status::bad_request(error.to_string())),
     }
 }
 
 /// The write that creates an object which a strategy built.
 fn put_new(key: Key, value: &Value) -> Result<Write, Status> {
-    let body = kinds::body(&key.resource, value).map_err(|error| Status::internal(error.to_string()))?;
+    let body =
+        kinds::body(&key.resource, value).map_err(|error| Status::internal(error.to_string()))?;
     Ok(Write { key, condition: Condition::Absent, change: Change::Put(body) })
 }
 
 fn allocate(admission: &AdmissionChain<'_>, value: &mut Value) -> Result<Vec<Allocation>, Status> {
-    let Some(allocate) = kinds::strategy(&admission.request.kind).allocate else { return Ok(Vec::new()) };
+    let Some(allocate) = kinds::strategy(&admission.request.kind).allocate else {
+        return Ok(Vec::new());
+    };
     admission.run(|admission, value| allocate(admission, value, rt::random), value)
 }
 
 fn release(request: &ResourceRequest, view: &View, old: &Value) -> impl Iterator<Item = Write> {
-    let keys =
-        (kinds::strategy(&request.kind).allocated_keys)(old).into_iter().filter(|key| view.get_key(key).is_some());
+    let keys = (kinds::strategy(&request.kind).allocated_keys)(old)
+        .into_iter()
+        .filter(|key| view.get_key(key).is_some());
     keys.map(|key| Write { key, condition: Condition::Exists, change: Change::Delete })
 }
 

@@ -1,4 +1,5 @@
-//! DELETE of a collection: deletes the selected objects in batches, with one command for each batch.
+//! DELETE of a collection: deletes the selected objects in batches, with one command for each
+//! batch.
 use crate::http::request::Response;
 use crate::limits::{DELETE_BATCH, DELETE_BATCH_BYTES, WRITE_ATTEMPTS};
 use crate::read::consistency;
@@ -31,8 +32,8 @@ pub async fn delete_collection(request: &ResourceRequest) -> Result<Response, St
     respond(request, meta, objects).await
 }
 
-/// Splits the objects into batches that fit one command, even if every object must be rewritten with a deletion
-/// timestamp.
+/// Splits the objects into batches that fit one command, even if every object must be rewritten
+/// with a deletion timestamp.
 fn batches<T>(objects: &[T], size: impl Fn(&T) -> usize) -> Vec<&[T]> {
     let (mut batches, mut rest) = (Vec::new(), objects);
     while !rest.is_empty() {
@@ -52,14 +53,24 @@ fn batches<T>(objects: &[T], size: impl Fn(&T) -> usize) -> Vec<&[T]> {
 }
 
 /// Deletes a batch in one command. After a conflict, retries with the objects that still exist.
-async fn delete_batch(request: &ResourceRequest, options: &DeleteOptions, batch: &[Arc<Object>]) -> Result<(), Status> {
+async fn delete_batch(
+    request: &ResourceRequest,
+    options: &DeleteOptions,
+    batch: &[Arc<Object>],
+) -> Result<(), Status> {
     for _ in 0..WRITE_ATTEMPTS {
         let view = consistency::newest(&request.state).await?;
         let mut writes = Vec::with_capacity(batch.len());
         for object in batch {
             // Skip an object that was recreated under the same name.
-            let Some(current) = view.get_key(&object.key).filter(|current| current.uid == object.uid) else { continue };
-            writes.extend(deletion::plan(request, &view, options, current)?.into_writes(request, current)?);
+            let Some(current) =
+                view.get_key(&object.key).filter(|current| current.uid == object.uid)
+            else {
+                continue;
+            };
+            writes.extend(
+                deletion::plan(request, &view, options, current)?.into_writes(request, current)?,
+            );
         }
         if writes.is_empty() || submit(request, view.revision(), writes).await?.is_ok() {
             return Ok(());
@@ -79,7 +90,8 @@ mod tests {
             vec![DELETE_BATCH_BYTES + 1, DELETE_BATCH_BYTES / 2, DELETE_BATCH_BYTES / 2, 1],
         ]
         .concat();
-        let counts: Vec<usize> = batches(&sizes, |size| *size).iter().map(|batch| batch.len()).collect();
+        let counts: Vec<usize> =
+            batches(&sizes, |size| *size).iter().map(|batch| batch.len()).collect();
         assert_eq!(counts, [DELETE_BATCH, 1, 1, 2, 1]);
         assert!(batches(&[], |size: &usize| *size).is_empty());
     }

@@ -3,7 +3,9 @@
 use crate::admission::AdmissionChain;
 use crate::encoding::{decode, object};
 use crate::http::request::Response;
-use crate::request::options::{DeleteOptions, DeletionPropagation, FieldValidation, delete_options, revision};
+use crate::request::options::{
+    DeleteOptions, DeletionPropagation, FieldValidation, delete_options, revision,
+};
 use crate::request::resource::ResourceRequest;
 use crate::write::{commit, metadata};
 use api::admission::request::Operation;
@@ -25,7 +27,8 @@ const ORPHAN: &str = "orphan";
 pub enum DeleteOutcome {
     /// The object is already being deleted, and the request changes nothing.
     Unchanged,
-    /// The object stays, with a deletion timestamp, until its finalizers are removed and its grace period ends.
+    /// The object stays, with a deletion timestamp, until its finalizers are removed and its grace
+    /// period ends.
     Marked(Value),
     /// The writes that remove the object and release its allocations.
     Removed(Vec<Write>),
@@ -34,11 +37,20 @@ pub enum DeleteOutcome {
 impl DeleteOutcome {
     /// # Errors
     /// 413 if the marked object is too large.
-    pub fn into_writes(self, request: &ResourceRequest, current: &Object) -> Result<Vec<Write>, Status> {
+    pub fn into_writes(
+        self,
+        request: &ResourceRequest,
+        current: &Object,
+    ) -> Result<Vec<Write>, Status> {
         Ok(match self {
             Self::Unchanged => Vec::new(),
             Self::Marked(value) => {
-                vec![commit::put(request, current.key.clone(), Condition::Revision(current.revision), &value)?]
+                vec![commit::put(
+                    request,
+                    current.key.clone(),
+                    Condition::Revision(current.revision),
+                    &value,
+                )?]
             }
             Self::Removed(writes) => writes,
         })
@@ -57,12 +69,18 @@ pub fn read_options(request: &ResourceRequest) -> Result<DeleteOptions, Status> 
 
 /// # Errors
 /// 409 if the `uid` or `resourceVersion` of the options differs from the object's.
-pub fn check_preconditions(request: &ResourceRequest, options: &DeleteOptions, current: &Object) -> Result<(), Status> {
+pub fn check_preconditions(
+    request: &ResourceRequest,
+    options: &DeleteOptions,
+    current: &Object,
+) -> Result<(), Status> {
     let kind = &request.kind;
-    let conflict = |reason: String| Status::conflict(&kind.group, &kind.kind, &request.target.name, &reason);
+    let conflict =
+        |reason: String| Status::conflict(&kind.group, &kind.kind, &request.target.name, &reason);
     if let Some(uid) = options.uid.as_ref().filter(|uid| **uid != current.uid.to_string()) {
         return Err(conflict(format!(
-            "the UID in the precondition ({uid}) does not match the UID in record ({}). The object might have been deleted and then recreated",
+            "the UID in the precondition ({uid}) does not match the UID in record ({}). The object \
+             might have been deleted and then recreated",
             current.uid
         )));
     }
@@ -70,14 +88,16 @@ pub fn check_preconditions(request: &ResourceRequest, options: &DeleteOptions, c
         && revision(requested)? != current.revision
     {
         return Err(conflict(format!(
-            "the ResourceVersion in the precondition ({requested}) does not match the ResourceVersion in record ({}). The object might have been modified",
+            "the ResourceVersion in the precondition ({requested}) does not match the \
+             ResourceVersion in record ({}). The object might have been modified",
             current.revision
         )));
     }
     Ok(())
 }
 
-/// Runs validating admission, then applies the propagation policy, the finalizers and the grace period.
+/// Runs validating admission, then applies the propagation policy, the finalizers and the grace
+/// period.
 ///
 /// # Errors
 /// 403 from an admission plug-in, 400 for an object with damaged metadata.
@@ -90,26 +110,46 @@ pub fn plan(
     let strategy = &kinds::strategy(&request.kind).delete;
     let old = object::value(request, current);
     // For admission, an eviction is the creation of an Eviction.
-    let operation = if request.target.subresource == "eviction" { Operation::Create } else { Operation::Delete };
-    AdmissionChain { request, view, operation, dry_run: options.dry_run, old: Some(&old) }.validate(&old)?;
+    let operation = if request.target.subresource == "eviction" {
+        Operation::Create
+    } else {
+        Operation::Delete
+    };
+    AdmissionChain { request, view, operation, dry_run: options.dry_run, old: Some(&old) }
+        .validate(&old)?;
 
     let mut new = old.clone();
     let meta = metadata::fields_mut(&request.kind, &mut new)?;
     let orphans = strategy.orphans_by_default && !has_propagation_finalizer(meta);
-    set_propagation_finalizer(meta, options.propagation.or(orphans.then_some(DeletionPropagation::Orphan)));
-    let has_finalizers = meta.get("finalizers").and_then(Value::as_array).is_some_and(|list| !list.is_empty());
+    set_propagation_finalizer(
+        meta,
+        options.propagation.or(orphans.then_some(DeletionPropagation::Orphan)),
+    );
+    let has_finalizers =
+        meta.get("finalizers").and_then(Value::as_array).is_some_and(|list| !list.is_empty());
     let blocked = (has_finalizers || (strategy.is_blocked)(&old)) && !injected(Bug::DeletesHeld);
-    let grace_seconds = strategy.grace_seconds.map_or(0, |seconds| seconds(&old, options.grace_seconds));
+    let grace_seconds =
+        strategy.grace_seconds.map_or(0, |seconds| seconds(&old, options.grace_seconds));
     if grace_seconds == 0 && !blocked {
         let condition = Condition::Revision(current.revision);
-        return Ok(DeleteOutcome::Removed(commit::remove(request, view, current.key.clone(), condition, &old)));
+        return Ok(DeleteOutcome::Removed(commit::remove(
+            request,
+            view,
+            current.key.clone(),
+            condition,
+            &old,
+        )));
     }
 
-    let shortens_grace =
-        old["metadata"]["deletionGracePeriodSeconds"].as_u64().is_some_and(|before| grace_seconds < before);
+    let shortens_grace = old["metadata"]["deletionGracePeriodSeconds"]
+        .as_u64()
+        .is_some_and(|before| grace_seconds < before);
     if metadata::text(&old, "deletionTimestamp").is_empty() || shortens_grace {
         let now = Millis(rt::wall());
-        meta.insert("deletionTimestamp".into(), Millis(now.0 + grace_seconds * 1_000).rfc3339().into());
+        meta.insert(
+            "deletionTimestamp".into(),
+            Millis(now.0 + grace_seconds * 1_000).rfc3339().into(),
+        );
         meta.insert("deletionGracePeriodSeconds".into(), grace_seconds.into());
         if meta.contains_key("generation") {
             metadata::increment_generation(&old, &mut new);
@@ -124,10 +164,15 @@ fn has_propagation_finalizer(meta: &Map<String, Value>) -> bool {
     list.any(|finalizer| *finalizer == FOREGROUND || *finalizer == ORPHAN)
 }
 
-/// Records the propagation policy as a finalizer, which the garbage collector removes when it is done.
-fn set_propagation_finalizer(meta: &mut Map<String, Value>, propagation: Option<DeletionPropagation>) {
+/// Records the propagation policy as a finalizer, which the garbage collector removes when it is
+/// done.
+fn set_propagation_finalizer(
+    meta: &mut Map<String, Value>,
+    propagation: Option<DeletionPropagation>,
+) {
     let Some(propagation) = propagation else { return };
-    let mut list: Vec<Value> = meta.get("finalizers").and_then(Value::as_array).cloned().unwrap_or_default();
+    let mut list: Vec<Value> =
+        meta.get("finalizers").and_then(Value::as_array).cloned().unwrap_or_default();
     list.retain(|finalizer| *finalizer != FOREGROUND && *finalizer != ORPHAN);
     match propagation {
         DeletionPropagation::Background => {}
@@ -159,11 +204,15 @@ pub(super) fn respond(
     if request.kind.delete_returns == DeleteReturns::Object {
         return object::respond(request, 200, object);
     }
-    let mut details =
-        json!({"name": request.target.name, "kind": &*request.kind.plural, "uid": object.uid.to_string()});
+    let mut details = json!({
+        "name": request.target.name, "kind": &*request.kind.plural, "uid": object.uid.to_string(),
+    });
     if !request.kind.group.is_empty() {
         details["group"] = (*request.kind.group).into();
     }
-    let status = json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "details": details});
+    let status = json!({
+        "kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success",
+        "details": details,
+    });
     object::respond_unconverted(request.format, 200, &status)
 }

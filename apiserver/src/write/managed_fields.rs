@@ -1,4 +1,5 @@
-//! Keeps `metadata.managedFields` for a request: calls `api::server_side_apply` with the request's field manager.
+//! Keeps `metadata.managedFields` for a request: calls `api::server_side_apply` with the request's
+//! field manager.
 use crate::request::options::WriteOptions;
 use crate::request::resource::ResourceRequest;
 use api::server_side_apply::FieldManager;
@@ -6,8 +7,8 @@ use api::server_side_apply::schema_path::SchemaPath;
 use api::status::Status;
 use serde_json::Value;
 
-/// Merges the applied configuration `requested` into `old`. `/status` applies only the status; the main resource applies
-/// everything else.
+/// Merges the applied configuration `requested` into `old`. `/status` applies only the status; the
+/// main resource applies everything else.
 ///
 /// # Errors
 /// 409 that names the fields of other managers.
@@ -41,7 +42,12 @@ pub fn apply(
 }
 
 /// Records in `new` the fields that a write other than apply has set.
-pub fn update(request: &ResourceRequest, old: Option<&Value>, new: &mut Value, options: &WriteOptions) {
+pub fn update(
+    request: &ResourceRequest,
+    old: Option<&Value>,
+    new: &mut Value,
+    options: &WriteOptions,
+) {
     // The creator does not own the status if that is a subresource.
     let unowned = old.is_none() && request.kind.subresource("status").is_some();
     let status = new.as_object_mut().filter(|_| unowned).and_then(|new| new.remove("status"));

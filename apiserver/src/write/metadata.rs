@@ -1,5 +1,5 @@
-//! Object metadata on writes: checks it against the URL and the stored object, clears fields that clients may not set,
-//! and fills those that the server owns.
+//! Object metadata on writes: checks it against the URL and the stored object, clears fields that
+//! clients may not set, and fills those that the server owns.
 use crate::request::resource::ResourceRequest;
 use api::kind::Kind;
 use api::kinds;
@@ -12,9 +12,15 @@ use serde_json::{Map, Value, json};
 ///
 /// # Errors
 /// 400 if the object or its metadata has the wrong type.
-pub fn fields_mut<'a>(kind: &Kind, value: &'a mut Value) -> Result<&'a mut Map<String, Value>, Status> {
+pub fn fields_mut<'a>(
+    kind: &Kind,
+    value: &'a mut Value,
+) -> Result<&'a mut Map<String, Value>, Status> {
     let wrong = || {
-        Status::bad_request(format!("{} in version {:?} cannot be handled as a {}", kind.kind, kind.version, kind.kind))
+        Status::bad_request(format!(
+            "{} in version {:?} cannot be handled as a {}",
+            kind.kind, kind.version, kind.kind
+        ))
     };
     let object = value.as_object_mut().ok_or_else(wrong)?;
     let meta = object.entry("metadata").or_insert(Value::Null);
@@ -27,7 +33,11 @@ pub fn fields_mut<'a>(kind: &Kind, value: &'a mut Value) -> Result<&'a mut Map<S
 /// A string field of the metadata; empty if it is absent.
 #[must_use]
 pub fn text<'a>(value: &'a Value, field: &str) -> &'a str {
-    value.get("metadata").and_then(|meta| meta.get(field)).and_then(Value::as_str).unwrap_or_default()
+    value
+        .get("metadata")
+        .and_then(|meta| meta.get(field))
+        .and_then(Value::as_str)
+        .unwrap_or_default()
 }
 
 /// Checks `apiVersion` and `kind` against the URL, and fills them in if they are missing.
@@ -37,7 +47,10 @@ pub fn text<'a>(value: &'a Value, field: &str) -> &'a str {
 pub fn check_type_meta(kind: &Kind, value: &mut Value) -> Result<(), Status> {
     let api_version = kind.api_version();
     let object = value.as_object_mut().ok_or_else(|| {
-        let message = format!("the object provided is unrecognized (must be of type {}): not a JSON object", kind.kind);
+        let message = format!(
+            "the object provided is unrecognized (must be of type {}): not a JSON object",
+            kind.kind
+        );
         Status::bad_request(message)
     })?;
     for (field, want) in [("apiVersion", api_version.as_str()), ("kind", &*kind.kind)] {
@@ -52,13 +65,15 @@ pub fn check_type_meta(kind: &Kind, value: &mut Value) -> Result<(), Status> {
             Some(Value::String(have)) if field == "kind" => {
                 let version = kind.version.as_ref();
                 let message = format!(
-                    "{have} in version {version:?} cannot be handled as a {want}: it is of another kind than the URL"
+                    "{have} in version {version:?} cannot be handled as a {want}: it is of another \
+                     kind than the URL"
                 );
                 return Err(Status::bad_request(message));
             }
             Some(have) => {
                 let message = format!(
-                    "the API version in the data ({}) does not match the expected API version ({want})",
+                    "the API version in the data ({}) does not match the expected API version \
+                     ({want})",
                     have.as_str().unwrap_or("of the wrong type")
                 );
                 return Err(Status::bad_request(message));
@@ -83,7 +98,8 @@ pub fn set_namespace(request: &ResourceRequest, value: &mut Value) -> Result<(),
             meta.remove("namespace");
         }
         _ => {
-            let message = "the namespace of the provided object does not match the namespace sent on the request";
+            let message = "the namespace of the provided object does not match the namespace sent \
+                on the request";
             return Err(Status::bad_request(message));
         }
     }
@@ -100,7 +116,9 @@ pub fn check_name(request: &ResourceRequest, value: &Value) -> Result<(), Status
     if name == in_url {
         return Ok(());
     }
-    Err(Status::bad_request(format!("the name of the object ({name}) does not match the name on the URL ({in_url})")))
+    Err(Status::bad_request(format!(
+        "the name of the object ({name}) does not match the name on the URL ({in_url})"
+    )))
 }
 
 /// # Errors
@@ -110,7 +128,9 @@ pub fn require_name(request: &ResourceRequest, value: &Value) -> Result<(), Stat
         return Ok(());
     }
     let in_url = &request.target.name;
-    let message = format!("the name of the object ({in_url} based on URL) was undeterminable: name must be provided");
+    let message = format!(
+        "the name of the object ({in_url} based on URL) was undeterminable: name must be provided"
+    );
     Err(Status::bad_request(message))
 }
 
@@ -127,7 +147,8 @@ pub fn needs_generated_name(value: &Value) -> bool {
 
 /// Sets the name to `generateName` with a random suffix.
 pub fn generate_name(value: &mut Value) {
-    value["metadata"]["name"] = api::validation::names::generate(text(value, "generateName"), rt::random()).into();
+    value["metadata"]["name"] =
+        api::validation::names::generate(text(value, "generateName"), rt::random()).into();
 }
 
 /// Clears the fields that a client may not set on a new object, and sets the first generation.
@@ -136,9 +157,14 @@ pub fn generate_name(value: &mut Value) {
 /// 400 for metadata of the wrong type.
 pub fn reset_for_create(kind: &Kind, value: &mut Value) -> Result<(), Status> {
     let meta = fields_mut(kind, value)?;
-    for field in
-        ["uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds", "selfLink", "resourceVersion"]
-    {
+    for field in [
+        "uid",
+        "creationTimestamp",
+        "deletionTimestamp",
+        "deletionGracePeriodSeconds",
+        "selfLink",
+        "resourceVersion",
+    ] {
         meta.remove(field);
     }
     meta.retain(|_, field| !field.is_null());
@@ -157,8 +183,14 @@ pub fn reset_for_create(kind: &Kind, value: &mut Value) -> Result<(), Status> {
 }
 
 /// Metadata fields that an update cannot change.
-const SERVER_OWNED: [&str; 6] =
-    ["uid", "creationTimestamp", "deletionTimestamp", "deletionGracePeriodSeconds", "generation", "generateName"];
+const SERVER_OWNED: [&str; 6] = [
+    "uid",
+    "creationTimestamp",
+    "deletionTimestamp",
+    "deletionGracePeriodSeconds",
+    "generation",
+    "generateName",
+];
 
 /// Copies the server-owned fields, and the status if it is a subresource, from the stored object.
 ///
@@ -196,15 +228,24 @@ pub fn update_generation(kind: &Kind, old: &Value, new: &mut Value) {
 
 /// Sets the generation to that of `old` plus one.
 pub fn increment_generation(old: &Value, new: &mut Value) {
-    let generation = old.get("metadata").and_then(|meta| meta.get("generation")).and_then(Value::as_i64).unwrap_or(0);
+    let generation = old
+        .get("metadata")
+        .and_then(|meta| meta.get("generation"))
+        .and_then(Value::as_i64)
+        .unwrap_or(0);
     new["metadata"]["generation"] = (generation + 1).into();
 }
 
 fn desired_differs(kind: &Kind, old: &Value, new: &Value) -> bool {
     let (Some(old), Some(new)) = (old.as_object(), new.as_object()) else { return true };
     let split = kind.subresource("status").is_some() || !kind.custom();
-    let counted = |field: &str| !matches!(field, "metadata" | "apiVersion" | "kind") && !(split && field == "status");
-    old.keys().chain(new.keys()).filter(|field| counted(field)).any(|field| old.get(field) != new.get(field))
+    let counted = |field: &str| {
+        !matches!(field, "metadata" | "apiVersion" | "kind") && !(split && field == "status")
+    };
+    old.keys()
+        .chain(new.keys())
+        .filter(|field| counted(field))
+        .any(|field| old.get(field) != new.get(field))
 }
 
 /// Whether the object is being deleted and waits for neither a finalizer nor a grace period.
@@ -225,25 +266,30 @@ pub fn check_no_new_finalizers(kind: &Kind, old: &Value, new: &Value) -> Result<
         return Ok(());
     }
     let list = |value: &Value| -> Vec<String> {
-        let list = value.get("metadata").and_then(|meta| meta.get("finalizers")).and_then(Value::as_array);
+        let list =
+            value.get("metadata").and_then(|meta| meta.get("finalizers")).and_then(Value::as_array);
         list.into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect()
     };
     let known = list(old);
-    let added: Vec<String> = list(new).into_iter().filter(|finalizer| !known.contains(finalizer)).collect();
+    let added: Vec<String> =
+        list(new).into_iter().filter(|finalizer| !known.contains(finalizer)).collect();
     if added.is_empty() {
         return Ok(());
     }
     let message = format!(
-        "Forbidden: no new finalizers can be added if the object is being deleted, found new finalizers []string{{{}}}",
+        "Forbidden: no new finalizers can be added if the object is being deleted, found new \
+         finalizers []string{{{}}}",
         added.iter().map(|finalizer| format!("{finalizer:?}")).collect::<Vec<_>>().join(", ")
     );
-    let cause = Cause { reason: "FieldValueForbidden", message, field: "metadata.finalizers".into() };
+    let cause =
+        Cause { reason: "FieldValueForbidden", message, field: "metadata.finalizers".into() };
     Err(invalid(kind, text(new, "name"), vec![cause]))
 }
 
 /// The object's key in Kubernetes' etcd, which one error message contains.
 fn etcd_key(request: &ResourceRequest) -> String {
-    let group = if request.kind.custom() { format!("{}/", request.kind.group) } else { String::new() };
+    let group =
+        if request.kind.custom() { format!("{}/", request.kind.group) } else { String::new() };
     let namespace = match request.target.namespace.as_str() {
         "" => String::new(),
         namespace => format!("{namespace}/"),
@@ -255,11 +301,16 @@ fn etcd_key(request: &ResourceRequest) -> String {
 ///
 /// # Errors
 /// 409 if one differs, 400 if the `resourceVersion` is not a number.
-pub fn check_preconditions(request: &ResourceRequest, current: &Object, body: &Value) -> Result<(), Status> {
+pub fn check_preconditions(
+    request: &ResourceRequest,
+    current: &Object,
+    body: &Value,
+) -> Result<(), Status> {
     let uid = text(body, "uid");
     if !uid.is_empty() && uid != current.uid.to_string() {
         let reason = format!(
-            "StorageError: invalid object, Code: 4, Key: {}, ResourceVersion: 0, AdditionalErrorMsg: Precondition failed: UID \
+            "StorageError: invalid object, Code: 4, Key: {}, ResourceVersion: 0, \
+             AdditionalErrorMsg: Precondition failed: UID \
              in precondition: {uid}, UID in object meta: {}",
             etcd_key(request),
             current.uid
@@ -269,11 +320,16 @@ pub fn check_preconditions(request: &ResourceRequest, current: &Object, body: &V
     check_resource_version(request, current, body)
 }
 
-/// As `check_preconditions`, for a patch: a different `uid` is an attempt to change an immutable field.
+/// As `check_preconditions`, for a patch: a different `uid` is an attempt to change an immutable
+/// field.
 ///
 /// # Errors
 /// 422 if the `uid` would change; 409 and 400 as `check_preconditions`.
-pub fn check_uid_unchanged(request: &ResourceRequest, current: &Object, patched: &Value) -> Result<(), Status> {
+pub fn check_uid_unchanged(
+    request: &ResourceRequest,
+    current: &Object,
+    patched: &Value,
+) -> Result<(), Status> {
     let uid = text(patched, "uid");
     if !uid.is_empty() && uid != current.uid.to_string() {
         let message = format!("Invalid value: {uid:?}: field is immutable");
@@ -283,7 +339,11 @@ pub fn check_uid_unchanged(request: &ResourceRequest, current: &Object, patched:
     check_resource_version(request, current, patched)
 }
 
-fn check_resource_version(request: &ResourceRequest, current: &Object, body: &Value) -> Result<(), Status> {
+fn check_resource_version(
+    request: &ResourceRequest,
+    current: &Object,
+    body: &Value,
+) -> Result<(), Status> {
     let version = text(body, "resourceVersion");
     if !version.is_empty() && crate::request::options::revision(version)? != current.revision {
         return Err(request.conflict(crate::request::resource::MODIFIED));

@@ -1,4 +1,5 @@
-//! Reads, checks and applies the four patch types: JSON patch, merge patch, strategic merge patch and apply.
+//! Reads, checks and applies the four patch types: JSON patch, merge patch, strategic merge patch
+//! and apply.
 use crate::encoding::decode;
 use crate::encoding::negotiation::{BodyFormat, PatchType, media};
 use crate::request::options::{FieldValidation, WriteOptions, invalid, write_options};
@@ -32,13 +33,15 @@ impl PatchRequest {
     #[must_use]
     pub fn is_conditional(&self) -> bool {
         match self.document.as_array() {
-            Some(operations) => operations.iter().any(|operation| operation["path"] == "/metadata/resourceVersion"),
+            Some(operations) => {
+                operations.iter().any(|operation| operation["path"] == "/metadata/resourceVersion")
+            }
             None => metadata::has_resource_version(&self.document),
         }
     }
 
-    /// Patches `old`, the decoded form of `current`, and checks that the result is still the same object and fits the schema.
-    /// Also returns the warnings about unknown and duplicate fields.
+    /// Patches `old`, the decoded form of `current`, and checks that the result is still the same
+    /// object and fits the schema. Also returns the warnings about unknown and duplicate fields.
     pub(super) fn patch_object(
         &self,
         request: &ResourceRequest,
@@ -54,11 +57,18 @@ impl PatchRequest {
             .map_err(|error| invalid_patch(self.patch_type, &self.document, &new, &error))?;
         let mut field_errors = self.duplicates.clone();
         field_errors.extend(unknown.into_iter().map(|path| format!("unknown field \"{path}\"")));
-        Ok((new, decode::apply_field_validation(&request.kind, self.options.validation, field_errors)?))
+        Ok((
+            new,
+            decode::apply_field_validation(&request.kind, self.options.validation, field_errors)?,
+        ))
     }
 
-    /// Checks the configuration of a server-side apply and completes its name and namespace. Returns warnings about duplicate keys.
-    pub(super) fn check_configuration(&mut self, request: &ResourceRequest) -> Result<Vec<String>, Status> {
+    /// Checks the configuration of a server-side apply and completes its name and namespace.
+    /// Returns warnings about duplicate keys.
+    pub(super) fn check_configuration(
+        &mut self,
+        request: &ResourceRequest,
+    ) -> Result<Vec<String>, Status> {
         let configuration = &mut self.document;
         let (version, expected) =
             (configuration["apiVersion"].as_str().unwrap_or_default(), request.kind.api_version());
@@ -92,7 +102,8 @@ pub async fn read(request: &ResourceRequest) -> Result<PatchRequest, Status> {
     let unsupported = || {
         if request.kind.custom() {
             let message = format!(
-                "the body of the request was in an unknown format - accepted media types include: {CUSTOM_KIND_TYPES}"
+                "the body of the request was in an unknown format - accepted media types include: \
+                 {CUSTOM_KIND_TYPES}"
             );
             return Status::new(415, "UnsupportedMediaType", message);
         }
@@ -125,8 +136,10 @@ pub async fn read(request: &ResourceRequest) -> Result<PatchRequest, Status> {
         ));
     }
     let form = if patch_type == PatchType::Apply { BodyFormat::Yaml } else { BodyFormat::Json };
-    let decoded =
-        decode::decode_blocking(form, &request.http.body, move |bytes| decode_patch(patch_type, bytes)).await?;
+    let decoded = decode::decode_blocking(form, &request.http.body, move |bytes| {
+        decode_patch(patch_type, bytes)
+    })
+    .await?;
     let (patch, duplicates) = decoded;
     let fits = if patch_type == PatchType::Json { patch.is_array() } else { patch.is_object() };
     if fits {
@@ -154,16 +167,26 @@ fn decode_patch(patch_type: PatchType, bytes: &[u8]) -> Result<(Value, Vec<Strin
     if patch_type == PatchType::Apply {
         return decode::parse(BodyFormat::Yaml, bytes);
     }
-    let parsed = json::read(bytes).map_err(|reason| Status::bad_request(format!("{prefix}{reason}")))?;
+    let parsed =
+        json::read(bytes).map_err(|reason| Status::bad_request(format!("{prefix}{reason}")))?;
     let (fits, found, requested) = match patch_type {
         PatchType::Json => {
-            let found = if parsed.value.is_object() { Some("object") } else { decode::go_type_name(&parsed.value) };
+            let found = if parsed.value.is_object() {
+                Some("object")
+            } else {
+                decode::go_type_name(&parsed.value)
+            };
             (parsed.value.is_array(), found, "jsonpatch.Patch")
         }
-        _ => (parsed.value.is_object(), decode::go_type_name(&parsed.value), "map[string]interface {}"),
+        _ => (
+            parsed.value.is_object(),
+            decode::go_type_name(&parsed.value),
+            "map[string]interface {}",
+        ),
     };
     if let Some(found) = found.filter(|_| !fits) {
-        let reason = format!("{prefix}json: cannot unmarshal {found} into Go value of type {requested}");
+        let reason =
+            format!("{prefix}json: cannot unmarshal {found} into Go value of type {requested}");
         return Err(Status::bad_request(reason));
     }
     let duplicates = parsed.strict_errors();
@@ -172,29 +195,46 @@ fn decode_patch(patch_type: PatchType, bytes: &[u8]) -> Result<(Value, Vec<Strin
 
 /// The 422 for a patch whose result is not an object of its kind.
 fn invalid_patch(patch_type: PatchType, patch: &Value, patched: &Value, reason: &str) -> Status {
-    let shown = if patch_type == PatchType::Strategic { go::format_value(patch) } else { patched.to_string() };
+    let shown = if patch_type == PatchType::Strategic {
+        go::format_value(patch)
+    } else {
+        patched.to_string()
+    };
     let message = format!("Invalid value: {}: {reason}", go::quoted(&shown));
-    let mut status = Status::new(422, "Invalid", format!(" \"\" is invalid: patch: {message}")).detailed();
+    let mut status =
+        Status::new(422, "Invalid", format!(" \"\" is invalid: patch: {message}")).detailed();
     status.causes = vec![Cause { reason: "FieldValueInvalid", message, field: "patch".into() }];
     status
 }
 
 /// Apply rejects unknown fields whatever `fieldValidation` says, because no manager could own them.
 fn undeclared_fields(request: &ResourceRequest, unknown: &[String]) -> Status {
-    let detail: Vec<String> = unknown.iter().map(|path| format!(".{path}: field not declared in schema")).collect();
-    let detail = if detail.len() == 1 { detail.concat() } else { format!("errors:\n  {}", detail.join("\n  ")) };
+    let detail: Vec<String> =
+        unknown.iter().map(|path| format!(".{path}: field not declared in schema")).collect();
+    let detail = if detail.len() == 1 {
+        detail.concat()
+    } else {
+        format!("errors:\n  {}", detail.join("\n  "))
+    };
     schema_mismatch(request, &detail)
 }
 
 /// The error for an applied configuration that does not match the schema.
 fn schema_mismatch(request: &ResourceRequest, detail: &str) -> Status {
     let (target, kind) = (&request.target, &request.kind);
-    let what = format!("{}/{}; {}/{}, Kind={}", target.namespace, target.name, kind.group, kind.version, kind.kind);
+    let what = format!(
+        "{}/{}; {}/{}, Kind={}",
+        target.namespace, target.name, kind.group, kind.version, kind.kind
+    );
     Status::new(500, "", format!("failed to create typed patch object ({what}): {detail}"))
 }
 
 /// Reports duplicate keys of an applied configuration in the words of Kubernetes' YAML parser.
-fn report_duplicates(options: &WriteOptions, duplicates: &[String], document: &[u8]) -> Result<Vec<String>, Status> {
+fn report_duplicates(
+    options: &WriteOptions,
+    duplicates: &[String],
+    document: &[u8],
+) -> Result<Vec<String>, Status> {
     if duplicates.is_empty() || options.validation == FieldValidation::Ignore {
         return Ok(Vec::new());
     }
@@ -204,9 +244,12 @@ fn report_duplicates(options: &WriteOptions, duplicates: &[String], document: &[
         .into_iter()
         .map(|(line, key)| format!("  line {line}: key {key:?} already set in map"))
         .collect();
-    let detail = format!("error converting YAML to JSON: yaml: unmarshal errors:\n{}", lines.join("\n"));
+    let detail =
+        format!("error converting YAML to JSON: yaml: unmarshal errors:\n{}", lines.join("\n"));
     match options.validation {
-        FieldValidation::Strict => Err(Status::bad_request(format!("error strict decoding YAML: {detail}"))),
+        FieldValidation::Strict => {
+            Err(Status::bad_request(format!("error strict decoding YAML: {detail}")))
+        }
         _ => Ok(vec![detail.replace('\n', " ")]),
     }
 }

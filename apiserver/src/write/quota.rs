@@ -1,5 +1,6 @@
-//! ResourceQuota admission. The command that writes an object also charges the quotas (`api::quota`), so concurrent
-//! clients cannot exceed a quota together. The quota controller releases usage.
+//! ResourceQuota admission. The command that writes an object also charges the quotas
+//! (`api::quota`), so concurrent clients cannot exceed a quota together. The quota controller
+//! releases usage.
 use crate::request::resource::ResourceRequest;
 use crate::write::metadata;
 use crate::write::submit::submit;
@@ -16,7 +17,12 @@ use store::view::View;
 ///
 /// # Errors
 /// 403 that names the exceeded quota.
-pub fn charges(request: &ResourceRequest, view: &View, old: Option<&Value>, new: &Value) -> Result<Vec<Write>, Status> {
+pub fn charges(
+    request: &ResourceRequest,
+    view: &View,
+    old: Option<&Value>,
+    new: &Value,
+) -> Result<Vec<Write>, Status> {
     let namespace = request.target.namespace.as_str();
     if namespace.is_empty() {
         return Ok(Vec::new());
@@ -28,12 +34,17 @@ pub fn charges(request: &ResourceRequest, view: &View, old: Option<&Value>, new:
     let charged = ChargedObject { resource: &request.kind.resource, old, new };
     let list = |resource: &str| view.list(resource, Some(namespace)).cloned().collect();
     charge(&quotas, &[charged], &list).map_err(|reason| {
-        Status::forbidden(&request.kind.group, &request.kind.plural, metadata::text(new, "name"), &reason)
+        Status::forbidden(
+            &request.kind.group,
+            &request.kind.plural,
+            metadata::text(new, "name"),
+            &reason,
+        )
     })
 }
 
-/// Releases the usage of objects that were deleted since the last count, in a separate command. Returns whether there
-/// was any.
+/// Releases the usage of objects that were deleted since the last count, in a separate command.
+/// Returns whether there was any.
 ///
 /// # Errors
 /// As `submit`.
@@ -50,8 +61,8 @@ pub async fn recount(request: &ResourceRequest, view: &View) -> Result<bool, Sta
     Ok(true)
 }
 
-/// Splits the charges into those of the object's command and those submitted afterwards. The second list is empty
-/// unless that bug is injected.
+/// Splits the charges into those of the object's command and those submitted afterwards. The second
+/// list is empty unless that bug is injected.
 #[must_use]
 pub fn split(charges: Vec<Write>) -> (Vec<Write>, Vec<Write>) {
     if injected(Bug::ChargesLater) { (Vec::new(), charges) } else { (charges, Vec::new()) }

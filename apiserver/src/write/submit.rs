@@ -1,4 +1,5 @@
-//! Submits commands to the log and turns failures into a `Status`. The member retries while an outcome is unknown.
+//! Submits commands to the log and turns failures into a `Status`. The member retries while an
+//! outcome is unknown.
 use crate::limits::REVISION_WAIT_MAX;
 use crate::request::resource::ResourceRequest;
 use crate::state::ServerState;
@@ -17,7 +18,8 @@ pub struct RefusedWrite {
     pub refusal: Refusal,
 }
 
-/// Submits `writes` as one command. Returns the resulting objects, or the write whose condition failed.
+/// Submits `writes` as one command. Returns the resulting objects, or the write whose condition
+/// failed.
 ///
 /// # Errors
 /// 503, 504 or 413 if there is no outcome.
@@ -64,18 +66,28 @@ async fn submit_command(
     state: &ServerState,
     command: Command,
 ) -> Result<Result<Vec<Arc<Object>>, RefusedWrite>, Status> {
-    let keys: Vec<_> = command.writes.iter().map(|write| (write.key.clone(), write.change == Change::Delete)).collect();
+    let keys: Vec<_> = command
+        .writes
+        .iter()
+        .map(|write| (write.key.clone(), write.change == Change::Delete))
+        .collect();
     match state.member().submit(command).await {
         Ok(Outcome::Done { objects, .. }) if objects.len() == keys.len() => Ok(Ok(objects)),
         Ok(Outcome::Done { last, .. }) => reread(state, last, &keys).await.map(Ok),
         Ok(Outcome::Refused { write, refusal: Refusal::Malformed(reason) }) => {
-            tracing::error!(error = %reason, write, "the log rejected a malformed command from the API server; the request fails with 500");
+            tracing::error!(
+                error = %reason, write,
+                "the log rejected a malformed command from the API server; the request fails with \
+                 500"
+            );
             Err(Status::internal(reason))
         }
         Ok(Outcome::Refused { write, refusal }) => {
             Ok(Err(RefusedWrite { write: usize::try_from(write).unwrap_or_default(), refusal }))
         }
-        Err(SubmitError::TooLarge(reason)) => Err(Status::new(413, "RequestEntityTooLarge", reason)),
+        Err(SubmitError::TooLarge(reason)) => {
+            Err(Status::new(413, "RequestEntityTooLarge", reason))
+        }
         Err(SubmitError::Unavailable(reason)) => Err(Status::unavailable(reason)),
         Err(SubmitError::Unknown(reason)) => {
             let message = format!("Timeout: the write may or may not have happened: {reason}");
@@ -92,9 +104,15 @@ async fn reread(
     last: Revision,
     keys: &[(model::object::key::Key, bool)],
 ) -> Result<Vec<Arc<Object>>, Status> {
-    let lost = || Status::new(504, "Timeout", "Timeout: the write happened, but its result cannot be shown");
+    let lost = || {
+        Status::new(504, "Timeout", "Timeout: the write happened, but its result cannot be shown")
+    };
     // The view need not have exactly this revision: the client may be shown a newer object.
-    let view = rt::timeout(REVISION_WAIT_MAX, state.member().reached(last)).await.ok_or_else(lost)?;
-    let found = keys.iter().filter(|(_, deleted)| !deleted).map(|(key, _)| view.get_key(key).cloned().ok_or_else(lost));
+    let view =
+        rt::timeout(REVISION_WAIT_MAX, state.member().reached(last)).await.ok_or_else(lost)?;
+    let found = keys
+        .iter()
+        .filter(|(_, deleted)| !deleted)
+        .map(|(key, _)| view.get_key(key).cloned().ok_or_else(lost));
     found.collect()
 }

@@ -1,4 +1,5 @@
-//! Subresources whose body is the whole object but which change only a part of it, such as `/status`.
+//! Subresources whose body is the whole object but which change only a part of it, such as
+//! `/status`.
 use crate::admission::AdmissionChain;
 use api::kind::Kind;
 use api::kinds;
@@ -7,13 +8,16 @@ use serde_json::Value;
 /// Whether `name` is such a subresource of `kind` and supports `verb`.
 #[must_use]
 pub fn supports(kind: &Kind, name: &str, verb: &str) -> bool {
-    let served = kind.subresource(name).is_some_and(|found| found.verbs.iter().any(|known| &**known == verb));
+    let served = kind
+        .subresource(name)
+        .is_some_and(|found| found.verbs.iter().any(|known| &**known == verb));
     served && kinds::strategy(kind).subresource(name).name == name
 }
 
 /// Returns `old` with the fields of `requested` that the request's subresource may change.
 pub(super) fn merge(admission: &AdmissionChain<'_>, old: &Value, requested: &Value) -> Value {
-    let strategy = kinds::strategy(&admission.request.kind).subresource(&admission.request.target.subresource);
+    let strategy =
+        kinds::strategy(&admission.request.kind).subresource(&admission.request.target.subresource);
     let mut new = old.clone();
     admission.run(|admission, new| (strategy.copy_fields)(admission, requested, new), &mut new);
     copy_metadata(&mut new, requested, strategy.metadata);

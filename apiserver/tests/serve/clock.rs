@@ -15,8 +15,13 @@ pub struct Clock {
 
 /// Runs a test with this clock.
 pub fn with_clock<F: Future<Output = ()>>(test: impl FnOnce(Rc<Clock>) -> F) {
-    let clock = Rc::new(Clock { began: Instant::now(), ahead: Cell::default(), waiting: RefCell::default() });
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    let clock = Rc::new(Clock {
+        began: Instant::now(),
+        ahead: Cell::default(),
+        waiting: RefCell::default(),
+    });
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     rt::enter(clock.clone(), || runtime.block_on(test(clock.clone())));
 }
 
@@ -53,7 +58,9 @@ impl rt::World for Clock {
 
     fn random(&self) -> u64 {
         let mut bytes = [0; 8];
-        std::fs::File::open("/dev/urandom").and_then(|mut file| file.read_exact(&mut bytes)).expect("random bytes");
+        std::fs::File::open("/dev/urandom")
+            .and_then(|mut file| file.read_exact(&mut bytes))
+            .expect("random bytes");
         u64::from_le_bytes(bytes)
     }
 

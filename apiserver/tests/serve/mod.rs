@@ -12,7 +12,8 @@ use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _};
 use hyper::{HeaderMap, Method};
 use rcgen::{
-    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
+    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+    KeyUsagePurpose,
 };
 use serde_json::Value;
 use std::path::{Path, PathBuf};
@@ -26,24 +27,35 @@ pub async fn standalone() -> ApiServer {
     server
 }
 
-/// A fake node: logs are two lines, exec echoes its arguments and stdin, and ports echo their input.
+/// A fake node: logs are two lines, exec echoes its arguments and stdin, and ports echo their
+/// input.
 struct EchoNode {
     asked: Arc<Mutex<Vec<PodStream>>>,
 }
 
 impl Nodes for EchoNode {
-    fn open(&self, node: &str, stream: PodStream) -> BoxFuture<'static, Result<Box<dyn Duplex>, api::status::Status>> {
+    fn open(
+        &self,
+        node: &str,
+        stream: PodStream,
+    ) -> BoxFuture<'static, Result<Box<dyn Duplex>, api::status::Status>> {
         self.asked.lock().expect("unpoisoned").push(stream.clone());
         let node = node.to_owned();
         async move {
             if node != "n1" {
-                return Err(api::status::Status::unavailable(format!("node {node:?} has no session")));
+                return Err(api::status::Status::unavailable(format!(
+                    "node {node:?} has no session"
+                )));
             }
             let (ours, mut theirs) = tokio::io::duplex(64 * 1024);
             rt::spawn("echo", async move {
                 match stream.what {
-                    StreamKind::Logs { .. } => theirs.write_all(b"one\ntwo\n").await.expect("written"),
-                    StreamKind::Exec { command, stdin, .. } => echo(&mut theirs, command, stdin).await,
+                    StreamKind::Logs { .. } => {
+                        theirs.write_all(b"one\ntwo\n").await.expect("written")
+                    }
+                    StreamKind::Exec { command, stdin, .. } => {
+                        echo(&mut theirs, command, stdin).await
+                    }
                     StreamKind::Forward { .. } => {
                         let (mut read, mut write) = tokio::io::split(theirs);
                         let _ = tokio::io::copy(&mut read, &mut write).await;
@@ -71,8 +83,10 @@ async fn echo(stream: &mut tokio::io::DuplexStream, command: Vec<String>, stdin:
         frame(stream, 1, format!("{}\n", command[1..].join(" ")).as_bytes()).await;
     }
     while stdin {
-        let (channel, length) =
-            (stream.read_u8().await.expect("a channel"), stream.read_u32().await.expect("a length"));
+        let (channel, length) = (
+            stream.read_u8().await.expect("a channel"),
+            stream.read_u32().await.expect("a length"),
+        );
         let mut bytes = vec![0; length as usize];
         stream.read_exact(&mut bytes).await.expect("a frame");
         match channel {
@@ -89,9 +103,13 @@ async fn echo(stream: &mut tokio::io::DuplexStream, command: Vec<String>, stdin:
 pub async fn with_pod() -> (ApiServer, Arc<Mutex<Vec<PodStream>>>) {
     let asked = Arc::new(Mutex::new(Vec::new()));
     let nodes: Arc<dyn Nodes> = Arc::new(EchoNode { asked: asked.clone() });
-    let api = ApiServer::new(ServerConfig { nodes: Some(nodes), ..ServerConfig::new(consensus::Member::standalone()) });
+    let api = ApiServer::new(ServerConfig {
+        nodes: Some(nodes),
+        ..ServerConfig::new(consensus::Member::standalone())
+    });
     apiserver::bootstrap::bootstrap(&api, 6443).await.expect("founded");
-    let pod = r#"{"metadata": {"name": "p"}, "spec": {"containers": [{"name": "c", "image": "i"}]}}"#;
+    let pod =
+        r#"{"metadata": {"name": "p"}, "spec": {"containers": [{"name": "c", "image": "i"}]}}"#;
     let pods = "/api/v1/namespaces/default/pods";
     assert_eq!(ask(&api, "POST", pods, &[], pod).await.code, 201);
     let binding = r#"{"metadata": {"name": "p"}, "target": {"kind": "Node", "name": "n1"}}"#;
@@ -100,7 +118,14 @@ pub async fn with_pod() -> (ApiServer, Arc<Mutex<Vec<PodStream>>>) {
     let again = ask(&api, "POST", &format!("{pods}/p/binding"), &[], binding).await;
     assert_eq!(again.code, 409, "{}", again.body);
     let merge = ["Content-Type: application/merge-patch+json"];
-    let running = ask(&api, "PATCH", &format!("{pods}/p/status"), &merge, r#"{"status": {"phase": "Running"}}"#).await;
+    let running = ask(
+        &api,
+        "PATCH",
+        &format!("{pods}/p/status"),
+        &merge,
+        r#"{"status": {"phase": "Running"}}"#,
+    )
+    .await;
     assert_eq!(running.code, 200, "{}", running.body);
     (api, asked)
 }
@@ -127,7 +152,8 @@ pub async fn ask(
     headers: &[&str],
     body: impl Into<bytes::Bytes>,
 ) -> Reply {
-    ask_as(server, Some(UserInfo::new("admin", &["system:masters"])), method, path, headers, body).await
+    ask_as(server, Some(UserInfo::new("admin", &["system:masters"])), method, path, headers, body)
+        .await
 }
 
 /// Sends a request as `user`, or unauthenticated.
@@ -143,7 +169,10 @@ pub async fn ask_as(
     for line in headers {
         let (name, value) = line.split_once(": ").expect("a header line");
         let name = hyper::header::HeaderName::from_bytes(name.as_bytes()).expect("a header name");
-        map.append(name, hyper::header::HeaderValue::from_bytes(value.as_bytes()).expect("a header value"));
+        map.append(
+            name,
+            hyper::header::HeaderValue::from_bytes(value.as_bytes()).expect("a header value"),
+        );
     }
     let request = Request {
         method: Method::from_bytes(method.as_bytes()).expect("a method"),
@@ -158,7 +187,9 @@ pub async fn ask_as(
 }
 
 /// Code, headers and all bytes of a response.
-pub async fn read_response(response: apiserver::http::request::Response) -> (u16, HeaderMap, Vec<u8>) {
+pub async fn read_response(
+    response: apiserver::http::request::Response,
+) -> (u16, HeaderMap, Vec<u8>) {
     let body = match response.content {
         Content::Whole(bytes) => bytes.to_vec(),
         Content::Chunks(chunks) => {
@@ -191,7 +222,8 @@ pub async fn https(api: ApiServer) -> Https {
     let authority_pem = authority.self_signed(&authority_key).expect("a certificate").pem();
     let issuer = Issuer::new(authority, authority_key);
     let server_key = KeyPair::generate().expect("a key");
-    let mut params = CertificateParams::new(vec!["localhost".to_owned(), "127.0.0.1".to_owned()]).expect("names");
+    let mut params = CertificateParams::new(vec!["localhost".to_owned(), "127.0.0.1".to_owned()])
+        .expect("names");
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     let chain = params.signed_by(&server_key, &issuer).expect("a certificate").pem();
     let client_key = KeyPair::generate().expect("a key");
@@ -208,9 +240,11 @@ pub async fn https(api: ApiServer) -> Https {
     let address = "127.0.0.1:0".parse().expect("an address");
     let server = Server::start(address, &identity, api).await.expect("it listens");
     let kubeconfig = directory.path().join("kubeconfig");
-    for (name, text) in
-        [("ca.pem", &authority_pem), ("client.pem", &client), ("client.key", &client_key.serialize_pem())]
-    {
+    for (name, text) in [
+        ("ca.pem", &authority_pem),
+        ("client.pem", &client),
+        ("client.key", &client_key.serialize_pem()),
+    ] {
         std::fs::write(directory.path().join(name), text).expect("written");
     }
     write_kubeconfig(&kubeconfig, directory.path(), server.address().port());
@@ -221,10 +255,14 @@ fn write_kubeconfig(file: &Path, directory: &Path, port: u16) {
     let at = directory.display();
     let text = format!(
         "apiVersion: v1\nkind: Config\ncurrent-context: test\n\
-         clusters: [{{name: test, cluster: {{server: 'https://127.0.0.1:{port}', certificate-authority: {at}/ca.pem}}}},\n\
-         {{name: past, cluster: {{server: 'https://127.0.0.1:{port}/asof/-0s', certificate-authority: {at}/ca.pem}}}}]\n\
-         users: [{{name: admin, user: {{client-certificate: {at}/client.pem, client-key: {at}/client.key}}}}]\n\
-         contexts: [{{name: test, context: {{cluster: test, user: admin}}}}, {{name: past, context: {{cluster: past, user: admin}}}}]\n"
+         clusters: [{{name: test, cluster: {{server: 'https://127.0.0.1:{port}', \
+         certificate-authority: {at}/ca.pem}}}},\n\
+         {{name: past, cluster: {{server: 'https://127.0.0.1:{port}/asof/-0s', \
+         certificate-authority: {at}/ca.pem}}}}]\n\
+         users: [{{name: admin, user: {{client-certificate: {at}/client.pem, client-key: \
+         {at}/client.key}}}}]\n\
+         contexts: [{{name: test, context: {{cluster: test, user: admin}}}}, {{name: past, \
+         context: {{cluster: past, user: admin}}}}]\n"
     );
     std::fs::write(file, text).expect("written");
 }

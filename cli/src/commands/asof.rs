@@ -1,5 +1,6 @@
-//! `rutter asof WHEN -- COMMAND`: runs any Kubernetes client against a past state of the cluster. The moment is first
-//! resolved to one revision, so that all of the client's requests see the same state.
+//! `rutter asof WHEN -- COMMAND`: runs any Kubernetes client against a past state of the cluster.
+//! The moment is first resolved to one revision, so that all of the client's requests see the same
+//! state.
 use crate::client::ApiClient;
 use crate::failure::{EXIT_USAGE, Failure};
 use crate::flags::cluster::ClusterFlags;
@@ -22,7 +23,8 @@ use tokio::signal::unix::{Signal as SignalStream, SignalKind, signal};
 pub(crate) struct AsOf {
     #[command(flatten)]
     cluster: ClusterFlags,
-    /// A revision (48123), an age (15m, 1h30m, 2d), a time (2026-12-18T14:02:11Z), now or yesterday.
+    /// A revision (48123), an age (15m, 1h30m, 2d), a time (2026-12-18T14:02:11Z), now or
+    /// yesterday.
     #[arg(allow_hyphen_values = true)]
     when: String,
     /// The client and its arguments. It runs with $KUBECONFIG pointing at the past state.
@@ -40,28 +42,39 @@ pub(crate) async fn run(flags: &AsOf) -> Result<(), Failure> {
     let path = flags.cluster.path()?;
     let revision = resolve_revision(&path, &normalize_moment(&flags.when)?).await?;
     // Catch signals first, so that the temporary kubeconfig is always removed.
-    let mut signals = Signals::new()
-        .map_err(|error| Failure::new(format!("cannot install signal handlers: {error}"), "run it again"))?;
+    let mut signals = Signals::new().map_err(|error| {
+        Failure::new(format!("cannot install signal handlers: {error}"), "run it again")
+    })?;
     let file = TemporaryKubeconfig::new(&kubeconfig::as_of(&path, &revision)?)?;
     let (program, arguments) = flags.command.split_first().ok_or_else(|| {
-        Failure::new("no command given", "write it after --, as in `rutter asof 15m -- kubectl get pods`")
+        Failure::new(
+            "no command given",
+            "write it after --, as in `rutter asof 15m -- kubectl get pods`",
+        )
     })?;
     let child = Command::new(program).args(arguments).env("KUBECONFIG", &file.0).spawn();
     let mut child = child.map_err(|error| match error.kind() {
         std::io::ErrorKind::NotFound => {
-            Failure::new(format!("program {program:?} not found"), "install it, or give its path").with_code(NOT_FOUND)
+            Failure::new(format!("program {program:?} not found"), "install it, or give its path")
+                .with_code(NOT_FOUND)
         }
-        _ => Failure::new(format!("cannot run {program}: {error}"), "give another program after --"),
+        _ => {
+            Failure::new(format!("cannot run {program}: {error}"), "give another program after --")
+        }
     })?;
     let ended = signals.wait_for(&mut child).await;
     drop(file);
-    let status = ended.map_err(|error| Failure::new(format!("{program}: {error}"), "run it again"))?;
-    std::process::exit(status.code().unwrap_or_else(|| SIGNAL_EXIT_BASE + status.signal().unwrap_or(0)));
+    let status =
+        ended.map_err(|error| Failure::new(format!("{program}: {error}"), "run it again"))?;
+    std::process::exit(
+        status.code().unwrap_or_else(|| SIGNAL_EXIT_BASE + status.signal().unwrap_or(0)),
+    );
 }
 
 /// Converts WHEN to the server's syntax, in which an age starts with a minus sign.
 fn normalize_moment(when: &str) -> Result<String, Failure> {
-    let age = when.starts_with(|c: char| c.is_ascii_digit()) && when.ends_with(['s', 'm', 'h', 'd']);
+    let age =
+        when.starts_with(|c: char| c.is_ascii_digit()) && when.ends_with(['s', 'm', 'h', 'd']);
     let written = match when {
         "now" => "-0s".into(),
         "yesterday" => "-1d".into(),
@@ -79,27 +92,35 @@ fn normalize_moment(when: &str) -> Result<String, Failure> {
 async fn resolve_revision(path: &Path, moment: &str) -> Result<String, Failure> {
     let mut config = kubeconfig::read(path)?;
     config.server = kubeconfig::without_as_of(&config.server).to_owned();
-    let url = format!("/apis/history.rutter.dev/v1/namespaces/{}/moments/{moment}", config.namespace);
-    let (status, body) = ApiClient::new(&config)?.connect().await?.call(Method::GET, &url, None).await?;
+    let url =
+        format!("/apis/history.rutter.dev/v1/namespaces/{}/moments/{moment}", config.namespace);
+    let (status, body) =
+        ApiClient::new(&config)?.connect().await?.call(Method::GET, &url, None).await?;
     let response: Value = serde_json::from_slice(&body).unwrap_or_default();
     if let (200, Some(revision)) = (status, response["metadata"]["resourceVersion"].as_str()) {
         return Ok(revision.to_owned());
     }
-    let message = response["message"].as_str().map_or_else(|| format!("HTTP status {status}"), str::to_owned);
+    let message =
+        response["message"].as_str().map_or_else(|| format!("HTTP status {status}"), str::to_owned);
     Err(match status {
-        404 => {
-            Failure::new(format!("{} does not serve history", config.server), "use the kubeconfig of a Rutter cluster")
-        }
+        404 => Failure::new(
+            format!("{} does not serve history", config.server),
+            "use the kubeconfig of a Rutter cluster",
+        ),
         400 => Failure::new(message, "give an earlier moment"),
         410 => Failure::new(message, "give a later moment"),
-        401 | 403 => Failure::new(message, "ask an administrator for this permission, or use another kubeconfig"),
+        401 | 403 => Failure::new(
+            message,
+            "ask an administrator for this permission, or use another kubeconfig",
+        ),
         _ => Failure::new(message, "try again in a moment, or see `rutter status`"),
     })
 }
 
 /// Handlers for the signals that would terminate this process.
 struct Signals {
-    /// The terminal sends these signals to the command too, so this process only has to survive them.
+    /// The terminal sends these signals to the command too, so this process only has to survive
+    /// them.
     #[expect(dead_code, reason = "the signals are caught as long as this is held")]
     from_terminal: [SignalStream; 3],
     terminate: SignalStream,
@@ -107,9 +128,13 @@ struct Signals {
 
 impl Signals {
     fn new() -> std::io::Result<Self> {
-        let caught = [SignalKind::interrupt(), SignalKind::quit(), SignalKind::hangup()].map(signal);
+        let caught =
+            [SignalKind::interrupt(), SignalKind::quit(), SignalKind::hangup()].map(signal);
         let [interrupt, quit, hangup] = caught;
-        Ok(Self { from_terminal: [interrupt?, quit?, hangup?], terminate: signal(SignalKind::terminate())? })
+        Ok(Self {
+            from_terminal: [interrupt?, quit?, hangup?],
+            terminate: signal(SignalKind::terminate())?,
+        })
     }
 
     /// Waits for the command to exit, and forwards SIGTERM to it.
@@ -138,8 +163,12 @@ impl TemporaryKubeconfig {
             let temporary = Self(path.clone());
             file.write_all(config.to_string().as_bytes()).map(|()| temporary)
         });
-        written
-            .map_err(|error| Failure::new(format!("{}: {error}", path.display()), "set TMPDIR to a writable directory"))
+        written.map_err(|error| {
+            Failure::new(
+                format!("{}: {error}", path.display()),
+                "set TMPDIR to a writable directory",
+            )
+        })
     }
 }
 
@@ -157,13 +186,26 @@ mod tests {
     #[test]
     fn moments_are_written_as_the_server_reads_them() {
         let time = "2026-12-18T14:02:11+01:00";
-        for (when, want) in
-            [("48123", "48123"), ("15m", "-15m"), ("-15m", "-15m"), ("1h30m", "-1h30m"), ("now", "-0s"), (time, time)]
-        {
+        for (when, want) in [
+            ("48123", "48123"),
+            ("15m", "-15m"),
+            ("-15m", "-15m"),
+            ("1h30m", "-1h30m"),
+            ("now", "-0s"),
+            (time, time),
+        ] {
             assert_eq!(normalize_moment(when).ok().as_deref(), Some(want), "{when}");
         }
-        for bad in ["", "a/b", "half past nine", "14:02", "soon", "-1", "99999999999999999999", "2026-13-41T00:00:00Z"]
-        {
+        for bad in [
+            "",
+            "a/b",
+            "half past nine",
+            "14:02",
+            "soon",
+            "-1",
+            "99999999999999999999",
+            "2026-13-41T00:00:00Z",
+        ] {
             let refused = normalize_moment(bad).expect_err("the moment is invalid").to_string();
             assert!(refused.contains("invalid moment"), "{bad}: {refused}");
         }

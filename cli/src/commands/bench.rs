@@ -1,5 +1,5 @@
-//! `rutter bench`: benchmarks of the log, the API, watches, DNS, scheduling, failover and state size. They report
-//! numbers and have no pass or fail result.
+//! `rutter bench`: benchmarks of the log, the API, watches, DNS, scheduling, failover and state
+//! size. They report numbers and have no pass or fail result.
 mod api;
 mod api_suite;
 mod cluster;
@@ -37,7 +37,8 @@ pub(crate) enum Bench {
     Api(api_suite::ApiBench),
     /// Measures queries to one node's DNS server.
     Dns(dns::Dns),
-    /// Measures the scheduler of three members, in the cases of Kubernetes' scheduler benchmark and some more.
+    /// Measures the scheduler of three members, in the cases of Kubernetes' scheduler benchmark and
+    /// some more.
     Schedule(schedule::ScheduleBench),
     /// Kills members repeatedly under load, and reports write pauses and any lost writes or events.
     Failover(Failover),
@@ -80,7 +81,12 @@ pub(crate) struct Failover {
 pub(crate) async fn run(bench: &Bench, output: Output) -> Result<(), Failure> {
     // Dropping the benchmark stops its processes and removes its directory.
     match select(pin!(crate::stopped()), pin!(measure(bench))).await {
-        Either::Left(_) => return Err(Failure::new("the benchmark was interrupted", "run it again to get a result")),
+        Either::Left(_) => {
+            return Err(Failure::new(
+                "the benchmark was interrupted",
+                "run it again to get a result",
+            ));
+        }
         Either::Right((result, _)) => output::print(output, &result?, table),
     }
     Ok(())
@@ -101,8 +107,12 @@ async fn run_failover(bench: &Failover) -> Result<Value, Failure> {
     let dir = ScratchDir::create()?;
     let home = dir.path().join("rutter");
     let mut cluster = Cluster::start(&home, 3, bench.api_port).await?;
-    let trial =
-        failover::FailoverConfig { kills: bench.kills, victim: bench.victim, writers: bench.writers, size: bench.size };
+    let trial = failover::FailoverConfig {
+        kills: bench.kills,
+        victim: bench.victim,
+        writers: bench.writers,
+        size: bench.size,
+    };
     let result = failover::run(&mut cluster, &trial).await;
     cluster.stop().await;
     let mut result = result?;
@@ -140,7 +150,10 @@ fn table(value: &Value) -> String {
         match field {
             Value::Object(_) => {
                 let inner = table(field);
-                text += &format!("{name}\n{}", inner.lines().map(|line| format!("  {line}\n")).collect::<String>());
+                text += &format!(
+                    "{name}\n{}",
+                    inner.lines().map(|line| format!("  {line}\n")).collect::<String>()
+                );
             }
             field => text += &format!("{name:<20} {field}\n"),
         }

@@ -69,8 +69,14 @@ pub(crate) async fn run(flags: &Control) -> Result<(), Failure> {
         disable: flags.parts.disable.clone(),
         begin,
     };
-    let running = control::member::start(&config).await.map_err(|error| failure(&error, &flags.name))?;
-    println!("member {} serves the API at {} and link at {}", flags.name, running.api(), running.link());
+    let running =
+        control::member::start(&config).await.map_err(|error| failure(&error, &flags.name))?;
+    println!(
+        "member {} serves the API at {} and link at {}",
+        flags.name,
+        running.api(),
+        running.link()
+    );
     let error = {
         let stopped = std::pin::pin!(crate::stopped());
         let failed = std::pin::pin!(running.failed());
@@ -99,21 +105,30 @@ fn begin(flags: &Control) -> Result<StartMode, Failure> {
         None if flags.dir.join("identity.json").exists() => Ok(StartMode::Resume),
         None => {
             let next = format!(
-                "create one with `rutter token --role member` and pass it with --token-file or in ${TOKEN_VARIABLE}"
+                "create one with `rutter token --role member` and pass it with --token-file or in \
+                 ${TOKEN_VARIABLE}"
             );
             Err(Failure::new("--join needs a token", next))
         }
     }
 }
 
-/// Validates the advertised addresses now, because a wrong one would only show up later as timeouts.
+/// Validates the advertised addresses now, because a wrong one would only show up later as
+/// timeouts.
 fn check_addresses(flags: &Control) -> Result<(), Failure> {
-    for (flag, address) in [("--advertise-link", &flags.advertise_link), ("--advertise-api", &flags.advertise_api)] {
+    for (flag, address) in
+        [("--advertise-link", &flags.advertise_link), ("--advertise-api", &flags.advertise_api)]
+    {
         let Some(address) = address else { continue };
-        let port =
-            address.rsplit_once(':').filter(|(host, _)| !host.is_empty()).and_then(|(_, port)| port.parse().ok());
+        let port = address
+            .rsplit_once(':')
+            .filter(|(host, _)| !host.is_empty())
+            .and_then(|(_, port)| port.parse().ok());
         if port.is_none_or(|port: u16| port == 0) {
-            return Err(Failure::new(format!("{flag} {address}: invalid address"), "use HOST:PORT"));
+            return Err(Failure::new(
+                format!("{flag} {address}: invalid address"),
+                "use HOST:PORT",
+            ));
         }
     }
     if flags.link.ip().is_unspecified() && flags.advertise_link.is_none() {

@@ -1,4 +1,5 @@
-//! `rutter image`: imports OCI archives into the image stores of local nodes, and lists their images.
+//! `rutter image`: imports OCI archives into the image stores of local nodes, and lists their
+//! images.
 use crate::failure::{Failure, Output};
 use crate::flags::cluster;
 use crate::output;
@@ -21,7 +22,8 @@ pub(crate) enum Image {
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct NodeDirFlag {
-    /// The directory of `rutter up`, or of one `rutter node`. Default: that of the cluster on this machine.
+    /// The directory of `rutter up`, or of one `rutter node`. Default: that of the cluster on this
+    /// machine.
     #[arg(long)]
     dir: Option<PathBuf>,
 }
@@ -41,20 +43,31 @@ pub(crate) struct ImageLoad {
 fn stores(nodes: &NodeDirFlag) -> Result<Vec<(String, ImageStore)>, Failure> {
     let dir = &nodes.dir.clone().map_or_else(cluster::local_nodes, Ok)?;
     let binary = std::env::current_exe().map_err(|error| {
-        Failure::new(format!("cannot find the rutter executable: {error}"), "start it by its full path")
+        Failure::new(
+            format!("cannot find the rutter executable: {error}"),
+            "start it by its full path",
+        )
     })?;
-    let below = std::fs::read_dir(dir.join("nodes")).into_iter().flatten().flatten().map(|entry| entry.path());
-    let mut found: Vec<PathBuf> =
-        std::iter::once(dir.to_owned()).chain(below).filter(|dir| dir.join("agent.json").exists()).collect();
+    let below = std::fs::read_dir(dir.join("nodes"))
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|entry| entry.path());
+    let mut found: Vec<PathBuf> = std::iter::once(dir.to_owned())
+        .chain(below)
+        .filter(|dir| dir.join("agent.json").exists())
+        .collect();
     found.sort();
     if found.is_empty() {
         return Err(Failure::new(
             format!("no node found in {}", dir.display()),
-            "set --dir to the directory of `rutter up` or `rutter node`, and use sudo if it belongs to root",
+            "set --dir to the directory of `rutter up` or `rutter node`, and use sudo if it \
+             belongs to root",
         ));
     }
     let open = |dir: PathBuf| {
-        let name = dir.file_name().map_or_else(String::new, |name| name.to_string_lossy().into_owned());
+        let name =
+            dir.file_name().map_or_else(String::new, |name| name.to_string_lossy().into_owned());
         let images = ImageStore::open(&dir.join("images"), &binary)
             .map_err(|error| Failure::new(error, "check that the node's directory is writable"))?;
         Ok((name, images))
@@ -68,16 +81,23 @@ pub(crate) fn run(image: &Image, output: Output) -> Result<(), Failure> {
         Image::Load(load) => {
             for (node, images) in stores(&load.nodes)? {
                 let images = images.with_progress(progress(node.clone(), output));
-                let loaded = archive::load(&images, &load.archive, load.name.as_deref()).map_err(|error| {
-                    Failure::new(error, "use an archive written by `skopeo copy … oci-archive:FILE` or `docker save`")
-                })?;
+                let loaded = archive::load(&images, &load.archive, load.name.as_deref()).map_err(
+                    |error| {
+                        Failure::new(
+                            error,
+                            "use an archive written by `skopeo copy … \
+                        oci-archive:FILE` or `docker save`",
+                        )
+                    },
+                )?;
                 rows.extend(loaded.into_iter().map(|image| row(&node, &image.info())));
             }
         }
         Image::List(nodes) => {
             for (node, images) in stores(nodes)? {
-                let all =
-                    images.all().map_err(|error| Failure::new(error, "check that the node's directory is readable"))?;
+                let all = images.all().map_err(|error| {
+                    Failure::new(error, "check that the node's directory is readable")
+                })?;
                 rows.extend(all.iter().map(|image| row(&node, image)));
             }
         }
@@ -92,7 +112,8 @@ fn table(images: &[Value]) -> String {
     }
     let mut rows = vec![["NODE", "NAMES", "BYTES", "ID"].map(str::to_owned).to_vec()];
     rows.extend(images.iter().map(|image| {
-        let names: Vec<&str> = image["names"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
+        let names: Vec<&str> =
+            image["names"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
         let names = if names.is_empty() { "-".into() } else { names.join(",") };
         vec![field(image, "node"), names, field(image, "bytes"), field(image, "id")]
     }));
@@ -112,9 +133,14 @@ fn progress(node: String, output: Output) -> Box<Progress> {
         }
         *shown = rt::now();
         match output {
-            Output::Json => eprintln!("{}", json!({"node": node, "step": step, "bytes": done, "totalBytes": total})),
+            Output::Json => eprintln!(
+                "{}",
+                json!({"node": node, "step": step, "bytes": done, "totalBytes": total})
+            ),
             Output::Text if total == 0 => eprintln!("{node}: {step}: {} MB", done / 1_000_000),
-            Output::Text => eprintln!("{node}: {step}: {} of {} MB", done / 1_000_000, total / 1_000_000),
+            Output::Text => {
+                eprintln!("{node}: {step}: {} of {} MB", done / 1_000_000, total / 1_000_000)
+            }
         }
     })
 }
@@ -133,8 +159,11 @@ mod tests {
             json!({"node": "n1", "names": ["a:1", "b:2"], "bytes": 1024, "id": "sha256:0a"}),
             json!({"node": "n2", "names": [], "bytes": 7, "id": "sha256:0b"}),
         ];
-        let expected =
-            ["NODE  NAMES    BYTES  ID", "n1    a:1,b:2  1024   sha256:0a", "n2    -        7      sha256:0b"];
+        let expected = [
+            "NODE  NAMES    BYTES  ID",
+            "n1    a:1,b:2  1024   sha256:0a",
+            "n2    -        7      sha256:0b",
+        ];
         assert_eq!(table(&images).lines().collect::<Vec<_>>(), expected);
     }
 }

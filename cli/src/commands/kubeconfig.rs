@@ -9,11 +9,13 @@ use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 #[derive(Debug, clap::Args)]
-#[command(mut_arg("kubeconfig", |flag| flag.help("Kubeconfig to read. Default: that of the cluster on this machine")))]
+#[command(mut_arg("kubeconfig", |flag| flag.help("Kubeconfig to read. Default: that of the cluster \
+    on this machine")))]
 pub(crate) struct Export {
     #[command(flatten)]
     cluster: ClusterFlags,
-    /// Add the cluster to $KUBECONFIG or ~/.kube/config and make it the current context. Other contexts are kept.
+    /// Add the cluster to $KUBECONFIG or ~/.kube/config and make it the current context. Other
+    /// contexts are kept.
     #[arg(long)]
     merge: bool,
 }
@@ -34,10 +36,13 @@ pub(crate) fn run(flags: &Export, output: Output) -> Result<(), Failure> {
     })?;
     output::print(output, &result, |result| {
         let context = result["context"].as_str().unwrap_or_default();
-        let previous = result["previous"].as_str().filter(|previous| !["", context].contains(previous));
-        let back = previous.map(|previous| format!(" `kubectl config use-context {previous}` switches back."));
+        let previous =
+            result["previous"].as_str().filter(|previous| !["", context].contains(previous));
+        let back = previous
+            .map(|previous| format!(" `kubectl config use-context {previous}` switches back."));
         format!(
-            "The current context of {} is now {context}.{}\nIts certificate is valid for at most 30 days: merge again then.\n",
+            "The current context of {} is now {context}.{}\nIts certificate is valid for at most \
+             30 days: merge again then.\n",
             path.display(),
             back.unwrap_or_default()
         )
@@ -53,9 +58,15 @@ fn yaml(config: &Value) -> String {
 /// The user's own kubeconfig, with symbolic links resolved.
 fn destination() -> Result<PathBuf, Failure> {
     // Never merge into a kubeconfig that `rutter up` or a member will overwrite.
-    let generated = |path: &Path| ["up.lock", "identity.json"].iter().any(|name| path.with_file_name(name).exists());
-    let path = kubeconfig::path_from_environment().filter(|path| !generated(path)).or_else(kubeconfig::path_in_home);
-    let path = path.ok_or_else(|| Failure::new("this user has no home directory", "set $KUBECONFIG to a file"))?;
+    let generated = |path: &Path| {
+        ["up.lock", "identity.json"].iter().any(|name| path.with_file_name(name).exists())
+    };
+    let path = kubeconfig::path_from_environment()
+        .filter(|path| !generated(path))
+        .or_else(kubeconfig::path_in_home);
+    let path = path.ok_or_else(|| {
+        Failure::new("this user has no home directory", "set $KUBECONFIG to a file")
+    })?;
     Ok(path.canonicalize().unwrap_or(path))
 }
 
@@ -65,17 +76,22 @@ fn merge_into(path: &Path, config: Value) -> io::Result<Value> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Value::Null,
         Ok(found) if !found.is_file() => return Err(io::Error::other("it is not a regular file")),
         // The parser's message would quote lines, which may hold keys.
-        _ => serde_saphyr::from_str(&std::fs::read_to_string(path)?).map_err(|_| io::Error::other("it is not YAML"))?,
+        _ => serde_saphyr::from_str(&std::fs::read_to_string(path)?)
+            .map_err(|_| io::Error::other("it is not YAML"))?,
     };
     let previous = own["current-context"].clone();
     merge(&mut own, config).ok_or_else(|| io::Error::other("it is not a kubeconfig"))?;
     replace(path, &yaml(&own))?;
-    Ok(json!({"file": path.display().to_string(), "context": own["current-context"], "previous": previous}))
+    Ok(json!({
+        "file": path.display().to_string(), "context": own["current-context"],
+        "previous": previous,
+    }))
 }
 
 /// Adds or updates the entries of `config` in `own`; `None` if `own` is not a kubeconfig.
 fn merge(own: &mut Value, mut config: Value) -> Option<()> {
-    // Many clusters call their user kubernetes-admin, so the user gets the unique name of the context.
+    // Many clusters call their user kubernetes-admin, so the user gets the unique name of the
+    // context.
     let name = config["current-context"].take();
     config["users"][0]["name"] = name.clone();
     config["contexts"][0]["context"]["user"] = name.clone();

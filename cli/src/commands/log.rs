@@ -10,12 +10,13 @@ use serde_json::Value;
 use std::time::Duration;
 
 #[derive(Debug, clap::Args)]
-#[command(mut_arg("dir", |flag| flag.help("The directory of `rutter up`, or of one member. If the cluster is stopped, the log is read from disk")))]
+#[command(mut_arg("dir", |flag| flag.help("The directory of `rutter up`, or of one member. If the \
+    cluster is stopped, the log is read from disk")))]
 pub(crate) struct Log {
     #[command(flatten)]
     cluster: ClusterFlags,
-    /// First revision to print. Default: the last 1000 revisions of a running cluster, or the whole log of a stopped
-    /// one.
+    /// First revision to print. Default: the last 1000 revisions of a running cluster, or the whole
+    /// log of a stopped one.
     #[arg(long)]
     from: Option<u64>,
     /// Last revision to print.
@@ -33,11 +34,17 @@ pub(crate) async fn run(flags: &Log, output: Output) -> Result<(), Failure> {
     if let (Some(from), Some(to)) = (flags.from, flags.to)
         && from > to
     {
-        return Err(Failure::new(format!("revision {from} comes after {to}"), "--from must not be greater than --to"));
+        return Err(Failure::new(
+            format!("revision {from} comes after {to}"),
+            "--from must not be greater than --to",
+        ));
     }
     if let Some(dir) = flags.cluster.dir.as_deref().filter(|dir| !replay::in_use(dir)) {
         if flags.follow {
-            return Err(Failure::new(format!("no cluster runs in {}", dir.display()), "start it, or omit --follow"));
+            return Err(Failure::new(
+                format!("no cluster runs in {}", dir.display()),
+                "start it, or omit --follow",
+            ));
         }
         let mut shown = false;
         replay::entries(dir, flags.from, flags.to, &mut |entry| {
@@ -45,7 +52,10 @@ pub(crate) async fn run(flags: &Log, output: Output) -> Result<(), Failure> {
             shown = true;
         })?;
         if !shown && output == Output::Text {
-            eprintln!("no entries in this range; `rutter replay --dir {}` shows the newest revision", dir.display());
+            eprintln!(
+                "no entries in this range; `rutter replay --dir {}` shows the newest revision",
+                dir.display()
+            );
         }
         return Ok(());
     }
@@ -96,7 +106,9 @@ async fn fetch_page(
 
 /// Prints a hint if the output does not start at the first revision.
 fn hint_at_earlier_entries(entry: &Value, output: Output) {
-    if let (Some(first), Output::Text) = (entry["first"].as_u64().filter(|first| *first > 1), output) {
+    if let (Some(first), Output::Text) =
+        (entry["first"].as_u64().filter(|first| *first > 1), output)
+    {
         eprintln!("starting at revision {first}; for earlier entries: rutter log --from 1");
     }
 }

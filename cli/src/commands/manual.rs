@@ -1,4 +1,5 @@
-//! `rutter completion` and `rutter manual`: shell completion and manual pages, both generated from the flags.
+//! `rutter completion` and `rutter manual`: shell completion and manual pages, both generated from
+//! the flags.
 use crate::failure::{Failure, Output};
 use crate::output;
 use clap_complete::Shell;
@@ -18,7 +19,11 @@ pub(crate) fn pages(command: clap::Command, folder: &Path, output: Output) -> Re
     let shown = folder.display().to_string();
     std::fs::create_dir_all(folder)
         .and_then(|()| clap_mangen::generate_to(command, folder))
-        .map_err(|error| Failure::new(format!("{shown}: {error}"), "choose a writable directory"))?;
-    output::print(output, &json!({"folder": shown}), |_| format!("wrote the manual pages: man -l {shown}/rutter.1\n"));
+        .map_err(|error| {
+            Failure::new(format!("{shown}: {error}"), "choose a writable directory")
+        })?;
+    output::print(output, &json!({"folder": shown}), |_| {
+        format!("wrote the manual pages: man -l {shown}/rutter.1\n")
+    });
     Ok(())
 }

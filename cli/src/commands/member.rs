@@ -24,8 +24,8 @@ pub(crate) enum MemberCommand {
     },
     /// Replaces a member whose disk is lost or damaged, in one membership change.
     ///
-    /// A member of a running `rutter up` is replaced immediately. For other members, this prints the command to run on
-    /// the new machine.
+    /// A member of a running `rutter up` is replaced immediately. For other members, this prints
+    /// the command to run on the new machine.
     Replace {
         #[command(flatten)]
         cluster: ClusterFlags,
@@ -42,27 +42,42 @@ pub(crate) async fn run(command: &MemberCommand, output: Output) -> Result<(), F
         MemberCommand::List(cluster) => {
             let members = operator::call(&cluster.target()?, Method::GET, "member", None).await?;
             output::print(output, &members, |members| {
-                let mut rows = vec![["NAME", "ID", "VOTER", "API", "LINK"].map(str::to_owned).to_vec()];
+                let mut rows =
+                    vec![["NAME", "ID", "VOTER", "API", "LINK"].map(str::to_owned).to_vec()];
                 let all = members["members"].as_array().into_iter().flatten();
-                rows.extend(
-                    all.map(|member| ["name", "id", "voter", "api", "link"].map(|name| field(member, name)).to_vec()),
-                );
+                rows.extend(all.map(|member| {
+                    ["name", "id", "voter", "api", "link"].map(|name| field(member, name)).to_vec()
+                }));
                 output::columns(&rows)
             });
         }
         MemberCommand::Add(cluster) => {
-            let response =
-                operator::call(&cluster.target()?, Method::POST, "token", Some(&json!({"role": "member"}))).await?;
+            let response = operator::call(
+                &cluster.target()?,
+                Method::POST,
+                "token",
+                Some(&json!({"role": "member"})),
+            )
+            .await?;
             output::print(output, &response, |response| {
                 format!("On the new member's machine:\n\n{}", join_text(response, "NAME"))
             });
         }
         MemberCommand::Remove { cluster, name } => {
-            let removed =
-                operator::call(&cluster.target()?, Method::POST, "member/remove", Some(&json!({"name": name}))).await?;
-            output::print(output, &removed, |_| format!("removed member {name}; you can delete its directory\n"));
+            let removed = operator::call(
+                &cluster.target()?,
+                Method::POST,
+                "member/remove",
+                Some(&json!({"name": name})),
+            )
+            .await?;
+            output::print(output, &removed, |_| {
+                format!("removed member {name}; you can delete its directory\n")
+            });
         }
-        MemberCommand::Replace { cluster, name, force } => replace(cluster, name, *force, output).await?,
+        MemberCommand::Replace { cluster, name, force } => {
+            replace(cluster, name, *force, output).await?
+        }
     }
     Ok(())
 }
@@ -70,16 +85,26 @@ pub(crate) async fn run(command: &MemberCommand, output: Output) -> Result<(), F
 /// Timeout for the new member to become a voter.
 const REPLACE_MAX: Duration = Duration::from_secs(90);
 
-async fn replace(cluster: &ClusterFlags, name: &str, force: bool, output: Output) -> Result<(), Failure> {
+async fn replace(
+    cluster: &ClusterFlags,
+    name: &str,
+    force: bool,
+    output: Output,
+) -> Result<(), Failure> {
     let target = cluster.target()?;
     let body = json!({"name": name, "force": force});
     let response = operator::call(&target, Method::POST, "member/replace", Some(&body)).await?;
     // The kubeconfig of `up` is in its data directory.
-    let dir = cluster.path()?.parent().map(Path::to_owned).filter(|dir| up::replace::is_supervised(dir, name));
+    let dir = cluster
+        .path()?
+        .parent()
+        .map(Path::to_owned)
+        .filter(|dir| up::replace::is_supervised(dir, name));
     let Some(dir) = dir else {
         output::print(output, &response, |response| {
             format!(
-                "Nothing has changed yet. On the machine of the new {name}, with an empty directory:\n\n{}\n\
+                "Nothing has changed yet. On the machine of the new {name}, with an empty \
+                 directory:\n\n{}\n\
                  When it has caught up, it replaces the old {name}, which then stops.\n",
                 join_text(response, name)
             )
@@ -91,13 +116,17 @@ async fn replace(cluster: &ClusterFlags, name: &str, force: bool, output: Output
     while rt::now().since(began) < REPLACE_MAX {
         rt::sleep(up::layout::POLL).await;
         // Requests may fail during the membership change.
-        let Ok(members) = operator::call(&target, Method::GET, "member", None).await else { continue };
+        let Ok(members) = operator::call(&target, Method::GET, "member", None).await else {
+            continue;
+        };
         let all = members["members"].as_array().cloned().unwrap_or_default();
         let old = all.iter().any(|member| member["id"] == response["replacesId"]);
         let new = all.iter().find(|member| member["name"] == *name && member["voter"] == true);
         if let (false, Some(new)) = (old, new) {
             let done = json!({"replaced": name, "id": new["id"], "was": response["replacesId"]});
-            output::print(output, &done, |_| format!("replaced {name}: the new member is a voter\n"));
+            output::print(output, &done, |_| {
+                format!("replaced {name}: the new member is a voter\n")
+            });
             return Ok(());
         }
     }
@@ -109,11 +138,13 @@ async fn replace(cluster: &ClusterFlags, name: &str, force: bool, output: Output
 
 /// The shell commands that join a new member.
 fn join_text(response: &Value, name: &str) -> String {
-    let members: Vec<&str> = response["members"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
+    let members: Vec<&str> =
+        response["members"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
     let (members, token) = (members.join(","), field(response, "token"));
     // `echo` is a shell built-in, so the token does not appear in the process list.
     format!(
         "  (umask 077; echo {token} >token)\n  \
-         rutter control --name {name} --dir DIR --api ADDR:6443 --link ADDR:6543 \\\n    --join {members} --token-file token\n"
+         rutter control --name {name} --dir DIR --api ADDR:6443 --link ADDR:6543 \\\n    --join \
+         {members} --token-file token\n"
     )
 }

@@ -15,19 +15,22 @@ pub(crate) struct Node {
     /// Data directory of the node.
     #[arg(long)]
     dir: PathBuf,
-    /// Link addresses of members, tried in this order. After joining, the node learns the other members.
+    /// Link addresses of members, tried in this order. After joining, the node learns the other
+    /// members.
     #[arg(long, value_delimiter = ',')]
     join: Vec<String>,
     #[command(flatten)]
     token: TokenFlag,
-    /// Container runtime: oci (needs root), process, or cri=SOCKET. Default: oci for root, otherwise process.
+    /// Container runtime: oci (needs root), process, or cri=SOCKET. Default: oci for root,
+    /// otherwise process.
     #[arg(long)]
     runtime: Option<RuntimeChoice>,
-    /// Routing to pods on other machines: vxlan (a tunnel on UDP port 8472), direct (the network carries pod
-    /// addresses), or none (a cloud provider sets up the routes).
+    /// Routing to pods on other machines: vxlan (a tunnel on UDP port 8472), direct (the network
+    /// carries pod addresses), or none (a cloud provider sets up the routes).
     #[arg(long, default_value_t)]
     pod_routes: RoutingMode,
-    /// Pull images of the registry HOST from URL first: a mirror, or the registry itself over plain HTTP. May be repeated.
+    /// Pull images of the registry HOST from URL first: a mirror, or the registry itself over plain
+    /// HTTP. May be repeated.
     #[arg(long = "registry", value_name = "HOST=URL")]
     registries: Vec<RegistryEndpoint>,
     /// Stop when the parent process exits.
@@ -38,7 +41,10 @@ pub(crate) struct Node {
 pub(crate) async fn run(flags: &Node, output: Output) -> Result<(), Failure> {
     crate::follow_parent(flags.with_parent);
     let binary = std::env::current_exe().map_err(|error| {
-        Failure::new(format!("cannot find the rutter executable: {error}"), "start it by its full path")
+        Failure::new(
+            format!("cannot find the rutter executable: {error}"),
+            "start it by its full path",
+        )
     })?;
     let config = Config {
         name: flags.name.clone(),
@@ -50,12 +56,17 @@ pub(crate) async fn run(flags: &Node, output: Output) -> Result<(), Failure> {
         registries: flags.registries.clone(),
         binary,
     };
-    let agent = Agent::open(&config)
-        .await
-        .map_err(|error| Failure::new(error, "see `rutter help node`; tokens come from `rutter token --role node`"))?;
+    let agent = Agent::open(&config).await.map_err(|error| {
+        Failure::new(error, "see `rutter help node`; tokens come from `rutter token --role node`")
+    })?;
     match output {
-        Output::Text => println!("node {} runs pods with the runtime {}", agent.name(), agent.runtime),
-        Output::Json => println!("{}", json!({"event": "ready", "node": agent.name(), "runtime": agent.runtime})),
+        Output::Text => {
+            println!("node {} runs pods with the runtime {}", agent.name(), agent.runtime)
+        }
+        Output::Json => println!(
+            "{}",
+            json!({"event": "ready", "node": agent.name(), "runtime": agent.runtime})
+        ),
     }
     let stopped = std::pin::pin!(crate::stopped());
     let running = std::pin::pin!(agent.run());

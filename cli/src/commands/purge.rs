@@ -1,5 +1,5 @@
-//! `rutter purge`: removes the shims, network namespaces, links, rules and mounts of one directory's nodes. It keeps
-//! the directory itself and does not affect other clusters.
+//! `rutter purge`: removes the shims, network namespaces, links, rules and mounts of one
+//! directory's nodes. It keeps the directory itself and does not affect other clusters.
 use crate::commands::up;
 use crate::failure::{Failure, Output};
 use crate::output;
@@ -17,29 +17,48 @@ pub(crate) async fn run(flags: &Purge, output: Output) -> Result<(), Failure> {
     let mut removed = Vec::new();
     if !flags.dir.is_dir() {
         let what = format!("{}: no such directory", flags.dir.display());
-        return Err(Failure::new(what, "set --dir to the directory of `rutter up` or `rutter node`"));
+        return Err(Failure::new(
+            what,
+            "set --dir to the directory of `rutter up` or `rutter node`",
+        ));
     }
     let _lock = up::lock::lock(&flags.dir)?;
     let binary = std::env::current_exe().map_err(|error| {
-        Failure::new(format!("cannot find the rutter executable: {error}"), "start it by its full path")
+        Failure::new(
+            format!("cannot find the rutter executable: {error}"),
+            "start it by its full path",
+        )
     })?;
     for node in nodes(&flags.dir) {
         let purged = ::node::agent::purge(&node, &binary).await;
         removed.extend(purged.map_err(|error| {
-            Failure::new(format!("{}: {error}", node.display()), "stop the node, and purge as the user who ran it")
+            Failure::new(
+                format!("{}: {error}", node.display()),
+                "stop the node, and purge as the user who ran it",
+            )
         })?);
     }
     output::print(output, &json!({"ended": removed}), |result| {
-        let removed: Vec<&str> = result["ended"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
-        if removed.is_empty() { "nothing to remove\n".into() } else { format!("removed {}\n", removed.join(", ")) }
+        let removed: Vec<&str> =
+            result["ended"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
+        if removed.is_empty() {
+            "nothing to remove\n".into()
+        } else {
+            format!("removed {}\n", removed.join(", "))
+        }
     });
     Ok(())
 }
 
 /// The directory itself, and those of the nodes below it.
 fn nodes(dir: &Path) -> Vec<PathBuf> {
-    let below = std::fs::read_dir(dir.join("nodes")).into_iter().flatten().flatten().map(|entry| entry.path());
-    let mut nodes: Vec<PathBuf> = [dir.to_owned()].into_iter().chain(below.filter(|path| path.is_dir())).collect();
+    let below = std::fs::read_dir(dir.join("nodes"))
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|entry| entry.path());
+    let mut nodes: Vec<PathBuf> =
+        [dir.to_owned()].into_iter().chain(below.filter(|path| path.is_dir())).collect();
     nodes.sort();
     nodes
 }

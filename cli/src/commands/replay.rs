@@ -1,5 +1,5 @@
-//! `rutter replay`: applies the log of a stopped member offline and prints the resulting revision and state hash. It
-//! writes nothing, so the directory may be a copy or read-only.
+//! `rutter replay`: applies the log of a stopped member offline and prints the resulting revision
+//! and state hash. It writes nothing, so the directory may be a copy or read-only.
 use crate::failure::{Failure, Output};
 use crate::output;
 use serde_json::{Value, json};
@@ -27,7 +27,8 @@ pub(crate) struct Replay {
 }
 
 pub(crate) fn run(flags: &Replay, output: Output) -> Result<(), Failure> {
-    let result = replay(flags, &mut |line| output::print(output, line, crate::entry_text::format_entry))?;
+    let result =
+        replay(flags, &mut |line| output::print(output, line, crate::entry_text::format_entry))?;
     output::print(output, &result, |result| {
         let base = match result["from"].as_u64() {
             Some(from) if from > 0 => format!(", starting from the snapshot at revision {from}"),
@@ -50,15 +51,17 @@ pub(crate) fn in_use(dir: &Path) -> bool {
         || matches!(RealDisk::open_read_only(&dir.join("log")), Err(DiskError::Locked(_)))
 }
 
-/// Opens a stopped member's log and returns it with its path. In a `rutter up` directory, picks the member with the
-/// highest commit index.
+/// Opens a stopped member's log and returns it with its path. In a `rutter up` directory, picks the
+/// member with the highest commit index.
 pub(crate) fn open(dir: &Path) -> Result<(Log, String), Failure> {
     let members = std::fs::read_dir(dir.join("members")).into_iter().flatten().flatten();
     // Skip the directories of replaced members, such as `m1.old`.
     let members = members.map(|member| member.path()).filter(|member| member.extension().is_none());
     let opened = members.map(|member| open_member(&member));
     let committed = |(log, _): &(Log, String)| log.committed().map(|position| position.index);
-    opened.max_by_key(|opened| opened.as_ref().ok().map(committed)).unwrap_or_else(|| open_member(dir))
+    opened
+        .max_by_key(|opened| opened.as_ref().ok().map(committed))
+        .unwrap_or_else(|| open_member(dir))
 }
 
 fn open_member(dir: &Path) -> Result<(Log, String), Failure> {
@@ -68,7 +71,10 @@ fn open_member(dir: &Path) -> Result<(Log, String), Failure> {
     if let Err(error) = &metadata
         && error.kind() == std::io::ErrorKind::PermissionDenied
     {
-        return Err(Failure::new(format!("{shown}: {error}"), "check that the directory is readable"));
+        return Err(Failure::new(
+            format!("{shown}: {error}"),
+            "check that the directory is readable",
+        ));
     }
     if !metadata.is_ok_and(|metadata| metadata.is_dir()) {
         return Err(Failure::new(
@@ -87,7 +93,8 @@ fn open_member(dir: &Path) -> Result<(Log, String), Failure> {
     if log.reader().last().is_none() && log.purged().is_none() {
         return Err(Failure::new(
             format!("{shown}: the log is empty or missing"),
-            "use another member's log, which has the same history; `rutter member replace` replaces this member",
+            "use another member's log, which has the same history; `rutter member replace` \
+             replaces this member",
         ));
     }
     Ok((log, shown))
@@ -103,7 +110,9 @@ fn bad(shown: &str, error: &HistoryError) -> Failure {
 
 /// The oldest state from which the log can be replayed.
 fn oldest_state(log: &Log, shown: &str) -> Result<BaseSnapshot, Failure> {
-    History::open(log.reader().clone()).and_then(|history| history.beginning()).map_err(|error| bad(shown, &error))
+    History::open(log.reader().clone())
+        .and_then(|history| history.beginning())
+        .map_err(|error| bad(shown, &error))
 }
 
 /// Calls `each` for a stopped member's committed entries from revision `from` to `to`.
@@ -145,7 +154,8 @@ pub(crate) fn replay(flags: &Replay, each: &mut dyn FnMut(&Value)) -> Result<Val
         Some(to) => state.view().revision().0 >= to,
         None => state.view().index() >= committed,
     };
-    let replayed = store::replay::replay(&log, Some(base), &mut |state| reached(state)).map_err(bad)?;
+    let replayed =
+        store::replay::replay(&log, Some(base), &mut |state| reached(state)).map_err(bad)?;
     let view = replayed.state.view();
     Ok(json!({
         "from": from.0,
@@ -170,7 +180,9 @@ fn for_each_entry(
     let committed = log.committed().map_or(0, |position| position.index);
     for line in Lines::new(LogReplay::new(log.reader().clone(), base.state.clone(), u64::MAX)) {
         let line = line?;
-        if line.index > committed || line.revisions.is_some_and(|(first, _)| to.is_some_and(|to| first.0 > to)) {
+        if line.index > committed
+            || line.revisions.is_some_and(|(first, _)| to.is_some_and(|to| first.0 > to))
+        {
             break;
         }
         if from.is_none_or(|from| line.revisions.is_some_and(|(_, last)| last.0 >= from)) {

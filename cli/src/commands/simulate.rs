@@ -1,4 +1,5 @@
-//! `rutter simulate`: runs one simulated cluster for each seed, under faults. Fails if a run violates an invariant.
+//! `rutter simulate`: runs one simulated cluster for each seed, under faults. Fails if a run
+//! violates an invariant.
 use crate::commands::replay;
 use crate::failure::{Failure, Output};
 use crate::output;
@@ -16,19 +17,19 @@ pub(crate) struct Simulate {
     /// Members of each cluster [default: 3].
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=9))]
     members: Option<u16>,
-    /// Nodes of each cluster [default: 3]. With 0, members run without API, controllers and scheduler, and clients
-    /// write straight into the log.
+    /// Nodes of each cluster [default: 3]. With 0, members run without API, controllers and
+    /// scheduler, and clients write straight into the log.
     #[arg(long, value_parser = clap::value_parser!(u16).range(0..=3_072))]
     nodes: Option<u16>,
     /// Length of the fault phase, in virtual time [default: 30s].
     #[arg(long = "for", value_parser = span)]
     span: Option<u64>,
-    /// A scenario file (see simulation/scenarios). The seed chooses the settings that the file leaves open. Flags that
-    /// change the size or the faults disable the file's `expect` lines.
+    /// A scenario file (see simulation/scenarios). The seed chooses the settings that the file
+    /// leaves open. Flags that change the size or the faults disable the file's `expect` lines.
     #[arg(long)]
     scenario: Option<PathBuf>,
-    /// Start from a real cluster's log: the directory of a stopped member, or a copy of it. The simulated nodes get the
-    /// names of the real ones.
+    /// Start from a real cluster's log: the directory of a stopped member, or a copy of it. The
+    /// simulated nodes get the names of the real ones.
     #[arg(long, value_name = "DIR", conflicts_with = "nodes")]
     from: Option<PathBuf>,
     /// Use only these faults: names separated by commas, `all` or `none`.
@@ -40,13 +41,15 @@ pub(crate) struct Simulate {
     /// Continue after a run has failed.
     #[arg(long)]
     keep_going: bool,
-    /// Search for a smaller scenario that violates the same invariant, and save it as minimal-SEED.txt.
+    /// Search for a smaller scenario that violates the same invariant, and save it as
+    /// minimal-SEED.txt.
     #[arg(long)]
     minimize: bool,
     /// Print the scenario of the first seed and exit.
     #[arg(long)]
     print: bool,
-    /// Save the members' log files in this directory, from the first failed run or else the last run.
+    /// Save the members' log files in this directory, from the first failed run or else the last
+    /// run.
     #[arg(long, value_name = "DIR")]
     log: Option<PathBuf>,
     /// Save a timeline as a self-contained HTML page, of the first failed run or else the last run.
@@ -64,7 +67,11 @@ const THREADS_MAX: i64 = 1_024;
 fn shell_quote(word: &Path) -> String {
     let text = word.display().to_string();
     let plain = |letter: char| letter.is_ascii_alphanumeric() || "/._-,=:+@".contains(letter);
-    if !text.is_empty() && text.chars().all(plain) { text } else { format!("'{}'", text.replace('\'', "'\\''")) }
+    if !text.is_empty() && text.chars().all(plain) {
+        text
+    } else {
+        format!("'{}'", text.replace('\'', "'\\''"))
+    }
 }
 
 /// Parses a duration of at least one second into milliseconds.
@@ -85,7 +92,9 @@ impl Simulate {
                         "name a scenario file, such as one of simulation/scenarios",
                     )
                 })?;
-                let wrong = |error| Failure::new(format!("{}: {error}", path.display()), "correct that line");
+                let wrong = |error| {
+                    Failure::new(format!("{}: {error}", path.display()), "correct that line")
+                };
                 ScenarioFile::read(&text).map_err(wrong)?
             }
         };
@@ -95,7 +104,11 @@ impl Simulate {
             nodes: self.nodes.unwrap_or(nodes),
             span: self.span.unwrap_or(span),
         };
-        if self.members.is_some() || self.nodes.is_some() || self.span.is_some() || self.faults.is_some() {
+        if self.members.is_some()
+            || self.nodes.is_some()
+            || self.span.is_some()
+            || self.faults.is_some()
+        {
             settings.expect_nothing();
         }
         if let Some(names) = &self.faults {
@@ -103,19 +116,22 @@ impl Simulate {
         }
         if let Some(dir) = &self.from {
             let (log, shown) = replay::open(dir)?;
-            let unusable = |error| Failure::new(format!("{shown}: {error}"), "give the directory of another member");
+            let unusable = |error| {
+                Failure::new(format!("{shown}: {error}"), "give the directory of another member")
+            };
             let backup = Backup::read(&log).map_err(unusable)?;
             eprintln!("from {shown}: {backup}");
             settings = settings.from(backup);
         }
-        settings
-            .validate()
-            .map_err(|error| Failure::new(error, "correct the scenario file, or do not override its size"))
+        settings.validate().map_err(|error| {
+            Failure::new(error, "correct the scenario file, or do not override its size")
+        })
     }
 
     /// The command that runs `scenario` from the same backup, without `--runs` and `--seed`.
     fn command_for_scenario(&self, scenario: &Path) -> String {
-        let mut words = vec!["rutter simulate".to_owned(), format!("--scenario {}", shell_quote(scenario))];
+        let mut words =
+            vec!["rutter simulate".to_owned(), format!("--scenario {}", shell_quote(scenario))];
         words.extend(self.from.as_deref().map(|dir| format!("--from {}", shell_quote(dir))));
         words.join(" ")
     }
@@ -123,12 +139,16 @@ impl Simulate {
     /// The command that repeats this invocation, without `--runs` and `--seed`.
     fn command(&self) -> String {
         let mut words = vec!["rutter simulate".to_owned()];
-        words.extend(self.scenario.as_deref().map(|path| format!("--scenario {}", shell_quote(path))));
+        words.extend(
+            self.scenario.as_deref().map(|path| format!("--scenario {}", shell_quote(path))),
+        );
         words.extend(self.from.as_deref().map(|dir| format!("--from {}", shell_quote(dir))));
         words.extend(self.members.map(|count| format!("--members {count}")));
         words.extend(self.nodes.map(|count| format!("--nodes {count}")));
         words.extend(self.span.map(|span| format!("--for {span}ms")));
-        words.extend(self.faults.as_ref().map(|names| format!("--faults {}", shell_quote(Path::new(names)))));
+        words.extend(
+            self.faults.as_ref().map(|names| format!("--faults {}", shell_quote(Path::new(names)))),
+        );
         words.extend(self.twice.then(|| "--twice".to_owned()));
         words.join(" ")
     }
@@ -163,13 +183,19 @@ fn check_output_paths(flags: &Simulate) -> Result<(), Failure> {
     if flags.minimize {
         let here = Path::new(".");
         nix::unistd::access(here, nix::unistd::AccessFlags::W_OK).map_err(|error| {
-            let what =
-                format!("cannot write minimal-SEED.txt in the current directory: {}", std::io::Error::from(error));
+            let what = format!(
+                "cannot write minimal-SEED.txt in the current directory: {}",
+                std::io::Error::from(error)
+            );
             Failure::new(what, "run it in a directory that can be written")
         })?;
     }
     if let Some(page) = &flags.timeline {
-        std::fs::File::options().append(true).create(true).open(page).map_err(|error| write_failure(page, &error))?;
+        std::fs::File::options()
+            .append(true)
+            .create(true)
+            .open(page)
+            .map_err(|error| write_failure(page, &error))?;
     }
     Ok(())
 }
@@ -179,12 +205,19 @@ fn write_failure(path: &Path, error: &std::io::Error) -> Failure {
 }
 
 fn print(scenario: &Scenario, output: Output) -> Result<(), Failure> {
-    output::print(output, &serde_json::to_value(scenario).unwrap_or_default(), |_| scenario.to_string());
+    output::print(output, &serde_json::to_value(scenario).unwrap_or_default(), |_| {
+        scenario.to_string()
+    });
     Ok(())
 }
 
 /// Runs all seeds and prints one line for each.
-fn sweep(flags: &Simulate, settings: ScenarioFile, threads: usize, output: Output) -> Result<(), Failure> {
+fn sweep(
+    flags: &Simulate,
+    settings: ScenarioFile,
+    threads: usize,
+    output: Output,
+) -> Result<(), Failure> {
     let options = simulation::Options {
         seeds: flags.runs,
         from_seed: flags.seed,
@@ -212,7 +245,10 @@ fn sweep(flags: &Simulate, settings: ScenarioFile, threads: usize, output: Outpu
         return Ok(());
     }
     let failed: Vec<String> = report.failures.keys().map(u64::to_string).collect();
-    let advice = format!("reproduce one with `{} --runs 1 --seed N`; --minimize reduces it", flags.command());
+    let advice = format!(
+        "reproduce one with `{} --runs 1 --seed N`; --minimize reduces it",
+        flags.command()
+    );
     Err(Failure::new(format!("seeds that failed: {}", failed.join(", ")), advice))
 }
 
@@ -224,7 +260,9 @@ fn minimal_path(seed: u64) -> PathBuf {
 /// Prints progress. Writes artifacts at once, because the user may interrupt a long minimization.
 fn show_progress(flags: &Simulate, output: Output, progress: Progress<'_>) {
     let written = match progress {
-        Progress::Line(line) if output == Output::Text => return output::write(output, &format!("{line}\n")),
+        Progress::Line(line) if output == Output::Text => {
+            return output::write(output, &format!("{line}\n"));
+        }
         Progress::Line(line) | Progress::Status(line) => return eprintln!("{line}"),
         Progress::Artifacts(artifacts) => save_artifacts(flags, artifacts),
         Progress::Minimized(seed, text) => {
@@ -267,7 +305,8 @@ fn print_artifact_paths(flags: &Simulate, artifacts: &simulation::Artifacts) {
     if let Some(directory) = &flags.log {
         let directory = directory.display();
         eprintln!(
-            "the members' logs of seed {seed} are in {directory}: read one with `rutter log --dir {directory}/m1`"
+            "the members' logs of seed {seed} are in {directory}: read one with `rutter log --dir \
+             {directory}/m1`"
         );
     }
 }
@@ -288,7 +327,15 @@ mod tests {
             let line = ["simulate"].iter().chain(words);
             <Line as clap::Parser>::try_parse_from(line).expect("the input is valid").flags
         };
-        let one = flags(&["--scenario", "my file.txt", "--from", "it's/m1", "--faults", "stop,cut", "--twice"]);
+        let one = flags(&[
+            "--scenario",
+            "my file.txt",
+            "--from",
+            "it's/m1",
+            "--faults",
+            "stop,cut",
+            "--twice",
+        ]);
         assert_eq!(
             one.command(),
             r"rutter simulate --scenario 'my file.txt' --from 'it'\''s/m1' --faults stop,cut --twice"

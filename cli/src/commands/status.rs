@@ -1,4 +1,5 @@
-//! `rutter status`: the leader, the health and state hash of each member, the sessions of the nodes, and the parts.
+//! `rutter status`: the leader, the health and state hash of each member, the sessions of the
+//! nodes, and the parts.
 use crate::failure::{Failure, Output};
 use crate::flags::cluster::ClusterFlags;
 use crate::{operator, output};
@@ -12,14 +13,18 @@ pub(crate) async fn run(cluster: &ClusterFlags, output: Output) -> Result<(), Fa
 }
 
 fn status_text(status: &ClusterStatus) -> String {
-    let known = |value: Option<u64>| value.map_or_else(|| "-".to_owned(), |value| value.to_string());
-    let mut rows = vec![["NAME", "ROLE", "PID", "HEALTH", "INDEX", "REVISION", "HASH"].map(str::to_owned).to_vec()];
+    let known =
+        |value: Option<u64>| value.map_or_else(|| "-".to_owned(), |value| value.to_string());
+    let mut rows = vec![
+        ["NAME", "ROLE", "PID", "HEALTH", "INDEX", "REVISION", "HASH"].map(str::to_owned).to_vec(),
+    ];
     rows.extend(status.members.iter().map(|member| {
         let hash = match (&member.hash, member.hash_revision) {
             (Some(hash), Some(revision)) => format!("{hash} at revision {revision}"),
             _ => "-".into(),
         };
-        let (name, role, health) = (member.name.clone(), member.role.clone(), member.health.clone());
+        let (name, role, health) =
+            (member.name.clone(), member.role.clone(), member.health.clone());
         vec![
             name,
             role,
@@ -32,7 +37,10 @@ fn status_text(status: &ClusterStatus) -> String {
     }));
     let mut nodes = vec![vec!["NODE".to_owned(), "SESSION".to_owned()]];
     nodes.extend(status.nodes.iter().map(|node| {
-        let session = node.session.as_ref().map_or_else(|| "none".into(), |session| format!("since {}", session.since));
+        let session = node
+            .session
+            .as_ref()
+            .map_or_else(|| "none".into(), |session| format!("since {}", session.since));
         vec![node.name.clone(), session]
     }));
     let mut parts = vec![vec!["PART".to_owned(), "IMPLEMENTATION".to_owned()]];

@@ -30,7 +30,8 @@ pub(crate) async fn run(flags: &Token, output: Output) -> Result<(), Failure> {
         Role::Member => "member",
     };
     let body = json!({"role": role, "validSeconds": flags.valid_seconds});
-    let response = operator::call(&flags.cluster.target()?, Method::POST, "token", Some(&body)).await?;
+    let response =
+        operator::call(&flags.cluster.target()?, Method::POST, "token", Some(&body)).await?;
     output::print(output, &response, |response| format!("{}\n", field(response, "token")));
     Ok(())
 }

@@ -1,5 +1,6 @@
-//! `rutter up`: runs a whole cluster on this machine. It starts and supervises members and nodes as child processes and
-//! writes a kubeconfig. All state is in the directory, so the same command resumes the cluster.
+//! `rutter up`: runs a whole cluster on this machine. It starts and supervises members and nodes as
+//! child processes and writes a kubeconfig. All state is in the directory, so the same command
+//! resumes the cluster.
 mod kubeconfig;
 pub(crate) mod layout;
 mod load_balancer;
@@ -39,10 +40,12 @@ pub(crate) struct Up {
     /// Number of worker nodes.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(0..=50))]
     pub(crate) nodes: u16,
-    /// Container runtime: oci (needs root), process, or cri=SOCKET. Default: oci for root, otherwise process.
+    /// Container runtime: oci (needs root), process, or cri=SOCKET. Default: oci for root,
+    /// otherwise process.
     #[arg(long, value_parser = runtime)]
     pub(crate) runtime: Option<String>,
-    /// Pull images of the registry HOST from URL first: a mirror, or the registry itself over plain HTTP. May be repeated.
+    /// Pull images of the registry HOST from URL first: a mirror, or the registry itself over plain
+    /// HTTP. May be repeated.
     #[arg(long = "registry", value_name = "HOST=URL")]
     pub(crate) registries: Vec<RegistryEndpoint>,
     /// API port for the kubeconfig. The members listen on the following ports.
@@ -63,7 +66,8 @@ fn members_count(text: &str) -> Result<u16, String> {
         "1" => Ok(1),
         "3" => Ok(3),
         "5" => Ok(5),
-        _ => Err("a cluster has 1, 3 or 5 members: an even number tolerates no additional failure".into()),
+        _ => Err("a cluster has 1, 3 or 5 members: an even number tolerates no additional failure"
+            .into()),
     }
 }
 
@@ -78,7 +82,10 @@ pub(crate) fn runtime(text: &str) -> Result<String, String> {
 
 pub(crate) async fn run(up: &Up, output: Output) -> Result<(), Failure> {
     if up.nodes > 1 && up.runtime.as_ref().is_some_and(|runtime| runtime.starts_with("cri=")) {
-        let error = format!("{} nodes cannot share a CRI runtime: each would remove the pods of the others", up.nodes);
+        let error = format!(
+            "{} nodes cannot share a CRI runtime: each would remove the pods of the others",
+            up.nodes
+        );
         return Err(Failure::new(error, "omit --nodes or --runtime"));
     }
     let dir = absolute(&up.dir)?;
@@ -107,7 +114,9 @@ pub(crate) async fn run(up: &Up, output: Output) -> Result<(), Failure> {
     };
     let target = members::start(&layout, &up.parts.disable, &mut children, &report).await?;
     let environment = write_environment(&kubeconfig::write(&layout)?)?;
-    let members = (1..=up.members).map(|number| SocketAddr::from(([127, 0, 0, 1], up.api_port + number))).collect();
+    let members = (1..=up.members)
+        .map(|number| SocketAddr::from(([127, 0, 0, 1], up.api_port + number)))
+        .collect();
     rt::spawn("load balancer", load_balancer::serve(listener, members));
     for number in 1..=up.nodes {
         let token = operator::token(&target, "node").await?;
@@ -119,7 +128,8 @@ pub(crate) async fn run(up: &Up, output: Output) -> Result<(), Failure> {
     supervisor::supervise(children, &layout, &report).await
 }
 
-/// Writes the shell script `env` next to the kubeconfig. It sets KUBECONFIG and adds this binary to PATH.
+/// Writes the shell script `env` next to the kubeconfig. It sets KUBECONFIG and adds this binary to
+/// PATH.
 fn write_environment(kubeconfig: &Path) -> Result<PathBuf, Failure> {
     let mut text = format!("export KUBECONFIG={}\n", quoted(kubeconfig));
     if let Some(folder) = std::env::current_exe().ok().as_deref().and_then(Path::parent) {
@@ -140,13 +150,18 @@ fn quoted(path: &Path) -> String {
 }
 
 fn next_steps(environment: &Path, up: &Up) -> String {
-    let plain = up.runtime.as_deref().map_or(!nix::unistd::geteuid().is_root(), |runtime| runtime == "process");
+    let plain = up
+        .runtime
+        .as_deref()
+        .map_or(!nix::unistd::geteuid().is_root(), |runtime| runtime == "process");
     let how = if plain && up.nodes > 0 {
-        "Pods are plain processes of this machine (run it as root for containers): no isolation, one network, no cluster IPs.\n"
+        "Pods are plain processes of this machine (run it as root for containers): no isolation, \
+         one network, no cluster IPs.\n"
     } else {
         ""
     };
-    let counted = |count: u16, word: &str| format!("{count} {word}{}", if count == 1 { "" } else { "s" });
+    let counted =
+        |count: u16, word: &str| format!("{count} {word}{}", if count == 1 { "" } else { "s" });
     format!(
         "The cluster is up: {}, {}. In another terminal:\n\n  \
          . {}\n  kubectl get nodes\n  \
@@ -163,7 +178,10 @@ fn next_steps(environment: &Path, up: &Up) -> String {
 
 fn absolute(dir: &Path) -> Result<PathBuf, Failure> {
     let bad = |error: std::io::Error| {
-        Failure::new(format!("{}: {error}", dir.display()), "choose a writable directory with --dir")
+        Failure::new(
+            format!("{}: {error}", dir.display()),
+            "choose a writable directory with --dir",
+        )
     };
     std::fs::create_dir_all(dir).map_err(bad)?;
     dir.canonicalize().map_err(bad)
@@ -173,14 +191,26 @@ fn node_process(layout: &Layout, up: &Up, number: u16, token: &str) -> ProcessSp
     let name = format!("n{number}");
     let home = layout.dir.join("nodes").join(&name);
     let join: Vec<String> = (1..=up.members).map(|member| layout.link(member)).collect();
-    let mut arguments: Vec<String> =
-        vec!["node".into(), "--name".into(), name.clone(), "--dir".into(), home.display().to_string()];
+    let mut arguments: Vec<String> = vec![
+        "node".into(),
+        "--name".into(),
+        name.clone(),
+        "--dir".into(),
+        home.display().to_string(),
+    ];
     arguments.extend(["--join".into(), join.join(","), "--with-parent".into()]);
     // All nodes are on this machine.
     arguments.extend(["--pod-routes".into(), "none".into()]);
     arguments.extend(up.runtime.iter().flat_map(|runtime| ["--runtime".into(), runtime.clone()]));
-    arguments.extend(up.registries.iter().flat_map(|registry| ["--registry".into(), registry.to_string()]));
-    ProcessSpec { log: layout.dir.join(format!("{name}.log")), name, arguments, token: Some(token.to_owned()) }
+    arguments.extend(
+        up.registries.iter().flat_map(|registry| ["--registry".into(), registry.to_string()]),
+    );
+    ProcessSpec {
+        log: layout.dir.join(format!("{name}.log")),
+        name,
+        arguments,
+        token: Some(token.to_owned()),
+    }
 }
 
 /// Waits until all nodes are Ready. Fails as soon as a child exits.
@@ -230,6 +260,9 @@ mod tests {
         for bad in ["", "docker", "cri", "cri=", "cri=relative", "oci=/x"] {
             assert!(runtime(bad).is_err(), "{bad}");
         }
-        assert!(members_count("3").is_ok() && ["0", "2", "4", "7", "x"].iter().all(|bad| members_count(bad).is_err()));
+        assert!(
+            members_count("3").is_ok()
+                && ["0", "2", "4", "7", "x"].iter().all(|bad| members_count(bad).is_err())
+        );
     }
 }

@@ -25,8 +25,15 @@ pub(crate) struct Why {
 }
 
 fn pod_name(text: &str) -> Result<String, String> {
-    let name = ["pod/", "pods/", "po/"].iter().find_map(|prefix| text.strip_prefix(prefix)).unwrap_or(text);
-    if name.contains('/') { Err("only pods can be explained: write pod/NAME".into()) } else { valid_name(name) }
+    let name = ["pod/", "pods/", "po/"]
+        .iter()
+        .find_map(|prefix| text.strip_prefix(prefix))
+        .unwrap_or(text);
+    if name.contains('/') {
+        Err("only pods can be explained: write pod/NAME".into())
+    } else {
+        valid_name(name)
+    }
 }
 
 fn valid_name(name: &str) -> Result<String, String> {
@@ -39,19 +46,27 @@ pub(crate) async fn run(why: &Why, output: Output) -> Result<(), Failure> {
     let config = kubeconfig::read(&why.cluster.path()?)?;
     let namespace = why.namespace.as_ref().unwrap_or(&config.namespace);
     let path = format!("/rutter/v1/why/pods/{namespace}/{pod}");
-    let (status, body) = ApiClient::new(&config)?.connect().await?.call(Method::GET, &path, None).await?;
+    let (status, body) =
+        ApiClient::new(&config)?.connect().await?.call(Method::GET, &path, None).await?;
     let answer: Value = serde_json::from_slice(&body).unwrap_or_default();
     if let (200, Ok(report)) = (status, serde_json::from_slice(&body)) {
         output::print(output, &answer, |_| report_text(&report));
         return Ok(());
     }
     let next = match status {
-        401 | 403 => "ask an administrator for access, or read the pod's conditions with `kubectl describe`".into(),
-        404 => format!("`kubectl get pods -n {namespace}` lists the pods; -n selects another namespace"),
+        401 | 403 => {
+            "ask an administrator for access, or read the pod's conditions with `kubectl describe`"
+                .into()
+        }
+        404 => format!(
+            "`kubectl get pods -n {namespace}` lists the pods; -n selects another namespace"
+        ),
         _ => "see `rutter status`, and use the same version of rutter as the members".into(),
     };
     Err(Failure::new(
-        answer["message"].as_str().unwrap_or(&format!("unexpected response with HTTP status {status}")),
+        answer["message"]
+            .as_str()
+            .unwrap_or(&format!("unexpected response with HTTP status {status}")),
         next,
     ))
 }
@@ -63,15 +78,27 @@ fn report_text(report: &PodReport) -> String {
         lines.extend(outcome(explanation, report.node.as_ref()));
         let (feasible, refused): (Vec<_>, Vec<_>) =
             explanation.nodes.iter().partition(|node| node.refused_by.is_none());
-        let share = |some: usize| format!("{some} of {} at revision {revision}", explanation.nodes.len());
+        let share =
+            |some: usize| format!("{some} of {} at revision {revision}", explanation.nodes.len());
         if !feasible.is_empty() {
-            sections.push(format!("Feasible nodes ({}), best first:\n{}", share(feasible.len()), scores(&feasible)));
+            sections.push(format!(
+                "Feasible nodes ({}), best first:\n{}",
+                share(feasible.len()),
+                scores(&feasible)
+            ));
         }
         if !refused.is_empty() {
-            sections.push(format!("Refused nodes ({}):\n{}", share(refused.len()), refusals(&refused)));
+            sections.push(format!(
+                "Refused nodes ({}):\n{}",
+                share(refused.len()),
+                refusals(&refused)
+            ));
         }
         if !explanation.remedies.is_empty() {
-            sections.push(format!("What would have to change:\n- {}\n", explanation.remedies.join("\n- ")));
+            sections.push(format!(
+                "What would have to change:\n- {}\n",
+                explanation.remedies.join("\n- ")
+            ));
         }
     }
     sections.insert(0, lines.join("\n") + "\n");
@@ -95,10 +122,13 @@ fn outcome(explanation: &Explanation, bound: Option<&String>) -> impl Iterator<I
 /// A table of the best nodes with the weighted score of each plugin.
 fn scores(nodes: &[&NodeExplanation]) -> String {
     let best = &nodes[..nodes.len().min(NODES_SHOWN)];
-    let plugins: BTreeSet<&str> = best.iter().flat_map(|node| node.scores.keys()).map(String::as_str).collect();
-    let mut rows = vec![["NODE", "TOTAL"].iter().chain(&plugins).map(ToString::to_string).collect()];
+    let plugins: BTreeSet<&str> =
+        best.iter().flat_map(|node| node.scores.keys()).map(String::as_str).collect();
+    let mut rows =
+        vec![["NODE", "TOTAL"].iter().chain(&plugins).map(ToString::to_string).collect()];
     for node in best {
-        let scores = plugins.iter().map(|plugin| node.scores.get(*plugin).unwrap_or(&0).to_string());
+        let scores =
+            plugins.iter().map(|plugin| node.scores.get(*plugin).unwrap_or(&0).to_string());
         rows.push([node.name.clone(), node.total.to_string()].into_iter().chain(scores).collect());
     }
     output::columns(&rows)
@@ -116,7 +146,8 @@ fn refusals(nodes: &[&NodeExplanation]) -> String {
     let mut rows = vec![["FILTER", "REASON", "NODES"].map(String::from).to_vec()];
     for ((filter, reason), names) in groups {
         let (shown, rest) = names.split_at(names.len().min(NODES_SHOWN));
-        let more = if rest.is_empty() { String::new() } else { format!(" and {} more", rest.len()) };
+        let more =
+            if rest.is_empty() { String::new() } else { format!(" and {} more", rest.len()) };
         rows.push(vec![filter, reason, shown.join(", ") + &more]);
     }
     output::columns(&rows)

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct AuditFlags {
-    /// Audit policy (audit.k8s.io/v1) that selects the requests to log. Exec, attach and port-forward are always
-    /// logged.
+    /// Audit policy (audit.k8s.io/v1) that selects the requests to log. Exec, attach and
+    /// port-forward are always logged.
     #[arg(long)]
     audit_policy_file: Option<PathBuf>,
     /// Path of the audit log. Default: audit.log in the member's directory.
@@ -53,7 +53,8 @@ impl AuditFlags {
         }
     }
 
-    /// Makes the policy path absolute and validates the policy, so that errors appear before any member starts.
+    /// Makes the policy path absolute and validates the policy, so that errors appear before any
+    /// member starts.
     pub(crate) fn absolute(&self) -> Result<Self, Failure> {
         let Some(policy) = &self.audit_policy_file else { return Ok(self.clone()) };
         let invalid = |error: String| {
@@ -79,9 +80,12 @@ impl AuditFlags {
             }
             _ => self.file(dir).log,
         };
-        let (size, old) = (self.audit_log_maxsize.to_string(), self.audit_log_maxbackup.to_string());
-        let policy =
-            self.audit_policy_file.as_ref().map(|policy| ("--audit-policy-file", policy.display().to_string()));
+        let (size, old) =
+            (self.audit_log_maxsize.to_string(), self.audit_log_maxbackup.to_string());
+        let policy = self
+            .audit_policy_file
+            .as_ref()
+            .map(|policy| ("--audit-policy-file", policy.display().to_string()));
         let flags = [
             ("--audit-log-path", log.display().to_string()),
             ("--audit-log-maxsize", size),

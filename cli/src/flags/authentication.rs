@@ -16,7 +16,10 @@ impl AuthenticationFlags {
     pub(crate) fn arguments(&self) -> Vec<String> {
         let flags = [
             ("--authentication-config", &self.authentication_config),
-            ("--authentication-token-webhook-config-file", &self.authentication_token_webhook_config_file),
+            (
+                "--authentication-token-webhook-config-file",
+                &self.authentication_token_webhook_config_file,
+            ),
         ];
         let given = flags.into_iter().filter_map(|(flag, path)| Some((flag, path.as_ref()?)));
         given.flat_map(|(flag, path)| [flag.to_owned(), path.display().to_string()]).collect()

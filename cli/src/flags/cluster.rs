@@ -1,4 +1,5 @@
-//! Finds the cluster for a command: from the flags, or else `$KUBECONFIG`, or else the clusters on this machine.
+//! Finds the cluster for a command: from the flags, or else `$KUBECONFIG`, or else the clusters on
+//! this machine.
 use crate::client::ApiClient;
 use crate::commands::up::lock::is_locked;
 use crate::failure::Failure;
@@ -16,7 +17,8 @@ const NODE_SERVICE_DIR: &str = "/var/lib/rutter-node";
 /// The flags that select a cluster.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ClusterFlags {
-    /// Kubeconfig of the cluster. Default: $KUBECONFIG, or else the cluster that runs on this machine.
+    /// Kubeconfig of the cluster. Default: $KUBECONFIG, or else the cluster that runs on this
+    /// machine.
     #[arg(long, value_name = "FILE")]
     pub(crate) kubeconfig: Option<PathBuf>,
     /// The directory of `rutter up`, or of one member.
@@ -37,7 +39,9 @@ impl ClusterFlags {
         }
         let local = local_kubeconfig()?;
         // A user who may not read the service's kubeconfig may have merged it into their own.
-        let merged = |own: &PathBuf| std::fs::File::open(&local).is_err() && kubeconfig::is_rutter_context(own);
+        let merged = |own: &PathBuf| {
+            std::fs::File::open(&local).is_err() && kubeconfig::is_rutter_context(own)
+        };
         Ok(kubeconfig::path_in_home().filter(merged).unwrap_or(local))
     }
 
@@ -57,12 +61,15 @@ pub(crate) fn local_nodes() -> Result<PathBuf, Failure> {
 }
 
 fn kubeconfig_in(dir: &Path) -> PathBuf {
-    Some(dir.join("admin.kubeconfig")).filter(|path| path.exists()).unwrap_or_else(|| dir.join("kubeconfig"))
+    Some(dir.join("admin.kubeconfig"))
+        .filter(|path| path.exists())
+        .unwrap_or_else(|| dir.join("kubeconfig"))
 }
 
 /// Prefers a running `rutter up`, then the directory `service`, then a stopped `rutter up`.
 fn local_dir(service: &str) -> Result<PathBuf, Failure> {
-    let chosen = kubeconfig::path_from_environment().and_then(|path| path.parent().map(Path::to_owned));
+    let chosen =
+        kubeconfig::path_from_environment().and_then(|path| path.parent().map(Path::to_owned));
     if let Some(dir) = chosen.into_iter().chain([DEFAULT_DIR.into()]).find(|dir| is_locked(dir)) {
         return Ok(dir);
     }
@@ -73,32 +80,47 @@ fn local_dir(service: &str) -> Result<PathBuf, Failure> {
         let what = format!("several clusters run on this machine: {}", dirs.join(", "));
         return Err(Failure::new(what, "choose one with --dir"));
     }
-    let existing = [service, DEFAULT_DIR, SERVICE_DIR].into_iter().find(|dir| Path::new(dir).is_dir());
+    let existing =
+        [service, DEFAULT_DIR, SERVICE_DIR].into_iter().find(|dir| Path::new(dir).is_dir());
     Ok(running.pop_first().unwrap_or_else(|| existing.unwrap_or(DEFAULT_DIR).into()))
 }
 
-/// The folder in which each `rutter up` of this user has a symbolic link to its directory (XDG Base Directory Specification).
+/// The folder in which each `rutter up` of this user has a symbolic link to its directory (XDG Base
+/// Directory Specification).
 fn registry() -> Option<PathBuf> {
-    let variable = |name| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
-    Some(variable("XDG_STATE_HOME").or_else(|| Some(variable("HOME")?.join(".local/state")))?.join("rutter"))
+    let variable =
+        |name| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
+    Some(
+        variable("XDG_STATE_HOME")
+            .or_else(|| Some(variable("HOME")?.join(".local/state")))?
+            .join("rutter"),
+    )
 }
 
 fn links() -> impl Iterator<Item = PathBuf> {
     let entries = registry().and_then(|registry| std::fs::read_dir(registry).ok());
-    entries.into_iter().flatten().flatten().map(|entry| entry.path()).filter(|path| path.is_symlink())
+    entries
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|entry| entry.path())
+        .filter(|path| path.is_symlink())
 }
 
 /// Lets commands in other directories find a `rutter up`, until it is dropped.
 pub(crate) struct Registration(PathBuf);
 
 impl Registration {
-    /// Registers the locked, absolute directory `dir`. `None` if the user has no home to write to: commands then need `--dir`.
+    /// Registers the locked, absolute directory `dir`. `None` if the user has no home to write to:
+    /// commands then need `--dir`.
     pub(crate) fn new(dir: &Path) -> Option<Self> {
         // Remove the stale links of killed processes.
         links().filter(|link| !is_locked(link)).for_each(|link| drop(Self(link)));
         let registry = registry().filter(|_| dir != Path::new(SERVICE_DIR))?;
         let link = registry.join(format!("{:016x}", rt::random()));
-        std::fs::create_dir_all(registry).and_then(|()| std::os::unix::fs::symlink(dir, &link)).ok()?;
+        std::fs::create_dir_all(registry)
+            .and_then(|()| std::os::unix::fs::symlink(dir, &link))
+            .ok()?;
         Some(Self(link))
     }
 }

@@ -1,5 +1,5 @@
-//! Reads the join token of `control` and `node` from a file or the environment. It is never an argument, because all
-//! users of the machine can read those.
+//! Reads the join token of `control` and `node` from a file or the environment. It is never an
+//! argument, because all users of the machine can read those.
 use crate::failure::Failure;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -11,8 +11,8 @@ const IDENTITY_FILES: [&str; 2] = ["identity.json", "agent.json"];
 
 #[derive(Debug, clap::Args)]
 pub(crate) struct TokenFlag {
-    /// File with a join token from `rutter token`. Default: the token in $RUTTER_TOKEN. Only needed for the first
-    /// start.
+    /// File with a join token from `rutter token`. Default: the token in $RUTTER_TOKEN. Only needed
+    /// for the first start.
     #[arg(long, value_name = "FILE")]
     token_file: Option<PathBuf>,
 }
@@ -26,7 +26,8 @@ impl TokenFlag {
         match std::fs::read_to_string(path) {
             Ok(token) => Ok(Some(token.trim().to_owned())),
             Err(error)
-                if error.kind() == ErrorKind::NotFound && IDENTITY_FILES.iter().any(|name| dir.join(name).exists()) =>
+                if error.kind() == ErrorKind::NotFound
+                    && IDENTITY_FILES.iter().any(|name| dir.join(name).exists()) =>
             {
                 Ok(None)
             }
@@ -47,7 +48,12 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("token");
         let flag = TokenFlag { token_file: Some(path.clone()) };
-        assert!(flag.read(dir.path()).expect_err("it is not there").to_string().contains("--token-file"));
+        assert!(
+            flag.read(dir.path())
+                .expect_err("it is not there")
+                .to_string()
+                .contains("--token-file")
+        );
         std::fs::write(&path, "rutter.node.x\n").expect("writes");
         assert_eq!(flag.read(dir.path()).expect("reads").as_deref(), Some("rutter.node.x"));
         std::fs::remove_file(&path).expect("removes");

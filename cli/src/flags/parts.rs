@@ -4,7 +4,8 @@ use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct PartFlags {
-    /// Turn these parts off for the whole cluster. They stay off until you edit the ConfigMap kube-system/parts.
+    /// Turn these parts off for the whole cluster. They stay off until you edit the ConfigMap
+    /// kube-system/parts.
     #[arg(long, value_name = "PARTS", value_delimiter = ',',
         value_parser = PossibleValuesParser::new(Part::ALL.map(Part::name)).try_map(|name| name.parse::<Part>()))]
     pub(crate) disable: Vec<Part>,

@@ -25,7 +25,10 @@ const KEEP_BYTES_MIN: u64 = 1024 * 1024;
 impl RetentionFlags {
     pub(crate) fn policy(&self) -> RetentionPolicy {
         let default = RetentionPolicy::default();
-        let age = self.keep_age.as_ref().map_or(default.age, |bound| bound.value.map(Duration::from_secs));
+        let age = self
+            .keep_age
+            .as_ref()
+            .map_or(default.age, |bound| bound.value.map(Duration::from_secs));
         let bytes = self.keep_bytes.as_ref().map_or(default.bytes, |bound| bound.value);
         RetentionPolicy { age, bytes, ..default }
     }
@@ -33,8 +36,9 @@ impl RetentionFlags {
     /// The same flags for a child process.
     pub(crate) fn arguments(&self) -> Vec<String> {
         let flags = [("--keep-age", &self.keep_age), ("--keep-bytes", &self.keep_bytes)];
-        let given =
-            flags.into_iter().filter_map(|(flag, bound)| Some([flag.to_owned(), bound.as_ref()?.typed.clone()]));
+        let given = flags
+            .into_iter()
+            .filter_map(|(flag, bound)| Some([flag.to_owned(), bound.as_ref()?.typed.clone()]));
         given.flatten().collect()
     }
 }
@@ -51,12 +55,18 @@ fn parse_bytes(text: &str) -> Result<Limit, String> {
         .ok_or_else(|| "expected a size of at least 1MiB, such as 32GiB or 500MiB, or `all`".into())
 }
 
-pub(crate) fn parse_limit(text: &str, unlimited: &str, units: &[(&str, u64)], minimum: u64) -> Option<Limit> {
+pub(crate) fn parse_limit(
+    text: &str,
+    unlimited: &str,
+    units: &[(&str, u64)],
+    minimum: u64,
+) -> Option<Limit> {
     let typed = text.to_owned();
     if text == unlimited {
         return Some(Limit { typed, value: None });
     }
-    let (number, unit) = units.iter().find_map(|(name, unit)| Some((text.strip_suffix(name)?, unit)))?;
+    let (number, unit) =
+        units.iter().find_map(|(name, unit)| Some((text.strip_suffix(name)?, unit)))?;
     let digits = number.bytes().all(|byte| byte.is_ascii_digit());
     let value = number.parse::<u64>().ok().filter(|_| digits)?.checked_mul(*unit)?;
     (value >= minimum).then_some(Limit { typed, value: Some(value) })
@@ -70,9 +80,25 @@ mod tests {
     fn bounds_are_read_with_their_units() {
         let value = |bound: Result<Limit, String>| bound.map(|bound| bound.value);
         assert_eq!(value(parse_age("30d")), Ok(Some(30 * 86_400)));
-        assert_eq!((value(parse_age("90m")), value(parse_age("forever"))), (Ok(Some(5_400)), Ok(None)));
-        assert_eq!((value(parse_bytes("32GiB")), value(parse_bytes("all"))), (Ok(Some(32 << 30)), Ok(None)));
-        for bad in ["", "30", "d", "+3d", "-1d", "0s", "3 d", "99999999999999999999d", "999999999999999999d"] {
+        assert_eq!(
+            (value(parse_age("90m")), value(parse_age("forever"))),
+            (Ok(Some(5_400)), Ok(None))
+        );
+        assert_eq!(
+            (value(parse_bytes("32GiB")), value(parse_bytes("all"))),
+            (Ok(Some(32 << 30)), Ok(None))
+        );
+        for bad in [
+            "",
+            "30",
+            "d",
+            "+3d",
+            "-1d",
+            "0s",
+            "3 d",
+            "99999999999999999999d",
+            "999999999999999999d",
+        ] {
             assert!(parse_age(bad).is_err(), "{bad}");
         }
         for bad in ["", "1", "0MiB", "1KiB", "all of it", "99999999999TiB"] {

@@ -1,4 +1,5 @@
-//! Test support: three unsupervised member processes without nodes, for tests that break a member's disk.
+//! Test support: three unsupervised member processes without nodes, for tests that break a member's
+//! disk.
 use super::{TIMEOUT, any_kubectl, eventually, rutter, text};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -16,8 +17,15 @@ pub(crate) struct Members {
 
 /// Runs a system tool such as `mount`. Returns its standard error if it fails.
 pub(crate) fn tool(line: &[&str]) -> Result<(), String> {
-    let output = Command::new(line[0]).args(&line[1..]).output().map_err(|error| format!("{line:?}: {error}"))?;
-    if output.status.success() { Ok(()) } else { Err(format!("{line:?}: {}", text(&output.stderr))) }
+    let output = Command::new(line[0])
+        .args(&line[1..])
+        .output()
+        .map_err(|error| format!("{line:?}: {error}"))?;
+    if output.status.success() {
+        Ok(())
+    } else {
+        Err(format!("{line:?}: {}", text(&output.stderr)))
+    }
 }
 
 impl Members {
@@ -88,7 +96,15 @@ impl Members {
     fn start_with(&mut self, name: &str, begin: &[&str]) {
         let printed = std::fs::File::create(self.output_path(name)).expect("a file");
         let child = Command::new(rutter())
-            .args(["control", "--name", name, "--api", &self.address(name, 0), "--link", &self.address(name, 100)])
+            .args([
+                "control",
+                "--name",
+                name,
+                "--api",
+                &self.address(name, 0),
+                "--link",
+                &self.address(name, 100),
+            ])
             .arg("--dir")
             .arg(self.home(name))
             .args(&self.flags)
@@ -106,7 +122,8 @@ impl Members {
         eventually(&format!("{name} is ready"), || {
             let ended = self.ended(name);
             assert!(ended.is_none(), "{name} ended with {ended:?}: {}", self.printed(name));
-            let ready = config.exists() && self.try_kubectl(name, &["get", "--raw", "/readyz"], "").status.success();
+            let ready = config.exists()
+                && self.try_kubectl(name, &["get", "--raw", "/readyz"], "").status.success();
             ready.then_some(())
         });
     }
@@ -118,7 +135,8 @@ impl Members {
         Some(status.code().unwrap_or(-1))
     }
 
-    /// Waits for the member to exit with the expected code and exactly one error line, and returns that line.
+    /// Waits for the member to exit with the expected code and exactly one error line, and returns
+    /// that line.
     pub(crate) fn await_failure(&mut self, name: &str, expected: i32) -> String {
         let code = eventually(&format!("{name} ends"), || self.ended(name));
         let printed = self.printed(name);
@@ -137,7 +155,11 @@ impl Members {
     pub(crate) fn stop(&mut self, name: &str, kill: bool) {
         let mut child = self.running.remove(name).expect("it runs");
         let pid = nix::unistd::Pid::from_raw(i32::try_from(child.id()).expect("a pid"));
-        let signal = if kill { nix::sys::signal::Signal::SIGKILL } else { nix::sys::signal::Signal::SIGTERM };
+        let signal = if kill {
+            nix::sys::signal::Signal::SIGKILL
+        } else {
+            nix::sys::signal::Signal::SIGTERM
+        };
         nix::sys::signal::kill(pid, signal).expect("the process exists");
         let status = child.wait().expect("it ends");
         assert!(kill || status.success(), "{name}: {status}: {}", self.printed(name));
@@ -146,19 +168,34 @@ impl Members {
     /// Creates `count` ConfigMaps of `bytes` each through `by`, and returns the acknowledged names.
     pub(crate) fn create(&self, by: &str, prefix: &str, count: usize, bytes: usize) -> Vec<String> {
         let item = |number: usize| {
-            json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": format!("{prefix}-{number}")},
-                "data": {"v": format!("{number:0bytes$}")}})
+            json!({
+                "apiVersion": "v1", "kind": "ConfigMap",
+                "metadata": {"name": format!("{prefix}-{number}")},
+                "data": {"v": format!("{number:0bytes$}")},
+            })
         };
-        let list = json!({"apiVersion": "v1", "kind": "List", "items": (0..count).map(item).collect::<Vec<_>>()});
-        let output = self.try_kubectl(by, &["create", "--validate=false", "-f", "-", "-o", "name"], &list.to_string());
-        text(&output.stdout).lines().map(|line| line.trim_start_matches("configmap/").to_owned()).collect()
+        let list = json!({
+            "apiVersion": "v1", "kind": "List", "items": (0..count).map(item).collect::<Vec<_>>(),
+        });
+        let output = self.try_kubectl(
+            by,
+            &["create", "--validate=false", "-f", "-", "-o", "name"],
+            &list.to_string(),
+        );
+        text(&output.stdout)
+            .lines()
+            .map(|line| line.trim_start_matches("configmap/").to_owned())
+            .collect()
     }
 
     /// The names of all ConfigMaps, listed through `by`.
     pub(crate) fn names(&self, by: &str) -> Vec<String> {
         let output = self.try_kubectl(by, &["get", "configmaps", "-o", "name"], "");
         assert!(output.status.success(), "{}", text(&output.stderr));
-        text(&output.stdout).lines().map(|line| line.trim_start_matches("configmap/").to_owned()).collect()
+        text(&output.stdout)
+            .lines()
+            .map(|line| line.trim_start_matches("configmap/").to_owned())
+            .collect()
     }
 
     pub(crate) fn try_kubectl(&self, by: &str, arguments: &[&str], input: &str) -> Output {
@@ -175,7 +212,12 @@ impl Members {
     /// Runs a `rutter` command against `by` and returns its JSON output.
     pub(crate) fn rutter(&self, by: &str, arguments: &[&str]) -> Value {
         let output = self.try_rutter(by, arguments);
-        assert!(output.status.success(), "rutter {arguments:?}: {}{}", text(&output.stdout), text(&output.stderr));
+        assert!(
+            output.status.success(),
+            "rutter {arguments:?}: {}{}",
+            text(&output.stdout),
+            text(&output.stderr)
+        );
         serde_json::from_slice(&output.stdout).expect("JSON")
     }
 
@@ -185,18 +227,24 @@ impl Members {
         command.current_dir(self.dir.path()).output().expect("rutter runs")
     }
 
-    /// Waits until `count` members are healthy and have the same hash at the same revision. Returns that revision and
-    /// hash.
+    /// Waits until `count` members are healthy and have the same hash at the same revision. Returns
+    /// that revision and hash.
     pub(crate) fn agree(&self, by: &str, count: usize) -> (u64, String) {
         eventually("the members agree", || {
             let output = self.try_rutter(by, &["status"]);
             let status: Value = serde_json::from_slice(&output.stdout).ok()?;
             let members = status["members"].as_array()?;
-            let of = |member: &Value| Some((member["hashRevision"].as_u64()?, member["hash"].as_str()?.to_owned()));
+            let of = |member: &Value| {
+                Some((member["hashRevision"].as_u64()?, member["hash"].as_str()?.to_owned()))
+            };
             let states: Vec<_> = members.iter().map(of).collect::<Option<_>>()?;
-            let well = members.iter().all(|member| member["health"] == "well" && member["voter"] == true);
+            let well =
+                members.iter().all(|member| member["health"] == "well" && member["voter"] == true);
             let same = states.iter().all(|state| *state == states[0]);
-            assert!(same || states.iter().any(|state| state.0 != states[0].0), "they differ: {status}");
+            assert!(
+                same || states.iter().any(|state| state.0 != states[0].0),
+                "they differ: {status}"
+            );
             (members.len() == count && well && same).then(|| states[0].clone())
         })
     }

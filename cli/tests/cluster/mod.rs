@@ -65,7 +65,8 @@ impl Cluster {
         for path in [dir.path(), &binary] {
             std::os::unix::fs::chown(path, Some(NOBODY), Some(NOBODY)).expect("given away");
         }
-        let mut cluster = Self { dir, port, up: None, arguments: Vec::new(), unprivileged_binary: Some(binary) };
+        let mut cluster =
+            Self { dir, port, up: None, arguments: Vec::new(), unprivileged_binary: Some(binary) };
         cluster.up();
         cluster
     }
@@ -111,21 +112,25 @@ impl Cluster {
     pub(crate) fn stop(&mut self) {
         if let Some(mut up) = self.up.take() {
             let pid = nix::unistd::Pid::from_raw(i32::try_from(up.id()).expect("a pid"));
-            nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGINT).expect("the process exists");
+            nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGINT)
+                .expect("the process exists");
             let status = up.wait().expect("it ends");
             assert!(status.success(), "rutter up ended with {status}");
         }
     }
 
-    /// Sends SIGKILL to this cluster's processes that run one of the given subcommands, and returns their number.
+    /// Sends SIGKILL to this cluster's processes that run one of the given subcommands, and returns
+    /// their number.
     pub(crate) fn kill(&mut self, verbs: &[&str]) -> usize {
         let home = self.home().display().to_string();
         let processes = std::fs::read_dir("/proc").expect("/proc").flatten();
         let of_this_cluster = processes.filter_map(|process| {
             let pid: i32 = process.file_name().to_str()?.parse().ok()?;
             let line = std::fs::read(process.path().join("cmdline")).ok()?;
-            let words: Vec<&str> =
-                line.split(|byte| *byte == 0).filter_map(|word| std::str::from_utf8(word).ok()).collect();
+            let words: Vec<&str> = line
+                .split(|byte| *byte == 0)
+                .filter_map(|word| std::str::from_utf8(word).ok())
+                .collect();
             let ours = words.get(1).is_some_and(|verb| verbs.contains(verb))
                 && words.iter().any(|word| word.starts_with(&home));
             ours.then_some(pid)
@@ -133,7 +138,10 @@ impl Cluster {
         let pids: Vec<i32> = of_this_cluster.collect();
         for pid in &pids {
             // The process may have exited already.
-            let _ = nix::sys::signal::kill(nix::unistd::Pid::from_raw(*pid), nix::sys::signal::Signal::SIGKILL);
+            let _ = nix::sys::signal::kill(
+                nix::unistd::Pid::from_raw(*pid),
+                nix::sys::signal::Signal::SIGKILL,
+            );
         }
         if verbs.contains(&"up") {
             self.up.take().expect("it runs").wait().expect("it is waited for");
@@ -164,7 +172,10 @@ impl Cluster {
     pub(crate) fn try_kubectl(&self, binary: &Path, arguments: &[&str]) -> Output {
         let mut command = Command::new("timeout");
         command.arg(TIMEOUT.as_secs().to_string()).arg(binary).args(arguments);
-        command.env("KUBECONFIG", self.kubeconfig()).env("HOME", self.dir.path()).stdin(Stdio::null());
+        command
+            .env("KUBECONFIG", self.kubeconfig())
+            .env("HOME", self.dir.path())
+            .stdin(Stdio::null());
         command.output().expect("kubectl runs")
     }
 
@@ -177,9 +188,15 @@ impl Cluster {
             .env("KUBECONFIG", self.kubeconfig())
             .current_dir(self.dir.path());
         let output = command.output().expect("rutter runs");
-        assert!(output.status.success(), "rutter {arguments:?}: {}{}", text(&output.stdout), text(&output.stderr));
-        serde_json::from_slice(&output.stdout)
-            .unwrap_or_else(|error| panic!("rutter {arguments:?}: {error}: {}", text(&output.stdout)))
+        assert!(
+            output.status.success(),
+            "rutter {arguments:?}: {}{}",
+            text(&output.stdout),
+            text(&output.stderr)
+        );
+        serde_json::from_slice(&output.stdout).unwrap_or_else(|error| {
+            panic!("rutter {arguments:?}: {error}: {}", text(&output.stdout))
+        })
     }
 
     /// `rutter status` as JSON.
@@ -201,7 +218,11 @@ impl Cluster {
         let members = status["members"].as_array().cloned().unwrap_or_default();
         let one = |member: &Value| {
             let pid = i32::try_from(member["pid"].as_i64().unwrap_or(0)).expect("a pid");
-            (member["name"].as_str().unwrap_or_default().to_owned(), pid, member["role"] == "leader")
+            (
+                member["name"].as_str().unwrap_or_default().to_owned(),
+                pid,
+                member["role"] == "leader",
+            )
         };
         members.iter().map(one).collect()
     }
@@ -225,8 +246,9 @@ impl Drop for Cluster {
 /// The last lines of each process's log, for failure messages.
 fn logs(home: &Path) -> String {
     let entries = std::fs::read_dir(home).into_iter().flatten().flatten();
-    let logs =
-        entries.map(|entry| entry.path()).filter(|path| path.extension().is_some_and(|extension| extension == "log"));
+    let logs = entries
+        .map(|entry| entry.path())
+        .filter(|path| path.extension().is_some_and(|extension| extension == "log"));
     logs.map(|path| {
         let text = std::fs::read_to_string(&path).unwrap_or_default();
         let lines: Vec<&str> = text.lines().collect();
@@ -235,7 +257,8 @@ fn logs(home: &Path) -> String {
     .collect()
 }
 
-/// The common (revision, hash), if the cluster has the expected number of members and they all agree.
+/// The common (revision, hash), if the cluster has the expected number of members and they all
+/// agree.
 pub(crate) fn agreed(status: &Value, many: usize) -> Option<(u64, String)> {
     let members = status["members"].as_array()?;
     let hashes: Vec<(u64, &str)> = members
@@ -243,14 +266,20 @@ pub(crate) fn agreed(status: &Value, many: usize) -> Option<(u64, String)> {
         .map(|member| Some((member["hashRevision"].as_u64()?, member["hash"].as_str()?)))
         .collect::<Option<_>>()?;
     let first = hashes.first()?;
-    (hashes.len() == many && hashes.iter().all(|hash| hash == first)).then(|| (first.0, first.1.to_owned()))
+    (hashes.len() == many && hashes.iter().all(|hash| hash == first))
+        .then(|| (first.0, first.1.to_owned()))
 }
 
 /// Counts the processes whose environment contains `mark`.
 pub(crate) fn count_marked_processes(mark: &str) -> usize {
-    let processes = std::fs::read_dir("/proc").expect("/proc").flatten().map(|process| process.path().join("environ"));
+    let processes = std::fs::read_dir("/proc")
+        .expect("/proc")
+        .flatten()
+        .map(|process| process.path().join("environ"));
     let environments = processes.filter_map(|environment| std::fs::read(environment).ok());
-    environments.filter(|all| all.split(|byte| *byte == 0).any(|one| one == mark.as_bytes())).count()
+    environments
+        .filter(|all| all.split(|byte| *byte == 0).any(|one| one == mark.as_bytes()))
+        .count()
 }
 
 pub(crate) fn text(bytes: &[u8]) -> String {

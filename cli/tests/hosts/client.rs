@@ -1,5 +1,5 @@
-//! An HTTPS client that moves to the next member after a failure. It records requests and responses in the same form as
-//! simulated clients.
+//! An HTTPS client that moves to the next member after a failure. It records requests and responses
+//! in the same form as simulated clients.
 use crate::client::{ApiClient, Connection};
 use bytes::Bytes;
 use http_body_util::BodyExt as _;
@@ -45,7 +45,13 @@ pub(crate) struct Client {
 
 impl Client {
     pub(crate) fn new(members: &Arc<[ApiClient]>, number: usize, record: &Arc<Recording>) -> Self {
-        Self { members: members.clone(), turn: number, number, connection: None, record: record.clone() }
+        Self {
+            members: members.clone(),
+            turn: number,
+            number,
+            connection: None,
+            record: record.clone(),
+        }
     }
 
     /// Switches to the next member.
@@ -62,7 +68,12 @@ impl Client {
     }
 
     /// Sends one request and returns the code and body; `None` if the outcome is unknown.
-    pub(crate) async fn ask(&mut self, method: &str, path: &str, body: Value) -> Option<(u16, Value)> {
+    pub(crate) async fn ask(
+        &mut self,
+        method: &str,
+        path: &str,
+        body: Value,
+    ) -> Option<(u16, Value)> {
         let name = body["metadata"]["name"].as_str().map(str::to_owned);
         let bytes = (!body.is_null()).then(|| Bytes::from(body.to_string()));
         let word = Method::from_bytes(method.as_bytes()).expect("a method");
@@ -85,11 +96,21 @@ impl Client {
         }
         let (method, path) = (method.to_owned(), path.to_owned());
         let (by, answered) = (String::new(), answer.clone());
-        self.record.speech.add(ApiCall { begin: begin.0, end: end.0, method, path, name, by, code, answer: answered });
+        self.record.speech.add(ApiCall {
+            begin: begin.0,
+            end: end.0,
+            method,
+            path,
+            name,
+            by,
+            code,
+            answer: answered,
+        });
         Some((code, answer))
     }
 
-    /// Lists a resource, then watches it and resumes after each disconnect, until the watchers are stopped.
+    /// Lists a resource, then watches it and resumes after each disconnect, until the watchers are
+    /// stopped.
     pub(crate) async fn watch(mut self, resource: &'static str) {
         let path = format!("/api/v1/{resource}");
         let from = loop {
@@ -125,7 +146,9 @@ impl Client {
                 let line: Vec<u8> = text.drain(..=end).collect();
                 let Ok(event) = serde_json::from_slice::<Value>(&line) else { return };
                 if event["type"] == "ERROR" {
-                    self.record.watches.with(|all| all[number].expired = event["object"]["code"] == 410);
+                    self.record
+                        .watches
+                        .with(|all| all[number].expired = event["object"]["code"] == 410);
                     return;
                 }
                 let revision = revision(&event["object"]);

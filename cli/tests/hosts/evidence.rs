@@ -1,4 +1,5 @@
-//! Collects the evidence of a real run: the clients' records, the stopped members' logs, and the members' final status.
+//! Collects the evidence of a real run: the clients' records, the stopped members' logs, and the
+//! members' final status.
 use super::client::Recording;
 use super::processes::{MEMBERS, Processes};
 use serde_json::Value;
@@ -12,7 +13,8 @@ use store::view::StateHash;
 
 pub(crate) fn collect(processes: &Processes<'_>, record: &Recording, status: &Value) -> Evidence {
     let log = |(number, name): (u16, &str)| {
-        let disk = RealDisk::open_read_only(&processes.home(name).join("log")).expect("the member's disk");
+        let disk =
+            RealDisk::open_read_only(&processes.home(name).join("log")).expect("the member's disk");
         let log = store::replay::open(Arc::new(disk)).expect("the member's log");
         MemberLog {
             member: Node(number),
@@ -20,7 +22,11 @@ pub(crate) fn collect(processes: &Processes<'_>, record: &Recording, status: &Va
         }
     };
     let logs = (1..).zip(MEMBERS).map(log).collect();
-    let recovery = Recovery { leader: status["leader"].is_string(), wrote: true, members: final_states(status) };
+    let recovery = Recovery {
+        leader: status["leader"].is_string(),
+        wrote: true,
+        members: final_states(status),
+    };
     Evidence {
         members: LogEvidence { logs, recovery, ..LogEvidence::default() },
         watches: record.watches.with(std::mem::take),
@@ -34,7 +40,8 @@ pub(crate) fn collect(processes: &Processes<'_>, record: &Recording, status: &Va
 /// Each member's final state, from `rutter status`.
 fn final_states(status: &Value) -> Vec<FinalState> {
     let one = |(number, member): (u16, &Value)| {
-        let hash = u128::from_str_radix(member["hash"].as_str().expect("a hash"), 16).expect("a hash");
+        let hash =
+            u128::from_str_radix(member["hash"].as_str().expect("a hash"), 16).expect("a hash");
         let number_of = |name: &str| member[name].as_u64().expect("a number");
         let health = member["health"].as_str().expect("its health");
         FinalState {

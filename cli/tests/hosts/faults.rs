@@ -1,5 +1,5 @@
-//! A fixed sequence of faults on real hosts. Each fault lasts until the majority has acknowledged enough writes, so the
-//! test does not depend on the machine's speed.
+//! A fixed sequence of faults on real hosts. Each fault lasts until the majority has acknowledged
+//! enough writes, so the test does not depend on the machine's speed.
 use super::client::Recording;
 use super::processes::{MEMBERS, NODES, Processes};
 use crate::cluster::eventually;
@@ -17,7 +17,8 @@ pub(crate) struct FaultSequence<'a, 'b> {
 }
 
 impl FaultSequence<'_, '_> {
-    /// Waits at least `seconds`, and until the members other than `without` have acknowledged enough writes.
+    /// Waits at least `seconds`, and until the members other than `without` have acknowledged
+    /// enough writes.
     fn hold_phase(&mut self, what: &str, seconds: u64, without: &[&str]) {
         let before = self.record.acknowledged();
         std::thread::sleep(Duration::from_secs(seconds));
@@ -51,7 +52,11 @@ impl FaultSequence<'_, '_> {
 
         let leader = self.processes.leader();
         topology.isolate(leader, &MEMBERS);
-        self.hold_phase(&format!("{leader}, the leader, is cut off from the members"), 5, &[leader]);
+        self.hold_phase(
+            &format!("{leader}, the leader, is cut off from the members"),
+            5,
+            &[leader],
+        );
         self.heal("that cut");
 
         self.kill("kill -9 of the leader", &[self.processes.leader()]);
@@ -59,7 +64,11 @@ impl FaultSequence<'_, '_> {
         let leader = self.processes.leader();
         let follower = MEMBERS.into_iter().find(|name| *name != leader).expect("a follower");
         topology.cut(leader, follower);
-        self.hold_phase(&format!("nothing passes from {leader}, the leader, to {follower}"), 4, &[follower]);
+        self.hold_phase(
+            &format!("nothing passes from {leader}, the leader, to {follower}"),
+            4,
+            &[follower],
+        );
         self.heal("that one-way cut");
 
         topology.isolate("n1", &MEMBERS);
@@ -74,7 +83,10 @@ impl FaultSequence<'_, '_> {
         self.processes.signal(leader, Signal::SIGCONT);
         self.hold_phase("the paused member has resumed", 1, &[]);
 
-        self.kill("kill -9 of a follower, and of the agent of n3", &[follower_of(self.processes.leader()), NODES[2]]);
+        self.kill(
+            "kill -9 of a follower, and of the agent of n3",
+            &[follower_of(self.processes.leader()), NODES[2]],
+        );
         // Kill a majority: no write can succeed until one of them restarts.
         let two = MEMBERS[..2].to_vec();
         for name in &two {

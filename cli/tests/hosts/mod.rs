@@ -1,5 +1,5 @@
-//! Test support for `real_faults` and `network`: hosts, processes, clients, workload, faults, and the evidence for the
-//! invariants.
+//! Test support for `real_faults` and `network`: hosts, processes, clients, workload, faults, and
+//! the evidence for the invariants.
 #![allow(clippy::disallowed_methods, reason = "a test of real processes waits in real time")]
 pub(crate) mod client;
 pub(crate) mod evidence;

@@ -1,5 +1,5 @@
-//! Three members and three agents, each a process on its own host, started as the README describes. Dropping the value
-//! kills them and purges their pods.
+//! Three members and three agents, each a process on its own host, started as the README describes.
+//! Dropping the value kills them and purges their pods.
 use super::topology::Topology;
 use crate::cluster::{eventually, rutter, text};
 use nix::sys::signal::{Signal, kill};
@@ -27,14 +27,21 @@ impl<'a> Processes<'a> {
         let dir = tempfile::tempdir().expect("a directory");
         let mut processes = Self { topology, dir, running: BTreeMap::new() };
         processes.begin("m1", &["--found".into()]);
-        for (name, role, known) in
-            [("m2", "member", 1), ("m3", "member", 2), ("n1", "node", 3), ("n2", "node", 3), ("n3", "node", 3)]
-        {
+        for (name, role, known) in [
+            ("m2", "member", 1),
+            ("m3", "member", 2),
+            ("n1", "node", 3),
+            ("n2", "node", 3),
+            ("n3", "node", 3),
+        ] {
             let made = processes.ask(&["token", "--role", role]).expect("a token");
             let path = processes.dir.path().join(format!("{name}.token"));
             std::fs::write(&path, made["token"].as_str().expect("a token")).expect("writes");
             let path = path.display().to_string();
-            processes.begin(name, &["--join".into(), processes.links(known), "--token-file".into(), path]);
+            processes.begin(
+                name,
+                &["--join".into(), processes.links(known), "--token-file".into(), path],
+            );
         }
         processes
     }
@@ -49,7 +56,11 @@ impl<'a> Processes<'a> {
 
     /// The link addresses of the first `many` members.
     fn links(&self, many: usize) -> String {
-        MEMBERS[..many].iter().map(|name| format!("{}:6543", self.topology.address(name))).collect::<Vec<_>>().join(",")
+        MEMBERS[..many]
+            .iter()
+            .map(|name| format!("{}:6543", self.topology.address(name)))
+            .collect::<Vec<_>>()
+            .join(",")
     }
 
     fn output_path(&self, name: &str) -> PathBuf {
@@ -73,15 +84,26 @@ impl<'a> Processes<'a> {
 
     /// Starts a process. `more` has the extra arguments of a first start.
     pub(crate) fn start(&mut self, name: &'static str, more: &[String]) {
-        let printed = File::options().append(true).create(true).open(self.output_path(name)).expect("a file");
+        let printed =
+            File::options().append(true).create(true).open(self.output_path(name)).expect("a file");
         let mut command = Command::new(rutter());
         if MEMBERS.contains(&name) {
             let address = self.topology.address(name);
-            command.args(["control", "--api", &format!("{address}:6443"), "--link", &format!("{address}:6543")]);
+            command.args([
+                "control",
+                "--api",
+                &format!("{address}:6443"),
+                "--link",
+                &format!("{address}:6543"),
+            ]);
         } else {
             command.args(["node", "--runtime", "process"]);
         }
-        command.args(["--name", name, "--dir"]).arg(self.home(name)).args(more).env_remove("KUBECONFIG");
+        command
+            .args(["--name", name, "--dir"])
+            .arg(self.home(name))
+            .args(more)
+            .env_remove("KUBECONFIG");
         command.stdin(Stdio::null()).stdout(printed.try_clone().expect("a file")).stderr(printed);
         let child = self.topology.run(name, move || command.spawn()).expect("it starts");
         assert!(self.running.insert(name, child).is_none(), "{name} runs already");
@@ -96,7 +118,11 @@ impl<'a> Processes<'a> {
     pub(crate) fn stop(&mut self, name: &str, signal: Signal) {
         self.signal(name, signal);
         let status = self.running.remove(name).expect("it runs").wait().expect("it ends");
-        assert!(signal == Signal::SIGKILL || status.success(), "{name}: {status}: {}", self.printed(name));
+        assert!(
+            signal == Signal::SIGKILL || status.success(),
+            "{name}: {status}: {}",
+            self.printed(name)
+        );
     }
 
     /// Runs a `rutter` command against the first member that responds, and returns its JSON output.
@@ -132,7 +158,8 @@ impl Drop for Processes<'_> {
             }
         }
         for name in NODES.iter().filter(|name| self.home(name).exists()) {
-            let purged = Command::new(rutter()).args(["purge", "--dir"]).arg(self.home(name)).output();
+            let purged =
+                Command::new(rutter()).args(["purge", "--dir"]).arg(self.home(name)).output();
             let purged = purged.expect("rutter runs");
             if !purged.status.success() {
                 eprintln!("{name} is not purged: {}", text(&purged.stderr));

@@ -1,5 +1,5 @@
-//! Hosts as network namespaces on one bridge, with nftables rules for partitions. They are isolated from the machine's
-//! own network and from other tests.
+//! Hosts as network namespaces on one bridge, with nftables rules for partitions. They are isolated
+//! from the machine's own network and from other tests.
 #[path = "../../../node/tests/test_network/netns.rs"]
 pub(crate) mod netns;
 
@@ -15,7 +15,8 @@ pub(crate) struct Topology {
 }
 
 impl Topology {
-    /// Creates one host per name. Prints the reason and returns `None` if this machine does not allow it.
+    /// Creates one host per name. Prints the reason and returns `None` if this machine does not
+    /// allow it.
     pub(crate) fn open(names: &[&'static str]) -> Option<Self> {
         if !is_supported() {
             return None;
@@ -30,7 +31,10 @@ impl Topology {
         for (number, name) in (11..).zip(names) {
             let (place, address) = (NetworkNamespace::new(), format!("{NETWORK}.{number}"));
             switch.run(|| {
-                must(&format!("ip link add {name} type veth peer name eth0 netns {}", place.path()));
+                must(&format!(
+                    "ip link add {name} type veth peer name eth0 netns {}",
+                    place.path()
+                ));
                 must(&format!("ip link set {name} master lan up"));
             });
             place.run(|| {
@@ -56,7 +60,8 @@ impl Topology {
 
     /// Drops packets in one direction only.
     pub(crate) fn cut(&self, from: &str, to: &str) {
-        let rule = format!("nft add rule inet cuts in ip saddr {} counter drop", self.address(from));
+        let rule =
+            format!("nft add rule inet cuts in ip saddr {} counter drop", self.address(from));
         self.run(to, || must(&rule));
     }
 
@@ -75,7 +80,8 @@ impl Topology {
 }
 
 fn heal() -> u64 {
-    let listed = std::process::Command::new("nft").args(["list", "chain", "inet", "cuts", "in"]).output();
+    let listed =
+        std::process::Command::new("nft").args(["list", "chain", "inet", "cuts", "in"]).output();
     let listed = String::from_utf8_lossy(&listed.expect("nft runs").stdout).into_owned();
     must("nft flush chain inet cuts in");
     let mut words = listed.split_whitespace();

@@ -1,5 +1,5 @@
-//! The workload during faults: increment a counter, create and delete, list, read history, scale. Clients continue
-//! after any response; the invariants check the responses later.
+//! The workload during faults: increment a counter, create and delete, list, read history, scale.
+//! Clients continue after any response; the invariants check the responses later.
 use super::client::{Client, Recording, revision};
 use crate::client::ApiClient;
 use serde_json::{Value, json};
@@ -23,10 +23,12 @@ pub(crate) fn mark() -> (&'static str, String) {
 
 /// Creates the namespace, the counter and the Deployment.
 pub(crate) async fn prepare(client: &mut Client) {
-    let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": COUNTER.1}});
+    let namespace =
+        json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": COUNTER.1}});
     ensure_created(client, "/api/v1/namespaces", namespace).await;
     let meta = json!({"name": COUNTER.2});
-    let counter = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": meta, "data": {"count": "0"}});
+    let counter =
+        json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": meta, "data": {"count": "0"}});
     ensure_created(client, CONFIG_MAPS, counter).await;
     let labels = json!({"app": "web"});
     // Plain processes share their host's ports, so these need none.
@@ -36,7 +38,11 @@ pub(crate) async fn prepare(client: &mut Client) {
     let spec = json!({"terminationGracePeriodSeconds": 1, "containers": [container]});
     let template = json!({"metadata": {"labels": labels}, "spec": spec});
     let spec = json!({"replicas": 3, "selector": {"matchLabels": labels}, "template": template});
-    let web = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"}, "spec": spec});
+    let web = json!({
+        "apiVersion": "apps/v1", "kind": "Deployment",
+        "metadata": {"name": "web"},
+        "spec": spec,
+    });
     ensure_created(client, "/apis/apps/v1/namespaces/counters/deployments", web).await;
 }
 
@@ -67,7 +73,8 @@ pub(crate) async fn run_clients(members: Arc<[ApiClient]>, record: Arc<Recording
 
 /// Runs all watchers until they are stopped.
 pub(crate) async fn watch(members: Arc<[ApiClient]>, record: Arc<Recording>) {
-    let watcher = |resource| rt::spawn("watcher", Client::new(&members, 8, &record).watch(resource));
+    let watcher =
+        |resource| rt::spawn("watcher", Client::new(&members, 8, &record).watch(resource));
     for task in ["configmaps", "pods"].map(watcher) {
         task.await.expect("a watcher ends");
     }
@@ -89,7 +96,8 @@ async fn repeat(mut client: Client, act: impl AsyncFn(&mut Client, u64)) {
 async fn count(client: &mut Client, _: u64) {
     let one = format!("{CONFIG_MAPS}/{}", COUNTER.2);
     let Some((200, mut object)) = client.ask("GET", &one, Value::Null).await else { return };
-    let count: u64 = object["data"]["count"].as_str().and_then(|count| count.parse().ok()).unwrap_or(0);
+    let count: u64 =
+        object["data"]["count"].as_str().and_then(|count| count.parse().ok()).unwrap_or(0);
     object["data"]["count"] = (count + 1).to_string().into();
     client.ask("PUT", &one, object).await;
 }
@@ -97,7 +105,11 @@ async fn count(client: &mut Client, _: u64) {
 async fn create_and_delete(client: &mut Client, turn: u64) {
     let number = client.number;
     let name = format!("w{number}-{turn}");
-    let body = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": {"v": name}});
+    let body = json!({
+        "apiVersion": "v1", "kind": "ConfigMap",
+        "metadata": {"name": name},
+        "data": {"v": name},
+    });
     if client.ask("POST", CONFIG_MAPS, body.clone()).await.is_none() {
         // The outcome is unknown; the response to a retry reveals it.
         client.ask("POST", CONFIG_MAPS, body).await;
@@ -110,7 +122,8 @@ async fn create_and_delete(client: &mut Client, turn: u64) {
 }
 
 async fn list(client: &mut Client, turn: u64) {
-    let path = ["/api/v1/configmaps", PODS, "/api/v1/nodes", "/apis/apps/v1/deployments"][usize::from(turn as u8 % 4)];
+    let path = ["/api/v1/configmaps", PODS, "/api/v1/nodes", "/apis/apps/v1/deployments"]
+        [usize::from(turn as u8 % 4)];
     let Some((200, whole)) = client.ask("GET", path, Value::Null).await else { return };
     let then = revision(&whole).saturating_sub(turn % 50).max(1);
     client.ask("GET", &format!("/asof/{then}{path}"), Value::Null).await;
@@ -135,7 +148,9 @@ async fn scale(client: &mut Client, turn: u64) {
 
 /// Scales the Deployment; true if that was acknowledged.
 pub(crate) async fn replicas(client: &mut Client, many: u64) -> bool {
-    let Some((200, mut web)) = client.ask("GET", DEPLOYMENT, Value::Null).await else { return false };
+    let Some((200, mut web)) = client.ask("GET", DEPLOYMENT, Value::Null).await else {
+        return false;
+    };
     web["spec"]["replicas"] = many.into();
     matches!(client.ask("PUT", DEPLOYMENT, web).await, Some((200, _)))
 }

@@ -1,5 +1,5 @@
-//! A file beside the log that marks a member as diverged, so that it does not serve after a restart. Rutter never
-//! removes the file: an operator must replace the member.
+//! A file beside the log that marks a member as diverged, so that it does not serve after a
+//! restart. Rutter never removes the file: an operator must replace the member.
 use store::disk::{Disk, DiskError};
 
 const MARKER: &str = "diverged";

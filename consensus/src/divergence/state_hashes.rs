@@ -13,8 +13,14 @@ pub(crate) struct StateHashes {
 }
 
 impl StateHashes {
-    /// Records the revision and the hash at `index`. If the majority has another hash there, returns that as the error.
-    pub(crate) fn note(&mut self, index: u64, revision: Revision, hash: StateHash) -> Result<(), StateHash> {
+    /// Records the revision and the hash at `index`. If the majority has another hash there,
+    /// returns that as the error.
+    pub(crate) fn note(
+        &mut self,
+        index: u64,
+        revision: Revision,
+        hash: StateHash,
+    ) -> Result<(), StateHash> {
         self.own.push_back((index, revision, hash));
         if self.own.len() > HASHES_KEPT {
             self.own.pop_front();
@@ -44,7 +50,8 @@ impl StateHashes {
         self.own.back().map(|(index, _, hash)| (*index, *hash))
     }
 
-    /// Records that a majority has `hash` at `index`. If this member has another hash there, returns that as the error.
+    /// Records that a majority has `hash` at `index`. If this member has another hash there,
+    /// returns that as the error.
     pub(crate) fn expect(&mut self, index: u64, hash: StateHash) -> Result<(), StateHash> {
         match self.at(index) {
             Some(own) if own == hash => Ok(()),

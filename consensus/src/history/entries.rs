@@ -28,7 +28,8 @@ pub enum Logged {
     Damaged(String),
 }
 
-/// The entries from index `from` to `to`, both included, at most `LOG_LINES_MAX`, as far back as they are retained.
+/// The entries from index `from` to `to`, both included, at most `LOG_LINES_MAX`, as far back as
+/// they are retained.
 pub(crate) fn lines(reader: &Reader, from: u64, to: u64) -> Result<Vec<LogLine>, LogError> {
     let mut lines: Vec<LogLine> = Vec::new();
     let mut next = from.max(reader.start());
@@ -47,10 +48,11 @@ fn line(frame: Frame, chain: ChainHash) -> LogLine {
     let what = match entry_of(frame).map(|entry| entry.payload) {
         Err(error) => Logged::Damaged(error.to_string()),
         Ok(Payload::Blank) => Logged::Blank,
-        Ok(Payload::Membership(members)) => Logged::Membership(members.nodes().map(|(_, info)| info.clone()).collect()),
-        Ok(Payload::Normal(bytes)) => {
-            record::decode(&bytes.bytes).map_or_else(|error| Logged::Damaged(error.to_string()), Logged::Entry)
+        Ok(Payload::Membership(members)) => {
+            Logged::Membership(members.nodes().map(|(_, info)| info.clone()).collect())
         }
+        Ok(Payload::Normal(bytes)) => record::decode(&bytes.bytes)
+            .map_or_else(|error| Logged::Damaged(error.to_string()), Logged::Entry),
     };
     LogLine { index, term, chain, what }
 }

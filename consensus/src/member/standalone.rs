@@ -21,7 +21,8 @@ pub(crate) struct StandaloneMember {
 
 impl Default for StandaloneMember {
     fn default() -> Self {
-        let log = Log::open(Arc::new(MemoryDisk::default()), Options::default()).expect("an empty log in memory opens");
+        let log = Log::open(Arc::new(MemoryDisk::default()), Options::default())
+            .expect("an empty log in memory opens");
         Self { state: Mutex::default(), log }
     }
 }
@@ -31,22 +32,38 @@ impl StandaloneMember {
         History::open(self.log.reader().clone()).ok()
     }
 
-    pub(crate) fn submit(&self, shared: &MemberState, command: Command) -> Result<Outcome, SubmitError> {
+    pub(crate) fn submit(
+        &self,
+        shared: &MemberState,
+        command: Command,
+    ) -> Result<Outcome, SubmitError> {
         let unknown = |error: &dyn std::fmt::Display| SubmitError::Unknown(error.to_string());
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let time = Millis(rt::wall()).max(state.view().time());
         let entry = Entry { time, epoch: 1, commands: vec![command] };
-        let payload = record::encode(&entry).map_err(|error| SubmitError::TooLarge(error.to_string()))?;
-        let frame = |index, kind, payload| Frame { index, term: 1, leader: 0, time, kind, flags: 0, payload };
+        let payload =
+            record::encode(&entry).map_err(|error| SubmitError::TooLarge(error.to_string()))?;
+        let frame = |index, kind, payload| Frame {
+            index,
+            term: 1,
+            leader: 0,
+            time,
+            kind,
+            flags: 0,
+            payload,
+        };
         if self.log.reader().next() == 0 {
-            self.log.append(&[frame(0, Kind::Blank, bytes::Bytes::new())]).map_err(|error| unknown(&error))?;
+            self.log
+                .append(&[frame(0, Kind::Blank, bytes::Bytes::new())])
+                .map_err(|error| unknown(&error))?;
         }
         let index = self.log.reader().next();
         self.log
             .append(&[frame(index, Kind::Normal, payload.clone())])
             .and_then(|()| self.log.flush())
             .map_err(|error| unknown(&error))?;
-        let (_, mut applied) = apply_entry(&mut state, index, Some(&payload)).map_err(|error| unknown(&error))?;
+        let (_, mut applied) =
+            apply_entry(&mut state, index, Some(&payload)).map_err(|error| unknown(&error))?;
         if let Some(history) = shared.history() {
             history.note(&state, &applied.events);
         }

@@ -1,5 +1,5 @@
-//! Group commit. One thread flushes all appended entries and notifies their callers; entries that arrive meanwhile form
-//! the next batch. It uses no timer, and a slow disk blocks only this thread.
+//! Group commit. One thread flushes all appended entries and notifies their callers; entries that
+//! arrive meanwhile form the next batch. It uses no timer, and a slow disk blocks only this thread.
 use crate::raft::types::Types;
 use openraft::storage::IOFlushed;
 use std::io;
@@ -31,7 +31,8 @@ impl FlushWaiter {
 /// The callers that wait for the next flush.
 pub(crate) type FlushQueue = WorkQueue<FlushWaiter>;
 
-/// Registers a caller for the next flush. If the disk has failed, the caller gets the error at once.
+/// Registers a caller for the next flush. If the disk has failed, the caller gets the error at
+/// once.
 pub(crate) fn wait(queue: &FlushQueue, waiting: FlushWaiter) {
     if let Err((waiting, error)) = queue.push(waiting) {
         waiting.complete(Err(&error));
@@ -45,7 +46,8 @@ pub(crate) async fn until_durable(queue: &FlushQueue) -> io::Result<()> {
     receiver.await.map_err(|_| io::Error::other("the log's flush thread has stopped"))?
 }
 
-/// Flushes until the queue is closed. `broken` is called once if the disk fails; after that everything fails.
+/// Flushes until the queue is closed. `broken` is called once if the disk fails; after that
+/// everything fails.
 pub(crate) async fn run(queue: Arc<FlushQueue>, log: Log, broken: Box<dyn Fn(&str) + Send>) {
     loop {
         let waiting = queue.next().await;

@@ -1,5 +1,5 @@
-//! Implements openraft's log storage over the store's log. Appends return at once, and `flush` makes them durable in
-//! the background.
+//! Implements openraft's log storage over the store's log. Appends return at once, and `flush`
+//! makes them durable in the background.
 
 use crate::config::Tuning;
 use crate::limits::{APPEND_BYTES_MAX, READ_BYTES_MAX};
@@ -43,7 +43,8 @@ impl Drop for FlushQueueGuard {
 }
 
 impl LogStorage {
-    /// Takes ownership of the log and starts its flush thread. A disk failure marks the member as unhealthy.
+    /// Takes ownership of the log and starts its flush thread. A disk failure marks the member as
+    /// unhealthy.
     pub(crate) fn new(
         inner: store::log::Log,
         snapshots: SnapshotStore,
@@ -72,7 +73,8 @@ impl LogStorage {
         &self.inner
     }
 
-    /// Reads unpurged entries from `start`: about `bytes_max` bytes at most, but at least one entry if any exists.
+    /// Reads unpurged entries from `start`: about `bytes_max` bytes at most, but at least one entry
+    /// if any exists.
     pub(crate) fn read(&self, start: u64, end: u64, bytes_max: usize) -> io::Result<Vec<Entry>> {
         let start = start.max(self.inner.purged().map_or(0, |purged| purged.index + 1));
         let found = self.inner.reader().entries(start, end, bytes_max);
@@ -142,28 +144,38 @@ impl RaftLogReader<Types> for LogStorage {
         vote::load(&self.inner)
     }
 
-    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
+    async fn limited_get_log_entries(
+        &mut self,
+        start: u64,
+        end: u64,
+    ) -> Result<Vec<Entry>, io::Error> {
         self.read(start, end, APPEND_BYTES_MAX)
     }
 
     /// Reads in batches, because after a restart the range is the whole log since the checkpoint.
-    async fn entries_stream<R>(&mut self, range: R) -> impl Stream<Item = Result<Entry, io::Error>> + OptionalSend
+    async fn entries_stream<R>(
+        &mut self,
+        range: R,
+    ) -> impl Stream<Item = Result<Entry, io::Error>> + OptionalSend
     where
         R: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
         let (start, end) = bounds(&range);
         let part = Vec::new().into_iter();
-        futures::stream::unfold((self.clone(), start, part), move |(log, mut start, mut part)| async move {
-            if part.len() == 0 && start < end {
-                match log.read(start, end, READ_BYTES_MAX) {
-                    Ok(entries) => part = entries.into_iter(),
-                    Err(error) => return Some((Err(error), (log, end, part))),
+        futures::stream::unfold(
+            (self.clone(), start, part),
+            move |(log, mut start, mut part)| async move {
+                if part.len() == 0 && start < end {
+                    match log.read(start, end, READ_BYTES_MAX) {
+                        Ok(entries) => part = entries.into_iter(),
+                        Err(error) => return Some((Err(error), (log, end, part))),
+                    }
                 }
-            }
-            let entry = part.next()?;
-            start = start.max(entry.log_id.index + 1);
-            Some((Ok(entry), (log, start, part)))
-        })
+                let entry = part.next()?;
+                start = start.max(entry.log_id.index + 1);
+                Some((Ok(entry), (log, start, part)))
+            },
+        )
     }
 }
 

@@ -3,7 +3,9 @@ use crate::limits::{APPEND_WAIT_MAX, APPENDS_IN_FLIGHT_MAX, SNAPSHOT_CHUNK_WAIT_
 use crate::raft::types::{MemberInfo, Membership, Snapshot, Types, Vote};
 use crate::rpc::append_order;
 use crate::rpc::append_timeout::InFlightAppends;
-use crate::rpc::codec::{AppendRequest, Malformed, Request, Response, VoteRequest, decode_response, encode_request};
+use crate::rpc::codec::{
+    AppendRequest, Malformed, Request, Response, VoteRequest, decode_response, encode_request,
+};
 use crate::rpc::transport::{Transport, TransportError};
 use crate::snapshot::StateSnapshot;
 use crate::state::{Health, MemberState};
@@ -14,8 +16,8 @@ use futures::{FutureExt, Stream, StreamExt};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
 use openraft::network::{Backoff, RPCOption};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
-    TransferLeaderResponse, VoteResponse,
+    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult,
+    TransferLeaderRequest, TransferLeaderResponse, VoteResponse,
 };
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use std::collections::BTreeMap;
@@ -67,7 +69,11 @@ pub(crate) struct Peers {
 }
 
 impl Peers {
-    pub(crate) fn new(transport: Arc<dyn Transport>, shared: Arc<MemberState>, part_bytes: usize) -> Self {
+    pub(crate) fn new(
+        transport: Arc<dyn Transport>,
+        shared: Arc<MemberState>,
+        part_bytes: usize,
+    ) -> Self {
         Self { transport, shared, known: Arc::default(), part_bytes, clients: Arc::default() }
     }
 
@@ -84,7 +90,8 @@ impl Peers {
         request: &Request,
         limit: Duration,
     ) -> impl Future<Output = Result<Response, PeerError>> + Send + 'static {
-        let (call, shared) = (self.transport.call(to, encode_request(request)), self.shared.clone());
+        let (call, shared) =
+            (self.transport.call(to, encode_request(request)), self.shared.clone());
         async move {
             let bytes = match rt::timeout(limit, call).await {
                 None => return Err(PeerError::Timeout(limit)),
@@ -137,8 +144,12 @@ type RpcError = RPCError<Types>;
 impl Peer {
     async fn call(&self, request: &Request, limit: Duration) -> Result<Response, RpcError> {
         match self.peers.call(&self.info, request, limit).await {
-            Ok(Response::Refused(error)) => Err(RPCError::Unreachable(Unreachable::from_string(error))),
-            Ok(Response::Removed) => Err(RPCError::Unreachable(Unreachable::from_string("this member was removed"))),
+            Ok(Response::Refused(error)) => {
+                Err(RPCError::Unreachable(Unreachable::from_string(error)))
+            }
+            Ok(Response::Removed) => {
+                Err(RPCError::Unreachable(Unreachable::from_string("this member was removed")))
+            }
             Ok(response) => Ok(response),
             Err(error) if error.delivered() => Err(RPCError::Network(NetworkError::new(&error))),
             Err(error) => Err(RPCError::Unreachable(Unreachable::new(&error))),
@@ -179,7 +190,11 @@ impl Peer {
         rpc: openraft::raft::VoteRequest<Types>,
         limit: Duration,
     ) -> Result<VoteResponse<Types>, RpcError> {
-        let request = VoteRequest { vote: rpc.vote, last: rpc.last_log_id, transfer: rpc.leadership_transfer };
+        let request = VoteRequest {
+            vote: rpc.vote,
+            last: rpc.last_log_id,
+            transfer: rpc.leadership_transfer,
+        };
         let request = if pre { Request::PreVote(request) } else { Request::Vote(request) };
         match self.call(&request, limit).await? {
             Response::Voted { vote, granted, last } => {
@@ -190,7 +205,8 @@ impl Peer {
     }
 }
 
-type AppendResults<'s> = Result<BoxStream<'s, Result<StreamAppendResult<Types>, RpcError>>, RpcError>;
+type AppendResults<'s> =
+    Result<BoxStream<'s, Result<StreamAppendResult<Types>, RpcError>>, RpcError>;
 
 /// Sends one append. The future borrows nothing, so that several can be in flight.
 fn append(
@@ -233,12 +249,21 @@ impl RaftNetworkV2<Types> for Peer {
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, RpcError> {
         let load = InFlightAppends::default().load(&rpc.entries);
-        let limit = if rpc.entries.is_empty() { option.hard_ttl().max(APPEND_WAIT_MAX / 4) } else { load.limit };
+        let limit = if rpc.entries.is_empty() {
+            option.hard_ttl().max(APPEND_WAIT_MAX / 4)
+        } else {
+            load.limit
+        };
         append(self.peers.clone(), self.info.clone(), rpc, (0, 0), limit).await
     }
 
-    /// Pipelines appends: the follower accepts the next one while it writes the previous one to disk.
-    fn stream_append<'s, S>(&'s mut self, input: S, _: RPCOption) -> BoxFuture<'s, AppendResults<'s>>
+    /// Pipelines appends: the follower accepts the next one while it writes the previous one to
+    /// disk.
+    fn stream_append<'s, S>(
+        &'s mut self,
+        input: S,
+        _: RPCOption,
+    ) -> BoxFuture<'s, AppendResults<'s>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + OptionalSend + Unpin + 'static,
     {
@@ -257,12 +282,15 @@ impl RaftNetworkV2<Types> for Peer {
                 let response = response.await;
                 drop(load);
                 match response? {
-                    AppendEntriesResponse::Conflict if previous.is_none() => Err(unexpected_response()),
+                    AppendEntriesResponse::Conflict if previous.is_none() => {
+                        Err(unexpected_response())
+                    }
                     response => Ok((response.into_stream_result(previous, last), last)),
                 }
             }
         });
-        // Any result but full success ends the stream, because the later appends will not match either.
+        // Any result but full success ends the stream, because the later appends will not match
+        // either.
         let ended = false;
         let results = answers.buffered(APPENDS_IN_FLIGHT_MAX).scan(ended, |ended, result| {
             let item = if *ended { None } else { Some(result) };

@@ -1,4 +1,5 @@
-//! Implements openraft's runtime over `rt`, so that the simulator controls all its tasks, timers and random numbers.
+//! Implements openraft's runtime over `rt`, so that the simulator controls all its tasks, timers
+//! and random numbers.
 mod channel;
 mod watch;
 
@@ -12,7 +13,9 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-pub(crate) use watch::{Receiver as WatchReceiver, Sender as WatchSender, channel as watch_channel};
+pub(crate) use watch::{
+    Receiver as WatchReceiver, Sender as WatchSender, channel as watch_channel,
+};
 
 /// openraft's runtime type. Only openraft's test suite creates a value of it.
 pub(crate) struct Runtime(tokio::runtime::Runtime);
@@ -166,11 +169,17 @@ impl AsyncRuntime for Runtime {
         Box::pin(rt::sleep_until(deadline.0))
     }
 
-    fn timeout<R, F: Future<Output = R> + OptionalSend>(duration: Duration, future: F) -> Self::Timeout<R, F> {
+    fn timeout<R, F: Future<Output = R> + OptionalSend>(
+        duration: Duration,
+        future: F,
+    ) -> Self::Timeout<R, F> {
         Timeout { future: Box::pin(future), sleep: Self::sleep(duration) }
     }
 
-    fn timeout_at<R, F: Future<Output = R> + OptionalSend>(deadline: Self::Instant, future: F) -> Self::Timeout<R, F> {
+    fn timeout_at<R, F: Future<Output = R> + OptionalSend>(
+        deadline: Self::Instant,
+        future: F,
+    ) -> Self::Timeout<R, F> {
         Timeout { future: Box::pin(future), sleep: Self::sleep_until(deadline) }
     }
 
@@ -183,7 +192,10 @@ impl AsyncRuntime for Runtime {
     }
 
     fn new(threads: usize) -> Self {
-        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(threads.max(1)).enable_all().build();
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(threads.max(1))
+            .enable_all()
+            .build();
         Self(runtime.expect("the system can start the runtime's threads"))
     }
 
@@ -194,7 +206,8 @@ impl AsyncRuntime for Runtime {
         self.0.block_on(future)
     }
 
-    /// Runs the work inline, because a thread would not be deterministic. openraft's work here is short.
+    /// Runs the work inline, because a thread would not be deterministic. openraft's work here is
+    /// short.
     fn spawn_blocking<F, T>(work: F) -> impl Future<Output = Result<T, io::Error>> + Send
     where
         F: FnOnce() -> T + Send + 'static,

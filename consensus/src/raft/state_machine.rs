@@ -1,9 +1,12 @@
-//! Implements openraft's state machine. It applies committed entries to the state, then publishes the new view, the
-//! watch events and the outcomes. The same entries produce the same state on every member.
+//! Implements openraft's state machine. It applies committed entries to the state, then publishes
+//! the new view, the watch events and the outcomes. The same entries produce the same state on
+//! every member.
 use crate::config::Tuning;
 use crate::limits::APPLY_BATCH_ENTRIES_MAX;
 use crate::raft::flush::{FlushQueue, until_durable};
-use crate::raft::types::{Entry, LogId, Payload, Snapshot, SnapshotMeta, StoredMembership, Types, log_id, term_of};
+use crate::raft::types::{
+    Entry, LogId, Payload, Snapshot, SnapshotMeta, StoredMembership, Types, log_id, term_of,
+};
 use crate::snapshot::StateSnapshot;
 use crate::snapshot::checkpoint::Checkpoints;
 use crate::snapshot::rebuild::{rebuild, save_base};
@@ -50,7 +53,12 @@ pub(crate) struct SnapshotStore {
 }
 
 impl SnapshotStore {
-    pub(crate) fn new(checkpoints: Checkpoints, log: store::log::Log, history: History, tuning: Tuning) -> Self {
+    pub(crate) fn new(
+        checkpoints: Checkpoints,
+        log: store::log::Log,
+        history: History,
+        tuning: Tuning,
+    ) -> Self {
         Self {
             checkpoints,
             log,
@@ -75,25 +83,32 @@ impl SnapshotStore {
         self.newest().and_then(|snapshot| snapshot.meta.last_log_id).map_or(0, |last| last.index)
     }
 
-    /// Returns the log's hash at `index` if the newest checkpoint is there. The log continues from this hash after a
-    /// snapshot was installed.
+    /// Returns the log's hash at `index` if the newest checkpoint is there. The log continues from
+    /// this hash after a snapshot was installed.
     pub(crate) fn chain_at(&self, index: u64) -> Option<ChainHash> {
-        self.newest().filter(|snapshot| snapshot.state.view().index() == index).map(|snapshot| snapshot.chain)
+        self.newest()
+            .filter(|snapshot| snapshot.state.view().index() == index)
+            .map(|snapshot| snapshot.chain)
     }
 
-    /// Saves a checkpoint. A failure does not stop the member, because a restart can use an older checkpoint or the
-    /// log.
+    /// Saves a checkpoint. A failure does not stop the member, because a restart can use an older
+    /// checkpoint or the log.
     ///
     /// # Errors
     /// If the log cannot be flushed.
     async fn save(&self, snapshot: StateSnapshot) -> io::Result<()> {
-        // A member applies entries that only the others have flushed. If a power loss left the checkpoint ahead of the
-        // log, the member would lose all its history before the gap.
+        // A member applies entries that only the others have flushed. If a power loss left the
+        // checkpoint ahead of the log, the member would lose all its history before the gap.
         until_durable(&self.flush_queue).await?;
-        // Save first: Raft purges the entries that `newest` covers, and a restart without the checkpoint would be slow.
+        // Save first: Raft purges the entries that `newest` covers, and a restart without the
+        // checkpoint would be slow.
         let saving = self.checkpoints.clone().save(snapshot.clone()).map(|saved| {
             if let Err(error) = saved {
-                tracing::warn!(%error, "writing a checkpoint failed; no data is lost, but the next restart will take longer");
+                tracing::warn!(
+                    %error,
+                    "writing a checkpoint failed; no data is lost, but the next restart will take \
+                     longer"
+                );
             }
         });
         if self.tuning.injected(Bug::TrustsUnfinishedCheckpoints) {
@@ -103,19 +118,23 @@ impl SnapshotStore {
         }
         // A newer snapshot may have arrived from the leader meanwhile.
         let mut newest = self.newest.lock().unwrap_or_else(PoisonError::into_inner);
-        if newest.as_ref().is_none_or(|newest| newest.meta.last_log_id <= snapshot.meta.last_log_id) {
+        if newest.as_ref().is_none_or(|newest| newest.meta.last_log_id <= snapshot.meta.last_log_id)
+        {
             *newest = Some(snapshot);
         }
         Ok(())
     }
 
-    /// Saves a snapshot from the leader as a base snapshot, because the local log cannot rebuild it.
+    /// Saves a snapshot from the leader as a base snapshot, because the local log cannot rebuild
+    /// it.
     async fn save_received(&self, snapshot: StateSnapshot) -> io::Result<()> {
         let (history, log, base) = (self.history.clone(), self.log.clone(), snapshot.clone());
         let saving = async move {
             let saved = rt::blocking("base", move || save_base(&history, &base)).await;
             rt::sleep(log.simulated_latency()).await;
-            saved.map_err(|_| io::Error::other("the task that saves the received snapshot was stopped"))?
+            saved.map_err(|_| {
+                io::Error::other("the task that saves the received snapshot was stopped")
+            })?
         };
         if self.tuning.injected(Bug::TrustsUnfinishedCheckpoints) {
             rt::spawn("unfinished checkpoint", saving.map(drop));
@@ -124,8 +143,9 @@ impl SnapshotStore {
         }
         let (last, chain) = (snapshot.meta.last_log_id, snapshot.chain);
         self.save(snapshot).await?;
-        // The local log may end with entries that were never committed. Raft purges them only after the snapshot is
-        // published, and a watch that read the log in between would deliver their changes.
+        // The local log may end with entries that were never committed. Raft purges them only after
+        // the snapshot is published, and a watch that read the log in between would deliver their
+        // changes.
         if let Some(last) = last.filter(|last| last.index >= self.log.reader().next()) {
             let position = Position { index: last.index, term: term_of(&last), leader: 0 };
             self.log.purge(position, Some(chain)).map_err(io::Error::other)?;
@@ -151,17 +171,25 @@ impl StateMachine {
     pub(crate) fn open(shared: Arc<MemberState>, snapshots: SnapshotStore) -> io::Result<Self> {
         let newest = snapshots.checkpoints.newest();
         let newest = newest
-            .inspect_err(
-                |error| tracing::warn!(%error, "reading the checkpoint failed; rebuilding the state from the log"),
-            )
+            .inspect_err(|error| {
+                tracing::warn!(
+                    %error, "reading the checkpoint failed; rebuilding the state from the log"
+                )
+            })
             .ok()
             .flatten();
         let newest = rebuild(&snapshots.log, &snapshots.history, newest.as_ref())?.or(newest);
-        let mut machine =
-            Self { shared, state: State::default(), applied: None, membership: StoredMembership::default(), snapshots };
+        let mut machine = Self {
+            shared,
+            state: State::default(),
+            applied: None,
+            membership: StoredMembership::default(),
+            snapshots,
+        };
         if let Some(snapshot) = newest {
             machine.restore(&snapshot);
-            *machine.snapshots.newest.lock().unwrap_or_else(PoisonError::into_inner) = Some(snapshot);
+            *machine.snapshots.newest.lock().unwrap_or_else(PoisonError::into_inner) =
+                Some(snapshot);
             machine.publish(&mut AppliedBatch::default());
         }
         Ok(machine)
@@ -185,11 +213,18 @@ impl StateMachine {
         }
     }
 
-    /// Records the current revision and hash under `index`. Fails if a majority has another hash there.
+    /// Records the current revision and hash under `index`. Fails if a majority has another hash
+    /// there.
     fn compare(&self, index: u64) -> Result<(), io::Error> {
         let (revision, hash) = (self.state.view().revision(), self.state.view().hash());
-        let noted = self.shared.hashes.lock().unwrap_or_else(PoisonError::into_inner).note(index, revision, hash);
-        noted.map_err(|theirs| self.diverged(index, &format!("{hash} here, {theirs} on a majority")))
+        let noted = self
+            .shared
+            .hashes
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .note(index, revision, hash);
+        noted
+            .map_err(|theirs| self.diverged(index, &format!("{hash} here, {theirs} on a majority")))
     }
 
     fn note(&self, events: &[Arc<WatchEvent>]) {
@@ -209,11 +244,12 @@ impl StateMachine {
             }
             Payload::Normal(record) => Some(record.bytes),
         };
-        let (commands, applied) = apply_entry(&mut self.state, id.index, record.as_ref()).map_err(|error| {
-            let error = format!("entry {} of the log cannot be read: {error}", id.index);
-            self.shared.mark_unhealthy(Health::Disk(error.clone()));
-            io::Error::new(io::ErrorKind::InvalidData, error)
-        })?;
+        let (commands, applied) =
+            apply_entry(&mut self.state, id.index, record.as_ref()).map_err(|error| {
+                let error = format!("entry {} of the log cannot be read: {error}", id.index);
+                self.shared.mark_unhealthy(Health::Disk(error.clone()));
+                io::Error::new(io::ErrorKind::InvalidData, error)
+            })?;
         if self.snapshots.tuning.injected(Bug::FoldsTwice) {
             self.state.forget_outcomes();
         }
@@ -232,7 +268,8 @@ impl StateMachine {
         io::Error::other(format!("the state at log index {index} differs: {error}"))
     }
 
-    /// Publishes the view first, so that every watcher, reader and caller who is woken afterwards can see the change.
+    /// Publishes the view first, so that every watcher, reader and caller who is woken afterwards
+    /// can see the change.
     fn publish(&self, batch: &mut AppliedBatch) {
         let batch = std::mem::take(batch);
         let Some(applied) = self.applied else { return };
@@ -260,8 +297,11 @@ impl StateMachine {
         // The last applied entry is in the log. If the log cannot be read, other code reports that.
         let chain = self.snapshots.log.reader().chain_at(index).ok().flatten().unwrap_or_default();
         let more = |id: LogId| log_id(term_of(&id), id.index + 1);
-        let last =
-            if self.snapshots.tuning.injected(Bug::CheckpointSaysMore) { self.applied.map(more) } else { self.applied };
+        let last = if self.snapshots.tuning.injected(Bug::CheckpointSaysMore) {
+            self.applied.map(more)
+        } else {
+            self.applied
+        };
         let meta = SnapshotMeta { last_log_id: last, last_membership: self.membership.clone() };
         let highest_member = self.shared.highest_member();
         SnapshotBuilder {
@@ -308,12 +348,15 @@ impl RaftStateMachine<Types> for StateMachine {
         Ok(())
     }
 
-    /// The cost of a checkpoint grows with the state, so one is due only after as many entries as there are objects.
+    /// The cost of a checkpoint grows with the state, so one is due only after as many entries as
+    /// there are objects.
     async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<SnapshotBuilder> {
         let view = self.state.view();
         let objects: usize = view.resources().map(|resource| view.count(resource, None)).sum();
-        let due = self.snapshots.index() + self.snapshots.tuning.checkpoint_entries.max(objects as u64);
-        let checkpoint_requested = self.snapshots.checkpoint_requested.swap(false, Ordering::SeqCst);
+        let due =
+            self.snapshots.index() + self.snapshots.tuning.checkpoint_entries.max(objects as u64);
+        let checkpoint_requested =
+            self.snapshots.checkpoint_requested.swap(false, Ordering::SeqCst);
         (force || checkpoint_requested || view.index() >= due).then(|| self.builder())
     }
 
@@ -321,26 +364,37 @@ impl RaftStateMachine<Types> for StateMachine {
         self.builder()
     }
 
-    async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: StateSnapshot) -> Result<(), io::Error> {
+    async fn install_snapshot(
+        &mut self,
+        meta: &SnapshotMeta,
+        snapshot: StateSnapshot,
+    ) -> Result<(), io::Error> {
         let snapshot = StateSnapshot { meta: meta.clone(), ..snapshot };
         self.snapshots.save_received(snapshot.clone()).await.inspect_err(|error| {
-            self.shared.mark_unhealthy(Health::Disk(format!("saving the snapshot from the leader failed: {error}")));
+            self.shared.mark_unhealthy(Health::Disk(format!(
+                "saving the snapshot from the leader failed: {error}"
+            )));
         })?;
         self.restore(&snapshot);
-        // The snapshot skipped entries. Callers that wait for their commands get the outcomes that the state has
-        // stored.
+        // The snapshot skipped entries. Callers that wait for their commands get the outcomes that
+        // the state has stored.
         let known = self.shared.pending.ids().into_iter();
-        let outcomes = known.filter_map(|id| outcome(&self.state, id).map(|outcome| (id, outcome))).collect();
+        let outcomes =
+            known.filter_map(|id| outcome(&self.state, id).map(|outcome| (id, outcome))).collect();
         self.publish(&mut AppliedBatch { outcomes, ..AppliedBatch::default() });
         Ok(())
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot<StateSnapshot>>, io::Error> {
-        Ok(self.snapshots.newest().map(|snapshot| Snapshot { meta: snapshot.meta.clone(), snapshot }))
+        Ok(self
+            .snapshots
+            .newest()
+            .map(|snapshot| Snapshot { meta: snapshot.meta.clone(), snapshot }))
     }
 }
 
-/// Builds a snapshot of the state at the time of its creation, while the state machine continues to apply entries.
+/// Builds a snapshot of the state at the time of its creation, while the state machine continues to
+/// apply entries.
 pub(crate) struct SnapshotBuilder {
     snapshot: StateSnapshot,
     snapshots: SnapshotStore,

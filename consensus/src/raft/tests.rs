@@ -31,7 +31,11 @@ impl Disk for FillableDisk {
         self.disk.len(name)
     }
     fn append(&self, name: &str, bytes: &[u8]) -> Result<(), DiskError> {
-        if self.full.load(Ordering::SeqCst) { Err(DiskError::Full) } else { self.disk.append(name, bytes) }
+        if self.full.load(Ordering::SeqCst) {
+            Err(DiskError::Full)
+        } else {
+            self.disk.append(name, bytes)
+        }
     }
     fn read_at(&self, name: &str, offset: u64, length: usize) -> Result<Vec<u8>, DiskError> {
         self.disk.read_at(name, offset, length)
@@ -88,13 +92,20 @@ async fn a_member_whose_disk_is_full_says_so_and_takes_no_part() {
     let node = one(&full).await;
     full.store(true, Ordering::SeqCst);
     let outcome = node.submitter.submit(command(2), None).await;
-    assert!(matches!(outcome, Err(SubmitError::Unknown(_))), "it was taken, and is not acknowledged: {outcome:?}");
+    assert!(
+        matches!(outcome, Err(SubmitError::Unknown(_))),
+        "it was taken, and is not acknowledged: {outcome:?}"
+    );
     let Health::Disk(error) = node.status().health else { panic!("{:?}", node.status()) };
     assert!(error.contains("full"), "{error}");
-    assert!(matches!(node.submitter.submit(command(3), None).await, Err(SubmitError::Unavailable(_))));
+    assert!(matches!(
+        node.submitter.submit(command(3), None).await,
+        Err(SubmitError::Unavailable(_))
+    ));
     assert!(node.reader.linearizable().await.is_err());
     assert!(!node.shared.leadership().here);
-    let response = decode_response(node.serve(2, encode_request(&Request::ReadIndex)).await).expect("a frame");
+    let response =
+        decode_response(node.serve(2, encode_request(&Request::ReadIndex)).await).expect("a frame");
     assert!(matches!(response, Response::Refused(_)), "{response:?}");
 }
 
@@ -108,7 +119,10 @@ async fn a_member_that_differs_from_the_majority_stops_serving() {
     node.serve(2, result(hash.0 ^ 1)).await;
     assert!(matches!(node.status().health, Health::Diverged { .. }), "{:?}", node.status());
     assert!(node.reader.linearizable().await.is_err());
-    assert!(matches!(node.submitter.submit(command(3), None).await, Err(SubmitError::Unavailable(_))));
+    assert!(matches!(
+        node.submitter.submit(command(3), None).await,
+        Err(SubmitError::Unavailable(_))
+    ));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -132,11 +146,13 @@ impl Transport for DirectTransport {
         &self,
         to: &MemberInfo,
         request: Bytes,
-    ) -> futures::future::BoxFuture<'static, Result<Bytes, crate::rpc::transport::TransportError>> {
+    ) -> futures::future::BoxFuture<'static, Result<Bytes, crate::rpc::transport::TransportError>>
+    {
         let there = self.1.members.lock().expect("no panic").get(&to.id).cloned();
         let from = self.0;
         Box::pin(async move {
-            let there = there.ok_or_else(|| crate::rpc::transport::TransportError::Unreachable("down".into()))?;
+            let there = there
+                .ok_or_else(|| crate::rpc::transport::TransportError::Unreachable("down".into()))?;
             Ok(there.serve(from, request).await)
         })
     }
@@ -179,7 +195,11 @@ async fn a_member_joins_by_snapshot_and_restarts_from_its_checkpoint() {
     first.change(MembershipChange::Add(second.info.clone())).await.expect("joins");
     let view = second.reader.linearizable().await.expect("reads");
     assert_eq!(view.hash(), first.shared.published.view().hash());
-    assert!(disk.contents().keys().any(|name| name.starts_with("checkpoint-")), "{:?}", disk.contents().keys());
+    assert!(
+        disk.contents().keys().any(|name| name.starts_with("checkpoint-")),
+        "{:?}",
+        disk.contents().keys()
+    );
     // The snapshot includes the outcomes, so a retry gets the first one.
     let again = second.submitter.submit(command(7), None).await;
     assert!(matches!(again, Ok(Outcome::Done { .. })), "{again:?}");
@@ -215,7 +235,8 @@ async fn a_lost_checkpoint_costs_time_and_nothing_else() {
     first.stop().await;
     members.members.lock().expect("no panic").remove(&1);
     drop(first);
-    let lost: Vec<String> = disk.contents().into_keys().filter(|name| name.starts_with("checkpoint-")).collect();
+    let lost: Vec<String> =
+        disk.contents().into_keys().filter(|name| name.starts_with("checkpoint-")).collect();
     assert!(!lost.is_empty(), "there was one");
     for name in lost {
         disk.remove(&name).expect("removes");
@@ -224,5 +245,8 @@ async fn a_lost_checkpoint_costs_time_and_nothing_else() {
     let view = again.reader.linearizable().await.expect("reads");
     assert_eq!((view.revision(), view.hash()), (before.revision, before.hash.1));
     let retry = again.submitter.submit(command(7), None).await;
-    assert!(matches!(retry, Ok(Outcome::Done { .. })), "a retry finds its first outcome: {retry:?}");
+    assert!(
+        matches!(retry, Ok(Outcome::Done { .. })),
+        "a retry finds its first outcome: {retry:?}"
+    );
 }

@@ -1,7 +1,8 @@
-//! Sends the leader's heartbeats, and lets openraft's tick run only while an election can become due.
+//! Sends the leader's heartbeats, and lets openraft's tick run only while an election can become
+//! due.
 //!
-//! The tick fires five times for each heartbeat on every member, which would be half of an idle cluster's CPU time.
-//! openraft still decides when an election starts.
+//! The tick fires five times for each heartbeat on every member, which would be half of an idle
+//! cluster's CPU time. openraft still decides when an election starts.
 use crate::limits::{HEARTBEAT_MS, SILENCE_BEFORE_TICKS};
 use crate::raft::state_machine::Raft;
 use openraft_rt::WatchReceiver;
@@ -20,7 +21,8 @@ impl TickPause {
     }
 
     fn remaining(&self) -> Option<Duration> {
-        Some(rt::Instant(self.0.load(Ordering::Relaxed)).since(rt::now())).filter(|left| !left.is_zero())
+        Some(rt::Instant(self.0.load(Ordering::Relaxed)).since(rt::now()))
+            .filter(|left| !left.is_zero())
     }
 }
 

@@ -15,7 +15,8 @@ pub struct MemberInfo {
     pub api: String,
 }
 
-/// The bytes of one record of the log, as `model::record` makes and reads them. Encoded once, by the leader.
+/// The bytes of one record of the log, as `model::record` makes and reads them. Encoded once, by
+/// the leader.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Record {
     /// The timestamp of the entry in `bytes`, which the log stores in the frame's header.
@@ -50,7 +51,8 @@ impl<'de> Deserialize<'de> for Record {
 }
 
 openraft::declare_raft_types!(
-    /// Each term has one leader, as in standard Raft. So a term serves as an epoch, and a log id is (term, index).
+    /// Each term has one leader, as in standard Raft. So a term serves as an epoch, and a log id is
+    /// (term, index).
     pub(crate) Types:
         D = Record,
         R = (),

@@ -1,8 +1,9 @@
 //! Keeps a member's vote on disk, so that it never votes twice in one term (Raft, section 5.2).
 //!
-//! Two votes in one term could give two candidates a majority, and two leaders would overwrite each other's entries.
-//! openraft refuses a second candidate while it knows the first vote. This module makes it know that vote after a crash
-//! too: the vote is durable before the member responds, and it is read again at each start.
+//! Two votes in one term could give two candidates a majority, and two leaders would overwrite each
+//! other's entries. openraft refuses a second candidate while it knows the first vote. This module
+//! makes it know that vote after a crash too: the vote is durable before the member responds, and
+//! it is read again at each start.
 use crate::raft::flush::{FlushQueue, until_durable};
 use crate::raft::types::Vote;
 use crate::rpc::codec::{decode_vote, encode_vote};

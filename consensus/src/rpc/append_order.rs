@@ -1,12 +1,13 @@
-//! Restores the order of AppendEntries requests, which the transport may change. Each request waits a bounded time for
-//! its predecessor in the same stream. If a request is lost, the sender starts a new stream.
+//! Restores the order of AppendEntries requests, which the transport may change. Each request waits
+//! a bounded time for its predecessor in the same stream. If a request is lost, the sender starts a
+//! new stream.
 use crate::limits::{APPEND_ORDER_WAIT_MAX, APPEND_STREAMS_MAX};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::oneshot;
 
-/// The newest append stream of each sender. A leader uses one client for replication and another for heartbeats, and
-/// their streams are independent.
+/// The newest append stream of each sender. A leader uses one client for replication and another
+/// for heartbeats, and their streams are independent.
 #[derive(Default)]
 pub(crate) struct AppendOrder {
     by_sender: Mutex<BTreeMap<ClientId, AppendStream>>,
@@ -41,8 +42,8 @@ impl AppendOrder {
         self.by_sender.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits until all requests before `sequence` have reached Raft. Returns false after a timeout, or if a newer
-    /// stream has begun.
+    /// Waits until all requests before `sequence` have reached Raft. Returns false after a timeout,
+    /// or if a newer stream has begun.
     pub(crate) async fn wait(&self, from: u64, id: StreamId, sequence: u64) -> bool {
         let receiver = {
             let mut streams = self.lock();
@@ -75,7 +76,10 @@ impl AppendOrder {
     /// Records that request `sequence` has reached Raft, and wakes the next request.
     pub(crate) fn advance(&self, from: u64, id: StreamId, sequence: u64) {
         let mut streams = self.lock();
-        let Some(stream) = streams.get_mut(&sender(from, id)).filter(|stream| stream.id == id) else { return };
+        let Some(stream) = streams.get_mut(&sender(from, id)).filter(|stream| stream.id == id)
+        else {
+            return;
+        };
         stream.next = stream.next.max(sequence.saturating_add(1));
         if let Some(next) = stream.waiting.remove(&stream.next) {
             // The next request may have timed out.
@@ -102,7 +106,10 @@ mod tests {
         assert!(!streams.wait(1, (2, 7), 3).await, "the one before it never came");
         assert!(streams.wait(1, (2, 8), 0).await, "another stream begins");
         streams.advance(1, (2, 8), 0);
-        assert!(!streams.wait(1, (2, 7), 1).await, "a late request of the previous stream is refused");
+        assert!(
+            !streams.wait(1, (2, 7), 1).await,
+            "a late request of the previous stream is refused"
+        );
         assert!(streams.wait(1, (2, 8), 1).await, "and does not disturb the new one");
         streams.advance(1, (2, 8), 1);
         assert!(

@@ -1,5 +1,6 @@
-//! Computes the timeout of an append from the bytes in flight before it. With a fixed timeout, large appends over a
-//! slow network would be repeated without end, and a lagging follower would never catch up.
+//! Computes the timeout of an append from the bytes in flight before it. With a fixed timeout,
+//! large appends over a slow network would be repeated without end, and a lagging follower would
+//! never catch up.
 use crate::limits::{APPEND_BYTES_A_SECOND_MIN, APPEND_WAIT_MAX};
 use crate::raft::types::{Entry, Payload};
 use std::sync::Arc;
@@ -26,7 +27,8 @@ impl InFlightAppends {
         };
         let bytes = entries.iter().map(one).sum();
         let before = self.0.fetch_add(bytes, Ordering::Relaxed);
-        let limit = APPEND_WAIT_MAX + Duration::from_millis((before + bytes) * 1_000 / APPEND_BYTES_A_SECOND_MIN);
+        let limit = APPEND_WAIT_MAX
+            + Duration::from_millis((before + bytes) * 1_000 / APPEND_BYTES_A_SECOND_MIN);
         InFlightAppend { in_flight: self.clone(), bytes, limit }
     }
 }

@@ -1,8 +1,10 @@
 //! Encodes and decodes the requests and responses between members.
 //!
-//! Version 1 has a version byte, a kind byte, then little-endian numbers. Log records are copied unchanged, and only
-//! rare messages use JSON. The decoder checks every length.
-use crate::raft::types::{Entry, LogId, MemberInfo, Membership, Payload, Record, Vote, log_id, term_of};
+//! Version 1 has a version byte, a kind byte, then little-endian numbers. Log records are copied
+//! unchanged, and only rare messages use JSON. The decoder checks every length.
+use crate::raft::types::{
+    Entry, LogId, MemberInfo, Membership, Payload, Record, Vote, log_id, term_of,
+};
 use bytes::{BufMut, Bytes, BytesMut};
 use model::revision::Millis;
 use serde::{Deserialize, Serialize};
@@ -207,7 +209,9 @@ pub(crate) fn encode_payload(payload: &Payload) -> (u8, Millis, Bytes) {
         Payload::Blank => (0, Millis(0), Bytes::new()),
         Payload::Normal(record) => (1, record.time, record.bytes.clone()),
         // Sets, maps and strings always have a JSON form.
-        Payload::Membership(membership) => (2, Millis(0), serde_json::to_vec(membership).unwrap_or_default().into()),
+        Payload::Membership(membership) => {
+            (2, Millis(0), serde_json::to_vec(membership).unwrap_or_default().into())
+        }
     }
 }
 
@@ -261,7 +265,10 @@ impl Decoder {
 
     fn bytes(&mut self) -> Result<Bytes, Malformed> {
         let length = self.number()?;
-        self.take(usize::try_from(length).map_err(|_| Malformed("a length is too large for this machine"))?)
+        self.take(
+            usize::try_from(length)
+                .map_err(|_| Malformed("a length is too large for this machine"))?,
+        )
     }
 
     fn text(&mut self) -> Result<String, Malformed> {
@@ -270,10 +277,17 @@ impl Decoder {
 
     fn vote(&mut self) -> Result<Vote, Malformed> {
         let (term, voted_for, committed) = (self.number()?, self.number()?, self.flag()?);
-        Ok(if committed { Vote::new_committed(term, voted_for) } else { Vote::new(term, voted_for) })
+        Ok(if committed {
+            Vote::new_committed(term, voted_for)
+        } else {
+            Vote::new(term, voted_for)
+        })
     }
 
-    fn maybe<T>(&mut self, read: impl FnOnce(&mut Self) -> Result<T, Malformed>) -> Result<Option<T>, Malformed> {
+    fn maybe<T>(
+        &mut self,
+        read: impl FnOnce(&mut Self) -> Result<T, Malformed>,
+    ) -> Result<Option<T>, Malformed> {
         if self.flag()? { read(self).map(Some) } else { Ok(None) }
     }
 
@@ -285,7 +299,8 @@ impl Decoder {
         let many = self.number()?;
         let mut entries = Vec::new();
         for _ in 0..many {
-            let (term, index, time, kind) = (self.number()?, self.number()?, self.number()?, self.byte()?);
+            let (term, index, time, kind) =
+                (self.number()?, self.number()?, self.number()?, self.byte()?);
             let payload = decode_payload(kind, Millis(time), self.bytes()?)?;
             entries.push(Entry { log_id: log_id(term, index), payload });
         }
@@ -321,7 +336,8 @@ pub(crate) fn decode_vote(bytes: Bytes) -> Result<Vote, Malformed> {
 pub(crate) fn encode_request(request: &Request) -> Bytes {
     match request {
         Request::Append(append) => {
-            let weight: usize = append.entries.iter().map(|entry| 64 + payload_size(&entry.payload)).sum();
+            let weight: usize =
+                append.entries.iter().map(|entry| 64 + payload_size(&entry.payload)).sum();
             let out = Encoder::new(1, 96 + weight)
                 .number(append.stream)
                 .number(append.sequence)
@@ -332,20 +348,27 @@ pub(crate) fn encode_request(request: &Request) -> Bytes {
         }
         Request::Vote(vote_request) => encode_vote_request(2, vote_request),
         Request::PreVote(vote_request) => encode_vote_request(3, vote_request),
-        Request::Transfer { from, to, last } => Encoder::new(4, 64).vote(from).number(*to).log_id(last.as_ref()).done(),
+        Request::Transfer { from, to, last } => {
+            Encoder::new(4, 64).vote(from).number(*to).log_id(last.as_ref()).done()
+        }
         Request::Snapshot { vote, offset, total, part } => {
             let out = Encoder::new(5, 64 + part.len()).vote(vote);
             out.number(*offset).number(*total).bytes(part).done()
         }
         Request::Forward { epoch, record } => {
-            let out = Encoder::new(6, 32 + record.len()).flag(epoch.is_some()).number(epoch.unwrap_or(0));
+            let out =
+                Encoder::new(6, 32 + record.len()).flag(epoch.is_some()).number(epoch.unwrap_or(0));
             out.bytes(record).done()
         }
         Request::ReadIndex => Encoder::new(7, 0).done(),
         // Numbers and strings always have a JSON form.
-        Request::Change(change) => Encoder::new(8, 256).bytes(&serde_json::to_vec(change).unwrap_or_default()).done(),
+        Request::Change(change) => {
+            Encoder::new(8, 256).bytes(&serde_json::to_vec(change).unwrap_or_default()).done()
+        }
         Request::Hash { index } => Encoder::new(9, 8).number(*index).done(),
-        Request::MajorityHash { index, hash } => Encoder::new(10, 24).number(*index).hash(*hash).done(),
+        Request::MajorityHash { index, hash } => {
+            Encoder::new(10, 24).number(*index).hash(*hash).done()
+        }
     }
 }
 
@@ -366,8 +389,9 @@ fn encode_vote_request(kind: u8, vote_request: &VoteRequest) -> Bytes {
 
 pub(crate) fn decode_request(frame: Bytes) -> Result<Request, Malformed> {
     let (kind, mut input) = Decoder::open(frame)?;
-    let vote_request =
-        |input: &mut Decoder| Ok(VoteRequest { vote: input.vote()?, last: input.log_id()?, transfer: input.flag()? });
+    let vote_request = |input: &mut Decoder| {
+        Ok(VoteRequest { vote: input.vote()?, last: input.log_id()?, transfer: input.flag()? })
+    };
     let request = match kind {
         1 => Request::Append(AppendRequest {
             stream: input.number()?,
@@ -392,7 +416,8 @@ pub(crate) fn decode_request(frame: Bytes) -> Result<Request, Malformed> {
         }
         7 => Request::ReadIndex,
         8 => Request::Change(
-            serde_json::from_slice(&input.bytes()?).map_err(|_| Malformed("invalid membership change"))?,
+            serde_json::from_slice(&input.bytes()?)
+                .map_err(|_| Malformed("invalid membership change"))?,
         ),
         9 => Request::Hash { index: input.number()? },
         10 => Request::MajorityHash { index: input.number()?, hash: input.hash()? },
@@ -413,12 +438,20 @@ pub(crate) fn encode_response(response: &Response) -> Bytes {
         Response::Transferred { vote } => Encoder::new(6, 24).maybe_vote(vote.as_ref()).done(),
         Response::SnapshotInstalled { vote } => Encoder::new(7, 24).vote(vote).done(),
         Response::Forwarded { index } => Encoder::new(8, 8).number(*index).done(),
-        Response::NotAccepted(error) => Encoder::new(9, 8 + error.len()).bytes(error.as_bytes()).done(),
-        Response::Unknown(error) => Encoder::new(10, 8 + error.len()).bytes(error.as_bytes()).done(),
+        Response::NotAccepted(error) => {
+            Encoder::new(9, 8 + error.len()).bytes(error.as_bytes()).done()
+        }
+        Response::Unknown(error) => {
+            Encoder::new(10, 8 + error.len()).bytes(error.as_bytes()).done()
+        }
         Response::ReadIndex { index } => Encoder::new(11, 8).number(*index).done(),
         Response::Changed { id } => Encoder::new(12, 8).number(*id).done(),
-        Response::Hash { hash } => Encoder::new(13, 17).flag(hash.is_some()).hash(hash.unwrap_or(0)).done(),
-        Response::Refused(error) => Encoder::new(14, 8 + error.len()).bytes(error.as_bytes()).done(),
+        Response::Hash { hash } => {
+            Encoder::new(13, 17).flag(hash.is_some()).hash(hash.unwrap_or(0)).done()
+        }
+        Response::Refused(error) => {
+            Encoder::new(14, 8 + error.len()).bytes(error.as_bytes()).done()
+        }
         Response::Acknowledged => Encoder::new(15, 0).done(),
         Response::Removed => Encoder::new(16, 0).done(),
     }

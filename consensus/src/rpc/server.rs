@@ -7,7 +7,8 @@ use crate::raft::types::{Snapshot, Types, Vote};
 use crate::read_index::ReadIndexClient;
 use crate::rpc::append_order::AppendOrder;
 use crate::rpc::codec::{
-    AppendRequest, MembershipChange, Request, Response, VoteRequest, decode_request, encode_response,
+    AppendRequest, MembershipChange, Request, Response, VoteRequest, decode_request,
+    encode_response,
 };
 use crate::snapshot::receive::SnapshotReceiver;
 use crate::state::{Health, MemberState};
@@ -15,7 +16,9 @@ use crate::submit::{ProposalResult, Submitter};
 use bytes::Bytes;
 use futures::FutureExt;
 use model::record;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeaderError, TransferLeaderRequest};
+use openraft::raft::{
+    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderError, TransferLeaderRequest,
+};
 use std::fmt::Display;
 use std::sync::{Arc, PoisonError};
 use store::view::StateHash;
@@ -36,8 +39,8 @@ fn refused(error: impl Display) -> Response {
     Response::Refused(error.to_string())
 }
 
-/// Encodes the response to a request that was meant for another member. A replacement may have the address of its
-/// predecessor.
+/// Encodes the response to a request that was meant for another member. A replacement may have the
+/// address of its predecessor.
 #[must_use]
 pub fn wrong_member_response(to: u64) -> Bytes {
     encode_response(&Response::Refused(format!("member {to} is no longer at this address")))
@@ -53,7 +56,9 @@ impl RpcServer {
                 None => self.handle(from, request).await,
             },
             Err(error) => {
-                tracing::warn!(from, %error, "refused a request from a member: it cannot be decoded");
+                tracing::warn!(
+                    from, %error, "refused a request from a member: it cannot be decoded"
+                );
                 refused(error)
             }
         };
@@ -64,15 +69,27 @@ impl RpcServer {
         match request {
             Request::Append(append) => self.append(from, append).await,
             Request::Vote(request) => match self.raft.vote(vote_request(request)).await {
-                Ok(voted) => Response::Voted { vote: voted.vote, granted: voted.vote_granted, last: voted.last_log_id },
+                Ok(voted) => Response::Voted {
+                    vote: voted.vote,
+                    granted: voted.vote_granted,
+                    last: voted.last_log_id,
+                },
                 Err(error) => refused(error),
             },
             Request::PreVote(request) => match self.raft.pre_vote(vote_request(request)).await {
-                Ok(voted) => Response::Voted { vote: voted.vote, granted: voted.vote_granted, last: voted.last_log_id },
+                Ok(voted) => Response::Voted {
+                    vote: voted.vote,
+                    granted: voted.vote_granted,
+                    last: voted.last_log_id,
+                },
                 Err(error) => refused(error),
             },
             Request::Transfer { from, to, last } => {
-                match self.raft.handle_transfer_leader(TransferLeaderRequest::new(from, to, last)).await {
+                match self
+                    .raft
+                    .handle_transfer_leader(TransferLeaderRequest::new(from, to, last))
+                    .await
+                {
                     Ok(Ok(())) => Response::Transferred { vote: None },
                     Ok(Err(TransferLeaderError::VoteChanged { actual, .. })) => {
                         Response::Transferred { vote: Some(actual) }
@@ -81,7 +98,9 @@ impl RpcServer {
                     Err(error) => refused(error),
                 }
             }
-            Request::Snapshot { vote, offset, total, part } => self.snapshot(from, vote, (offset, total), part).await,
+            Request::Snapshot { vote, offset, total, part } => {
+                self.snapshot(from, vote, (offset, total), part).await
+            }
             Request::Forward { epoch, record } => self.forward(epoch, &record).await,
             Request::ReadIndex if !self.shared.leadership().here => {
                 Response::NotAccepted("this member is not the leader".into())
@@ -94,12 +113,18 @@ impl RpcServer {
             Request::Hash { index } => {
                 // Give a slightly lagging follower time to reach the index.
                 let _ = rt::timeout(READ_ROUND_MAX / 4, self.shared.applied.wait(index)).await;
-                let hash = self.shared.hashes.lock().unwrap_or_else(PoisonError::into_inner).at(index);
+                let hash =
+                    self.shared.hashes.lock().unwrap_or_else(PoisonError::into_inner).at(index);
                 Response::Hash { hash: hash.map(|hash| hash.0) }
             }
             Request::MajorityHash { index, hash } => {
                 let theirs = StateHash(hash);
-                let known = self.shared.hashes.lock().unwrap_or_else(PoisonError::into_inner).expect(index, theirs);
+                let known = self
+                    .shared
+                    .hashes
+                    .lock()
+                    .unwrap_or_else(PoisonError::into_inner)
+                    .expect(index, theirs);
                 if let Err(own) = known {
                     self.shared.mark_unhealthy(Health::Diverged {
                         index,
@@ -114,7 +139,9 @@ impl RpcServer {
     async fn append(&self, from: u64, append: AppendRequest) -> Response {
         // openraft assumes that the entries are consecutive.
         let start = append.previous.map_or(Some(0), |previous| previous.index.checked_add(1));
-        let Some(start) = start.filter(|start| start.checked_add(append.entries.len() as u64).is_some()) else {
+        let Some(start) =
+            start.filter(|start| start.checked_add(append.entries.len() as u64).is_some())
+        else {
             return refused("the log index would overflow");
         };
         if !(start..).zip(&append.entries).all(|(index, entry)| entry.log_id.index == index) {
@@ -133,7 +160,8 @@ impl RpcServer {
         }
         let arrived = rt::now();
         let mut appending = Box::pin(self.raft.append_entries(rpc));
-        // The first poll passes the request to Raft. The next request may then follow, before this one is on disk.
+        // The first poll passes the request to Raft. The next request may then follow, before this
+        // one is on disk.
         let first = appending.as_mut().now_or_never();
         if ordered {
             self.streams.advance(from, stream, sequence);
@@ -154,7 +182,13 @@ impl RpcServer {
         }
     }
 
-    async fn snapshot(&self, from: u64, vote: Vote, (offset, total): (u64, u64), part: Bytes) -> Response {
+    async fn snapshot(
+        &self,
+        from: u64,
+        vote: Vote,
+        (offset, total): (u64, u64),
+        part: Bytes,
+    ) -> Response {
         let snapshot = match self.incoming.take(from, offset, total, &part).await {
             Ok(None) => return Response::Acknowledged,
             Ok(Some(snapshot)) => snapshot,
@@ -193,5 +227,9 @@ impl RpcServer {
 }
 
 fn vote_request(request: VoteRequest) -> openraft::raft::VoteRequest<Types> {
-    openraft::raft::VoteRequest { vote: request.vote, last_log_id: request.last, leadership_transfer: request.transfer }
+    openraft::raft::VoteRequest {
+        vote: request.vote,
+        last_log_id: request.last,
+        leadership_transfer: request.transfer,
+    }
 }

@@ -5,10 +5,15 @@ use futures::future::BoxFuture;
 
 /// Carries requests to other members. `Member::serve` is the other end.
 ///
-/// A request is delivered at most once; requests may overtake each other. The caller sets the time limit, by dropping the future.
+/// A request is delivered at most once; requests may overtake each other. The caller sets the time
+/// limit, by dropping the future.
 pub trait Transport: Send + Sync + 'static {
     /// Sends `request` to the member `to` and gives its answer.
-    fn call(&self, to: &MemberInfo, request: Bytes) -> BoxFuture<'static, Result<Bytes, TransportError>>;
+    fn call(
+        &self,
+        to: &MemberInfo,
+        request: Bytes,
+    ) -> BoxFuture<'static, Result<Bytes, TransportError>>;
 }
 
 /// The reason why a request has no response.

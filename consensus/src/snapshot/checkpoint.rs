@@ -1,8 +1,9 @@
-//! Checkpoints are copies of the whole state. A member starts from the newest one and applies only the entries after
-//! it.
+//! Checkpoints are copies of the whole state. A member starts from the newest one and applies only
+//! the entries after it.
 //!
-//! This module defines the `CheckpointStore` interface and a default that keeps two verified files beside the log. A
-//! failed or lost checkpoint does not stop a member, because the log and the base snapshots can rebuild the state.
+//! This module defines the `CheckpointStore` interface and a default that keeps two verified files
+//! beside the log. A failed or lost checkpoint does not stop a member, because the log and the base
+//! snapshots can rebuild the state.
 use crate::limits::CHECKPOINTS_KEPT;
 use crate::snapshot::StateSnapshot;
 use std::io::{self, BufReader, BufWriter, Write};
@@ -64,7 +65,8 @@ impl Checkpoints {
 
     /// The indexes of all checkpoints, ascending.
     fn all(&self) -> Result<Vec<u64>, DiskError> {
-        let mut indexes: Vec<_> = self.disk.list()?.iter().filter_map(|name| index_of(name)).collect();
+        let mut indexes: Vec<_> =
+            self.disk.list()?.iter().filter_map(|name| index_of(name)).collect();
         indexes.sort_unstable();
         Ok(indexes)
     }
@@ -75,16 +77,22 @@ impl Checkpoints {
             let Some(kept) = store.newest()? else { return Ok(None) };
             let snapshot = StateSnapshot::of(kept.state, kept.chain, &kept.note);
             return Ok(snapshot
-                .inspect_err(
-                    |error| tracing::warn!(%error, "the checkpoint is invalid; rebuilding the state from the log"),
-                )
+                .inspect_err(|error| {
+                    tracing::warn!(
+                        %error, "the checkpoint is invalid; rebuilding the state from the log"
+                    )
+                })
                 .ok());
         }
         for index in self.all()?.into_iter().rev() {
             let file = Stream::new(self.disk.clone(), name(index));
             match StateSnapshot::read(&mut BufReader::with_capacity(BUFFER_BYTES, file)) {
                 Ok(snapshot) => return Ok(Some(snapshot)),
-                Err(error) => tracing::warn!(index, %error, "a checkpoint cannot be used; trying an older one"),
+                Err(error) => {
+                    tracing::warn!(
+                        index, %error, "a checkpoint cannot be used; trying an older one"
+                    )
+                }
             }
         }
         Ok(None)
@@ -119,7 +127,8 @@ impl Checkpoints {
             Err(error) => return Err(error.into()),
         }
         self.disk.create(UNFINISHED)?;
-        let mut out = BufWriter::with_capacity(BUFFER_BYTES, Stream::new(self.disk.clone(), UNFINISHED));
+        let mut out =
+            BufWriter::with_capacity(BUFFER_BYTES, Stream::new(self.disk.clone(), UNFINISHED));
         snapshot.write(&mut out)?;
         out.flush()?;
         self.disk.sync(UNFINISHED)?;

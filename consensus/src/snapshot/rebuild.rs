@@ -1,5 +1,5 @@
-//! Rebuilds a state from the log. A member needs this when its checkpoint is lost, and retention needs it to write a
-//! base snapshot.
+//! Rebuilds a state from the log. A member needs this when its checkpoint is lost, and retention
+//! needs it to write a base snapshot.
 use crate::limits::READ_BYTES_MAX;
 use crate::raft::entry::entry_of;
 use crate::raft::types::{Payload, StoredMembership};
@@ -11,7 +11,8 @@ use store::base_snapshot::BaseSnapshot;
 use store::history::History;
 use store::log::Log;
 
-/// Rebuilds the state at the last purged entry. Returns `None` if `newest` already covers that entry.
+/// Rebuilds the state at the last purged entry. Returns `None` if `newest` already covers that
+/// entry.
 ///
 /// # Errors
 /// If the log lacks the required entries or cannot be read.
@@ -24,7 +25,10 @@ pub(crate) fn rebuild(
     if newest.and_then(last_index) >= Some(purged.index) {
         return Ok(None);
     }
-    tracing::warn!(to = purged.index, "the checkpoint is missing or too old; rebuilding the state from the log");
+    tracing::warn!(
+        to = purged.index,
+        "the checkpoint is missing or too old; rebuilding the state from the log"
+    );
     state_at(log, history, newest, purged.index).map(Some)
 }
 
@@ -32,8 +36,8 @@ fn last_index(snapshot: &StateSnapshot) -> Option<u64> {
     snapshot.meta.last_log_id.map(|last| last.index)
 }
 
-/// Rebuilds the state after the entry at `index`. Starts from the nearest of `newest`, a base snapshot and the
-/// beginning of the log.
+/// Rebuilds the state after the entry at `index`. Starts from the nearest of `newest`, a base
+/// snapshot and the beginning of the log.
 ///
 /// # Errors
 /// If the log lacks the required entries or cannot be read.
@@ -44,29 +48,37 @@ pub(crate) fn state_at(
     index: u64,
 ) -> io::Result<StateSnapshot> {
     let start = log.reader().start();
-    let newest = newest.filter(|snapshot| last_index(snapshot).is_some_and(|at| at <= index && at + 1 >= start));
-    let base = history
-        .base_before(index)
-        .map_err(io_error)
-        .and_then(|base| base.map(|base| StateSnapshot::of(base.state, base.chain, &base.note)).transpose());
-    let base = base.inspect_err(|error| tracing::warn!(%error, "a base snapshot cannot be read; trying the checkpoint or the beginning of the log")).ok().flatten();
+    let newest = newest
+        .filter(|snapshot| last_index(snapshot).is_some_and(|at| at <= index && at + 1 >= start));
+    let base = history.base_before(index).map_err(io_error).and_then(|base| {
+        base.map(|base| StateSnapshot::of(base.state, base.chain, &base.note)).transpose()
+    });
+    let base = base.inspect_err(|error| tracing::warn!(
+        %error, "a base snapshot cannot be read; trying the checkpoint or the beginning of the log"
+    )).ok().flatten();
     let nearest = newest.cloned().into_iter().chain(base).max_by_key(last_index);
     let mut snapshot = match nearest {
         Some(snapshot) => snapshot,
         None if start == 0 => StateSnapshot::default(),
         None => {
-            let error = "the checkpoint is lost, and the log has neither its beginning nor a base snapshot";
+            let error =
+                "the checkpoint is lost, and the log has neither its beginning nor a base snapshot";
             return Err(io::Error::new(io::ErrorKind::NotFound, error));
         }
     };
     let mut next = last_index(&snapshot).map_or(0, |at| at + 1);
     while next <= index {
-        let part = log.reader().entries(next, index + 1, READ_BYTES_MAX).map_err(io::Error::other)?;
+        let part =
+            log.reader().entries(next, index + 1, READ_BYTES_MAX).map_err(io::Error::other)?;
         if part.is_empty() {
-            return Err(io::Error::new(io::ErrorKind::NotFound, format!("the log has no entry {next}")));
+            return Err(io::Error::new(
+                io::ErrorKind::NotFound,
+                format!("the log has no entry {next}"),
+            ));
         }
         for (frame, chain) in part {
-            apply_entry(&mut snapshot.state, frame.index, frame.record()).map_err(io::Error::other)?;
+            apply_entry(&mut snapshot.state, frame.index, frame.record())
+                .map_err(io::Error::other)?;
             let entry = entry_of(frame)?;
             let id = entry.log_id();
             if let Payload::Membership(members) = entry.payload {
@@ -87,7 +99,11 @@ pub(crate) fn state_at(
 /// # Errors
 /// If the disk fails.
 pub(crate) fn save_base(history: &History, snapshot: &StateSnapshot) -> io::Result<()> {
-    let base = BaseSnapshot { state: snapshot.state.clone(), chain: snapshot.chain, note: snapshot.note()? };
+    let base = BaseSnapshot {
+        state: snapshot.state.clone(),
+        chain: snapshot.chain,
+        note: snapshot.note()?,
+    };
     history.save_base(&base).map_err(io_error)
 }
 

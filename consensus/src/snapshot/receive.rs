@@ -1,5 +1,6 @@
-//! Receives the chunks of a snapshot from another member (Raft's InstallSnapshot), joins them and verifies the result.
-//! Each sender has one transfer of bounded size; a new transfer replaces its previous one.
+//! Receives the chunks of a snapshot from another member (Raft's InstallSnapshot), joins them and
+//! verifies the result. Each sender has one transfer of bounded size; a new transfer replaces its
+//! previous one.
 use crate::limits::SNAPSHOT_BYTES_MAX;
 use crate::snapshot::StateSnapshot;
 use bytes::Bytes;
@@ -34,7 +35,8 @@ impl SnapshotReceiver {
                 let have = bytes.len();
                 incoming.remove(&from);
                 return Err(format!(
-                    "received snapshot bytes {offset} to {after} of {total}, but expected offset {have}: restart the transfer"
+                    "received snapshot bytes {offset} to {after} of {total}, but expected offset \
+                     {have}: restart the transfer"
                 ));
             }
             // The buffer grows with the received bytes, because the announced size may be false.

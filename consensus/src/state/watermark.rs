@@ -1,5 +1,5 @@
-//! A number that only grows, such as the applied index. Tasks can wait until it reaches a value, and each increase
-//! wakes only the tasks whose value was reached.
+//! A number that only grows, such as the applied index. Tasks can wait until it reaches a value,
+//! and each increase wakes only the tasks whose value was reached.
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use tokio::sync::oneshot;

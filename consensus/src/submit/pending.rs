@@ -1,5 +1,6 @@
-//! Callers that wait for the outcome of a command, by command id. The local state machine completes them when it
-//! applies the command. So a caller on any member can read its own write, and outcomes never cross the network.
+//! Callers that wait for the outcome of a command, by command id. The local state machine completes
+//! them when it applies the command. So a caller on any member can read its own write, and outcomes
+//! never cross the network.
 use model::command::{CommandId, Outcome};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};

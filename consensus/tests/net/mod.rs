@@ -1,7 +1,10 @@
-//! Members in one process over a network in memory that can be cut. It is for this crate's tests only.
+//! Members in one process over a network in memory that can be cut. It is for this crate's tests
+//! only.
 #![allow(dead_code, unreachable_pub, reason = "each test file uses a part of it")]
 use bytes::Bytes;
-use consensus::{CheckpointStore, Member, MemberInfo, Options, StartError, Transport, TransportError, Tuning};
+use consensus::{
+    CheckpointStore, Member, MemberInfo, Options, StartError, Transport, TransportError, Tuning,
+};
 use futures::future::BoxFuture;
 use model::command::{Change, Command, CommandId, Condition, Outcome, Write};
 use model::object::Body;
@@ -33,7 +36,11 @@ struct MemoryTransport {
 }
 
 impl Transport for MemoryTransport {
-    fn call(&self, to: &MemberInfo, request: Bytes) -> BoxFuture<'static, Result<Bytes, TransportError>> {
+    fn call(
+        &self,
+        to: &MemberInfo,
+        request: Bytes,
+    ) -> BoxFuture<'static, Result<Bytes, TransportError>> {
         let (from, to, network) = (self.from, to.id, self.network.clone());
         assert_ne!(from, to, "a member asks itself over the network");
         Box::pin(async move {
@@ -45,7 +52,9 @@ impl Transport for MemoryTransport {
                 // A lost packet causes no error.
                 std::future::pending::<()>().await;
             }
-            let Some(member) = member else { return Err(TransportError::Unreachable("it is down".into())) };
+            let Some(member) = member else {
+                return Err(TransportError::Unreachable("it is down".into()));
+            };
             rt::sleep(delay).await;
             let response = member.serve(from, request).await;
             rt::sleep(delay).await;
@@ -75,7 +84,12 @@ impl Network {
         self.try_start(id, disk, &Setup::default()).await.expect("starts")
     }
 
-    pub async fn try_start(&self, id: u64, disk: MemoryDisk, setup: &Setup) -> Result<Member, StartError> {
+    pub async fn try_start(
+        &self,
+        id: u64,
+        disk: MemoryDisk,
+        setup: &Setup,
+    ) -> Result<Member, StartError> {
         self.try_start_as(Self::info(id), disk, setup).await
     }
 
@@ -83,13 +97,19 @@ impl Network {
         self.try_start_as(info, disk, &Setup::default()).await.expect("starts")
     }
 
-    async fn try_start_as(&self, info: MemberInfo, disk: MemoryDisk, setup: &Setup) -> Result<Member, StartError> {
+    async fn try_start_as(
+        &self,
+        info: MemberInfo,
+        disk: MemoryDisk,
+        setup: &Setup,
+    ) -> Result<Member, StartError> {
         let id = info.id;
         let transport = Arc::new(MemoryTransport { from: id, network: self.clone() });
         let disk = Arc::new(disk);
         let log = Log::open(disk.clone(), setup.log).expect("opens");
         let (checkpoints, tuning) = (setup.checkpoints.clone(), setup.tuning);
-        let member = Member::start(Options { info, log, disk, checkpoints, transport, tuning }).await?;
+        let member =
+            Member::start(Options { info, log, disk, checkpoints, transport, tuning }).await?;
         self.inner.lock().expect("no panic").members.insert(id, member.clone());
         Ok(member)
     }
@@ -141,10 +161,17 @@ impl Network {
 }
 
 pub fn put(id: u128, name: &str, value: &str, condition: Condition) -> Command {
-    let json =
-        serde_json::json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": {"v": value}});
+    let json = serde_json::json!({
+        "apiVersion": "v1", "kind": "ConfigMap",
+        "metadata": {"name": name},
+        "data": {"v": value},
+    });
     let body = Body::new(&json, Facet::default()).expect("a body");
-    let write = Write { key: Key::new("configmaps", "default", name), condition, change: Change::Put(body) };
+    let write = Write {
+        key: Key::new("configmaps", "default", name),
+        condition,
+        change: Change::Put(body),
+    };
     Command {
         id: CommandId(id),
         actor: "test".into(),

@@ -1,4 +1,5 @@
-//! One interface for the controllers, which have no state, and the scheduler, whose cache is owned here.
+//! One interface for the controllers, which have no state, and the scheduler, whose cache is owned
+//! here.
 use controllers::framework::controller::Controller;
 use controllers::framework::quota;
 use model::decision::Decision;
@@ -40,7 +41,9 @@ impl Reconciler {
     pub fn decide(&mut self, context: Context<'_>, key: &Key) -> Decision {
         match self {
             Self::Controller(controller) => controller.decision(context, key),
-            Self::Scheduler(cache) => quota::add_charges(context, key, scheduler::decide(context, cache)),
+            Self::Scheduler(cache) => {
+                quota::add_charges(context, key, scheduler::decide(context, cache))
+            }
         }
     }
 

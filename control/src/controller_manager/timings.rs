@@ -26,7 +26,11 @@ impl SchedulerTimings {
         if timings.len() == DECISION_TIMINGS_KEPT {
             timings.pop_front();
         }
-        timings.push_back(DecisionTiming { read, commands, micros: took.as_micros().try_into().unwrap_or(u64::MAX) });
+        timings.push_back(DecisionTiming {
+            read,
+            commands,
+            micros: took.as_micros().try_into().unwrap_or(u64::MAX),
+        });
     }
 
     /// Returns the decisions on views after `revision`, oldest first.

@@ -1,9 +1,11 @@
-//! The work queue of the controller manager, with timers, backoff and a rate limit (upstream: client-go's `workqueue`).
+//! The work queue of the controller manager, with timers, backoff and a rate limit (upstream:
+//! client-go's `workqueue`).
 //!
-//! At most one decision for each controller and key is in flight. A key that is queued meanwhile is decided once more
-//! afterwards. The time is always an argument.
+//! At most one decision for each controller and key is in flight. A key that is queued meanwhile is
+//! decided once more afterwards. The time is always an argument.
 use crate::limits::{
-    DECISIONS_PER_SECOND_MAX, DEFECT_REST_MAX, DEFECT_REST_MIN, RETRY_MAX, RETRY_MIN, THROTTLE_PAUSE_MS,
+    DECISIONS_PER_SECOND_MAX, DEFECT_REST_MAX, DEFECT_REST_MIN, RETRY_MAX, RETRY_MIN,
+    THROTTLE_PAUSE_MS,
 };
 use model::injected_bugs::{Bug, injected};
 use model::object::key::Key;
@@ -39,7 +41,8 @@ struct KeyState {
     /// The key's entry in `timers`.
     wake: Option<Millis>,
     failures: u32,
-    /// The controller panicked on this key, or the key is throttled. Events do not queue it until its timer fires.
+    /// The controller panicked on this key, or the key is throttled. Events do not queue it until
+    /// its timer fires.
     backing_off: bool,
 }
 
@@ -88,7 +91,10 @@ impl WorkQueue {
                 state.backing_off = true;
                 if *rate == DECISIONS_PER_SECOND_MAX + 1 {
                     let (controller, key) = (self.names.get(item.0).copied(), &item.1);
-                    tracing::warn!(controller, %key, "a key is reconciled very often; pausing between its decisions");
+                    tracing::warn!(
+                        controller, %key,
+                        "a key is reconciled very often; pausing between its decisions"
+                    );
                 }
                 self.set_timer(&item, Some(Millis(now.0 + THROTTLE_PAUSE_MS)));
                 continue;
@@ -135,7 +141,8 @@ impl WorkQueue {
             }
             SubmitResult::Panicked => {
                 state.backing_off = true;
-                wake = Some(Millis(now.0 + delay(state.failures, DEFECT_REST_MIN, DEFECT_REST_MAX)));
+                wake =
+                    Some(Millis(now.0 + delay(state.failures, DEFECT_REST_MIN, DEFECT_REST_MAX)));
                 state.failures += 1;
             }
         }
@@ -288,7 +295,10 @@ mod tests {
             }
         }
         assert!(decided <= 2 * DECISIONS_PER_SECOND_MAX, "{decided} in a second");
-        assert!(decided > DECISIONS_PER_SECOND_MAX + 20, "a throttled key still makes progress: {decided}");
+        assert!(
+            decided > DECISIONS_PER_SECOND_MAX + 20,
+            "a throttled key still makes progress: {decided}"
+        );
         queue.wake(Millis(7_000));
         assert!(queue.next(Millis(7_000)).is_some(), "the delayed key is decided later");
     }

@@ -1,5 +1,5 @@
-//! Renews node certificates over the nodes' sessions. A node whose Node object was deleted gets no renewal and must
-//! rejoin with a new token.
+//! Renews node certificates over the nodes' sessions. A node whose Node object was deleted gets no
+//! renewal and must rejoin with a new token.
 use crate::limits::REQUEST_TIMEOUT;
 use consensus::Member;
 use link::authority::{Authority, CertificateSubject};
@@ -10,13 +10,21 @@ use model::revision::Millis;
 use std::sync::Arc;
 
 /// Serves the node's certificate requests until the session ends.
-pub(crate) async fn serve(session: Session, node: String, member: Member, authority: Arc<Authority>) {
+pub(crate) async fn serve(
+    session: Session,
+    node: String,
+    member: Member,
+    authority: Arc<Authority>,
+) {
     while let Ok((sender, receiver)) = session.accept().await {
         let answering = answer(sender, receiver, &session, &node, &member, &authority);
         match rt::timeout(REQUEST_TIMEOUT, answering).await {
             Some(Ok(())) => {}
             Some(Err(error)) => {
-                tracing::warn!(node, %error, "cannot serve a node's certificate request; its certificate is unchanged")
+                tracing::warn!(
+                    node, %error,
+                    "cannot serve a node's certificate request; its certificate is unchanged"
+                )
             }
             None => tracing::debug!(node, "a node's certificate request timed out"),
         }
@@ -38,8 +46,11 @@ async fn answer(
         _ if !known => RenewalResponse::Deleted,
         None => RenewalResponse::Current,
         Some(key) => {
-            let certificate =
-                authority.sign(&CertificateSubject::Node { name: node.into() }, &key, Millis(rt::wall()))?;
+            let certificate = authority.sign(
+                &CertificateSubject::Node { name: node.into() },
+                &key,
+                Millis(rt::wall()),
+            )?;
             tracing::info!(node, "renewed a node's certificate");
             RenewalResponse::Renewed { certificate }
         }

@@ -1,5 +1,5 @@
-//! Sets a node's conditions to Unknown when it has no session. It runs on the leader, which has the sessions. A new
-//! leader first gives nodes time to reconnect.
+//! Sets a node's conditions to Unknown when it has no session. It runs on the leader, which has the
+//! sessions. A new leader first gives nodes time to reconnect.
 use crate::controller_manager::MEMBER_ACTOR;
 use crate::limits::{MAJORITY_GRACE, NODE_GRACE, NODE_POLL};
 use crate::nodes::report::{mark_unknown, uses_link};
@@ -14,7 +14,8 @@ use store::view::{ResourceSubset, View};
 
 const LIVENESS: Actor<'static> = Actor { actor: MEMBER_ACTOR, agent: "node-liveness" };
 
-/// The nodes that have a Rutter agent, except those that were found to be Unknown and have not changed since.
+/// The nodes that have a Rutter agent, except those that were found to be Unknown and have not
+/// changed since.
 #[derive(Default)]
 struct MonitoredNodes {
     names: BTreeSet<Arc<str>>,
@@ -29,7 +30,8 @@ impl MonitoredNodes {
             if let Some(node) = before {
                 self.names.remove(&node.key.name);
             }
-            self.names.extend(after.filter(|node| uses_link(node)).map(|node| node.key.name.clone()));
+            self.names
+                .extend(after.filter(|node| uses_link(node)).map(|node| node.key.name.clone()));
         }
         self.seen = nodes;
     }
@@ -41,7 +43,8 @@ pub(crate) async fn run(member: &Member, table: &SessionTable) {
     let mut monitored = MonitoredNodes::default();
     let (mut leaderships, mut quorum_seen) = (member.leadership(), rt::now());
     loop {
-        // Disconnect nodes as soon as leadership is lost: their reports would contradict the new leader.
+        // Disconnect nodes as soon as leadership is lost: their reports would contradict the new
+        // leader.
         let _ = rt::timeout(NODE_POLL, leaderships.changed()).await;
         let term = member.leading();
         if leading.map(|(term, _)| term) != term {
@@ -60,7 +63,8 @@ pub(crate) async fn run(member: &Member, table: &SessionTable) {
             check_nodes(member, table, (term, since), &mut monitored).await;
         } else if rt::now().since(quorum_seen) >= MAJORITY_GRACE && !table.is_suspended() {
             tracing::warn!(
-                "the leader cannot reach a majority of members; disconnecting its nodes so that they try other members"
+                "the leader cannot reach a majority of members; disconnecting its nodes so that \
+                 they try other members"
             );
             table.suspend("this member cannot reach a majority");
         }
@@ -76,10 +80,15 @@ async fn check_nodes(
     let view = member.view();
     let now = rt::now();
     monitored.follow(&view);
-    let is_silent =
-        |name: &&Arc<str>| table.absent_since(name, leading.1).is_some_and(|since| now.since(since) >= NODE_GRACE);
-    let silent: Vec<_> =
-        monitored.names.iter().filter(is_silent).filter_map(|name| view.get(NODES, "", name)).collect();
+    let is_silent = |name: &&Arc<str>| {
+        table.absent_since(name, leading.1).is_some_and(|since| now.since(since) >= NODE_GRACE)
+    };
+    let silent: Vec<_> = monitored
+        .names
+        .iter()
+        .filter(is_silent)
+        .filter_map(|name| view.get(NODES, "", name))
+        .collect();
     for node in silent {
         let name = &node.key.name;
         // The node may have reconnected during an earlier write.
@@ -88,7 +97,11 @@ async fn check_nodes(
         }
         match mark_unknown(node, &Millis(rt::wall()).rfc3339()) {
             Ok(Some(write)) => {
-                tracing::warn!(node = &**name, grace = ?NODE_GRACE, "node has had no session for the grace period; setting its conditions to Unknown");
+                tracing::warn!(
+                    node = &**name, grace = ?NODE_GRACE,
+                    "node has had no session for the grace period; setting its conditions to \
+                     Unknown"
+                );
                 // After a conflict or an error, the next round checks the Node again.
                 let _ = submit(member, LIVENESS, view.revision(), vec![write]).await;
             }

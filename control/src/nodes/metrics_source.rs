@@ -1,4 +1,5 @@
-//! The built-in `MetricsSource`. The leader answers from the reports of its nodes, and a follower asks the leader.
+//! The built-in `MetricsSource`. The leader answers from the reports of its nodes, and a follower
+//! asks the leader.
 use crate::limits::REQUEST_TIMEOUT;
 use crate::member_protocol::{MemberRequest, MemberResponse};
 use crate::nodes::Nodes;
@@ -12,7 +13,10 @@ use model::usage::{TimedSample, UsageSubject};
 const SUBJECTS_MAX: usize = 500;
 
 impl MetricsSource for Nodes {
-    fn samples<'a>(&'a self, subjects: &'a [UsageSubject]) -> BoxFuture<'a, Result<Vec<Option<TimedSample>>, Status>> {
+    fn samples<'a>(
+        &'a self,
+        subjects: &'a [UsageSubject],
+    ) -> BoxFuture<'a, Result<Vec<Option<TimedSample>>, Status>> {
         Box::pin(async move {
             if Part::Metrics.choice(self.member.view().get_key(&parts::key())) != Choice::Builtin {
                 return Err(Status::unavailable(
@@ -22,7 +26,9 @@ impl MetricsSource for Nodes {
             if let Some(samples) = self.samples_as_leader(subjects) {
                 return Ok(samples);
             }
-            let failed = |error| Status::unavailable(format!("cannot get metrics from the leader: {error}; retry"));
+            let failed = |error| {
+                Status::unavailable(format!("cannot get metrics from the leader: {error}; retry"))
+            };
             let mut samples = Vec::with_capacity(subjects.len());
             for subjects in subjects.chunks(SUBJECTS_MAX) {
                 samples.extend(self.samples_from_leader(subjects).await.map_err(failed)?);
@@ -34,13 +40,22 @@ impl MetricsSource for Nodes {
 
 impl Nodes {
     /// Returns the sample of each subject, or `None` if this member is not the leader.
-    pub(crate) fn samples_as_leader(&self, subjects: &[UsageSubject]) -> Option<Vec<Option<TimedSample>>> {
+    pub(crate) fn samples_as_leader(
+        &self,
+        subjects: &[UsageSubject],
+    ) -> Option<Vec<Option<TimedSample>>> {
         let view = self.member.view();
-        self.member.leading().map(|_| subjects.iter().map(|subject| self.usage.sample(&view, subject)).collect())
+        self.member
+            .leading()
+            .map(|_| subjects.iter().map(|subject| self.usage.sample(&view, subject)).collect())
     }
 
-    async fn samples_from_leader(&self, subjects: &[UsageSubject]) -> Result<Vec<Option<TimedSample>>, String> {
-        let (peers, leader) = self.peers.as_ref().zip(self.leader_address()).ok_or("no leader is known")?;
+    async fn samples_from_leader(
+        &self,
+        subjects: &[UsageSubject],
+    ) -> Result<Vec<Option<TimedSample>>, String> {
+        let (peers, leader) =
+            self.peers.as_ref().zip(self.leader_address()).ok_or("no leader is known")?;
         match peers.ask(&leader, &MemberRequest::Usage(subjects.to_vec()), REQUEST_TIMEOUT).await {
             Ok(MemberResponse::Usage(Some(samples))) => Ok(samples),
             Ok(_) => Err("leadership has changed".into()),

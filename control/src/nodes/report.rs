@@ -1,9 +1,11 @@
-//! Turns a node's reports into writes: its own Node, the status of its pods, the removal of its terminating pods, the
-//! volumes that it has reclaimed, and Events. Pure. Other writes are refused (Kubernetes' NodeRestriction), and
-//! validation is the same as over HTTP.
+//! Turns a node's reports into writes: its own Node, the status of its pods, the removal of its
+//! terminating pods, the volumes that it has reclaimed, and Events. Pure. Other writes are refused
+//! (Kubernetes' NodeRestriction), and validation is the same as over HTTP.
 use crate::nodes::validation;
 use api::kinds::core::persistent_volume::{RECLAIMED, reclaim_node};
-use api::kinds::core::pod::conditions::{CONTAINERS_READY, POD_READY, POD_RESIZE_IN_PROGRESS, POD_RESIZE_PENDING};
+use api::kinds::core::pod::conditions::{
+    CONTAINERS_READY, POD_READY, POD_RESIZE_IN_PROGRESS, POD_RESIZE_PENDING,
+};
 use api::volume_binding::objects::{VOLUMES, set_phase};
 use apiserver::admission::node_restriction::{check_new_node, check_node_update};
 use model::command::{Change, Condition, Write};
@@ -19,14 +21,21 @@ pub(crate) const LINK_ANNOTATION: &str = "rutter.dev/link";
 /// The reason for rejecting a report, which is sent back to the node.
 pub(crate) type Rejection = String;
 
-/// Creates or updates the node's own object. An update keeps the spec, and the labels and annotations of other writers.
-pub(crate) fn register(view: &View, node: &str, mut given: Value) -> Result<Option<Write>, Rejection> {
+/// Creates or updates the node's own object. An update keeps the spec, and the labels and
+/// annotations of other writers.
+pub(crate) fn register(
+    view: &View,
+    node: &str,
+    mut given: Value,
+) -> Result<Option<Write>, Rejection> {
     if given["kind"] != "Node" || given["metadata"]["name"] != node {
         return Err(format!("node {node} may only register the Node {node}"));
     }
     let key = Key::new("nodes", "", node);
     let Some(old) = view.get_key(&key) else {
-        check_new_node(node, node, &given).or_else(|| forbidden_fields(node, &given)).map_or(Ok(()), Err)?;
+        check_new_node(node, node, &given)
+            .or_else(|| forbidden_fields(node, &given))
+            .map_or(Ok(()), Err)?;
         merge(&mut given["metadata"], "annotations", &Value::Null);
         given["metadata"]["annotations"][LINK_ANNOTATION] = "true".into();
         validation::created(&key.resource, &mut given)?;
@@ -47,13 +56,17 @@ pub(crate) fn register(view: &View, node: &str, mut given: Value) -> Result<Opti
     put_if_changed(old, &new)
 }
 
-/// Rejects fields that a node may not set on a new Node, such as owner references, finalizers and the pod CIDR.
+/// Rejects fields that a node may not set on a new Node, such as owner references, finalizers and
+/// the pod CIDR.
 fn forbidden_fields(node: &str, given: &Value) -> Option<Rejection> {
-    let members = |of: &str| given[of].as_object().into_iter().flatten().map(|(name, _)| name.as_str());
-    let metadata = members("metadata").filter(|name| !matches!(*name, "name" | "labels" | "annotations"));
+    let members =
+        |of: &str| given[of].as_object().into_iter().flatten().map(|(name, _)| name.as_str());
+    let metadata =
+        members("metadata").filter(|name| !matches!(*name, "name" | "labels" | "annotations"));
     let all = metadata.chain(members("spec").filter(|name| *name != "taints"));
     let foreign: Vec<&str> = all.collect();
-    (!foreign.is_empty()).then(|| format!("node {node} is not allowed to set {}", foreign.join(", ")))
+    (!foreign.is_empty())
+        .then(|| format!("node {node} is not allowed to set {}", foreign.join(", ")))
 }
 
 /// Updates the status of the node or of one of its pods.
@@ -84,8 +97,14 @@ pub(crate) fn update_status(
     put_if_changed(old, &new)
 }
 
-/// Deletes a terminating pod whose containers are removed. A pod with finalizers stays until they are removed.
-pub(crate) fn remove_pod(view: &View, node: &str, key: &Key, uid: &str) -> Result<Option<Write>, Rejection> {
+/// Deletes a terminating pod whose containers are removed. A pod with finalizers stays until they
+/// are removed.
+pub(crate) fn remove_pod(
+    view: &View,
+    node: &str,
+    key: &Key,
+    uid: &str,
+) -> Result<Option<Write>, Rejection> {
     let old = owned_object(view, node, key, uid)?;
     if old.facet.deleting.is_none() {
         return Err(format!("cannot remove {key}: it has no deletionTimestamp"));
@@ -100,8 +119,9 @@ pub(crate) fn remove_pod(view: &View, node: &str, key: &Key, uid: &str) -> Resul
     put_if_changed(old, &new)
 }
 
-/// Sets a terminal phase if the node reported none, because the finalizer's controller may wait for it. A container
-/// without an exit code counts as failed, as in the kubelet (`ContainerStatusUnknown`, 137).
+/// Sets a terminal phase if the node reported none, because the finalizer's controller may wait for
+/// it. A container without an exit code counts as failed, as in the kubelet
+/// (`ContainerStatusUnknown`, 137).
 fn set_terminal_phase(status: &mut Value) {
     if !status.is_object() || matches!(status["phase"].as_str(), Some("Succeeded" | "Failed")) {
         return;
@@ -112,8 +132,12 @@ fn set_terminal_phase(status: &mut Value) {
             container["ready"] = false.into();
             container["started"] = false.into();
             if container["state"]["terminated"].is_null() {
-                container["state"] = serde_json::json!({"terminated": {"exitCode": 137, "reason": "ContainerStatusUnknown",
-                    "message": "The container could not be located when the pod was deleted"}});
+                container["state"] = serde_json::json!({
+                    "terminated": {
+                        "exitCode": 137, "reason": "ContainerStatusUnknown",
+                        "message": "The container could not be located when the pod was deleted",
+                    }
+                });
             }
         }
     }
@@ -128,7 +152,8 @@ fn set_terminal_phase(status: &mut Value) {
     }
 }
 
-/// Records the result of deleting or recycling a volume that the controller has assigned to this node.
+/// Records the result of deleting or recycling a volume that the controller has assigned to this
+/// node.
 pub(crate) fn reclaimed(
     view: &View,
     node: &str,
@@ -144,8 +169,11 @@ pub(crate) fn reclaimed(
     if reclaim_node(&new) != Some(node) {
         return Err(format!("node {node} was not asked to reclaim volume {name}"));
     }
-    let (phase, field, text) =
-        if error.is_empty() { ("Released", "reason", RECLAIMED) } else { ("Failed", "message", error) };
+    let (phase, field, text) = if error.is_empty() {
+        ("Released", "reason", RECLAIMED)
+    } else {
+        ("Failed", "message", error)
+    };
     set_phase(&mut new, phase, now);
     new["status"][field] = text.into();
     put_if_changed(old, &new)
@@ -156,20 +184,31 @@ pub(crate) fn event(view: &View, node: &str, given: &Value) -> Result<Option<Wri
     let text = |pointer: &str| given.pointer(pointer).and_then(Value::as_str).unwrap_or_default();
     let (namespace, name) = (text("/metadata/namespace"), text("/metadata/name"));
     if text("/kind") != "Event" || namespace.is_empty() || name.is_empty() {
-        return Err(format!("the object from node {node} is not an Event with a namespace and a name"));
+        return Err(format!(
+            "the object from node {node} is not an Event with a namespace and a name"
+        ));
     }
-    if view.get("namespaces", "", namespace).is_none_or(|namespace| namespace.facet.deleting.is_some()) {
+    if view
+        .get("namespaces", "", namespace)
+        .is_none_or(|namespace| namespace.facet.deleting.is_some())
+    {
         return Err(format!("namespace {namespace} does not exist or is terminating"));
     }
     let key = Key::new("events", namespace, name);
-    let condition = view.get_key(&key).map_or(Condition::Absent, |old| Condition::Revision(old.revision));
+    let condition =
+        view.get_key(&key).map_or(Condition::Absent, |old| Condition::Revision(old.revision));
     let mut event = given.clone();
     validation::created(&key.resource, &mut event)?;
     put(key, condition, &event).map(Some)
 }
 
 /// The object at `key`, if it is the one with this uid and belongs to the node.
-fn owned_object<'a>(view: &'a View, node: &str, key: &Key, uid: &str) -> Result<&'a Object, Rejection> {
+fn owned_object<'a>(
+    view: &'a View,
+    node: &str,
+    key: &Key,
+    uid: &str,
+) -> Result<&'a Object, Rejection> {
     let pod = &*key.resource == "pods";
     let itself = &*key.resource == "nodes" && &*key.name == node && key.namespace.is_empty();
     if !pod && !itself {
@@ -198,8 +237,9 @@ const CONTROLLER_FIELDS: [&str; 6] = [
     "config",
 ];
 
-/// Merges a reported status with other writers' parts: unreported condition types, `CONTROLLER_FIELDS`, and extended
-/// resources (kubelet: `mergePodStatus`, `nodestatus.MachineInfo`).
+/// Merges a reported status with other writers' parts: unreported condition types,
+/// `CONTROLLER_FIELDS`, and extended resources (kubelet: `mergePodStatus`,
+/// `nodestatus.MachineInfo`).
 fn merge_status(old: &Value, mut new: Value) -> Value {
     for member in CONTROLLER_FIELDS {
         if let Some(theirs) = old.get(member) {
@@ -209,12 +249,19 @@ fn merge_status(old: &Value, mut new: Value) -> Value {
         }
     }
     let types = |status: &Value| -> Vec<Value> {
-        status["conditions"].as_array().into_iter().flatten().map(|condition| condition["type"].clone()).collect()
+        status["conditions"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .map(|condition| condition["type"].clone())
+            .collect()
     };
     let reported = types(&new);
     let others = old["conditions"].as_array().into_iter().flatten();
-    let own = |kind: &Value| kind.as_str().is_some_and(|kind| NODE_OWNED_CONDITIONS.contains(&kind));
-    let kept = others.filter(|condition| !reported.contains(&condition["type"]) && !own(&condition["type"]));
+    let own =
+        |kind: &Value| kind.as_str().is_some_and(|kind| NODE_OWNED_CONDITIONS.contains(&kind));
+    let kept = others
+        .filter(|condition| !reported.contains(&condition["type"]) && !own(&condition["type"]));
     let kept: Vec<Value> = kept.cloned().collect();
     if !kept.is_empty() {
         match new["conditions"].as_array_mut() {
@@ -266,8 +313,8 @@ pub(crate) fn uses_link(node: &Object) -> bool {
     node.value_at(&["metadata", "annotations", LINK_ANNOTATION]).is_string()
 }
 
-/// Sets the Node's standard conditions to Unknown, as Kubernetes' node lifecycle controller does. Returns `None` if
-/// they are Unknown already.
+/// Sets the Node's standard conditions to Unknown, as Kubernetes' node lifecycle controller does.
+/// Returns `None` if they are Unknown already.
 pub(crate) fn mark_unknown(old: &Object, now: &str) -> Result<Option<Write>, Rejection> {
     let mut new = old.value();
     if !new["status"].is_object() {
@@ -309,23 +356,42 @@ mod tests {
         let mut state = State::default();
         let writes = objects.iter().map(|(resource, value)| {
             let text = |member: &str| value["metadata"][member].as_str().unwrap_or_default();
-            put(Key::new(resource, text("namespace"), text("name")), Condition::Absent, value).expect("a body")
+            put(Key::new(resource, text("namespace"), text("name")), Condition::Absent, value)
+                .expect("a body")
         });
         let writes: Vec<Write> = writes.collect();
         let keys: Vec<Key> = writes.iter().map(|write| write.key.clone()).collect();
         let nobody = || Box::<str>::from("");
         let (cause, read) = (Revision(0), Revision(0));
-        let command =
-            Command { id: CommandId(1), actor: nobody(), agent: nobody(), cause, read, note: nobody(), writes };
-        store::apply::apply(&mut state, 1, &Entry { time: Millis(5_000), epoch: 1, commands: vec![command] });
+        let command = Command {
+            id: CommandId(1),
+            actor: nobody(),
+            agent: nobody(),
+            cause,
+            read,
+            note: nobody(),
+            writes,
+        };
+        store::apply::apply(
+            &mut state,
+            1,
+            &Entry { time: Millis(5_000), epoch: 1, commands: vec![command] },
+        );
         let view = state.view();
         let held = keys.iter().map(|key| view.get_key(key).expect("written").clone()).collect();
         (view, held)
     }
 
     fn pod(node: &str) -> Value {
-        json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"namespace": "ns", "name": "p"}, "spec": {"nodeName": node},
-            "status": {"phase": "Pending", "conditions": [{"type": "PodScheduled", "status": "True"}]}})
+        json!({
+            "apiVersion": "v1", "kind": "Pod",
+            "metadata": {"namespace": "ns", "name": "p"},
+            "spec": {"nodeName": node},
+            "status": {
+                "phase": "Pending",
+                "conditions": [{"type": "PodScheduled", "status": "True"}],
+            },
+        })
     }
 
     fn text(write: Option<Write>) -> Value {
@@ -339,40 +405,73 @@ mod tests {
     fn a_node_writes_the_status_of_its_own_pods_only() {
         let (view, held) = view(&[("pods", pod("n1"))]);
         let (key, uid) = (held[0].key.clone(), held[0].uid.to_string());
-        let given = json!({"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]});
+        let given =
+            json!({"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]});
         let written = text(update_status(&view, "n1", &key, &uid, given.clone()).expect("allowed"));
         assert_eq!(written["status"]["phase"], "Running");
-        assert_eq!(written["status"]["conditions"][1]["type"], "PodScheduled", "what others said stays");
+        assert_eq!(
+            written["status"]["conditions"][1]["type"], "PodScheduled",
+            "what others said stays"
+        );
         assert_eq!(written["spec"]["nodeName"], "n1");
         let other = update_status(&view, "n2", &key, &uid, given.clone()).expect_err("not its pod");
         assert_eq!(other, "pods/ns/p is not on node n2");
-        let stale = update_status(&view, "n1", &key, "00000000-0000-0000-0000-000000000001", given.clone())
-            .expect_err("another");
+        let stale =
+            update_status(&view, "n1", &key, "00000000-0000-0000-0000-000000000001", given.clone())
+                .expect_err("another");
         assert!(stale.starts_with("pods/ns/p was recreated"));
         assert!(update_status(&view, "n1", &key, &uid, json!("x")).is_err());
-        for (resource, namespace, name) in [("secrets", "ns", "s"), ("nodes", "", "n2"), ("nodes", "ns", "n1")] {
+        for (resource, namespace, name) in
+            [("secrets", "ns", "s"), ("nodes", "", "n2"), ("nodes", "ns", "n1")]
+        {
             assert!(
-                update_status(&view, "n1", &Key::new(resource, namespace, name), &uid, given.clone()).is_err(),
+                update_status(
+                    &view,
+                    "n1",
+                    &Key::new(resource, namespace, name),
+                    &uid,
+                    given.clone()
+                )
+                .is_err(),
                 "{resource}"
             );
         }
-        let same = json!({"phase": "Pending", "conditions": [{"type": "PodScheduled", "status": "True"}]});
-        assert_eq!(update_status(&view, "n1", &key, &uid, same), Ok(None), "what is so already is not written");
+        let same =
+            json!({"phase": "Pending", "conditions": [{"type": "PodScheduled", "status": "True"}]});
+        assert_eq!(
+            update_status(&view, "n1", &key, &uid, same),
+            Ok(None),
+            "what is so already is not written"
+        );
     }
 
     #[test]
     fn a_node_reclaims_only_the_released_volumes_that_name_it() {
         let volume = |policy: &str| {
-            let metadata = json!({"name": policy, "annotations": {"rutter.dev/reclaim-node": "n1"}});
-            let volume = json!({"apiVersion": "v1", "kind": "PersistentVolume", "metadata": metadata,
-                "spec": {"persistentVolumeReclaimPolicy": policy, "claimRef": {"uid": "u"}}, "status": {"phase": "Released"}});
+            let metadata =
+                json!({"name": policy, "annotations": {"rutter.dev/reclaim-node": "n1"}});
+            let volume = json!({
+                "apiVersion": "v1", "kind": "PersistentVolume", "metadata": metadata,
+                "spec": {"persistentVolumeReclaimPolicy": policy, "claimRef": {"uid": "u"}},
+                "status": {"phase": "Released"},
+            });
             (VOLUMES, volume)
         };
         let (view, _) = view(&[volume("Delete"), volume("Retain")]);
-        let report = |node, name, revision, error| reclaimed(&view, node, name, Revision(revision), error, Millis(0));
-        assert_eq!(text(report("n1", "Delete", 1, "").expect("allowed"))["status"]["reason"], RECLAIMED);
-        assert_eq!(text(report("n1", "Delete", 1, "busy").expect("allowed"))["status"]["phase"], "Failed");
-        for (node, name, revision) in [("n2", "Delete", 1), ("n1", "Delete", 2), ("n1", "Retain", 2)] {
+        let report = |node, name, revision, error| {
+            reclaimed(&view, node, name, Revision(revision), error, Millis(0))
+        };
+        assert_eq!(
+            text(report("n1", "Delete", 1, "").expect("allowed"))["status"]["reason"],
+            RECLAIMED
+        );
+        assert_eq!(
+            text(report("n1", "Delete", 1, "busy").expect("allowed"))["status"]["phase"],
+            "Failed"
+        );
+        for (node, name, revision) in
+            [("n2", "Delete", 1), ("n1", "Delete", 2), ("n1", "Retain", 2)]
+        {
             assert!(report(node, name, revision, "").is_err(), "{node} {name} {revision}");
         }
     }
@@ -385,35 +484,57 @@ mod tests {
         let (key, uid) = (held[0].key.clone(), held[0].uid.to_string());
         let report = json!({"phase": "Pending", "message": "starts", "podIP": "10.0.0.2"});
         let written = text(update_status(&view, "n1", &key, &uid, report).expect("allowed"));
-        assert_eq!(written["status"], json!({"phase": "Failed", "reason": "DeadlineExceeded", "podIP": "10.0.0.2"}));
+        assert_eq!(
+            written["status"],
+            json!({"phase": "Failed", "reason": "DeadlineExceeded", "podIP": "10.0.0.2"})
+        );
     }
 
     #[test]
     fn a_report_keeps_what_others_wrote_into_the_status() {
         let mut pod = pod("n1");
-        pod["status"] = json!({"phase": "Running", "message": "the node's own", "nominatedNodeName": "n2",
+        pod["status"] = json!({
+            "phase": "Running", "message": "the node's own", "nominatedNodeName": "n2",
             "resourceClaimStatuses": [{"name": "gpu", "resourceClaimName": "c"}],
-            "conditions": [{"type": "Ready", "status": "False"}, {"type": "example.com/gate", "status": "True"}]});
+            "conditions": [
+                {"type": "Ready", "status": "False"},
+                {"type": "example.com/gate", "status": "True"},
+            ],
+        });
         let (pods, held) = view(&[("pods", pod)]);
-        let given = json!({"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]});
-        let written = text(update_status(&pods, "n1", &held[0].key, &held[0].uid.to_string(), given).expect("allowed"));
-        let expected = json!({"phase": "Running", "nominatedNodeName": "n2",
+        let given =
+            json!({"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]});
+        let written = text(
+            update_status(&pods, "n1", &held[0].key, &held[0].uid.to_string(), given)
+                .expect("allowed"),
+        );
+        let expected = json!({
+            "phase": "Running", "nominatedNodeName": "n2",
             "resourceClaimStatuses": [{"name": "gpu", "resourceClaimName": "c"}],
-            "conditions": [{"type": "Ready", "status": "True"}, {"type": "example.com/gate", "status": "True"}]});
+            "conditions": [
+                {"type": "Ready", "status": "True"},
+                {"type": "example.com/gate", "status": "True"},
+            ],
+        });
         assert_eq!(written["status"], expected);
 
         let node = |capacity: Value, allocatable: Value| {
             json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1"},
                 "status": {"capacity": capacity, "allocatable": allocatable}})
         };
-        let mut old =
-            node(json!({"cpu": "1", "example.com/dongle": "4"}), json!({"cpu": "1", "example.com/gone": "2"}));
+        let mut old = node(
+            json!({"cpu": "1", "example.com/dongle": "4"}),
+            json!({"cpu": "1", "example.com/gone": "2"}),
+        );
         old["status"]["volumesAttached"] = json!([{"name": "v", "devicePath": ""}]);
         let (nodes, _) = view(&[("nodes", old)]);
         let given = node(json!({"cpu": "8"}), json!({"cpu": "7"}));
         let written = text(register(&nodes, "n1", given).expect("allowed"));
         assert_eq!(written["status"]["capacity"], json!({"cpu": "8", "example.com/dongle": "4"}));
-        assert_eq!(written["status"]["allocatable"], json!({"cpu": "7", "example.com/dongle": "4"}));
+        assert_eq!(
+            written["status"]["allocatable"],
+            json!({"cpu": "7", "example.com/dongle": "4"})
+        );
         assert_eq!(written["status"]["volumesAttached"][0]["name"], "v");
     }
 
@@ -426,19 +547,26 @@ mod tests {
         held_back["metadata"]["name"] = "f".into();
         held_back["metadata"]["finalizers"] = json!(["a/b"]);
         let (view, held) = view(&[("pods", pod("n1")), ("pods", deleting), ("pods", held_back)]);
-        let remove = |at: usize, node| remove_pod(&view, node, &held[at].key, &held[at].uid.to_string());
+        let remove =
+            |at: usize, node| remove_pod(&view, node, &held[at].key, &held[at].uid.to_string());
         assert!(remove(0, "n1").is_err());
         assert_eq!(text(remove(1, "n1").expect("allowed")), "deleted");
         let ended = text(remove(2, "n1").expect("allowed"));
         assert_eq!(ended["metadata"]["deletionGracePeriodSeconds"], 0);
-        assert_eq!(ended["status"]["phase"], "Failed", "the controller of its finalizer sees a terminal phase");
+        assert_eq!(
+            ended["status"]["phase"], "Failed",
+            "the controller of its finalizer sees a terminal phase"
+        );
         assert!(remove(1, "n2").is_err());
     }
 
     #[test]
     fn a_node_registers_itself_and_keeps_what_others_set() {
-        let node = json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n1", "labels": {"os": "linux"}},
-            "status": {"conditions": [{"type": "Ready", "status": "True"}]}});
+        let node = json!({
+            "apiVersion": "v1", "kind": "Node",
+            "metadata": {"name": "n1", "labels": {"os": "linux"}},
+            "status": {"conditions": [{"type": "Ready", "status": "True"}]},
+        });
         let (empty, _) = view(&[]);
         let created = text(register(&empty, "n1", node.clone()).expect("allowed"));
         assert_eq!(created["metadata"]["annotations"][LINK_ANNOTATION], "true");
@@ -463,12 +591,14 @@ mod tests {
     #[test]
     fn a_node_says_of_itself_what_it_may_over_http() {
         let node = |metadata: Value, spec: Value| {
-            let mut node = json!({"apiVersion": "v1", "kind": "Node", "metadata": metadata, "spec": spec});
+            let mut node =
+                json!({"apiVersion": "v1", "kind": "Node", "metadata": metadata, "spec": spec});
             node["metadata"]["name"] = "n1".into();
             node
         };
         let (empty, _) = view(&[]);
-        let (view, _) = view(&[("nodes", node(json!({"labels": {"kubernetes.io/os": "linux"}}), json!({})))]);
+        let (view, _) =
+            view(&[("nodes", node(json!({"labels": {"kubernetes.io/os": "linux"}}), json!({})))]);
         let trust = json!({"labels": {"node-restriction.kubernetes.io/vault": "yes"}});
         let role = json!({"labels": {"node-role.kubernetes.io/control-plane": ""}});
         let owner = json!({"apiVersion": "v1", "kind": "Node", "name": "n2", "uid": "u"});
@@ -476,22 +606,38 @@ mod tests {
             (&empty, node(trust.clone(), json!({})), "not allowed to set the following labels"),
             (&view, node(trust, json!({})), "not allowed to modify labels"),
             (&view, node(role, json!({})), "not allowed to modify labels"),
-            (&empty, node(json!({"ownerReferences": [owner]}), json!({})), "not allowed to set ownerReferences"),
-            (&empty, node(json!({}), json!({"podCIDR": "10.0.0.0/8"})), "not allowed to set podCIDR"),
+            (
+                &empty,
+                node(json!({"ownerReferences": [owner]}), json!({})),
+                "not allowed to set ownerReferences",
+            ),
+            (
+                &empty,
+                node(json!({}), json!({"podCIDR": "10.0.0.0/8"})),
+                "not allowed to set podCIDR",
+            ),
             (&empty, node(json!({"labels": {"a": "not a value!"}}), json!({})), "metadata.labels"),
         ] {
             let message = register(view, "n1", given).expect_err(words);
             assert!(message.contains(words), "{message}");
         }
-        let taints = json!({"taints": [{"key": "dedicated", "value": "gpu", "effect": "NoSchedule"}]});
-        assert!(register(&empty, "n1", node(json!({}), taints)).is_ok(), "a new node may keep pods away");
+        let taints =
+            json!({"taints": [{"key": "dedicated", "value": "gpu", "effect": "NoSchedule"}]});
+        assert!(
+            register(&empty, "n1", node(json!({}), taints)).is_ok(),
+            "a new node may keep pods away"
+        );
     }
 
     #[test]
     fn a_status_is_of_the_right_types() {
         let (view, held) = view(&[("pods", pod("n1"))]);
         let (key, uid) = (held[0].key.clone(), held[0].uid.to_string());
-        for bad in [json!({"podIPs": "10.0.0.1"}), json!({"phase": 7}), json!({"podIPs": [{"ip": "nowhere"}]})] {
+        for bad in [
+            json!({"podIPs": "10.0.0.1"}),
+            json!({"phase": 7}),
+            json!({"podIPs": [{"ip": "nowhere"}]}),
+        ] {
             assert!(update_status(&view, "n1", &key, &uid, bad.clone()).is_err(), "{bad}");
         }
     }
@@ -499,8 +645,11 @@ mod tests {
     #[test]
     fn an_event_needs_a_namespace_that_takes_it() {
         let space = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "ns"}});
-        let event_given = json!({"apiVersion": "v1", "kind": "Event", "metadata": {"namespace": "ns", "name": "e"},
-            "involvedObject": {"kind": "Pod", "namespace": "ns", "name": "p"}});
+        let event_given = json!({
+            "apiVersion": "v1", "kind": "Event",
+            "metadata": {"namespace": "ns", "name": "e"},
+            "involvedObject": {"kind": "Pod", "namespace": "ns", "name": "p"},
+        });
         let (view, _) = view(&[("namespaces", space)]);
         assert!(event(&view, "n1", &event_given).expect("allowed").is_some());
         for bad in [
@@ -516,10 +665,16 @@ mod tests {
     #[test]
     fn a_node_cannot_add_resource_claims_to_a_pod_status() {
         let claim = json!({"name": "c", "resourceClaimName": "other"});
-        let reported =
-            json!({"phase": "Running", "resourceClaimStatuses": [claim], "extendedResourceClaimStatus": claim});
+        let reported = json!({
+            "phase": "Running",
+            "resourceClaimStatuses": [claim],
+            "extendedResourceClaimStatus": claim,
+        });
         let merged = merge_status(&json!({"phase": "Pending"}), reported);
         assert_eq!(merged["phase"], "Running");
-        assert!(merged["resourceClaimStatuses"].is_null() && merged["extendedResourceClaimStatus"].is_null());
+        assert!(
+            merged["resourceClaimStatuses"].is_null()
+                && merged["extendedResourceClaimStatus"].is_null()
+        );
     }
 }

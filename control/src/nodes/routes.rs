@@ -1,5 +1,5 @@
-//! Extracts from each Node the route that other nodes need: its pod CIDR and address. Sending whole Nodes to all nodes
-//! would be quadratic work.
+//! Extracts from each Node the route that other nodes need: its pod CIDR and address. Sending whole
+//! Nodes to all nodes would be quadratic work.
 use bytes::Bytes;
 use model::object::Object;
 use model::revision::Revision;
@@ -16,8 +16,8 @@ pub(crate) const ROUTES: &str = "routes";
 pub(crate) struct RouteCache(Mutex<BTreeMap<Arc<str>, (Revision, Option<Bytes>)>>);
 
 impl RouteCache {
-    /// The route to `node` as JSON: `{"metadata": {"name": …}, "range": …, "address": …}`. `None` until it has a pod
-    /// CIDR and an IPv4 address.
+    /// The route to `node` as JSON: `{"metadata": {"name": …}, "range": …, "address": …}`. `None`
+    /// until it has a pod CIDR and an IPv4 address.
     pub(crate) fn to(&self, node: &Object) -> Option<Bytes> {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((revision, route)) = known.get(&node.key.name)
@@ -40,6 +40,10 @@ fn read(node: &Value) -> Option<Value> {
     let range = node["spec"]["podCIDR"].as_str().filter(|range| !range.is_empty())?;
     let addresses = node["status"]["addresses"].as_array()?;
     let own = addresses.iter().filter(|address| address["type"] == "InternalIP");
-    let address: Ipv4Addr = own.filter_map(|address| address["address"].as_str()?.parse().ok()).next()?;
-    Some(json!({"metadata": {"name": node["metadata"]["name"]}, "range": range, "address": address.to_string()}))
+    let address: Ipv4Addr =
+        own.filter_map(|address| address["address"].as_str()?.parse().ok()).next()?;
+    Some(json!({
+        "metadata": {"name": node["metadata"]["name"]},
+        "range": range, "address": address.to_string(),
+    }))
 }

@@ -34,7 +34,8 @@ impl SessionTable {
         self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Registers the node's session and closes its previous one. Returns the generation for `remove`.
+    /// Registers the node's session and closes its previous one. Returns the generation for
+    /// `remove`.
     pub(crate) fn insert(&self, node: &str, session: Session, version: String, now: Millis) -> u64 {
         let mut inner = self.lock();
         inner.generations += 1;
@@ -90,7 +91,8 @@ impl SessionTable {
     }
 
     pub(crate) fn close_all(&self, reason: &str) {
-        let sessions: Vec<Session> = self.lock().sessions.values().map(|connected| connected.session.clone()).collect();
+        let sessions: Vec<Session> =
+            self.lock().sessions.values().map(|connected| connected.session.clone()).collect();
         for session in sessions {
             session.close(reason);
         }

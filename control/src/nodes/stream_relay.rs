@@ -1,5 +1,5 @@
-//! Opens streams to nodes for the API server: logs, exec, attach and port-forward. A stream uses the node's session
-//! with this member, or is relayed by the leader.
+//! Opens streams to nodes for the API server: logs, exec, attach and port-forward. A stream uses
+//! the node's session with this member, or is relayed by the leader.
 use crate::limits::REQUEST_TIMEOUT;
 use crate::member_protocol::MemberRequest;
 use crate::nodes::Nodes;
@@ -16,7 +16,11 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 impl apiserver::streams::nodes::Nodes for Nodes {
-    fn open(&self, node: &str, stream: PodStream) -> BoxFuture<'static, Result<Box<dyn Duplex>, Status>> {
+    fn open(
+        &self,
+        node: &str,
+        stream: PodStream,
+    ) -> BoxFuture<'static, Result<Box<dyn Duplex>, Status>> {
         let (nodes, node) = (self.clone(), node.to_owned());
         async move {
             let (sender, receiver) = nodes.open_ready(&node, head(stream)).await?;
@@ -56,11 +60,17 @@ impl Nodes {
             match reply {
                 Some(StreamReply::Ready) => Ok((sender, receiver)),
                 Some(StreamReply::Refused { code, message }) => Err(refused(code, message)),
-                None => Err(unavailable(LinkError::Closed("the stream ended without a reply".into()))),
+                None => {
+                    Err(unavailable(LinkError::Closed("the stream ended without a reply".into())))
+                }
             }
         };
-        let late =
-            || Status::unavailable(format!("node {node} did not answer in {} seconds", REQUEST_TIMEOUT.as_secs()));
+        let late = || {
+            Status::unavailable(format!(
+                "node {node} did not answer in {} seconds",
+                REQUEST_TIMEOUT.as_secs()
+            ))
+        };
         rt::timeout(REQUEST_TIMEOUT, opening).await.ok_or_else(late)?
     }
 
@@ -72,7 +82,9 @@ impl Nodes {
             return Ok((sender, receiver));
         }
         let elsewhere = if self.member.leading().is_some() { None } else { self.leader_address() };
-        let (Some(peers), Some(leader)) = (&self.peers, elsewhere) else { return Err(no_session(node)) };
+        let (Some(peers), Some(leader)) = (&self.peers, elsewhere) else {
+            return Err(no_session(node));
+        };
         peers
             .open(&leader, &MemberRequest::NodeStream { node: node.to_owned(), stream: head })
             .await
@@ -81,7 +93,9 @@ impl Nodes {
 }
 
 fn no_session(node: &str) -> Status {
-    Status::unavailable(format!("node {node} has no session with the cluster; check that its agent is running"))
+    Status::unavailable(format!(
+        "node {node} has no session with the cluster; check that its agent is running"
+    ))
 }
 
 fn refused(code: u16, message: String) -> Status {
@@ -145,15 +159,25 @@ impl AsyncRead for DuplexStream {
 }
 
 impl AsyncWrite for DuplexStream {
-    fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<std::io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<std::io::Result<usize>> {
         Pin::new(&mut self.sender).poll_write(context, bytes)
     }
 
-    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<std::io::Result<()>> {
+    fn poll_flush(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<std::io::Result<()>> {
         Pin::new(&mut self.sender).poll_flush(context)
     }
 
-    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<std::io::Result<()>> {
+    fn poll_shutdown(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<std::io::Result<()>> {
         Pin::new(&mut self.sender).poll_shutdown(context)
     }
 }

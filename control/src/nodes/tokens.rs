@@ -1,4 +1,5 @@
-//! Issues service account tokens for a node's pods. Each token is for the pod's account and is bound to the pod. Pure.
+//! Issues service account tokens for a node's pods. Each token is for the pod's account and is
+//! bound to the pod. Pure.
 use crate::nodes::report::Rejection;
 use apiserver::authentication::signer::Signer;
 use apiserver::authentication::token_request::{BoundObjectRef, IssuedToken, TokenSpec, issue};
@@ -46,7 +47,10 @@ pub(crate) fn for_pod(
             .field("spec.serviceAccountName")
             .unwrap_or(api::kinds::core::service_account::DEFAULT)
             .to_owned(),
-        audiences: Some(request.audience.to_owned()).filter(|audience| !audience.is_empty()).into_iter().collect(),
+        audiences: Some(request.audience.to_owned())
+            .filter(|audience| !audience.is_empty())
+            .into_iter()
+            .collect(),
         seconds: i64::try_from(request.seconds).unwrap_or(i64::MAX),
         bound: Some(bound),
     };
@@ -69,17 +73,26 @@ mod tests {
         let writes = vec![Write { key: key.clone(), condition: Condition::Absent, change }];
         let (actor, agent, note) = ("test".into(), "test".into(), "".into());
         let (cause, read, id) = (Revision(0), Revision(0), CommandId(rt::unique()));
-        member.submit(Command { id, actor, agent, cause, read, note, writes }).await.expect("it is written");
+        member
+            .submit(Command { id, actor, agent, cause, read, note, writes })
+            .await
+            .expect("it is written");
         member.view().get_key(&key).expect("written").uid.to_string()
     }
 
     #[tokio::test]
     async fn a_node_gets_tokens_for_its_own_pods_only() {
         let member = Member::standalone();
-        let account =
-            json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"namespace": "d", "name": "default"}});
+        let account = json!({
+            "apiVersion": "v1", "kind": "ServiceAccount",
+            "metadata": {"namespace": "d", "name": "default"},
+        });
         write(&member, "serviceaccounts", account).await;
-        let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"namespace": "d", "name": "p"}, "spec": {"nodeName": "n1"}});
+        let pod = json!({
+            "apiVersion": "v1", "kind": "Pod",
+            "metadata": {"namespace": "d", "name": "p"},
+            "spec": {"nodeName": "n1"},
+        });
         let uid = write(&member, "pods", pod).await;
         let (view, signer) = (member.view(), Signer::from_seed(&[1; 32]));
         let ask = |node: &str, pod: &str, uid: &str, seconds: u64| {

@@ -1,5 +1,5 @@
-//! Computes the updates for one node from a view and the changed keys. Pure. A node receives the current state of its
-//! objects, not each intermediate version.
+//! Computes the updates for one node from a view and the changed keys. Pure. A node receives the
+//! current state of its objects, not each intermediate version.
 use crate::nodes::routes::{ROUTES, RouteCache};
 use api::kinds::core::persistent_volume::bound_claim;
 use api::kinds::core::pod::references::needed_by_node;
@@ -16,8 +16,8 @@ pub(crate) const PODS: &str = "pods";
 pub(crate) const NODES: &str = "nodes";
 pub(crate) const VOLUMES: &str = "persistentvolumes";
 const CLAIMS: &str = "persistentvolumeclaims";
-/// Resources that every node receives in full. Of other Nodes it receives only routes, because sending all Nodes to all
-/// nodes is quadratic work.
+/// Resources that every node receives in full. Of other Nodes it receives only routes, because
+/// sending all Nodes to all nodes is quadratic work.
 pub(crate) const SHARED: [&str; 2] = ["services", "endpointslices.discovery.k8s.io"];
 /// Resources that a node receives only if one of its pods refers to them.
 pub(crate) const REFERENCED: [&str; 4] = ["configmaps", "secrets", CLAIMS, VOLUMES];
@@ -66,15 +66,20 @@ impl Feed {
     /// The updates for a full resync.
     pub(crate) fn full(&mut self, view: &View) -> Vec<NodeUpdate> {
         *self = Self::new(&self.node, &self.routes);
-        let mine = [PODS, VOLUMES].map(|resource| view.list_by_field(resource, "spec.nodeName", &self.node));
+        let mine = [PODS, VOLUMES]
+            .map(|resource| view.list_by_field(resource, "spec.nodeName", &self.node));
         let mine = mine.into_iter().flatten().map(|object| object.key.clone());
-        let shared = SHARED.iter().flat_map(|resource| view.list(resource, None)).map(|object| object.key.clone());
+        let shared = SHARED
+            .iter()
+            .flat_map(|resource| view.list(resource, None))
+            .map(|object| object.key.clone());
         let nodes = view.list(NODES, None).map(|node| node.key.clone());
         let keys: BTreeSet<Key> = shared.chain(mine).chain(nodes).chain(SETTINGS.clone()).collect();
         self.changed(view, keys)
     }
 
-    /// The updates for a node that has the state of an earlier revision. `since` has the keys that changed after it.
+    /// The updates for a node that has the state of an earlier revision. `since` has the keys that
+    /// changed after it.
     pub(crate) fn resume(&mut self, view: &View, since: BTreeSet<Key>) -> Vec<NodeUpdate> {
         // Mark everything as sent; the changed keys are unmarked below.
         drop(self.full(view));
@@ -89,16 +94,22 @@ impl Feed {
                 continue;
             }
             if self.held.remove(&key).is_none() {
-                // Do not reveal the names of Secrets that no pod of this node uses. A volume must go, because the
-                // node may hold a request to delete it that has been cancelled.
-                if &*key.resource == VOLUMES || !REFERENCED.contains(&&*key.resource) || SETTINGS.contains(&key) {
+                // Do not reveal the names of Secrets that no pod of this node uses. A volume must
+                // go, because the node may hold a request to delete it that has been cancelled.
+                if &*key.resource == VOLUMES
+                    || !REFERENCED.contains(&&*key.resource)
+                    || SETTINGS.contains(&key)
+                {
                     updates.push(NodeUpdate::Delete(key));
                 }
                 continue;
             }
-            // A new pod may refer to objects that the node has never received, and its claims to volumes.
+            // A new pod may refer to objects that the node has never received, and its claims to
+            // volumes.
             let direct = self.named.get(&key).into_iter().flatten();
-            for named in direct.flat_map(|named| self.named.get(named).into_iter().flatten().chain([named])) {
+            for named in
+                direct.flat_map(|named| self.named.get(named).into_iter().flatten().chain([named]))
+            {
                 self.held.remove(named);
                 again.insert(named.clone());
             }
@@ -110,16 +121,19 @@ impl Feed {
 
     /// The updates after `keys` have changed. Referenced objects are sent before their pods.
     pub(crate) fn changed(&mut self, view: &View, keys: BTreeSet<Key>) -> Vec<NodeUpdate> {
-        // Update all references first. If one pod of a ConfigMap is deleted and another is added in the same step, the
-        // ConfigMap must stay.
+        // Update all references first. If one pod of a ConfigMap is deleted and another is added in
+        // the same step, the ConfigMap must stay.
         let mut affected = keys;
-        let mut naming: BTreeSet<Key> = affected.iter().filter(|key| has_references(key)).cloned().collect();
+        let mut naming: BTreeSet<Key> =
+            affected.iter().filter(|key| has_references(key)).cloned().collect();
         while let Some(key) = naming.pop_first() {
-            let touched = self.track_references(&key, view.get_key(&key).filter(|object| self.concerns(object)));
+            let touched = self
+                .track_references(&key, view.get_key(&key).filter(|object| self.concerns(object)));
             naming.extend(touched.iter().filter(|key| has_references(key)).cloned());
             affected.extend(touched);
         }
-        let (mut sets, mut pods, mut deleted_pods, mut deleted) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
+        let (mut sets, mut pods, mut deleted_pods, mut deleted) =
+            (Vec::new(), Vec::new(), Vec::new(), Vec::new());
         for key in affected {
             if self.is_other_node(&key) {
                 sets.extend(self.route_update(view, &key));
@@ -128,7 +142,8 @@ impl Feed {
             let pod = &*key.resource == PODS;
             match view.get_key(&key).filter(|object| self.concerns(object)) {
                 None if self.held.remove(&key).is_some() => {
-                    if pod { &mut deleted_pods } else { &mut deleted }.push(NodeUpdate::Delete(key));
+                    if pod { &mut deleted_pods } else { &mut deleted }
+                        .push(NodeUpdate::Delete(key));
                 }
                 Some(object) if self.held.get(&key).is_none_or(|held| *held < object.revision) => {
                     self.held.insert(key, object.revision);
@@ -159,7 +174,10 @@ impl Feed {
                 self.sent_routes.insert(key.name.clone(), route.clone());
                 Some(NodeUpdate::Route(route))
             }
-            None => self.sent_routes.remove(&key.name).map(|_| NodeUpdate::Delete(Key::new(ROUTES, "", &key.name))),
+            None => self
+                .sent_routes
+                .remove(&key.name)
+                .map(|_| NodeUpdate::Delete(Key::new(ROUTES, "", &key.name))),
         }
     }
 
@@ -168,7 +186,8 @@ impl Feed {
             PODS => object.facet.field("spec.nodeName") == Some(&*self.node),
             // The node must delete or recycle this volume.
             VOLUMES if object.facet.field("spec.nodeName") == Some(&*self.node) => true,
-            // Any claim can name any volume. As in the node authorizer, the volume must also name the claim.
+            // Any claim can name any volume. As in the node authorizer, the volume must also name
+            // the claim.
             VOLUMES if self.counts.contains_key(&object.key) => bound_claim(&object.value())
                 .and_then(|claim| self.named.get(&claim))
                 .is_some_and(|volumes| volumes.contains(&object.key)),
@@ -178,7 +197,8 @@ impl Feed {
         }
     }
 
-    /// Records the references of the pod or claim at `key`, and returns those that were added or removed.
+    /// Records the references of the pod or claim at `key`, and returns those that were added or
+    /// removed.
     fn track_references(&mut self, key: &Key, object: Option<&Arc<Object>>) -> BTreeSet<Key> {
         let now = object.map(|object| named_by(object)).unwrap_or_default();
         let before = self.named.remove(key).unwrap_or_default();
@@ -211,7 +231,10 @@ fn named_by(object: &Object) -> BTreeSet<Key> {
     if &*object.key.resource == PODS {
         return needed_by_node(&value);
     }
-    let volume = value.pointer("/spec/volumeName").and_then(serde_json::Value::as_str).filter(|name| !name.is_empty());
+    let volume = value
+        .pointer("/spec/volumeName")
+        .and_then(serde_json::Value::as_str)
+        .filter(|name| !name.is_empty());
     volume.map(|name| Key::new(VOLUMES, "", name)).into_iter().collect()
 }
 
@@ -233,7 +256,13 @@ mod tests {
             Self { state: State::default(), index: 0 }
         }
 
-        fn write(&mut self, resource: &str, namespace: &str, name: &str, value: Option<Value>) -> Key {
+        fn write(
+            &mut self,
+            resource: &str,
+            namespace: &str,
+            name: &str,
+            value: Option<Value>,
+        ) -> Key {
             self.index += 1;
             let key = Key::new(resource, namespace, name);
             let held = self.state.view().get_key(&key).is_some();
@@ -249,7 +278,15 @@ mod tests {
             let nobody = || Box::<str>::from("");
             let (cause, read) = (Revision(0), Revision(0));
             let id = CommandId(u128::from(self.index));
-            let command = Command { id, actor: nobody(), agent: nobody(), cause, read, note: nobody(), writes };
+            let command = Command {
+                id,
+                actor: nobody(),
+                agent: nobody(),
+                cause,
+                read,
+                note: nobody(),
+                writes,
+            };
             let entry = Entry { time: Millis(self.index), epoch: 1, commands: vec![command] };
             store::apply::apply(&mut self.state, self.index, &entry);
             key
@@ -257,7 +294,10 @@ mod tests {
 
         fn pod(&mut self, name: &str, node: &str, map: &str) -> Key {
             let volumes = json!([{"name": "v", "configMap": {"name": map}}]);
-            let pod = json!({"apiVersion": "v1", "kind": "Pod", "spec": {"nodeName": node, "volumes": volumes}});
+            let pod = json!({
+                "apiVersion": "v1", "kind": "Pod",
+                "spec": {"nodeName": node, "volumes": volumes},
+            });
             self.write("pods", "ns", name, Some(pod))
         }
 
@@ -285,32 +325,54 @@ mod tests {
         let mut world = World::new();
         let mut feed = Feed::new("n1", &Arc::default());
         let node = |ready: &str, address: &str| {
-            let addresses = json!([{"type": "Hostname", "address": "n"}, {"type": "InternalIP", "address": address}]);
-            Some(
-                json!({"apiVersion": "v1", "kind": "Node", "spec": {"podCIDR": "10.244.1.0/24"}, "status": {"addresses": addresses,
-                "conditions": [{"type": "Ready", "status": ready}]}}),
-            )
+            let addresses = json!([
+                {"type": "Hostname", "address": "n"},
+                {"type": "InternalIP", "address": address},
+            ]);
+            Some(json!({
+                "apiVersion": "v1", "kind": "Node",
+                "spec": {"podCIDR": "10.244.1.0/24"},
+                "status": {
+                    "addresses": addresses,
+                    "conditions": [{"type": "Ready", "status": ready}],
+                },
+            }))
         };
         let mine = world.write(NODES, "", "n1", node("True", "10.0.0.1"));
         let other = world.write(NODES, "", "n2", Some(json!({"apiVersion": "v1", "kind": "Node"})));
         let route = |address: &str| {
-            let route = json!({"metadata": {"name": "n2"}, "range": "10.244.1.0/24", "address": address});
+            let route =
+                json!({"metadata": {"name": "n2"}, "range": "10.244.1.0/24", "address": address});
             format!("route {route}")
         };
-        assert_eq!(describe(&feed.full(&world.state.view())), ["set nodes/n1"], "n2 has no range yet");
+        assert_eq!(
+            describe(&feed.full(&world.state.view())),
+            ["set nodes/n1"],
+            "n2 has no range yet"
+        );
         let both = BTreeSet::from([mine.clone(), other.clone()]);
         world.write(NODES, "", "n2", node("True", "10.0.0.2"));
         assert_eq!(describe(&feed.changed(&world.state.view(), both.clone())), [route("10.0.0.2")]);
         world.write(NODES, "", "n2", node("False", "10.0.0.2"));
-        assert_eq!(describe(&feed.changed(&world.state.view(), both.clone())), Vec::<String>::new(), "still there");
+        assert_eq!(
+            describe(&feed.changed(&world.state.view(), both.clone())),
+            Vec::<String>::new(),
+            "still there"
+        );
         world.write(NODES, "", "n2", node("True", "10.0.0.3"));
         assert_eq!(describe(&feed.changed(&world.state.view(), both.clone())), [route("10.0.0.3")]);
         let resumed = describe(&feed.resume(&world.state.view(), both.clone()));
         assert_eq!(resumed, ["set nodes/n1".to_owned(), route("10.0.0.3")]);
         world.write(NODES, "", "n1", None);
         world.write(NODES, "", "n2", None);
-        assert_eq!(describe(&feed.changed(&world.state.view(), both.clone())), ["gone routes/n2", "gone nodes/n1"]);
-        assert_eq!(describe(&feed.resume(&world.state.view(), both)), ["gone nodes/n1", "gone routes/n2"]);
+        assert_eq!(
+            describe(&feed.changed(&world.state.view(), both.clone())),
+            ["gone routes/n2", "gone nodes/n1"]
+        );
+        assert_eq!(
+            describe(&feed.resume(&world.state.view(), both)),
+            ["gone nodes/n1", "gone routes/n2"]
+        );
     }
 
     #[test]
@@ -323,12 +385,18 @@ mod tests {
         world.write("services", "ns", "s", Some(json!({"apiVersion": "v1", "kind": "Service"})));
         let mut feed = Feed::new("n1", &Arc::default());
         let updates = feed.full(&world.state.view());
-        assert_eq!(describe(&updates), ["set configmaps/ns/used", "set services/ns/s", "set pods/ns/mine"]);
+        assert_eq!(
+            describe(&updates),
+            ["set configmaps/ns/used", "set services/ns/s", "set pods/ns/mine"]
+        );
         // Only changes to referenced objects are sent.
         let unused = world.map("unused", "2");
         assert_eq!(feed.changed(&world.state.view(), one(&unused)), []);
         let used = world.map("used", "2");
-        assert_eq!(describe(&feed.changed(&world.state.view(), one(&used))), ["set configmaps/ns/used"]);
+        assert_eq!(
+            describe(&feed.changed(&world.state.view(), one(&used))),
+            ["set configmaps/ns/used"]
+        );
         assert_eq!(feed.changed(&world.state.view(), one(&used)), [], "said once");
     }
 
@@ -342,7 +410,10 @@ mod tests {
             Some(json!({"apiVersion": "v1", "kind": "ConfigMap"})),
         );
         let mut feed = Feed::new("n1", &Arc::default());
-        assert_eq!(describe(&feed.full(&world.state.view())), ["set configmaps/kube-system/kube-dns"]);
+        assert_eq!(
+            describe(&feed.full(&world.state.view())),
+            ["set configmaps/kube-system/kube-dns"]
+        );
         world.write("configmaps", "kube-system", "kube-dns", None);
         assert_eq!(
             describe(&feed.changed(&world.state.view(), one(&settings))),
@@ -360,7 +431,10 @@ mod tests {
         let mut feed = Feed::new("n1", &Arc::default());
         world.map("m", "1");
         let first = world.pod("a", "n1", "m");
-        assert_eq!(describe(&feed.changed(&world.state.view(), one(&first))), ["set configmaps/ns/m", "set pods/ns/a"]);
+        assert_eq!(
+            describe(&feed.changed(&world.state.view(), one(&first))),
+            ["set configmaps/ns/m", "set pods/ns/a"]
+        );
         let second = world.pod("b", "n1", "m");
         assert_eq!(describe(&feed.changed(&world.state.view(), one(&second))), ["set pods/ns/b"]);
         world.write("pods", "ns", "a", None);
@@ -382,7 +456,10 @@ mod tests {
         world.write("pods", "ns", "a", None);
         let second = world.pod("b", "n1", "m");
         let both = BTreeSet::from([first, second]);
-        assert_eq!(describe(&feed.changed(&world.state.view(), both)), ["set pods/ns/b", "gone pods/ns/a"]);
+        assert_eq!(
+            describe(&feed.changed(&world.state.view(), both)),
+            ["set pods/ns/b", "gone pods/ns/a"]
+        );
     }
 
     #[test]
@@ -392,7 +469,10 @@ mod tests {
         let pod = world.pod("a", "n1", "late");
         assert_eq!(describe(&feed.changed(&world.state.view(), one(&pod))), ["set pods/ns/a"]);
         let map = world.map("late", "1");
-        assert_eq!(describe(&feed.changed(&world.state.view(), one(&map))), ["set configmaps/ns/late"]);
+        assert_eq!(
+            describe(&feed.changed(&world.state.view(), one(&map))),
+            ["set configmaps/ns/late"]
+        );
     }
 
     #[test]
@@ -405,19 +485,37 @@ mod tests {
         };
         world.write(VOLUMES, "", "pv", bound_to("c"));
         let volumes = json!([{"name": "v", "persistentVolumeClaim": {"claimName": "c"}}]);
-        let pod = json!({"apiVersion": "v1", "kind": "Pod", "spec": {"nodeName": "n1", "volumes": volumes}});
+        let pod = json!({
+            "apiVersion": "v1", "kind": "Pod",
+            "spec": {"nodeName": "n1", "volumes": volumes},
+        });
         let pod = world.write("pods", "ns", "p", Some(pod));
         assert_eq!(describe(&feed.changed(&world.state.view(), one(&pod))), ["set pods/ns/p"]);
-        let claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim", "spec": {"volumeName": "pv"}});
+        let claim = json!({
+            "apiVersion": "v1", "kind": "PersistentVolumeClaim",
+            "spec": {"volumeName": "pv"},
+        });
         let claim = world.write("persistentvolumeclaims", "ns", "c", Some(claim));
         let updates = feed.changed(&world.state.view(), one(&claim));
-        assert_eq!(describe(&updates), ["set persistentvolumeclaims/ns/c", "set persistentvolumes/pv"]);
+        assert_eq!(
+            describe(&updates),
+            ["set persistentvolumeclaims/ns/c", "set persistentvolumes/pv"]
+        );
         let resumed = describe(&feed.resume(&world.state.view(), one(&pod)));
-        assert_eq!(resumed, ["set persistentvolumeclaims/ns/c", "set persistentvolumes/pv", "set pods/ns/p"]);
+        assert_eq!(
+            resumed,
+            ["set persistentvolumeclaims/ns/c", "set persistentvolumes/pv", "set pods/ns/p"]
+        );
         // The node must not see a volume that is bound to another claim.
         let volume = world.write(VOLUMES, "", "pv", bound_to("other"));
-        assert_eq!(describe(&feed.changed(&world.state.view(), one(&volume))), ["gone persistentvolumes/pv"]);
-        assert_eq!(describe(&feed.resume(&world.state.view(), one(&volume))), ["gone persistentvolumes/pv"]);
+        assert_eq!(
+            describe(&feed.changed(&world.state.view(), one(&volume))),
+            ["gone persistentvolumes/pv"]
+        );
+        assert_eq!(
+            describe(&feed.resume(&world.state.view(), one(&volume))),
+            ["gone persistentvolumes/pv"]
+        );
     }
 
     #[test]
@@ -431,10 +529,16 @@ mod tests {
         let new = world.pod("new", "n1", "fresh");
         let mut feed = Feed::new("n1", &Arc::default());
         let updates = feed.resume(&world.state.view(), BTreeSet::from([deleted, new]));
-        assert_eq!(describe(&updates), ["gone pods/ns/gone", "set configmaps/ns/fresh", "set pods/ns/new"]);
+        assert_eq!(
+            describe(&updates),
+            ["gone pods/ns/gone", "set configmaps/ns/fresh", "set pods/ns/new"]
+        );
         // Later changes are sent as usual.
         let map = world.map("m", "2");
-        assert_eq!(describe(&feed.changed(&world.state.view(), one(&map))), ["set configmaps/ns/m"]);
+        assert_eq!(
+            describe(&feed.changed(&world.state.view(), one(&map))),
+            ["set configmaps/ns/m"]
+        );
     }
 
     #[test]

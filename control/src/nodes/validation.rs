@@ -1,5 +1,5 @@
-//! Reads and validates what a node writes over link as the API server does with the same object over HTTP: unknown fields go, wrong types and
-//! values are refused. Pure.
+//! Reads and validates what a node writes over link as the API server does with the same object
+//! over HTTP: unknown fields go, wrong types and values are refused. Pure.
 use api::kind::Kind;
 use api::schema;
 use api::status::Status;
@@ -28,7 +28,8 @@ pub(crate) fn created(resource: &str, value: &mut Value) -> Result<(), String> {
     api::validation::create(kind, value).map_err(words)
 }
 
-/// Validates an object whose status is new. The quality of service of a pod stays, if the node does not tell it.
+/// Validates an object whose status is new. The quality of service of a pod stays, if the node does
+/// not tell it.
 pub(crate) fn updated(resource: &str, old: &Value, new: &mut Value) -> Result<(), String> {
     let kind = kind(resource)?;
     schema::check_fields(kind, new).map_err(words)?;

@@ -1,5 +1,5 @@
-//! Submits a node's reports in order, so that an older status never overwrites a newer one, and retries after
-//! conflicts. `report` decides what each report may write.
+//! Submits a node's reports in order, so that an older status never overwrites a newer one, and
+//! retries after conflicts. `report` decides what each report may write.
 use crate::limits::REPORT_RETRIES;
 use crate::nodes::report::{self, Rejection};
 use crate::nodes::tokens::{self, TokenRequest};
@@ -35,7 +35,13 @@ pub(crate) struct ReportWriter {
 }
 
 impl ReportWriter {
-    pub(crate) fn new(member: Member, signer: Arc<Signer>, session: &Session, node: &str, version: String) -> Self {
+    pub(crate) fn new(
+        member: Member,
+        signer: Arc<Signer>,
+        session: &Session,
+        node: &str,
+        version: String,
+    ) -> Self {
         let remote: Option<SocketAddr> = session.remote().parse().ok();
         let local = remote.is_some_and(|remote| remote.ip().to_canonical().is_loopback());
         let may_register = AtomicBool::new(session.may_register());
@@ -77,9 +83,15 @@ impl ReportWriter {
             }
             FromNode::Event { object } => {
                 let given = parsed(&object);
-                let done = self.write(|view| report::event(view, node, given.as_ref().map_err(Clone::clone)?)).await;
+                let done = self
+                    .write(|view| report::event(view, node, given.as_ref().map_err(Clone::clone)?))
+                    .await;
                 if let Err(why) = done {
-                    tracing::debug!(node, error = why, "cannot record an Event from a node; dropping it");
+                    tracing::debug!(
+                        node,
+                        error = why,
+                        "cannot record an Event from a node; dropping it"
+                    );
                 }
                 None
             }
@@ -88,16 +100,24 @@ impl ReportWriter {
                 let given = parsed(&status).and_then(|given| self.check_addresses(given, ""));
                 Some(reported(
                     id,
-                    self.write(|view| report::update_status(view, node, &key, &uid, given.clone()?)).await,
+                    self.write(|view| {
+                        report::update_status(view, node, &key, &uid, given.clone()?)
+                    })
+                    .await,
                 ))
             }
             FromNode::Removed { id, namespace, name, uid } => {
                 let key = Key::new("pods", &namespace, &name);
-                Some(reported(id, self.write(|view| report::remove_pod(view, node, &key, &uid)).await))
+                Some(reported(
+                    id,
+                    self.write(|view| report::remove_pod(view, node, &key, &uid)).await,
+                ))
             }
             FromNode::Reclaimed { name, revision, error } => {
                 let (revision, now) = (Revision(revision), Millis(rt::wall()));
-                if let Err(error) = self.write(|view| report::reclaimed(view, node, &name, revision, &error, now)).await
+                if let Err(error) = self
+                    .write(|view| report::reclaimed(view, node, &name, revision, &error, now))
+                    .await
                 {
                     tracing::debug!(
                         node,
@@ -108,15 +128,25 @@ impl ReportWriter {
                 None
             }
             FromNode::Token { id, namespace, pod, uid, audience, seconds } => {
-                let request =
-                    TokenRequest { namespace: &namespace, pod: &pod, uid: &uid, audience: &audience, seconds };
+                let request = TokenRequest {
+                    namespace: &namespace,
+                    pod: &pod,
+                    uid: &uid,
+                    audience: &audience,
+                    seconds,
+                };
                 let (view, now) = (self.member.view(), Millis(rt::wall()));
-                Some(match tokens::for_pod(&view, &self.signer, node, &request, now, rt::unique()) {
-                    Ok(issued) => {
-                        ToNode::Token { id, token: issued.token, expires: issued.expires.0, error: String::new() }
-                    }
-                    Err(error) => ToNode::Token { id, token: String::new(), expires: 0, error },
-                })
+                Some(
+                    match tokens::for_pod(&view, &self.signer, node, &request, now, rt::unique()) {
+                        Ok(issued) => ToNode::Token {
+                            id,
+                            token: issued.token,
+                            expires: issued.expires.0,
+                            error: String::new(),
+                        },
+                        Err(error) => ToNode::Token { id, token: String::new(), expires: 0, error },
+                    },
+                )
             }
             FromNode::Hello { .. } | FromNode::Ping { .. } | FromNode::Usage(_) => None,
         }
@@ -125,12 +155,15 @@ impl ReportWriter {
     fn register(&self, view: &View, given: Value) -> Result<Option<Write>, Rejection> {
         let node = self.node.as_str();
         if view.get("nodes", "", node).is_none() && !self.may_register.load(Ordering::Relaxed) {
-            return Err(format!("Node {node} was deleted: its machine must join again with a new token"));
+            return Err(format!(
+                "Node {node} was deleted: its machine must join again with a new token"
+            ));
         }
         report::register(view, node, given)
     }
 
-    /// Checks the addresses in the status at the field `member`, or in `given` itself if `member` is empty.
+    /// Checks the addresses in the status at the field `member`, or in `given` itself if `member`
+    /// is empty.
     fn check_addresses(&self, given: Value, member: &str) -> Result<Value, Rejection> {
         let status = if member.is_empty() { &given } else { &given[member] };
         match addresses::check_status(status, self.local) {
@@ -140,13 +173,23 @@ impl ReportWriter {
     }
 
     /// Computes a write from the newest view and submits it, retrying after conflicts.
-    async fn write(&self, make: impl Fn(&View) -> Result<Option<Write>, Rejection>) -> Result<Revision, Rejection> {
+    async fn write(
+        &self,
+        make: impl Fn(&View) -> Result<Option<Write>, Rejection>,
+    ) -> Result<Revision, Rejection> {
         for _ in 0..REPORT_RETRIES {
             let view = self.member.view();
             let Some(write) = make(&view)? else { return Ok(view.revision()) };
             let agent = format!("rutter-node/{}", self.version);
             let actor = format!("system:node:{}", self.node);
-            match submit(&self.member, Actor { actor: &actor, agent: &agent }, view.revision(), vec![write]).await {
+            match submit(
+                &self.member,
+                Actor { actor: &actor, agent: &agent },
+                view.revision(),
+                vec![write],
+            )
+            .await
+            {
                 Ok(Outcome::Done { last, .. }) => return Ok(last),
                 Ok(Outcome::Refused { .. }) => {}
                 Err(error) => return Err(format!("cannot commit the report: {error:?}")),
@@ -157,7 +200,8 @@ impl ReportWriter {
 }
 
 fn parsed(raw: &RawValue) -> Result<Value, Rejection> {
-    serde_json::from_str(raw.get()).map_err(|error| format!("the report is not valid JSON: {error}"))
+    serde_json::from_str(raw.get())
+        .map_err(|error| format!("the report is not valid JSON: {error}"))
 }
 
 fn reported(id: u64, done: Result<Revision, Rejection>) -> ToNode {

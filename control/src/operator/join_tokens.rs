@@ -1,5 +1,5 @@
-//! Join tokens, each valid for one machine. They are stored as Secrets with the type and name of Kubernetes' bootstrap
-//! tokens, but with a keyed hash instead of the secret.
+//! Join tokens, each valid for one machine. They are stored as Secrets with the type and name of
+//! Kubernetes' bootstrap tokens, but with a keyed hash instead of the secret.
 use api::status::Status;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -25,7 +25,8 @@ fn key(id: &str) -> Key {
     Key::new("secrets", NAMESPACE, &format!("{JOIN_TOKEN_PREFIX}{id}"))
 }
 
-/// Creates a token and stores its hash. `replaces` is the ID of the member that the new one replaces.
+/// Creates a token and stores its hash. `replaces` is the ID of the member that the new one
+/// replaces.
 ///
 /// # Errors
 /// If the write cannot be committed.
@@ -43,12 +44,19 @@ pub(crate) async fn create(
     let secret = (u128::from(rt::random()) << 64) | u128::from(rt::random());
     let token = Token::new(role, secret, rt::random(), expires, pin);
     let object = object(&token, &token.to_stored(&authority.token_key(), replaces));
-    let body = api::kinds::body("secrets", &object).map_err(|why| Status::internal(why.to_string()))?;
-    let writes = vec![Write { key: key(&token.id), condition: Condition::Absent, change: Change::Put(body) }];
+    let body =
+        api::kinds::body("secrets", &object).map_err(|why| Status::internal(why.to_string()))?;
+    let writes = vec![Write {
+        key: key(&token.id),
+        condition: Condition::Absent,
+        change: Change::Put(body),
+    }];
     let read = member.view().revision();
     match submit(member, by, read, writes).await {
         Ok(Outcome::Done { .. }) => Ok(token),
-        Ok(Outcome::Refused { .. }) => Err(Status::unavailable("another token has the same random ID; retry")),
+        Ok(Outcome::Refused { .. }) => {
+            Err(Status::unavailable("another token has the same random ID; retry"))
+        }
         Err(error) => Err(Status::unavailable(format!("cannot store the token: {error}"))),
     }
 }
@@ -59,8 +67,8 @@ fn object(token: &Token, kept: &StoredToken) -> Value {
         "apiVersion": "v1", "kind": "Secret", "type": "bootstrap.kubernetes.io/token",
         "metadata": {"namespace": NAMESPACE, "name": &*key(&token.id).name},
         "data": {
-            "token-id": data(&token.id), JOIN_TOKEN_HASH: data(&kept.hash), "role": data(kept.role.text()),
-            "expiration": data(&kept.expires.rfc3339()),
+            "token-id": data(&token.id), JOIN_TOKEN_HASH: data(&kept.hash),
+            "role": data(kept.role.text()), "expiration": data(&kept.expires.rfc3339()),
         },
     });
     if let Some(id) = kept.replaces {
@@ -84,8 +92,8 @@ pub(crate) fn kept(view: &View, id: &str) -> Option<StoredToken> {
     })
 }
 
-/// Marks the token as used by `name` with this public key (PEM). The same machine may retry, because the first response
-/// may be lost.
+/// Marks the token as used by `name` with this public key (PEM). The same machine may retry,
+/// because the first response may be lost.
 ///
 /// # Errors
 /// If another machine has used the token, or the write cannot be committed.
@@ -96,35 +104,49 @@ pub(crate) async fn redeem(
     name: &str,
     public_pem: &str,
 ) -> Result<(), LinkError> {
-    let used = |by: &str| LinkError::Token(format!("it was used by {by}; make a new one with `rutter token`"));
+    let used = |by: &str| {
+        LinkError::Token(format!("it was used by {by}; make a new one with `rutter token`"))
+    };
     let key = key(&token.id);
     let secret = view.get_key(&key).ok_or_else(|| used("another machine"))?;
-    let (mut value, fingerprint) = (secret.value(), blake3::hash(public_pem.as_bytes()).to_hex().to_string());
+    let (mut value, fingerprint) =
+        (secret.value(), blake3::hash(public_pem.as_bytes()).to_hex().to_string());
     if let Some(by) = text(&value, USED_BY) {
         let same = by == name && text(&value, USED_KEY).as_deref() == Some(&fingerprint);
         return if same { Ok(()) } else { Err(used(&by)) };
     }
     value["data"][USED_BY] = STANDARD.encode(name).into();
     value["data"][USED_KEY] = STANDARD.encode(fingerprint).into();
-    let body = api::kinds::body("secrets", &value).map_err(|error| LinkError::Refused(error.to_string()))?;
-    let writes = vec![Write { key, condition: Condition::Revision(secret.revision), change: Change::Put(body) }];
+    let body = api::kinds::body("secrets", &value)
+        .map_err(|error| LinkError::Refused(error.to_string()))?;
+    let writes = vec![Write {
+        key,
+        condition: Condition::Revision(secret.revision),
+        change: Change::Put(body),
+    }];
     let (actor, role) = (format!("system:bootstrap:{}", token.id), token.role.text());
     let by = Actor { actor: &actor, agent: "rutter" };
     match command(member, by, view.revision(), &format!("{role} {name} joins"), writes).await {
         Ok(Outcome::Done { .. }) => Ok(()),
         Ok(Outcome::Refused { .. }) => Err(used("another machine at the same moment")),
-        Err(error) => Err(LinkError::Refused(format!("the log cannot be written at the moment ({error}); try again"))),
+        Err(error) => Err(LinkError::Refused(format!(
+            "the log cannot be written at the moment ({error}); try again"
+        ))),
     }
 }
 
 /// Lists the stored tokens without their hashes.
 pub(crate) fn list(view: &View) -> Vec<Value> {
-    let names =
-        view.list("secrets", Some(NAMESPACE)).filter_map(|secret| secret.key.name.strip_prefix(JOIN_TOKEN_PREFIX));
+    let names = view
+        .list("secrets", Some(NAMESPACE))
+        .filter_map(|secret| secret.key.name.strip_prefix(JOIN_TOKEN_PREFIX));
     let shown = |id: &str| {
         let kept = kept(view, id)?;
         let used = text(&view.get_key(&key(id))?.value(), USED_BY);
-        Some(json!({"id": id, "role": kept.role.text(), "expires": kept.expires.rfc3339(), "usedBy": used}))
+        Some(json!({
+            "id": id, "role": kept.role.text(), "expires": kept.expires.rfc3339(),
+            "usedBy": used,
+        }))
     };
     names.filter_map(shown).collect()
 }
@@ -140,17 +162,24 @@ mod tests {
         let (member, now) = (Member::standalone(), Millis(rt::wall()));
         let authority = Authority::generate("c", now).expect("founds");
         let token = create(&member, BY, &authority, Role::Node, 60_000, None).await.expect("made");
-        let of_place = create(&member, BY, &authority, Role::Member, 60_000, Some(7)).await.expect("made");
+        let of_place =
+            create(&member, BY, &authority, Role::Member, 60_000, Some(7)).await.expect("made");
         let (view, secret) = (member.view(), authority.token_key());
         assert_eq!(kept(&view, &of_place.id).expect("kept").replaces, Some(7));
-        assert_eq!(of_place.check(kept(&view, &of_place.id).as_ref(), &secret, Role::Member, now), Ok(()));
+        assert_eq!(
+            of_place.check(kept(&view, &of_place.id).as_ref(), &secret, Role::Member, now),
+            Ok(())
+        );
         assert_eq!(token.check(kept(&view, &token.id).as_ref(), &secret, Role::Node, now), Ok(()));
         assert!(token.check(kept(&view, &token.id).as_ref(), &secret, Role::Member, now).is_err());
         let printed = token.to_string();
         let secret = printed.split('.').nth(3).expect("a secret");
-        let stored = String::from_utf8_lossy(&view.get_key(&key(&token.id)).expect("kept").bytes).into_owned();
+        let stored = String::from_utf8_lossy(&view.get_key(&key(&token.id)).expect("kept").bytes)
+            .into_owned();
         assert!(!stored.contains(secret) && !stored.contains(&STANDARD.encode(secret)));
-        let shown = json!({"id": token.id, "role": "node", "expires": token.expires.rfc3339(), "usedBy": null});
+        let shown = json!({
+            "id": token.id, "role": "node", "expires": token.expires.rfc3339(), "usedBy": null,
+        });
         assert!(list(&view).contains(&shown));
         assert_eq!(kept(&view, "zzzzzz"), None);
     }
@@ -159,13 +188,22 @@ mod tests {
     async fn a_token_lets_in_one_machine() {
         let member = Member::standalone();
         let authority = Authority::generate("c", Millis(rt::wall())).expect("founds");
-        let token = create(&member, BY, &authority, Role::Member, 60_000, None).await.expect("made");
+        let token =
+            create(&member, BY, &authority, Role::Member, 60_000, None).await.expect("made");
         let before = member.view();
-        let spend = async |view: &View, name: &str, key: &str| redeem(&member, view, &token, name, key).await;
+        let spend = async |view: &View, name: &str, key: &str| {
+            redeem(&member, view, &token, name, key).await
+        };
         assert_eq!(spend(&before, "m2", "a key").await, Ok(()));
-        assert_eq!(spend(&member.view(), "m2", "a key").await, Ok(()), "the answer may have been lost");
+        assert_eq!(
+            spend(&member.view(), "m2", "a key").await,
+            Ok(()),
+            "the answer may have been lost"
+        );
         // Another name, another key, and a view from before the token was used.
-        for (view, name, key) in [(&member.view(), "m3", "a key"), (&member.view(), "m2", "b"), (&before, "m3", "b")] {
+        for (view, name, key) in
+            [(&member.view(), "m3", "a key"), (&member.view(), "m2", "b"), (&before, "m3", "b")]
+        {
             let message = spend(view, name, key).await.expect_err("it is used").to_string();
             assert!(message.contains("it was used by"), "{message}");
         }

@@ -1,5 +1,5 @@
-//! A load generator for benchmarks that runs inside the member: concurrent writers create ConfigMaps directly in the
-//! log, and delete them afterwards unless `keep` is set.
+//! A load generator for benchmarks that runs inside the member: concurrent writers create
+//! ConfigMaps directly in the log, and delete them afterwards unless `keep` is set.
 use crate::controller_manager::MEMBER_ACTOR;
 use crate::submit::{Actor, submit};
 use api::status::Status;
@@ -48,7 +48,8 @@ pub(crate) async fn run(member: &Member, load: &Load) -> Result<Value, Status> {
         && load.objects.is_none_or(|objects| (1..=OBJECTS_MAX).contains(&objects));
     if !in_range {
         return Err(Status::bad_request(format!(
-            "load parameters out of range: use clients 1 to {CLIENTS_MAX}, size up to {SIZE_MAX}, seconds 1 to {SECONDS_MAX}, objects 1 to {OBJECTS_MAX}"
+            "load parameters out of range: use clients 1 to {CLIENTS_MAX}, size up to {SIZE_MAX}, \
+             seconds 1 to {SECONDS_MAX}, objects 1 to {OBJECTS_MAX}"
         )));
     }
     let began = rt::now();
@@ -57,9 +58,17 @@ pub(crate) async fn run(member: &Member, load: &Load) -> Result<Value, Status> {
     let writers: Vec<_> = (0..load.clients)
         .map(|client| {
             // Divide the objects evenly; the first writers take the remainder.
-            let share = load.objects.map(|all| all / load.clients + u64::from(client < all % load.clients));
-            let load_writer = LoadWriter { member: member.clone(), name: format!("{salt}-{client}"), size: load.size };
-            rt::spawn("load", async move { load_writer.write(end, share.unwrap_or(u64::MAX)).await })
+            let share =
+                load.objects.map(|all| all / load.clients + u64::from(client < all % load.clients));
+            let load_writer = LoadWriter {
+                member: member.clone(),
+                name: format!("{salt}-{client}"),
+                size: load.size,
+            };
+            rt::spawn(
+                "load",
+                async move { load_writer.write(end, share.unwrap_or(u64::MAX)).await },
+            )
         })
         .collect();
     let mut all = Measurements::default();
@@ -73,16 +82,17 @@ pub(crate) async fn run(member: &Member, load: &Load) -> Result<Value, Status> {
     }
     let elapsed = rt::now().since(began).as_micros();
     if !load.keep {
-        let cleanups = created
-            .into_iter()
-            .map(|(load_writer, created)| rt::spawn("load", async move { load_writer.delete(created).await }));
+        let cleanups = created.into_iter().map(|(load_writer, created)| {
+            rt::spawn("load", async move { load_writer.delete(created).await })
+        });
         for load_writer in cleanups.collect::<Vec<_>>() {
             // A failed cleanup does not affect the measurements.
             let _ = load_writer.await;
         }
     }
     Ok(json!({
-        "operations": all.latencies_us.len(), "latencies_us": all.latencies_us, "errors": all.errors, "error": all.error,
+        "operations": all.latencies_us.len(), "latencies_us": all.latencies_us,
+        "errors": all.errors, "error": all.error,
         "elapsed_us": u64::try_from(elapsed).unwrap_or(u64::MAX),
     }))
 }
@@ -99,13 +109,18 @@ impl LoadWriter {
         let filler = "x".repeat(usize::try_from(self.size).unwrap_or(0));
         while (measured.latencies_us.len() as u64) < share && rt::now() < end {
             let key = self.key(measured.latencies_us.len() as u64);
-            let object = json!({"apiVersion": "v1", "kind": "ConfigMap",
-                "metadata": {"namespace": &*key.namespace, "name": &*key.name}, "data": {"filler": filler}});
+            let object = json!({
+                "apiVersion": "v1", "kind": "ConfigMap",
+                "metadata": {"namespace": &*key.namespace, "name": &*key.name},
+                "data": {"filler": filler},
+            });
             let Ok(body) = api::kinds::body("configmaps", &object) else { break };
             let began = rt::now();
             match self.put(&key, Condition::Absent, Change::Put(body)).await {
                 Ok(()) => {
-                    measured.latencies_us.push(u64::try_from(rt::now().since(began).as_micros()).unwrap_or(u64::MAX));
+                    measured.latencies_us.push(
+                        u64::try_from(rt::now().since(began).as_micros()).unwrap_or(u64::MAX),
+                    );
                 }
                 Err(error) => {
                     measured.errors += 1;

@@ -1,5 +1,5 @@
-//! Operator requests to remove or replace a member and to transfer leadership. Removal and replacement first check that
-//! a healthy quorum remains.
+//! Operator requests to remove or replace a member and to transfer leadership. Removal and
+//! replacement first check that a healthy quorum remains.
 use crate::operator::Operator;
 use crate::submit::{Actor, record_membership_change};
 use api::status::Status;
@@ -24,8 +24,13 @@ enum Departure {
     Replaced,
 }
 
-/// Returns `None` if a quorum remains throughout the change, else the numbers of healthy, all and needed voters.
-fn missing_quorum(voters: &[Voter], leaving: u64, departure: Departure) -> Option<(usize, usize, usize)> {
+/// Returns `None` if a quorum remains throughout the change, else the numbers of healthy, all and
+/// needed voters.
+fn missing_quorum(
+    voters: &[Voter],
+    leaving: u64,
+    departure: Departure,
+) -> Option<(usize, usize, usize)> {
     let healthy = |voter: &&Voter| voter.healthy;
     let rest: Vec<Voter> = voters.iter().copied().filter(|voter| voter.id != leaving).collect();
     let healthy_rest = rest.iter().filter(healthy).count();
@@ -38,7 +43,8 @@ fn missing_quorum(voters: &[Voter], leaving: u64, departure: Departure) -> Optio
         Departure::Replaced => short(healthy_rest, voters.len()),
         Departure::Removed => {
             // The old configuration must commit the change, and the new one must work afterwards.
-            short(voters.iter().filter(healthy).count(), voters.len()).or_else(|| short(healthy_rest, rest.len()))
+            short(voters.iter().filter(healthy).count(), voters.len())
+                .or_else(|| short(healthy_rest, rest.len()))
         }
     }
 }
@@ -46,12 +52,22 @@ fn missing_quorum(voters: &[Voter], leaving: u64, departure: Departure) -> Optio
 impl Operator {
     /// Finds a member by name. During a replacement it prefers the voter.
     fn find_member(&self, name: &str) -> Result<MemberInfo, Status> {
-        let named = self.link_server.member.members().into_iter().filter(|entry| entry.info.name == name);
+        let named =
+            self.link_server.member.members().into_iter().filter(|entry| entry.info.name == name);
         let found = named.max_by_key(|entry| entry.voter);
         let unknown = || {
-            let names: Vec<String> =
-                self.link_server.member.members().into_iter().map(|entry| entry.info.name).collect();
-            Status::new(404, "NotFound", format!("there is no member {name:?}; the members are {}", names.join(", ")))
+            let names: Vec<String> = self
+                .link_server
+                .member
+                .members()
+                .into_iter()
+                .map(|entry| entry.info.name)
+                .collect();
+            Status::new(
+                404,
+                "NotFound",
+                format!("there is no member {name:?}; the members are {}", names.join(", ")),
+            )
         };
         found.map(|entry| entry.info).ok_or_else(unknown)
     }
@@ -75,23 +91,35 @@ impl Operator {
         Ok(json!({"removed": name, "id": leaving.id}))
     }
 
-    /// Creates a token with which a new member replaces `name` in one step. The membership does not change until the
-    /// token is used.
-    pub(crate) async fn replace(&self, by: Actor<'_>, name: &str, force: bool) -> Result<Value, Status> {
+    /// Creates a token with which a new member replaces `name` in one step. The membership does not
+    /// change until the token is used.
+    pub(crate) async fn replace(
+        &self,
+        by: Actor<'_>,
+        name: &str,
+        force: bool,
+    ) -> Result<Value, Status> {
         let leaving = self.find_member(name)?;
         let voters = self.voters().await;
         require_quorum(&voters, &leaving, Departure::Replaced)?;
         if !force && voters.iter().any(|voter| voter.id == leaving.id && voter.healthy) {
-            return Err(conflict(format!("member {name} is running and healthy: use --force to replace it anyway")));
+            return Err(conflict(format!(
+                "member {name} is running and healthy: use --force to replace it anyway"
+            )));
         }
-        self.record_change(by, &format!("preparing to replace member {name} (id {})", leaving.id)).await?;
+        self.record_change(by, &format!("preparing to replace member {name} (id {})", leaving.id))
+            .await?;
         let mut made = self.token(by, Role::Member.text(), None, Some(leaving.id)).await?;
         made["replaces"] = name.into();
         made["replacesId"] = leaving.id.into();
         Ok(made)
     }
 
-    pub(crate) async fn transfer_leadership(&self, by: Actor<'_>, name: &str) -> Result<Value, Status> {
+    pub(crate) async fn transfer_leadership(
+        &self,
+        by: Actor<'_>,
+        name: &str,
+    ) -> Result<Value, Status> {
         let to = if name.is_empty() { None } else { Some(self.find_member(name)?.id) };
         let another = if name.is_empty() { "another member" } else { name };
         self.record_change(by, &format!("transferring leadership to {another}")).await?;
@@ -105,10 +133,17 @@ impl Operator {
     }
 }
 
-fn require_quorum(voters: &[Voter], leaving: &MemberInfo, departure: Departure) -> Result<(), Status> {
-    let Some((healthy, of, needed)) = missing_quorum(voters, leaving.id, departure) else { return Ok(()) };
+fn require_quorum(
+    voters: &[Voter],
+    leaving: &MemberInfo,
+    departure: Departure,
+) -> Result<(), Status> {
+    let Some((healthy, of, needed)) = missing_quorum(voters, leaving.id, departure) else {
+        return Ok(());
+    };
     Err(conflict(format!(
-        "without {} only {healthy} of {of} voting members would answer, and {needed} are needed: nothing was changed; start or add \
+        "without {} only {healthy} of {of} voting members would answer, and {needed} are needed: \
+         nothing was changed; start or add \
          others first",
         leaving.name
     )))
@@ -149,7 +184,11 @@ mod tests {
             (&[false, true, true, true, false], Departure::Replaced, true),
         ];
         for (health, departure, good) in cases {
-            assert_eq!(missing_quorum(&voters(health), 1, *departure).is_none(), *good, "{health:?}");
+            assert_eq!(
+                missing_quorum(&voters(health), 1, *departure).is_none(),
+                *good,
+                "{health:?}"
+            );
         }
         // A learner can always be replaced.
         assert_eq!(missing_quorum(&voters(&[true, true]), 9, Departure::Replaced), None);

@@ -1,5 +1,5 @@
-//! Explains why a pod runs on its node, or why it waits. Nothing is stored for this: the scheduler makes its decision
-//! again, on the view that the bind had read or on the newest view.
+//! Explains why a pod runs on its node, or why it waits. Nothing is stored for this: the scheduler
+//! makes its decision again, on the view that the bind had read or on the newest view.
 use crate::controller_manager::reconciler::SCHEDULER_ACTOR;
 use api::kinds::conditions;
 use api::kinds::core::pod::conditions::DISRUPTION_TARGET;
@@ -32,7 +32,8 @@ pub struct PodReport {
     pub summary: Vec<String>,
     /// The revision of the view that `explanation` describes.
     pub revision: Option<Revision>,
-    /// `None` if the built-in scheduler did not bind the pod, or the log no longer has that decision.
+    /// `None` if the built-in scheduler did not bind the pod, or the log no longer has that
+    /// decision.
     pub explanation: Option<Explanation>,
 }
 
@@ -50,17 +51,20 @@ impl Explainer {
     }
 
     /// # Errors
-    /// 404 if the pod does not exist and was not preempted recently; 503 without a quorum or if the log is unreadable.
+    /// 404 if the pod does not exist and was not preempted recently; 503 without a quorum or if the
+    /// log is unreadable.
     pub(crate) async fn report(&self, key: &Key) -> Result<PodReport, Status> {
         let view = self.member.linearizable().await.map_err(unavailable)?;
         let Some(pod) = view.get_key(key) else {
-            let preemption = last_preemption(&view, key).ok_or_else(|| Status::not_found("", "pods", &key.name))?;
+            let preemption = last_preemption(&view, key)
+                .ok_or_else(|| Status::not_found("", "pods", &key.name))?;
             return Ok(PodReport {
                 summary: vec!["The pod no longer exists.".into(), preemption],
                 ..PodReport::default()
             });
         };
-        let mut report = PodReport { node: pod.facet.field(NODE_NAME).map(Into::into), ..PodReport::default() };
+        let mut report =
+            PodReport { node: pod.facet.field(NODE_NAME).map(Into::into), ..PodReport::default() };
         if let Some(node) = &report.node {
             report.summary.push(format!("The pod is bound to node {node}."));
             self.explain_bind(pod, &mut report).await?;
@@ -68,8 +72,8 @@ impl Explainer {
             report.summary.push("The pod is not bound to a node.".into());
             self.explain(view.clone(), key, &mut report).await?;
         }
-        if let Some(disruption) =
-            conditions::find(&pod.value(), DISRUPTION_TARGET).filter(|found| found["status"] == "True")
+        if let Some(disruption) = conditions::find(&pod.value(), DISRUPTION_TARGET)
+            .filter(|found| found["status"] == "True")
         {
             let (reason, message) = (text(disruption, "/reason"), text(disruption, "/message"));
             report.summary.push(format!("It is being terminated ({reason}): {message}."));
@@ -79,26 +83,42 @@ impl Explainer {
 
     async fn explain_bind(&self, pod: &Object, report: &mut PodReport) -> Result<(), Status> {
         let uid = pod.uid;
-        let has_node =
-            move |event: &WatchEvent| event.object.uid == uid && event.object.facet.field(NODE_NAME).is_some();
-        let Some((event, command)) = self.member.find_change(pod.created, has_node).await.map_err(unavailable)? else {
-            report.summary.push("The log no longer reaches back to its creation, so the reason is not known.".into());
+        let has_node = move |event: &WatchEvent| {
+            event.object.uid == uid && event.object.facet.field(NODE_NAME).is_some()
+        };
+        let Some((event, command)) =
+            self.member.find_change(pod.created, has_node).await.map_err(unavailable)?
+        else {
+            report.summary.push(
+                "The log no longer reaches back to its creation, so the reason is not known."
+                    .into(),
+            );
             return Ok(());
         };
         let when = format!("at {} (revision {})", event.time.rfc3339(), event.revision);
-        let (actor, scheduler) = (&command.actor, pod.facet.field("spec.schedulerName").unwrap_or_default());
+        let (actor, scheduler) =
+            (&command.actor, pod.facet.field("spec.schedulerName").unwrap_or_default());
         let Some(rules) = rules_version(&command) else {
             report.summary.push(match event.before {
-                None => format!("User {actor} created it with spec.nodeName {when}, so no scheduler chose the node."),
-                Some(_) => format!("User {actor} bound it through the API {when}. Its scheduler is {scheduler}."),
+                None => format!(
+                    "User {actor} created it with spec.nodeName {when}, so no \
+                    scheduler chose the node."
+                ),
+                Some(_) => format!(
+                    "User {actor} bound it through the API {when}. Its scheduler is {scheduler}."
+                ),
             });
             return Ok(());
         };
-        report.summary.push(format!("The built-in scheduler bound it {when}, with the profile {scheduler}."));
+        report
+            .summary
+            .push(format!("The built-in scheduler bound it {when}, with the profile {scheduler}."));
         if rules != u64::from(scheduler::RULES_VERSION) {
-            report
-                .summary
-                .push("Another version of the scheduler made that decision; this one may choose differently.".into());
+            report.summary.push(
+                "Another version of the scheduler made that decision; this one may choose \
+                    differently."
+                    .into(),
+            );
         }
         match self.member.view_at(command.read).await.map_err(unavailable)? {
             Some(view) => self.explain(view, &pod.key, report).await,
@@ -106,16 +126,23 @@ impl Explainer {
         }
     }
 
-    async fn explain(&self, view: Arc<View>, key: &Key, report: &mut PodReport) -> Result<(), Status> {
+    async fn explain(
+        &self,
+        view: Arc<View>,
+        key: &Key,
+        report: &mut PodReport,
+    ) -> Result<(), Status> {
         report.revision = Some(view.revision());
         let (permit, pod) = (self.running.clone().acquire_owned().await, key.clone());
         let explaining = rt::blocking("explain", move || {
             let _permit = permit;
             scheduler::explain(Context::of(&view), &pod)
         });
-        report.explanation =
-            explaining.await.map_err(|_| Status::internal("the scheduler panicked; see the member's log"))?;
-        for victim in report.explanation.iter_mut().flat_map(|explanation| &mut explanation.victims) {
+        report.explanation = explaining
+            .await
+            .map_err(|_| Status::internal("the scheduler panicked; see the member's log"))?;
+        for victim in report.explanation.iter_mut().flat_map(|explanation| &mut explanation.victims)
+        {
             if victim.split('/').next() != Some(&key.namespace) {
                 *victim = HIDDEN_VICTIM.into();
             }
@@ -128,7 +155,8 @@ fn unavailable(error: Unavailable) -> Status {
     Status::unavailable(error.0)
 }
 
-/// Returns the version of the rules if the built-in scheduler made the command. Older logs have no version, which gives 0.
+/// Returns the version of the rules if the built-in scheduler made the command. Older logs have no
+/// version, which gives 0.
 fn rules_version(command: &Command) -> Option<u64> {
     // A client's request has no cause.
     let built_in = &*command.actor == SCHEDULER_ACTOR && command.cause != Revision(0);
@@ -147,7 +175,8 @@ fn last_preemption(view: &View, pod: &Key) -> Option<String> {
     let uid = events().max_by_key(|event| event.revision)?.facet.field("involvedObject.uid");
     let event = events()
         .filter(|event| {
-            event.facet.field("reason") == Some("Preempted") && event.facet.field("involvedObject.uid") == uid
+            event.facet.field("reason") == Some("Preempted")
+                && event.facet.field("involvedObject.uid") == uid
         })
         .max_by_key(|event| event.revision)?;
     let mut message = text(&event.value(), "/message").to_owned();

@@ -12,7 +12,8 @@ pub(super) const KIND: &str = "DaemonSet";
 pub(super) const COMPONENT: &str = "daemonset-controller";
 /// The label of pods and revisions that holds the template's hash.
 pub(super) const HASH: &str = "controller-revision-hash";
-pub(super) static REVISION_OWNER: RevisionOwner = RevisionOwner { kind: KIND, hash: HASH, counts_used: true };
+pub(super) static REVISION_OWNER: RevisionOwner =
+    RevisionOwner { kind: KIND, hash: HASH, counts_used: true };
 
 pub(super) fn selector(set: &Value) -> Option<LabelSelector> {
     selectors::read(at(set, "/spec/selector"))

@@ -11,7 +11,8 @@ use store::view::View;
 
 pub(super) const RESOURCE: &str = "nodes";
 
-/// Whether a pod should be created on a node (`run`), and whether an existing pod may remain (`stay`).
+/// Whether a pod should be created on a node (`run`), and whether an existing pod may remain
+/// (`stay`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Eligibility {
     pub(super) run: bool,
@@ -35,19 +36,31 @@ impl NodePods {
 /// All nodes by name, including missing nodes that a pod refers to.
 pub(super) type Nodes = BTreeMap<String, NodePods>;
 
-/// Groups `pods` by node. Skips finished pods that are being deleted, because they only wait for finalizers.
+/// Groups `pods` by node. Skips finished pods that are being deleted, because they only wait for
+/// finalizers.
 pub(super) fn group_pods(view: &View, template: &Value, pods: &[Pod]) -> Nodes {
     let there = view.list(RESOURCE, None);
     let mut nodes: Nodes = there
-        .map(|node| (node.key.name.to_string(), NodePods { fit: Some(fit(template, node)), pods: Vec::new() }))
+        .map(|node| {
+            (
+                node.key.name.to_string(),
+                NodePods { fit: Some(fit(template, node)), pods: Vec::new() },
+            )
+        })
         .collect();
     for pod in pods.iter().filter(|pod| !(pod.finished() && pod.object.facet.deleting.is_some())) {
         if let Some(name) = target_node(pod) {
-            nodes.entry(name).or_insert(NodePods { fit: None, pods: Vec::new() }).pods.push(pod.clone());
+            nodes
+                .entry(name)
+                .or_insert(NodePods { fit: None, pods: Vec::new() })
+                .pods
+                .push(pod.clone());
         }
     }
     for node in nodes.values_mut() {
-        node.pods.sort_by_cached_key(|pod| (pod.node.is_empty(), pod.object.created, pod.object.key.clone()));
+        node.pods.sort_by_cached_key(|pod| {
+            (pod.node.is_empty(), pod.object.created, pod.object.key.clone())
+        });
     }
     nodes
 }
@@ -63,7 +76,10 @@ fn fit(template: &Value, node: &Object) -> Eligibility {
     }
     let taints = taints_of(node);
     let tolerates = |effect: &str| {
-        taints.iter().filter(|taint| taint.effect == effect).all(|taint| tolerated(list(spec, "/tolerations"), taint))
+        taints
+            .iter()
+            .filter(|taint| taint.effect == effect)
+            .all(|taint| tolerated(list(spec, "/tolerations"), taint))
     };
     let stay = tolerates("NoExecute");
     Eligibility { run: stay && tolerates("NoSchedule"), stay }

@@ -1,4 +1,5 @@
-//! Plans the pods to create and delete so that each eligible node has one daemon pod (upstream: `podsShouldBeOnNode`).
+//! Plans the pods to create and delete so that each eligible node has one daemon pod (upstream:
+//! `podsShouldBeOnNode`).
 use super::backoff;
 use super::nodes::{NodePods, Nodes};
 use super::strategy::UpdateStrategy;
@@ -33,7 +34,9 @@ pub(super) fn plan(nodes: &Nodes, rules: &UpdateStrategy) -> PodChanges {
         let stays = |pod: &&Pod| pod.object.facet.deleting.is_none();
         match node.fit {
             // The pod GC does not delete unbound pods that wait for a missing node.
-            None => plan.delete.extend(node.pods.iter().filter(|pod| pod.node.is_empty()).filter(stays).cloned()),
+            None => plan
+                .delete
+                .extend(node.pods.iter().filter(|pod| pod.node.is_empty()).filter(stays).cloned()),
             Some(fit) if fit.run && node.pods.is_empty() => plan.create.push((name.clone(), 0)),
             Some(fit) if fit.stay => plan_node(&mut plan, name, node, rules),
             Some(_) => plan.delete.extend(node.pods.iter().filter(stays).cloned()),
@@ -80,15 +83,20 @@ fn plan_node(plan: &mut PodChanges, name: &str, node: &NodePods, rules: &UpdateS
     }
 }
 
-/// With `maxSurge`, keeps at most one new and one old pod. The old pod remains only while it is ready and the new one
-/// is not available.
+/// With `maxSurge`, keeps at most one new and one old pod. The old pod remains only while it is
+/// ready and the new one is not available.
 fn limit_surge(plan: &mut PodChanges, running: &[&Pod], rules: &UpdateStrategy) {
     if running.len() < 2 {
         return;
     }
-    let (new, old): (Vec<&Pod>, Vec<&Pod>) = running.iter().copied().partition(|pod| rules.updated(pod));
-    plan.delete
-        .extend(new.iter().chain(&old).filter(|pod| !first(pod, &new) && !first(pod, &old)).map(|pod| (*pod).clone()));
+    let (new, old): (Vec<&Pod>, Vec<&Pod>) =
+        running.iter().copied().partition(|pod| rules.updated(pod));
+    plan.delete.extend(
+        new.iter()
+            .chain(&old)
+            .filter(|pod| !first(pod, &new) && !first(pod, &old))
+            .map(|pod| (*pod).clone()),
+    );
     if let (Some(new), Some(old)) = (new.first(), old.first())
         && (old.ready.is_none() || rules.available(new))
     {

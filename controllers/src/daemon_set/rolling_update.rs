@@ -1,13 +1,16 @@
-//! Plans a DaemonSet's rolling update within `maxUnavailable` and `maxSurge`. It runs only when no node lacks a pod or
-//! has too many.
+//! Plans a DaemonSet's rolling update within `maxUnavailable` and `maxSurge`. It runs only when no
+//! node lacks a pod or has too many.
 use super::nodes::{NodePods, Nodes};
 use super::pods_per_node::PodChanges;
 use super::strategy::UpdateStrategy;
 use crate::framework::pods::Pod;
 
-/// Returns a node's new and old pod, ignoring terminating pods. Returns `None` if there are several of either;
-/// `pods_per_node` deletes those.
-fn new_and_old<'a>(node: &'a NodePods, rules: &UpdateStrategy) -> Option<(Option<&'a Pod>, Option<&'a Pod>)> {
+/// Returns a node's new and old pod, ignoring terminating pods. Returns `None` if there are several
+/// of either; `pods_per_node` deletes those.
+fn new_and_old<'a>(
+    node: &'a NodePods,
+    rules: &UpdateStrategy,
+) -> Option<(Option<&'a Pod>, Option<&'a Pod>)> {
     let staying = node.pods.iter().filter(|pod| pod.object.facet.deleting.is_none());
     let (new, old): (Vec<&Pod>, Vec<&Pod>) = staying.partition(|pod| rules.updated(pod));
     (new.len() < 2 && old.len() < 2).then(|| (new.first().copied(), old.first().copied()))
@@ -15,7 +18,8 @@ fn new_and_old<'a>(node: &'a NodePods, rules: &UpdateStrategy) -> Option<(Option
 
 /// Plans the next step of the update.
 pub(super) fn plan(nodes: &Nodes, rules: &UpdateStrategy) -> PodChanges {
-    let wanted = i64::try_from(nodes.values().filter(|node| node.runs()).count()).unwrap_or(i64::MAX);
+    let wanted =
+        i64::try_from(nodes.values().filter(|node| node.runs()).count()).unwrap_or(i64::MAX);
     // Skip ineligible nodes without pods.
     let part = |node: &&NodePods| node.runs() || !node.pods.is_empty();
     match rules.surge(wanted) {
@@ -24,8 +28,8 @@ pub(super) fn plan(nodes: &Nodes, rules: &UpdateStrategy) -> PodChanges {
     }
 }
 
-/// Updates without surge. Deletes unavailable old pods at once, and available ones while fewer than `allowed` are
-/// unavailable.
+/// Updates without surge. Deletes unavailable old pods at once, and available ones while fewer than
+/// `allowed` are unavailable.
 fn plan_without_surge<'a>(
     nodes: impl Iterator<Item = &'a NodePods>,
     rules: &UpdateStrategy,
@@ -50,8 +54,8 @@ fn plan_without_surge<'a>(
     plan
 }
 
-/// Updates with surge: creates the new pod before deleting the old one, on `surge` nodes at a time. Nodes whose old pod
-/// is unavailable do not wait.
+/// Updates with surge: creates the new pod before deleting the old one, on `surge` nodes at a time.
+/// Nodes whose old pod is unavailable do not wait.
 fn plan_with_surge<'a>(
     nodes: impl Iterator<Item = (&'a String, &'a NodePods)>,
     rules: &UpdateStrategy,

@@ -1,4 +1,5 @@
-//! Computes the counts in a DaemonSet's status, which `kubectl rollout status` reads. Conditions are left unchanged.
+//! Computes the counts in a DaemonSet's status, which `kubectl rollout status` reads. Conditions
+//! are left unchanged.
 use super::nodes::Nodes;
 use super::strategy::UpdateStrategy;
 use api::unstructured::{number, set, unset};

@@ -19,7 +19,12 @@ impl UpdateStrategy {
     pub(super) fn read(set: &Value, hash: &str, now: Millis) -> Self {
         let rolls = text(set, "/spec/updateStrategy/type") != "OnDelete";
         let rolling = rolls.then(|| at(set, "/spec/updateStrategy/rollingUpdate").clone());
-        Self { hash: hash.into(), now, min_ready_seconds: number(set, "/spec/minReadySeconds").unwrap_or(0), rolling }
+        Self {
+            hash: hash.into(),
+            now,
+            min_ready_seconds: number(set, "/spec/minReadySeconds").unwrap_or(0),
+            rolling,
+        }
     }
 
     pub(super) fn rolls(&self) -> bool {
@@ -64,15 +69,44 @@ mod tests {
     #[test]
     fn strategies_are_read_as_kubernetes_has_it() {
         for (strategy, unavailable, surge) in [
-            (json!({"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": 2, "maxSurge": 0}}), 2, 0),
+            (
+                json!({
+                    "type": "RollingUpdate",
+                    "rollingUpdate": {"maxUnavailable": 2, "maxSurge": 0},
+                }),
+                2,
+                0,
+            ),
             (json!({"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": "10%"}}), 1, 0),
-            (json!({"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": 0, "maxSurge": "34%"}}), 0, 4),
-            (json!({"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": 0, "maxSurge": 0}}), 1, 0),
+            (
+                json!({
+                    "type": "RollingUpdate",
+                    "rollingUpdate": {"maxUnavailable": 0, "maxSurge": "34%"},
+                }),
+                0,
+                4,
+            ),
+            (
+                json!({
+                    "type": "RollingUpdate",
+                    "rollingUpdate": {"maxUnavailable": 0, "maxSurge": 0},
+                }),
+                1,
+                0,
+            ),
             (json!({"type": "OnDelete", "rollingUpdate": {"maxSurge": 3}}), 1, 0),
             (json!({}), 1, 0),
         ] {
-            let rules = UpdateStrategy::read(&json!({"spec": {"updateStrategy": strategy}}), "h", Millis(0));
-            assert_eq!((rules.unavailable(10), rules.surge(10)), (unavailable, surge), "{strategy}");
+            let rules = UpdateStrategy::read(
+                &json!({"spec": {"updateStrategy": strategy}}),
+                "h",
+                Millis(0),
+            );
+            assert_eq!(
+                (rules.unavailable(10), rules.surge(10)),
+                (unavailable, surge),
+                "{strategy}"
+            );
             assert_eq!(rules.surges(), surge > 0, "{strategy}");
         }
     }

@@ -10,7 +10,8 @@ use serde_json::{Value, json};
 const GENERATION: &str = "pod-template-generation";
 const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
 
-/// The taints that all daemon pods tolerate, so that they keep running on unhealthy or cordoned nodes.
+/// The taints that all daemon pods tolerate, so that they keep running on unhealthy or cordoned
+/// nodes.
 const TOLERATED: [(&str, &str); 6] = [
     ("node.kubernetes.io/not-ready", "NoExecute"),
     ("node.kubernetes.io/unreachable", "NoExecute"),
@@ -20,7 +21,8 @@ const TOLERATED: [(&str, &str); 6] = [
     (api::scheduling::UNSCHEDULABLE, "NoSchedule"),
 ];
 /// The additional taint that pods with `hostNetwork` tolerate.
-const TOLERATED_WITH_HOST_NETWORK: (&str, &str) = ("node.kubernetes.io/network-unavailable", "NoSchedule");
+const TOLERATED_WITH_HOST_NETWORK: (&str, &str) =
+    ("node.kubernetes.io/network-unavailable", "NoSchedule");
 
 /// Returns the set's pod template with the default tolerations and the revision labels.
 pub(super) fn build(value: &Value, hash: &str) -> Value {
@@ -35,14 +37,17 @@ pub(super) fn build(value: &Value, hash: &str) -> Value {
     template
 }
 
-/// Adds the default tolerations. Each replaces a toleration with the same key, operator, value and effect.
+/// Adds the default tolerations. Each replaces a toleration with the same key, operator, value and
+/// effect.
 fn add_tolerations(template: &mut Value) {
     let host = flag(template, "/spec/hostNetwork").then_some(TOLERATED_WITH_HOST_NETWORK);
     let mut tolerations = list(template, "/spec/tolerations").to_vec();
     for (key, effect) in TOLERATED.into_iter().chain(host) {
         let wanted = json!({"key": key, "operator": "Exists", "effect": effect});
         let same = |one: &&mut Value| {
-            ["/key", "/operator", "/value", "/effect"].iter().all(|part| text(one, part) == text(&wanted, part))
+            ["/key", "/operator", "/value", "/effect"]
+                .iter()
+                .all(|part| text(one, part) == text(&wanted, part))
         };
         match tolerations.iter_mut().find(same) {
             Some(place) => *place = wanted,
@@ -52,11 +57,18 @@ fn add_tolerations(template: &mut Value) {
     set(template, &["spec", "tolerations"], tolerations);
 }
 
-/// Returns the template pinned to the node `name`. This replaces the required node affinity, which was already checked.
+/// Returns the template pinned to the node `name`. This replaces the required node affinity, which
+/// was already checked.
 pub(super) fn pin_to_node(template: &Value, name: &str) -> Value {
     let mut template = template.clone();
-    let term = json!({"matchFields": [{"key": api::scheduling::NAME, "operator": "In", "values": [name]}]});
-    set(&mut template, &["spec", "affinity", "nodeAffinity", REQUIRED, "nodeSelectorTerms"], vec![term]);
+    let term = json!({
+        "matchFields": [{"key": api::scheduling::NAME, "operator": "In", "values": [name]}]
+    });
+    set(
+        &mut template,
+        &["spec", "affinity", "nodeAffinity", REQUIRED, "nodeSelectorTerms"],
+        vec![term],
+    );
     template
 }
 
@@ -68,9 +80,11 @@ pub(super) fn target_node(pod: &Pod) -> Option<String> {
 /// Returns the one node that the pod's node affinity allows.
 pub(super) fn pinned_node(pod: &Object) -> Option<String> {
     let required = &pod.value_at(&["spec", "affinity", "nodeAffinity", REQUIRED]);
-    let fields = list(required, "/nodeSelectorTerms").iter().flat_map(|term| list(term, "/matchFields"));
-    let mut named =
-        fields.filter(|field| text(field, "/key") == api::scheduling::NAME && text(field, "/operator") == "In");
+    let fields =
+        list(required, "/nodeSelectorTerms").iter().flat_map(|term| list(term, "/matchFields"));
+    let mut named = fields.filter(|field| {
+        text(field, "/key") == api::scheduling::NAME && text(field, "/operator") == "In"
+    });
     match list(named.next()?, "/values") {
         [name] => name.as_str().map(str::to_owned),
         _ => None,
@@ -83,8 +97,13 @@ mod tests {
 
     #[test]
     fn daemons_bear_the_troubles_of_their_nodes() {
-        let own = json!([{"key": "node.kubernetes.io/not-ready", "operator": "Exists", "effect": "NoExecute",
-            "tolerationSeconds": 5}, {"key": "gpu", "operator": "Exists"}]);
+        let own = json!([
+            {
+                "key": "node.kubernetes.io/not-ready", "operator": "Exists", "effect": "NoExecute",
+                "tolerationSeconds": 5,
+            },
+            {"key": "gpu", "operator": "Exists"},
+        ]);
         for (host, want) in [(false, 7), (true, 8)] {
             let mut template = json!({"spec": {"hostNetwork": host, "tolerations": own}});
             add_tolerations(&mut template);
@@ -101,13 +120,22 @@ mod tests {
 
     #[test]
     fn the_named_node_takes_the_place_of_required_terms_only() {
-        let affinity = json!({"podAffinity": {"a": 1}, "nodeAffinity": {"preferred": 1,
-            REQUIRED: {"nodeSelectorTerms": [{"matchExpressions": []}, {"matchExpressions": []}]}}});
+        let affinity = json!({
+            "podAffinity": {"a": 1},
+            "nodeAffinity": {
+                "preferred": 1,
+                REQUIRED: {
+                    "nodeSelectorTerms": [{"matchExpressions": []}, {"matchExpressions": []}]
+                },
+            },
+        });
         let bound = pin_to_node(&json!({"spec": {"affinity": affinity}}), "n1");
         let affinity = &bound["spec"]["affinity"];
         assert_eq!(affinity["podAffinity"]["a"], 1);
         assert_eq!(affinity["nodeAffinity"]["preferred"], 1);
-        let terms = json!([{"matchFields": [{"key": "metadata.name", "operator": "In", "values": ["n1"]}]}]);
+        let terms = json!([{
+            "matchFields": [{"key": "metadata.name", "operator": "In", "values": ["n1"]}]
+        }]);
         assert_eq!(affinity["nodeAffinity"][REQUIRED]["nodeSelectorTerms"], terms);
     }
 }

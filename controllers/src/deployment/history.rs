@@ -1,4 +1,5 @@
-//! A Deployment's revision history: template hashes, and the ReplicaSet annotations that `kubectl rollout undo` reads.
+//! A Deployment's revision history: template hashes, and the ReplicaSet annotations that
+//! `kubectl rollout undo` reads.
 use crate::framework::pods::hash_suffix;
 use crate::limits::REVISION_HISTORY_BYTES;
 use api::unstructured::{annotation, at, set, unset};
@@ -46,10 +47,13 @@ pub(crate) fn set_revision(set_value: &mut Value, new: i64) {
         return;
     }
     if old > 0 {
-        let mut history: Vec<String> = annotation(set_value, HISTORY).split(',').map(str::to_owned).collect();
+        let mut history: Vec<String> =
+            annotation(set_value, HISTORY).split(',').map(str::to_owned).collect();
         history.retain(|revision| !revision.is_empty());
         history.push(old.to_string());
-        while history.iter().map(|revision| revision.len() + 1).sum::<usize>() > REVISION_HISTORY_BYTES {
+        while history.iter().map(|revision| revision.len() + 1).sum::<usize>()
+            > REVISION_HISTORY_BYTES
+        {
             history.remove(0);
         }
         set(set_value, &["metadata", "annotations", HISTORY], history.join(","));
@@ -85,8 +89,11 @@ pub(crate) fn replica_set(deployment: &Value, name: &str, hash: &str, owner: Val
     set(&mut template, &["metadata", "labels", HASH_LABEL], hash);
     let mut new = json!({
         "apiVersion": "apps/v1", "kind": "ReplicaSet",
-        "metadata": {"name": name, "namespace": at(deployment, "/metadata/namespace"), "generation": 1,
-            "labels": at(&template, "/metadata/labels"), "ownerReferences": [owner]},
+        "metadata": {
+            "name": name, "namespace": at(deployment, "/metadata/namespace"), "generation": 1,
+            "labels": at(&template, "/metadata/labels"),
+            "ownerReferences": [owner],
+        },
         "spec": {"replicas": 0, "selector": selector, "template": template},
         "status": {"replicas": 0},
     });
@@ -113,8 +120,12 @@ mod tests {
 
     #[test]
     fn the_hash_is_of_the_template_alone() {
-        let template = json!({"metadata": {"labels": {"a": "b"}, "creationTimestamp": null}, "spec": {"x": 1}});
-        let labelled = json!({"metadata": {"labels": {"a": "b", HASH_LABEL: "zzz"}}, "spec": {"x": 1}});
+        let template = json!({
+            "metadata": {"labels": {"a": "b"}, "creationTimestamp": null},
+            "spec": {"x": 1},
+        });
+        let labelled =
+            json!({"metadata": {"labels": {"a": "b", HASH_LABEL: "zzz"}}, "spec": {"x": 1}});
         assert_eq!(hash(&template, 0), hash(&labelled, 0));
         assert_ne!(hash(&template, 0), hash(&template, 1));
         assert_ne!(hash(&template, 0), hash(&json!({"spec": {"x": 2}}), 0));

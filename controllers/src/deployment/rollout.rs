@@ -1,4 +1,5 @@
-//! Computes the next replica count of each ReplicaSet, for rolling updates and for scaling a Deployment.
+//! Computes the next replica count of each ReplicaSet, for rolling updates and for scaling a
+//! Deployment.
 use api::unstructured::{at, number, share, text};
 use model::injected_bugs::{Bug, injected};
 use serde_json::Value;
@@ -30,14 +31,20 @@ impl RolloutLimits {
         let recreate = text(deployment, "/spec/strategy/type") == "Recreate";
         let rolling = at(deployment, "/spec/strategy/rollingUpdate");
         let bound = |member: &str, up: bool| {
-            let value = rolling.get(member).filter(|value| !value.is_null()).cloned().unwrap_or_else(|| "25%".into());
+            let value = rolling
+                .get(member)
+                .filter(|value| !value.is_null())
+                .cloned()
+                .unwrap_or_else(|| "25%".into());
             share(&value, desired, up).unwrap_or(0).max(0)
         };
         if recreate {
             return Self { desired, surge: 0, unavailable: desired, recreate };
         }
-        let (surge, mut unavailable) = (bound("maxSurge", true), bound("maxUnavailable", false).min(desired));
-        // With both at zero, the rollout could never progress. Validation forbids this, but rounding can cause it.
+        let (surge, mut unavailable) =
+            (bound("maxSurge", true), bound("maxUnavailable", false).min(desired));
+        // With both at zero, the rollout could never progress. Validation forbids this, but
+        // rounding can cause it.
         if surge == 0 && unavailable == 0 {
             unavailable = 1;
         }
@@ -66,7 +73,8 @@ pub(crate) fn initial_replicas(limits: RolloutLimits, others: &[SetSize]) -> i64
 
 /// One step of a rolling update. `old` is ordered from the oldest.
 pub(crate) fn roll(limits: RolloutLimits, new: &mut SetSize, old: &mut [SetSize]) {
-    let total = |old: &[SetSize], new: &SetSize| old.iter().map(|set| set.wanted).sum::<i64>() + new.wanted;
+    let total =
+        |old: &[SetSize], new: &SetSize| old.iter().map(|set| set.wanted).sum::<i64>() + new.wanted;
     if new.wanted > limits.desired {
         new.wanted = limits.desired;
     } else if new.wanted < limits.desired {
@@ -83,7 +91,8 @@ pub(crate) fn roll(limits: RolloutLimits, new: &mut SetSize, old: &mut [SetSize]
         set.wanted -= removed;
         removable -= removed;
     }
-    let available: i64 = old.iter().map(|set| set.available.min(set.wanted)).sum::<i64>() + new.available;
+    let available: i64 =
+        old.iter().map(|set| set.available.min(set.wanted)).sum::<i64>() + new.available;
     let mut spare = (available - limits.min_available()).max(0);
     for set in old.iter_mut() {
         let removed = set.wanted.min(spare);
@@ -92,8 +101,8 @@ pub(crate) fn roll(limits: RolloutLimits, new: &mut SetSize, old: &mut [SetSize]
     }
 }
 
-/// Scales to `spec.replicas` without advancing the rollout. `sets` is sorted oldest first, and `new` is the index of
-/// the set with the current template.
+/// Scales to `spec.replicas` without advancing the rollout. `sets` is sorted oldest first, and
+/// `new` is the index of the set with the current template.
 pub(crate) fn scale(limits: RolloutLimits, sets: &mut [SetSize], new: Option<usize>) {
     let active: Vec<usize> = (0..sets.len()).filter(|at| sets[*at].wanted > 0).collect();
     let only = match &active[..] {
@@ -120,7 +129,8 @@ pub(crate) fn scale(limits: RolloutLimits, sets: &mut [SetSize], new: Option<usi
     }
 }
 
-/// Spreads the change over the active sets in proportion to their size, the remainder to the largest.
+/// Spreads the change over the active sets in proportion to their size, the remainder to the
+/// largest.
 fn scale_proportionally(limits: RolloutLimits, sets: &mut [SetSize], mut active: Vec<usize>) {
     let total: i64 = active.iter().map(|at| sets[*at].wanted).sum();
     let change = limits.max_pods() - total;
@@ -168,8 +178,12 @@ mod tests {
     #[test]
     fn defaults_are_a_quarter_up_and_a_quarter_down() {
         assert_eq!(RolloutLimits::read(&json!({"spec": {"replicas": 10}})), limits(10, 3, 2));
-        let fixed =
-            json!({"spec": {"replicas": 2, "strategy": {"rollingUpdate": {"maxSurge": 0, "maxUnavailable": "10%"}}}});
+        let fixed = json!({
+            "spec": {
+                "replicas": 2,
+                "strategy": {"rollingUpdate": {"maxSurge": 0, "maxUnavailable": "10%"}},
+            }
+        });
         assert_eq!(RolloutLimits::read(&fixed), limits(2, 0, 1));
     }
 
@@ -188,7 +202,8 @@ mod tests {
 
     #[test]
     fn scaling_in_the_middle_of_a_rollout_keeps_the_proportions() {
-        let known = |wanted| SetSize { known_max: 13, known_desired: Some(10), ..set(wanted, wanted) };
+        let known =
+            |wanted| SetSize { known_max: 13, known_desired: Some(10), ..set(wanted, wanted) };
         let mut sets = [known(8), known(5)];
         scale(limits(30, 3, 2), &mut sets, Some(1));
         assert_eq!(sets.iter().map(|set| set.wanted).collect::<Vec<_>>(), [20, 13]);
@@ -209,8 +224,11 @@ mod tests {
                 let (pods, serving) = (total(&new, &old), available(&new, &old));
                 roll(limits, &mut new, &mut old);
                 prop_assert!(total(&new, &old) <= pods.max(desired + surge));
-                prop_assert!(available(&new, &old) >= serving.min(limits.min_available()), "{new:?} {old:?}");
-                // All new pods become available. Old pods stay available until their set is scaled down.
+                prop_assert!(
+                    available(&new, &old) >= serving.min(limits.min_available()), "{new:?} {old:?}"
+                );
+                // All new pods become available. Old pods stay available until their set is scaled
+                // down.
                 new.available = new.wanted;
                 for set in &mut old {
                     set.available = set.available.min(set.wanted);

@@ -62,7 +62,12 @@ pub(crate) fn put_status(
     put_progress(deployment, limits, counts, old, newest, now)
 }
 
-fn put_available(deployment: &mut Value, limits: RolloutLimits, counts: DeploymentCounts, now: Millis) {
+fn put_available(
+    deployment: &mut Value,
+    limits: RolloutLimits,
+    counts: DeploymentCounts,
+    now: Millis,
+) {
     let enough = counts.available >= limits.min_available();
     let wanted = if enough {
         StatusCondition {
@@ -84,7 +89,9 @@ fn put_available(deployment: &mut Value, limits: RolloutLimits, counts: Deployme
 
 /// Whether the rollout is complete.
 pub(crate) fn complete(limits: RolloutLimits, counts: DeploymentCounts) -> bool {
-    counts.updated == limits.desired && counts.replicas == limits.desired && counts.available == limits.desired
+    counts.updated == limits.desired
+        && counts.replicas == limits.desired
+        && counts.available == limits.desired
 }
 
 fn put_progress(
@@ -102,9 +109,15 @@ fn put_progress(
     let current = find(deployment, "Progressing");
     let reason = current.map(|condition| text(condition, "/reason").to_owned());
     let reason = reason.as_deref();
-    let progress = |status: &'static str, reason: &'static str, message: String, deployment: &mut Value| {
-        put(deployment, StatusCondition { kind: "Progressing", status, reason, message: &message }, now, true);
-    };
+    let progress =
+        |status: &'static str, reason: &'static str, message: String, deployment: &mut Value| {
+            put(
+                deployment,
+                StatusCondition { kind: "Progressing", status, reason, message: &message },
+                now,
+                true,
+            );
+        };
     if flag(deployment, "/spec/paused") {
         if reason != Some("ProgressDeadlineExceeded") {
             progress("Unknown", "DeploymentPaused", "Deployment is paused".into(), deployment);
@@ -114,13 +127,23 @@ fn put_progress(
     let name = match newest {
         NewReplicaSet::None => return None,
         NewReplicaSet::Created(name) => {
-            progress("True", "NewReplicaSetCreated", format!("Created new replica set \"{name}\""), deployment);
+            progress(
+                "True",
+                "NewReplicaSetCreated",
+                format!("Created new replica set \"{name}\""),
+                deployment,
+            );
             return due(deployment, deadline);
         }
         NewReplicaSet::Found(name) => name,
     };
     match reason {
-        None => progress("True", "FoundNewReplicaSet", format!("Found new replica set \"{name}\""), deployment),
+        None => progress(
+            "True",
+            "FoundNewReplicaSet",
+            format!("Found new replica set \"{name}\""),
+            deployment,
+        ),
         Some("DeploymentPaused") => {
             progress("Unknown", "DeploymentResumed", "Deployment is resumed".into(), deployment)
         }
@@ -143,7 +166,12 @@ fn put_progress(
         return None;
     }
     if moved {
-        progress("True", "ReplicaSetUpdated", format!("ReplicaSet \"{name}\" is progressing."), deployment);
+        progress(
+            "True",
+            "ReplicaSetUpdated",
+            format!("ReplicaSet \"{name}\" is progressing."),
+            deployment,
+        );
         touch(deployment, "Progressing", now);
     } else if due(deployment, deadline).is_some_and(|due| due <= now) {
         progress(

@@ -60,8 +60,9 @@ fn replicas(view: &View, object: &Object) -> Result<i64, String> {
     }
     let definition = view.get("customresourcedefinitions.apiextensions.k8s.io", "", resource);
     let definition = definition.map(|definition| definition.value()).unwrap_or_default();
-    let scaled =
-        |version: &&Value| text(version, "/name") == text(&value, "/apiVersion").rsplit('/').next().unwrap_or("");
+    let scaled = |version: &&Value| {
+        text(version, "/name") == text(&value, "/apiVersion").rsplit('/').next().unwrap_or("")
+    };
     let version = list(&definition, "/spec/versions").iter().find(scaled);
     let path = version.map_or("", |version| text(version, "/subresources/scale/specReplicasPath"));
     if path.is_empty() {

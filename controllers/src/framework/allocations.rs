@@ -1,4 +1,5 @@
-//! Releases the cluster IPs and node ports of the Services that controllers delete, as the API server does for clients.
+//! Releases the cluster IPs and node ports of the Services that controllers delete, as the API
+//! server does for clients.
 use crate::framework::writes::remove;
 use model::command::{Change, Write};
 use model::decision::Decision;
@@ -7,7 +8,8 @@ use store::view::View;
 /// Makes each command that deletes an object delete the object's allocations too.
 pub(super) fn add_releases(view: &View, mut decision: Decision) -> Decision {
     for command in &mut decision.commands {
-        let deletions = command.writes.iter().filter(|write| matches!(write.change, Change::Delete));
+        let deletions =
+            command.writes.iter().filter(|write| matches!(write.change, Change::Delete));
         let allocated = deletions.filter_map(|write| {
             let strategy = api::kinds::strategy_of(&write.key.resource);
             let object = strategy.allocate.and_then(|_| view.get_key(&write.key))?;

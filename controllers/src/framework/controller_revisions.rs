@@ -1,5 +1,5 @@
-//! Stores the template history of StatefulSets and DaemonSets as ControllerRevisions. Each holds the patch that
-//! `kubectl rollout undo` applies.
+//! Stores the template history of StatefulSets and DaemonSets as ControllerRevisions. Each holds
+//! the patch that `kubectl rollout undo` applies.
 use crate::framework::owner_references::{controlled, controller_reference, orphans, with_owner};
 use crate::framework::pods::hash_suffix;
 use crate::framework::writes::{begin_deletion, create, replace};
@@ -45,7 +45,10 @@ impl HistoryEntry {
 
     /// Returns the hash label, or the name if the label is missing.
     fn hash(&self, owner_kind: &RevisionOwner) -> &str {
-        at(&self.value, "/metadata/labels").get(owner_kind.hash).and_then(Value::as_str).unwrap_or_else(|| self.name())
+        at(&self.value, "/metadata/labels")
+            .get(owner_kind.hash)
+            .and_then(Value::as_str)
+            .unwrap_or_else(|| self.name())
     }
 }
 
@@ -65,11 +68,16 @@ impl History {
         selector: &LabelSelector,
         owner_kind: &'static RevisionOwner,
     ) -> Self {
-        let own = |object: &Arc<Object>| HistoryEntry { object: Some(object.clone()), value: object.value() };
-        let mut entries: Vec<HistoryEntry> = controlled(view, RESOURCE, owner).into_iter().map(own).collect();
+        let own = |object: &Arc<Object>| HistoryEntry {
+            object: Some(object.clone()),
+            value: object.value(),
+        };
+        let mut entries: Vec<HistoryEntry> =
+            controlled(view, RESOURCE, owner).into_iter().map(own).collect();
         if owner.facet.deleting.is_none() {
             for orphan in orphans(view, RESOURCE, &owner.key.namespace, selector) {
-                let value = with_owner(orphan, controller_reference("apps/v1", owner_kind.kind, owner));
+                let value =
+                    with_owner(orphan, controller_reference("apps/v1", owner_kind.kind, owner));
                 entries.push(HistoryEntry { object: Some(orphan.clone()), value });
             }
         }
@@ -79,7 +87,12 @@ impl History {
         });
         let status = owner.value();
         let said = |member: &str| text(at(&status, "/status"), member).to_owned();
-        Self { owner_kind, entries, current: said("/currentRevision"), update: said("/updateRevision") }
+        Self {
+            owner_kind,
+            entries,
+            current: said("/currentRevision"),
+            update: said("/updateRevision"),
+        }
     }
 
     /// The revision of the pods that are not updated yet.
@@ -95,7 +108,8 @@ impl History {
     /// Finds or creates the update revision. The current revision is kept if it still exists.
     pub(crate) fn choose(&mut self, view: &View, owner: &Object, value: &mut Value) {
         let data = data(value);
-        let next = self.entries.iter().map(HistoryEntry::number).max().unwrap_or(0).saturating_add(1);
+        let next =
+            self.entries.iter().map(HistoryEntry::number).max().unwrap_or(0).saturating_add(1);
         // Among equal revisions, use the newest.
         match self.entries.iter_mut().rev().find(|one| *at(&one.value, "/data") == data) {
             Some(found) => {
@@ -122,7 +136,11 @@ impl History {
 
     /// The name of the newest revision of this hash.
     pub(crate) fn named(&self, hash: &str) -> Option<&str> {
-        self.entries.iter().rev().find(|one| one.hash(self.owner_kind) == hash).map(HistoryEntry::name)
+        self.entries
+            .iter()
+            .rev()
+            .find(|one| one.hash(self.owner_kind) == hash)
+            .map(HistoryEntry::name)
     }
 
     /// Returns the hashes of other revisions with the same template as the update revision.
@@ -139,13 +157,21 @@ impl History {
 
     /// The pod template of the revision of this name.
     pub(crate) fn template(&self, name: &str) -> Value {
-        let mut template = self.find(name).map(|one| at(&one.value, "/data/spec/template").clone()).unwrap_or_default();
+        let mut template = self
+            .find(name)
+            .map(|one| at(&one.value, "/data/spec/template").clone())
+            .unwrap_or_default();
         unset(&mut template, &[PATCH]);
         template
     }
 
     /// Writes new and changed revisions, and deletes the oldest unused ones beyond `limit`.
-    pub(crate) fn writes(&self, live: &BTreeSet<String>, limit: Option<i64>, now: Millis) -> Vec<Write> {
+    pub(crate) fn writes(
+        &self,
+        live: &BTreeSet<String>,
+        limit: Option<i64>,
+        now: Millis,
+    ) -> Vec<Write> {
         let mut writes = Vec::new();
         let mut old = Vec::new();
         let mut counted = 0;
@@ -156,9 +182,11 @@ impl History {
             };
             let name = one.name();
             let used = name == self.current || name == self.update || live.contains(name);
-            let kept = one.object.is_some() && (!used || (self.owner_kind.counts_used && name != self.update));
+            let kept = one.object.is_some()
+                && (!used || (self.owner_kind.counts_used && name != self.update));
             counted += usize::from(kept);
-            // A command may write each key only once, so a later decision deletes a revision that is written now.
+            // A command may write each key only once, so a later decision deletes a revision that
+            // is written now.
             if let Some(object) = one.object.as_ref().filter(|_| !used) {
                 old.push((object, write.is_some()));
             }
@@ -182,7 +210,8 @@ fn data(value: &Value) -> Value {
     json!({"spec": {"template": template}})
 }
 
-/// Builds a revision with an unused name. Each name collision increments the set's `status.collisionCount`.
+/// Builds a revision with an unused name. Each name collision increments the set's
+/// `status.collisionCount`.
 fn new_revision(
     view: &View,
     owner: &Object,
@@ -204,10 +233,16 @@ fn new_revision(
         set(value, &["status", "collisionCount"], collisions);
     }
     let reference = controller_reference("apps/v1", owner_kind.kind, owner);
-    let mut made = json!({"apiVersion": "apps/v1", "kind": "ControllerRevision",
-        "metadata": {"name": name, "namespace": &*owner.key.namespace, "ownerReferences": [reference]},
-        "data": data, "revision": number});
-    let labels = at(value, "/spec/template/metadata/labels").as_object().cloned().unwrap_or_default();
+    let mut made = json!({
+        "apiVersion": "apps/v1", "kind": "ControllerRevision",
+        "metadata": {
+            "name": name, "namespace": &*owner.key.namespace,
+            "ownerReferences": [reference],
+        },
+        "data": data, "revision": number,
+    });
+    let labels =
+        at(value, "/spec/template/metadata/labels").as_object().cloned().unwrap_or_default();
     set(&mut made, &["metadata", "labels"], labels);
     set(&mut made, &["metadata", "labels", owner_kind.hash], hash);
     let annotations = at(value, "/metadata/annotations");

@@ -6,10 +6,17 @@ use model::revision::Millis;
 use serde_json::Value;
 use store::view::View;
 
-/// Creates or updates the Event about the object `about`. Returns `None` if the namespace is missing or terminating.
-pub(crate) fn write(view: &View, about: &Value, report: KubernetesEvent<'_>, now: Millis) -> Option<Write> {
+/// Creates or updates the Event about the object `about`. Returns `None` if the namespace is
+/// missing or terminating.
+pub(crate) fn write(
+    view: &View,
+    about: &Value,
+    report: KubernetesEvent<'_>,
+    now: Millis,
+) -> Option<Write> {
     let key = report.key(about);
-    view.get("namespaces", "", &key.namespace).filter(|namespace| namespace.facet.deleting.is_none())?;
+    view.get("namespaces", "", &key.namespace)
+        .filter(|namespace| namespace.facet.deleting.is_none())?;
     let old = view.get_key(&key);
     let condition = old.map_or(Condition::Absent, |old| Condition::Revision(old.revision));
     let value = report.value(about, old.map(AsRef::as_ref), now);
@@ -17,6 +24,11 @@ pub(crate) fn write(view: &View, about: &Value, report: KubernetesEvent<'_>, now
 }
 
 /// Like [`write`], for a state that lasts: it returns `None` if the Event exists.
-pub(crate) fn write_once(view: &View, about: &Value, report: KubernetesEvent<'_>, now: Millis) -> Option<Write> {
+pub(crate) fn write_once(
+    view: &View,
+    about: &Value,
+    report: KubernetesEvent<'_>,
+    now: Millis,
+) -> Option<Write> {
     write(view, about, report, now).filter(|write| write.condition == Condition::Absent)
 }

@@ -1,7 +1,7 @@
 //! Backoff for replacing failed pods: one second, doubling up to 15 minutes.
 //!
-//! Kubernetes' DaemonSet controller keeps this state in memory. Here an annotation on each pod counts the earlier
-//! failures, and the delay starts at the pod's creation.
+//! Kubernetes' DaemonSet controller keeps this state in memory. Here an annotation on each pod
+//! counts the earlier failures, and the delay starts at the pod's creation.
 use crate::framework::pods::Pod;
 use crate::limits::{FAILED_POD_WAIT_FIRST_MILLIS, FAILED_POD_WAIT_MAX_MILLIS};
 use api::unstructured::{annotation, set, unset};
@@ -11,7 +11,8 @@ use serde_json::Value;
 /// The number of consecutive failures before this pod.
 const ANNOTATION: &str = "rutter.dev/failed-before";
 
-/// Returns how many pods failed before this one. A pod older than twice the maximum delay resets the count.
+/// Returns how many pods failed before this one. A pod older than twice the maximum delay resets
+/// the count.
 pub(crate) fn earlier_failures(pod: &Pod, now: Millis) -> u32 {
     let held = now.0.saturating_sub(pod.object.created.0) > 2 * FAILED_POD_WAIT_MAX_MILLIS;
     if held { 0 } else { annotation(&pod.object.value(), ANNOTATION).parse().unwrap_or(0) }
@@ -34,7 +35,9 @@ pub(crate) fn record(pod: &mut Value, failures: u32) {
 fn delay_millis(failures: u32) -> u64 {
     match failures {
         0 => 0,
-        more => FAILED_POD_WAIT_FIRST_MILLIS.saturating_mul(1 << (more - 1).min(32)).min(FAILED_POD_WAIT_MAX_MILLIS),
+        more => FAILED_POD_WAIT_FIRST_MILLIS
+            .saturating_mul(1 << (more - 1).min(32))
+            .min(FAILED_POD_WAIT_MAX_MILLIS),
     }
 }
 

@@ -19,11 +19,14 @@ pub(crate) enum OwnerLookup<'a> {
 
 /// Resolves an owner reference of an object in `namespace`.
 pub(crate) fn find<'a>(view: &'a View, namespace: &str, reference: &Value) -> OwnerLookup<'a> {
-    let Some((resource, namespaced)) = resource(view, reference) else { return OwnerLookup::Unknown };
+    let Some((resource, namespaced)) = resource(view, reference) else {
+        return OwnerLookup::Unknown;
+    };
     if namespaced && namespace.is_empty() {
         return OwnerLookup::Invalid;
     }
-    let there = view.get(&resource, if namespaced { namespace } else { "" }, text(reference, "/name"));
+    let there =
+        view.get(&resource, if namespaced { namespace } else { "" }, text(reference, "/name"));
     there.filter(|object| is(object, reference)).map_or(OwnerLookup::NotFound, OwnerLookup::Found)
 }
 
@@ -31,7 +34,9 @@ pub(crate) fn find<'a>(view: &'a View, namespace: &str, reference: &Value) -> Ow
 pub(crate) fn key(view: &View, namespace: &str, reference: &Value) -> Option<Key> {
     let (resource, namespaced) = resource(view, reference)?;
     let valid = !namespaced || !namespace.is_empty();
-    valid.then(|| Key::new(&resource, if namespaced { namespace } else { "" }, text(reference, "/name")))
+    valid.then(|| {
+        Key::new(&resource, if namespaced { namespace } else { "" }, text(reference, "/name"))
+    })
 }
 
 /// Whether the owner exists in any namespace. Searches at most `OWNER_NAMESPACES` namespaces.
@@ -39,7 +44,8 @@ pub(crate) fn anywhere(view: &View, reference: &Value) -> bool {
     let Some((resource, true)) = resource(view, reference) else { return false };
     let mut namespaces = view.namespaces(&resource).take(OWNER_NAMESPACES);
     namespaces.any(|namespace| {
-        view.get(&resource, namespace, text(reference, "/name")).is_some_and(|object| is(object, reference))
+        view.get(&resource, namespace, text(reference, "/name"))
+            .is_some_and(|object| is(object, reference))
     })
 }
 
@@ -51,12 +57,20 @@ fn is(object: &Object, reference: &Value) -> bool {
 fn resource(view: &View, reference: &Value) -> Option<(String, bool)> {
     let group = text(reference, "/apiVersion").split_once('/').map_or("", |(group, _)| group);
     let kind = text(reference, "/kind");
-    if let Some(known) = api::kinds::builtin().iter().find(|known| *known.group == *group && *known.kind == *kind) {
+    if let Some(known) =
+        api::kinds::builtin().iter().find(|known| *known.group == *group && *known.kind == *kind)
+    {
         return Some((known.resource.to_string(), known.namespaced));
     }
-    let custom = view.list("customresourcedefinitions.apiextensions.k8s.io", None).map(|definition| definition.value());
-    let mut named =
-        custom.filter(|value| text(value, "/spec/group") == group && text(value, "/spec/names/kind") == kind);
+    let custom = view
+        .list("customresourcedefinitions.apiextensions.k8s.io", None)
+        .map(|definition| definition.value());
+    let mut named = custom.filter(|value| {
+        text(value, "/spec/group") == group && text(value, "/spec/names/kind") == kind
+    });
     let value = named.next()?;
-    Some((format!("{}.{group}", text(&value, "/spec/names/plural")), text(&value, "/spec/scope") == "Namespaced"))
+    Some((
+        format!("{}.{group}", text(&value, "/spec/names/plural")),
+        text(&value, "/spec/scope") == "Namespaced",
+    ))
 }

@@ -10,12 +10,18 @@ use store::view::View;
 
 /// The reference by which `owner` controls a dependent.
 pub(crate) fn controller_reference(api_version: &str, kind: &str, owner: &Object) -> Value {
-    json!({"apiVersion": api_version, "kind": kind, "name": &*owner.key.name, "uid": owner.uid.to_string(),
-        "controller": true, "blockOwnerDeletion": true})
+    json!({
+        "apiVersion": api_version, "kind": kind, "name": &*owner.key.name,
+        "uid": owner.uid.to_string(), "controller": true, "blockOwnerDeletion": true,
+    })
 }
 
 /// The objects of `resource` that `owner` controls, ordered by key.
-pub(crate) fn controlled<'a>(view: &'a View, resource: &str, owner: &Object) -> Vec<&'a Arc<Object>> {
+pub(crate) fn controlled<'a>(
+    view: &'a View,
+    resource: &str,
+    owner: &Object,
+) -> Vec<&'a Arc<Object>> {
     let controls = |object: &&Arc<Object>| {
         &*object.key.resource == resource
             && object.key.namespace == owner.key.namespace
@@ -24,14 +30,17 @@ pub(crate) fn controlled<'a>(view: &'a View, resource: &str, owner: &Object) -> 
     view.list_by_owner(owner.uid).filter(controls).collect()
 }
 
-/// The objects of `resource` in the namespace that match, have no controller and are not being deleted.
+/// The objects of `resource` in the namespace that match, have no controller and are not being
+/// deleted.
 pub(crate) fn orphans<'a>(
     view: &'a View,
     resource: &str,
     namespace: &str,
     selector: &LabelSelector,
 ) -> Vec<&'a Arc<Object>> {
-    view.list(resource, Some(namespace)).filter(|object| adoptable(object) && selector.matches(&object.facet)).collect()
+    view.list(resource, Some(namespace))
+        .filter(|object| adoptable(object) && selector.matches(&object.facet))
+        .collect()
 }
 
 pub(crate) fn adoptable(object: &Object) -> bool {
@@ -52,7 +61,8 @@ pub(crate) fn with_owner(dependent: &Object, reference: Value) -> Value {
 pub(crate) fn without_owners(dependent: &Object, deleted: impl Fn(&str) -> bool) -> Value {
     let mut value = dependent.value();
     let owners = list(&value, "/metadata/ownerReferences");
-    let left: Vec<Value> = owners.iter().filter(|owner| !deleted(text(owner, "/uid"))).cloned().collect();
+    let left: Vec<Value> =
+        owners.iter().filter(|owner| !deleted(text(owner, "/uid"))).cloned().collect();
     if left.is_empty() {
         api::unstructured::unset(&mut value, &["metadata", "ownerReferences"]);
     } else {

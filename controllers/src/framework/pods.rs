@@ -87,10 +87,17 @@ impl Pod {
     /// A pod with malformed fields reads as unbound, unfinished and not ready.
     pub(crate) fn read(object: &Arc<Object>) -> Self {
         let fields: PodFields<'_> = serde_json::from_slice(&object.bytes).unwrap_or_default();
-        let ready =
-            fields.status.conditions.iter().find(|condition| condition.kind == POD_READY && condition.status == "True");
+        let ready = fields
+            .status
+            .conditions
+            .iter()
+            .find(|condition| condition.kind == POD_READY && condition.status == "True");
         let ready = ready.map(|condition| {
-            condition.last_transition_time.as_deref().and_then(Millis::parse).unwrap_or(object.created)
+            condition
+                .last_transition_time
+                .as_deref()
+                .and_then(Millis::parse)
+                .unwrap_or(object.created)
         });
         Self {
             object: object.clone(),
@@ -142,8 +149,8 @@ pub(crate) fn hash_suffix(parts: &[&[u8]], length: usize) -> String {
     bytes.iter().map(|byte| char::from(LETTERS[usize::from(*byte) % LETTERS.len()])).collect()
 }
 
-/// Generates an unused name: `prefix` plus five characters. They depend on the owner, the view's revision and `count`, so
-/// a replay gives the same name.
+/// Generates an unused name: `prefix` plus five characters. They depend on the owner, the view's
+/// revision and `count`, so a replay gives the same name.
 pub(crate) fn generate_name(
     view: &View,
     resource: &str,
@@ -152,11 +159,13 @@ pub(crate) fn generate_name(
     owner: Uid,
     count: &mut u64,
 ) -> String {
-    // A pod's name becomes its host name, so the prefix has at most 63 - 5 characters, as with `generateName`.
+    // A pod's name becomes its host name, so the prefix has at most 63 - 5 characters, as with
+    // `generateName`.
     let prefix: String = prefix.chars().take(58).collect();
     loop {
         let Revision(revision) = view.revision();
-        let parts: [&[u8]; 3] = [&owner.0.to_le_bytes(), &revision.to_le_bytes(), &count.to_le_bytes()];
+        let parts: [&[u8]; 3] =
+            [&owner.0.to_le_bytes(), &revision.to_le_bytes(), &count.to_le_bytes()];
         let name = format!("{prefix}{}", hash_suffix(&parts, SUFFIX_BYTES));
         *count += 1;
         if view.get(resource, namespace, &name).is_none() {
@@ -165,7 +174,8 @@ pub(crate) fn generate_name(
     }
 }
 
-/// Builds a pod from `template`, with defaults, admission and the initial status. Error messages use the name `display_name`.
+/// Builds a pod from `template`, with defaults, admission and the initial status. Error messages
+/// use the name `display_name`.
 ///
 /// # Errors
 /// Admission rejected the pod.
@@ -178,7 +188,8 @@ pub(crate) fn from_template(
     display_name: &str,
     owner: Value,
 ) -> Result<Value, String> {
-    let mut pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {}, "spec": at(template, "/spec")});
+    let mut pod =
+        json!({"apiVersion": "v1", "kind": "Pod", "metadata": {}, "spec": at(template, "/spec")});
     for member in ["labels", "annotations", "finalizers"] {
         let value = at(template, &format!("/metadata/{member}"));
         if !value.is_null() {
@@ -194,7 +205,8 @@ pub(crate) fn from_template(
     Ok(pod)
 }
 
-/// An admitted and encoded pod. Its replicas differ from it only in the suffix of their name and of their token volume's name.
+/// An admitted and encoded pod. Its replicas differ from it only in the suffix of their name and of
+/// their token volume's name.
 pub(crate) struct Prototype {
     write: Write,
     /// The offset of each suffix in the JSON.
@@ -202,18 +214,26 @@ pub(crate) struct Prototype {
 }
 
 impl Prototype {
-    /// `pod` was built from `template`, with a name from `generate_name`. Returns `None` if it cannot be encoded.
+    /// `pod` was built from `template`, with a name from `generate_name`. Returns `None` if it
+    /// cannot be encoded.
     pub(crate) fn new(template: &Value, pod: &Value) -> Option<Self> {
         let write = create("pods", pod)?;
         let Change::Put(body) = &write.change else { return None };
         let json = str::from_utf8(&body.text).ok()?;
         let name_field = |named: &Value| format!("\"name\":{}", named["name"]);
-        let suffix_of = |(start, field): (usize, &str)| start + field.len() - "\"".len() - SUFFIX_BYTES;
-        let mut suffixes = vec![suffix_of(json.match_indices(&name_field(&pod["metadata"])).next()?)];
-        // The token volume is the only volume that admission appends. A volume of the template keeps its name.
+        let suffix_of =
+            |(start, field): (usize, &str)| start + field.len() - "\"".len() - SUFFIX_BYTES;
+        let mut suffixes =
+            vec![suffix_of(json.match_indices(&name_field(&pod["metadata"])).next()?)];
+        // The token volume is the only volume that admission appends. A volume of the template
+        // keeps its name.
         if let Some(token) = list(pod, "/spec/volumes").get(list(template, "/spec/volumes").len()) {
             let spec = json.find("\"spec\":{")?;
-            suffixes.extend(json.match_indices(&name_field(token)).map(suffix_of).filter(|offset| *offset > spec));
+            suffixes.extend(
+                json.match_indices(&name_field(token))
+                    .map(suffix_of)
+                    .filter(|offset| *offset > spec),
+            );
         }
         Some(Self { write, suffixes })
     }
@@ -221,7 +241,8 @@ impl Prototype {
     /// Creates a replica. `name` was generated from the same prefix as the prototype's name.
     pub(crate) fn replica(&self, name: &str) -> Option<Write> {
         let Change::Put(body) = &self.write.change else { return None };
-        let (mut json, suffix) = (body.text.to_vec(), name.as_bytes().last_chunk::<SUFFIX_BYTES>()?);
+        let (mut json, suffix) =
+            (body.text.to_vec(), name.as_bytes().last_chunk::<SUFFIX_BYTES>()?);
         for &offset in &self.suffixes {
             json[offset..offset + SUFFIX_BYTES].copy_from_slice(suffix);
         }

@@ -1,6 +1,7 @@
 //! Enforces resource quotas for objects that controllers create.
 //!
-//! `Controller::decision` adds the charge to the command that creates the object, so no controller can forget it.
+//! `Controller::decision` adds the charge to the command that creates the object, so no controller
+//! can forget it.
 use crate::framework::events;
 use crate::limits::QUOTA_RETRY_MILLIS;
 use api::event_recorder::KubernetesEvent;
@@ -23,19 +24,30 @@ fn quotas(view: &View, namespace: &str) -> Vec<Arc<Object>> {
     view.list(RESOURCE, Some(namespace)).cloned().collect()
 }
 
-/// Returns how many of `wanted` objects like `value` the quotas allow, and the reason if that is fewer.
-pub(crate) fn allowed_count(view: &View, resource: &str, value: &Value, wanted: usize) -> (usize, Option<String>) {
+/// Returns how many of `wanted` objects like `value` the quotas allow, and the reason if that is
+/// fewer.
+pub(crate) fn allowed_count(
+    view: &View,
+    resource: &str,
+    value: &Value,
+    wanted: usize,
+) -> (usize, Option<String>) {
     let namespace = value["metadata"]["namespace"].as_str().unwrap_or_default();
     let quotas = quotas(view, namespace);
     let list = |resource: &str| view.list(resource, Some(namespace)).cloned().collect();
     api::quota::capacity(&quotas, ChargedObject { resource, old: None, new: value }, wanted, &list)
 }
 
-/// Adds quota charges to each command. A command that exceeds a quota is replaced by an Event about the object at
-/// `key`, and is retried later.
+/// Adds quota charges to each command. A command that exceeds a quota is replaced by an Event about
+/// the object at `key`, and is retried later.
 #[must_use]
-pub fn add_charges(Context { view, now, .. }: Context<'_>, key: &Key, decision: Decision) -> Decision {
-    let makes = |draft: &ProposedCommand| draft.writes.iter().any(|write| created_body(write).is_some());
+pub fn add_charges(
+    Context { view, now, .. }: Context<'_>,
+    key: &Key,
+    decision: Decision,
+) -> Decision {
+    let makes =
+        |draft: &ProposedCommand| draft.writes.iter().any(|write| created_body(write).is_some());
     if !decision.commands.iter().any(makes) {
         return decision;
     }
@@ -79,10 +91,12 @@ fn charges(view: &View, writes: &[Write]) -> Result<Vec<Write>, String> {
         if quotas.is_empty() {
             continue;
         }
-        let values: Vec<Value> = writes.iter().filter_map(|write| created_body(write)).map(value).collect();
+        let values: Vec<Value> =
+            writes.iter().filter_map(|write| created_body(write)).map(value).collect();
         let taken = writes.iter().zip(&values);
-        let taken: Vec<ChargedObject<'_>> =
-            taken.map(|(write, new)| ChargedObject { resource: &write.key.resource, old: None, new }).collect();
+        let taken: Vec<ChargedObject<'_>> = taken
+            .map(|(write, new)| ChargedObject { resource: &write.key.resource, old: None, new })
+            .collect();
         let list = |resource: &str| view.list(resource, Some(namespace)).cloned().collect();
         all.extend(charge(&quotas, &taken, &list)?);
     }
@@ -93,8 +107,12 @@ fn charges(view: &View, writes: &[Write]) -> Result<Vec<Write>, String> {
 fn record_rejection(view: &View, key: &Key, error: &str, now: Millis) -> Vec<Write> {
     let Some(about) = view.get_key(key).map(|object| object.value()) else { return Vec::new() };
     let message = format!("Error creating: forbidden: {error}");
-    let report =
-        KubernetesEvent { component: "resourcequota", warning: true, reason: "FailedCreate", message: &message };
+    let report = KubernetesEvent {
+        component: "resourcequota",
+        warning: true,
+        reason: "FailedCreate",
+        message: &message,
+    };
     if view.get_key(&report.key(&about)).is_some() {
         return Vec::new();
     }

@@ -1,4 +1,5 @@
-//! Parses selectors for controllers. An empty selector is rejected, because it would match every pod.
+//! Parses selectors for controllers. An empty selector is rejected, because it would match every
+//! pod.
 use api::selector::LabelSelector;
 use serde_json::Value;
 
@@ -19,9 +20,12 @@ mod tests {
 
     #[test]
     fn nothing_selects_everything() {
-        for selector in
-            [json!({}), json!({"matchLabels": {}}), json!(null), json!({"matchExpressions": [{"operator": "Near"}]})]
-        {
+        for selector in [
+            json!({}),
+            json!({"matchLabels": {}}),
+            json!(null),
+            json!({"matchExpressions": [{"operator": "Near"}]}),
+        ] {
             assert_eq!(read(&selector), None, "{selector}");
         }
         assert!(read(&json!({"matchLabels": {"a": "b"}})).is_some());

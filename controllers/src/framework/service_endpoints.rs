@@ -7,10 +7,12 @@ pub(crate) fn target(port: &Value, pod: &Value) -> Option<Value> {
     let protocol = Some(text(port, "/protocol")).filter(|name| !name.is_empty()).unwrap_or("TCP");
     let number = match at(port, "/targetPort") {
         Value::String(name) => {
-            let containers = list(pod, "/spec/containers").iter().chain(list(pod, "/spec/initContainers"));
+            let containers =
+                list(pod, "/spec/containers").iter().chain(list(pod, "/spec/initContainers"));
             let mut known = containers.flat_map(|container| list(container, "/ports"));
             let is = |known: &&Value| {
-                let known_protocol = Some(text(known, "/protocol")).filter(|name| !name.is_empty()).unwrap_or("TCP");
+                let known_protocol =
+                    Some(text(known, "/protocol")).filter(|name| !name.is_empty()).unwrap_or("TCP");
                 text(known, "/name") == name && known_protocol == protocol
             };
             known.find(is).and_then(|known| number(known, "/containerPort"))?

@@ -1,5 +1,5 @@
-//! Builds the writes of controllers. Each is conditional on the revision that was read. Deletions respect grace periods
-//! and finalizers, as in the API server.
+//! Builds the writes of controllers. Each is conditional on the revision that was read. Deletions
+//! respect grace periods and finalizers, as in the API server.
 use crate::framework::objects::body;
 use crate::limits::{COMMAND_BYTES, SWEEP_WRITES};
 use api::kinds::deletion::mark_deleted;
@@ -12,7 +12,8 @@ use model::record::write_size;
 use model::revision::Millis;
 use serde_json::Value;
 
-/// Creates an object under the namespace and name in `value`. Returns `None` if it cannot be encoded.
+/// Creates an object under the namespace and name in `value`. Returns `None` if it cannot be
+/// encoded.
 pub(crate) fn create(resource: &str, value: &Value) -> Option<Write> {
     let key = Key::new(resource, text(value, "/metadata/namespace"), text(value, "/metadata/name"));
     Some(Write { key, condition: Condition::Absent, change: Change::Put(body(resource, value)?) })
@@ -39,11 +40,15 @@ pub(crate) fn batch(writes: &mut dyn Iterator<Item = Write>) -> Vec<Write> {
 
 /// Removes `object` immediately, ignoring finalizers.
 pub(crate) fn remove(object: &Object) -> Write {
-    Write { key: object.key.clone(), condition: Condition::Revision(object.revision), change: Change::Delete }
+    Write {
+        key: object.key.clone(),
+        condition: Condition::Revision(object.revision),
+        change: Change::Delete,
+    }
 }
 
-/// Deletes `object` as a client's DELETE would. `finalizer` is one to add first (`foregroundDeletion`), or empty.
-/// `None` if its deletion has already begun.
+/// Deletes `object` as a client's DELETE would. `finalizer` is one to add first
+/// (`foregroundDeletion`), or empty. `None` if its deletion has already begun.
 pub(crate) fn begin_deletion(object: &Object, finalizer: &str, now: Millis) -> Option<Write> {
     if grace_seconds(object).is_none() && !object.facet.finalizers && finalizer.is_empty() {
         return object.facet.deleting.is_none().then(|| remove(object));
@@ -52,7 +57,11 @@ pub(crate) fn begin_deletion(object: &Object, finalizer: &str, now: Millis) -> O
 }
 
 /// Like `begin_deletion`, and removes `finalizer` in the same write.
-pub(crate) fn begin_deletion_without(object: &Object, finalizer: &str, now: Millis) -> Option<Write> {
+pub(crate) fn begin_deletion_without(
+    object: &Object,
+    finalizer: &str,
+    now: Millis,
+) -> Option<Write> {
     begin(object, without_finalizer(object.value(), finalizer), "", now)
 }
 
@@ -74,11 +83,15 @@ fn begin(object: &Object, mut value: Value, finalizer: &str, now: Millis) -> Opt
         finalizers.push(finalizer.into());
         set(&mut value, &["metadata", "finalizers"], finalizers);
     }
-    if mark_deleted(object, &mut value, now) { replace(object, &value) } else { Some(remove(object)) }
+    if mark_deleted(object, &mut value, now) {
+        replace(object, &value)
+    } else {
+        Some(remove(object))
+    }
 }
 
-/// Removes `finalizer`, or removes an object that is being deleted if this was its last finalizer. A pod with a grace
-/// period remains until its node removes it.
+/// Removes `finalizer`, or removes an object that is being deleted if this was its last finalizer.
+/// A pod with a grace period remains until its node removes it.
 pub(crate) fn drop_finalizer(object: &Object, finalizer: &str) -> Option<Write> {
     let value = without_finalizer(object.value(), finalizer);
     let graceful = number(&value, "/metadata/deletionGracePeriodSeconds").unwrap_or(0) > 0;
@@ -91,8 +104,11 @@ pub(crate) fn drop_finalizer(object: &Object, finalizer: &str) -> Option<Write> 
 
 /// `value` without that finalizer.
 pub(crate) fn without_finalizer(mut value: Value, finalizer: &str) -> Value {
-    let left: Vec<Value> =
-        list(&value, "/metadata/finalizers").iter().filter(|name| *name != finalizer).cloned().collect();
+    let left: Vec<Value> = list(&value, "/metadata/finalizers")
+        .iter()
+        .filter(|name| *name != finalizer)
+        .cloned()
+        .collect();
     if left.is_empty() {
         unset(&mut value, &["metadata", "finalizers"]);
     } else {

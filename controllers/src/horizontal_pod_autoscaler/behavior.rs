@@ -1,5 +1,5 @@
-//! `spec.behavior`: tolerances, stabilization windows and scaling policies. Their history is stored in the autoscaler, so it survives a
-//! change of leader.
+//! `spec.behavior`: tolerances, stabilization windows and scaling policies. Their history is stored
+//! in the autoscaler, so it survives a change of leader.
 use super::metric::Tolerance;
 use api::quantity::thousandths;
 use api::unstructured::{annotation, at, list, set, text};
@@ -20,7 +20,8 @@ pub(super) struct Behavior<'a> {
     history: ScalingHistory,
 }
 
-/// Both lists start with the oldest item. They change only when an item is added, so a steady autoscaler is not rewritten.
+/// Both lists start with the oldest item. They change only when an item is added, so a steady
+/// autoscaler is not rewritten.
 #[derive(Default, Serialize, Deserialize)]
 struct ScalingHistory {
     /// Each recommendation lasts from its time until the next one.
@@ -44,17 +45,25 @@ impl<'a> Behavior<'a> {
 
     pub(super) fn tolerance(&self) -> Tolerance {
         let of = |rules: &Value| {
-            rules["tolerance"].as_str().map_or(TOLERANCE_THOUSANDTHS, |text| thousandths(text).unsigned_abs())
+            rules["tolerance"]
+                .as_str()
+                .map_or(TOLERANCE_THOUSANDTHS, |text| thousandths(text).unsigned_abs())
         };
         Tolerance { up: of(self.up), down: of(self.down) }
     }
 
-    /// Records a recommendation. Returns the number nearest to it that all recommendations in the stabilization window support.
+    /// Records a recommendation. Returns the number nearest to it that all recommendations in the
+    /// stabilization window support.
     pub(super) fn stabilize(&mut self, current: u32, recommended: u32, now: Millis) -> u32 {
-        let window = |rules: &Value, default| rules["stabilizationWindowSeconds"].as_u64().unwrap_or(default);
+        let window = |rules: &Value, default| {
+            rules["stabilizationWindowSeconds"].as_u64().unwrap_or(default)
+        };
         let (up, down) = (window(self.up, 0), window(self.down, SCALE_DOWN_WINDOW_SECONDS));
         let expired = |all: &[(Millis, u32)], seconds| {
-            all.iter().skip(1).take_while(|(replaced, _)| !is_within(*replaced, seconds, now)).count()
+            all.iter()
+                .skip(1)
+                .take_while(|(replaced, _)| !is_within(*replaced, seconds, now))
+                .count()
         };
         let all = &mut self.history.recommendations;
         if all.is_empty() {
@@ -65,14 +74,16 @@ impl<'a> Behavior<'a> {
             all.drain(..expired(all, up.max(down)));
         }
         let recent = |seconds| all[expired(all, seconds)..].iter().map(|(_, replicas)| *replicas);
-        current.clamp(recent(up).fold(recommended, u32::min), recent(down).fold(recommended, u32::max))
+        current
+            .clamp(recent(up).fold(recommended, u32::min), recent(down).fold(recommended, u32::max))
     }
 
     /// Returns the number nearest to `wanted` that the scaling policies allow now.
     pub(super) fn limit_rate(&self, current: u32, wanted: u32, now: Millis) -> u32 {
         let grows = wanted > current;
         let rules = if grows { self.up } else { self.down };
-        let steps = list(rules, "/policies").iter().map(|policy| self.step(policy, current, grows, now));
+        let steps =
+            list(rules, "/policies").iter().map(|policy| self.step(policy, current, grows, now));
         let step = match text(rules, "/selectPolicy") {
             "Disabled" => Some(0),
             "Min" => steps.min(),
@@ -86,18 +97,25 @@ impl<'a> Behavior<'a> {
 
     /// Returns how many more pods a policy allows to be added or removed in its period.
     fn step(&self, policy: &Value, current: u32, grows: bool, now: Millis) -> u32 {
-        let recent = self.history.scalings.iter().filter(|(time, ..)| is_within(*time, period(policy), now));
+        let recent =
+            self.history.scalings.iter().filter(|(time, ..)| is_within(*time, period(policy), now));
         let added: i64 = recent.map(|(_, from, to)| i64::from(*to) - i64::from(*from)).sum();
         let mut budget = policy["value"].as_u64().unwrap_or(0);
         if policy["type"] == "Percent" {
-            budget = budget.saturating_mul(u64::from(current).saturating_add_signed(-added)).div_ceil(100);
+            budget = budget
+                .saturating_mul(u64::from(current).saturating_add_signed(-added))
+                .div_ceil(100);
         }
-        u32::try_from(budget.saturating_add_signed(if grows { -added } else { added })).unwrap_or(u32::MAX)
+        u32::try_from(budget.saturating_add_signed(if grows { -added } else { added }))
+            .unwrap_or(u32::MAX)
     }
 
     pub(super) fn record_scaling(&mut self, from: u32, to: u32, now: Millis) {
-        let longest =
-            list(self.up, "/policies").iter().chain(list(self.down, "/policies")).map(period).fold(0, u64::max);
+        let longest = list(self.up, "/policies")
+            .iter()
+            .chain(list(self.down, "/policies"))
+            .map(period)
+            .fold(0, u64::max);
         self.history.scalings.retain(|(time, ..)| is_within(*time, longest, now));
         self.history.scalings.push((now, from, to));
     }

@@ -1,4 +1,5 @@
-//! A measurement of an autoscaler's pods, as it is stored in the autoscaler. It holds sums, so its size does not grow with the pods.
+//! A measurement of an autoscaler's pods, as it is stored in the autoscaler. It holds sums, so its
+//! size does not grow with the pods.
 use api::unstructured::{annotation, set};
 use model::revision::Millis;
 use serde::{Deserialize, Serialize};
@@ -30,7 +31,8 @@ pub(super) struct Totals {
     pub(super) unready: Group,
 }
 
-/// A number of pods and the sum of their requests. Requests are counted only for a target utilization.
+/// A number of pods and the sum of their requests. Requests are counted only for a target
+/// utilization.
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
 pub(super) struct Group {
     pub(super) pods: u32,
@@ -39,7 +41,10 @@ pub(super) struct Group {
 
 impl Group {
     pub(super) fn plus(self, other: Self) -> Self {
-        Self { pods: self.pods.saturating_add(other.pods), requests: self.requests.saturating_add(other.requests) }
+        Self {
+            pods: self.pods.saturating_add(other.pods),
+            requests: self.requests.saturating_add(other.requests),
+        }
     }
 }
 

@@ -1,5 +1,6 @@
-//! One item of `spec.metrics`: sums it over pods, and computes the replicas that meet its target. The rules are those of "Algorithm
-//! details" in Kubernetes' documentation of horizontal pod autoscaling, in integer arithmetic.
+//! One item of `spec.metrics`: sums it over pods, and computes the replicas that meet its target.
+//! The rules are those of "Algorithm details" in Kubernetes' documentation of horizontal pod
+//! autoscaling, in integer arithmetic.
 use super::measurement::{Group, Measurement, Totals};
 use api::kinds::autoscaling::horizontal_pod_autoscaler::source_field;
 use api::kinds::conditions;
@@ -14,7 +15,8 @@ use serde_json::{Value, json};
 const CPU_INITIALIZATION_MILLIS: u64 = 300_000;
 /// An unready pod has never been ready if its condition last changed this soon after its start.
 const INITIAL_READINESS_MILLIS: u64 = 30_000;
-/// A value is recorded again when it has moved by this share of the target, or of the old value if that is larger.
+/// A value is recorded again when it has moved by this share of the target, or of the old value if
+/// that is larger.
 const MOVEMENT_PERCENT_MIN: u128 = 10;
 /// Ratios of usage to target are in thousandths.
 const ON_TARGET: u128 = 1_000;
@@ -52,23 +54,38 @@ impl<'a> Metric<'a> {
                 Some(percent) => Goal::Utilization(u32::try_from(percent).unwrap_or(u32::MAX)),
                 None => Goal::Average(amount(resource, text(target, "/averageValue"))),
             };
-            Self { kind: text(metric, "/type"), field, resource, container: metric[field]["container"].as_str(), goal }
+            Self {
+                kind: text(metric, "/type"),
+                field,
+                resource,
+                container: metric[field]["container"].as_str(),
+                goal,
+            }
         })
     }
 
-    /// Sums the metric over `pods`. `since` is the start of the earliest window among their samples.
+    /// Sums the metric over `pods`. `since` is the start of the earliest window among their
+    /// samples.
     ///
     /// # Errors
-    /// The metric is not served, a pod lacks the request or the container, or no pod has a usable sample.
-    pub(super) fn sum(&self, pods: &[(Value, Option<Sample>)], since: Millis) -> Result<Totals, String> {
+    /// The metric is not served, a pod lacks the request or the container, or no pod has a usable
+    /// sample.
+    pub(super) fn sum(
+        &self,
+        pods: &[(Value, Option<Sample>)],
+        since: Millis,
+    ) -> Result<Totals, String> {
         if !matches!(self.resource, "cpu" | "memory") {
-            return Err(
-                "this metric is not served; use cpu or memory with the type Resource or ContainerResource".into()
-            );
+            return Err("this metric is not served; use cpu or memory with the type Resource or \
+                 ContainerResource"
+                .into());
         }
         let mut totals = Totals::default();
         for (pod, sample) in pods {
-            let group = match (self.readiness(pod, since), sample.as_ref().and_then(|sample| self.usage(sample))) {
+            let group = match (
+                self.readiness(pod, since),
+                sample.as_ref().and_then(|sample| self.usage(sample)),
+            ) {
                 (Readiness::Unready, _) => &mut totals.unready,
                 (Readiness::JustReady, _) | (_, None) => &mut totals.missing,
                 (Readiness::Established, Some(usage)) => {
@@ -79,9 +96,13 @@ impl<'a> Metric<'a> {
             *group = group.plus(Group { pods: 1, requests: self.request(pod)? });
         }
         match totals.measured.pods {
-            0 if pods.is_empty() => Err("no pods returned by selector while calculating replica count".into()),
+            0 if pods.is_empty() => {
+                Err("no pods returned by selector while calculating replica count".into())
+            }
             0 => Err("did not receive metrics for targeted pods (pods might be unready)".into()),
-            _ if self.allowance(totals.measured) == 0 => Err(format!("the pods request no {}", self.resource)),
+            _ if self.allowance(totals.measured) == 0 => {
+                Err(format!("the pods request no {}", self.resource))
+            }
             _ => Ok(totals),
         }
     }
@@ -93,15 +114,18 @@ impl<'a> Metric<'a> {
         if self.resource != "cpu" {
             return Readiness::Established;
         }
-        let changed =
-            conditions::find(pod, POD_READY).and_then(|ready| Millis::parse(text(ready, "/lastTransitionTime")));
-        let Some((changed, started)) = changed.zip(Millis::parse(text(pod, "/status/startTime"))) else {
+        let changed = conditions::find(pod, POD_READY)
+            .and_then(|ready| Millis::parse(text(ready, "/lastTransitionTime")));
+        let Some((changed, started)) = changed.zip(Millis::parse(text(pod, "/status/startTime")))
+        else {
             return Readiness::Unready;
         };
         let initializing = since.0 < started.0 + CPU_INITIALIZATION_MILLIS;
         match conditions::is_true(pod, POD_READY) {
             true if initializing && changed > since => Readiness::JustReady,
-            false if initializing || changed.0 < started.0 + INITIAL_READINESS_MILLIS => Readiness::Unready,
+            false if initializing || changed.0 < started.0 + INITIAL_READINESS_MILLIS => {
+                Readiness::Unready
+            }
             _ => Readiness::Established,
         }
     }
@@ -114,30 +138,44 @@ impl<'a> Metric<'a> {
         Some(if self.resource == "cpu" { usage.cpu.div_ceil(1_000_000) } else { usage.memory })
     }
 
-    /// Returns the request of the named container, or of the pod, or the sum over its containers and sidecars.
+    /// Returns the request of the named container, or of the pod, or the sum over its containers
+    /// and sidecars.
     fn request(&self, pod: &Value) -> Result<u64, String> {
         if matches!(self.goal, Goal::Average(_)) {
             return Ok(0);
         }
         let (resource, name) = (self.resource, text(pod, "/metadata/name"));
-        let of = |owner: &Value| at(owner, "/resources/requests")[resource].as_str().map(|text| amount(resource, text));
+        let of = |owner: &Value| {
+            at(owner, "/resources/requests")[resource].as_str().map(|text| amount(resource, text))
+        };
         let required = |container: &Value| {
-            let missing =
-                || format!("missing request for {resource} in container {} of Pod {name}", text(container, "/name"));
+            let missing = || {
+                format!(
+                    "missing request for {resource} in container {} of Pod {name}",
+                    text(container, "/name")
+                )
+            };
             of(container).ok_or_else(missing)
         };
-        let sidecars = list(pod, "/spec/initContainers").iter().filter(|init| init["restartPolicy"] == "Always");
+        let sidecars = list(pod, "/spec/initContainers")
+            .iter()
+            .filter(|init| init["restartPolicy"] == "Always");
         let mut containers = list(pod, "/spec/containers").iter().chain(sidecars);
         match (self.container, of(&pod["spec"])) {
-            (Some(wanted), _) => containers
-                .find(|container| container["name"] == wanted)
-                .map_or_else(|| Err(format!("container {wanted} not found in Pod {name}")), required),
+            (Some(wanted), _) => {
+                containers.find(|container| container["name"] == wanted).map_or_else(
+                    || Err(format!("container {wanted} not found in Pod {name}")),
+                    required,
+                )
+            }
             (None, Some(request)) => Ok(request),
-            (None, None) => containers.try_fold(0, |sum, container| Ok(required(container)?.saturating_add(sum))),
+            (None, None) => containers
+                .try_fold(0, |sum, container| Ok(required(container)?.saturating_add(sum))),
         }
     }
 
-    /// Returns the usage at which `group` is exactly on target, in hundredths of a millicore or byte.
+    /// Returns the usage at which `group` is exactly on target, in hundredths of a millicore or
+    /// byte.
     fn allowance(&self, group: Group) -> u128 {
         match self.goal {
             Goal::Utilization(percent) => u128::from(group.requests) * u128::from(percent),
@@ -145,10 +183,12 @@ impl<'a> Metric<'a> {
         }
     }
 
-    /// Returns the replicas that bring the metric to its target. Pods without a sample always count against the change.
+    /// Returns the replicas that bring the metric to its target. Pods without a sample always count
+    /// against the change.
     pub(super) fn replicas(&self, totals: &Totals, current: u32, tolerance: Tolerance) -> u32 {
         let Totals { measured, missing, unready, .. } = *totals;
-        // Returns the ratio of `used` to the group's allowance, and the pods among which `used` is on target.
+        // Returns the ratio of `used` to the group's allowance, and the pods among which `used` is
+        // on target.
         let share = |used: u128, group: Group| {
             let allowance = self.allowance(group).max(1);
             let pods = used.saturating_mul(group.pods.into()).div_ceil(allowance);
@@ -157,7 +197,11 @@ impl<'a> Metric<'a> {
         let used = u128::from(totals.usage) * 100;
         if used > self.allowance(measured) {
             let (ratio, pods) = share(used, measured.plus(missing).plus(unready));
-            return if ratio > ON_TARGET + u128::from(tolerance.up) { pods.max(current) } else { current };
+            return if ratio > ON_TARGET + u128::from(tolerance.up) {
+                pods.max(current)
+            } else {
+                current
+            };
         }
         let assumed = self.allowance(missing).max(u128::from(missing.requests) * 100);
         let (ratio, pods) = share(used + assumed, measured.plus(missing));
@@ -166,14 +210,18 @@ impl<'a> Metric<'a> {
 
     /// Whether the value has changed enough to show the new one.
     pub(super) fn has_moved(&self, old: &Totals, new: &Totals) -> bool {
-        let ratio = |of: &Totals| u128::from(of.usage) * 100 * ON_TARGET / self.allowance(of.measured).max(1);
+        let ratio = |of: &Totals| {
+            u128::from(of.usage) * 100 * ON_TARGET / self.allowance(of.measured).max(1)
+        };
         ratio(old).abs_diff(ratio(new)) * 100 >= ratio(old).max(ON_TARGET) * MOVEMENT_PERCENT_MIN
     }
 
-    /// Returns the item of `status.currentMetrics`. A metric without a value keeps its position with an empty item.
+    /// Returns the item of `status.currentMetrics`. A metric without a value keeps its position
+    /// with an empty item.
     pub(super) fn status(&self, totals: Option<&Totals>) -> Value {
         let Some(totals) = totals else { return json!({"type": ""}) };
-        let mut source = json!({"name": self.resource, "current": {"averageValue": self.average(totals)}});
+        let mut source =
+            json!({"name": self.resource, "current": {"averageValue": self.average(totals)}});
         if matches!(self.goal, Goal::Utilization(_)) {
             source["current"]["averageUtilization"] = utilization(totals).into();
         }
@@ -188,21 +236,36 @@ impl<'a> Metric<'a> {
         let scope = if self.container.is_some() { "container resource" } else { "resource" };
         match self.goal {
             _ if self.resource.is_empty() => format!("{} metric", self.field),
-            Goal::Utilization(_) => format!("{} {scope} utilization (percentage of request)", self.resource),
+            Goal::Utilization(_) => {
+                format!("{} {scope} utilization (percentage of request)", self.resource)
+            }
             Goal::Average(_) => format!("{} {scope}", self.resource),
         }
     }
 
     fn describe(&self, totals: &Totals) -> String {
-        let container = self.container.map(|name| format!(" of container {name}")).unwrap_or_default();
+        let container =
+            self.container.map(|name| format!(" of container {name}")).unwrap_or_default();
         let goal = match self.goal {
-            Goal::Utilization(percent) => format!("{}% of the request, target {percent}%", utilization(totals)),
+            Goal::Utilization(percent) => {
+                format!("{}% of the request, target {percent}%", utilization(totals))
+            }
             Goal::Average(each) => format!("target {}", self.quantity(each)),
         };
-        let groups = [(totals.measured, "measured"), (totals.missing, "without metrics"), (totals.unready, "unready")];
+        let groups = [
+            (totals.measured, "measured"),
+            (totals.missing, "without metrics"),
+            (totals.unready, "unready"),
+        ];
         let groups = groups.iter().filter(|(group, _)| group.pods > 0);
-        let pods: Vec<String> = groups.map(|(group, state)| format!("{} {state}", group.pods)).collect();
-        format!("{}{container} averages {}, {goal} (pods: {})", self.resource, self.average(totals), pods.join(", "))
+        let pods: Vec<String> =
+            groups.map(|(group, state)| format!("{} {state}", group.pods)).collect();
+        format!(
+            "{}{container} averages {}, {goal} (pods: {})",
+            self.resource,
+            self.average(totals),
+            pods.join(", ")
+        )
     }
 
     fn average(&self, totals: &Totals) -> String {
@@ -210,7 +273,11 @@ impl<'a> Metric<'a> {
     }
 
     fn quantity(&self, amount: u64) -> String {
-        let text = if self.resource == "cpu" { format!("{amount}m") } else { format!("{}Ki", amount.div_ceil(1_024)) };
+        let text = if self.resource == "cpu" {
+            format!("{amount}m")
+        } else {
+            format!("{}Ki", amount.div_ceil(1_024))
+        };
         canonical(&text).unwrap_or(text)
     }
 }
@@ -218,25 +285,32 @@ impl<'a> Metric<'a> {
 /// Whether a pod's sample shows its share of the load.
 enum Readiness {
     Unready,
-    /// It became ready after some pod's window began. That pod's sample still includes the load that has moved here.
+    /// It became ready after some pod's window began. That pod's sample still includes the load
+    /// that has moved here.
     JustReady,
     Established,
 }
 
 /// Converts a quantity to millicores or bytes.
 fn amount(resource: &str, quantity: &str) -> u64 {
-    u64::try_from(thousandths(quantity)).unwrap_or(0).div_ceil(if resource == "cpu" { 1 } else { 1_000 })
+    u64::try_from(thousandths(quantity)).unwrap_or(0).div_ceil(if resource == "cpu" {
+        1
+    } else {
+        1_000
+    })
 }
 
 fn utilization(totals: &Totals) -> i32 {
-    i32::try_from(totals.usage.saturating_mul(100) / totals.measured.requests.max(1)).unwrap_or(i32::MAX)
+    i32::try_from(totals.usage.saturating_mul(100) / totals.measured.requests.max(1))
+        .unwrap_or(i32::MAX)
 }
 
 /// Describes a measurement for the log.
 pub(super) fn describe(autoscaler: &Value, measurement: &Measurement) -> String {
-    let metrics = Metric::all(autoscaler).zip(&measurement.metrics).map(|(metric, totals)| match totals {
-        Ok(totals) => metric.describe(totals),
-        Err(error) => format!("{} is unknown: {error}", metric.name()),
-    });
+    let metrics =
+        Metric::all(autoscaler).zip(&measurement.metrics).map(|(metric, totals)| match totals {
+            Ok(totals) => metric.describe(totals),
+            Err(error) => format!("{} is unknown: {error}", metric.name()),
+        });
     metrics.collect::<Vec<_>>().join("; ")
 }

@@ -1,4 +1,5 @@
-//! Turns the usage samples of an autoscaler's pods into a measurement, and decides whether the log needs it.
+//! Turns the usage samples of an autoscaler's pods into a measurement, and decides whether the log
+//! needs it.
 use super::measurement::Measurement;
 use super::metric::{Metric, describe};
 use super::reconcile;
@@ -24,7 +25,8 @@ pub struct Query<'a> {
 }
 
 impl<'a> Query<'a> {
-    /// Returns `None` if the part is off, or if the autoscaler at `key` has no target with a selector.
+    /// Returns `None` if the part is off, or if the autoscaler at `key` has no target with a
+    /// selector.
     #[must_use]
     pub fn new(view: &'a View, key: &Key) -> Option<Self> {
         let object = reconcile::active(view, key)?;
@@ -45,40 +47,70 @@ impl<'a> Query<'a> {
         self.pods.iter().map(|pod| UsageSubject::of(pod)).collect()
     }
 
-    /// Takes a sample for each subject, or the reason why there are none. Returns the command that records the measurement, unless the
-    /// controller would not act on it and the status already shows similar values.
+    /// Takes a sample for each subject, or the reason why there are none. Returns the command that
+    /// records the measurement, unless the controller would not act on it and the status already
+    /// shows similar values.
     #[must_use]
-    pub fn record(&self, samples: Result<Vec<Option<TimedSample>>, String>, now: Millis) -> Option<ProposedCommand> {
+    pub fn record(
+        &self,
+        samples: Result<Vec<Option<TimedSample>>, String>,
+        now: Millis,
+    ) -> Option<ProposedCommand> {
         let measurement = self.measure(samples, now);
         let mut new = self.value.clone();
         measurement.write(&mut new);
         let metrics = Metric::all(&self.value).zip(&measurement.metrics);
-        let shown: Value = metrics.map(|(metric, totals)| metric.status(totals.as_ref().ok())).collect();
+        let shown: Value =
+            metrics.map(|(metric, totals)| metric.status(totals.as_ref().ok())).collect();
         set(&mut new, &["status", "currentMetrics"], shown);
         let write = replace(self.object, &new)?;
-        let matters =
-            self.has_moved(&measurement) || !reconcile::decide(self.view, self.object, new, now).commands.is_empty();
-        matters.then(|| ProposedCommand { writes: vec![write], note: describe(&self.value, &measurement) })
+        let matters = self.has_moved(&measurement)
+            || !reconcile::decide(self.view, self.object, new, now).commands.is_empty();
+        matters.then(|| ProposedCommand {
+            writes: vec![write],
+            note: describe(&self.value, &measurement),
+        })
     }
 
-    fn measure(&self, samples: Result<Vec<Option<TimedSample>>, String>, time: Millis) -> Measurement {
-        let starts = samples.iter().flatten().flatten().map(|timed| timed.time.0.saturating_sub(timed.sample.window));
+    fn measure(
+        &self,
+        samples: Result<Vec<Option<TimedSample>>, String>,
+        time: Millis,
+    ) -> Measurement {
+        let starts = samples
+            .iter()
+            .flatten()
+            .flatten()
+            .map(|timed| timed.time.0.saturating_sub(timed.sample.window));
         let since = starts.min().map_or(time, Millis);
         let pods: Result<Vec<_>, String> = samples.map(|samples| {
-            self.pods.iter().zip(samples).map(|(pod, timed)| (pod.value(), timed.map(|timed| timed.sample))).collect()
+            self.pods
+                .iter()
+                .zip(samples)
+                .map(|(pod, timed)| (pod.value(), timed.map(|timed| timed.sample)))
+                .collect()
         });
-        let metrics = Metric::all(&self.value).map(|metric| metric.sum(pods.as_ref()?, since)).collect();
-        Measurement { time, since, generation: self.object.facet.generation, replicas: self.replicas, metrics }
+        let metrics =
+            Metric::all(&self.value).map(|metric| metric.sum(pods.as_ref()?, since)).collect();
+        Measurement {
+            time,
+            since,
+            generation: self.object.facet.generation,
+            replicas: self.replicas,
+            metrics,
+        }
     }
 
     fn has_moved(&self, new: &Measurement) -> bool {
         let old = Measurement::read(&self.value)
             .filter(|old| old.generation == new.generation && old.time >= self.object.created);
         old.is_none_or(|old| {
-            Metric::all(&self.value).zip(old.metrics.iter().zip(&new.metrics)).any(|(metric, pair)| match pair {
-                (Ok(old), Ok(new)) => metric.has_moved(old, new),
-                (old, new) => old.is_ok() != new.is_ok(),
-            })
+            Metric::all(&self.value).zip(old.metrics.iter().zip(&new.metrics)).any(
+                |(metric, pair)| match pair {
+                    (Ok(old), Ok(new)) => metric.has_moved(old, new),
+                    (old, new) => old.is_ok() != new.is_ok(),
+                },
+            )
         })
     }
 }

@@ -1,5 +1,5 @@
-//! One decision about one autoscaler. The new scale, the status and the Events are written in one command. Conditions and Events have
-//! Kubernetes' reasons.
+//! One decision about one autoscaler. The new scale, the status and the Events are written in one
+//! command. Conditions and Events have Kubernetes' reasons.
 use super::behavior::Behavior;
 use super::measurement::Measurement;
 use super::metric::{Metric, describe};
@@ -24,7 +24,8 @@ const ACTIVE: &str = "ScalingActive";
 const LIMITED: &str = "ScalingLimited";
 /// An older measurement causes no decision. The leader records a new one if it would.
 const MEASUREMENT_AGE_MILLIS_MAX: u64 = 5_000;
-/// The pause after a scaling before the bounds are enforced again. It slows a conflict with another writer of the replicas.
+/// The pause after a scaling before the bounds are enforced again. It slows a conflict with another
+/// writer of the replicas.
 const CORRECTION_PAUSE_MILLIS: u64 = 15_000;
 
 /// Returns the autoscaler at `key`, unless it is being deleted or the part is off.
@@ -35,7 +36,9 @@ pub(super) fn active<'a>(view: &'a View, key: &Key) -> Option<&'a Object> {
 
 /// Decides as if the autoscaler `object` had the value `old`.
 pub(super) fn decide(view: &View, object: &Object, old: Value, now: Millis) -> Decision {
-    let bound = |pointer| at(&old, pointer).as_u64().and_then(|bound| u32::try_from(bound).ok()).unwrap_or(1);
+    let bound = |pointer| {
+        at(&old, pointer).as_u64().and_then(|bound| u32::try_from(bound).ok()).unwrap_or(1)
+    };
     let min = bound("/spec/minReplicas");
     let mut sync = AutoscalerSync {
         view,
@@ -53,7 +56,8 @@ pub(super) fn decide(view: &View, object: &Object, old: Value, now: Millis) -> D
     match Target::find(view, &old) {
         Ok(target) => sync.reconcile(&target),
         Err(error) => {
-            let message = format!("the HPA controller was unable to get the target's current scale: {error}");
+            let message =
+                format!("the HPA controller was unable to get the target's current scale: {error}");
             sync.fail(ABLE, "FailedGetScale", &message);
         }
     }
@@ -88,12 +92,19 @@ impl AutoscalerSync<'_> {
         set(&mut self.new, &["status", "currentReplicas"], current);
         set(&mut self.new, &["status", "desiredReplicas"], current);
         if conditions::find(self.old, ABLE).is_none_or(|able| able["reason"] == "FailedGetScale") {
-            self.set(ABLE, true, "SucceededGetScale", "the HPA controller was able to get the target's current scale");
+            self.set(
+                ABLE,
+                true,
+                "SucceededGetScale",
+                "the HPA controller was able to get the target's current scale",
+            );
         }
         let autoscalers = target.autoscalers(self.view);
         if autoscalers.len() > 1 {
-            let message =
-                format!("the autoscalers {} have the same target; delete all but one", autoscalers.join(", "));
+            let message = format!(
+                "the autoscalers {} have the same target; delete all but one",
+                autoscalers.join(", ")
+            );
             self.fail(ACTIVE, "AmbiguousSelector", &message);
         } else if current == 0 {
             self.set(
@@ -106,7 +117,9 @@ impl AutoscalerSync<'_> {
             self.enforce_bounds(target);
         } else if target.selector().is_none() {
             self.fail(ACTIVE, "InvalidSelector", "the HPA target's scale is missing a selector");
-        } else if let Some(measurement) = Measurement::read(self.old).filter(|found| self.is_current(found, current)) {
+        } else if let Some(measurement) =
+            Measurement::read(self.old).filter(|found| self.is_current(found, current))
+        {
             self.follow(target, &measurement);
         }
     }
@@ -114,7 +127,11 @@ impl AutoscalerSync<'_> {
     fn is_current(&self, measurement: &Measurement, replicas: u32) -> bool {
         (measurement.generation, measurement.replicas) == (self.generation, replicas)
             && measurement.time > self.behavior.last_scaling()
-            && self.now.0.checked_sub(measurement.time.0).is_some_and(|age| age <= MEASUREMENT_AGE_MILLIS_MAX)
+            && self
+                .now
+                .0
+                .checked_sub(measurement.time.0)
+                .is_some_and(|age| age <= MEASUREMENT_AGE_MILLIS_MAX)
     }
 
     fn enforce_bounds(&mut self, target: &Target<'_>) {
@@ -131,7 +148,8 @@ impl AutoscalerSync<'_> {
         self.rescale(target, replicas, reason, self.now);
     }
 
-    /// Scales by a measurement. Windows and periods end at the measurement's time, so deciding again changes nothing.
+    /// Scales by a measurement. Windows and periods end at the measurement's time, so deciding
+    /// again changes nothing.
     fn follow(&mut self, target: &Target<'_>, measurement: &Measurement) {
         let (current, time) = (target.replicas, measurement.time);
         self.note = describe(self.old, measurement);
@@ -141,7 +159,8 @@ impl AutoscalerSync<'_> {
             return;
         };
         // All numbers beyond a bound have the same effect, so the history need not tell them apart.
-        let recommended = recommended.min(self.max.saturating_add(1)).max(self.min.saturating_sub(1)).max(1);
+        let recommended =
+            recommended.min(self.max.saturating_add(1)).max(self.min.saturating_sub(1)).max(1);
         let mut stable = self.behavior.stabilize(current, recommended, time);
         if measurement.since < self.behavior.last_scaling() {
             // The samples do not show the load that the remaining pods have taken over.
@@ -149,37 +168,55 @@ impl AutoscalerSync<'_> {
         }
         let desired = self.limit(current, stable, time);
         match desired.cmp(&current) {
-            Ordering::Greater => self.rescale(target, desired, &format!("{metric} above target"), time),
+            Ordering::Greater => {
+                self.rescale(target, desired, &format!("{metric} above target"), time)
+            }
             Ordering::Less => self.rescale(target, desired, "All metrics below target", time),
             Ordering::Equal => {
                 let (reason, message) = match stable.cmp(&recommended) {
-                    Ordering::Equal => ("ReadyForNewScale", "recommended size matches current size"),
-                    Ordering::Less => ("ScaleUpStabilized", "recent recommendations were lower than the current one"),
-                    Ordering::Greater => {
-                        ("ScaleDownStabilized", "recent recommendations were higher than the current one")
+                    Ordering::Equal => {
+                        ("ReadyForNewScale", "recommended size matches current size")
                     }
+                    Ordering::Less => (
+                        "ScaleUpStabilized",
+                        "recent recommendations were lower than the current one",
+                    ),
+                    Ordering::Greater => (
+                        "ScaleDownStabilized",
+                        "recent recommendations were higher than the current one",
+                    ),
                 };
                 self.set(ABLE, true, reason, message);
             }
         }
     }
 
-    /// Returns the most replicas that a metric asks for, and the metric's name. While one metric is unknown, the others can only scale up.
+    /// Returns the most replicas that a metric asks for, and the metric's name. While one metric is
+    /// unknown, the others can only scale up.
     fn recommend(&mut self, measurement: &Measurement) -> Option<(u32, String)> {
         let (current, tolerance) = (measurement.replicas, self.behavior.tolerance());
         let metrics: Vec<_> = Metric::all(self.old).zip(&measurement.metrics).collect();
-        let known = metrics.iter().filter_map(|(metric, totals)| Some((metric, totals.as_ref().ok()?)));
-        let highest = known.map(|(metric, totals)| (metric.replicas(totals, current, tolerance), metric.name())).max();
-        let unknown = metrics.iter().find_map(|(metric, totals)| Some((metric, totals.as_ref().err()?)));
+        let known =
+            metrics.iter().filter_map(|(metric, totals)| Some((metric, totals.as_ref().ok()?)));
+        let highest = known
+            .map(|(metric, totals)| (metric.replicas(totals, current, tolerance), metric.name()))
+            .max();
+        let unknown =
+            metrics.iter().find_map(|(metric, totals)| Some((metric, totals.as_ref().err()?)));
         if let Some((metric, error)) = unknown
             && highest.as_ref().is_none_or(|(replicas, _)| *replicas <= current)
         {
-            let message = format!("the HPA was unable to compute the replica count from {}: {error}", metric.name());
+            let message = format!(
+                "the HPA was unable to compute the replica count from {}: {error}",
+                metric.name()
+            );
             self.fail(ACTIVE, &format!("FailedGet{}Metric", metric.kind), &message);
             return None;
         }
-        let message =
-            format!("the HPA was able to successfully calculate a replica count from {}", highest.as_ref()?.1);
+        let message = format!(
+            "the HPA was able to successfully calculate a replica count from {}",
+            highest.as_ref()?.1
+        );
         self.set(ACTIVE, true, "ValidMetricFound", &message);
         highest
     }
@@ -189,13 +226,22 @@ impl AutoscalerSync<'_> {
         let bounded = wanted.clamp(self.min, self.max);
         let allowed = self.behavior.limit_rate(current, bounded, time);
         let (reason, state) = match (allowed.cmp(&bounded), bounded.cmp(&wanted)) {
-            (Ordering::Less, _) => ("ScaleUpLimit", "increasing faster than the maximum scale rate"),
-            (Ordering::Greater, _) => ("ScaleDownLimit", "decreasing faster than the maximum scale rate"),
+            (Ordering::Less, _) => {
+                ("ScaleUpLimit", "increasing faster than the maximum scale rate")
+            }
+            (Ordering::Greater, _) => {
+                ("ScaleDownLimit", "decreasing faster than the maximum scale rate")
+            }
             (_, Ordering::Less) => ("TooManyReplicas", "more than the maximum replica count"),
             (_, Ordering::Greater) => ("TooFewReplicas", "less than the minimum replica count"),
             (_, Ordering::Equal) => ("DesiredWithinRange", "within the acceptable range"),
         };
-        self.set(LIMITED, allowed != wanted, reason, &format!("the desired replica count is {state}"));
+        self.set(
+            LIMITED,
+            allowed != wanted,
+            reason,
+            &format!("the desired replica count is {state}"),
+        );
         allowed
     }
 
@@ -203,22 +249,33 @@ impl AutoscalerSync<'_> {
         match target.scale(replicas, self.now) {
             Ok(write) => self.writes.push(write),
             Err(error) => {
-                let message = format!("the HPA controller was unable to update the target scale: {error}");
+                let message =
+                    format!("the HPA controller was unable to update the target scale: {error}");
                 return self.fail(ABLE, "FailedUpdateScale", &message);
             }
         }
         self.behavior.record_scaling(target.replicas, replicas, time);
         set(&mut self.new, &["status", "desiredReplicas"], replicas);
         set(&mut self.new, &["status", "lastScaleTime"], self.now.rfc3339());
-        let message = format!("the HPA controller was able to update the target scale to {replicas}");
+        let message =
+            format!("the HPA controller was able to update the target scale to {replicas}");
         self.set(ABLE, true, "SucceededRescale", &message);
-        self.record_event(false, "SuccessfulRescale", &format!("New size: {replicas}; reason: {reason}"));
+        self.record_event(
+            false,
+            "SuccessfulRescale",
+            &format!("New size: {replicas}; reason: {reason}"),
+        );
         self.note = format!("scaled from {} to {replicas}: {}", target.replicas, self.note);
     }
 
     fn set(&mut self, kind: &str, holds: bool, reason: &str, message: &str) {
         let status = if holds { "True" } else { "False" };
-        conditions::put(&mut self.new, StatusCondition { kind, status, reason, message }, self.now, false);
+        conditions::put(
+            &mut self.new,
+            StatusCondition { kind, status, reason, message },
+            self.now,
+            false,
+        );
     }
 
     /// Sets a condition to false, and records a warning if the failure is new.
@@ -230,7 +287,8 @@ impl AutoscalerSync<'_> {
     }
 
     fn record_event(&mut self, warning: bool, reason: &str, message: &str) {
-        let event = KubernetesEvent { component: "horizontal-pod-autoscaler", warning, reason, message };
+        let event =
+            KubernetesEvent { component: "horizontal-pod-autoscaler", warning, reason, message };
         self.writes.extend(events::write(self.view, self.old, event, self.now));
     }
 }

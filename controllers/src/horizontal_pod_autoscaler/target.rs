@@ -1,4 +1,5 @@
-//! Reads and writes the scale of an autoscaler's target: an object of any built-in or custom kind with a scale subresource.
+//! Reads and writes the scale of an autoscaler's target: an object of any built-in or custom kind
+//! with a scale subresource.
 use crate::framework::writes::replace;
 use crate::framework::{owner_lookup, selectors};
 use api::kind::Kind;
@@ -15,7 +16,8 @@ use std::sync::Arc;
 use store::view::View;
 
 pub(super) const DEFINITIONS: &str = "customresourcedefinitions.apiextensions.k8s.io";
-/// The owner of the replicas field after a scaling. Tools such as Argo CD are configured to ignore this name.
+/// The owner of the replicas field after a scaling. Tools such as Argo CD are configured to ignore
+/// this name.
 const FIELD_MANAGER: &str = "kube-controller-manager";
 
 pub(super) struct Target<'a> {
@@ -35,13 +37,19 @@ impl<'a> Target<'a> {
         let reference = at(autoscaler, "/spec/scaleTargetRef");
         let api_version = text(reference, "/apiVersion");
         let key = owner_lookup::key(view, text(autoscaler, "/metadata/namespace"), reference)
-            .ok_or_else(|| format!("no matches for kind {} in version {api_version:?}", reference["kind"]))?;
-        let kind = scalable_kind(view, &key.resource, api_version)
-            .ok_or_else(|| format!("{} is not a namespaced resource with a scale subresource", key.resource))?;
+            .ok_or_else(|| {
+                format!("no matches for kind {} in version {api_version:?}", reference["kind"])
+            })?;
+        let kind = scalable_kind(view, &key.resource, api_version).ok_or_else(|| {
+            format!("{} is not a namespaced resource with a scale subresource", key.resource)
+        })?;
         let object = view.get_key(&key).ok_or_else(|| kind.not_found(&key.name).message.clone())?;
         let (value, path) = (object.value(), replicas_path(&kind));
-        let replicas = at(&value, &path.replace('.', "/")).as_u64().and_then(|replicas| u32::try_from(replicas).ok());
-        let replicas = replicas.ok_or_else(|| format!("the spec replicas field {path:?} does not exist"))?;
+        let replicas = at(&value, &path.replace('.', "/"))
+            .as_u64()
+            .and_then(|replicas| u32::try_from(replicas).ok());
+        let replicas =
+            replicas.ok_or_else(|| format!("the spec replicas field {path:?} does not exist"))?;
         Ok(Self { object, value, kind, replicas })
     }
 
@@ -56,11 +64,16 @@ impl<'a> Target<'a> {
         LabelSelector::parse(selector).ok().filter(|selector| !selector.requirements.is_empty())
     }
 
-    /// Returns the names of the first two autoscalers of this target. Naming all of them would be quadratic work.
+    /// Returns the names of the first two autoscalers of this target. Naming all of them would be
+    /// quadratic work.
     pub(super) fn autoscalers<'v>(&self, view: &'v View) -> Vec<&'v str> {
         let key = &self.object.key;
         let scales_it = |autoscaler: &&Arc<Object>| {
-            let target = owner_lookup::key(view, &key.namespace, at(&autoscaler.value(), "/spec/scaleTargetRef"));
+            let target = owner_lookup::key(
+                view,
+                &key.namespace,
+                at(&autoscaler.value(), "/spec/scaleTargetRef"),
+            );
             autoscaler.facet.deleting.is_none() && target.as_ref() == Some(key)
         };
         let found = autoscalers_naming(view, &key.namespace, &key.name).filter(scales_it);
@@ -75,10 +88,17 @@ impl<'a> Target<'a> {
         let mut new = self.value.clone();
         set(&mut new, &replicas_path(&self.kind).split('.').skip(1).collect::<Vec<_>>(), replicas);
         if self.kind.custom() {
-            api::validation::update(&self.kind, &self.value, &new, "scale").map_err(|status| status.message.clone())?;
+            api::validation::update(&self.kind, &self.value, &new, "scale")
+                .map_err(|status| status.message.clone())?;
         }
         let (api_version, time) = (&self.kind.api_version(), &now.rfc3339());
-        let manager = FieldManager { name: FIELD_MANAGER, api_version, subresource: "scale", time, force: false };
+        let manager = FieldManager {
+            name: FIELD_MANAGER,
+            api_version,
+            subresource: "scale",
+            time,
+            force: false,
+        };
         record_update(SchemaPath::of(&self.kind), Some(&self.value), &mut new, manager);
         bump_generation(&mut new);
         replace(self.object, &new).ok_or_else(|| format!("{} is too large", self.object.key))
@@ -94,14 +114,21 @@ fn is_scalable(kind: &Kind) -> bool {
 }
 
 fn scalable_builtin(resource: &str) -> Option<&'static Kind> {
-    api::kinds::builtin().iter().find(|kind| &*kind.resource == resource).filter(|kind| is_scalable(kind))
+    api::kinds::builtin()
+        .iter()
+        .find(|kind| &*kind.resource == resource)
+        .filter(|kind| is_scalable(kind))
 }
 
 /// Returns a version of `resource` that has a scale, preferably `api_version`.
 fn scalable_kind(view: &View, resource: &str, api_version: &str) -> Option<Kind> {
     scalable_builtin(resource).cloned().or_else(|| {
-        let versions = api::kinds::custom::from_crd(&view.get(DEFINITIONS, "", resource)?.value()).ok()?;
-        versions.into_iter().filter(is_scalable).min_by_key(|kind| kind.api_version() != api_version)
+        let versions =
+            api::kinds::custom::from_crd(&view.get(DEFINITIONS, "", resource)?.value()).ok()?;
+        versions
+            .into_iter()
+            .filter(is_scalable)
+            .min_by_key(|kind| kind.api_version() != api_version)
     })
 }
 
@@ -110,7 +137,8 @@ pub(super) fn may_have_scale(view: &View, resource: &str) -> bool {
     scalable_builtin(resource).is_some() || view.get(DEFINITIONS, "", resource).is_some()
 }
 
-/// Returns the autoscalers whose target is called `name`, and perhaps a few others. It parses nothing.
+/// Returns the autoscalers whose target is called `name`, and perhaps a few others. It parses
+/// nothing.
 pub(super) fn autoscalers_naming<'a>(
     view: &'a View,
     namespace: &str,
@@ -118,5 +146,7 @@ pub(super) fn autoscalers_naming<'a>(
 ) -> impl Iterator<Item = &'a Arc<Object>> + use<'a> {
     let field = format!("\"name\":{}", Value::from(name));
     let autoscalers = view.list(RESOURCE, Some(namespace));
-    autoscalers.filter(move |autoscaler| str::from_utf8(&autoscaler.bytes).is_ok_and(|json| json.contains(&field)))
+    autoscalers.filter(move |autoscaler| {
+        str::from_utf8(&autoscaler.bytes).is_ok_and(|json| json.contains(&field))
+    })
 }

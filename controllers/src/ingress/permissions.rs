@@ -1,4 +1,5 @@
-//! The proxy's ServiceAccount and roles. It may read its table, EndpointSlices, and the Secrets that the table names.
+//! The proxy's ServiceAccount and roles. It may read its table, EndpointSlices, and the Secrets
+//! that the table names.
 use crate::framework::writes::{create, remove, replace};
 use api::kinds::networking::ingress::route_table::{PROXY_NAME, PROXY_NAMESPACE, RouteTable};
 use model::command::Write;
@@ -10,7 +11,8 @@ use store::view::View;
 pub(super) const TLS_ROLE: &str = "rutter-ingress-tls";
 const GROUP: &str = "rbac.authorization.k8s.io";
 
-/// Creates or replaces an object, or removes it if `desired` is `None`. An existing object keeps its metadata.
+/// Creates or replaces an object, or removes it if `desired` is `None`. An existing object keeps
+/// its metadata.
 pub(super) fn ensure(
     view: &View,
     (resource, namespace, name): (&str, &str, &str),
@@ -32,9 +34,17 @@ pub(super) fn ensure(
 /// Returns the writes for the ServiceAccount and for its access to the table and to EndpointSlices.
 pub(super) fn for_table(view: &View, needed: bool) -> Vec<Write> {
     let verbs = ["list", "watch"];
-    let table =
-        json!([{"apiGroups": [""], "resources": ["configmaps"], "resourceNames": [PROXY_NAME], "verbs": verbs}]);
-    let slices = json!([{"apiGroups": ["discovery.k8s.io"], "resources": ["endpointslices"], "verbs": verbs}]);
+    let table = json!([{
+        "apiGroups": [""],
+        "resources": ["configmaps"],
+        "resourceNames": [PROXY_NAME],
+        "verbs": verbs,
+    }]);
+    let slices = json!([{
+        "apiGroups": ["discovery.k8s.io"],
+        "resources": ["endpointslices"],
+        "verbs": verbs,
+    }]);
     let mut writes = grant(view, PROXY_NAMESPACE, PROXY_NAME, needed.then_some(table));
     writes.extend(grant(view, "", PROXY_NAME, needed.then_some(slices)));
     // An existing account is not replaced, so users can add the credentials of a registry.
@@ -45,34 +55,47 @@ pub(super) fn for_table(view: &View, needed: bool) -> Vec<Write> {
     writes
 }
 
-/// Returns one command for each namespace, so that the quota of one namespace cannot delay the others.
+/// Returns one command for each namespace, so that the quota of one namespace cannot delay the
+/// others.
 pub(super) fn for_secrets(view: &View, table: &RouteTable) -> Vec<Vec<Write>> {
     let roles = view.namespaces("roles.rbac.authorization.k8s.io");
     let namespaces = roles.chain(view.namespaces("rolebindings.rbac.authorization.k8s.io"));
-    let mut secrets: BTreeMap<&str, Vec<&str>> = namespaces.map(|namespace| (namespace, Vec::new())).collect();
+    let mut secrets: BTreeMap<&str, Vec<&str>> =
+        namespaces.map(|namespace| (namespace, Vec::new())).collect();
     for (namespace, name) in table.secrets.keys().filter_map(|secret| secret.split_once('/')) {
         secrets.entry(namespace).or_default().push(name);
     }
     let rules = |names: &[&str]| {
-        json!([{"apiGroups": [""], "resources": ["secrets"], "resourceNames": names, "verbs": ["get"]},
-            {"apiGroups": [""], "resources": ["events"], "verbs": ["create"]}])
+        json!([
+            {"apiGroups": [""], "resources": ["secrets"], "resourceNames": names, "verbs": ["get"]},
+            {"apiGroups": [""], "resources": ["events"], "verbs": ["create"]},
+        ])
     };
     secrets
         .iter()
-        .map(|(namespace, names)| grant(view, namespace, TLS_ROLE, (!names.is_empty()).then(|| rules(names))))
+        .map(|(namespace, names)| {
+            grant(view, namespace, TLS_ROLE, (!names.is_empty()).then(|| rules(names)))
+        })
         .collect()
 }
 
-/// Binds `rules` to the proxy, or revokes them if they are `None`. An empty namespace means the whole cluster.
+/// Binds `rules` to the proxy, or revokes them if they are `None`. An empty namespace means the
+/// whole cluster.
 fn grant(view: &View, namespace: &str, name: &str, rules: Option<Value>) -> Vec<Write> {
     let kind = if namespace.is_empty() { "ClusterRole" } else { "Role" };
     let (version, stem) = (format!("{GROUP}/v1"), kind.to_ascii_lowercase());
     let binding = rules.is_some().then(|| {
-        json!({"apiVersion": version, "kind": format!("{kind}Binding"),
+        json!({
+            "apiVersion": version, "kind": format!("{kind}Binding"),
             "roleRef": {"apiGroup": GROUP, "kind": kind, "name": name},
-            "subjects": [{"kind": "ServiceAccount", "namespace": PROXY_NAMESPACE, "name": PROXY_NAME}]})
+            "subjects": [{
+                "kind": "ServiceAccount", "namespace": PROXY_NAMESPACE, "name": PROXY_NAME,
+            }],
+        })
     });
     let role = rules.map(|rules| json!({"apiVersion": version, "kind": kind, "rules": rules}));
     let role = ensure(view, (&format!("{stem}s.{GROUP}"), namespace, name), role);
-    role.into_iter().chain(ensure(view, (&format!("{stem}bindings.{GROUP}"), namespace, name), binding)).collect()
+    role.into_iter()
+        .chain(ensure(view, (&format!("{stem}bindings.{GROUP}"), namespace, name), binding))
+        .collect()
 }

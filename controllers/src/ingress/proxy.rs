@@ -1,9 +1,12 @@
-//! The proxy's Deployment and Service. Users may edit both: only another program or image replaces the containers.
+//! The proxy's Deployment and Service. Users may edit both: only another program or image replaces
+//! the containers.
 use crate::framework::objects::admit;
 use crate::framework::writes::{begin_deletion, create, replace};
 use api::admission::request::{AdmissionRequest, Operation};
 use api::kinds::core::service;
-use api::kinds::networking::ingress::route_table::{HTTP_PORT, HTTPS_PORT, PROXY_NAME, PROXY_NAMESPACE, STATE_DIR};
+use api::kinds::networking::ingress::route_table::{
+    HTTP_PORT, HTTPS_PORT, PROXY_NAME, PROXY_NAMESPACE, STATE_DIR,
+};
 use api::parts::{self, Choice, Part};
 use api::unstructured::{annotation, at, bump_generation, list, set, text};
 use api::user::UserInfo;
@@ -22,7 +25,8 @@ const BUILTIN_IMAGE: &str = "rutter.dev/hello";
 const GENERATED_FOR: &str = "rutter.dev/ingress-proxy";
 /// The conventional user and group of images that run without root.
 const USER: u32 = 65_532;
-/// Where in their ranges the search for a cluster IP and node ports starts. The first node port is 32080 if it is free.
+/// Where in their ranges the search for a cluster IP and node ports starts. The first node port is
+/// 32080 if it is free.
 const ALLOCATION_OFFSET: u64 = 2_080;
 
 /// Returns the writes that create or update the proxy.
@@ -34,16 +38,24 @@ pub(super) fn run(context: Context<'_>, program: &str, image: &str) -> Result<Ve
     let has_service = view.get(SERVICES, PROXY_NAMESPACE, PROXY_NAME).is_some();
     let mut writes = if has_service { Vec::new() } else { create_service(context)? };
     let generated_for = format!("{program} {image}");
-    let existing = view.get(DEPLOYMENTS, PROXY_NAMESPACE, PROXY_NAME).map(|object| (object, object.value()));
-    if existing.as_ref().is_some_and(|(_, value)| annotation(value, GENERATED_FOR) == generated_for) {
+    let existing =
+        view.get(DEPLOYMENTS, PROXY_NAMESPACE, PROXY_NAME).map(|object| (object, object.value()));
+    if existing.as_ref().is_some_and(|(_, value)| annotation(value, GENERATED_FOR) == generated_for)
+    {
         return Ok(writes);
     }
-    let mut desired = json!({"apiVersion": "apps/v1", "kind": "Deployment",
-        "metadata": {"name": PROXY_NAME, "namespace": PROXY_NAMESPACE, "labels": labels(), "generation": 1,
-            "annotations": {GENERATED_FOR: generated_for}},
-        "spec": {"selector": {"matchLabels": labels()},
-            "template": {"metadata": {"labels": labels()}, "spec": pod_spec(program, image)}},
-        "status": {}});
+    let mut desired = json!({
+        "apiVersion": "apps/v1", "kind": "Deployment",
+        "metadata": {
+            "name": PROXY_NAME, "namespace": PROXY_NAMESPACE, "labels": labels(), "generation": 1,
+            "annotations": {GENERATED_FOR: generated_for},
+        },
+        "spec": {
+            "selector": {"matchLabels": labels()},
+            "template": {"metadata": {"labels": labels()}, "spec": pod_spec(program, image)},
+        },
+        "status": {},
+    });
     admit(view, DEPLOYMENTS, PROXY_NAME, &mut desired)?;
     writes.extend(match existing {
         None => create(DEPLOYMENTS, &desired),
@@ -51,7 +63,11 @@ pub(super) fn run(context: Context<'_>, program: &str, image: &str) -> Result<Ve
             if let Some(spec) = value["spec"]["template"]["spec"].as_object_mut() {
                 for field in ["containers", "initContainers"] {
                     spec.remove(field);
-                    spec.extend(at(&desired, "/spec/template/spec").get(field).map(|new| (field.into(), new.clone())));
+                    spec.extend(
+                        at(&desired, "/spec/template/spec")
+                            .get(field)
+                            .map(|new| (field.into(), new.clone())),
+                    );
                 }
             }
             set(&mut value, &["metadata", "annotations", GENERATED_FOR], generated_for);
@@ -64,13 +80,17 @@ pub(super) fn run(context: Context<'_>, program: &str, image: &str) -> Result<Ve
 
 /// Returns the writes that delete the proxy.
 pub(super) fn stop(Context { view, now, .. }: Context<'_>) -> Vec<Write> {
-    let delete = |resource| begin_deletion(view.get(resource, PROXY_NAMESPACE, PROXY_NAME)?, "", now);
+    let delete =
+        |resource| begin_deletion(view.get(resource, PROXY_NAMESPACE, PROXY_NAME)?, "", now);
     delete(DEPLOYMENTS).into_iter().chain(delete(SERVICES)).collect()
 }
 
 /// Returns the load balancer addresses of the proxy's Service, in the form of an Ingress's status.
 pub(super) fn addresses(view: &View) -> Vec<Value> {
-    let service = view.get(SERVICES, PROXY_NAMESPACE, PROXY_NAME).map(|service| service.value()).unwrap_or_default();
+    let service = view
+        .get(SERVICES, PROXY_NAMESPACE, PROXY_NAME)
+        .map(|service| service.value())
+        .unwrap_or_default();
     let mut addresses = list(&service, "/status/loadBalancer/ingress").to_vec();
     for address in addresses.iter_mut().filter_map(Value::as_object_mut) {
         address.remove("ipMode");
@@ -104,36 +124,55 @@ fn closed_port(view: &View) -> Option<String> {
     let service = view.get(SERVICES, PROXY_NAMESPACE, PROXY_NAME)?;
     let (uid, service) = (service.uid.to_string(), service.value());
     let events = view.list("events", Some(PROXY_NAMESPACE)).filter(|event| is_port_event(event));
-    let mut events =
-        events.filter(|event| event.facet.field("involvedObject.uid") == Some(&uid)).map(|one| one.value());
+    let mut events = events
+        .filter(|event| event.facet.field("involvedObject.uid") == Some(&uid))
+        .map(|one| one.value());
     // The load balancer's own Events belong to `missing_address`.
     let event = events.find(|event| !text(event, "/source/host").is_empty())?;
-    let node_ports =
-        list(&service, "/spec/ports").iter().map(|port| format!("{} for {}", port["nodePort"], port["port"]));
+    let node_ports = list(&service, "/spec/ports")
+        .iter()
+        .map(|port| format!("{} for {}", port["nodePort"], port["port"]));
     let (report, node_ports) = (text(&event, "/message"), Vec::from_iter(node_ports).join(", "));
-    Some(format!("The proxy's Service got this report: {report}. Its node ports also reach the proxy: {node_ports}"))
+    Some(format!(
+        "The proxy's Service got this report: {report}. Its node ports also reach the proxy: \
+         {node_ports}"
+    ))
 }
 
 fn failing_pod(view: &View) -> Option<String> {
-    view.list("pods", Some(PROXY_NAMESPACE)).filter(|pod| is_pod(pod) && pod.facet.deleting.is_none()).find_map(|pod| {
-        let (name, status) = (&pod.key.name, pod.value_at(&["status"]));
-        let containers = ["/initContainerStatuses", "/containerStatuses"].into_iter().flat_map(|at| list(&status, at));
-        let mut reasons = containers.map(|container| text(container, "/state/waiting/reason"));
-        reasons.any(|reason| !matches!(reason, "" | "ContainerCreating" | "PodInitializing")).then(|| {
+    view.list("pods", Some(PROXY_NAMESPACE))
+        .filter(|pod| is_pod(pod) && pod.facet.deleting.is_none())
+        .find_map(|pod| {
+            let (name, status) = (&pod.key.name, pod.value_at(&["status"]));
+            let containers = ["/initContainerStatuses", "/containerStatuses"]
+                .into_iter()
+                .flat_map(|at| list(&status, at));
+            let mut reasons = containers.map(|container| text(container, "/state/waiting/reason"));
+            reasons.any(|reason| !matches!(
+            reason, "" | "ContainerCreating" | "PodInitializing"
+        )).then(|| {
             format!(
-                "A pod of the proxy cannot start: `kubectl -n {PROXY_NAMESPACE} describe pod {name}` says why. \
+                "A pod of the proxy cannot start: `kubectl -n {PROXY_NAMESPACE} describe pod \
+                 {name}` says why. \
                 The key ingress-image of the ConfigMap kube-system/parts selects its image"
             )
         })
-    })
+        })
 }
 
-/// Returns the load balancer's reason why the proxy's Service has no address, such as a port that is taken.
+/// Returns the load balancer's reason why the proxy's Service has no address, such as a port that
+/// is taken.
 fn missing_address(view: &View) -> Option<String> {
     let service = view.get(SERVICES, PROXY_NAMESPACE, PROXY_NAME)?.value();
     let reason = match Part::LoadBalancer.choice(view.get_key(&parts::key())) {
-        Choice::Off => "load-balancer is off in the ConfigMap kube-system/parts; turn it on, or use the node ports",
-        _ => text(list(&service, "/status/conditions").iter().find(|one| one["status"] == "False")?, "/message"),
+        Choice::Off => {
+            "load-balancer is off in the ConfigMap kube-system/parts; turn it on, or use the node \
+             ports"
+        }
+        _ => text(
+            list(&service, "/status/conditions").iter().find(|one| one["status"] == "False")?,
+            "/message",
+        ),
     };
     let pending = list(&service, "/status/loadBalancer/ingress").is_empty();
     pending.then(|| format!("Service {PROXY_NAMESPACE}/{PROXY_NAME} has no address: {reason}"))
@@ -143,7 +182,8 @@ fn labels() -> Value {
     json!({NAME_LABEL: PROXY_NAME})
 }
 
-/// Returns the proxy's program and image, or `None` if ingress is off or left to another controller.
+/// Returns the proxy's program and image, or `None` if ingress is off or left to another
+/// controller.
 pub(super) fn chosen(view: &View) -> Option<(&'static str, String)> {
     let parts = view.get_key(&parts::key()).map(|parts| parts.value()).unwrap_or_default();
     let (program, image) = match Part::Ingress.choice_in(&parts) {
@@ -152,7 +192,10 @@ pub(super) fn chosen(view: &View) -> Option<(&'static str, String)> {
         Choice::Builtin => ("builtin", BUILTIN_IMAGE),
         Choice::Named(_) | Choice::Off => return None,
     };
-    let chosen = parts["data"][parts::INGRESS_IMAGE].as_str().map(str::trim).filter(|image| !image.is_empty());
+    let chosen = parts["data"][parts::INGRESS_IMAGE]
+        .as_str()
+        .map(str::trim)
+        .filter(|image| !image.is_empty());
     Some((program, chosen.unwrap_or(image).to_owned()))
 }
 
@@ -166,25 +209,39 @@ fn pod_spec(program: &str, image: &str) -> Value {
             "securityContext": {"allowPrivilegeEscalation": false, "readOnlyRootFilesystem": true,
                 "capabilities": {"drop": ["ALL"]}}})
     };
-    let mut spec = json!({"serviceAccountName": PROXY_NAME, "enableServiceLinks": false,
-        "priorityClassName": "system-cluster-critical", "volumes": [{"name": "state", "emptyDir": {}}],
-        "securityContext": {"runAsNonRoot": true, "runAsUser": USER, "runAsGroup": USER,
-            "seccompProfile": {"type": "RuntimeDefault"}}});
+    let mut spec = json!({
+        "serviceAccountName": PROXY_NAME, "enableServiceLinks": false,
+        "priorityClassName": "system-cluster-critical",
+        "volumes": [{"name": "state", "emptyDir": {}}],
+        "securityContext": {
+            "runAsNonRoot": true, "runAsUser": USER, "runAsGroup": USER,
+            "seccompProfile": {"type": "RuntimeDefault"},
+        },
+    });
     let mut proxy = container("proxy", image, &["/rutter"]);
     if image != BUILTIN_IMAGE {
         // The binary brings its own loader and libraries, so it runs in any image.
         let copy = format!("{STATE_DIR}/program");
-        let install = container("install", BUILTIN_IMAGE, &["/rutter", "ingress", "--install", &copy]);
+        let install =
+            container("install", BUILTIN_IMAGE, &["/rutter", "ingress", "--install", &copy]);
         spec["initContainers"] = json!([install]);
-        proxy["command"] =
-            json!([format!("{copy}/loader"), "--library-path", format!("{copy}/lib"), format!("{copy}/rutter")]);
+        proxy["command"] = json!([
+            format!("{copy}/loader"),
+            "--library-path",
+            format!("{copy}/lib"),
+            format!("{copy}/rutter")
+        ]);
     }
     proxy["args"] = json!(["ingress", "--with", program]);
-    proxy["ports"] =
-        json!([{"name": "http", "containerPort": HTTP_PORT}, {"name": "https", "containerPort": HTTPS_PORT}]);
+    proxy["ports"] = json!([
+        {"name": "http", "containerPort": HTTP_PORT},
+        {"name": "https", "containerPort": HTTPS_PORT},
+    ]);
     // The proxy listens only when it has a configuration.
-    proxy["startupProbe"] = json!({"tcpSocket": {"port": "http"}, "initialDelaySeconds": 1, "periodSeconds": 1,
-        "failureThreshold": 300});
+    proxy["startupProbe"] = json!({
+        "tcpSocket": {"port": "http"},
+        "initialDelaySeconds": 1, "periodSeconds": 1, "failureThreshold": 300,
+    });
     spec["containers"] = json!([proxy]);
     spec
 }
@@ -200,7 +257,10 @@ fn create_service(Context { view, now, .. }: Context<'_>) -> Result<Vec<Write>, 
     admit(view, SERVICES, PROXY_NAME, &mut value)?;
     let request = AdmissionRequest {
         operation: Operation::Create,
-        kind: api::kinds::builtin().iter().find(|kind| &*kind.resource == SERVICES).expect("Service is built in"),
+        kind: api::kinds::builtin()
+            .iter()
+            .find(|kind| &*kind.resource == SERVICES)
+            .expect("Service is built in"),
         subresource: "",
         namespace: PROXY_NAMESPACE,
         name: PROXY_NAME,
@@ -213,7 +273,10 @@ fn create_service(Context { view, now, .. }: Context<'_>) -> Result<Vec<Write>, 
         may: &|_| true,
     };
     let allocate = service::STRATEGY.allocate.expect("Services have an allocator");
-    let allocations = allocate(&request, &mut value, || ALLOCATION_OFFSET).map_err(|status| status.message.clone())?;
-    let records = allocations.iter().filter_map(|allocation| create(&allocation.key.resource, &allocation.object));
+    let allocations = allocate(&request, &mut value, || ALLOCATION_OFFSET)
+        .map_err(|status| status.message.clone())?;
+    let records = allocations
+        .iter()
+        .filter_map(|allocation| create(&allocation.key.resource, &allocation.object));
     Ok(records.chain(create(SERVICES, &value)).collect())
 }

@@ -1,5 +1,7 @@
 //! Merges Ingresses into one routing table, and explains each rule that cannot be served.
-use api::kinds::networking::ingress::route_table::{PathRoute, RouteTable, ServiceBackend, TlsSecret};
+use api::kinds::networking::ingress::route_table::{
+    PathRoute, RouteTable, ServiceBackend, TlsSecret,
+};
 use api::unstructured::{at, list, text};
 use model::object::Object;
 use serde_json::Value;
@@ -16,7 +18,8 @@ const WARNINGS_MAX: usize = 8;
 /// Parts of the names of annotations that configure other ingress controllers.
 const FOREIGN_ANNOTATIONS: [&str; 3] = ["ingress.kubernetes.io/", "haproxy.org/", "nginx.org/"];
 
-/// The table of one Ingress, and the route to its default backend for each of its hosts and for all hosts.
+/// The table of one Ingress, and the route to its default backend for each of its hosts and for all
+/// hosts.
 type IngressRules = (RouteTable, BTreeMap<String, PathRoute>);
 
 /// An Ingress of Rutter's class, or of a class that does not exist.
@@ -61,13 +64,15 @@ impl TableBuilder {
     /// Builds the table and adds warnings to the Ingresses. In a conflict the earlier Ingress wins.
     pub(super) fn build(view: &View, ingresses: &mut [ServedIngress<'_>]) -> RouteTable {
         let mut builder = Self::default();
-        let translated: Vec<_> = ingresses.iter_mut().map(|ingress| translate(view, ingress)).collect();
+        let translated: Vec<_> =
+            ingresses.iter_mut().map(|ingress| translate(view, ingress)).collect();
         let fitting = find_fitting(ingresses, &translated);
         for (index, (ingress, rules)) in ingresses.iter_mut().zip(translated).enumerate() {
             if fitting.contains(&index) {
                 builder.add(ingress, rules);
             } else {
-                let message = "The Ingress is not served, because the routing table is full: delete unused rules";
+                let message = "The Ingress is not served, because the routing table is full: \
+                    delete unused rules";
                 ingress.warnings = [("TableFull", message.to_owned())].into();
             }
         }
@@ -85,19 +90,34 @@ impl TableBuilder {
     }
 
     fn add(&mut self, ingress: &mut ServedIngress<'_>, (own, defaults): IngressRules) {
-        for (host, route) in own.routes.iter().flat_map(|(host, routes)| routes.iter().map(move |route| (host, route)))
+        for (host, route) in own
+            .routes
+            .iter()
+            .flat_map(|(host, routes)| routes.iter().map(move |route| (host, route)))
         {
             let owner = self.owners.entry((host.clone(), route.path.clone(), route.exact));
             let (owner, backend) = owner.or_insert_with(|| (ingress.name(), route.backend.clone()));
             if *backend != route.backend {
                 let path = if route.path.is_empty() { "/" } else { &route.path };
-                ingress.warn("RuleConflict", format!("The rule for {host}{path} is ignored, because Ingress {owner} has an earlier one: remove one of them"));
+                ingress.warn(
+                    "RuleConflict",
+                    format!(
+                        "The rule for {host}{path} is ignored, \
+                    because Ingress {owner} has an earlier one: remove one of them"
+                    ),
+                );
             }
         }
         for (host, secret) in own.tls {
             let used = self.table.tls.entry(host.clone()).or_insert_with(|| secret.clone());
             if *used != secret {
-                ingress.warn("CertificateConflict", format!("Secret {secret} is ignored for host {host:?}, because an older Ingress names {used}: remove one of them"));
+                ingress.warn(
+                    "CertificateConflict",
+                    format!(
+                        "Secret {secret} is ignored for host \
+                    {host:?}, because an older Ingress names {used}: remove one of them"
+                    ),
+                );
             } else if let Some(entry) = own.secrets.get(&secret) {
                 self.table.secrets.entry(secret).or_insert_with(|| entry.clone());
             }
@@ -110,8 +130,8 @@ impl TableBuilder {
     }
 }
 
-/// Returns the indexes of the Ingresses that fit into the table. The newest ones of the namespaces that use most of it
-/// are left out first, so one namespace cannot displace the others.
+/// Returns the indexes of the Ingresses that fit into the table. The newest ones of the namespaces
+/// that use most of it are left out first, so one namespace cannot displace the others.
 fn find_fitting(ingresses: &[ServedIngress<'_>], translated: &[IngressRules]) -> BTreeSet<usize> {
     let (mut used, mut order) = (BTreeMap::new(), BTreeMap::new());
     for (index, (ingress, rules)) in ingresses.iter().zip(translated).enumerate() {
@@ -138,10 +158,15 @@ fn translate(view: &View, ingress: &mut ServedIngress<'_>) -> IngressRules {
         for entry in list(rule, "/http/paths") {
             let Some((path, exact)) = translate_path(ingress, entry) else { continue };
             let backend = add_backend(view, ingress, &entry["backend"], &mut table);
-            table.routes.entry(text(rule, "/host").into()).or_default().push(PathRoute { path, exact, backend });
+            table.routes.entry(text(rule, "/host").into()).or_default().push(PathRoute {
+                path,
+                exact,
+                backend,
+            });
         }
     }
-    let mut hosts: BTreeSet<&str> = list(&spec, "/rules").iter().map(|rule| text(rule, "/host")).collect();
+    let mut hosts: BTreeSet<&str> =
+        list(&spec, "/rules").iter().map(|rule| text(rule, "/host")).collect();
     let mut defaults = BTreeMap::new();
     if spec["defaultBackend"].is_object() {
         hosts.insert("");
@@ -151,23 +176,41 @@ fn translate(view: &View, ingress: &mut ServedIngress<'_>) -> IngressRules {
     }
     for tls in list(&spec, "/tls").iter().filter(|tls| !text(tls, "/secretName").is_empty()) {
         let name = text(tls, "/secretName");
-        let revision = view.get("secrets", &ingress.object.key.namespace, name).map(|secret| secret.revision.0);
+        let revision = view
+            .get("secrets", &ingress.object.key.namespace, name)
+            .map(|secret| secret.revision.0);
         if revision.is_none() {
-            ingress.warn("SecretNotFound", format!("Secret {name} does not exist, so its last valid certificate or the default one is served: create it with `kubectl create secret tls {name}`"));
+            ingress.warn(
+                "SecretNotFound",
+                format!(
+                    "Secret {name} does not exist, so its last \
+                valid certificate or the default one is served: create it with `kubectl create \
+                secret tls {name}`"
+                ),
+            );
         }
-        table.secrets.insert(ingress.qualify(name), TlsSecret { revision, ingress: ingress.name() });
+        table
+            .secrets
+            .insert(ingress.qualify(name), TlsSecret { revision, ingress: ingress.name() });
         let named: BTreeSet<&str> = list(tls, "/hosts").iter().filter_map(Value::as_str).collect();
         // The first entry without hosts applies to the hosts of the rules.
         for host in if named.is_empty() { std::mem::take(&mut hosts) } else { named } {
             table.tls.entry(host.to_owned()).or_insert_with(|| ingress.qualify(name));
         }
     }
-    let annotations = at(&ingress.value, "/metadata/annotations").as_object().into_iter().flat_map(|all| all.keys());
-    let foreign = annotations.filter(|name| FOREIGN_ANNOTATIONS.iter().any(|part| name.contains(part)));
+    let annotations = at(&ingress.value, "/metadata/annotations")
+        .as_object()
+        .into_iter()
+        .flat_map(|all| all.keys());
+    let foreign =
+        annotations.filter(|name| FOREIGN_ANNOTATIONS.iter().any(|part| name.contains(part)));
     for name in foreign.cloned().collect::<Vec<_>>() {
         ingress.warn(
             "AnnotationIgnored",
-            format!("The annotation {name} has no effect: remove it, or install its controller and name that class"),
+            format!(
+                "The annotation {name} has no effect: remove it, or install its controller and \
+                name that class"
+            ),
         );
     }
     (table, defaults)
@@ -185,8 +228,10 @@ fn translate_path(ingress: &mut ServedIngress<'_>, entry: &Value) -> Option<(Str
         }
     }
     if encoded.len() > PATH_BYTES_MAX {
-        ingress
-            .warn("PathTooLong", format!("The path {encoded:.40}... is ignored: shorten it to {PATH_BYTES_MAX} bytes"));
+        ingress.warn(
+            "PathTooLong",
+            format!("The path {encoded:.40}... is ignored: shorten it to {PATH_BYTES_MAX} bytes"),
+        );
         return None;
     }
     if entry["pathType"] == "ImplementationSpecific" && path.contains(['*', '(', '[']) {
@@ -198,42 +243,75 @@ fn translate_path(ingress: &mut ServedIngress<'_>, entry: &Value) -> Option<(Str
     Some((encoded, exact))
 }
 
-/// Returns the backend's name. An unusable backend keeps its route, so that its requests do not reach another Service.
-fn add_backend(view: &View, ingress: &mut ServedIngress<'_>, backend: &Value, table: &mut RouteTable) -> String {
+/// Returns the backend's name. An unusable backend keeps its route, so that its requests do not
+/// reach another Service.
+fn add_backend(
+    view: &View,
+    ingress: &mut ServedIngress<'_>,
+    backend: &Value,
+    table: &mut RouteTable,
+) -> String {
     let (service, port) = (text(backend, "/service/name"), at(backend, "/service/port"));
-    let port = if text(port, "/name").is_empty() { port["number"].to_string() } else { text(port, "/name").to_owned() };
+    let port = if text(port, "/name").is_empty() {
+        port["number"].to_string()
+    } else {
+        text(port, "/name").to_owned()
+    };
     let name = format!("{}:{port}", ingress.qualify(service));
     if !table.backends.contains_key(&name) {
         match resolve_backend(view, ingress, service, &port) {
             Ok(resolved) => _ = table.backends.insert(name.clone(), resolved),
-            Err(error) => ingress.warn("BackendUnavailable", format!("Requests get 503, because {error}")),
+            Err(error) => {
+                ingress.warn("BackendUnavailable", format!("Requests get 503, because {error}"))
+            }
         }
     }
     name
 }
 
 /// `port` is the name or the number of a port of the Service `name`.
-fn resolve_backend(view: &View, ingress: &ServedIngress<'_>, name: &str, port: &str) -> Result<ServiceBackend, String> {
+fn resolve_backend(
+    view: &View,
+    ingress: &ServedIngress<'_>,
+    name: &str,
+    port: &str,
+) -> Result<ServiceBackend, String> {
     if name.is_empty() {
         return Err("resource backends are not supported: name a Service".into());
     }
     let service = view.get("services", &ingress.object.key.namespace, name);
-    let service =
-        service.ok_or_else(|| format!("Service {name} does not exist: create it or correct the name"))?.value();
+    let service = service
+        .ok_or_else(|| format!("Service {name} does not exist: create it or correct the name"))?
+        .value();
     if text(&service, "/spec/type") == "ExternalName" {
-        return Err(format!("Service {name} has the type ExternalName: use a Service with endpoints"));
+        return Err(format!(
+            "Service {name} has the type ExternalName: use a Service with endpoints"
+        ));
     }
-    let mut tcp = list(&service, "/spec/ports").iter().filter(|one| matches!(text(one, "/protocol"), "" | "TCP"));
-    let found = tcp.find(|one| port.parse().map_or_else(|_| one["name"] == port, |number: u16| one["port"] == number));
-    let found = found.ok_or_else(|| format!("Service {name} has no TCP port {port}: name one of its ports"))?;
+    let mut tcp = list(&service, "/spec/ports")
+        .iter()
+        .filter(|one| matches!(text(one, "/protocol"), "" | "TCP"));
+    let found = tcp.find(|one| {
+        port.parse().map_or_else(|_| one["name"] == port, |number: u16| one["port"] == number)
+    });
+    let found = found
+        .ok_or_else(|| format!("Service {name} has no TCP port {port}: name one of its ports"))?;
     let http2 = match text(found, "/appProtocol") {
         "https" | "kubernetes.io/wss" => {
-            return Err(format!("port {port} of Service {name} expects TLS: name a port for plain HTTP"));
+            return Err(format!(
+                "port {port} of Service {name} expects TLS: name a port for plain HTTP"
+            ));
         }
         "" => text(found, "/name") == "grpc",
         protocol => matches!(protocol, "kubernetes.io/h2c" | "grpc"),
     };
     let address = format!("{}:{}", text(&service, "/spec/clusterIP"), found["port"]);
-    let cluster_address = address.parse().ok().filter(|_| text(&service, "/spec/internalTrafficPolicy") != "Local");
-    Ok(ServiceBackend { service: ingress.qualify(name), port: text(found, "/name").to_owned(), http2, cluster_address })
+    let cluster_address =
+        address.parse().ok().filter(|_| text(&service, "/spec/internalTrafficPolicy") != "Local");
+    Ok(ServiceBackend {
+        service: ingress.qualify(name),
+        port: text(found, "/name").to_owned(),
+        http2,
+        cluster_address,
+    })
 }

@@ -1,7 +1,8 @@
-//! A Job's backoff after pod failures: 10 seconds, doubling up to 6 minutes, and reset by a success.
+//! A Job's backoff after pod failures: 10 seconds, doubling up to 6 minutes, and reset by a
+//! success.
 //!
-//! Kubernetes keeps this state in memory. Here it is an annotation of the Job, and uses the log's timestamps instead of
-//! a node's clock.
+//! Kubernetes keeps this state in memory. Here it is an annotation of the Job, and uses the log's
+//! timestamps instead of a node's clock.
 use crate::limits::{JOB_WAIT_FIRST_MILLIS, JOB_WAIT_MAX_MILLIS};
 use api::unstructured::{annotation, set, unset};
 use model::revision::Millis;
@@ -26,7 +27,11 @@ pub(super) fn record(job: &mut Value, succeeded: usize, failed: usize, now: Mill
     if failed > 0 {
         let before = read(job).map_or(0, |(count, _)| count);
         let count = before.saturating_add(u32::try_from(failed).unwrap_or(u32::MAX));
-        set(job, &["metadata", "annotations", ANNOTATION], format!("{count} {}", now.rfc3339_micro()));
+        set(
+            job,
+            &["metadata", "annotations", ANNOTATION],
+            format!("{count} {}", now.rfc3339_micro()),
+        );
     }
 }
 

@@ -1,7 +1,7 @@
 //! Evaluates `spec.backoffLimitPerIndex` (KEP-3850).
 //!
-//! The failure count of an index is stored in annotations of its pods. A failed pod therefore keeps its finalizer until
-//! a replacement takes over the count.
+//! The failure count of an index is stored in annotations of its pods. A failed pod therefore keeps
+//! its finalizer until a replacement takes over the count.
 use super::backoff;
 use super::failure_policy::{FailureAction, action_for};
 use super::pods::JobPod;
@@ -15,7 +15,8 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Pod annotations with the counted and the ignored earlier failures of the index.
 const FAILURES: &str = "batch.kubernetes.io/job-index-failure-count";
 const IGNORED: &str = "batch.kubernetes.io/job-index-ignored-failure-count";
-/// The pod annotation with the log time at which the failure was first seen. The backoff of the index starts then.
+/// The pod annotation with the log time at which the failure was first seen. The backoff of the
+/// index starts then.
 const FAILED_AT: &str = "rutter.dev/job-index-failed-at";
 
 /// How often an index has failed.
@@ -28,7 +29,9 @@ pub(super) struct IndexFailures {
 impl IndexFailures {
     /// Reads the failures before `pod` from its annotations.
     fn before(pod: &Value) -> Self {
-        let count = |name| annotation(pod, name).parse::<i32>().ok().and_then(|count| u32::try_from(count).ok());
+        let count = |name| {
+            annotation(pod, name).parse::<i32>().ok().and_then(|count| u32::try_from(count).ok())
+        };
         Self { failures: count(FAILURES).unwrap_or(0), ignored: count(IGNORED).unwrap_or(0) }
     }
 
@@ -63,7 +66,8 @@ pub(super) struct IndexResults {
     pub(super) kept: BTreeSet<Key>,
 }
 
-/// Evaluates the uncounted pods. `done` and `failed` are the indexes that had already succeeded or failed.
+/// Evaluates the uncounted pods. `done` and `failed` are the indexes that had already succeeded or
+/// failed.
 pub(super) fn evaluate(
     job: &Value,
     spec: &JobSpec,
@@ -74,13 +78,19 @@ pub(super) fn evaluate(
     let mut results = IndexResults { failed, kept: BTreeSet::new() };
     let (Some(limit), Some(end)) = (spec.per_index, spec.completions) else { return results };
     let index = |job_pod: &JobPod| job_pod.index.filter(|index| *index < end);
-    let succeeded = pods.iter().filter(|job_pod| job_pod.tracked && job_pod.succeeded()).filter_map(index);
+    let succeeded =
+        pods.iter().filter(|job_pod| job_pod.tracked && job_pod.succeeded()).filter_map(index);
     let done: BTreeSet<usize> = done.iter().copied().chain(succeeded).collect();
-    let active: BTreeSet<usize> = pods.iter().filter(|job_pod| job_pod.pod.active()).filter_map(index).collect();
+    let active: BTreeSet<usize> =
+        pods.iter().filter(|job_pod| job_pod.pod.active()).filter_map(index).collect();
     let ended = pods.iter().filter(|job_pod| job_pod.tracked && job_pod.failed(spec.only_failed));
     let ended: Vec<(usize, &JobPod, Value)> = ended
         .filter_map(|job_pod| {
-            Some((index(job_pod).filter(|index| !done.contains(index))?, job_pod, job_pod.pod.object.value()))
+            Some((
+                index(job_pod).filter(|index| !done.contains(index))?,
+                job_pod,
+                job_pod.pod.object.value(),
+            ))
         })
         .collect();
     for (index, job_pod, value) in &ended {
@@ -107,7 +117,8 @@ pub(super) fn evaluate(
     results
 }
 
-/// Returns when the index of a failed pod may be retried. Without a recorded failure time, the backoff starts at `now`.
+/// Returns when the index of a failed pod may be retried. Without a recorded failure time, the
+/// backoff starts at `now`.
 pub(super) fn due(job: &Value, job_pod: &JobPod, now: Millis) -> Millis {
     let value = job_pod.pod.object.value();
     let since = Millis::parse(annotation(&value, FAILED_AT)).unwrap_or(now);
@@ -134,18 +145,31 @@ mod tests {
 
     /// Builds a pod whose index failed `failures` times before.
     fn job_pod(name: &str, index: usize, phase: &str, failures: u32, tracked: bool) -> JobPod {
-        let finalizers = if tracked { json!(["batch.kubernetes.io/job-tracking"]) } else { json!([]) };
-        let pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "namespace": "n", "finalizers": finalizers,
+        let finalizers =
+            if tracked { json!(["batch.kubernetes.io/job-tracking"]) } else { json!([]) };
+        let pod = json!({
+            "apiVersion": "v1", "kind": "Pod",
+            "metadata": {
+                "name": name, "namespace": "n", "finalizers": finalizers,
                 "labels": {"batch.kubernetes.io/job-completion-index": index.to_string()},
-                "annotations": {FAILURES: failures.to_string()}},
-            "status": {"phase": phase}});
+                "annotations": {FAILURES: failures.to_string()},
+            },
+            "status": {"phase": phase},
+        });
         let body = api::kinds::body("pods", &pod).expect("a pod");
-        JobPod::read(&Arc::new(body.join(Key::new("pods", "n", name), Uid(1), Millis(0), Revision(1))))
+        JobPod::read(&Arc::new(body.join(
+            Key::new("pods", "n", name),
+            Uid(1),
+            Millis(0),
+            Revision(1),
+        )))
     }
 
     #[test]
     fn one_failed_pod_is_kept_for_each_index_that_is_tried_again() {
-        let job = json!({"spec": {"completionMode": "Indexed", "completions": 9, "backoffLimitPerIndex": 3}});
+        let job = json!({
+            "spec": {"completionMode": "Indexed", "completions": 9, "backoffLimitPerIndex": 3}
+        });
         let pods = [
             job_pod("succeeded-before", 0, "Failed", 0, true),
             job_pod("succeeded-too", 1, "Failed", 0, true),
@@ -159,18 +183,28 @@ mod tests {
             job_pod("newer", 6, "Failed", 2, true),
             job_pod("outside", 9, "Failed", 9, true),
         ];
-        let results = evaluate(&job, &JobSpec::read(&job), &pods, &BTreeSet::from([0]), BTreeSet::from([3]));
+        let results =
+            evaluate(&job, &JobSpec::read(&job), &pods, &BTreeSet::from([0]), BTreeSet::from([3]));
         assert_eq!(results.failed, BTreeSet::from([2, 3]));
         assert_eq!(results.kept.iter().map(|key| &*key.name).collect::<Vec<_>>(), ["newer"]);
     }
 
     #[test]
     fn what_cannot_be_read_is_no_failure() {
-        for (text, failures) in
-            [("2", 2), ("", 0), ("-1", 0), ("x", 0), ("2147483648", 0), ("2147483647", 2_147_483_647)]
-        {
+        for (text, failures) in [
+            ("2", 2),
+            ("", 0),
+            ("-1", 0),
+            ("x", 0),
+            ("2147483648", 0),
+            ("2147483647", 2_147_483_647),
+        ] {
             let pod = json!({"metadata": {"annotations": {FAILURES: text}}});
-            assert_eq!(IndexFailures::before(&pod), IndexFailures { failures, ignored: 0 }, "{text}");
+            assert_eq!(
+                IndexFailures::before(&pod),
+                IndexFailures { failures, ignored: 0 },
+                "{text}"
+            );
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Reconciles one Job: counts its finished pods, then lets it fail, succeed or continue (upstream: `syncJob`).
+//! Reconciles one Job: counts its finished pods, then lets it fail, succeed or continue (upstream:
+//! `syncJob`).
 use super::failure_policy::{FailureAction, action_for};
 use super::reconcile::JobSync;
 use super::spec::{managed_elsewhere, with_generated_selector};
@@ -15,7 +16,10 @@ use store::view::View;
 
 /// Whether the Job would adopt this orphaned pod.
 pub(super) fn would_adopt(job: &Value, pod: &Object) -> bool {
-    let selects = || selectors::read(at(job, "/spec/selector")).is_some_and(|selector| selector.matches(&pod.facet));
+    let selects = || {
+        selectors::read(at(job, "/spec/selector"))
+            .is_some_and(|selector| selector.matches(&pod.facet))
+    };
     !managed_elsewhere(job) && !finish::finished(job) && selects()
 }
 
@@ -31,12 +35,16 @@ pub(super) fn decide(view: &View, object: &Arc<Object>, now: Millis) -> Decision
     if managed_elsewhere(&sync.next) {
         return finish::expire(&sync);
     }
-    let Some(selector) = selectors::read(at(&sync.next, "/spec/selector")) else { return Decision::idle() };
+    let Some(selector) = selectors::read(at(&sync.next, "/spec/selector")) else {
+        return Decision::idle();
+    };
     let pods = sync.claim_pods(&selector);
     if finish::finished(&sync.next) {
         return finish::clean_up(sync, &pods);
     }
-    if let Some(message) = failure_policy::job_failure(&sync.next, &pods, sync.spec.only_failed).filter(|_| !deleting) {
+    if let Some(message) =
+        failure_policy::job_failure(&sync.next, &pods, sync.spec.only_failed).filter(|_| !deleting)
+    {
         finish::set_failure_target(&mut sync, failure_policy::REASON, &message);
     }
     if !sync.count(pods) {
@@ -77,13 +85,18 @@ fn failure(sync: &mut JobSync<'_>) -> Option<(&'static str, &'static str)> {
         .count();
     let failed = i64::try_from(sync.failed + waiting).unwrap_or(i64::MAX);
     // With `restartPolicy: OnFailure`, container restarts count towards the limit.
-    let restarts: i64 =
-        if sync.spec.on_failure { sync.active.iter().map(super::pods::JobPod::restarts).sum() } else { 0 };
+    let restarts: i64 = if sync.spec.on_failure {
+        sync.active.iter().map(super::pods::JobPod::restarts).sum()
+    } else {
+        0
+    };
     if failed > limit || (restarts > 0 && restarts >= limit) {
         return Some(("BackoffLimitExceeded", "Job has reached the specified backoff limit"));
     }
     match running::deadline(sync) {
-        Some(due) if due <= sync.now => Some(("DeadlineExceeded", "Job was active longer than specified deadline")),
+        Some(due) if due <= sync.now => {
+            Some(("DeadlineExceeded", "Job was active longer than specified deadline"))
+        }
         due => {
             if let Some(due) = due {
                 sync.wake(due);
@@ -104,7 +117,10 @@ fn failed_indexes(sync: &JobSync<'_>) -> Option<(&'static str, &'static str)> {
         return Some(("MaxFailedIndexesExceeded", message));
     }
     let settled = failed + sync.done.len();
-    sync.spec.completions.is_some_and(|all| settled >= all).then_some(("FailedIndexes", "Job has failed indexes"))
+    sync.spec
+        .completions
+        .is_some_and(|all| settled >= all)
+        .then_some(("FailedIndexes", "Job has failed indexes"))
 }
 
 /// Returns the reason and message if the Job has succeeded.
@@ -115,6 +131,9 @@ fn success(sync: &JobSync<'_>) -> Option<(&'static str, String)> {
     };
     let end = sync.spec.completions.filter(|_| sync.spec.indexed);
     let by_policy = end.and_then(|end| success_policy::met(&sync.next, &sync.done, end));
-    let reached = || enough.then(|| ("CompletionsReached", "Reached expected number of succeeded pods".to_owned()));
+    let reached = || {
+        enough
+            .then(|| ("CompletionsReached", "Reached expected number of succeeded pods".to_owned()))
+    };
     by_policy.map(|message| (success_policy::REASON, message)).or_else(reached)
 }

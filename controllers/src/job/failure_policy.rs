@@ -1,4 +1,5 @@
-//! Evaluates `spec.podFailurePolicy` (KEP-3329). The first matching rule gives the action for a failed pod.
+//! Evaluates `spec.podFailurePolicy` (KEP-3329). The first matching rule gives the action for a
+//! failed pod.
 use super::pods::JobPod;
 use api::unstructured::{at, list, text};
 use model::object::Object;
@@ -30,7 +31,9 @@ pub(super) fn action_for(job: &Value, pod: &Object) -> FailureAction {
     let actions = rules.iter().enumerate().filter_map(|(index, rule)| {
         let message = matched(rule, &value, &called)?;
         match text(rule, "/action") {
-            "FailJob" => Some(FailureAction::FailJob(format!("{message} matching FailJob rule at index {index}"))),
+            "FailJob" => Some(FailureAction::FailJob(format!(
+                "{message} matching FailJob rule at index {index}"
+            ))),
             "FailIndex" => Some(FailureAction::FailIndex),
             "Ignore" => Some(FailureAction::Ignore),
             "Count" => Some(FailureAction::Count),
@@ -58,15 +61,20 @@ fn matched(rule: &Value, pod: &Value, called: &str) -> Option<String> {
     let codes = at(rule, "/onExitCodes");
     if !codes.is_null() {
         let statuses = ["/status/containerStatuses", "/status/initContainerStatuses"];
-        let (name, code) =
-            statuses.into_iter().flat_map(|statuses| list(pod, statuses)).find_map(|s| exit(codes, s))?;
+        let (name, code) = statuses
+            .into_iter()
+            .flat_map(|statuses| list(pod, statuses))
+            .find_map(|s| exit(codes, s))?;
         return Some(format!("Container {name} for pod {called} failed with exit code {code}"));
     }
     let patterns = list(rule, "/onPodConditions");
     let fits = |condition: &&Value| {
         patterns.iter().any(|pattern| {
-            let status = Some(text(pattern, "/status")).filter(|status| !status.is_empty()).unwrap_or("True");
-            text(pattern, "/type") == text(condition, "/type") && status == text(condition, "/status")
+            let status = Some(text(pattern, "/status"))
+                .filter(|status| !status.is_empty())
+                .unwrap_or("True");
+            text(pattern, "/type") == text(condition, "/type")
+                && status == text(condition, "/status")
         })
     };
     let condition = list(pod, "/status/conditions").iter().find(fits)?;
@@ -91,13 +99,29 @@ mod tests {
     use super::*;
     use serde_json::json;
 
-    /// Matches `rule` against a pod `p` whose container `c` exited with 3 and whose init container `i` exited with 7.
+    /// Matches `rule` against a pod `p` whose container `c` exited with 3 and whose init container
+    /// `i` exited with 7.
     fn how(rule: Value) -> Option<String> {
-        let ended = |name: &str, code: i64| json!({"name": name, "state": {"terminated": {"exitCode": code}}});
-        let pod = json!({"status": {
-            "containerStatuses": [ended("fine", 0), {"name": "runs", "state": {"running": {}}}, ended("c", 3)],
-            "initContainerStatuses": [ended("i", 7)],
-            "conditions": [{"type": "Ready", "status": "False"}, {"type": "DisruptionTarget", "status": "True"}]}});
+        let ended = |name: &str, code: i64| {
+            json!({
+                "name": name,
+                "state": {"terminated": {"exitCode": code}},
+            })
+        };
+        let pod = json!({
+            "status": {
+                "containerStatuses": [
+                    ended("fine", 0),
+                    {"name": "runs", "state": {"running": {}}},
+                    ended("c", 3),
+                ],
+                "initContainerStatuses": [ended("i", 7)],
+                "conditions": [
+                    {"type": "Ready", "status": "False"},
+                    {"type": "DisruptionTarget", "status": "True"},
+                ],
+            }
+        });
         matched(&rule, &pod, "ns/p")
     }
 
@@ -110,7 +134,11 @@ mod tests {
             }
             json!({"onExitCodes": codes})
         };
-        let condition = |kind: &str, status: &str| json!({"onPodConditions": [{"type": kind, "status": status}]});
+        let condition = |kind: &str, status: &str| {
+            json!({
+                "onPodConditions": [{"type": kind, "status": status}]
+            })
+        };
         let main = Some("Container c for pod ns/p failed with exit code 3");
         let init = Some("Container i for pod ns/p failed with exit code 7");
         for (rule, want) in [
@@ -123,7 +151,10 @@ mod tests {
             (codes("NotIn", json!([3, 7]), None), None),
             (codes("NotIn", json!([1]), Some("fine")), None),
             (codes("Over", json!([1]), None), None),
-            (condition("DisruptionTarget", "True"), Some("Pod ns/p has condition DisruptionTarget")),
+            (
+                condition("DisruptionTarget", "True"),
+                Some("Pod ns/p has condition DisruptionTarget"),
+            ),
             (condition("DisruptionTarget", ""), Some("Pod ns/p has condition DisruptionTarget")),
             (condition("Ready", "False"), Some("Pod ns/p has condition Ready")),
             (condition("Ready", "True"), None),

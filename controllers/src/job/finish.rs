@@ -1,7 +1,8 @@
 //! Finishes a Job, and deletes it after `ttlSecondsAfterFinished`.
 //!
-//! First the Job gets the condition `SuccessCriteriaMet` or `FailureTarget`, and its active pods are deleted. When no
-//! pod runs any more, it gets `Complete` or `Failed`. No pod is counted after that.
+//! First the Job gets the condition `SuccessCriteriaMet` or `FailureTarget`, and its active pods
+//! are deleted. When no pod runs any more, it gets `Complete` or `Failed`. No pod is counted after
+//! that.
 use super::pods::{JobPod, TRACKING};
 use super::reconcile::JobSync;
 use crate::framework::writes::{begin_deletion, drop_finalizer};
@@ -17,7 +18,10 @@ const FOREGROUND: &str = "foregroundDeletion";
 
 /// Returns the condition `Complete` or `Failed`, if one is true.
 fn ended(job: &Value) -> Option<&Value> {
-    ["Complete", "Failed"].into_iter().filter(|kind| is_true(job, kind)).find_map(|kind| find(job, kind))
+    ["Complete", "Failed"]
+        .into_iter()
+        .filter(|kind| is_true(job, kind))
+        .find_map(|kind| find(job, kind))
 }
 
 pub(super) fn finished(job: &Value) -> bool {
@@ -103,13 +107,15 @@ pub(super) fn expire(sync: &JobSync<'_>) -> Decision {
     if object.facet.deleting.is_some() {
         return Decision::idle();
     }
-    let since = ended(&sync.next).and_then(|ended| Millis::parse(text(ended, "/lastTransitionTime")));
+    let since =
+        ended(&sync.next).and_then(|ended| Millis::parse(text(ended, "/lastTransitionTime")));
     let (Some(since), Some(kept)) = (since, kept) else { return Decision::idle() };
     let due = Millis(since.0.saturating_add(kept.saturating_mul(1_000)));
     if due > sync.now {
         return Decision { wake_at: Some(due), ..Decision::idle() };
     }
-    // Foreground deletion, as in Kubernetes: a later Job with the same name finds none of the old pods.
+    // Foreground deletion, as in Kubernetes: a later Job with the same name finds none of the old
+    // pods.
     Decision::one(
         begin_deletion(object, FOREGROUND, sync.now).into_iter().collect(),
         "ttlSecondsAfterFinished has passed",

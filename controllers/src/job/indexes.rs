@@ -1,4 +1,5 @@
-//! Completion indexes: sets of them as `status.completedIndexes` writes them (`1,3-5,7`), and the index of a pod.
+//! Completion indexes: sets of them as `status.completedIndexes` writes them (`1,3-5,7`), and the
+//! index of a pod.
 use model::object::Object;
 use std::collections::BTreeSet;
 

@@ -1,4 +1,5 @@
-//! Builds a Job's pod from the template, with the tracking finalizer and, for an Indexed Job, the completion index.
+//! Builds a Job's pod from the template, with the tracking finalizer and, for an Indexed Job, the
+//! completion index.
 use super::backoff_limit_per_index::IndexFailures;
 use super::indexes::INDEX;
 use super::pods;
@@ -12,8 +13,8 @@ use store::view::View;
 /// The maximum length of a generated name's prefix.
 const PREFIX_MAX: usize = 58;
 
-/// Returns the name and value of a new pod. `index` is its completion index with the earlier failures. `count` numbers
-/// the names generated in one decision.
+/// Returns the name and value of a new pod. `index` is its completion index with the earlier
+/// failures. `count` numbers the names generated in one decision.
 ///
 /// # Errors
 /// Admission rejected the pod.
@@ -27,14 +28,16 @@ pub(super) fn pod(
     let mut template = at(value, "/spec/template").clone();
     pods::track(&mut template);
     let name = &*job.key.name;
-    let prefix = index.map_or_else(|| format!("{name}-"), |(index, _)| indexed(&mut template, name, index));
+    let prefix =
+        index.map_or_else(|| format!("{name}-"), |(index, _)| indexed(&mut template, name, index));
     if let Some((_, Some(tries))) = index {
         tries.write(&mut template);
     }
     let namespace = &*job.key.namespace;
     let pod_name = generate_name(view, "pods", namespace, &prefix, job.uid, count);
     let owner = controller_reference("batch/v1", "Job", job);
-    let pod = from_template(view, &template, namespace, &pod_name, &prefix, &format!("{name}-"), owner)?;
+    let pod =
+        from_template(view, &template, namespace, &pod_name, &prefix, &format!("{name}-"), owner)?;
     Ok((pod_name, pod))
 }
 
@@ -45,15 +48,22 @@ fn indexed(template: &mut Value, job: &str, index: usize) -> String {
         set(template, &["metadata", member, INDEX], &*shown);
     }
     if at(template, "/spec/hostname").is_null() {
-        set(template, &["spec", "hostname"], format!("{}-{shown}", head(job, 63 - shown.len() - 1)));
+        set(
+            template,
+            &["spec", "hostname"],
+            format!("{}-{shown}", head(job, 63 - shown.len() - 1)),
+        );
     }
     for member in ["initContainers", "containers"] {
         let mut containers = list(template, &format!("/spec/{member}")).to_vec();
         for container in &mut containers {
             let mut env = list(container, "/env").to_vec();
             if !env.iter().any(|variable| variable["name"] == "JOB_COMPLETION_INDEX") {
-                let from =
-                    json!({"fieldRef": {"apiVersion": "v1", "fieldPath": format!("metadata.annotations['{INDEX}']")}});
+                let from = json!({
+                    "fieldRef": {
+                        "apiVersion": "v1", "fieldPath": format!("metadata.annotations['{INDEX}']"),
+                    }
+                });
                 env.push(json!({"name": "JOB_COMPLETION_INDEX", "valueFrom": from}));
             }
             set(container, &["env"], env);

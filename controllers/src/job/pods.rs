@@ -20,7 +20,8 @@ pub(super) struct JobPod {
 
 /// Whether `pod` has the tracking finalizer.
 pub(super) fn tracked(pod: &Object) -> bool {
-    pod.facet.finalizers && list(&pod.value(), "/metadata/finalizers").iter().any(|finalizer| finalizer == TRACKING)
+    pod.facet.finalizers
+        && list(&pod.value(), "/metadata/finalizers").iter().any(|finalizer| finalizer == TRACKING)
 }
 
 /// Adds the tracking finalizer.
@@ -41,8 +42,9 @@ impl JobPod {
         self.pod.phase == "Succeeded"
     }
 
-    /// Whether the pod counts as failed. A terminating pod does, because it may never report a result. With
-    /// `only_failed` (`podReplacementPolicy: Failed`), this applies only to terminating pods that are still pending.
+    /// Whether the pod counts as failed. A terminating pod does, because it may never report a
+    /// result. With `only_failed` (`podReplacementPolicy: Failed`), this applies only to
+    /// terminating pods that are still pending.
     pub(super) fn failed(&self, only_failed: bool) -> bool {
         let terminating = self.pod.object.facet.deleting.is_some() && !self.succeeded();
         self.pod.phase == "Failed" || (terminating && (!only_failed || self.pod.phase == "Pending"))
@@ -57,7 +59,10 @@ impl JobPod {
     pub(super) fn restarts(&self) -> i64 {
         let value = self.pod.object.value();
         let of = |member: &str| -> i64 {
-            list(&value, member).iter().filter_map(|container| container["restartCount"].as_i64()).sum()
+            list(&value, member)
+                .iter()
+                .filter_map(|container| container["restartCount"].as_i64())
+                .sum()
         };
         of("/status/initContainerStatuses") + of("/status/containerStatuses")
     }

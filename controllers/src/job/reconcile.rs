@@ -7,7 +7,9 @@ use super::pods::{JobPod, TRACKING, tracked};
 use super::spec::JobSpec;
 use crate::framework::events;
 use crate::framework::owner_references::{controlled, without_owners};
-use crate::framework::writes::{begin_deletion_without, drop_finalizer, replace, without_finalizer};
+use crate::framework::writes::{
+    begin_deletion_without, drop_finalizer, replace, without_finalizer,
+};
 use crate::limits::{ADMISSION_RETRY_MILLIS, BURST_PODS, COMMAND_BYTES, POD_EVENTS_MAX};
 use api::event_recorder::KubernetesEvent;
 use api::selector::LabelSelector;
@@ -56,9 +58,13 @@ impl<'a> JobSync<'a> {
     pub(super) fn new(view: &'a View, object: &'a Arc<Object>, now: Millis) -> Self {
         let next = object.value();
         let spec = JobSpec::read(&next);
-        let count = |member: &str| number(&next, member).and_then(|count| usize::try_from(count).ok()).unwrap_or(0);
-        let indexes = |member: &str| indexes::read(text(&next, member), spec.completions.unwrap_or(0));
-        let (done, failed_indexes) = (indexes("/status/completedIndexes"), indexes("/status/failedIndexes"));
+        let count = |member: &str| {
+            number(&next, member).and_then(|count| usize::try_from(count).ok()).unwrap_or(0)
+        };
+        let indexes =
+            |member: &str| indexes::read(text(&next, member), spec.completions.unwrap_or(0));
+        let (done, failed_indexes) =
+            (indexes("/status/completedIndexes"), indexes("/status/failedIndexes"));
         let succeeded = if spec.indexed { done.len() } else { count("/status/succeeded") };
         let failed = count("/status/failed");
         Self {
@@ -124,17 +130,25 @@ impl<'a> JobSync<'a> {
         pods
     }
 
-    /// Counts the finished pods, except those that wait for a replacement. Returns false if they do not all fit into
-    /// one command.
+    /// Counts the finished pods, except those that wait for a replacement. Returns false if they do
+    /// not all fit into one command.
     pub(super) fn count(&mut self, pods: Vec<JobPod>) -> bool {
         let before = (self.succeeded, self.failed);
         let failed_indexes = std::mem::take(&mut self.failed_indexes);
-        let results = backoff_limit_per_index::evaluate(&self.next, &self.spec, &pods, &self.done, failed_indexes);
+        let results = backoff_limit_per_index::evaluate(
+            &self.next,
+            &self.spec,
+            &pods,
+            &self.done,
+            failed_indexes,
+        );
         self.failed_indexes = results.failed;
         let mut all = true;
         for job_pod in pods {
             let failed = job_pod.failed(self.spec.only_failed);
-            if let Some(index) = job_pod.index.filter(|_| results.kept.contains(&job_pod.pod.object.key)) {
+            if let Some(index) =
+                job_pod.index.filter(|_| results.kept.contains(&job_pod.pod.object.key))
+            {
                 self.waiting.insert(index, job_pod.clone());
             } else if job_pod.tracked && (failed || job_pod.succeeded()) {
                 if self.is_full() {
@@ -172,20 +186,25 @@ impl<'a> JobSync<'a> {
         }
     }
 
-    /// Counts one pod, unless it failed in a way that the Job ignores. An index counts once, and only if it is one of the Job's.
+    /// Counts one pod, unless it failed in a way that the Job ignores. An index counts once, and
+    /// only if it is one of the Job's.
     fn add(&mut self, job_pod: &JobPod, failed: bool) {
-        let known = job_pod.index.filter(|index| self.spec.completions.is_some_and(|completions| *index < completions));
+        let known = job_pod
+            .index
+            .filter(|index| self.spec.completions.is_some_and(|completions| *index < completions));
         match (self.spec.indexed, known) {
             (true, None) => {}
-            _ if failed && action_for(&self.next, &job_pod.pod.object) == FailureAction::Ignore => self.ignored += 1,
+            _ if failed && action_for(&self.next, &job_pod.pod.object) == FailureAction::Ignore => {
+                self.ignored += 1
+            }
             _ if failed => self.failed += 1,
             (true, Some(index)) => self.succeeded += usize::from(self.done.insert(index)),
             (false, _) => self.succeeded += 1,
         }
     }
 
-    /// Deletes an active pod and removes its finalizer. It counts as failed if `failed`, and otherwise not at all,
-    /// regardless of how its containers exit.
+    /// Deletes an active pod and removes its finalizer. It counts as failed if `failed`, and
+    /// otherwise not at all, regardless of how its containers exit.
     pub(super) fn delete_pod(&mut self, job_pod: &JobPod, failed: bool) {
         let write = begin_deletion_without(&job_pod.pod.object, TRACKING, self.now);
         if write.as_ref().is_some_and(|write| write.change != Change::Delete) {
@@ -201,7 +220,12 @@ impl<'a> JobSync<'a> {
     pub(super) fn retry_later(&mut self, error: &str) {
         self.wake(Millis(self.now.0.saturating_add(ADMISSION_RETRY_MILLIS)));
         let message = format!("Error creating: {error}");
-        let report = KubernetesEvent { component: COMPONENT, warning: true, reason: "FailedCreate", message: &message };
+        let report = KubernetesEvent {
+            component: COMPONENT,
+            warning: true,
+            reason: "FailedCreate",
+            message: &message,
+        };
         if self.view.get_key(&report.key(&self.object.value())).is_none() {
             self.record_event(true, "FailedCreate", &message);
         }
@@ -216,9 +240,14 @@ impl<'a> JobSync<'a> {
         match names {
             [] => {}
             few if few.len() <= POD_EVENTS_MAX => {
-                few.iter().for_each(|name| self.record_event(false, reason, &format!("{what}: {name}")));
+                few.iter()
+                    .for_each(|name| self.record_event(false, reason, &format!("{what}: {name}")));
             }
-            many => self.record_event(false, reason, &format!("{what}s: {} ({}, ...)", many.len(), many[0])),
+            many => self.record_event(
+                false,
+                reason,
+                &format!("{what}s: {} ({}, ...)", many.len(), many[0]),
+            ),
         }
     }
 
@@ -226,9 +255,11 @@ impl<'a> JobSync<'a> {
     pub(super) fn finish(mut self, note: impl Into<String>) -> Decision {
         let ready = self.active.iter().filter(|job_pod| job_pod.pod.ready.is_some()).count();
         let mut status = at(&self.next, "/status").as_object().cloned().unwrap_or_default();
-        for (member, count) in
-            [("active", self.active.len() + self.created), ("succeeded", self.succeeded), ("failed", self.failed)]
-        {
+        for (member, count) in [
+            ("active", self.active.len() + self.created),
+            ("succeeded", self.succeeded),
+            ("failed", self.failed),
+        ] {
             if count > 0 {
                 status.insert(member.into(), count.into());
             } else {

@@ -1,5 +1,5 @@
-//! Creates and deletes the pods of an unfinished Job, following parallelism, completions, suspension and backoff
-//! (upstream: `manageJob`).
+//! Creates and deletes the pods of an unfinished Job, following parallelism, completions,
+//! suspension and backoff (upstream: `manageJob`).
 use super::backoff;
 use super::backoff_limit_per_index::{self, IndexFailures};
 use super::new_pod;
@@ -21,7 +21,12 @@ pub(super) fn start(sync: &mut JobSync<'_>) {
     }
     let resumes = is_true(&sync.next, SUSPENDED);
     if resumes {
-        let wanted = StatusCondition { kind: SUSPENDED, status: "False", reason: "JobResumed", message: "Job resumed" };
+        let wanted = StatusCondition {
+            kind: SUSPENDED,
+            status: "False",
+            reason: "JobResumed",
+            message: "Job resumed",
+        };
         put(&mut sync.next, wanted, sync.now, false);
         sync.record_event(false, "Resumed", "Job resumed");
     }
@@ -42,8 +47,12 @@ pub(super) fn deadline(sync: &JobSync<'_>) -> Option<Millis> {
 pub(super) fn manage_pods(sync: &mut JobSync<'_>) -> String {
     record_failure_times(sync);
     if sync.spec.suspended {
-        let wanted =
-            StatusCondition { kind: SUSPENDED, status: "True", reason: "JobSuspended", message: "Job suspended" };
+        let wanted = StatusCondition {
+            kind: SUSPENDED,
+            status: "True",
+            reason: "JobSuspended",
+            message: "Job suspended",
+        };
         if !is_true(&sync.next, SUSPENDED) {
             sync.record_event(false, "Suspended", "Job suspended");
         }
@@ -78,7 +87,10 @@ fn record_failure_times(sync: &mut JobSync<'_>) {
         .waiting
         .values()
         .filter_map(|job_pod| {
-            replace(&job_pod.pod.object, &backoff_limit_per_index::with_failure_time(job_pod, sync.now)?)
+            replace(
+                &job_pod.pod.object,
+                &backoff_limit_per_index::with_failure_time(job_pod, sync.now)?,
+            )
         })
         .take(BURST_PODS)
         .collect();
@@ -92,7 +104,8 @@ fn delete_surplus(sync: &mut JobSync<'_>, wanted: usize) -> String {
     let mut taken = BTreeSet::new();
     let mut names = Vec::new();
     for job_pod in pods {
-        let useful = useful(sync, &job_pod) && job_pod.index.is_none_or(|index| taken.insert(index));
+        let useful =
+            useful(sync, &job_pod) && job_pod.index.is_none_or(|index| taken.insert(index));
         if (useful && sync.active.len() < wanted) || sync.is_full() {
             sync.active.push(job_pod);
         } else {
@@ -105,7 +118,8 @@ fn delete_surplus(sync: &mut JobSync<'_>, wanted: usize) -> String {
 }
 
 fn useful(sync: &JobSync<'_>, job_pod: &JobPod) -> bool {
-    let wants = |index| sync.spec.completions.is_some_and(|end| index < end) && !is_finished(sync, index);
+    let wants =
+        |index| sync.spec.completions.is_some_and(|end| index < end) && !is_finished(sync, index);
     !sync.spec.indexed || job_pod.index.is_some_and(wants)
 }
 
@@ -128,10 +142,14 @@ fn create_pods(sync: &mut JobSync<'_>, count: usize) -> usize {
             break;
         }
         let replaced = index.and_then(|index| sync.waiting.get(&index).cloned());
-        let tries = replaced.as_ref().map(|job_pod| IndexFailures::with(&sync.next, job_pod)).unwrap_or_default();
+        let tries = replaced
+            .as_ref()
+            .map(|job_pod| IndexFailures::with(&sync.next, job_pod))
+            .unwrap_or_default();
         let tries = sync.spec.per_index.map(|_| tries);
         let index = index.map(|index| (index, tries));
-        let (name, pod) = match new_pod::pod(sync.view, sync.object, &sync.next, index, &mut number) {
+        let (name, pod) = match new_pod::pod(sync.view, sync.object, &sync.next, index, &mut number)
+        {
             Ok(created) => created,
             Err(error) => {
                 sync.retry_later(&error);
@@ -151,15 +169,22 @@ fn create_pods(sync: &mut JobSync<'_>, count: usize) -> usize {
     names.len()
 }
 
-/// Takes the lowest `count` unfinished indexes without a pod, and returns those that are not in backoff.
+/// Takes the lowest `count` unfinished indexes without a pod, and returns those that are not in
+/// backoff.
 fn free_indexes(sync: &mut JobSync<'_>, count: usize) -> Vec<usize> {
     let end = sync.spec.completions.filter(|_| sync.spec.indexed).unwrap_or(0);
     let terminating = sync.terminating.iter().filter(|_| sync.spec.only_failed).copied();
-    let taken: BTreeSet<usize> = sync.active.iter().map(|job_pod| job_pod.index).chain(terminating).flatten().collect();
-    let mut free: Vec<usize> =
-        (0..end).filter(|index| !is_finished(sync, *index) && !taken.contains(index)).take(count).collect();
+    let taken: BTreeSet<usize> =
+        sync.active.iter().map(|job_pod| job_pod.index).chain(terminating).flatten().collect();
+    let mut free: Vec<usize> = (0..end)
+        .filter(|index| !is_finished(sync, *index) && !taken.contains(index))
+        .take(count)
+        .collect();
     free.retain(|index| {
-        let due = sync.waiting.get(index).map(|job_pod| backoff_limit_per_index::due(&sync.next, job_pod, sync.now));
+        let due = sync
+            .waiting
+            .get(index)
+            .map(|job_pod| backoff_limit_per_index::due(&sync.next, job_pod, sync.now));
         let later = due.filter(|due| *due > sync.now);
         later.into_iter().for_each(|due| sync.wake(due));
         later.is_none()

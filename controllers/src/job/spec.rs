@@ -32,8 +32,10 @@ pub(super) struct JobSpec {
 
 impl JobSpec {
     pub(super) fn read(job: &Value) -> Self {
-        let count = |pointer: &str| number(job, pointer).and_then(|count| usize::try_from(count).ok());
-        let seconds = |pointer: &str| number(job, pointer).and_then(|count| u64::try_from(count).ok());
+        let count =
+            |pointer: &str| number(job, pointer).and_then(|count| usize::try_from(count).ok());
+        let seconds =
+            |pointer: &str| number(job, pointer).and_then(|count| u64::try_from(count).ok());
         let (parallelism, completions) = (count("/spec/parallelism"), count("/spec/completions"));
         let indexed = text(job, "/spec/completionMode") == "Indexed";
         let per_index = number(job, "/spec/backoffLimitPerIndex").filter(|_| indexed);
@@ -49,7 +51,8 @@ impl JobSpec {
             ttl_seconds: seconds("/spec/ttlSecondsAfterFinished"),
             indexed,
             suspended: flag(job, "/spec/suspend"),
-            // A pod failure policy needs the pod's final state, regardless of `podReplacementPolicy`.
+            // A pod failure policy needs the pod's final state, regardless of
+            // `podReplacementPolicy`.
             only_failed: text(job, "/spec/podReplacementPolicy") == "Failed"
                 || !at(job, "/spec/podFailurePolicy").is_null(),
             on_failure: text(job, "/spec/template/spec/restartPolicy") == "OnFailure",
@@ -64,8 +67,8 @@ pub(super) fn managed_elsewhere(job: &Value) -> bool {
 
 /// Returns the Job with a generated selector and pod labels, or `None` if it needs none.
 ///
-/// They contain the uid, which is assigned only when the create is applied. So this controller adds them instead of the
-/// API server, even to Jobs that another controller manages.
+/// They contain the uid, which is assigned only when the create is applied. So this controller adds
+/// them instead of the API server, even to Jobs that another controller manages.
 pub(super) fn with_generated_selector(job: &Object) -> Option<Value> {
     let mut value = job.value();
     if flag(&value, "/spec/manualSelector") || !value["spec"]["selector"].is_null() {
@@ -92,6 +95,9 @@ mod tests {
         assert_eq!(spec(json!({})).completions, Some(1));
         assert_eq!(spec(json!({"parallelism": 2})).completions, None);
         assert_eq!(spec(json!({"parallelism": 2, "completions": 5})).completions, Some(5));
-        assert_eq!((spec(json!({})).parallelism, spec(json!({"parallelism": -1})).parallelism), (1, 1));
+        assert_eq!(
+            (spec(json!({})).parallelism, spec(json!({"parallelism": -1})).parallelism),
+            (1, 1)
+        );
     }
 }

@@ -7,7 +7,8 @@ use std::collections::BTreeSet;
 /// The condition reason of a Job that met its success policy.
 pub(super) const REASON: &str = "SuccessPolicy";
 
-/// Returns Kubernetes' message for the first rule that is met. `done` holds the succeeded indexes below `end`.
+/// Returns Kubernetes' message for the first rule that is met. `done` holds the succeeded indexes
+/// below `end`.
 pub(super) fn met(job: &Value, done: &BTreeSet<usize>, end: usize) -> Option<String> {
     if done.is_empty() {
         return None;
@@ -15,7 +16,8 @@ pub(super) fn met(job: &Value, done: &BTreeSet<usize>, end: usize) -> Option<Str
     let mut rules = list(job, "/spec/successPolicy/rules").iter();
     let place = rules.position(|rule| {
         let enough = |succeeded: usize| {
-            let count = number(rule, "/succeededCount").and_then(|count| usize::try_from(count).ok());
+            let count =
+                number(rule, "/succeededCount").and_then(|count| usize::try_from(count).ok());
             count.is_some_and(|count| succeeded >= count)
         };
         let Some(named) = rule["succeededIndexes"].as_str() else { return enough(done.len()) };
@@ -52,7 +54,11 @@ mod tests {
             assert_eq!(met(&job, &done, 5), want, "{job}");
         }
         assert_eq!(
-            met(&json!({"spec": {"successPolicy": {"rules": [{"succeededCount": 0}]}}}), &BTreeSet::new(), 5),
+            met(
+                &json!({"spec": {"successPolicy": {"rules": [{"succeededCount": 0}]}}}),
+                &BTreeSet::new(),
+                5
+            ),
             None
         );
     }

@@ -1,4 +1,5 @@
-//! Reconciles one claim: finds or provisions its volume, notices a lost volume, and expands the volume.
+//! Reconciles one claim: finds or provisions its volume, notices a lost volume, and expands the
+//! volume.
 use super::report::{normal, report, warning};
 use crate::framework::writes::replace;
 use crate::limits::PROVISION_RETRY_MILLIS;
@@ -8,8 +9,8 @@ use api::kinds::core::persistent_volume::source_name;
 use api::kinds::core::pod::references::volume_claims;
 use api::unstructured::{annotation, at, list, set, text};
 use api::volume_binding::objects::{
-    BIND_COMPLETED, Claim, Class, SELECTED_NODE, VOLUMES, Volume, may_use_claims, remove_annotation,
-    wants_default_class,
+    BIND_COMPLETED, Claim, Class, SELECTED_NODE, VOLUMES, Volume, may_use_claims,
+    remove_annotation, wants_default_class,
 };
 use api::volume_binding::{check_owner, local_path};
 use model::decision::Decision;
@@ -27,7 +28,8 @@ const PROVISIONER: [&str; 2] =
 pub(super) fn decide(context: Context<'_>, claim: &Claim) -> Decision {
     let name = claim.volume_name();
     let was_bound = !annotation(&claim.value, BIND_COMPLETED).is_empty();
-    let refuse = |reason, message: String| report(context, &claim.value, warning(reason, &message), None);
+    let refuse =
+        |reason, message: String| report(context, &claim.value, warning(reason, &message), None);
     let lose = |reason, message| {
         let mut value = claim.value.clone();
         set(&mut value, &["status"], serde_json::json!({"phase": "Lost"}));
@@ -37,19 +39,26 @@ pub(super) fn decide(context: Context<'_>, claim: &Claim) -> Decision {
         Some(volume) if volume.belongs_to(&claim.object) => bind(context, claim, &volume),
         Some(volume) if !volume.is_claimed() => match claim.check_volume(&volume) {
             // A bound claim keeps its volume when somebody removes the `claimRef`.
-            Err(error) if claim.phase() != "Bound" => {
-                refuse("VolumeMismatch", format!("Cannot bind to requested volume {name:?}: {error}"))
-            }
+            Err(error) if claim.phase() != "Bound" => refuse(
+                "VolumeMismatch",
+                format!("Cannot bind to requested volume {name:?}: {error}"),
+            ),
             _ => bind(context, claim, &volume),
         },
-        Some(_) if was_bound => {
-            lose("ClaimMisbound", "Two claims are bound to the same volume, this one is bound incorrectly")
+        Some(_) if was_bound => lose(
+            "ClaimMisbound",
+            "Two claims are bound to the same volume, this one is bound incorrectly",
+        ),
+        Some(_) => {
+            refuse("FailedBinding", format!("volume {name:?} already bound to a different claim."))
         }
-        Some(_) => refuse("FailedBinding", format!("volume {name:?} already bound to a different claim.")),
-        None if was_bound => {
-            lose("ClaimLost", "Bound claim has lost its PersistentVolume. Data on the volume is lost!")
+        None if was_bound => lose(
+            "ClaimLost",
+            "Bound claim has lost its PersistentVolume. Data on the volume is lost!",
+        ),
+        None if !name.is_empty() => {
+            refuse("FailedBinding", format!("volume {name:?} does not exist yet"))
         }
-        None if !name.is_empty() => refuse("FailedBinding", format!("volume {name:?} does not exist yet")),
         None if claim.object.facet.deleting.is_some() => Decision::idle(),
         None => find_volume(context, claim),
     }
@@ -58,17 +67,21 @@ pub(super) fn decide(context: Context<'_>, claim: &Claim) -> Decision {
 fn bind(context: Context<'_>, claim: &Claim, volume: &Volume) -> Decision {
     match claim.bind(Some(&volume.object), volume.value.clone(), context.now) {
         Some(writes) if writes.is_empty() => expand(context, claim, volume),
-        writes => Decision::one(writes.unwrap_or_default(), format!("bound to {}", volume.object.key.name)),
+        writes => Decision::one(
+            writes.unwrap_or_default(),
+            format!("bound to {}", volume.object.key.name),
+        ),
     }
 }
 
-/// A directory has no size of its own, so its expansion is one command. Other volumes have external resizers.
+/// A directory has no size of its own, so its expansion is one command. Other volumes have external
+/// resizers.
 fn expand(context: Context<'_>, claim: &Claim, volume: &Volume) -> Decision {
     let (mut new_claim, mut new_volume) = (claim.value.clone(), volume.value.clone());
     if claim.request().exceeds(&volume.capacity()) {
         if local_path::node_of(&volume.value).is_none() {
-            let message =
-                "waiting for an external controller to expand this PVC; for a static volume, raise its capacity";
+            let message = "waiting for an external controller to expand this PVC; for a static \
+                volume, raise its capacity";
             return report(context, &claim.value, normal("ExternalExpanding", message), None);
         }
         let request = text(&claim.value, "/spec/resources/requests/storage");
@@ -78,19 +91,30 @@ fn expand(context: Context<'_>, claim: &Claim, volume: &Volume) -> Decision {
     if new_claim == claim.value || !matches!(source_name(&volume.value), "hostPath" | "local") {
         return Decision::idle();
     }
-    let message = format!("volume {} now has {}", volume.object.key.name, text(&new_volume, "/spec/capacity/storage"));
-    let writes = replace(&volume.object, &new_volume).into_iter().chain(replace(&claim.object, &new_claim));
+    let message = format!(
+        "volume {} now has {}",
+        volume.object.key.name,
+        text(&new_volume, "/spec/capacity/storage")
+    );
+    let writes =
+        replace(&volume.object, &new_volume).into_iter().chain(replace(&claim.object, &new_claim));
     report(context, &claim.value, normal("VolumeResizeSuccessful", &message), writes)
 }
 
 fn find_volume(context: Context<'_>, claim: &Claim) -> Decision {
     let (view, mut value) = (context.view, claim.value.clone());
-    let update = |value: &Value, note| Decision::one(replace(&claim.object, value).into_iter().collect(), note);
+    let update = |value: &Value, note| {
+        Decision::one(replace(&claim.object, value).into_iter().collect(), note)
+    };
     let class = Class::read(view, claim.class_name());
     let waits = class.as_ref().is_some_and(Class::waits_for_consumer);
-    let node = claim.selected_node().or_else(|| waits.then(|| node_of_consumer(view, &claim.object)).flatten());
+    let node = claim
+        .selected_node()
+        .or_else(|| waits.then(|| node_of_consumer(view, &claim.object)).flatten());
     let node = node.and_then(|name| view.get("nodes", "", name)).map(Arc::as_ref);
-    let usable = |volume: &&Volume| volume.is_claimed() || node.map_or(!waits, |node| volume.is_reachable_from(node));
+    let usable = |volume: &&Volume| {
+        volume.is_claimed() || node.map_or(!waits, |node| volume.is_reachable_from(node))
+    };
     if let Some(volume) = claim.candidates(view).iter().find(usable) {
         return bind(context, claim, volume);
     }
@@ -105,7 +129,8 @@ fn find_volume(context: Context<'_>, claim: &Claim) -> Decision {
     match class {
         Some(class) => provision(context, claim, &class, node),
         None if claim.class_name().is_empty() => {
-            let message = "no persistent volumes available for this claim and no storage class is set";
+            let message =
+                "no persistent volumes available for this claim and no storage class is set";
             report(context, &value, normal("FailedBinding", message), None)
         }
         None => {
@@ -118,19 +143,31 @@ fn find_volume(context: Context<'_>, claim: &Claim) -> Decision {
 /// Returns the node of a pod that uses the claim, but got its node without the claim being bound.
 fn node_of_consumer<'a>(view: &'a View, claim: &Object) -> Option<&'a str> {
     view.list("pods", Some(&claim.key.namespace)).find_map(|pod| {
-        let node = pod.facet.field("spec.nodeName").filter(|_| pod.facet.deleting.is_none() && may_use_claims(pod))?;
+        let node = pod
+            .facet
+            .field("spec.nodeName")
+            .filter(|_| pod.facet.deleting.is_none() && may_use_claims(pod))?;
         // Decode only the pods that can refer to this claim.
-        let named = std::str::from_utf8(&pod.bytes).is_ok_and(|json| json.contains(&*claim.key.name));
+        let named =
+            std::str::from_utf8(&pod.bytes).is_ok_and(|json| json.contains(&*claim.key.name));
         let value = (named || claim.key.name.starts_with(&*pod.key.name)).then(|| pod.value())?;
         let used = volume_claims(&value).find(|used| *used.name == *claim.key.name)?;
         (!used.ephemeral || check_owner(pod, claim).is_ok()).then_some(node)
     })
 }
 
-fn provision(context: Context<'_>, claim: &Claim, class: &Class, node: Option<&Object>) -> Decision {
+fn provision(
+    context: Context<'_>,
+    claim: &Claim,
+    class: &Class,
+    node: Option<&Object>,
+) -> Decision {
     let (mut value, provisioner) = (claim.value.clone(), class.provisioner());
     let fail = |error: &str| {
-        let message = format!("Failed to provision volume with StorageClass {:?}: {error}", claim.class_name());
+        let message = format!(
+            "Failed to provision volume with StorageClass {:?}: {error}",
+            claim.class_name()
+        );
         report(context, &claim.value, warning("ProvisioningFailed", &message), None)
     };
     if let (true, Err(error)) = (class.builtin, local_path::check(claim)) {
@@ -148,13 +185,25 @@ fn provision(context: Context<'_>, claim: &Claim, class: &Class, node: Option<&O
         for (name, text) in annotations.chain(node.map(|node| (SELECTED_NODE, &*node.key.name))) {
             set(&mut value, &["metadata", "annotations", name], text);
         }
-        let message =
-            format!("waiting for the external provisioner {provisioner:?} to create a volume; check that it runs");
-        return report(context, &value, normal("ExternalProvisioning", &message), replace(&claim.object, &value));
+        let message = format!(
+            "waiting for the external provisioner {provisioner:?} to create a volume; check that \
+             it runs"
+        );
+        return report(
+            context,
+            &value,
+            normal("ExternalProvisioning", &message),
+            replace(&claim.object, &value),
+        );
     }
-    let Some(node) = node.or_else(|| any_node(context.view, claim, class)).filter(|node| class.allows(node)) else {
+    let Some(node) =
+        node.or_else(|| any_node(context.view, claim, class)).filter(|node| class.allows(node))
+    else {
         let wake_at = Some(Millis(context.now.0.saturating_add(PROVISION_RETRY_MILLIS)));
-        return Decision { wake_at, ..fail("no node is available that the allowedTopologies of the class permit") };
+        return Decision {
+            wake_at,
+            ..fail("no node is available that the allowedTopologies of the class permit")
+        };
     };
     let name = local_path::volume_name(claim);
     if context.view.get(VOLUMES, "", &name).is_some() {
@@ -167,10 +216,14 @@ fn provision(context: Context<'_>, claim: &Claim, class: &Class, node: Option<&O
     })
 }
 
-/// Chooses a ready node without taints for a class that does not wait for a pod. A hash spreads the claims.
+/// Chooses a ready node without taints for a class that does not wait for a pod. A hash spreads the
+/// claims.
 fn any_node<'a>(view: &'a View, claim: &Claim, class: &Class) -> Option<&'a Object> {
-    let mut nodes: Vec<&Object> = view.list("nodes", None).map(Arc::as_ref).filter(|node| class.allows(node)).collect();
-    nodes.sort_by_cached_key(|node| model::object::hash(&claim.object.key, node.key.name.as_bytes()));
+    let mut nodes: Vec<&Object> =
+        view.list("nodes", None).map(Arc::as_ref).filter(|node| class.allows(node)).collect();
+    nodes.sort_by_cached_key(|node| {
+        model::object::hash(&claim.object.key, node.key.name.as_bytes())
+    });
     nodes.into_iter().find(|node| {
         let node = node.value();
         conditions::is_true(&node, "Ready") && list(&node, "/spec/taints").is_empty()

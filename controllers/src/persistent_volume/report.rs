@@ -21,5 +21,8 @@ pub(super) fn report(
     event: KubernetesEvent<'_>,
     writes: impl IntoIterator<Item = Write>,
 ) -> Decision {
-    Decision::one(writes.into_iter().chain(events::write_once(view, about, event, now)).collect(), event.reason)
+    Decision::one(
+        writes.into_iter().chain(events::write_once(view, about, event, now)).collect(),
+        event.reason,
+    )
 }

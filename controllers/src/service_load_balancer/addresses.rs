@@ -19,14 +19,17 @@ pub(super) fn of_node(node: &Object) -> Option<Ipv4Addr> {
     }
     // This runs for every change of a Node, so it decodes only two fields.
     let addresses = node.value_at(&["status", "addresses"]);
-    let mut internal = addresses.as_array()?.iter().filter(|address| address["type"] == "InternalIP");
+    let mut internal =
+        addresses.as_array()?.iter().filter(|address| address["type"] == "InternalIP");
     let address = internal.find_map(|address| text(address, "/address").parse().ok())?;
-    let is_ready = |condition: &Value| condition["type"] == "Ready" && condition["status"] == "True";
+    let is_ready =
+        |condition: &Value| condition["type"] == "Ready" && condition["status"] == "True";
     node.value_at(&["status", "conditions"]).as_array()?.iter().any(is_ready).then_some(address)
 }
 
-/// Returns the Service's addresses, sorted. Under `externalTrafficPolicy: Local` they belong to the nodes with a serving
-/// endpoint. Until there is such a node any node qualifies, so that the Service has an address before its pods start.
+/// Returns the Service's addresses, sorted. Under `externalTrafficPolicy: Local` they belong to the
+/// nodes with a serving endpoint. Until there is such a node any node qualifies, so that the
+/// Service has an address before its pods start.
 pub(super) fn of_service(view: &View, service: &Value) -> Vec<Ipv4Addr> {
     let local = service["spec"]["externalTrafficPolicy"] == "Local";
     let names = if local { nodes_with_endpoints(view, service) } else { BTreeSet::new() };
@@ -36,19 +39,29 @@ pub(super) fn of_service(view: &View, service: &Value) -> Vec<Ipv4Addr> {
 
 fn of_nodes<'a>(nodes: impl Iterator<Item = &'a Arc<Object>>) -> Vec<Ipv4Addr> {
     // The nodes of one machine have the same address.
-    let distinct: BTreeSet<Ipv4Addr> = nodes.filter_map(|node| of_node(node)).take(LOAD_BALANCER_NODES).collect();
+    let distinct: BTreeSet<Ipv4Addr> =
+        nodes.filter_map(|node| of_node(node)).take(LOAD_BALANCER_NODES).collect();
     distinct.into_iter().collect()
 }
 
 /// A terminating endpoint counts while it serves, so that its node answers until the pod stops.
 fn nodes_with_endpoints(view: &View, service: &Value) -> BTreeSet<String> {
     let (namespace, name) = (text(service, "/metadata/namespace"), text(service, "/metadata/name"));
-    let serves =
-        |endpoint: &&Value| endpoint["conditions"]["ready"] != false || endpoint["conditions"]["serving"] == true;
+    let serves = |endpoint: &&Value| {
+        endpoint["conditions"]["ready"] != false || endpoint["conditions"]["serving"] == true
+    };
     let mut nodes = BTreeSet::new();
-    for slice in view.list(SLICES, Some(namespace)).filter(|slice| slice.facet.label(SERVICE_LABEL) == Some(name)) {
+    for slice in view
+        .list(SLICES, Some(namespace))
+        .filter(|slice| slice.facet.label(SERVICE_LABEL) == Some(name))
+    {
         let slice = slice.value();
-        nodes.extend(list(&slice, "/endpoints").iter().filter(serves).map(|one| text(one, "/nodeName").to_owned()));
+        nodes.extend(
+            list(&slice, "/endpoints")
+                .iter()
+                .filter(serves)
+                .map(|one| text(one, "/nodeName").to_owned()),
+        );
     }
     nodes
 }

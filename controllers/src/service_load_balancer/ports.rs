@@ -9,9 +9,11 @@ use model::object::key::Key;
 use serde_json::{Value, json};
 use store::view::View;
 
-/// The annotation of the Endpoints `default/kubernetes` that lists the members' link ports, separated by commas.
+/// The annotation of the Endpoints `default/kubernetes` that lists the members' link ports,
+/// separated by commas.
 pub const LINK_PORTS: &str = "rutter.dev/link-ports";
-/// The label of a claim, with the value `<namespace>.<name>` of its Service. Records of node ports do not have it.
+/// The label of a claim, with the value `<namespace>.<name>` of its Service. Records of node ports
+/// do not have it.
 const HOLDER_LABEL: &str = "rutter.dev/load-balancer";
 
 /// The ports that one Service gets.
@@ -40,24 +42,33 @@ pub(super) fn claims<'a>(view: &'a View, service: &'a Key) -> impl Iterator<Item
     all.filter(|claim| holder(claim) == Some((&service.namespace, &service.name)))
 }
 
-/// A new Service gets all its ports or none. A Service that is already served keeps its ports if an added one is refused.
+/// A new Service gets all its ports or none. A Service that is already served keeps its ports if an
+/// added one is refused.
 pub(super) fn assign(view: &View, key: &Key, service: &Value) -> Assignment {
-    let members = view.get("endpoints", "default", "kubernetes").map(|object| object.value()).unwrap_or_default();
+    let members = view
+        .get("endpoints", "default", "kubernetes")
+        .map(|object| object.value())
+        .unwrap_or_default();
     let (mut assignment, mut granted) = (Assignment::default(), Vec::new());
     let ports = list(service, "/spec/ports");
     if ports.len() > LOAD_BALANCER_PORTS {
-        assignment.refusals.push(format!("a load balancer has at most {LOAD_BALANCER_PORTS} ports: split the Service"));
+        assignment.refusals.push(format!(
+            "a load balancer has at most {LOAD_BALANCER_PORTS} ports: split the Service"
+        ));
     }
     for port in ports.iter().take(LOAD_BALANCER_PORTS) {
-        let (number, protocol) = (port["port"].as_u64().unwrap_or(0), port["protocol"].as_str().unwrap_or("TCP"));
+        let (number, protocol) =
+            (port["port"].as_u64().unwrap_or(0), port["protocol"].as_str().unwrap_or("TCP"));
         let claim = allocation::port_key(number, protocol);
         let mut status = json!({"port": number, "protocol": protocol});
-        // A claim in this range would use up a node port without counting against the quota of node ports.
-        let in_range =
-            u16::try_from(number).is_ok_and(|number| NODE_PORTS.contains(&number)) && port["nodePort"] != number;
+        // A claim in this range would use up a node port without counting against the quota of node
+        // ports.
+        let in_range = u16::try_from(number).is_ok_and(|number| NODE_PORTS.contains(&number))
+            && port["nodePort"] != number;
         let reserved = reserved_for(&members, number, protocol)
             .or(in_range.then_some("node ports, unless nodePort is the same number"));
-        let reserved = reserved.map(|purpose| format!("is reserved for {purpose}: choose another port"));
+        let reserved =
+            reserved.map(|purpose| format!("is reserved for {purpose}: choose another port"));
         match reserved.or_else(|| held_by_other(view, &claim, key)) {
             None => granted.push(claim),
             Some(reason) => {
@@ -67,14 +78,19 @@ pub(super) fn assign(view: &View, key: &Key, service: &Value) -> Assignment {
         }
         assignment.status.push(status);
     }
-    let (kept, released): (Vec<_>, Vec<_>) = claims(view, key).partition(|claim| granted.contains(&claim.key));
+    let (kept, released): (Vec<_>, Vec<_>) =
+        claims(view, key).partition(|claim| granted.contains(&claim.key));
     if kept.is_empty() && !assignment.refusals.is_empty() {
         granted.clear();
         assignment.status.clear();
     }
     let added = granted.iter().filter(|claim| view.get_key(claim).is_none()).filter_map(|claim| {
         let mut record = allocation::record(claim, &key.namespace, &key.name);
-        set(&mut record, &["metadata", "labels", HOLDER_LABEL], format!("{}.{}", key.namespace, key.name));
+        set(
+            &mut record,
+            &["metadata", "labels", HOLDER_LABEL],
+            format!("{}.{}", key.namespace, key.name),
+        );
         create(PORTS, &record)
     });
     assignment.writes = added.chain(released.into_iter().map(remove)).collect();
@@ -88,7 +104,11 @@ fn reserved_for(members: &Value, number: u64, protocol: &str) -> Option<&'static
         (22, "TCP") => Some("SSH"),
         (8_472, "UDP") => Some("the pod network's VXLAN tunnel"),
         (_, "TCP") if api_ports().any(|port| port["port"] == number) => Some("the API server"),
-        (_, "UDP") if annotation(members, LINK_PORTS).split(',').any(|port| port.parse() == Ok(number)) => {
+        (_, "UDP")
+            if annotation(members, LINK_PORTS)
+                .split(',')
+                .any(|port| port.parse() == Ok(number)) =>
+        {
             Some("the sessions between members and nodes")
         }
         _ => None,
@@ -97,12 +117,14 @@ fn reserved_for(members: &Value, number: u64, protocol: &str) -> Option<&'static
 
 fn held_by_other(view: &View, claim: &Key, service: &Key) -> Option<String> {
     let claim = view.get_key(claim)?.value();
-    let (namespace, name) = (text(&claim, "/spec/parentRef/namespace"), text(&claim, "/spec/parentRef/name"));
+    let (namespace, name) =
+        (text(&claim, "/spec/parentRef/namespace"), text(&claim, "/spec/parentRef/name"));
     let remedy = if (namespace, name) == ("kube-system", "rutter-ingress") {
         r#"create an Ingress instead, or set ingress to "off" in the ConfigMap kube-system/parts"#
     } else {
         "or remove it from that Service"
     };
-    ((namespace, name) != (&service.namespace, &service.name))
-        .then(|| format!("belongs to the Service {namespace}/{name}: choose another port, {remedy}"))
+    ((namespace, name) != (&service.namespace, &service.name)).then(|| {
+        format!("belongs to the Service {namespace}/{name}: choose another port, {remedy}")
+    })
 }

@@ -25,7 +25,9 @@ pub(super) struct ClaimTemplates {
 
 impl ClaimTemplates {
     pub(super) fn read(value: &Value) -> Self {
-        let policy = |when: &str| text(at(value, "/spec/persistentVolumeClaimRetentionPolicy"), when) == "Delete";
+        let policy = |when: &str| {
+            text(at(value, "/spec/persistentVolumeClaimRetentionPolicy"), when) == "Delete"
+        };
         Self {
             templates: list(value, "/spec/volumeClaimTemplates").to_vec(),
             delete_with_set: policy("/whenDeleted"),
@@ -36,19 +38,30 @@ impl ClaimTemplates {
     /// Builds the claims for the pod of this ordinal.
     pub(super) fn wanted(&self, owner: &Object, value: &Value, ordinal: u64) -> Vec<Value> {
         let one = |template: &Value| {
-            let mut labels = at(template, "/metadata/labels").as_object().cloned().unwrap_or_default();
-            let own = at(value, "/spec/selector/matchLabels").as_object().cloned().unwrap_or_default();
+            let mut labels =
+                at(template, "/metadata/labels").as_object().cloned().unwrap_or_default();
+            let own =
+                at(value, "/spec/selector/matchLabels").as_object().cloned().unwrap_or_default();
             labels.extend(own);
-            let mut claim = json!({"apiVersion": "v1", "kind": "PersistentVolumeClaim",
-                "metadata": {"name": name(template, owner, ordinal), "namespace": &*owner.key.namespace},
-                "spec": at(template, "/spec"), "status": {"phase": "Pending"}});
+            let mut claim = json!({
+                "apiVersion": "v1", "kind": "PersistentVolumeClaim",
+                "metadata": {
+                    "name": name(template, owner, ordinal), "namespace": &*owner.key.namespace,
+                },
+                "spec": at(template, "/spec"),
+                "status": {"phase": "Pending"},
+            });
             set(&mut claim, &["metadata", "labels"], labels);
             let annotations = at(template, "/metadata/annotations");
             if !annotations.is_null() {
                 set(&mut claim, &["metadata", "annotations"], annotations.clone());
             }
             if self.delete_with_set {
-                set(&mut claim, &["metadata", "ownerReferences"], vec![reference(KIND, "apps/v1", owner)]);
+                set(
+                    &mut claim,
+                    &["metadata", "ownerReferences"],
+                    vec![reference(KIND, "apps/v1", owner)],
+                );
             }
             claim
         };
@@ -65,14 +78,26 @@ impl ClaimTemplates {
                 "persistentVolumeClaim": {"claimName": name(template, owner, ordinal)}})
         };
         let mut volumes: Vec<Value> = self.templates.iter().map(mount).collect();
-        let taken: Vec<String> = volumes.iter().map(|volume| text(volume, "/name").to_owned()).collect();
+        let taken: Vec<String> =
+            volumes.iter().map(|volume| text(volume, "/name").to_owned()).collect();
         let others = list(pod, "/spec/volumes").iter();
-        volumes.extend(others.filter(|volume| !taken.iter().any(|name| name == text(volume, "/name"))).cloned());
+        volumes.extend(
+            others
+                .filter(|volume| !taken.iter().any(|name| name == text(volume, "/name")))
+                .cloned(),
+        );
         set(pod, &["spec", "volumes"], volumes);
     }
 
-    /// Updates the claim's owners to match the retention policy. Returns `None` if no change is needed.
-    pub(super) fn update_owners(&self, claim: &Object, owner: &Object, pod: &Object, condemned: bool) -> Option<Write> {
+    /// Updates the claim's owners to match the retention policy. Returns `None` if no change is
+    /// needed.
+    pub(super) fn update_owners(
+        &self,
+        claim: &Object,
+        owner: &Object,
+        pod: &Object,
+        condemned: bool,
+    ) -> Option<Write> {
         if claim.facet.deleting.is_some() {
             return None;
         }
@@ -126,7 +151,8 @@ fn reference(kind: &str, version: &str, owner: &Object) -> Value {
 
 /// Whether the claim is being deleted, or is owned by a previous pod named `pod`.
 pub(super) fn is_stale(claim: &Object, pod: &str) -> bool {
-    let of_pod = claim.facet.owners.iter().any(|owner| &*owner.kind == "Pod" && &*owner.name == pod);
+    let of_pod =
+        claim.facet.owners.iter().any(|owner| &*owner.kind == "Pod" && &*owner.name == pod);
     claim.facet.deleting.is_some() || of_pod
 }
 
@@ -137,7 +163,9 @@ pub(super) fn claimants(view: &View, claim: &Object) -> Vec<Key> {
         return Vec::new();
     }
     let named = |set: &&std::sync::Arc<Object>| {
-        prefix.strip_suffix(&*set.key.name).is_some_and(|rest| rest.len() > 1 && rest.ends_with('-'))
+        prefix
+            .strip_suffix(&*set.key.name)
+            .is_some_and(|rest| rest.len() > 1 && rest.ends_with('-'))
     };
     view.list(SETS, Some(&claim.key.namespace)).filter(named).map(|set| set.key.clone()).collect()
 }

@@ -1,5 +1,5 @@
-//! Counts consecutive pod failures for each ordinal. A failed pod must be deleted before its replacement is created, so
-//! an annotation of the set holds the count in between.
+//! Counts consecutive pod failures for each ordinal. A failed pod must be deleted before its
+//! replacement is created, so an annotation of the set holds the count in between.
 use api::unstructured::{annotation, set, unset};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -26,7 +26,11 @@ pub(super) fn record(value: &mut Value, ordinal: u64, failures: u32) {
     if counts.is_empty() {
         unset(value, &["metadata", "annotations", ANNOTATION]);
     } else {
-        set(value, &["metadata", "annotations", ANNOTATION], serde_json::to_string(&counts).unwrap_or_default());
+        set(
+            value,
+            &["metadata", "annotations", ANNOTATION],
+            serde_json::to_string(&counts).unwrap_or_default(),
+        );
     }
 }
 

@@ -47,7 +47,8 @@ pub(super) fn pod(
 ) -> Result<Value, String> {
     let (name, prefix) = (name(owner, ordinal), format!("{}-", owner.key.name));
     let reference = controller_reference("apps/v1", KIND, owner);
-    let mut pod = from_template(view, template, &owner.key.namespace, &name, &prefix, &name, reference)?;
+    let mut pod =
+        from_template(view, template, &owner.key.namespace, &name, &prefix, &name, reference)?;
     for (label, of) in [(NAME, &*name), (INDEX, &*ordinal.to_string()), (REVISION, revision)] {
         set(&mut pod, &["metadata", "labels", label], of);
     }

@@ -1,4 +1,5 @@
-//! Computes a StatefulSet's status, which `kubectl rollout status` reads: replica counts and revisions.
+//! Computes a StatefulSet's status, which `kubectl rollout status` reads: replica counts and
+//! revisions.
 use crate::framework::controller_revisions::History;
 use api::unstructured::{list, number, set};
 use serde_json::{Value, json};
@@ -14,16 +15,19 @@ pub(super) struct StatefulSetCounts {
     pub(super) updated: usize,
 }
 
-/// Sets the status. When all pods of a rolling update are updated and ready, the update revision becomes the current
-/// revision.
+/// Sets the status. When all pods of a rolling update are updated and ready, the update revision
+/// becomes the current revision.
 pub(super) fn put(value: &mut Value, counts: StatefulSetCounts, history: &History, rolls: bool) {
     let all = usize::try_from(counts.wanted).ok();
-    let over = rolls && [counts.updated, counts.ready, counts.replicas].iter().all(|count| Some(*count) == all);
-    let (current, count) = if over { (history.update(), counts.updated) } else { (history.current(), counts.current) };
+    let over = rolls
+        && [counts.updated, counts.ready, counts.replicas].iter().all(|count| Some(*count) == all);
+    let (current, count) =
+        if over { (history.update(), counts.updated) } else { (history.current(), counts.current) };
     let mut status = json!({
-        "replicas": counts.replicas, "readyReplicas": counts.ready, "availableReplicas": counts.available,
-        "currentReplicas": count, "updatedReplicas": counts.updated,
-        "currentRevision": current, "updateRevision": history.update(),
+        "replicas": counts.replicas, "readyReplicas": counts.ready,
+        "availableReplicas": counts.available, "currentReplicas": count,
+        "updatedReplicas": counts.updated, "currentRevision": current,
+        "updateRevision": history.update(),
         "observedGeneration": number(value, "/metadata/generation").unwrap_or(0),
         "collisionCount": number(value, "/status/collisionCount").unwrap_or(0),
     });

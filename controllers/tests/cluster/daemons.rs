@@ -5,7 +5,8 @@ use serde_json::{Value, json};
 pub const SETS: &str = "daemonsets.apps";
 pub const REVISIONS: &str = "controllerrevisions.apps";
 
-/// Returns a cluster with the nodes `n1`, ... and the modified DaemonSet, which is not reconciled yet.
+/// Returns a cluster with the nodes `n1`, ... and the modified DaemonSet, which is not reconciled
+/// yet.
 pub fn with(nodes: usize, change: impl FnOnce(&mut Value)) -> Cluster {
     let mut cluster = Cluster::new(nodes);
     let mut value = daemon_set("d");
@@ -30,7 +31,9 @@ pub fn change(cluster: &mut Cluster, change: impl FnOnce(&mut Value)) {
 }
 
 pub fn set_image(cluster: &mut Cluster, image: &str) {
-    change(cluster, |value| value["spec"]["template"]["spec"]["containers"][0]["image"] = image.into());
+    change(cluster, |value| {
+        value["spec"]["template"]["spec"]["containers"][0]["image"] = image.into()
+    });
 }
 
 pub fn name(object: &Value) -> String {
@@ -95,16 +98,21 @@ pub fn rolled_out(cluster: &Cluster) -> bool {
 
 /// Number and hash of each revision, by number.
 pub fn revisions(cluster: &Cluster) -> Vec<(i64, String)> {
-    let hash = |one: &Value| one["metadata"]["labels"]["controller-revision-hash"].as_str().unwrap_or("").to_owned();
+    let hash = |one: &Value| {
+        one["metadata"]["labels"]["controller-revision-hash"].as_str().unwrap_or("").to_owned()
+    };
     let all = cluster.list(REVISIONS, "default");
-    let mut all: Vec<_> = all.iter().map(|one| (one["revision"].as_i64().unwrap_or(0), hash(one))).collect();
+    let mut all: Vec<_> =
+        all.iter().map(|one| (one["revision"].as_i64().unwrap_or(0), hash(one))).collect();
     all.sort();
     all
 }
 
 /// The hash labels that its pods have.
 pub fn hashes(cluster: &Cluster) -> Vec<String> {
-    let hash = |pod: &Value| pod["metadata"]["labels"]["controller-revision-hash"].as_str().unwrap_or("").to_owned();
+    let hash = |pod: &Value| {
+        pod["metadata"]["labels"]["controller-revision-hash"].as_str().unwrap_or("").to_owned()
+    };
     let mut all: Vec<String> = cluster.active("default").iter().map(hash).collect();
     all.sort();
     all.dedup();

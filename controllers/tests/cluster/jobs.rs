@@ -7,10 +7,16 @@ pub const TRACKING: &str = "batch.kubernetes.io/job-tracking";
 
 /// A Job `w` as admission leaves it.
 pub fn job(spec: Value) -> Value {
-    let mut job = json!({"apiVersion": "batch/v1", "kind": "Job",
+    let mut job = json!({
+        "apiVersion": "batch/v1", "kind": "Job",
         "metadata": {"name": "w", "namespace": "default", "generation": 1},
-        "spec": {"template": {"spec": {"restartPolicy": "Never", "containers": [{"name": "c", "image": "one"}]}}},
-        "status": {}});
+        "spec": {
+            "template": {
+                "spec": {"restartPolicy": "Never", "containers": [{"name": "c", "image": "one"}]}
+            }
+        },
+        "status": {},
+    });
     for (member, value) in spec.as_object().expect("members of the spec") {
         job["spec"][member] = value.clone();
     }
@@ -45,8 +51,11 @@ pub fn active(cluster: &Cluster) -> Vec<Value> {
 }
 
 pub fn indexes(cluster: &Cluster) -> Vec<String> {
-    let index =
-        |pod: &Value| pod["metadata"]["labels"]["batch.kubernetes.io/job-completion-index"].as_str().map(str::to_owned);
+    let index = |pod: &Value| {
+        pod["metadata"]["labels"]["batch.kubernetes.io/job-completion-index"]
+            .as_str()
+            .map(str::to_owned)
+    };
     let mut indexes: Vec<String> = active(cluster).iter().filter_map(index).collect();
     indexes.sort();
     indexes
@@ -84,8 +93,9 @@ pub fn events(cluster: &Cluster) -> Vec<String> {
 }
 
 pub fn tracked_pods(cluster: &Cluster) -> usize {
-    let holds =
-        |pod: &&Value| pod["metadata"]["finalizers"].as_array().is_some_and(|all| all.contains(&json!(TRACKING)));
+    let holds = |pod: &&Value| {
+        pod["metadata"]["finalizers"].as_array().is_some_and(|all| all.contains(&json!(TRACKING)))
+    };
     cluster.list("pods", "default").iter().filter(holds).count()
 }
 
@@ -100,7 +110,9 @@ pub fn exit(cluster: &mut Cluster, pod: &Value, code: i64) {
 
 /// Returns the active pod with this completion index.
 pub fn at_index(cluster: &Cluster, index: &str) -> Value {
-    let own = |pod: &Value| pod["metadata"]["labels"]["batch.kubernetes.io/job-completion-index"] == index;
+    let own = |pod: &Value| {
+        pod["metadata"]["labels"]["batch.kubernetes.io/job-completion-index"] == index
+    };
     active(cluster).into_iter().find(own).expect("a pod at that index")
 }
 

@@ -1,6 +1,7 @@
 //! An in-memory cluster for controller tests: the store, all controllers, and a fake kubelet.
 //!
-//! After each convergence it checks that no controller has more to write, and that every decision is reproducible.
+//! After each convergence it checks that no controller has more to write, and that every decision
+//! is reproducible.
 #![allow(dead_code, reason = "each scenario file uses a part of it")]
 pub mod daemons;
 pub mod jobs;
@@ -55,7 +56,9 @@ impl Cluster {
             pending_max: usize::MAX,
         };
         for (number, controller) in all().iter().enumerate() {
-            cluster.queue.extend((controller.all)(&cluster.state.view()).into_iter().map(|key| (number, key)));
+            cluster.queue.extend(
+                (controller.all)(&cluster.state.view()).into_iter().map(|key| (number, key)),
+            );
         }
         for name in ["default", "kube-system"] {
             if cluster.view().get("namespaces", "", name).is_none() {
@@ -85,7 +88,9 @@ impl Cluster {
     /// Pods that count: neither finished nor being deleted.
     pub fn active(&self, namespace: &str) -> Vec<Value> {
         let mut pods = self.list("pods", namespace);
-        pods.retain(|pod| pod["metadata"]["deletionTimestamp"].is_null() && pod["status"]["phase"] != "Failed");
+        pods.retain(|pod| {
+            pod["metadata"]["deletionTimestamp"].is_null() && pod["status"]["phase"] != "Failed"
+        });
         pods
     }
 
@@ -93,18 +98,29 @@ impl Cluster {
         let meta = |member: &str| value["metadata"][member].as_str().unwrap_or("").to_owned();
         let key = Key::new(resource, &meta("namespace"), &meta("name"));
         let body = api::kinds::body(resource, &value).expect("an object");
-        let outcome = self.submit(vec![Write { key, condition: Condition::Absent, change: Change::Put(body) }], "");
+        let outcome = self.submit(
+            vec![Write { key, condition: Condition::Absent, change: Change::Put(body) }],
+            "",
+        );
         assert!(matches!(outcome, Outcome::Done { .. }), "{outcome:?}");
     }
 
     /// Changes an object as a client does: a changed spec is a new generation.
-    pub fn update(&mut self, resource: &str, namespace: &str, name: &str, change: impl FnOnce(&mut Value)) {
-        let object = self.view().get(resource, namespace, name).cloned().expect("the object to update");
+    pub fn update(
+        &mut self,
+        resource: &str,
+        namespace: &str,
+        name: &str,
+        change: impl FnOnce(&mut Value),
+    ) {
+        let object =
+            self.view().get(resource, namespace, name).cloned().expect("the object to update");
         let mut value = object.value();
         let spec = value["spec"].clone();
         change(&mut value);
         if value["spec"] != spec {
-            value["metadata"]["generation"] = (value["metadata"]["generation"].as_u64().unwrap_or(0) + 1).into();
+            value["metadata"]["generation"] =
+                (value["metadata"]["generation"].as_u64().unwrap_or(0) + 1).into();
         }
         self.put(&object, &value);
     }
@@ -114,36 +130,52 @@ impl Cluster {
         if self.view().get_key(&api::parts::key()).is_none() {
             self.create("configmaps", api::parts::initial());
         }
-        self.update("configmaps", "kube-system", "parts", |parts| parts["data"][part] = choice.into());
+        self.update("configmaps", "kube-system", "parts", |parts| {
+            parts["data"][part] = choice.into()
+        });
         self.settle();
     }
 
-    /// Binds a pod as the scheduler does, and returns the names of the controllers that have queued keys afterwards.
+    /// Binds a pod as the scheduler does, and returns the names of the controllers that have queued
+    /// keys afterwards.
     pub fn bind(&mut self, pod: &Object, node: &str) -> BTreeSet<&'static str> {
         let node = self.view().get("nodes", "", node).cloned().expect("the node");
-        self.submit(api::kinds::core::pod::binding::bind(pod, &node, self.now).into_iter().collect(), "bind");
+        self.submit(
+            api::kinds::core::pod::binding::bind(pod, &node, self.now).into_iter().collect(),
+            "bind",
+        );
         self.queue.iter().map(|(number, _)| all()[*number].name).collect()
     }
 
     fn put(&mut self, object: &Object, value: &Value) {
         let body = api::kinds::body(&object.key.resource, value).expect("an object");
         let condition = Condition::Revision(object.revision);
-        let outcome = self.submit(vec![Write { key: object.key.clone(), condition, change: Change::Put(body) }], "");
+        let outcome = self.submit(
+            vec![Write { key: object.key.clone(), condition, change: Change::Put(body) }],
+            "",
+        );
         assert!(matches!(outcome, Outcome::Done { .. }), "{outcome:?}");
     }
 
-    /// Deletes an object as the API server does. `finalizer` is a finalizer to add, such as `orphan`, or empty.
+    /// Deletes an object as the API server does. `finalizer` is a finalizer to add, such as
+    /// `orphan`, or empty.
     pub fn delete(&mut self, resource: &str, namespace: &str, name: &str, finalizer: &str) {
-        let object = self.view().get(resource, namespace, name).cloned().expect("the object to delete");
+        let object =
+            self.view().get(resource, namespace, name).cloned().expect("the object to delete");
         let graceful = resource == "namespaces" || resource == "pods";
         if finalizer.is_empty() && !object.facet.finalizers && !graceful {
-            let write = Write { key: object.key.clone(), condition: Condition::Exists, change: Change::Delete };
+            let write = Write {
+                key: object.key.clone(),
+                condition: Condition::Exists,
+                change: Change::Delete,
+            };
             self.submit(vec![write], "");
             return;
         }
         let mut value = object.value();
         value["metadata"]["deletionTimestamp"] = self.now.rfc3339().into();
-        value["metadata"]["deletionGracePeriodSeconds"] = if resource == "pods" { 30 } else { 0 }.into();
+        value["metadata"]["deletionGracePeriodSeconds"] =
+            if resource == "pods" { 30 } else { 0 }.into();
         if !finalizer.is_empty() {
             value["metadata"]["finalizers"] = json!([finalizer]);
         }
@@ -171,7 +203,8 @@ impl Cluster {
         let view = self.view();
         for event in &applied.events {
             for (number, controller) in all().iter().enumerate() {
-                self.queue.extend((controller.keys)(event, &view).into_iter().map(|key| (number, key)));
+                self.queue
+                    .extend((controller.keys)(event, &view).into_iter().map(|key| (number, key)));
             }
         }
         applied.outcomes.pop().expect("one outcome for one command")
@@ -191,7 +224,8 @@ impl Cluster {
         self.run_only(|_| true);
     }
 
-    /// Runs the controllers that are selected by name, and drops the keys of the others. Returns the key of each decision.
+    /// Runs the controllers that are selected by name, and drops the keys of the others. Returns
+    /// the key of each decision.
     pub fn run_only(&mut self, selected: impl Fn(&str) -> bool) -> Vec<Key> {
         let mut decided = Vec::new();
         while let Some((number, key)) = self.queue.pop_first() {
@@ -209,7 +243,11 @@ impl Cluster {
             for draft in &decision.commands {
                 assert!(!draft.writes.is_empty(), "an empty draft of {}", all()[number].name);
                 let outcome = self.submit(draft.writes.clone(), &draft.note);
-                assert!(matches!(outcome, Outcome::Done { .. }), "{} at {key}: {outcome:?}", all()[number].name);
+                assert!(
+                    matches!(outcome, Outcome::Done { .. }),
+                    "{} at {key}: {outcome:?}",
+                    all()[number].name
+                );
             }
             if !decision.commands.is_empty() {
                 self.made.push((number, key, view, self.now, decision.commands));
@@ -227,18 +265,29 @@ impl Cluster {
         }
     }
 
-    /// Checks that no controller has more to write for any key, and that every decision is reproducible.
+    /// Checks that no controller has more to write for any key, and that every decision is
+    /// reproducible.
     pub fn check_converged(&mut self) {
         let view = self.view();
         for controller in all() {
             for key in (controller.all)(&view) {
-                let Decision { commands, .. } = controller.decision(Context { view: &view, now: self.now }, &key);
-                assert!(commands.is_empty(), "{} has not converged at {key}: {commands:?}", controller.name);
+                let Decision { commands, .. } =
+                    controller.decision(Context { view: &view, now: self.now }, &key);
+                assert!(
+                    commands.is_empty(),
+                    "{} has not converged at {key}: {commands:?}",
+                    controller.name
+                );
             }
         }
         for (number, key, view, now, commands) in self.made.drain(..) {
             let again = all()[number].decision(Context { view: &view, now }, &key);
-            assert_eq!(again.commands, commands, "{} is not reproducible at {key}", all()[number].name);
+            assert_eq!(
+                again.commands,
+                commands,
+                "{} is not reproducible at {key}",
+                all()[number].name
+            );
         }
     }
 
@@ -247,8 +296,12 @@ impl Cluster {
         let end = Millis(self.now.0 + seconds * 1_000);
         while let Some(at) = self.timers.values().min().copied().filter(|at| *at <= end) {
             self.now = self.now.max(at);
-            let due: Vec<_> =
-                self.timers.iter().filter(|(_, time)| **time <= self.now).map(|(key, _)| key.clone()).collect();
+            let due: Vec<_> = self
+                .timers
+                .iter()
+                .filter(|(_, time)| **time <= self.now)
+                .map(|(key, _)| key.clone())
+                .collect();
             for key in due {
                 self.timers.remove(&key);
                 self.queue.insert(key);
@@ -262,7 +315,8 @@ impl Cluster {
     /// Binds, starts, readies and removes pods, all at once; true if there was anything to do.
     pub fn kubelet(&mut self) -> bool {
         let view = self.view();
-        let nodes: Vec<String> = view.list("nodes", None).map(|node| node.key.name.to_string()).collect();
+        let nodes: Vec<String> =
+            view.list("nodes", None).map(|node| node.key.name.to_string()).collect();
         let alive: Vec<&String> = nodes.iter().filter(|name| !self.lost.contains(*name)).collect();
         let mut changed = false;
         for (number, pod) in view.list("pods", None).enumerate() {
@@ -280,17 +334,26 @@ impl Cluster {
             } else if self.lost.contains(&node) || !nodes.contains(&node) {
             } else if pod.facet.deleting.is_some() {
                 if !pod.facet.finalizers {
-                    let write = Write { key: pod.key.clone(), condition: Condition::Exists, change: Change::Delete };
+                    let write = Write {
+                        key: pod.key.clone(),
+                        condition: Condition::Exists,
+                        change: Change::Delete,
+                    };
                     self.submit(vec![write], "");
                     changed = true;
                 }
             } else if value["status"]["phase"] == "Pending" {
                 let ready = if self.pods_become_ready { "True" } else { "False" };
-                let condition =
-                    |kind: &str| json!({"type": kind, "status": ready, "lastTransitionTime": self.now.rfc3339()});
-                value["status"] = json!({"phase": "Running", "podIP": format!("10.244.0.{}", number + 2),
+                let condition = |kind: &str| {
+                    json!({
+                        "type": kind, "status": ready, "lastTransitionTime": self.now.rfc3339(),
+                    })
+                };
+                value["status"] = json!({
+                    "phase": "Running", "podIP": format!("10.244.0.{}", number + 2),
                     "startTime": self.now.rfc3339(),
-                    "conditions": [condition("Ready"), condition("ContainersReady")]});
+                    "conditions": [condition("Ready"), condition("ContainersReady")],
+                });
                 self.put(pod, &value);
                 changed = true;
             }
@@ -301,62 +364,124 @@ impl Cluster {
 
 /// The node that a pod asks for by name.
 fn named_node(pod: &Value) -> Option<String> {
-    let required = &pod["spec"]["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"];
+    let required =
+        &pod["spec"]["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"];
     required["nodeSelectorTerms"][0]["matchFields"][0]["values"][0].as_str().map(str::to_owned)
 }
 
 pub fn namespace(name: &str) -> Value {
-    json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}, "spec": {"finalizers": ["kubernetes"]},
-        "status": {"phase": "Active"}})
+    json!({
+        "apiVersion": "v1", "kind": "Namespace",
+        "metadata": {"name": name},
+        "spec": {"finalizers": ["kubernetes"]},
+        "status": {"phase": "Active"},
+    })
 }
 
 pub fn node(name: &str) -> Value {
-    json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": name, "labels": {"kubernetes.io/hostname": name}}, "spec": {},
-        "status": {"allocatable": {"cpu": "4", "memory": "8Gi", "pods": "110"},
-            "conditions": [{"type": "Ready", "status": "True", "reason": "KubeletReady"}]}})
+    json!({
+        "apiVersion": "v1", "kind": "Node",
+        "metadata": {"name": name, "labels": {"kubernetes.io/hostname": name}},
+        "spec": {},
+        "status": {
+            "allocatable": {"cpu": "4", "memory": "8Gi", "pods": "110"},
+            "conditions": [{"type": "Ready", "status": "True", "reason": "KubeletReady"}],
+        },
+    })
 }
 
 /// A Deployment as admission leaves it.
 pub fn deployment(name: &str, replicas: u64) -> Value {
-    json!({"apiVersion": "apps/v1", "kind": "Deployment",
-        "metadata": {"name": name, "namespace": "default", "generation": 1, "labels": {"app": name}},
-        "spec": {"replicas": replicas, "selector": {"matchLabels": {"app": name}}, "revisionHistoryLimit": 10,
-            "progressDeadlineSeconds": 600,
-            "strategy": {"type": "RollingUpdate", "rollingUpdate": {"maxSurge": "25%", "maxUnavailable": "25%"}},
-            "template": {"metadata": {"labels": {"app": name}}, "spec": {"containers": [{"name": "c", "image": "one"}]}}}})
+    json!({
+        "apiVersion": "apps/v1", "kind": "Deployment",
+        "metadata": {
+            "name": name, "namespace": "default", "generation": 1,
+            "labels": {"app": name},
+        },
+        "spec": {
+            "replicas": replicas,
+            "selector": {"matchLabels": {"app": name}},
+            "revisionHistoryLimit": 10, "progressDeadlineSeconds": 600,
+            "strategy": {
+                "type": "RollingUpdate",
+                "rollingUpdate": {"maxSurge": "25%", "maxUnavailable": "25%"},
+            },
+            "template": {
+                "metadata": {"labels": {"app": name}},
+                "spec": {"containers": [{"name": "c", "image": "one"}]},
+            },
+        },
+    })
 }
 
 pub fn replica_set(name: &str, replicas: u64) -> Value {
-    json!({"apiVersion": "apps/v1", "kind": "ReplicaSet", "metadata": {"name": name, "namespace": "default", "generation": 1},
-        "spec": {"replicas": replicas, "selector": {"matchLabels": {"app": name}},
-            "template": {"metadata": {"labels": {"app": name}}, "spec": {"containers": [{"name": "c", "image": "one"}]}}}})
+    json!({
+        "apiVersion": "apps/v1", "kind": "ReplicaSet",
+        "metadata": {"name": name, "namespace": "default", "generation": 1},
+        "spec": {
+            "replicas": replicas,
+            "selector": {"matchLabels": {"app": name}},
+            "template": {
+                "metadata": {"labels": {"app": name}},
+                "spec": {"containers": [{"name": "c", "image": "one"}]},
+            },
+        },
+    })
 }
 
 /// A StatefulSet as admission leaves it.
 pub fn stateful_set(name: &str, replicas: u64) -> Value {
-    json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": name, "namespace": "default", "generation": 1},
-        "spec": {"replicas": replicas, "selector": {"matchLabels": {"app": name}}, "serviceName": "peers",
-            "podManagementPolicy": "OrderedReady", "revisionHistoryLimit": 10,
+    json!({
+        "apiVersion": "apps/v1", "kind": "StatefulSet",
+        "metadata": {"name": name, "namespace": "default", "generation": 1},
+        "spec": {
+            "replicas": replicas,
+            "selector": {"matchLabels": {"app": name}},
+            "serviceName": "peers", "podManagementPolicy": "OrderedReady",
+            "revisionHistoryLimit": 10,
             "updateStrategy": {"type": "RollingUpdate", "rollingUpdate": {"partition": 0}},
-            "template": {"metadata": {"labels": {"app": name}}, "spec": {"containers": [{"name": "c", "image": "one"}]}}}})
+            "template": {
+                "metadata": {"labels": {"app": name}},
+                "spec": {"containers": [{"name": "c", "image": "one"}]},
+            },
+        },
+    })
 }
 
 /// A DaemonSet as admission leaves it.
 pub fn daemon_set(name: &str) -> Value {
-    json!({"apiVersion": "apps/v1", "kind": "DaemonSet", "metadata": {"name": name, "namespace": "default", "generation": 1},
-        "spec": {"selector": {"matchLabels": {"app": name}}, "revisionHistoryLimit": 10,
-            "updateStrategy": {"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": 1, "maxSurge": 0}},
-            "template": {"metadata": {"labels": {"app": name}}, "spec": {"containers": [{"name": "c", "image": "one"}]}}}})
+    json!({
+        "apiVersion": "apps/v1", "kind": "DaemonSet",
+        "metadata": {"name": name, "namespace": "default", "generation": 1},
+        "spec": {
+            "selector": {"matchLabels": {"app": name}},
+            "revisionHistoryLimit": 10,
+            "updateStrategy": {
+                "type": "RollingUpdate",
+                "rollingUpdate": {"maxUnavailable": 1, "maxSurge": 0},
+            },
+            "template": {
+                "metadata": {"labels": {"app": name}},
+                "spec": {"containers": [{"name": "c", "image": "one"}]},
+            },
+        },
+    })
 }
 
 pub fn pod(name: &str, labels: Value) -> Value {
-    json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "namespace": "default", "labels": labels},
-        "spec": {"containers": [{"name": "c", "image": "one"}]}, "status": {"phase": "Pending"}})
+    json!({
+        "apiVersion": "v1", "kind": "Pod",
+        "metadata": {"name": name, "namespace": "default", "labels": labels},
+        "spec": {"containers": [{"name": "c", "image": "one"}]},
+        "status": {"phase": "Pending"},
+    })
 }
 
 /// The condition of type `kind`: (status, reason).
 pub fn condition<'a>(object: &'a Value, kind: &str) -> (&'a str, &'a str) {
     let conditions = object["status"]["conditions"].as_array();
     let found = conditions.into_iter().flatten().find(|condition| condition["type"] == kind);
-    found.map_or(("", ""), |found| (found["status"].as_str().unwrap_or(""), found["reason"].as_str().unwrap_or("")))
+    found.map_or(("", ""), |found| {
+        (found["status"].as_str().unwrap_or(""), found["reason"].as_str().unwrap_or(""))
+    })
 }

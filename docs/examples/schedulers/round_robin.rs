@@ -1,4 +1,5 @@
-//! A small scheduler with stock kube-rs. It binds the pods with `schedulerName: round-robin` to the ready nodes in turn.
+//! A small scheduler with stock kube-rs. It binds the pods with `schedulerName: round-robin` to the
+//! ready nodes in turn.
 //!
 //! It ignores requests and affinity. A node refuses a pod that does not fit.
 use futures::StreamExt;
@@ -22,7 +23,10 @@ struct Scheduler {
 fn usable(node: &Node) -> bool {
     let mut conditions = node.status.iter().flat_map(|status| status.conditions.iter().flatten());
     conditions.any(|one| one.type_ == "Ready" && one.status == "True")
-        && node.spec.iter().all(|spec| spec.unschedulable != Some(true) && spec.taints.iter().all(Vec::is_empty))
+        && node
+            .spec
+            .iter()
+            .all(|spec| spec.unschedulable != Some(true) && spec.taints.iter().all(Vec::is_empty))
 }
 
 async fn schedule(pod: Arc<Pod>, scheduler: Arc<Scheduler>) -> kube::Result<Action> {
@@ -30,16 +34,21 @@ async fn schedule(pod: Arc<Pod>, scheduler: Arc<Scheduler>) -> kube::Result<Acti
         return Ok(Action::await_change());
     }
     let (namespace, name) = (pod.namespace().unwrap_or_default(), pod.name_any());
-    let mut nodes = Api::<Node>::all(scheduler.client.clone()).list(&ListParams::default()).await?.items;
+    let mut nodes =
+        Api::<Node>::all(scheduler.client.clone()).list(&ListParams::default()).await?.items;
     nodes.retain(usable);
     if nodes.is_empty() {
         println!("{namespace}/{name} waits, because no node is usable");
         return Ok(Action::requeue(RETRY));
     }
     let node = nodes[scheduler.turn.fetch_add(1, Ordering::Relaxed) % nodes.len()].name_any();
-    let binding = json!({"metadata": {"name": name, "uid": pod.uid()}, "target": {"kind": "Node", "name": node}});
+    let binding = json!({
+        "metadata": {"name": name, "uid": pod.uid()},
+        "target": {"kind": "Node", "name": node},
+    });
     let pods = Api::<Pod>::namespaced(scheduler.client.clone(), &namespace);
-    let _: Value = pods.create_subresource("binding", &name, &PostParams::default(), &binding).await?;
+    let _: Value =
+        pods.create_subresource("binding", &name, &PostParams::default(), &binding).await?;
     println!("{namespace}/{name} is bound to {node}");
     Ok(Action::await_change())
 }
@@ -52,7 +61,8 @@ fn retry(pod: Arc<Pod>, error: &kube::Error, _: Arc<Scheduler>) -> Action {
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> kube::Result<()> {
     let client = Client::try_default().await?;
-    let pending = watcher::Config::default().fields("spec.schedulerName=round-robin,spec.nodeName=");
+    let pending =
+        watcher::Config::default().fields("spec.schedulerName=round-robin,spec.nodeName=");
     let controller = Controller::new(Api::<Pod>::all(client.clone()), pending);
     let scheduler = Arc::new(Scheduler { client, turn: AtomicUsize::new(0) });
     controller.run(schedule, retry, scheduler).for_each(async |_| ()).await;

@@ -1,5 +1,6 @@
-//! QUIC address validation (RFC 9000, section 8.1). Under load, each new peer must return a Retry token, so spoofed
-//! packets cannot use up the handshake slots. A token is valid for seconds, and only in the process that issued it.
+//! QUIC address validation (RFC 9000, section 8.1). Under load, each new peer must return a Retry
+//! token, so spoofed packets cannot use up the handshake slots. A token is valid for seconds, and
+//! only in the process that issued it.
 use quinn::crypto::HandshakeTokenKey;
 use quinn::{ServerConfig, TimeSource};
 use ring::hkdf::{HKDF_SHA256, Salt};

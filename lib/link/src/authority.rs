@@ -1,5 +1,5 @@
-//! The cluster's certificate authority (CA). Keys are ECDSA P-256, which rustls and all Kubernetes clients accept. The
-//! caller stores the files and provides the time.
+//! The cluster's certificate authority (CA). Keys are ECDSA P-256, which rustls and all Kubernetes
+//! clients accept. The caller stores the files and provides the time.
 use crate::error::LinkError;
 use crate::limits::{AUTHORITY_DAYS, NEW_NODE_DAYS, NODE_DAYS, PERSON_DAYS, SERVER_DAYS};
 use crate::peer::{MEMBER_PURPOSE, NEW_NODE_PURPOSE, NODE_GROUP, NODE_PREFIX, check_name};
@@ -8,8 +8,8 @@ use crate::x509_name;
 use model::reserved_names::{AGENT_PURPOSE, MEMBER_PREFIX, MEMBER_SERVER_NAME};
 use model::revision::Millis;
 use rcgen::{
-    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
-    PublicKeyData, SubjectPublicKeyInfo,
+    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
+    KeyUsagePurpose, PublicKeyData, SubjectPublicKeyInfo,
 };
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
@@ -43,7 +43,8 @@ pub enum CertificateSubject {
     Node { name: String },
     /// A node that joined with a token. It may also create its Node object.
     NewNode { name: String },
-    /// The HTTPS server of one member. `names` are host names and addresses in addition to the standard ones.
+    /// The HTTPS server of one member. `names` are host names and addresses in addition to the
+    /// standard ones.
     ApiServer { names: Vec<String> },
     /// A person or program that uses the API.
     Client { user: String, groups: Vec<String> },
@@ -111,8 +112,11 @@ impl Authority {
         let key = KeyPair::generate().map_err(certificate_error)?;
         let mut params = params("rutter", &[cluster.to_owned()], now, AUTHORITY_DAYS);
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-        params.key_usages =
-            vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign, KeyUsagePurpose::DigitalSignature];
+        params.key_usages = vec![
+            KeyUsagePurpose::KeyCertSign,
+            KeyUsagePurpose::CrlSign,
+            KeyUsagePurpose::DigitalSignature,
+        ];
         let certificate = params.self_signed(&key).map_err(certificate_error)?;
         Self::open(&certificate.pem(), &key.serialize_pem())
     }
@@ -123,15 +127,23 @@ impl Authority {
     /// If either is malformed, or they do not match.
     pub fn open(certificate_pem: &str, key_pem: &str) -> Result<Self, LinkError> {
         let key = KeyPair::from_pem(key_pem).map_err(certificate_error)?;
-        let der = CertificateDer::from_pem_slice(certificate_pem.as_bytes())
-            .map_err(|why| LinkError::Certificate(format!("the CA certificate is not valid PEM: {why}")))?;
-        let (_, parsed) = x509_parser::parse_x509_certificate(&der)
-            .map_err(|why| LinkError::Certificate(format!("the CA certificate cannot be parsed: {why}")))?;
+        let der = CertificateDer::from_pem_slice(certificate_pem.as_bytes()).map_err(|why| {
+            LinkError::Certificate(format!("the CA certificate is not valid PEM: {why}"))
+        })?;
+        let (_, parsed) = x509_parser::parse_x509_certificate(&der).map_err(|why| {
+            LinkError::Certificate(format!("the CA certificate cannot be parsed: {why}"))
+        })?;
         if parsed.public_key().raw != key.subject_public_key_info() {
-            return Err(LinkError::Certificate("the CA key does not match the CA certificate".into()));
+            return Err(LinkError::Certificate(
+                "the CA key does not match the CA certificate".into(),
+            ));
         }
         let issuer = Issuer::from_ca_cert_der(&der, key).map_err(certificate_error)?;
-        Ok(Self { issuer, certificate_pem: certificate_pem.to_owned(), key_pem: key_pem.to_owned() })
+        Ok(Self {
+            issuer,
+            certificate_pem: certificate_pem.to_owned(),
+            key_pem: key_pem.to_owned(),
+        })
     }
 
     #[must_use]
@@ -165,8 +177,8 @@ impl Authority {
         ResetSecret(*hasher.finalize().as_bytes())
     }
 
-    /// Derives the seed of the key that signs service account tokens. All members have the CA key and get the same
-    /// seed.
+    /// Derives the seed of the key that signs service account tokens. All members have the CA key
+    /// and get the same seed.
     #[must_use]
     pub fn token_seed(&self) -> [u8; 32] {
         blake3::derive_key("rutter 1 service account tokens", self.key_pem.as_bytes())
@@ -185,17 +197,28 @@ impl Authority {
     pub fn issue(&self, holder: &CertificateSubject, now: Millis) -> Result<Identity, LinkError> {
         let key = Key::generate()?;
         let certificate_pem = self.sign(holder, &key.public_pem, now)?;
-        Ok(Identity { authority_pem: self.certificate_pem.clone(), certificate_pem, key_pem: key.private_pem })
+        Ok(Identity {
+            authority_pem: self.certificate_pem.clone(),
+            certificate_pem,
+            key_pem: key.private_pem,
+        })
     }
 
     /// Signs a certificate (PEM) for the subject's own public key (PEM).
     ///
     /// # Errors
     /// If the key is malformed or a name is not valid in a certificate.
-    pub fn sign(&self, holder: &CertificateSubject, public_pem: &str, now: Millis) -> Result<String, LinkError> {
-        let public = SubjectPublicKeyInfo::from_pem(public_pem)
-            .map_err(|why| LinkError::Certificate(format!("the public key cannot be read: {why}")))?;
-        let (server, client) = (ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth);
+    pub fn sign(
+        &self,
+        holder: &CertificateSubject,
+        public_pem: &str,
+        now: Millis,
+    ) -> Result<String, LinkError> {
+        let public = SubjectPublicKeyInfo::from_pem(public_pem).map_err(|why| {
+            LinkError::Certificate(format!("the public key cannot be read: {why}"))
+        })?;
+        let (server, client) =
+            (ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth);
         let agent = ExtendedKeyUsagePurpose::Other(AGENT_PURPOSE.to_vec());
         let (mut params, names, uses) = match holder {
             CertificateSubject::Member { name } => {
@@ -204,30 +227,42 @@ impl Authority {
                 let own = ExtendedKeyUsagePurpose::Other(MEMBER_PURPOSE.to_vec());
                 (params, vec![MEMBER_SERVER_NAME.to_owned()], vec![server, client, own])
             }
-            CertificateSubject::Node { name } => (node(name, now, NODE_DAYS)?, vec![], vec![client, agent]),
+            CertificateSubject::Node { name } => {
+                (node(name, now, NODE_DAYS)?, vec![], vec![client, agent])
+            }
             CertificateSubject::NewNode { name } => {
                 let own = ExtendedKeyUsagePurpose::Other(NEW_NODE_PURPOSE.to_vec());
                 (node(name, now, NEW_NODE_DAYS)?, vec![], vec![client, agent, own])
             }
             CertificateSubject::ApiServer { names } => {
-                let mut all: Vec<String> = API_SERVER_NAMES.iter().map(|name| (*name).to_owned()).collect();
-                all.extend(names.iter().filter(|name| !API_SERVER_NAMES.contains(&name.as_str())).cloned());
+                let mut all: Vec<String> =
+                    API_SERVER_NAMES.iter().map(|name| (*name).to_owned()).collect();
+                all.extend(
+                    names.iter().filter(|name| !API_SERVER_NAMES.contains(&name.as_str())).cloned(),
+                );
                 (params("kube-apiserver", &[], now, SERVER_DAYS), all, vec![server])
             }
             CertificateSubject::Client { user, groups } => {
                 (params(user, groups, now, PERSON_DAYS), vec![], vec![client])
             }
         };
-        params.subject_alt_names = CertificateParams::new(names).map_err(certificate_error)?.subject_alt_names;
+        params.subject_alt_names =
+            CertificateParams::new(names).map_err(certificate_error)?.subject_alt_names;
         params.extended_key_usages = uses;
-        params.key_usages = vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyEncipherment];
+        params.key_usages =
+            vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyEncipherment];
         params.use_authority_key_identifier_extension = true;
         let certificate = params.signed_by(&public, &self.issuer).map_err(certificate_error)?;
         match holder {
             CertificateSubject::Client { user, groups } if groups.len() > 1 => {
-                let certificate_error = || LinkError::Certificate("failed to add the groups to its subject".into());
-                x509_name::replace_subject(certificate.der(), &x509_name::encode(user, groups), self.issuer.key())
-                    .ok_or_else(certificate_error)
+                let certificate_error =
+                    || LinkError::Certificate("failed to add the groups to its subject".into());
+                x509_name::replace_subject(
+                    certificate.der(),
+                    &x509_name::encode(user, groups),
+                    self.issuer.key(),
+                )
+                .ok_or_else(certificate_error)
             }
             _ => Ok(certificate.pem()),
         }
@@ -239,8 +274,9 @@ impl Authority {
 /// # Errors
 /// If the input is not a PEM certificate.
 pub fn pin(certificate_pem: &str) -> Result<AuthorityPin, LinkError> {
-    let der = CertificateDer::from_pem_slice(certificate_pem.as_bytes())
-        .map_err(|why| LinkError::Certificate(format!("the CA certificate is not valid PEM: {why}")))?;
+    let der = CertificateDer::from_pem_slice(certificate_pem.as_bytes()).map_err(|why| {
+        LinkError::Certificate(format!("the CA certificate is not valid PEM: {why}"))
+    })?;
     Ok(blake3::hash(&der).into())
 }
 

@@ -1,12 +1,15 @@
-//! Kubernetes' built-in signers for CertificateSigningRequests (PKCS #10): each signer's requirements, and the signing.
-//! Approval is decided elsewhere.
+//! Kubernetes' built-in signers for CertificateSigningRequests (PKCS #10): each signer's
+//! requirements, and the signing. Approval is decided elsewhere.
 use crate::authority::Authority;
 use crate::error::LinkError;
 use crate::peer::{NODE_GROUP, NODE_PREFIX};
 use crate::x509_name;
 use model::reserved_names::{MEMBER_SERVER_NAME, is_member_host};
 use model::revision::Millis;
-use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, IsCa, KeyUsagePurpose, SanType, SubjectPublicKeyInfo};
+use rcgen::{
+    CertificateParams, ExtendedKeyUsagePurpose, IsCa, KeyUsagePurpose, SanType,
+    SubjectPublicKeyInfo,
+};
 use std::net::IpAddr;
 use std::time::Duration;
 use x509_parser::certification_request::X509CertificationRequest;
@@ -48,10 +51,14 @@ impl Signer {
             Self::Client | Self::KubeletClient => ("client auth", "key encipherment"),
             Self::KubeletServing => ("server auth", "key encipherment"),
         };
-        let known = |usage: &&str| *usage == purpose || *usage == more || *usage == "digital signature";
+        let known =
+            |usage: &&str| *usage == purpose || *usage == more || *usage == "digital signature";
         let signs = self == Self::Client || usages.contains(&"digital signature");
         if !usages.contains(&purpose) || !signs || !usages.iter().all(known) {
-            return Some(format!("usages did not match {:?}", [more, "digital signature", purpose]));
+            return Some(format!(
+                "usages did not match {:?}",
+                [more, "digital signature", purpose]
+            ));
         }
         if self == Self::Client {
             return None;
@@ -64,7 +71,9 @@ impl Signer {
         }
         match (self, request.hosts, request.others) {
             (_, _, true) => Some("email and URI subjectAltNames are not allowed".into()),
-            (Self::KubeletClient, true, _) => Some("DNS and IP subjectAltNames are not allowed".into()),
+            (Self::KubeletClient, true, _) => {
+                Some("DNS and IP subjectAltNames are not allowed".into())
+            }
             (Self::KubeletServing, false, _) => Some("DNS or IP subjectAltName is required".into()),
             _ => None,
         }
@@ -86,18 +95,33 @@ impl CertificateRequest {
     /// # Errors
     /// If `pem` is not a certificate request.
     pub fn read(pem: &[u8]) -> Result<Self, LinkError> {
-        let bad = |why: String| LinkError::Certificate(format!("the request cannot be read: {why}"));
+        let bad =
+            |why: String| LinkError::Certificate(format!("the request cannot be read: {why}"));
         let (_, block) = parse_x509_pem(pem).map_err(|why| bad(why.to_string()))?;
-        let (_, request) = X509CertificationRequest::from_der(&block.contents).map_err(|why| bad(why.to_string()))?;
+        let (_, request) = X509CertificationRequest::from_der(&block.contents)
+            .map_err(|why| bad(why.to_string()))?;
         let subject = &request.certification_request_info.subject;
-        let groups = subject.iter_organization().filter_map(|group| group.as_str().ok()).map(str::to_owned).collect();
-        let name = subject.iter_common_name().next().and_then(|name| name.as_str().ok()).unwrap_or_default().to_owned();
+        let groups = subject
+            .iter_organization()
+            .filter_map(|group| group.as_str().ok())
+            .map(str::to_owned)
+            .collect();
+        let name = subject
+            .iter_common_name()
+            .next()
+            .and_then(|name| name.as_str().ok())
+            .unwrap_or_default()
+            .to_owned();
         let mut wanted = Self { name, groups, ..Self::default() };
         for extension in request.requested_extensions().into_iter().flatten() {
             let ParsedExtension::SubjectAlternativeName(names) = extension else { continue };
             for name in &names.general_names {
                 use GeneralName::{DNSName, IPAddress};
-                if matches!(name, DNSName(_) | IPAddress(_)) { wanted.hosts = true } else { wanted.others = true }
+                if matches!(name, DNSName(_) | IPAddress(_)) {
+                    wanted.hosts = true
+                } else {
+                    wanted.others = true
+                }
             }
         }
         Ok(wanted)
@@ -105,25 +129,44 @@ impl CertificateRequest {
 }
 
 impl Authority {
-    /// Signs a request (PEM) and returns the certificate (PEM), valid for `seconds` but at most one year.
+    /// Signs a request (PEM) and returns the certificate (PEM), valid for `seconds` but at most one
+    /// year.
     ///
     /// # Errors
     /// If the request is malformed, is not signed by its own key, or contains a reserved name.
-    pub fn grant(&self, pem: &[u8], usages: &[&str], seconds: Option<u64>, now: Millis) -> Result<String, LinkError> {
-        let bad = |why: String| LinkError::Certificate(format!("the request cannot be signed: {why}"));
+    pub fn grant(
+        &self,
+        pem: &[u8],
+        usages: &[&str],
+        seconds: Option<u64>,
+        now: Millis,
+    ) -> Result<String, LinkError> {
+        let bad =
+            |why: String| LinkError::Certificate(format!("the request cannot be signed: {why}"));
         let (_, block) = parse_x509_pem(pem).map_err(|why| bad(why.to_string()))?;
-        let (_, request) = X509CertificationRequest::from_der(&block.contents).map_err(|why| bad(why.to_string()))?;
+        let (_, request) = X509CertificationRequest::from_der(&block.contents)
+            .map_err(|why| bad(why.to_string()))?;
         request.verify_signature().map_err(|why| bad(why.to_string()))?;
         let asked = &request.certification_request_info;
         if model::reserved_names::in_subject(asked.subject.as_raw()) {
-            return Err(bad("names that begin with system:rutter: are reserved for members of the cluster".to_owned()));
+            return Err(bad(
+                "names that begin with system:rutter: are reserved for members of the cluster"
+                    .to_owned(),
+            ));
         }
         let hosts = hosts(&request);
-        let member = |host: &SanType| matches!(host, SanType::DnsName(name) if is_member_host(name.as_str()));
+        let member = |host: &SanType| {
+            matches!(
+                host, SanType::DnsName(name) if is_member_host(name.as_str())
+            )
+        };
         if hosts.iter().any(member) {
-            return Err(bad(format!("the DNS name {MEMBER_SERVER_NAME} is reserved for members of the cluster")));
+            return Err(bad(format!(
+                "the DNS name {MEMBER_SERVER_NAME} is reserved for members of the cluster"
+            )));
         }
-        let public = SubjectPublicKeyInfo::from_der(asked.subject_pki.raw).map_err(|why| bad(why.to_string()))?;
+        let public = SubjectPublicKeyInfo::from_der(asked.subject_pki.raw)
+            .map_err(|why| bad(why.to_string()))?;
         let mut params = CertificateParams::default();
         params.subject_alt_names = hosts;
         params.is_ca = IsCa::NoCa;
@@ -132,8 +175,9 @@ impl Authority {
         params.use_authority_key_identifier_extension = true;
         let today = rcgen::date_time_ymd(1970, 1, 1) + Duration::from_millis(now.0);
         params.not_before = today - BACKDATE;
-        params.not_after =
-            today + seconds.map_or(LIFETIME_MAX, |seconds| Duration::from_secs(seconds).min(LIFETIME_MAX));
+        params.not_after = today
+            + seconds
+                .map_or(LIFETIME_MAX, |seconds| Duration::from_secs(seconds).min(LIFETIME_MAX));
         let plain = params.signed_by(&public, self.issuer()).map_err(|why| bad(why.to_string()))?;
         // Use the requested subject, with all its groups.
         x509_name::replace_subject(plain.der(), asked.subject.as_raw(), self.issuer().key())
@@ -199,9 +243,27 @@ mod tests {
     fn each_signer_demands_what_kubernetes_does() {
         let client = ["digital signature", "client auth"];
         let table: [(&str, Signer, String, &[&str], Option<&str>); 10] = [
-            ("kubelet", Signer::KubeletClient, request("system:node:n", "system:nodes", &[]), &client, None),
-            ("group", Signer::KubeletClient, request("system:node:n", "g", &[]), &client, Some("organization")),
-            ("name", Signer::KubeletClient, request("n", "system:nodes", &[]), &client, Some("common name")),
+            (
+                "kubelet",
+                Signer::KubeletClient,
+                request("system:node:n", "system:nodes", &[]),
+                &client,
+                None,
+            ),
+            (
+                "group",
+                Signer::KubeletClient,
+                request("system:node:n", "g", &[]),
+                &client,
+                Some("organization"),
+            ),
+            (
+                "name",
+                Signer::KubeletClient,
+                request("n", "system:nodes", &[]),
+                &client,
+                Some("common name"),
+            ),
             (
                 "host",
                 Signer::KubeletClient,
@@ -231,8 +293,20 @@ mod tests {
                 Some("required"),
             ),
             ("person", Signer::Client, request("bob", "devs", &[]), &["client auth"], None),
-            ("too much", Signer::Client, request("bob", "devs", &[]), &["client auth", "server auth"], Some("usages")),
-            ("nothing", Signer::Client, request("bob", "devs", &[]), &["digital signature"], Some("usages")),
+            (
+                "too much",
+                Signer::Client,
+                request("bob", "devs", &[]),
+                &["client auth", "server auth"],
+                Some("usages"),
+            ),
+            (
+                "nothing",
+                Signer::Client,
+                request("bob", "devs", &[]),
+                &["digital signature"],
+                Some("usages"),
+            ),
         ];
         for (what, signer, pem, usages, want) in table {
             let wanted = CertificateRequest::read(pem.as_bytes()).expect("a request");
@@ -246,9 +320,15 @@ mod tests {
     fn names_of_members_are_not_signed() {
         let authority = Authority::generate("c", Millis(1_000_000_000_000)).expect("founded");
         let grant = |name: &str, group: &str, hosts: &[&str], usages: &[&str]| {
-            authority.grant(request(name, group, hosts).as_bytes(), usages, None, Millis(1_800_000_000_000))
+            authority.grant(
+                request(name, group, hosts).as_bytes(),
+                usages,
+                None,
+                Millis(1_800_000_000_000),
+            )
         };
-        let (client, server) = (["digital signature", "client auth"], ["digital signature", "server auth"]);
+        let (client, server) =
+            (["digital signature", "client auth"], ["digital signature", "server auth"]);
         for (name, group, hosts, usages) in [
             ("system:rutter:member:m1", "", &[][..], &client),
             ("bob", "system:rutter:member:m1", &[], &client),
@@ -256,7 +336,10 @@ mod tests {
             ("system:node:n", "system:nodes", &["*.rutter"], &server),
         ] {
             let message = grant(name, group, hosts, usages).expect_err("refused").to_string();
-            assert!(message.contains("reserved for members of the cluster"), "{name} {hosts:?}: {message}");
+            assert!(
+                message.contains("reserved for members of the cluster"),
+                "{name} {hosts:?}: {message}"
+            );
         }
         assert!(grant("system:node:n", "system:nodes", &["n"], &server).is_ok());
     }
@@ -291,12 +374,20 @@ mod tests {
             let pem = of_groups("bob", groups);
             assert_eq!(CertificateRequest::read(pem.as_bytes()).expect("a request").groups, groups);
             let granted = authority.grant(pem.as_bytes(), &usages, None, now).expect("granted");
-            assert_eq!(read(&granted), ("bob".to_owned(), groups.iter().map(|group| (*group).to_owned()).collect()));
+            assert_eq!(
+                read(&granted),
+                ("bob".to_owned(), groups.iter().map(|group| (*group).to_owned()).collect())
+            );
         }
-        let holder =
-            crate::authority::CertificateSubject::Client { user: "ann".into(), groups: vec!["a".into(), "b".into()] };
+        let holder = crate::authority::CertificateSubject::Client {
+            user: "ann".into(),
+            groups: vec!["a".into(), "b".into()],
+        };
         let identity = authority.issue(&holder, now).expect("an identity");
-        assert_eq!(read(&identity.certificate_pem), ("ann".to_owned(), vec!["a".to_owned(), "b".to_owned()]));
+        assert_eq!(
+            read(&identity.certificate_pem),
+            ("ann".to_owned(), vec!["a".to_owned(), "b".to_owned()])
+        );
     }
 
     #[test]
@@ -304,7 +395,8 @@ mod tests {
         let authority = Authority::generate("c", Millis(1_000_000_000_000)).expect("founded");
         let pem = request("bob", "devs", &["a.b"]);
         let (usages, now) = (["client auth", "digital signature"], Millis(1_800_000_000_000));
-        let certificate = authority.grant(pem.as_bytes(), &usages, Some(3_600), now).expect("granted");
+        let certificate =
+            authority.grant(pem.as_bytes(), &usages, Some(3_600), now).expect("granted");
         let (_, block) = parse_x509_pem(certificate.as_bytes()).expect("PEM");
         let (_, read) = parse_x509_certificate(&block.contents).expect("a certificate");
         let validity = read.validity();
@@ -312,7 +404,9 @@ mod tests {
         assert!(!read.is_ca());
         let purposes = read.extended_key_usage().expect("read").expect("there").value;
         assert!(purposes.client_auth && !purposes.server_auth);
-        let long = authority.grant(pem.as_bytes(), &usages, Some(u64::from(u32::MAX)), now).expect("granted");
+        let long = authority
+            .grant(pem.as_bytes(), &usages, Some(u64::from(u32::MAX)), now)
+            .expect("granted");
         assert!(long.starts_with("-----BEGIN CERTIFICATE-----"));
         let mut forged = pem.clone();
         forged.replace_range(100..104, "AAAA");

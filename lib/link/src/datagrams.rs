@@ -1,5 +1,5 @@
-//! The network below QUIC: real UDP sockets, and the `Datagrams` interface that the simulator implements. Datagrams may
-//! be lost, duplicated and reordered.
+//! The network below QUIC: real UDP sockets, and the `Datagrams` interface that the simulator
+//! implements. Datagrams may be lost, duplicated and reordered.
 use quinn::udp::{RecvMeta, Transmit};
 use quinn::{AsyncUdpSocket, UdpPoller};
 use std::fmt::Debug;
@@ -16,7 +16,8 @@ pub trait Datagrams: Send + Sync + Debug + 'static {
     /// Sends one datagram without waiting. An oversized datagram is silently lost.
     fn send(&self, to: SocketAddr, bytes: &[u8]);
     /// Receives one datagram, and returns its length and sender.
-    fn poll_receive(&self, context: &mut Context<'_>, into: &mut [u8]) -> Poll<(usize, SocketAddr)>;
+    fn poll_receive(&self, context: &mut Context<'_>, into: &mut [u8])
+    -> Poll<(usize, SocketAddr)>;
 }
 
 /// Adapts `Datagrams` to quinn's socket interface.
@@ -42,7 +43,9 @@ impl AsyncUdpSocket for Socket {
         buffers: &mut [IoSliceMut<'_>],
         meta: &mut [RecvMeta],
     ) -> Poll<io::Result<usize>> {
-        let (Some(buffer), Some(meta)) = (buffers.first_mut(), meta.first_mut()) else { return Poll::Ready(Ok(0)) };
+        let (Some(buffer), Some(meta)) = (buffers.first_mut(), meta.first_mut()) else {
+            return Poll::Ready(Ok(0));
+        };
         let (len, addr) = ready!(self.0.poll_receive(context, buffer));
         *meta = RecvMeta { addr, len, stride: len, ecn: None, dst_ip: None };
         Poll::Ready(Ok(1))
@@ -74,7 +77,11 @@ pub(crate) fn udp(address: SocketAddr) -> io::Result<std::net::UdpSocket> {
 /// Binds a UDP socket to an ephemeral port: dual-stack if the machine has IPv6, otherwise IPv4.
 pub(crate) fn any_udp() -> io::Result<std::net::UdpSocket> {
     let both = || {
-        let socket = socket2::Socket::new(socket2::Domain::IPV6, socket2::Type::DGRAM, Some(socket2::Protocol::UDP))?;
+        let socket = socket2::Socket::new(
+            socket2::Domain::IPV6,
+            socket2::Type::DGRAM,
+            Some(socket2::Protocol::UDP),
+        )?;
         socket.set_only_v6(false)?;
         socket.bind(&SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0)).into())?;
         Ok(socket.into())

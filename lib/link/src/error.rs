@@ -39,27 +39,36 @@ pub enum LinkError {
 impl fmt::Display for LinkError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Address { address, why } => write!(f, "`{address}` is not a usable address (host:port): {why}"),
+            Self::Address { address, why } => {
+                write!(f, "`{address}` is not a usable address (host:port): {why}")
+            }
             Self::Bind { address, why } => {
                 write!(
                     f,
-                    "cannot listen on UDP {address}: {why}; choose an address of this machine, and a port that you may use"
+                    "cannot listen on UDP {address}: {why}; choose an address of this machine, and \
+                     a port that you may use"
                 )
             }
             Self::AddressInUse { address } => {
                 write!(
                     f,
-                    "cannot listen on UDP {address}: it is in use; stop the process that uses it or choose another port"
+                    "cannot listen on UDP {address}: it is in use; stop the process that uses it \
+                     or choose another port"
                 )
             }
             Self::Unreachable { address, why } => {
                 write!(
                     f,
-                    "{address} does not answer: {why}; check that a member runs there and that no firewall blocks UDP"
+                    "{address} does not answer: {why}; check that a member runs there and that no \
+                     firewall blocks UDP"
                 )
             }
-            Self::ForeignCluster(why) => write!(f, "the peer's certificate is not valid for this cluster: {why}"),
-            Self::Certificate(why) => write!(f, "the certificate cannot be used: {why}; join again with a new token"),
+            Self::ForeignCluster(why) => {
+                write!(f, "the peer's certificate is not valid for this cluster: {why}")
+            }
+            Self::Certificate(why) => {
+                write!(f, "the certificate cannot be used: {why}; join again with a new token")
+            }
             Self::Token(why) => write!(f, "the join token cannot be used: {why}"),
             Self::Refused(why) => f.write_str(why),
             Self::Closed(why) => write!(f, "the session has ended: {why}"),

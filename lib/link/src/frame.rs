@@ -1,5 +1,5 @@
-//! Splits a byte stream into frames: a length (u32, big endian), then the body. Lengths are limited, and so is the
-//! memory for bytes that a peer has only announced.
+//! Splits a byte stream into frames: a length (u32, big endian), then the body. Lengths are
+//! limited, and so is the memory for bytes that a peer has only announced.
 use bytes::{Buf, Bytes, BytesMut};
 use std::fmt;
 
@@ -23,8 +23,12 @@ pub enum FrameError {
 impl fmt::Display for FrameError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::TooLong { length, max } => write!(f, "a frame has {length} bytes; the limit is {max}"),
-            Self::Truncated { have } => write!(f, "the stream ended inside a frame, after {have} bytes of it"),
+            Self::TooLong { length, max } => {
+                write!(f, "a frame has {length} bytes; the limit is {max}")
+            }
+            Self::Truncated { have } => {
+                write!(f, "the stream ended inside a frame, after {have} bytes of it")
+            }
             Self::Malformed(why) => write!(f, "a frame cannot be read: {why}"),
         }
     }
@@ -53,7 +57,9 @@ pub struct FrameBuffer {
 impl FrameBuffer {
     /// Returns the buffer, with spare capacity for the next read.
     pub fn reserve(&mut self) -> &mut BytesMut {
-        let missing = self.announced().map_or(0, |length| length.saturating_sub(self.buffer.len() - HEAD_BYTES));
+        let missing = self
+            .announced()
+            .map_or(0, |length| length.saturating_sub(self.buffer.len() - HEAD_BYTES));
         if self.buffer.capacity() - self.buffer.len() < missing.clamp(1, RESERVE_BYTES_MAX) {
             self.buffer.reserve(missing.clamp(RESERVE_BYTES, RESERVE_BYTES_MAX));
         }
@@ -88,10 +94,15 @@ impl FrameBuffer {
     /// # Errors
     /// If a frame has begun.
     pub fn end(&self) -> Result<(), FrameError> {
-        if self.buffer.is_empty() { Ok(()) } else { Err(FrameError::Truncated { have: self.buffer.len() }) }
+        if self.buffer.is_empty() {
+            Ok(())
+        } else {
+            Err(FrameError::Truncated { have: self.buffer.len() })
+        }
     }
 
-    /// Returns the buffered bytes after the last frame, for a stream that continues without framing.
+    /// Returns the buffered bytes after the last frame, for a stream that continues without
+    /// framing.
     pub fn rest(&mut self) -> &mut BytesMut {
         &mut self.buffer
     }
@@ -127,7 +138,8 @@ mod tests {
             prop_assert_eq!(frames.end(), Ok(()));
         }
 
-        /// Arbitrary input causes no panic, and a large announced length reserves only limited memory.
+        /// Arbitrary input causes no panic, and a large announced length reserves only limited
+        /// memory.
         #[test]
         fn garbage_is_bounded(bytes in prop::collection::vec(any::<u8>(), 0..2_000)) {
             let mut frames = FrameBuffer::default();

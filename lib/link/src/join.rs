@@ -1,7 +1,8 @@
-//! The client side of joining a cluster with a token. The machine generates a key, and a member signs the public key.
+//! The client side of joining a cluster with a token. The machine generates a key, and a member
+//! signs the public key.
 //!
-//! The session has no client certificate: the token authenticates the machine, and the token's pin authenticates the
-//! cluster. A new member gets the CA key later, after the cluster has added it.
+//! The session has no client certificate: the token authenticates the machine, and the token's pin
+//! authenticates the cluster. A new member gets the CA key later, after the cluster has added it.
 use crate::authority::{Identity, Key, pin};
 use crate::error::LinkError;
 use crate::limits::CONNECT_MAX;
@@ -61,12 +62,18 @@ pub struct Joined {
     pub replaces: Option<u64>,
 }
 
-/// Tries the members at `addresses` in order, to join as `name`. A token admits one key, so a caller that got no answer
-/// can retry with the same key.
+/// Tries the members at `addresses` in order, to join as `name`. A token admits one key, so a
+/// caller that got no answer can retry with the same key.
 ///
 /// # Errors
 /// If a member rejects the token (no further member is tried), or no address answers.
-pub async fn join(addresses: &[String], token: &Token, role: Role, name: &str, key: &Key) -> Result<Joined, LinkError> {
+pub async fn join(
+    addresses: &[String],
+    token: &Token,
+    role: Role,
+    name: &str,
+    key: &Key,
+) -> Result<Joined, LinkError> {
     crate::peer::check_name(name)?;
     if token.role != role {
         let (is, wanted) = (token.role.text(), role.text());
@@ -75,7 +82,8 @@ pub async fn join(addresses: &[String], token: &Token, role: Role, name: &str, k
         )));
     }
     let endpoint = Endpoint::join(token.pin)?;
-    let mut last = LinkError::Address { address: String::new(), why: "no member's address was given".into() };
+    let mut last =
+        LinkError::Address { address: String::new(), why: "no member's address was given".into() };
     for address in addresses {
         match endpoint.connect(address).await {
             Ok(session) => {
@@ -93,20 +101,42 @@ pub async fn join(addresses: &[String], token: &Token, role: Role, name: &str, k
 }
 
 /// Sends the join request and verifies the returned CA against the pin.
-async fn request_join(session: &Session, token: &Token, name: &str, key: &Key) -> Result<Joined, LinkError> {
-    let garbage = |why: serde_json::Error| LinkError::Frame(crate::frame::FrameError::Malformed(why.to_string()));
-    let request = JoinRequest { token: token.to_string(), name: name.to_owned(), public_key: key.public_pem.clone() };
+async fn request_join(
+    session: &Session,
+    token: &Token,
+    name: &str,
+    key: &Key,
+) -> Result<Joined, LinkError> {
+    let garbage = |why: serde_json::Error| {
+        LinkError::Frame(crate::frame::FrameError::Malformed(why.to_string()))
+    };
+    let request = JoinRequest {
+        token: token.to_string(),
+        name: name.to_owned(),
+        public_key: key.public_pem.clone(),
+    };
     let request = serde_json::to_vec(&request).map_err(garbage)?;
     let late = || LinkError::Closed("the member gave no answer in time".into());
     let answer = rt::timeout(CONNECT_MAX * 2, session.call(&request)).await.ok_or_else(late)??;
     match serde_json::from_slice(&answer).map_err(garbage)? {
         JoinResponse::Refused { why } => Err(LinkError::Refused(why)),
-        JoinResponse::Welcome { member_id, cluster, certificate, authority, reset_secret, members, replaces } => {
+        JoinResponse::Welcome {
+            member_id,
+            cluster,
+            certificate,
+            authority,
+            reset_secret,
+            members,
+            replaces,
+        } => {
             if pin(&authority)? != token.pin {
-                return Err(LinkError::ForeignCluster("its CA does not match the join token".into()));
+                return Err(LinkError::ForeignCluster(
+                    "its CA does not match the join token".into(),
+                ));
             }
             let key_pem = key.private_pem.clone();
-            let identity = Identity { authority_pem: authority, certificate_pem: certificate, key_pem };
+            let identity =
+                Identity { authority_pem: authority, certificate_pem: certificate, key_pem };
             Ok(Joined { cluster, identity, reset_secret, member_id, members, replaces })
         }
     }

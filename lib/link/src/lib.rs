@@ -1,5 +1,5 @@
-//! QUIC sessions between members, and between nodes and members, with the cluster's CA and join tokens. Peers are
-//! identified by certificate. Only this crate uses quinn.
+//! QUIC sessions between members, and between nodes and members, with the cluster's CA and join
+//! tokens. Peers are identified by certificate. Only this crate uses quinn.
 mod address_validation;
 pub mod authority;
 pub mod csr_signers;

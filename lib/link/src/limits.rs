@@ -7,9 +7,11 @@ pub const FRAME_BYTES_MAX: usize = 24 * 1024 * 1024;
 pub const JOIN_FRAME_BYTES_MAX: usize = 16 * 1024;
 /// Streams that a node may have open at once on a member.
 pub const NODE_STREAMS_MAX: u32 = 16;
-/// Streams that a member may have open at once on a member or on a node: peers' calls, logs, execs, port-forwards.
+/// Streams that a member may have open at once on a member or on a node: peers' calls, logs, execs,
+/// port-forwards.
 pub const MEMBER_STREAMS_MAX: u32 = 256;
-/// Flow control windows of a stream and of a session. They limit the memory that a peer can use here.
+/// Flow control windows of a stream and of a session. They limit the memory that a peer can use
+/// here.
 pub const STREAM_WINDOW_BYTES: u32 = 256 * 1024;
 pub const SESSION_WINDOW_BYTES: u32 = 1024 * 1024;
 /// The keep-alive interval of the connecting side, and the idle timeout.
@@ -21,14 +23,14 @@ pub const CONNECT_MAX: Duration = Duration::from_secs(5);
 pub const HANDSHAKES_MAX: usize = 1_024;
 /// Above this number of handshakes, new peers must pass address validation first.
 pub const UNVALIDATED_HANDSHAKES_MAX: usize = 64;
-/// Lifetime of the CA's and members' certificates (a member issues a new one at each start), and of API server
-/// certificates.
+/// Lifetime of the CA's and members' certificates (a member issues a new one at each start), and of
+/// API server certificates.
 pub const AUTHORITY_DAYS: u64 = 3_650;
 pub const SERVER_DAYS: u64 = 825;
 /// Lifetime of a user's certificate.
 pub const PERSON_DAYS: u64 = 30;
-/// Lifetime of a node's certificate, the days left when it is renewed, and the lifetime of the first certificate after
-/// a join.
+/// Lifetime of a node's certificate, the days left when it is renewed, and the lifetime of the
+/// first certificate after a join.
 pub const NODE_DAYS: u64 = 30;
 pub const NODE_RENEWAL_DAYS: u64 = 20;
 pub const NEW_NODE_DAYS: u64 = 1;
@@ -38,6 +40,7 @@ pub const TOKEN_MAX: Duration = Duration::from_secs(30 * 24 * 3_600);
 pub const NAME_BYTES_MAX: usize = 63;
 /// The upper bound for MTU discovery: an Ethernet jumbo frame minus the IP and UDP headers.
 pub(crate) const DATAGRAM_BYTES_MAX: u16 = 9_000 - 28;
-/// The receive buffer of a listening socket; Linux caps it at `net.core.rmem_max`. The default of 208 KiB is smaller
-/// than a stream's window, so a busy follower would lose packets of a large log entry.
+/// The receive buffer of a listening socket; Linux caps it at `net.core.rmem_max`. The default of
+/// 208 KiB is smaller than a stream's window, so a busy follower would lose packets of a large log
+/// entry.
 pub const UDP_RECEIVE_BYTES: usize = 4 * 1024 * 1024;

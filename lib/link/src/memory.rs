@@ -12,7 +12,9 @@ pub fn pair(left: Peer, right: Peer) -> (Session, Session) {
     let end = Arc::new(CloseState::default());
     let (to_right, from_left) = mpsc::unbounded_channel();
     let (to_left, from_right) = mpsc::unbounded_channel();
-    let wire = |send, receive| Arc::new(MemoryTransport { send, receive: AsyncMutex::new(receive), end: end.clone() });
+    let wire = |send, receive| {
+        Arc::new(MemoryTransport { send, receive: AsyncMutex::new(receive), end: end.clone() })
+    };
     let (held_by_left, held_by_right) = (wire(to_right, from_right), wire(to_left, from_left));
     (Session::new(right, "memory", held_by_left), Session::new(left, "memory", held_by_right))
 }
@@ -38,7 +40,10 @@ impl CloseState {
     }
 
     fn set(&self, why: &str) {
-        self.why.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert_with(|| why.to_owned());
+        self.why
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .get_or_insert_with(|| why.to_owned());
         self.notify.notify_waiters();
     }
 

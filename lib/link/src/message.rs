@@ -1,5 +1,5 @@
-//! The messages between a node and a member, and the headers of streams. Each message is one frame of JSON; objects are
-//! embedded unchanged.
+//! The messages between a node and a member, and the headers of streams. Each message is one frame
+//! of JSON; objects are embedded unchanged.
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
@@ -7,22 +7,31 @@ use serde_json::value::RawValue;
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum FromNode {
-    /// Opens the session. `seen` is the last revision that the node has applied; 0 on a first start.
+    /// Opens the session. `seen` is the last revision that the node has applied; 0 on a first
+    /// start.
     Hello { node: String, seen: u64, version: String },
     /// Creates or updates the Node object: metadata, status, and the spec of a new Node.
     Register { object: Box<RawValue> },
-    /// The status of an object as the node observes it: `status` replaces the status of the live object if its uid matches.
-    /// Answered by `Reported` with the same `id`.
-    Status { id: u64, resource: String, namespace: String, name: String, uid: String, status: Box<RawValue> },
+    /// The status of an object as the node observes it: `status` replaces the status of the live
+    /// object if its uid matches. Answered by `Reported` with the same `id`.
+    Status {
+        id: u64,
+        resource: String,
+        namespace: String,
+        name: String,
+        uid: String,
+        status: Box<RawValue>,
+    },
     /// The pod's containers were removed, so the terminating pod can be deleted.
     Removed { id: u64, namespace: String, name: String, uid: String },
-    /// The node has applied the reclaim policy of a released PersistentVolume as it was at `revision`. `error` is empty
-    /// on success. There is no answer: the node repeats the work while the volume asks for it.
+    /// The node has applied the reclaim policy of a released PersistentVolume as it was at
+    /// `revision`. `error` is empty on success. There is no answer: the node repeats the work while
+    /// the volume asks for it.
     Reclaimed { name: String, revision: u64, error: String },
     /// A Kubernetes Event to be recorded.
     Event { object: Box<RawValue> },
-    /// Requests a service account token bound to a pod on this node, for a volume. An empty audience means the API
-    /// server. Answered by `Token` with the same `id`.
+    /// Requests a service account token bound to a pod on this node, for a volume. An empty
+    /// audience means the API server. Answered by `Token` with the same `id`.
     Token { id: u64, namespace: String, pod: String, uid: String, audience: String, seconds: u64 },
     /// The CPU and memory usage of the node and its pods. It is not answered.
     Usage(model::usage::UsageReport),
@@ -55,8 +64,8 @@ pub enum RenewalResponse {
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum ToNode {
-    /// The session is established, and the changes after `seen` follow. With `full`, all objects follow, and the node
-    /// drops any others.
+    /// The session is established, and the changes after `seen` follow. With `full`, all objects
+    /// follow, and the node drops any others.
     Welcome {
         member: String,
         full: bool,
@@ -99,7 +108,8 @@ pub enum ToNode {
     },
 }
 
-/// The first frame of a stream that a member opens to a node. It selects the protocol of the stream.
+/// The first frame of a stream that a member opens to a node. It selects the protocol of the
+/// stream.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum NodeStream {
@@ -118,8 +128,9 @@ pub enum NodeStream {
         since_time: Option<u64>,
         limit_bytes: Option<u64>,
     },
-    /// Answered by a `StreamReply`, then channel frames both ways: channel (u8: 0 stdin, 1 stdout, 2 stderr, 3 exit, 4 resize,
-    /// 255 end of a channel), length (u32, big endian), bytes. Channel 3 carries `ExecExit` once, at the end.
+    /// Answered by a `StreamReply`, then channel frames both ways: channel (u8: 0 stdin, 1 stdout,
+    /// 2 stderr, 3 exit, 4 resize, 255 end of a channel), length (u32, big endian), bytes. Channel
+    /// 3 carries `ExecExit` once, at the end.
     Exec {
         namespace: String,
         pod: String,
@@ -130,8 +141,16 @@ pub enum NodeStream {
         tty: bool,
     },
     /// As `Exec`, but to the container's first process.
-    Attach { namespace: String, pod: String, uid: String, container: String, stdin: bool, tty: bool },
-    /// Answered by a `StreamReply`, then the bytes of one TCP connection to the pod's port, both ways.
+    Attach {
+        namespace: String,
+        pod: String,
+        uid: String,
+        container: String,
+        stdin: bool,
+        tty: bool,
+    },
+    /// Answered by a `StreamReply`, then the bytes of one TCP connection to the pod's port, both
+    /// ways.
     Forward { namespace: String, pod: String, uid: String, port: u16 },
 }
 

@@ -4,14 +4,15 @@ use model::reserved_names::MEMBER_PREFIX;
 use rustls_pki_types::CertificateDer;
 use x509_parser::certificate::X509Certificate;
 
-/// The extended key usage (RFC 5280, 4.2.1.12) of members' certificates. A CertificateSigningRequest cannot request it,
-/// so a certificate from the API never identifies a member. Arc 2.25 needs no registration (X.667).
+/// The extended key usage (RFC 5280, 4.2.1.12) of members' certificates. A
+/// CertificateSigningRequest cannot request it, so a certificate from the API never identifies a
+/// member. Arc 2.25 needs no registration (X.667).
 pub const MEMBER_PURPOSE: [u64; 3] = [2, 25, 7_461_182_639_054_417_283];
 /// Kubernetes' user name prefix and group for nodes.
 pub const NODE_PREFIX: &str = "system:node:";
 pub const NODE_GROUP: &str = "system:nodes";
-/// The extended key usage of the certificate that a node gets for its join token. Only this certificate may create the
-/// Node object, so a deleted node needs a new token.
+/// The extended key usage of the certificate that a node gets for its join token. Only this
+/// certificate may create the Node object, so a deleted node needs a new token.
 pub const NEW_NODE_PURPOSE: [u64; 3] = [2, 25, 5_082_663_107_549_216_904];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,11 +29,16 @@ impl Peer {
     /// # Errors
     /// If it names neither a member nor a node. User certificates are valid only for the API.
     pub fn of_certificate(certificate: &CertificateDer<'_>) -> Result<Self, LinkError> {
-        let unreadable = |why: String| LinkError::ForeignCluster(format!("it cannot be parsed: {why}"));
-        let (_, parsed) =
-            x509_parser::parse_x509_certificate(certificate).map_err(|why| unreadable(why.to_string()))?;
+        let unreadable =
+            |why: String| LinkError::ForeignCluster(format!("it cannot be parsed: {why}"));
+        let (_, parsed) = x509_parser::parse_x509_certificate(certificate)
+            .map_err(|why| unreadable(why.to_string()))?;
         let subject = parsed.subject();
-        let name = subject.iter_common_name().next().and_then(|name| name.as_str().ok()).unwrap_or_default();
+        let name = subject
+            .iter_common_name()
+            .next()
+            .and_then(|name| name.as_str().ok())
+            .unwrap_or_default();
         let is_node = subject.iter_organization().any(|group| group.as_str() == Ok(NODE_GROUP));
         if let Some(name) = name.strip_prefix(MEMBER_PREFIX) {
             if !has_key_usage(&parsed, MEMBER_PURPOSE) {
@@ -51,7 +57,8 @@ impl Peer {
 
 fn has_key_usage(certificate: &X509Certificate<'_>, purpose: [u64; 3]) -> bool {
     let usage = certificate.extended_key_usage().ok().flatten();
-    let same = |oid: &x509_parser::oid_registry::Oid<'_>| oid.iter().is_some_and(|arcs| arcs.eq(purpose));
+    let same =
+        |oid: &x509_parser::oid_registry::Oid<'_>| oid.iter().is_some_and(|arcs| arcs.eq(purpose));
     usage.is_some_and(|usage| usage.value.other.iter().any(same))
 }
 
@@ -79,13 +86,16 @@ impl std::fmt::Display for Peer {
 pub fn check_name(name: &str) -> Result<(), LinkError> {
     let good = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-' || c == '.';
     let edge = |c: Option<char>| c.is_some_and(|c| c.is_ascii_lowercase() || c.is_ascii_digit());
-    let fits = name.len() <= crate::limits::NAME_BYTES_MAX && name.chars().all(good) && !name.contains("..");
+    let fits = name.len() <= crate::limits::NAME_BYTES_MAX
+        && name.chars().all(good)
+        && !name.contains("..");
     if fits && edge(name.chars().next()) && edge(name.chars().last()) {
         return Ok(());
     }
     let max = crate::limits::NAME_BYTES_MAX;
     Err(LinkError::Certificate(format!(
-        "`{name}` is not a valid name: use at most {max} characters of a-z, 0-9, '-' and '.', beginning and ending with a letter or digit"
+        "`{name}` is not a valid name: use at most {max} characters of a-z, 0-9, '-' and '.', \
+         beginning and ending with a letter or digit"
     )))
 }
 
@@ -98,7 +108,8 @@ mod tests {
         for good in ["a", "n1", "node-1.zone-a", "0"] {
             assert_eq!(check_name(good), Ok(()));
         }
-        for bad in ["", "-a", "a-", "A", "a_b", "a..b", ".a", "a/b", "ä", &"x".repeat(64), "a\nb"] {
+        for bad in ["", "-a", "a-", "A", "a_b", "a..b", ".a", "a/b", "ä", &"x".repeat(64), "a\nb"]
+        {
             assert!(check_name(bad).is_err(), "{bad}");
         }
     }

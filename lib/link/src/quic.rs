@@ -1,11 +1,12 @@
-//! Implements `Sessions` and `SessionTransport` with QUIC. One UDP socket both accepts and opens connections.
+//! Implements `Sessions` and `SessionTransport` with QUIC. One UDP socket both accepts and opens
+//! connections.
 use crate::address_validation::{self, HandshakeCounter, HandshakeGuard};
 use crate::authority::{AuthorityPin, Identity};
 use crate::datagrams::{self, Datagrams, Socket};
 use crate::error::LinkError;
 use crate::limits::{
-    CONNECT_MAX, DATAGRAM_BYTES_MAX, IDLE_MAX, KEEP_ALIVE, MEMBER_STREAMS_MAX, NODE_STREAMS_MAX, SESSION_WINDOW_BYTES,
-    STREAM_WINDOW_BYTES, UNVALIDATED_HANDSHAKES_MAX,
+    CONNECT_MAX, DATAGRAM_BYTES_MAX, IDLE_MAX, KEEP_ALIVE, MEMBER_STREAMS_MAX, NODE_STREAMS_MAX,
+    SESSION_WINDOW_BYTES, STREAM_WINDOW_BYTES, UNVALIDATED_HANDSHAKES_MAX,
 };
 use crate::peer::{Peer, is_new_node};
 use crate::quinn_runtime::QuinnRuntime;
@@ -14,8 +15,8 @@ use crate::sessions::{IncomingSession, Sessions};
 use crate::stateless_reset::{self, ResetSecret};
 use crate::tls;
 use quinn::{
-    AsyncUdpSocket, ClientConfig, ConnectionError, EndpointConfig, MtuDiscoveryConfig, Runtime as _, ServerConfig,
-    TransportConfig, VarInt,
+    AsyncUdpSocket, ClientConfig, ConnectionError, EndpointConfig, MtuDiscoveryConfig,
+    Runtime as _, ServerConfig, TransportConfig, VarInt,
 };
 use rustls::crypto::CryptoProvider;
 use rustls_pki_types::CertificateDer;
@@ -41,14 +42,25 @@ impl Endpoint {
     ///
     /// # Errors
     /// If the address cannot be bound or the identity is unusable.
-    pub fn serve(address: SocketAddr, identity: &Identity, secret: ResetSecret) -> Result<Self, LinkError> {
+    pub fn serve(
+        address: SocketAddr,
+        identity: &Identity,
+        secret: ResetSecret,
+    ) -> Result<Self, LinkError> {
         let bind = |why: std::io::Error| match why.kind() {
-            std::io::ErrorKind::AddrInUse => LinkError::AddressInUse { address: address.to_string() },
+            std::io::ErrorKind::AddrInUse => {
+                LinkError::AddressInUse { address: address.to_string() }
+            }
             _ => LinkError::Bind { address: address.to_string(), why: why.to_string() },
         };
-        let socket = QuinnRuntime.wrap_udp_socket(datagrams::udp(address).map_err(bind)?).map_err(bind)?;
+        let socket =
+            QuinnRuntime.wrap_udp_socket(datagrams::udp(address).map_err(bind)?).map_err(bind)?;
         let provider = tls::provider();
-        Self::with_socket(socket, tls::client(identity, &provider)?, Some((server(identity, &provider)?, secret)))
+        Self::with_socket(
+            socket,
+            tls::client(identity, &provider)?,
+            Some((server(identity, &provider)?, secret)),
+        )
     }
 
     /// Creates a node's endpoint, which only connects and needs no open port.
@@ -67,8 +79,8 @@ impl Endpoint {
         Self::with_socket(any_socket()?, tls::joining(pin)?, None)
     }
 
-    /// Creates an endpoint on a custom network and crypto provider. With a reset secret, it also listens, like a
-    /// member's.
+    /// Creates an endpoint on a custom network and crypto provider. With a reset secret, it also
+    /// listens, like a member's.
     ///
     /// # Errors
     /// If the identity is unusable.
@@ -78,7 +90,9 @@ impl Endpoint {
         identity: &Identity,
         secret: Option<ResetSecret>,
     ) -> Result<Self, LinkError> {
-        let serving = secret.map(|secret| server(identity, provider).map(|server| (server, secret))).transpose()?;
+        let serving = secret
+            .map(|secret| server(identity, provider).map(|server| (server, secret)))
+            .transpose()?;
         Self::with_socket(Arc::new(Socket(network)), tls::client(identity, provider)?, serving)
     }
 
@@ -92,16 +106,28 @@ impl Endpoint {
             Some((server, secret)) => {
                 let mut config = stateless_reset::endpoint(secret);
                 let size = config.max_udp_payload_size(DATAGRAM_BYTES_MAX);
-                let _ = size.map_err(|why| LinkError::Certificate(format!("invalid maximum datagram size: {why}")))?;
+                let _ = size.map_err(|why| {
+                    LinkError::Certificate(format!("invalid maximum datagram size: {why}"))
+                })?;
                 (Some(server), config)
             }
             None => (None, stateless_reset::endpoint(ResetSecret(seed()))),
         };
         let _: &mut EndpointConfig = config.rng_seed(Some(seed()));
-        let bind = |why: std::io::Error| LinkError::Bind { address: "UDP".into(), why: why.to_string() };
-        let quinn =
-            quinn::Endpoint::new_with_abstract_socket(config, server, socket, Arc::new(QuinnRuntime)).map_err(bind)?;
-        Ok(Self { quinn, client: Arc::new(Mutex::new(client(crypto)?)), handshakes: HandshakeCounter::default() })
+        let bind =
+            |why: std::io::Error| LinkError::Bind { address: "UDP".into(), why: why.to_string() };
+        let quinn = quinn::Endpoint::new_with_abstract_socket(
+            config,
+            server,
+            socket,
+            Arc::new(QuinnRuntime),
+        )
+        .map_err(bind)?;
+        Ok(Self {
+            quinn,
+            client: Arc::new(Mutex::new(client(crypto)?)),
+            handshakes: HandshakeCounter::default(),
+        })
     }
 
     /// Uses another certificate for new connections. Existing sessions continue.
@@ -122,9 +148,13 @@ impl Endpoint {
         if let Ok(socket) = address.parse() {
             return self.connect_to(socket).await;
         }
-        let no_address = |why: std::io::Error| LinkError::Address { address: address.into(), why: why.to_string() };
+        let no_address = |why: std::io::Error| LinkError::Address {
+            address: address.into(),
+            why: why.to_string(),
+        };
         let found = tokio::net::lookup_host(address).await.map_err(no_address)?;
-        let mut last = LinkError::Address { address: address.into(), why: "its host has no address".into() };
+        let mut last =
+            LinkError::Address { address: address.into(), why: "its host has no address".into() };
         for socket in found {
             match self.connect_to(socket).await {
                 Ok(session) => return Ok(session),
@@ -135,12 +165,15 @@ impl Endpoint {
     }
 
     async fn connect_to(&self, address: SocketAddr) -> Result<Session, LinkError> {
-        let unreachable = |why: String| LinkError::Unreachable { address: address.to_string(), why };
+        let unreachable =
+            |why: String| LinkError::Unreachable { address: address.to_string(), why };
         let client = self.client.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let connecting = self.quinn.connect_with(client, address, tls::member_name());
         let connecting = connecting.map_err(|why| unreachable(why.to_string()))?;
         let connection = match rt::timeout(CONNECT_MAX, connecting).await {
-            None => return Err(unreachable(format!("no answer in {} seconds", CONNECT_MAX.as_secs()))),
+            None => {
+                return Err(unreachable(format!("no answer in {} seconds", CONNECT_MAX.as_secs())));
+            }
             Some(Err(ConnectionError::TransportError(why))) => {
                 return Err(LinkError::ForeignCluster(format!(
                     "the TLS handshake with {address} failed ({})",
@@ -158,8 +191,8 @@ impl Endpoint {
         Err(LinkError::ForeignCluster(format!("{address} is {}, not a member", session.peer())))
     }
 
-    /// Returns the next incoming connection, or `None` if the endpoint is closed. Finish the handshake in another task.
-    /// Under load, only peers with a validated address are returned.
+    /// Returns the next incoming connection, or `None` if the endpoint is closed. Finish the
+    /// handshake in another task. Under load, only peers with a validated address are returned.
     pub async fn accept(&self) -> Option<IncomingConnection> {
         loop {
             let incoming = self.quinn.accept().await?;
@@ -177,7 +210,9 @@ impl Endpoint {
     /// # Errors
     /// If the operating system cannot report it.
     pub fn local_address(&self) -> Result<SocketAddr, LinkError> {
-        self.quinn.local_addr().map_err(|why| LinkError::Bind { address: "?".into(), why: why.to_string() })
+        self.quinn
+            .local_addr()
+            .map_err(|why| LinkError::Bind { address: "?".into(), why: why.to_string() })
     }
 
     /// Closes all sessions with a reason, and waits until the peers have been notified.
@@ -196,7 +231,8 @@ impl IncomingConnection {
     pub async fn session(self) -> Result<Session, LinkError> {
         let Self { incoming, handshake: _handshake } = self;
         let address = incoming.remote_address();
-        let unreachable = |why: String| LinkError::Unreachable { address: address.to_string(), why };
+        let unreachable =
+            |why: String| LinkError::Unreachable { address: address.to_string(), why };
         match rt::timeout(CONNECT_MAX, incoming.into_future()).await {
             None => Err(unreachable("its handshake took too long".into())),
             Some(Err(ConnectionError::TransportError(why))) => {
@@ -214,12 +250,16 @@ impl Sessions for Endpoint {
     }
 
     fn accept(&self) -> BoxFuture<'_, Option<IncomingSession>> {
-        Box::pin(async move { self.accept().await.map(|connection| Box::pin(connection.session()) as IncomingSession) })
+        Box::pin(async move {
+            self.accept().await.map(|connection| Box::pin(connection.session()) as IncomingSession)
+        })
     }
 }
 
 fn session(connection: quinn::Connection, streams: u32) -> Result<Session, LinkError> {
-    let shown = connection.peer_identity().and_then(|shown| shown.downcast::<Vec<CertificateDer<'static>>>().ok());
+    let shown = connection
+        .peer_identity()
+        .and_then(|shown| shown.downcast::<Vec<CertificateDer<'static>>>().ok());
     let peer = match shown.as_deref().and_then(|chain| chain.first()) {
         None => Peer::Anonymous,
         Some(certificate) => match Peer::of_certificate(certificate) {
@@ -278,13 +318,16 @@ fn reason(why: &ConnectionError) -> String {
         ConnectionError::ApplicationClosed(close) if !close.reason.is_empty() => {
             String::from_utf8_lossy(&close.reason).into_owned()
         }
-        ConnectionError::TimedOut => format!("no packet was received for {} seconds", IDLE_MAX.as_secs()),
+        ConnectionError::TimedOut => {
+            format!("no packet was received for {} seconds", IDLE_MAX.as_secs())
+        }
         other => other.to_string(),
     }
 }
 
 fn any_socket() -> Result<Arc<dyn AsyncUdpSocket>, LinkError> {
-    let bind = |why: std::io::Error| LinkError::Bind { address: "port 0".into(), why: why.to_string() };
+    let bind =
+        |why: std::io::Error| LinkError::Bind { address: "port 0".into(), why: why.to_string() };
     QuinnRuntime.wrap_udp_socket(datagrams::any_udp().map_err(bind)?).map_err(bind)
 }
 
@@ -296,7 +339,10 @@ fn seed() -> [u8; 32] {
 }
 
 fn server(identity: &Identity, provider: &Arc<CryptoProvider>) -> Result<ServerConfig, LinkError> {
-    let mut config = ServerConfig::new(Arc::new(tls::server(identity, provider)?), address_validation::key(&seed()));
+    let mut config = ServerConfig::new(
+        Arc::new(tls::server(identity, provider)?),
+        address_validation::key(&seed()),
+    );
     address_validation::use_runtime_clock(&mut config);
     config.transport_config(Arc::new(transport(NODE_STREAMS_MAX, false)?));
     Ok(config)
@@ -312,9 +358,9 @@ fn client(crypto: quinn::crypto::rustls::QuicClientConfig) -> Result<ClientConfi
 /// The windows are small, because memory per session limits how many nodes one member can serve.
 fn transport(streams: u32, keep_alive: bool) -> Result<TransportConfig, LinkError> {
     let mut config = TransportConfig::default();
-    let idle = IDLE_MAX
-        .try_into()
-        .map_err(|why| LinkError::Certificate(format!("the idle timeout is out of range for QUIC: {why}")))?;
+    let idle = IDLE_MAX.try_into().map_err(|why| {
+        LinkError::Certificate(format!("the idle timeout is out of range for QUIC: {why}"))
+    })?;
     config.max_idle_timeout(Some(idle));
     config.keep_alive_interval(keep_alive.then_some(KEEP_ALIVE));
     config.max_concurrent_bidi_streams(VarInt::from_u32(streams));
@@ -335,16 +381,21 @@ mod tests {
     use crate::authority::{Authority, CertificateSubject};
     use model::revision::Millis;
 
-    /// Unfinished handshakes, as from spoofed packets, do not block other peers: those pass address validation first.
+    /// Unfinished handshakes, as from spoofed packets, do not block other peers: those pass address
+    /// validation first.
     #[tokio::test(flavor = "multi_thread")]
     async fn where_many_arrive_addresses_are_proved() {
         let authority = Authority::generate("c1", Millis(rt::wall())).expect("founds");
-        let identity = |holder: CertificateSubject| authority.issue(&holder, Millis(rt::wall())).expect("issues");
+        let identity = |holder: CertificateSubject| {
+            authority.issue(&holder, Millis(rt::wall())).expect("issues")
+        };
         let member = identity(CertificateSubject::Member { name: "m1".into() });
         let address = "127.0.0.1:0".parse().expect("an address");
-        let serving = Endpoint::serve(address, &member, authority.reset_secret("m1")).expect("serves");
+        let serving =
+            Endpoint::serve(address, &member, authority.reset_secret("m1")).expect("serves");
         let address = serving.local_address().expect("an address").to_string();
-        let dialling = Endpoint::dial(&identity(CertificateSubject::Node { name: "n1".into() })).expect("dials");
+        let dialling = Endpoint::dial(&identity(CertificateSubject::Node { name: "n1".into() }))
+            .expect("dials");
         let dial = || {
             let (dialling, address) = (dialling.clone(), address.clone());
             rt::spawn("dial", async move { dialling.connect(&address).await })

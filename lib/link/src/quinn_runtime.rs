@@ -21,7 +21,10 @@ impl Runtime for QuinnRuntime {
         rt::spawn("quic", future);
     }
 
-    fn wrap_udp_socket(&self, socket: std::net::UdpSocket) -> std::io::Result<Arc<dyn AsyncUdpSocket>> {
+    fn wrap_udp_socket(
+        &self,
+        socket: std::net::UdpSocket,
+    ) -> std::io::Result<Arc<dyn AsyncUdpSocket>> {
         let _ = tokio::runtime::Handle::try_current().map_err(std::io::Error::other)?;
         TokioRuntime.wrap_udp_socket(socket)
     }

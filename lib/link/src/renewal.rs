@@ -15,11 +15,12 @@ pub fn expires(certificate_pem: &str) -> Option<Millis> {
     Some(Millis(u64::try_from(parsed.validity().not_after.timestamp()).ok()?.saturating_mul(1_000)))
 }
 
-/// Whether a node should renew its certificate (PEM): it expires soon, came with the join token, or has the longer
-/// lifetime that earlier versions issued.
+/// Whether a node should renew its certificate (PEM): it expires soon, came with the join token, or
+/// has the longer lifetime that earlier versions issued.
 #[must_use]
 pub fn node_is_due(certificate_pem: &str, now: Millis) -> bool {
-    let new = CertificateDer::from_pem_slice(certificate_pem.as_bytes()).is_ok_and(|der| is_new_node(&der));
+    let new = CertificateDer::from_pem_slice(certificate_pem.as_bytes())
+        .is_ok_and(|der| is_new_node(&der));
     let left = expires(certificate_pem).map_or(0, |end| end.0.saturating_sub(now.0));
     new || !(NODE_RENEWAL_DAYS * DAY_MS..=NODE_DAYS * DAY_MS).contains(&left)
 }
@@ -33,11 +34,15 @@ mod tests {
     fn a_nodes_certificate_is_renewed_in_time() {
         let now = Millis(1_800_000_000_000);
         let authority = Authority::generate("c", now).expect("founds");
-        let issue = |holder: CertificateSubject| authority.issue(&holder, now).expect("issues").certificate_pem;
+        let issue = |holder: CertificateSubject| {
+            authority.issue(&holder, now).expect("issues").certificate_pem
+        };
         let (name, days) = ("n1".to_owned(), |days: u64| Millis(now.0 + days * DAY_MS));
         let own = issue(CertificateSubject::Node { name: name.clone() });
         assert_eq!(expires(&own), Some(days(NODE_DAYS)));
-        assert!(!node_is_due(&own, now) && !node_is_due(&own, days(9)) && node_is_due(&own, days(11)));
+        assert!(
+            !node_is_due(&own, now) && !node_is_due(&own, days(9)) && node_is_due(&own, days(11))
+        );
         assert!(node_is_due(&own, days(99)) && node_is_due("garbage", now));
         assert!(node_is_due(&issue(CertificateSubject::NewNode { name: name.clone() }), now));
         assert!(

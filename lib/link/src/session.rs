@@ -1,5 +1,5 @@
-//! A session with an identified peer: bidirectional streams, frames and calls. `SessionTransport` is implemented by
-//! QUIC, and in memory for tests and simulations.
+//! A session with an identified peer: bidirectional streams, frames and calls. `SessionTransport`
+//! is implemented by QUIC, and in memory for tests and simulations.
 use crate::error::LinkError;
 use crate::frame::{FrameBuffer, FrameError, HEAD_BYTES, head};
 use crate::limits::{FRAME_BYTES_MAX, JOIN_FRAME_BYTES_MAX};
@@ -90,7 +90,8 @@ impl Session {
         Ok(self.stream(self.wire.accept().await?))
     }
 
-    /// Sends one frame on a new stream and returns the response frame. There is no time limit: use `rt::timeout`.
+    /// Sends one frame on a new stream and returns the response frame. There is no time limit: use
+    /// `rt::timeout`.
     ///
     /// # Errors
     /// If the session ends or the peer does not respond.
@@ -120,7 +121,8 @@ impl std::fmt::Debug for Session {
     }
 }
 
-/// The sending half of a stream. Dropping it ends the stream. `AsyncWrite` writes bytes without framing.
+/// The sending half of a stream. Dropping it ends the stream. `AsyncWrite` writes bytes without
+/// framing.
 pub struct Sender {
     writer: Writer,
 }
@@ -163,7 +165,8 @@ impl Sender {
     /// # Errors
     /// As `frame`.
     pub async fn json(&mut self, body: &impl Serialize) -> Result<(), LinkError> {
-        let text = serde_json::to_vec(body).map_err(|why| FrameError::Malformed(why.to_string()))?;
+        let text =
+            serde_json::to_vec(body).map_err(|why| FrameError::Malformed(why.to_string()))?;
         self.frame(&text).await
     }
 
@@ -179,7 +182,8 @@ impl Sender {
 /// Up to this body size, header and body are sent in one write.
 const SMALL_BYTES: usize = 1_024;
 
-/// The receiving half of a stream. `AsyncRead` reads the bytes after the last frame, without framing.
+/// The receiving half of a stream. `AsyncRead` reads the bytes after the last frame, without
+/// framing.
 pub struct Receiver {
     reader: Reader,
     frames: FrameBuffer,
@@ -209,7 +213,8 @@ impl Receiver {
     /// As `frame`, or if it is not what was expected.
     pub async fn json<T: DeserializeOwned>(&mut self) -> Result<Option<T>, LinkError> {
         let Some(body) = self.frame().await? else { return Ok(None) };
-        let value = serde_json::from_slice(&body).map_err(|why| FrameError::Malformed(why.to_string()))?;
+        let value =
+            serde_json::from_slice(&body).map_err(|why| FrameError::Malformed(why.to_string()))?;
         Ok(Some(value))
     }
 }
@@ -236,15 +241,25 @@ impl AsyncRead for Receiver {
 }
 
 impl AsyncWrite for Sender {
-    fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<std::io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<std::io::Result<usize>> {
         Pin::new(&mut self.writer).poll_write(context, bytes)
     }
 
-    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<std::io::Result<()>> {
+    fn poll_flush(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<std::io::Result<()>> {
         Pin::new(&mut self.writer).poll_flush(context)
     }
 
-    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<std::io::Result<()>> {
+    fn poll_shutdown(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<std::io::Result<()>> {
         Pin::new(&mut self.writer).poll_shutdown(context)
     }
 }

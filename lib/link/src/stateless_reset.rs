@@ -1,5 +1,5 @@
-//! QUIC stateless reset (RFC 9000, section 10.3), with a secret that survives restarts. A restarted member uses it to
-//! end its old sessions at once; otherwise peers would wait for the idle timeout.
+//! QUIC stateless reset (RFC 9000, section 10.3), with a secret that survives restarts. A restarted
+//! member uses it to end its old sessions at once; otherwise peers would wait for the idle timeout.
 use quinn::crypto::{CryptoError, HmacKey};
 use quinn::{ConnectionId, ConnectionIdGenerator, EndpointConfig};
 use std::sync::Arc;
@@ -53,17 +53,19 @@ pub(crate) fn endpoint(secret: ResetSecret) -> EndpointConfig {
     config
 }
 
-/// Generates purely random connection ids. quinn's default ids are checked with a per-process key, so packets from
-/// before a restart would be dropped without a reset.
+/// Generates purely random connection ids. quinn's default ids are checked with a per-process key,
+/// so packets from before a restart would be dropped without a reset.
 struct RandomConnectionIds;
 
 /// Bytes of a connection id.
 const ID_BYTES: usize = 8;
 
-/// Returns a client's initial destination connection id, which must be unpredictable (RFC 9000, section 7.2).
+/// Returns a client's initial destination connection id, which must be unpredictable (RFC 9000,
+/// section 7.2).
 pub(crate) fn initial_connection_id() -> ConnectionId {
     let mut id = [0; 2 * ID_BYTES];
-    id.chunks_exact_mut(ID_BYTES).for_each(|half| half.copy_from_slice(&rt::random().to_le_bytes()));
+    id.chunks_exact_mut(ID_BYTES)
+        .for_each(|half| half.copy_from_slice(&rt::random().to_le_bytes()));
     ConnectionId::new(&id)
 }
 

@@ -1,5 +1,5 @@
-//! The TLS 1.3 configurations of link: mutual authentication for members and nodes, and CA pinning for a joining
-//! machine.
+//! The TLS 1.3 configurations of link: mutual authentication for members and nodes, and CA pinning
+//! for a joining machine.
 use crate::authority::{AuthorityPin, Identity};
 use crate::error::LinkError;
 use model::reserved_names::MEMBER_SERVER_NAME;
@@ -9,7 +9,9 @@ use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, Server
 use rustls::crypto::{CryptoProvider, verify_tls13_signature};
 use rustls::server::WebPkiClientVerifier;
 use rustls::time_provider::TimeProvider;
-use rustls::{CertificateError, DigitallySignedStruct, RootCertStore, SignatureScheme, version::TLS13};
+use rustls::{
+    CertificateError, DigitallySignedStruct, RootCertStore, SignatureScheme, version::TLS13,
+};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use std::sync::Arc;
@@ -47,50 +49,67 @@ fn roots(authority: CertificateDer<'static>) -> Result<Arc<RootCertStore>, LinkE
     Ok(Arc::new(roots))
 }
 
-/// Returns chain and key. The chain includes the CA certificate, which a joining machine compares with its pin.
-fn chain(identity: &Identity) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), LinkError> {
-    let chain = vec![certificate(&identity.certificate_pem)?, certificate(&identity.authority_pem)?];
+/// Returns chain and key. The chain includes the CA certificate, which a joining machine compares
+/// with its pin.
+fn chain(
+    identity: &Identity,
+) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), LinkError> {
+    let chain =
+        vec![certificate(&identity.certificate_pem)?, certificate(&identity.authority_pem)?];
     let key = PrivateKeyDer::from_pem_slice(identity.key_pem.as_bytes()).map_err(unusable)?;
     Ok((chain, key))
 }
 
-/// The server side. A client certificate must be from this cluster; a client without one may only join.
-pub(crate) fn server(identity: &Identity, provider: &Arc<CryptoProvider>) -> Result<QuicServerConfig, LinkError> {
+/// The server side. A client certificate must be from this cluster; a client without one may only
+/// join.
+pub(crate) fn server(
+    identity: &Identity,
+    provider: &Arc<CryptoProvider>,
+) -> Result<QuicServerConfig, LinkError> {
     let roots = roots(certificate(&identity.authority_pem)?)?;
-    let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider.clone()).allow_unauthenticated().build();
+    let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider.clone())
+        .allow_unauthenticated()
+        .build();
     let (chain, key) = chain(identity)?;
-    let mut config = rustls::ServerConfig::builder_with_details(provider.clone(), Arc::new(CertificateClock))
-        .with_protocol_versions(&[&TLS13])
-        .map_err(unusable)?
-        .with_client_cert_verifier(verifier.map_err(unusable)?)
-        .with_single_cert(chain, key)
-        .map_err(unusable)?;
+    let mut config =
+        rustls::ServerConfig::builder_with_details(provider.clone(), Arc::new(CertificateClock))
+            .with_protocol_versions(&[&TLS13])
+            .map_err(unusable)?
+            .with_client_cert_verifier(verifier.map_err(unusable)?)
+            .with_single_cert(chain, key)
+            .map_err(unusable)?;
     config.alpn_protocols = vec![PROTOCOL.to_vec()];
     QuicServerConfig::try_from(config).map_err(unusable)
 }
 
 /// The client side of a member or node. The server must be a member of this cluster.
-pub(crate) fn client(identity: &Identity, provider: &Arc<CryptoProvider>) -> Result<QuicClientConfig, LinkError> {
+pub(crate) fn client(
+    identity: &Identity,
+    provider: &Arc<CryptoProvider>,
+) -> Result<QuicClientConfig, LinkError> {
     let (chain, key) = chain(identity)?;
-    let mut config = rustls::ClientConfig::builder_with_details(provider.clone(), Arc::new(CertificateClock))
-        .with_protocol_versions(&[&TLS13])
-        .map_err(unusable)?
-        .with_root_certificates(roots(certificate(&identity.authority_pem)?)?)
-        .with_client_auth_cert(chain, key)
-        .map_err(unusable)?;
+    let mut config =
+        rustls::ClientConfig::builder_with_details(provider.clone(), Arc::new(CertificateClock))
+            .with_protocol_versions(&[&TLS13])
+            .map_err(unusable)?
+            .with_root_certificates(roots(certificate(&identity.authority_pem)?)?)
+            .with_client_auth_cert(chain, key)
+            .map_err(unusable)?;
     config.alpn_protocols = vec![PROTOCOL.to_vec()];
     QuicClientConfig::try_from(config).map_err(unusable)
 }
 
-/// The client side of a joining machine. It has no certificate and trusts the CA that its token pins.
+/// The client side of a joining machine. It has no certificate and trusts the CA that its token
+/// pins.
 pub(crate) fn joining(pin: AuthorityPin) -> Result<QuicClientConfig, LinkError> {
     let verifier = Arc::new(PinnedCaVerifier { pin, provider: provider() });
-    let mut config = rustls::ClientConfig::builder_with_details(provider(), Arc::new(CertificateClock))
-        .with_protocol_versions(&[&TLS13])
-        .map_err(unusable)?
-        .dangerous()
-        .with_custom_certificate_verifier(verifier)
-        .with_no_client_auth();
+    let mut config =
+        rustls::ClientConfig::builder_with_details(provider(), Arc::new(CertificateClock))
+            .with_protocol_versions(&[&TLS13])
+            .map_err(unusable)?
+            .dangerous()
+            .with_custom_certificate_verifier(verifier)
+            .with_no_client_auth();
     config.alpn_protocols = vec![PROTOCOL.to_vec()];
     QuicClientConfig::try_from(config).map_err(unusable)
 }
@@ -122,9 +141,10 @@ impl ServerCertVerifier for PinnedCaVerifier {
         };
         let mut roots = RootCertStore::empty();
         roots.add(authority.clone().into_owned())?;
-        let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), self.provider.clone())
-            .build()
-            .map_err(|why| rustls::Error::General(why.to_string()))?;
+        let verifier =
+            WebPkiServerVerifier::builder_with_provider(Arc::new(roots), self.provider.clone())
+                .build()
+                .map_err(|why| rustls::Error::General(why.to_string()))?;
         verifier.verify_server_cert(end_entity, intermediates, server_name, ocsp, now)
     }
 
@@ -143,7 +163,12 @@ impl ServerCertVerifier for PinnedCaVerifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        verify_tls13_signature(message, certificate, signature, &self.provider.signature_verification_algorithms)
+        verify_tls13_signature(
+            message,
+            certificate,
+            signature,
+            &self.provider.signature_verification_algorithms,
+        )
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

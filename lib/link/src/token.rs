@@ -1,8 +1,8 @@
-//! Join tokens, which authenticate a new machine and the cluster to each other. The caller provides time and random
-//! numbers.
+//! Join tokens, which authenticate a new machine and the cluster to each other. The caller provides
+//! time and random numbers.
 //!
-//! The cluster stores only a keyed hash of a token. Only members know the key, so write access to Secrets is not enough
-//! to forge a token.
+//! The cluster stores only a keyed hash of a token. Only members know the key, so write access to
+//! Secrets is not enough to forge a token.
 use crate::authority::{AuthorityPin, TokenKey};
 use crate::error::LinkError;
 use base64::Engine as _;
@@ -35,11 +35,13 @@ impl Role {
     }
 }
 
-/// A join token. Printed as `rutter.ROLE.ID.SECRET.EXPIRY.PIN`: expiry in seconds since 1970, secret and pin in base64url.
+/// A join token. Printed as `rutter.ROLE.ID.SECRET.EXPIRY.PIN`: expiry in seconds since 1970,
+/// secret and pin in base64url.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Token {
     pub role: Role,
-    /// Six characters of a-z and 0-9, as in Kubernetes' bootstrap tokens. It identifies the token and is not secret.
+    /// Six characters of a-z and 0-9, as in Kubernetes' bootstrap tokens. It identifies the token
+    /// and is not secret.
     pub id: String,
     secret: [u8; 16],
     pub expires: Millis,
@@ -77,7 +79,9 @@ impl Token {
     #[must_use]
     pub fn new(role: Role, secret: u128, id: u64, expires: Millis, pin: AuthorityPin) -> Self {
         const LETTERS: &[u8; 36] = b"0123456789abcdefghijklmnopqrstuvwxyz";
-        let digit = |place: u32| char::from(LETTERS[usize::try_from(id / 36u64.pow(place) % 36).unwrap_or(0)]);
+        let digit = |place: u32| {
+            char::from(LETTERS[usize::try_from(id / 36u64.pow(place) % 36).unwrap_or(0)])
+        };
         // Whole seconds, as printed.
         let expires = Millis(expires.0 / 1_000 * 1_000);
         Self { role, id: (0..6).map(digit).collect(), secret: secret.to_be_bytes(), expires, pin }
@@ -88,23 +92,29 @@ impl Token {
     /// # Errors
     /// A message that names the malformed part.
     pub fn parse(text: &str) -> Result<Self, LinkError> {
-        let bad = |why: &str| LinkError::Token(format!("{why}; copy the whole line that `rutter token` printed"));
+        let bad = |why: &str| {
+            LinkError::Token(format!("{why}; copy the whole line that `rutter token` printed"))
+        };
         let parts: Vec<&str> = text.trim().split('.').collect();
         let ["rutter", role, id, secret, expires, pin] = parts[..] else {
             return Err(bad("it is not of the form rutter.ROLE.ID.SECRET.EXPIRY.PIN"));
         };
         let role = Role::parse(role).ok_or_else(|| bad("its role is neither node nor member"))?;
-        if id.len() != 6 || !id.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit()) {
+        if id.len() != 6
+            || !id.bytes().all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit())
+        {
             return Err(bad("its id is not six characters of a-z and 0-9"));
         }
         let secret = decode(secret).ok_or_else(|| bad("its secret is truncated or altered"))?;
         let pin = decode(pin).ok_or_else(|| bad("its last part is truncated or altered"))?;
         let seconds: u64 = expires.parse().map_err(|_| bad("its expiry is not a number"))?;
-        let expires = seconds.checked_mul(1_000).ok_or_else(|| bad("its expiry is out of range"))?;
+        let expires =
+            seconds.checked_mul(1_000).ok_or_else(|| bad("its expiry is out of range"))?;
         Ok(Self { role, id: id.to_owned(), secret, expires: Millis(expires), pin })
     }
 
-    /// Returns the record to store. `replaces` is the id of the member that the token's holder replaces.
+    /// Returns the record to store. `replaces` is the id of the member that the token's holder
+    /// replaces.
     #[must_use]
     pub fn to_stored(&self, key: &TokenKey, replaces: Option<u64>) -> StoredToken {
         StoredToken {
@@ -115,7 +125,8 @@ impl Token {
         }
     }
 
-    /// Verifies the token against its stored record at `now`. The secret is compared in constant time.
+    /// Verifies the token against its stored record at `now`. The secret is compared in constant
+    /// time.
     ///
     /// # Errors
     /// If the token is unknown, expired, or for another role.
@@ -126,20 +137,28 @@ impl Token {
         role: Role,
         now: Millis,
     ) -> Result<(), LinkError> {
-        let bad = |why: String| LinkError::Token(format!("{why}; make a new one with `rutter token`"));
+        let bad =
+            |why: String| LinkError::Token(format!("{why}; make a new one with `rutter token`"));
         // Check the token's own expiry first, because the cluster deletes expired records.
         if now >= self.expires {
             return Err(bad(format!("it expired at {}", self.expires.rfc3339())));
         }
-        let known = stored.and_then(|stored| Some((stored, blake3::Hash::from_hex(&stored.hash).ok()?)));
-        let Some((stored, hash)) = known else { return Err(bad(format!("this cluster knows no token {}", self.id))) };
-        // blake3::Hash compares in constant time. The hash covers everything that the token grants, because the record
-        // may have been altered.
+        let known =
+            stored.and_then(|stored| Some((stored, blake3::Hash::from_hex(&stored.hash).ok()?)));
+        let Some((stored, hash)) = known else {
+            return Err(bad(format!("this cluster knows no token {}", self.id)));
+        };
+        // blake3::Hash compares in constant time. The hash covers everything that the token grants,
+        // because the record may have been altered.
         if hash != self.hash(key, stored.replaces) {
             return Err(bad(format!("this cluster knows no token {}", self.id)));
         }
         if self.role != role {
-            return Err(bad(format!("it is for a {}, not for a {}", self.role.text(), role.text())));
+            return Err(bad(format!(
+                "it is for a {}, not for a {}",
+                self.role.text(),
+                role.text()
+            )));
         }
         Ok(())
     }
@@ -168,7 +187,13 @@ mod tests {
     const KEY: TokenKey = [5; 32];
 
     fn token() -> Token {
-        Token::new(Role::Node, 0x1234_5678_9abc_def0_1122_3344_5566_7788, 987_654_321, Millis(2_000_000_999), [7; 32])
+        Token::new(
+            Role::Node,
+            0x1234_5678_9abc_def0_1122_3344_5566_7788,
+            987_654_321,
+            Millis(2_000_000_999),
+            [7; 32],
+        )
     }
 
     proptest! {
@@ -204,20 +229,34 @@ mod tests {
     fn a_token_holds_for_its_role_until_its_time() {
         let (token, stored) = (token(), token().to_stored(&KEY, None));
         assert_eq!(token.check(Some(&stored), &KEY, Role::Node, Millis(1_999_999_999)), Ok(()));
-        let refused = |stored: Option<&StoredToken>, role, now| match token.check(stored, &KEY, role, Millis(now)) {
+        let refused = |stored: Option<&StoredToken>, role, now| match token.check(
+            stored,
+            &KEY,
+            role,
+            Millis(now),
+        ) {
             Err(LinkError::Token(why)) => why,
             other => panic!("{other:?}"),
         };
-        assert!(refused(Some(&stored), Role::Node, 2_000_000_000).starts_with("it expired at 1970-01-24T03:33:20Z"));
-        assert!(refused(Some(&stored), Role::Member, 0).starts_with("it is for a node, not for a member"));
+        assert!(
+            refused(Some(&stored), Role::Node, 2_000_000_000)
+                .starts_with("it expired at 1970-01-24T03:33:20Z")
+        );
+        assert!(
+            refused(Some(&stored), Role::Member, 0)
+                .starts_with("it is for a node, not for a member")
+        );
         assert!(refused(None, Role::Node, 0).starts_with("this cluster knows no token"));
-        // Write access to Secrets must not allow forging a token, extending it, or making it replace a member.
+        // Write access to Secrets must not allow forging a token, extending it, or making it
+        // replace a member.
         for forged in [
             StoredToken { hash: "zz".into(), ..stored.clone() },
             token.to_stored(&[0; 32], None),
             StoredToken { replaces: Some(3), ..stored.clone() },
         ] {
-            assert!(refused(Some(&forged), Role::Node, 0).starts_with("this cluster knows no token"));
+            assert!(
+                refused(Some(&forged), Role::Node, 0).starts_with("this cluster knows no token")
+            );
         }
         let longer = StoredToken { expires: Millis(u64::MAX), ..stored };
         assert!(refused(Some(&longer), Role::Node, 2_000_000_000).starts_with("it expired"));

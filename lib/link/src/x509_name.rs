@@ -1,5 +1,5 @@
-//! X.509 subjects with several groups (DER, X.690; RFC 5280). rcgen supports only one value per attribute, so this
-//! module replaces the subject of a certificate and signs it again.
+//! X.509 subjects with several groups (DER, X.690; RFC 5280). rcgen supports only one value per
+//! attribute, so this module replaces the subject of a certificate and signs it again.
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use rcgen::{KeyPair, SigningKey as _};
@@ -33,22 +33,28 @@ pub(crate) fn encode(user: &str, groups: &[String]) -> Vec<u8> {
     encode_element(SEQUENCE, &groups.chain(part(COMMON_NAME, user)).collect::<Vec<u8>>())
 }
 
-/// Replaces the subject of a certificate (both DER), signs it again and returns PEM. Returns `None` if parsing or
-/// signing fails.
+/// Replaces the subject of a certificate (both DER), signs it again and returns PEM. Returns `None`
+/// if parsing or signing fails.
 pub(crate) fn replace_subject(certificate: &[u8], subject: &[u8], key: &KeyPair) -> Option<String> {
     // Version, serial number, algorithm, issuer, validity, subject.
-    let place = |fields: &[Element<'_>]| if fields.first().is_some_and(|first| first.tag == VERSION) { 5 } else { 4 };
+    let place = |fields: &[Element<'_>]| {
+        if fields.first().is_some_and(|first| first.tag == VERSION) { 5 } else { 4 }
+    };
     Some(pem("CERTIFICATE", &replace_and_sign(certificate, place, subject, key)?))
 }
 
 /// Replaces the subject of a certificate request.
 #[cfg(test)]
-pub(crate) fn replace_request_subject(request: &[u8], subject: &[u8], key: &KeyPair) -> Option<String> {
+pub(crate) fn replace_request_subject(
+    request: &[u8],
+    subject: &[u8],
+    key: &KeyPair,
+) -> Option<String> {
     Some(pem("CERTIFICATE REQUEST", &replace_and_sign(request, |_| 1, subject, key)?))
 }
 
-/// Replaces one field of a signed X.509 structure (data, algorithm, signature) with `subject`, and signs the data
-/// again.
+/// Replaces one field of a signed X.509 structure (data, algorithm, signature) with `subject`, and
+/// signs the data again.
 fn replace_and_sign(
     der: &[u8],
     place: impl Fn(&[Element<'_>]) -> usize,
@@ -72,7 +78,10 @@ fn elements(mut bytes: &[u8]) -> Option<Vec<Element<'_>>> {
             short @ 0..0x80 => (short, 2),
             long => {
                 let digits = rest.get(..long - 0x80).filter(|digits| digits.len() <= 4)?;
-                (digits.iter().fold(0, |length, digit| length << 8 | usize::from(*digit)), 2 + digits.len())
+                (
+                    digits.iter().fold(0, |length, digit| length << 8 | usize::from(*digit)),
+                    2 + digits.len(),
+                )
             }
         };
         let whole = bytes.get(..head.checked_add(length)?)?;

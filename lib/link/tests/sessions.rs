@@ -1,4 +1,5 @@
-//! Tests of sessions over loopback QUIC and in memory: authentication, calls, streams and misbehaving peers.
+//! Tests of sessions over loopback QUIC and in memory: authentication, calls, streams and
+//! misbehaving peers.
 use link::authority::{Authority, CertificateSubject, Identity, Key, cluster_of};
 use link::error::LinkError;
 use link::limits::{FRAME_BYTES_MAX, IDLE_MAX, JOIN_FRAME_BYTES_MAX};
@@ -15,16 +16,21 @@ fn now() -> Millis {
 }
 
 fn member(authority: &Authority, name: &str) -> Identity {
-    authority.issue(&CertificateSubject::Member { name: name.into() }, now()).expect("a member's identity")
+    authority
+        .issue(&CertificateSubject::Member { name: name.into() }, now())
+        .expect("a member's identity")
 }
 
 fn node(authority: &Authority, name: &str) -> Identity {
-    authority.issue(&CertificateSubject::Node { name: name.into() }, now()).expect("a node's identity")
+    authority
+        .issue(&CertificateSubject::Node { name: name.into() }, now())
+        .expect("a node's identity")
 }
 
 fn serve(identity: &Identity) -> (Endpoint, String) {
     let secret = Authority::generate("c1", now()).expect("founds").reset_secret("m1");
-    let endpoint = Endpoint::serve("127.0.0.1:0".parse().expect("an address"), identity, secret).expect("serves");
+    let endpoint = Endpoint::serve("127.0.0.1:0".parse().expect("an address"), identity, secret)
+        .expect("serves");
     let address = endpoint.local_address().expect("has an address").to_string();
     (endpoint, address)
 }
@@ -36,7 +42,8 @@ async fn connect_pair(
     address: &str,
 ) -> (Result<Session, LinkError>, Result<Session, LinkError>) {
     let serving = serving.clone();
-    let accepted = rt::spawn("accept", async move { serving.accept().await.expect("open").session().await });
+    let accepted =
+        rt::spawn("accept", async move { serving.accept().await.expect("open").session().await });
     let dialled = dialling.connect(address).await;
     (accepted.await.expect("no panic"), dialled)
 }
@@ -92,7 +99,8 @@ async fn sessions_over_quic() {
 
 #[tokio::test]
 async fn sessions_in_memory() {
-    let (held_by_node, held_by_member) = link::memory::pair(Peer::Node("n1".into()), Peer::Member("m1".into()));
+    let (held_by_node, held_by_member) =
+        link::memory::pair(Peer::Node("n1".into()), Peer::Member("m1".into()));
     check_session_contract(held_by_node, held_by_member).await;
 }
 
@@ -132,36 +140,53 @@ async fn another_cluster_stays_outside() {
     assert!(matches!(dialled, Err(LinkError::ForeignCluster(_))), "{dialled:?}");
     // Our member rejects a node that trusts our CA but has a certificate from another cluster.
     let liar = Identity { authority_pem: ours.certificate_pem().into(), ..node(&theirs, "n1") };
-    let (accepted, _) = connect_pair(&serving, &Endpoint::dial(&liar).expect("dials"), &address).await;
+    let (accepted, _) =
+        connect_pair(&serving, &Endpoint::dial(&liar).expect("dials"), &address).await;
     assert!(matches!(accepted, Err(LinkError::ForeignCluster(_))), "{accepted:?}");
     // A user certificate of this cluster is not valid for link.
-    let person = CertificateSubject::Client { user: "kubernetes-admin".into(), groups: vec!["system:masters".into()] };
+    let person = CertificateSubject::Client {
+        user: "kubernetes-admin".into(),
+        groups: vec!["system:masters".into()],
+    };
     let person = ours.issue(&person, now()).expect("issues");
-    let (accepted, _) = connect_pair(&serving, &Endpoint::dial(&person).expect("dials"), &address).await;
+    let (accepted, _) =
+        connect_pair(&serving, &Endpoint::dial(&person).expect("dials"), &address).await;
     assert!(matches!(accepted, Err(LinkError::ForeignCluster(_))), "{accepted:?}");
     // A user certificate with a member's name, as earlier versions could issue, is rejected.
     let user = "system:rutter:member:m9".to_owned();
-    let named = ours.issue(&CertificateSubject::Client { user, groups: Vec::new() }, now()).expect("issues");
-    let (accepted, _) = connect_pair(&serving, &Endpoint::dial(&named).expect("dials"), &address).await;
+    let named = ours
+        .issue(&CertificateSubject::Client { user, groups: Vec::new() }, now())
+        .expect("issues");
+    let (accepted, _) =
+        connect_pair(&serving, &Endpoint::dial(&named).expect("dials"), &address).await;
     assert!(matches!(accepted, Err(LinkError::ForeignCluster(_))), "{accepted:?}");
     // A node that listens is not accepted as a member.
     let (pretender, address) = serve(&node(&ours, "n2"));
-    let (_, dialled) = connect_pair(&pretender, &Endpoint::dial(&node(&ours, "n1")).expect("dials"), &address).await;
+    let (_, dialled) =
+        connect_pair(&pretender, &Endpoint::dial(&node(&ours, "n1")).expect("dials"), &address)
+            .await;
     assert!(matches!(dialled, Err(LinkError::ForeignCluster(_))), "{dialled:?}");
 }
 
-/// Builds a node certificate that is valid for the members' server name, as earlier versions issued on request.
+/// Builds a node certificate that is valid for the members' server name, as earlier versions issued
+/// on request.
 fn node_with_a_members_server_name(authority: &Authority) -> Identity {
     let key = rcgen::KeyPair::from_pem(authority.key_pem()).expect("a key");
-    let issuer = rcgen::Issuer::from_ca_cert_pem(authority.certificate_pem(), key).expect("an authority");
-    let mut params = rcgen::CertificateParams::new(vec!["member.rutter".to_owned()]).expect("a name");
+    let issuer =
+        rcgen::Issuer::from_ca_cert_pem(authority.certificate_pem(), key).expect("an authority");
+    let mut params =
+        rcgen::CertificateParams::new(vec!["member.rutter".to_owned()]).expect("a name");
     params.distinguished_name = rcgen::DistinguishedName::new();
     params.distinguished_name.push(rcgen::DnType::CommonName, "system:node:n2");
     params.distinguished_name.push(rcgen::DnType::OrganizationName, "system:nodes");
     params.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ServerAuth];
     let own = rcgen::KeyPair::generate().expect("a key");
     let certificate_pem = params.signed_by(&own, &issuer).expect("signs").pem();
-    Identity { authority_pem: authority.certificate_pem().into(), certificate_pem, key_pem: own.serialize_pem() }
+    Identity {
+        authority_pem: authority.certificate_pem().into(),
+        certificate_pem,
+        key_pem: own.serialize_pem(),
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -180,8 +205,11 @@ async fn only_members_are_dialled() {
 async fn an_expired_certificate_stays_outside() {
     let authority = Authority::generate("c1", now()).expect("founds");
     let (serving, address) = serve(&member(&authority, "m1"));
-    let old = authority.issue(&CertificateSubject::Node { name: "n1".into() }, Millis(1_000)).expect("issues");
-    let (accepted, _) = connect_pair(&serving, &Endpoint::dial(&old).expect("dials"), &address).await;
+    let old = authority
+        .issue(&CertificateSubject::Node { name: "n1".into() }, Millis(1_000))
+        .expect("issues");
+    let (accepted, _) =
+        connect_pair(&serving, &Endpoint::dial(&old).expect("dials"), &address).await;
     assert!(matches!(accepted, Err(LinkError::ForeignCluster(_))), "{accepted:?}");
 }
 
@@ -190,8 +218,10 @@ async fn joining_pins_the_authority() {
     let authority = Authority::generate("c1", now()).expect("founds");
     assert_eq!(cluster_of(authority.certificate_pem()), Ok("c1".to_owned()));
     let (serving, address) = serve(&member(&authority, "m1"));
-    let token = Token::new(Role::Node, 1, 2, Millis(now().0 + 60_000), authority.pin().expect("a pin"));
-    let (accepted, dialled) = connect_pair(&serving, &Endpoint::join(token.pin).expect("dials"), &address).await;
+    let token =
+        Token::new(Role::Node, 1, 2, Millis(now().0 + 60_000), authority.pin().expect("a pin"));
+    let (accepted, dialled) =
+        connect_pair(&serving, &Endpoint::join(token.pin).expect("dials"), &address).await;
     let (accepted, dialled) = (accepted.expect("accepts"), dialled.expect("connects"));
     assert_eq!((accepted.peer(), dialled.peer()), (&Peer::Anonymous, &Peer::Member("m1".into())));
     echo(accepted.clone(), "m1");
@@ -200,14 +230,17 @@ async fn joining_pins_the_authority() {
     assert!(dialled.call(&vec![0; JOIN_FRAME_BYTES_MAX + 1]).await.is_err());
     // The joining machine generates the key. The signed public key then authenticates it.
     let key = Key::generate().expect("makes");
-    let certificate_pem =
-        authority.sign(&CertificateSubject::Node { name: "n7".into() }, &key.public_pem, now()).expect("signs");
+    let certificate_pem = authority
+        .sign(&CertificateSubject::Node { name: "n7".into() }, &key.public_pem, now())
+        .expect("signs");
     let authority_pem = authority.certificate_pem().to_owned();
     let identity = Identity { authority_pem, certificate_pem, key_pem: key.private_pem };
-    let (accepted, _) = connect_pair(&serving, &Endpoint::dial(&identity).expect("dials"), &address).await;
+    let (accepted, _) =
+        connect_pair(&serving, &Endpoint::dial(&identity).expect("dials"), &address).await;
     assert_eq!(accepted.expect("accepts").peer(), &Peer::Node("n7".into()));
     // With another pin, the handshake fails.
-    let (accepted, dialled) = connect_pair(&serving, &Endpoint::join([9; 32]).expect("dials"), &address).await;
+    let (accepted, dialled) =
+        connect_pair(&serving, &Endpoint::join([9; 32]).expect("dials"), &address).await;
     assert!(accepted.is_err());
     assert!(matches!(dialled, Err(LinkError::ForeignCluster(_))), "{dialled:?}");
 }
@@ -218,11 +251,13 @@ async fn garbage_on_the_port_harms_nobody() {
     let (serving, address) = serve(&member(&authority, "m1"));
     let socket = tokio::net::UdpSocket::bind("127.0.0.1:0").await.expect("binds");
     for number in 0..200u8 {
-        let packet: Vec<u8> = (0..1_200u32).map(|at| (at.wrapping_mul(2_654_435_761) >> 7) as u8 ^ number).collect();
+        let packet: Vec<u8> =
+            (0..1_200u32).map(|at| (at.wrapping_mul(2_654_435_761) >> 7) as u8 ^ number).collect();
         socket.send_to(&packet, &address).await.expect("sends");
     }
     let (accepted, dialled) =
-        connect_pair(&serving, &Endpoint::dial(&node(&authority, "n1")).expect("dials"), &address).await;
+        connect_pair(&serving, &Endpoint::dial(&node(&authority, "n1")).expect("dials"), &address)
+            .await;
     assert!(accepted.is_ok() && dialled.is_ok());
 }
 
@@ -231,10 +266,14 @@ async fn a_dead_peer_is_noticed() {
     let authority = Authority::generate("c1", now()).expect("founds");
     let (serving, address) = serve(&member(&authority, "m1"));
     // The client has its own runtime. Stopping it acts like a crash: no close is sent.
-    let machine =
-        tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("a runtime");
+    let machine = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(1)
+        .enable_all()
+        .build()
+        .expect("a runtime");
     let identity = node(&authority, "n1");
-    let dialled = machine.spawn(async move { Endpoint::dial(&identity).expect("dials").connect(&address).await });
+    let dialled = machine
+        .spawn(async move { Endpoint::dial(&identity).expect("dials").connect(&address).await });
     let accepted = serving.accept().await.expect("open").session().await.expect("accepts");
     let held = dialled.await.expect("no panic").expect("connects");
     // The client's keep-alives keep the idle session open.
@@ -250,16 +289,23 @@ async fn a_dead_peer_is_noticed() {
 async fn sessions_from_before_a_restart_end_at_the_first_packet() {
     let authority = Authority::generate("c1", now()).expect("founds");
     let identity = member(&authority, "m1");
-    let first_runtime =
-        tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("a runtime");
+    let first_runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(1)
+        .enable_all()
+        .build()
+        .expect("a runtime");
     let (own, secret) = (identity.clone(), authority.reset_secret("m1"));
-    let started = first_runtime.spawn(async move {
-        let serving = Endpoint::serve("127.0.0.1:0".parse().expect("an address"), &own, secret).expect("serves");
-        let address = serving.local_address().expect("an address");
-        let accepting = serving.clone();
-        let accepted = rt::spawn("accept", async move { accepting.accept().await.expect("open").session().await });
-        (serving, address, accepted)
-    });
+    let started =
+        first_runtime.spawn(async move {
+            let serving = Endpoint::serve("127.0.0.1:0".parse().expect("an address"), &own, secret)
+                .expect("serves");
+            let address = serving.local_address().expect("an address");
+            let accepting = serving.clone();
+            let accepted = rt::spawn("accept", async move {
+                accepting.accept().await.expect("open").session().await
+            });
+            (serving, address, accepted)
+        });
     let (serving, address, accepted) = started.await.expect("no panic");
     let dialling = Endpoint::dial(&node(&authority, "n1")).expect("dials");
     let session = dialling.connect(&address.to_string()).await.expect("connects");
@@ -296,8 +342,10 @@ async fn nobody_there_and_no_such_address() {
 
 #[test]
 fn damaged_files_are_errors() {
-    let (ours, theirs) =
-        (Authority::generate("c1", now()).expect("founds"), Authority::generate("c2", now()).expect("founds"));
+    let (ours, theirs) = (
+        Authority::generate("c1", now()).expect("founds"),
+        Authority::generate("c2", now()).expect("founds"),
+    );
     assert!(Authority::open(ours.certificate_pem(), ours.key_pem()).is_ok());
     assert!(Authority::open(ours.certificate_pem(), theirs.key_pem()).is_err());
     assert!(Authority::open("", ours.key_pem()).is_err());

@@ -1,5 +1,5 @@
-//! The commands in the log and their outcomes. A command holds whole objects and preconditions, so replaying it runs no
-//! API logic.
+//! The commands in the log and their outcomes. A command holds whole objects and preconditions, so
+//! replaying it runs no API logic.
 use crate::object::key::Key;
 use crate::object::{Body, Object};
 use crate::revision::{Millis, Revision};
@@ -60,7 +60,8 @@ pub struct Entry {
 /// The result of a command. It is the same on every member and on every retry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// The writes were applied at revisions `first ..= last`, in order. A write that changes nothing uses no revision.
+    /// The writes were applied at revisions `first ..= last`, in order. A write that changes
+    /// nothing uses no revision.
     Done { first: Revision, last: Revision, objects: Vec<Arc<Object>> },
     /// The precondition of the write at index `write` failed. Nothing was changed.
     Refused { write: u32, refusal: Refusal },

@@ -1,5 +1,5 @@
-//! The result of a controller or the scheduler: proposed writes and a wake-up time. The controller manager adds the
-//! actor, the cause and the revision read, and submits the commands.
+//! The result of a controller or the scheduler: proposed writes and a wake-up time. The controller
+//! manager adds the actor, the cause and the revision read, and submits the commands.
 use crate::command::Write;
 use crate::revision::Millis;
 
@@ -11,8 +11,8 @@ pub struct ProposedCommand {
     pub note: String,
 }
 
-/// The result of reconciling one key at one view and time. Its commands are independent. If one is refused, the key is
-/// reconciled again on a newer view.
+/// The result of reconciling one key at one view and time. Its commands are independent. If one is
+/// refused, the key is reconciled again on a newer view.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Decision {
     pub commands: Vec<ProposedCommand>,

@@ -1,5 +1,5 @@
-//! Builds field paths for error messages, such as `spec.ports[0].name`. Paths are truncated, because clients can send
-//! very long keys.
+//! Builds field paths for error messages, such as `spec.ports[0].name`. Paths are truncated,
+//! because clients can send very long keys.
 use crate::limits::FIELD_PATH_BYTES_MAX;
 
 /// Truncates `text` to the maximum length of a field path.

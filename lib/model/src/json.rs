@@ -7,10 +7,13 @@ use parsed::{DocumentSeed, Parsed};
 use serde::de::DeserializeSeed as _;
 use serde_json::Value;
 
-/// Parses JSON that Rutter wrote, which may nest deeper than `serde_json` allows. Returns `None` if it is invalid.
+/// Parses JSON that Rutter wrote, which may nest deeper than `serde_json` allows. Returns `None` if
+/// it is invalid.
 #[must_use]
 pub fn value(bytes: &[u8]) -> Option<Value> {
-    serde_json::from_slice(bytes).ok().or_else(|| parse_nested(bytes).ok().map(|parsed| parsed.value))
+    serde_json::from_slice(bytes)
+        .ok()
+        .or_else(|| parse_nested(bytes).ok().map(|parsed| parsed.value))
 }
 
 /// Parses one JSON value, and lists its duplicate fields.

@@ -1,11 +1,13 @@
-//! Size and depth limits of the API. Input that exceeds a limit gets an error and never causes a panic.
+//! Size and depth limits of the API. Input that exceeds a limit gets an error and never causes a
+//! panic.
 
-/// Bytes of one object as JSON; etcd's default request limit, which stock clients expect, is 1.5 MiB.
+/// Bytes of one object as JSON; etcd's default request limit, which stock clients expect, is 1.5
+/// MiB.
 pub const OBJECT_BYTES_MAX: usize = 1_536 * 1024;
 /// Bytes of one request body.
 pub const REQUEST_BYTES_MAX: usize = 3 * 1024 * 1024;
-/// Pod affinity terms, anti-affinity terms and topology spread constraints of one pod, together. The scheduler's work
-/// grows with the square of this number. Kubernetes has no limit.
+/// Pod affinity terms, anti-affinity terms and topology spread constraints of one pod, together.
+/// The scheduler's work grows with the square of this number. Kubernetes has no limit.
 pub const POD_TOPOLOGY_RULES_MAX: usize = 64;
 /// Writes in one command (one atomic change).
 pub const COMMAND_WRITES_MAX: usize = 4_096;
@@ -19,8 +21,8 @@ pub const OUTCOMES_KEPT: usize = 65_536;
 pub const OUTCOMES_KEPT_MS: u64 = 5 * 60 * 1_000;
 /// The maximum number of outcomes kept.
 pub const OUTCOMES_MAX: usize = 1_048_576;
-/// Objects must nest less deeply than this. Values are processed recursively on stacks of 2 MiB. Kubernetes' decoder
-/// allows 10,000 levels.
+/// Objects must nest less deeply than this. Values are processed recursively on stacks of 2 MiB.
+/// Kubernetes' decoder allows 10,000 levels.
 pub const JSON_DEPTH_MAX: usize = 512;
 /// Nesting of a YAML body.
 pub const YAML_DEPTH_MAX: usize = 128;

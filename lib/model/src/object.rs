@@ -1,4 +1,5 @@
-//! A stored object: its canonical JSON, encoded once, and its facet. The JSON is decoded only on demand.
+//! A stored object: its canonical JSON, encoded once, and its facet. The JSON is decoded only on
+//! demand.
 pub mod edit;
 pub mod facet;
 pub mod key;
@@ -14,11 +15,11 @@ use bytes::Bytes;
 use serde_json::Value;
 use std::sync::Arc;
 
-/// An object as submitted: canonical JSON with a hole where the fold inserts `creationTimestamp`, `resourceVersion` and
-/// `uid`.
+/// An object as submitted: canonical JSON with a hole where the fold inserts `creationTimestamp`,
+/// `resourceVersion` and `uid`.
 ///
-/// `text` starts with `{"apiVersion":…,"kind":…,"metadata":{` and continues at offset `hole` with `"name":…`, so at
-/// least one field follows the hole.
+/// `text` starts with `{"apiVersion":…,"kind":…,"metadata":{` and continues at offset `hole` with
+/// `"name":…`, so at least one field follows the hole.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Body {
     pub text: Bytes,
@@ -38,13 +39,13 @@ pub struct Object {
     /// The range of `bytes` that the fold inserted. The rest is the submitted body.
     pub hole: (u32, u32),
     pub facet: Arc<Facet>,
-    /// The object's part of the state hash: [`hash`] of key and bytes. Cached, so that replacing the object does not
-    /// hash it again.
+    /// The object's part of the state hash: [`hash`] of key and bytes. Cached, so that replacing
+    /// the object does not hash it again.
     pub hash: u128,
 }
 
-/// BLAKE3 of an object's key and bytes (including revision, uid and time), truncated to 128 bits. Existing logs depend
-/// on this function, so it must not change.
+/// BLAKE3 of an object's key and bytes (including revision, uid and time), truncated to 128 bits.
+/// Existing logs depend on this function, so it must not change.
 #[must_use]
 pub fn hash(key: &Key, bytes: &[u8]) -> u128 {
     let mut hasher = blake3::Hasher::new();
@@ -76,10 +77,18 @@ impl std::fmt::Display for BodyError {
             Self::NoKind => f.write_str("an object needs apiVersion and kind"),
             Self::NoName => f.write_str("an object needs metadata.name"),
             Self::TooLarge(size) => {
-                write!(f, "an object may have at most {} bytes, but has {size}", crate::limits::OBJECT_BYTES_MAX)
+                write!(
+                    f,
+                    "an object may have at most {} bytes, but has {size}",
+                    crate::limits::OBJECT_BYTES_MAX
+                )
             }
             Self::TooDeep => {
-                write!(f, "the object is nested deeper than {} levels", crate::json::depth::LEVELS_MAX)
+                write!(
+                    f,
+                    "the object is nested deeper than {} levels",
+                    crate::json::depth::LEVELS_MAX
+                )
             }
         }
     }
@@ -88,8 +97,8 @@ impl std::fmt::Display for BodyError {
 impl std::error::Error for BodyError {}
 
 impl Body {
-    /// Builds the canonical JSON: apiVersion, kind and metadata first, then the other fields sorted. Fields that the
-    /// fold sets are dropped.
+    /// Builds the canonical JSON: apiVersion, kind and metadata first, then the other fields
+    /// sorted. Fields that the fold sets are dropped.
     ///
     /// # Errors
     /// If `value` lacks apiVersion, kind or metadata.name, is too large, or nests too deeply.
@@ -111,7 +120,10 @@ impl Body {
         text.extend_from_slice(b"\"name\":");
         push(&mut text, name);
         for (field, value) in meta {
-            if !matches!(field.as_str(), "name" | "creationTimestamp" | "resourceVersion" | "uid" | "selfLink") {
+            if !matches!(
+                field.as_str(),
+                "name" | "creationTimestamp" | "resourceVersion" | "uid" | "selfLink"
+            ) {
                 member_to(&mut text, field, value);
             }
         }
@@ -129,8 +141,8 @@ impl Body {
         Ok(Self { text: text.into(), hole, facet: facet.into() })
     }
 
-    /// Fills the hole and returns the object at `revision`. Used by the fold, and for responses that omit part of an
-    /// object.
+    /// Fills the hole and returns the object at `revision`. Used by the fold, and for responses
+    /// that omit part of an object.
     #[must_use]
     pub fn join(&self, key: Key, uid: Uid, created: Millis, revision: Revision) -> Object {
         let hole = self.hole as usize;
@@ -153,26 +165,37 @@ impl Object {
     #[must_use]
     pub fn at(&self, revision: Revision) -> Self {
         let (start, end) = (self.hole.0 as usize, self.hole.1 as usize);
-        let (bytes, end) = fill(&self.bytes[..start], &self.bytes[end..], self.uid, self.created, revision);
-        Self { hash: hash(&self.key, &bytes), revision, bytes, hole: (self.hole.0, end), ..self.clone() }
+        let (bytes, end) =
+            fill(&self.bytes[..start], &self.bytes[end..], self.uid, self.created, revision);
+        Self {
+            hash: hash(&self.key, &bytes),
+            revision,
+            bytes,
+            hole: (self.hole.0, end),
+            ..self.clone()
+        }
     }
 
-    /// Decodes the object. Stored objects come from `Body::new` and are valid JSON; corrupt bytes give null.
+    /// Decodes the object. Stored objects come from `Body::new` and are valid JSON; corrupt bytes
+    /// give null.
     #[must_use]
     pub fn value(&self) -> Value {
         crate::json::value(&self.bytes).unwrap_or(Value::Null)
     }
 
-    /// Decodes only the field at `path`, which is many times faster than `value`. A missing field gives null.
+    /// Decodes only the field at `path`, which is many times faster than `value`. A missing field
+    /// gives null.
     #[must_use]
     pub fn value_at(&self, path: &[&str]) -> Value {
         raw::get(&self.bytes, path).and_then(crate::json::value).unwrap_or(Value::Null)
     }
 
-    /// Whether `text` occurs in the JSON of the field at `path`. It tells quickly that decoding is not needed.
+    /// Whether `text` occurs in the JSON of the field at `path`. It tells quickly that decoding is
+    /// not needed.
     #[must_use]
     pub fn mentions(&self, path: &[&str], text: &str) -> bool {
-        raw::get(&self.bytes, path).is_some_and(|json| str::from_utf8(json).is_ok_and(|json| json.contains(text)))
+        raw::get(&self.bytes, path)
+            .is_some_and(|json| str::from_utf8(json).is_ok_and(|json| json.contains(text)))
     }
 
     /// Whether `text` is the text of the object's body.
@@ -232,7 +255,8 @@ mod tests {
         let value = json!({"kind": "ConfigMap", "apiVersion": "v1", "data": {"b": "2", "a": "1"},
             "metadata": {"namespace": "n", "name": "x", "uid": "no", "resourceVersion": "9"}});
         let body = Body::new(&value, Facet::default()).expect("a config map");
-        let object = body.join(Key::new("configmaps", "n", "x"), Uid(7), Millis(1_000), Revision(12));
+        let object =
+            body.join(Key::new("configmaps", "n", "x"), Uid(7), Millis(1_000), Revision(12));
         let text = r#"{"apiVersion":"v1","kind":"ConfigMap","metadata":{"creationTimestamp":"1970-01-01T00:00:01Z","resourceVersion":"12","uid":"00000000-0000-0000-0000-000000000007","name":"x","namespace":"n"},"data":{"a":"1","b":"2"}}"#;
         assert_eq!(object.bytes, text);
         assert_eq!(object.body(), body);
@@ -249,7 +273,13 @@ mod tests {
     fn what_could_not_be_read_back_is_no_object() {
         const LEVELS: usize = crate::json::depth::LEVELS_MAX - 1;
         let nested = |levels| (0..levels).fold(json!(1), |value, _| json!([value]));
-        let value = |levels| json!({"kind": "Boat", "apiVersion": "rutter.dev/v1", "metadata": {"name": "x"}, "spec": nested(levels)});
+        let value = |levels| {
+            json!({
+                "kind": "Boat", "apiVersion": "rutter.dev/v1",
+                "metadata": {"name": "x"},
+                "spec": nested(levels),
+            })
+        };
         let body = Body::new(&value(LEVELS), Facet::default()).expect("as deep as can be");
         assert_eq!(
             body.join(Key::new("boats", "n", "x"), Uid(7), Millis(1), Revision(1)).value()["spec"],

@@ -1,8 +1,9 @@
-//! The binary format of a log entry. Changing this file changes the format, and every existing log must remain
-//! readable.
+//! The binary format of a log entry. Changing this file changes the format, and every existing log
+//! must remain readable.
 //!
-//! A record is one version byte and an rkyv archive (0.8, little endian, unaligned) of `EntryV1`. Decoding validates
-//! the archive before use. The structs borrow from the commands, so encoding copies a text once.
+//! A record is one version byte and an rkyv archive (0.8, little endian, unaligned) of `EntryV1`.
+//! Decoding validates the archive before use. The structs borrow from the commands, so encoding
+//! copies a text once.
 use crate::command::{Change, Command, CommandId, Condition, Entry, Write};
 use crate::object::Body;
 use crate::object::facet::{Facet, Owner};
@@ -108,7 +109,9 @@ impl std::fmt::Display for RecordError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Empty => f.write_str("the record is empty"),
-            Self::Version(version) => write!(f, "the record has version {version}, this binary reads up to {VERSION}"),
+            Self::Version(version) => {
+                write!(f, "the record has version {version}, this binary reads up to {VERSION}")
+            }
             Self::Damaged(error) => write!(f, "the record is damaged: {error}"),
         }
     }
@@ -121,9 +124,14 @@ impl std::error::Error for RecordError {}
 /// # Errors
 /// If it exceeds rkyv's offset range (2 GiB). Submitted entries are limited to a much smaller size.
 pub fn encode(entry: &Entry) -> Result<Bytes, RecordError> {
-    let v1 =
-        EntryV1 { time: entry.time.0, epoch: entry.epoch, commands: entry.commands.iter().map(command_v1).collect() };
-    let mut bytes = Vec::with_capacity(ENTRY_HEAD_BYTES + entry.commands.iter().map(command_size).sum::<usize>());
+    let v1 = EntryV1 {
+        time: entry.time.0,
+        epoch: entry.epoch,
+        commands: entry.commands.iter().map(command_v1).collect(),
+    };
+    let mut bytes = Vec::with_capacity(
+        ENTRY_HEAD_BYTES + entry.commands.iter().map(command_size).sum::<usize>(),
+    );
     bytes.push(VERSION);
     let bytes = rkyv::api::high::to_bytes_in::<_, rancor::Error>(&v1, bytes);
     bytes.map(Bytes::from).map_err(|error| RecordError::Damaged(error.to_string()))
@@ -148,7 +156,9 @@ pub fn decode(bytes: &Bytes) -> Result<Entry, RecordError> {
 #[must_use]
 pub fn command_size(command: &Command) -> usize {
     let texts = command.actor.len() + command.agent.len() + command.note.len();
-    size_of::<ArchivedCommandV1<'_>>() + texts + command.writes.iter().map(write_size).sum::<usize>()
+    size_of::<ArchivedCommandV1<'_>>()
+        + texts
+        + command.writes.iter().map(write_size).sum::<usize>()
 }
 
 /// Returns the bytes that a write takes in a record.
@@ -158,17 +168,29 @@ pub fn write_size(Write { key, change, .. }: &Write) -> usize {
         Change::Put(body) => body.text.len() + facet_size(&body.facet),
         Change::Delete => 0,
     };
-    size_of::<ArchivedWriteV1<'_>>() + key.resource.len() + key.namespace.len() + key.name.len() + body
+    size_of::<ArchivedWriteV1<'_>>()
+        + key.resource.len()
+        + key.namespace.len()
+        + key.name.len()
+        + body
 }
 
-/// Returns the bytes that a facet adds to a write. With many short labels, they exceed the bytes of the JSON.
+/// Returns the bytes that a facet adds to a write. With many short labels, they exceed the bytes of
+/// the JSON.
 #[must_use]
 pub fn facet_size(facet: &Facet) -> usize {
     const TEXT: usize = size_of::<Archived<Box<str>>>();
-    let pairs = facet.labels.iter().chain(&facet.fields).map(|(key, value)| 2 * TEXT + key.len() + value.len());
-    let owners =
-        facet.owners.iter().map(|owner| size_of::<ArchivedOwnerV1<'_>>() + owner.kind.len() + owner.name.len());
-    let amounts = facet.amounts.iter().map(|(name, amount)| TEXT + name.len() + size_of_val(amount));
+    let pairs = facet
+        .labels
+        .iter()
+        .chain(&facet.fields)
+        .map(|(key, value)| 2 * TEXT + key.len() + value.len());
+    let owners = facet
+        .owners
+        .iter()
+        .map(|owner| size_of::<ArchivedOwnerV1<'_>>() + owner.kind.len() + owner.name.len());
+    let amounts =
+        facet.amounts.iter().map(|(name, amount)| TEXT + name.len() + size_of_val(amount));
     pairs.chain(owners).chain(amounts).sum()
 }
 
@@ -211,7 +233,9 @@ fn write_v1(write: &Write) -> WriteV1<'_> {
             Condition::Revision(revision) => ConditionV1::Revision(revision.0),
         },
         change: match &write.change {
-            Change::Put(body) => ChangeV1::Put { text: &body.text, hole: body.hole, facet: facet_v1(&body.facet) },
+            Change::Put(body) => {
+                ChangeV1::Put { text: &body.text, hole: body.hole, facet: facet_v1(&body.facet) }
+            }
             Change::Delete => ChangeV1::Delete,
         },
     }
@@ -276,9 +300,11 @@ fn write(v1: &ArchivedWriteV1<'_>, record: &Bytes) -> Result<Write, RecordError>
                 text.len()
             )));
         }
-        ArchivedChangeV1::Put { text, hole, facet: facet_of } => {
-            Change::Put(Body { text: record.slice_ref(text), hole: hole.into(), facet: facet(facet_of).into() })
-        }
+        ArchivedChangeV1::Put { text, hole, facet: facet_of } => Change::Put(Body {
+            text: record.slice_ref(text),
+            hole: hole.into(),
+            facet: facet(facet_of).into(),
+        }),
         ArchivedChangeV1::Delete => Change::Delete,
     };
     Ok(Write {
@@ -286,7 +312,9 @@ fn write(v1: &ArchivedWriteV1<'_>, record: &Bytes) -> Result<Write, RecordError>
         condition: match v1.condition {
             ArchivedConditionV1::Absent => Condition::Absent,
             ArchivedConditionV1::Exists => Condition::Exists,
-            ArchivedConditionV1::Revision(revision) => Condition::Revision(Revision(revision.into())),
+            ArchivedConditionV1::Revision(revision) => {
+                Condition::Revision(Revision(revision.into()))
+            }
         },
         change,
     })
@@ -303,7 +331,13 @@ mod tests {
             labels: vec![("a".into(), "b".into())],
             fields: vec![("spec.x".into(), "y".into())],
             amounts: vec![("cpu".into(), 1)],
-            owners: vec![Owner { uid: 1, controller: true, block: false, kind: "Job".into(), name: "j".into() }],
+            owners: vec![Owner {
+                uid: 1,
+                controller: true,
+                block: false,
+                kind: "Job".into(),
+                name: "j".into(),
+            }],
             ..Facet::default()
         };
         let put = Change::Put(Body::new(&value, facet).expect("a body"));

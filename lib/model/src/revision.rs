@@ -17,7 +17,8 @@ macro_rules! number {
 }
 
 number! {
-    /// Kubernetes' `resourceVersion`. The fold increases it by one for each changed object. 0 is the empty state.
+    /// Kubernetes' `resourceVersion`. The fold increases it by one for each changed object. 0 is
+    /// the empty state.
     Revision
 }
 number! {
@@ -34,23 +35,31 @@ impl Revision {
 }
 
 impl Millis {
-    /// RFC 3339 in UTC with whole seconds, as Kubernetes' `metav1.Time` prints it: `2026-11-22T09:00:39Z`.
+    /// RFC 3339 in UTC with whole seconds, as Kubernetes' `metav1.Time` prints it:
+    /// `2026-11-22T09:00:39Z`.
     #[must_use]
     pub fn rfc3339(self) -> String {
         let (year, month, day) = civil(self.0 / 86_400_000);
         let second = self.0 / 1_000 % 86_400;
-        format!("{year:04}-{month:02}-{day:02}T{:02}:{:02}:{:02}Z", second / 3600, second / 60 % 60, second % 60)
+        format!(
+            "{year:04}-{month:02}-{day:02}T{:02}:{:02}:{:02}Z",
+            second / 3600,
+            second / 60 % 60,
+            second % 60
+        )
     }
 
     /// Formats an HTTP date (RFC 9110): `Sun, 22 Nov 2026 09:00:39 GMT`.
     #[must_use]
     pub fn http_date(self) -> String {
         const DAYS: [&str; 7] = ["Thu", "Fri", "Sat", "Sun", "Mon", "Tue", "Wed"];
-        const MONTHS: [&str; 12] = ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
+        const MONTHS: [&str; 12] =
+            ["Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec"];
         let days = self.0 / 86_400_000;
         let (year, month, day) = civil(days);
         let weekday = DAYS.iter().cycle().nth((days % 7) as usize).unwrap_or(&"");
-        let name = (1_u64..).zip(MONTHS).find(|(number, _)| *number == month).map_or("", |(_, name)| name);
+        let name =
+            (1_u64..).zip(MONTHS).find(|(number, _)| *number == month).map_or("", |(_, name)| name);
         format!("{weekday}, {day:02} {name} {year:04} {} GMT", &self.rfc3339()[11..19])
     }
 
@@ -69,7 +78,8 @@ impl Millis {
     }
 }
 
-/// Days since 1970-01-01 to (year, month, day), proleptic Gregorian (Hinnant, "chrono-Compatible Low-Level Date Algorithms").
+/// Days since 1970-01-01 to (year, month, day), proleptic Gregorian (Hinnant, "chrono-Compatible
+/// Low-Level Date Algorithms").
 #[must_use]
 pub fn civil(days: u64) -> (u64, u64, u64) {
     let z = days + 719_468;
@@ -87,7 +97,12 @@ mod tests {
 
     #[test]
     fn stamps_read_back() {
-        for text in ["1970-01-01T00:00:00Z", "2000-02-29T23:59:59Z", "2026-11-22T09:00:39Z", "2100-03-01T00:00:00Z"] {
+        for text in [
+            "1970-01-01T00:00:00Z",
+            "2000-02-29T23:59:59Z",
+            "2026-11-22T09:00:39Z",
+            "2100-03-01T00:00:00Z",
+        ] {
             assert_eq!(Millis::parse(text).map(Millis::rfc3339).as_deref(), Some(text));
         }
         assert_eq!(Millis(1_001).rfc3339_micro(), "1970-01-01T00:00:01.001000Z");

@@ -31,7 +31,8 @@ pub struct TimedSample {
     pub sample: Sample,
 }
 
-/// The samples that a node has just taken. A report has no timestamp, so a node with a wrong clock does no harm.
+/// The samples that a node has just taken. A report has no timestamp, so a node with a wrong clock
+/// does no harm.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UsageReport {
     pub node: Option<Sample>,

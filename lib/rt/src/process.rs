@@ -30,14 +30,16 @@ pub fn usage() -> Option<Usage> {
     Some(Usage { open_files, ..read(&stat, &fs::read_to_string("/proc/self/status").ok()?, boot)? })
 }
 
-/// Parses proc(5) files. Fields of `stat` are counted after the process name, which is in parentheses and may contain
-/// any character.
+/// Parses proc(5) files. Fields of `stat` are counted after the process name, which is in
+/// parentheses and may contain any character.
 fn read(stat: &str, status: &str, boot: u64) -> Option<Usage> {
     let (_, rest) = stat.rsplit_once(')')?;
     let fields: Vec<u64> = rest.split_whitespace().map(|text| text.parse().unwrap_or(0)).collect();
     let field = |number: usize| fields.get(number - 3).copied();
     let kibibytes = |name: &str| -> Option<u64> {
-        status.lines().find_map(|line| line.strip_prefix(name)?.split_whitespace().next()?.parse().ok())
+        status
+            .lines()
+            .find_map(|line| line.strip_prefix(name)?.split_whitespace().next()?.parse().ok())
     };
     Some(Usage {
         cpu_micros: (field(14)? + field(15)?) * MICROS_PER_TICK,
@@ -54,7 +56,8 @@ mod tests {
 
     #[test]
     fn the_fields_of_proc_are_found() {
-        let stat = "7 (a) b) S 1 7 7 0 -1 4194560 1 0 0 0 150 50 0 0 20 0 4 0 12345 1000000 200 1 1 1";
+        let stat =
+            "7 (a) b) S 1 7 7 0 -1 4194560 1 0 0 0 150 50 0 0 20 0 4 0 12345 1000000 200 1 1 1";
         let found = read(stat, "Name:\tx\nVmRSS:\t     12 kB\n", 1000).expect("a reading");
         let wanted = Usage {
             cpu_micros: 2_000_000,
@@ -70,6 +73,9 @@ mod tests {
     #[test]
     fn this_process_uses_something() {
         let found = usage().expect("a reading");
-        assert!(found.resident_bytes > 100_000 && found.open_files > 0 && found.started > 1_600_000_000, "{found:?}");
+        assert!(
+            found.resident_bytes > 100_000 && found.open_files > 0 && found.started > 1_600_000_000,
+            "{found:?}"
+        );
     }
 }

@@ -93,7 +93,9 @@ pub fn wall() -> u64 {
     match world() {
         Some(world) => world.wall(),
         None => {
-            let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
+            let since = std::time::SystemTime::now()
+                .duration_since(std::time::UNIX_EPOCH)
+                .unwrap_or_default();
             u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
         }
     }
@@ -106,15 +108,16 @@ pub fn random() -> u64 {
         Some(world) => world.random(),
         None => {
             let mut bytes = [0; 8];
-            // This fails only if the kernel has no generator. Continuing without one would make secrets predictable.
+            // This fails only if the kernel has no generator. Continuing without one would make
+            // secrets predictable.
             getrandom::fill(&mut bytes).expect("the kernel provides random numbers");
             u64::from_le_bytes(bytes)
         }
     }
 }
 
-/// Returns a unique id: wall clock milliseconds, then 64 random bits. Recent ids sort together, so inserts touch few
-/// leaves of an ordered map.
+/// Returns a unique id: wall clock milliseconds, then 64 random bits. Recent ids sort together, so
+/// inserts touch few leaves of an ordered map.
 #[must_use]
 pub fn unique() -> u128 {
     (u128::from(wall()) << 64) | u128::from(random())
@@ -136,7 +139,10 @@ impl<T> Future for JoinHandle<T> {
 }
 
 /// Starts a task.
-pub fn spawn<T: Send + 'static>(name: &'static str, future: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
+pub fn spawn<T: Send + 'static>(
+    name: &'static str,
+    future: impl Future<Output = T> + Send + 'static,
+) -> JoinHandle<T> {
     let (send, receive) = tokio::sync::oneshot::channel();
     let task = async move {
         // The handle may have been dropped.
@@ -151,8 +157,12 @@ pub fn spawn<T: Send + 'static>(name: &'static str, future: impl Future<Output =
     JoinHandle(receive)
 }
 
-/// Runs blocking work, such as a disk sync, on a thread pool. In a simulation it runs as a normal task.
-pub fn blocking<T: Send + 'static>(name: &'static str, work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
+/// Runs blocking work, such as a disk sync, on a thread pool. In a simulation it runs as a normal
+/// task.
+pub fn blocking<T: Send + 'static>(
+    name: &'static str,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> JoinHandle<T> {
     if world().is_some() {
         return spawn(name, async move { work() });
     }
@@ -164,8 +174,9 @@ pub fn blocking<T: Send + 'static>(name: &'static str, work: impl FnOnce() -> T 
     JoinHandle(receive)
 }
 
-/// Starts a task whose future may make blocking system calls. Each poll runs on the blocking pool, so the task delays no other task, and
-/// it holds no thread while it waits. In a simulation it is an ordinary task.
+/// Starts a task whose future may make blocking system calls. Each poll runs on the blocking pool,
+/// so the task delays no other task, and it holds no thread while it waits. In a simulation it is
+/// an ordinary task.
 pub fn spawn_may_block<T: Send + 'static>(
     name: &'static str,
     future: impl Future<Output = T> + Send + 'static,
@@ -180,12 +191,15 @@ pub fn spawn_may_block<T: Send + 'static>(
         return spawn(name, future);
     }
     let (send, receive) = tokio::sync::oneshot::channel();
-    let mut task: Pin<Box<dyn Future<Output = ()> + Send>> = Box::pin(async move { _ = send.send(future.await) });
+    let mut task: Pin<Box<dyn Future<Output = ()> + Send>> =
+        Box::pin(async move { _ = send.send(future.await) });
     tokio::spawn(async move {
         let woken = std::sync::Arc::new(Woken(tokio::sync::Notify::new()));
         loop {
             let waker = Waker::from(woken.clone());
-            let poll = move || task.as_mut().poll(&mut Context::from_waker(&waker)).is_pending().then_some(task);
+            let poll = move || {
+                task.as_mut().poll(&mut Context::from_waker(&waker)).is_pending().then_some(task)
+            };
             let Ok(Some(unfinished)) = tokio::task::spawn_blocking(poll).await else { return };
             task = unfinished;
             woken.0.notified().await;
@@ -194,7 +208,8 @@ pub fn spawn_may_block<T: Send + 'static>(
     JoinHandle(receive)
 }
 
-/// Runs a future that blocks often, such as the log writer, on its own thread. In a simulation it is a normal task.
+/// Runs a future that blocks often, such as the log writer, on its own thread. In a simulation it
+/// is a normal task.
 ///
 /// # Panics
 /// If the operating system cannot create a thread.
@@ -242,8 +257,8 @@ pub struct Sleep(Timer);
 
 #[derive(Debug)]
 enum Timer {
-    /// `registered` is the wake-up that the world already has. It avoids a new registration on each poll, and each time
-    /// the deadline is extended.
+    /// `registered` is the wake-up that the world already has. It avoids a new registration on each
+    /// poll, and each time the deadline is extended.
     World {
         when: Instant,
         registered: Option<(Instant, Waker)>,
@@ -255,7 +270,9 @@ impl Sleep {
     /// Changes the deadline.
     pub fn reset(&mut self, when: Instant) {
         match &mut self.0 {
-            Timer::Tokio(sleep) => sleep.as_mut().reset(tokio::time::Instant::from_std(to_std(when))),
+            Timer::Tokio(sleep) => {
+                sleep.as_mut().reset(tokio::time::Instant::from_std(to_std(when)))
+            }
             Timer::World { when: wanted, .. } => *wanted = when,
         }
     }
@@ -273,8 +290,9 @@ impl Future for Sleep {
                 if now >= *when {
                     return Poll::Ready(());
                 }
-                let still =
-                    |(at, waker): &(Instant, Waker)| now < *at && *at <= *when && waker.will_wake(context.waker());
+                let still = |(at, waker): &(Instant, Waker)| {
+                    now < *at && *at <= *when && waker.will_wake(context.waker())
+                };
                 if !registered.as_ref().is_some_and(still) {
                     world.wake_at(*when, context.waker().clone());
                     *registered = Some((*when, context.waker().clone()));
@@ -340,7 +358,10 @@ mod tests {
             let mut sleep = Box::pin(sleep(Duration::from_nanos(5)));
             let waker = Waker::from(std::sync::Arc::new(NoopWaker));
             let mut context = Context::from_waker(&waker);
-            assert!(sleep.as_mut().poll(&mut context).is_pending() && sleep.as_mut().poll(&mut context).is_pending());
+            assert!(
+                sleep.as_mut().poll(&mut context).is_pending()
+                    && sleep.as_mut().poll(&mut context).is_pending()
+            );
             assert_eq!(still.registered.get(), 1, "the timer registers once");
             sleep.reset(Instant(9));
             assert!(sleep.as_mut().poll(&mut context).is_pending());

@@ -1,5 +1,5 @@
-//! Performs one action of a pod's plan through the runtime and volume interfaces. Each action runs in its own task and
-//! returns its result to the sync loop.
+//! Performs one action of a pod's plan through the runtime and volume interfaces. Each action runs
+//! in its own task and returns its result to the sync loop.
 mod credentials;
 mod prober;
 mod runtime_spec;
@@ -99,7 +99,8 @@ pub(crate) enum ActionResult {
     Removed(Result<(), String>),
 }
 
-/// The key of a running action in `Observed::busy`. A stop is recorded in `Observed::stopping` instead.
+/// The key of a running action in `Observed::busy`. A stop is recorded in `Observed::stopping`
+/// instead.
 #[must_use]
 pub(crate) fn busy_key(action: &Action) -> Option<String> {
     Some(match action {
@@ -117,13 +118,18 @@ pub(crate) fn busy_key(action: &Action) -> Option<String> {
 }
 
 impl ActionResult {
-    /// The Event for a failed action. Pulls, container starts and probes record their own, more detailed Events.
+    /// The Event for a failed action. Pulls, container starts and probes record their own, more
+    /// detailed Events.
     fn failure_event(&self) -> Option<Event> {
         let killing = |error: &dyn std::fmt::Display| format!("error killing pod: {error}");
         let (reason, message) = match self {
             Self::Volumes(Err(error)) => ("FailedMount", error.clone()),
-            Self::Sandbox(Err(error)) => ("FailedCreatePodSandBox", format!("Failed to create pod sandbox: {error}")),
-            Self::Stopped(_, Err(error)) | Self::SandboxStopped(Err(error)) => ("FailedKillPod", killing(error)),
+            Self::Sandbox(Err(error)) => {
+                ("FailedCreatePodSandBox", format!("Failed to create pod sandbox: {error}"))
+            }
+            Self::Stopped(_, Err(error)) | Self::SandboxStopped(Err(error)) => {
+                ("FailedKillPod", killing(error))
+            }
             Self::Removed(Err(error)) => ("FailedKillPod", killing(error)),
             _ => return None,
         };
@@ -131,7 +137,10 @@ impl ActionResult {
     }
 }
 
-pub(crate) async fn perform(interfaces: Arc<PodInterfaces>, request: ActionRequest) -> ActionResult {
+pub(crate) async fn perform(
+    interfaces: Arc<PodInterfaces>,
+    request: ActionRequest,
+) -> ActionResult {
     let result = dispatch(&interfaces, &request).await;
     if let Some(event) = result.failure_event() {
         request.record_event(event);
@@ -154,24 +163,43 @@ async fn dispatch(interfaces: &PodInterfaces, request: &ActionRequest) -> Action
                 request.record_event(Event::warning("DNSConfigForming", "", warning));
             }
             ActionResult::Sandbox(
-                match runtime_spec::sandbox(&request.pod, *attempt, &interfaces.logs, &request.defaults) {
-                    Ok(spec) => run_sandbox(runtime, SandboxSpec { address: request.previous_address, ..spec }).await,
+                match runtime_spec::sandbox(
+                    &request.pod,
+                    *attempt,
+                    &interfaces.logs,
+                    &request.defaults,
+                ) {
+                    Ok(spec) => {
+                        run_sandbox(
+                            runtime,
+                            SandboxSpec { address: request.previous_address, ..spec },
+                        )
+                        .await
+                    }
                     Err(error) => Err(RuntimeError::Config(error)),
                 },
             )
         }
-        Action::Image { container } => {
-            ActionResult::Image(container.clone(), ensure_image(interfaces, request, container).await)
-        }
+        Action::Image { container } => ActionResult::Image(
+            container.clone(),
+            ensure_image(interfaces, request, container).await,
+        ),
         Action::Start { container, attempt, level } => ActionResult::Started(
             container.clone(),
             start_container(interfaces, request, container, *attempt, *level).await,
         ),
         Action::Discard { id } => ActionResult::Discarded(id.clone(), runtime.remove(id).await),
-        Action::RemoveSandbox { id } => ActionResult::Discarded(id.clone(), runtime.remove_sandbox(id).await),
+        Action::RemoveSandbox { id } => {
+            ActionResult::Discarded(id.clone(), runtime.remove_sandbox(id).await)
+        }
         Action::Probe { container, id, kind } => {
             let answer = run_probe(interfaces, request, container, id, *kind).await;
-            ActionResult::Probed { container: container.clone(), id: id.clone(), kind: *kind, answer }
+            ActionResult::Probed {
+                container: container.clone(),
+                id: id.clone(),
+                kind: *kind,
+                answer,
+            }
         }
         Action::PreStop { container, id, grace, reason } => {
             request.record_event(Event::normal(
@@ -192,16 +220,18 @@ async fn dispatch(interfaces: &PodInterfaces, request: &ActionRequest) -> Action
             }
             ActionResult::Stopped(id.clone(), runtime.stop(id, *grace).await)
         }
-        Action::Resize { id, limits } => ActionResult::Resized(id.clone(), runtime.resize(id, *limits).await),
-        Action::StopSandbox { id } => ActionResult::SandboxStopped(runtime.stop_sandbox(id).await),
-        Action::Remove => {
-            ActionResult::Removed(remove(interfaces, &request.pod.metadata.uid, Some(&request.pod)).await)
+        Action::Resize { id, limits } => {
+            ActionResult::Resized(id.clone(), runtime.resize(id, *limits).await)
         }
+        Action::StopSandbox { id } => ActionResult::SandboxStopped(runtime.stop_sandbox(id).await),
+        Action::Remove => ActionResult::Removed(
+            remove(interfaces, &request.pod.metadata.uid, Some(&request.pod)).await,
+        ),
     }
 }
 
-/// Creates a pod's sandbox. Earlier sandboxes are stopped first, because they still hold their addresses and host
-/// ports.
+/// Creates a pod's sandbox. Earlier sandboxes are stopped first, because they still hold their
+/// addresses and host ports.
 async fn run_sandbox(runtime: &dyn Runtime, spec: SandboxSpec) -> Result<(), RuntimeError> {
     for old in runtime.list(Some(&spec.uid)).await? {
         runtime.stop_sandbox(&old.id).await?;
@@ -213,26 +243,37 @@ async fn run_sandbox(runtime: &dyn Runtime, spec: SandboxSpec) -> Result<(), Run
 pub(crate) async fn disk_usage(interfaces: &PodInterfaces, pod: &Pod) -> DiskUsage {
     let mut used = interfaces.volumes.used(pod, &log_dir(&interfaces.logs, pod));
     match interfaces.runtime.writable_layer_bytes(&pod.metadata.uid).await {
-        Ok(written) => written.into_iter().for_each(|(name, bytes)| *used.containers.entry(name).or_insert(0) += bytes),
+        Ok(written) => written
+            .into_iter()
+            .for_each(|(name, bytes)| *used.containers.entry(name).or_insert(0) += bytes),
         Err(error) => {
-            tracing::warn!(pod = pod.metadata.name, %error, "measuring the disk usage of containers failed; counting only volumes and logs")
+            tracing::warn!(
+                pod = pod.metadata.name, %error,
+                "measuring the disk usage of containers failed; counting only volumes and logs"
+            )
         }
     }
     used
 }
 
-/// Removes the pod's containers, sandboxes and volumes, and its logs if `pod` is given. Running containers get the
-/// minimum grace period.
+/// Removes the pod's containers, sandboxes and volumes, and its logs if `pod` is given. Running
+/// containers get the minimum grace period.
 ///
 /// # Errors
 /// If something could not be removed.
-pub(crate) async fn remove(interfaces: &PodInterfaces, uid: &str, pod: Option<&Pod>) -> Result<(), String> {
+pub(crate) async fn remove(
+    interfaces: &PodInterfaces,
+    uid: &str,
+    pod: Option<&Pod>,
+) -> Result<(), String> {
     let runtime = &*interfaces.runtime;
     let views = runtime.list(Some(uid)).await.map_err(|error| error.to_string())?;
     let running = views.iter().flat_map(|view| &view.containers);
-    let running = running.filter(|container| container.started.is_some() && container.end.is_none());
+    let running =
+        running.filter(|container| container.started.is_some() && container.end.is_none());
     // A container that does not stop is killed with its sandbox.
-    futures::future::join_all(running.map(|container| runtime.stop(&container.id, STOP_GRACE_MIN))).await;
+    futures::future::join_all(running.map(|container| runtime.stop(&container.id, STOP_GRACE_MIN)))
+        .await;
     for view in views {
         runtime.stop_sandbox(&view.id).await.map_err(|error| error.to_string())?;
         runtime.remove_sandbox(&view.id).await.map_err(|error| error.to_string())?;
@@ -254,40 +295,53 @@ impl ActionRequest {
     }
 
     fn container(&self, name: &str) -> Result<&Container, RuntimeError> {
-        self.pod.container(name).ok_or_else(|| RuntimeError::NotFound(format!("the pod has no container {name}")))
+        self.pod
+            .container(name)
+            .ok_or_else(|| RuntimeError::NotFound(format!("the pod has no container {name}")))
     }
 }
 
 async fn set_up_volumes(interfaces: &PodInterfaces, request: &ActionRequest) -> Result<(), String> {
     let (mut images, mut published) = (BTreeMap::new(), BTreeMap::new());
     for volume in &request.pod.spec.volumes {
-        let failed = |error: String| format!("MountVolume.SetUp failed for volume \"{}\" : {error}", volume.name);
+        let failed = |error: String| {
+            format!("MountVolume.SetUp failed for volume \"{}\" : {error}", volume.name)
+        };
         if let Some(source) = &volume.image {
             let layers = interfaces.runtime.layers(&source.reference).await;
-            images.insert(source.reference.clone(), layers.map_err(|error| failed(error.to_string()))?);
+            images.insert(
+                source.reference.clone(),
+                layers.map_err(|error| failed(error.to_string()))?,
+            );
         } else if let Some(persistent) = request.sources.persistent_volumes.get(&volume.name) {
             let persistent = persistent.clone().map_err(failed)?;
             let driver = driver::find(&interfaces.drivers, &persistent).map_err(failed)?;
-            let path = driver.publish(&persistent, &request.pod, volume.has_read_only_claim()).await;
+            let path =
+                driver.publish(&persistent, &request.pod, volume.has_read_only_claim()).await;
             published.insert(volume.name.clone(), path.map_err(failed)?);
         }
     }
     match images.is_empty() && published.is_empty() {
         true => interfaces.volumes.set_up(&request.pod, &request.sources).await,
         false => {
-            interfaces.volumes.set_up(&request.pod, &Sources { images, published, ..request.sources.clone() }).await
+            interfaces
+                .volumes
+                .set_up(&request.pod, &Sources { images, published, ..request.sources.clone() })
+                .await
         }
     }
 }
 
-/// Makes an image present, following its pull policy. `name` is a container's name, or `volume/NAME`.
+/// Makes an image present, following its pull policy. `name` is a container's name, or
+/// `volume/NAME`.
 async fn ensure_image(
     interfaces: &PodInterfaces,
     request: &ActionRequest,
     name: &str,
 ) -> Result<PresentImage, RuntimeError> {
-    let volume =
-        name.strip_prefix("volume/").and_then(|name| request.pod.spec.volumes.iter().find(|one| one.name == name));
+    let volume = name
+        .strip_prefix("volume/")
+        .and_then(|name| request.pod.spec.volumes.iter().find(|one| one.name == name));
     let (name, image, policy) = match volume.and_then(|volume| volume.image.as_ref()) {
         Some(source) => ("", source.reference.as_str(), source.pull_policy.as_str()),
         None => {
@@ -314,7 +368,8 @@ async fn ensure_image(
             return Ok(PresentImage { id: present.id, pulled: false });
         }
         (_, None) => {
-            let message = format!("Container image \"{image}\" is not present with pull policy of Never");
+            let message =
+                format!("Container image \"{image}\" is not present with pull policy of Never");
             request.record_event(Event::warning("ErrImageNeverPull", name, message.clone()));
             return Err(RuntimeError::Config(message));
         }
@@ -325,16 +380,29 @@ async fn ensure_image(
             request.record_event(Event::normal(
                 "Pulled",
                 name,
-                format!("Successfully pulled image \"{image}\". Image size: {} bytes.", present.bytes),
+                format!(
+                    "Successfully pulled image \"{image}\". Image size: {} bytes.",
+                    present.bytes
+                ),
             ));
             Ok(PresentImage { id: present.id, pulled: true })
         }
         Err(error) => {
-            request.record_event(Event::warning("Failed", name, format!("Failed to pull image \"{image}\": {error}")));
+            request.record_event(Event::warning(
+                "Failed",
+                name,
+                format!("Failed to pull image \"{image}\": {error}"),
+            ));
             match present {
                 // Without a leader, nothing could replace the pod.
-                Some(present) if request.offline && has_used(interfaces, &request.pod, image, &present).await => {
-                    tracing::warn!(image, %error, "the pull failed and no leader answers; using the image on this node");
+                Some(present)
+                    if request.offline
+                        && has_used(interfaces, &request.pod, image, &present).await =>
+                {
+                    tracing::warn!(
+                        image, %error,
+                        "the pull failed and no leader answers; using the image on this node"
+                    );
                     Ok(PresentImage { id: present.id, pulled: false })
                 }
                 _ => Err(error),
@@ -343,9 +411,15 @@ async fn ensure_image(
     }
 }
 
-/// Whether the pod has used the image here before. If not, `Always` must still check its credentials with the registry.
+/// Whether the pod has used the image here before. If not, `Always` must still check its
+/// credentials with the registry.
 async fn has_used(interfaces: &PodInterfaces, pod: &Pod, image: &str, present: &ImageInfo) -> bool {
-    let mounted = pod.spec.volumes.iter().filter_map(|volume| volume.image.as_ref()).any(|one| one.reference == image);
+    let mounted = pod
+        .spec
+        .volumes
+        .iter()
+        .filter_map(|volume| volume.image.as_ref())
+        .any(|one| one.reference == image);
     let views = interfaces.runtime.list(Some(&pod.metadata.uid)).await.unwrap_or_default();
     views
         .iter()
@@ -353,7 +427,8 @@ async fn has_used(interfaces: &PodInterfaces, pod: &Pod, image: &str, present: &
         .any(|run| mounted || run.image == image || run.image_id == present.id)
 }
 
-/// Tries each matching credential of the pod's pull Secrets until one works. Without credentials the pull is anonymous.
+/// Tries each matching credential of the pod's pull Secrets until one works. Without credentials
+/// the pull is anonymous.
 async fn pull(
     interfaces: &PodInterfaces,
     request: &ActionRequest,
@@ -364,7 +439,8 @@ async fn pull(
     let found = credentials::find(&request.pod, &request.sources.secrets, &reference);
     if !found.missing.is_empty() {
         let message = format!(
-            "Unable to retrieve some image pull secrets ({}); attempting to pull the image may not succeed.",
+            "Unable to retrieve some image pull secrets ({}); attempting to pull the image may not \
+             succeed.",
             found.missing.join(", ")
         );
         request.record_event(Event::warning("FailedToRetrieveImagePullSecret", name, message));
@@ -409,32 +485,48 @@ async fn create_and_start(
     if let Some(error) = find_unsupported(&request.pod, container, features) {
         return Err(RuntimeError::Config(error));
     }
-    let mut env = env::resolve(&request.pod, container, &request.sources).map_err(RuntimeError::Config)?;
+    let mut env =
+        env::resolve(&request.pod, container, &request.sources).map_err(RuntimeError::Config)?;
     if interfaces.runtime.info().name == "process" {
-        env.push((process::API_SERVERS_VARIABLE.into(), process::api_servers(&request.sources.api_slices)));
+        env.push((
+            process::API_SERVERS_VARIABLE.into(),
+            process::api_servers(&request.sources.api_slices),
+        ));
     }
     if Reference::parse(&container.image).is_ok_and(|reference| reference.is_builtin()) {
         // The built-in image's web page shows the names of its pod and node.
-        for (name, value) in [("POD_NAME", &request.pod.metadata.name), ("NODE_NAME", &interfaces.node)] {
+        for (name, value) in
+            [("POD_NAME", &request.pod.metadata.name), ("NODE_NAME", &interfaces.node)]
+        {
             if !env.iter().any(|(known, _)| known == name) {
                 env.push((name.into(), value.clone()));
             }
         }
     }
-    let mounts = interfaces.volumes.mounts(&request.pod, container, &env).map_err(RuntimeError::Config)?;
+    let mounts =
+        interfaces.volumes.mounts(&request.pod, container, &env).map_err(RuntimeError::Config)?;
     let start = StartOptions { attempt, level, env, mounts, defaults: &request.defaults };
     let spec = runtime_spec::container(&request.pod, container, start);
     let id = interfaces.runtime.create(&request.sandbox, spec).await?;
-    // A container that cannot start counts as exited with the reason `StartError`, and its restart policy applies.
+    // A container that cannot start counts as exited with the reason `StartError`, and its restart
+    // policy applies.
     interfaces.runtime.start(&id).await?;
     // The embedded runtime mounts the container's root only when it starts.
     request.record_event(Event::normal("Created", name, format!("Created container: {name}")));
     request.record_event(Event::normal("Started", name, format!("Started container {name}")));
     if let Some(hook) = &container.lifecycle.post_start
-        && let Err(error) = prober::run_handler(&*interfaces.runtime, container, &id, &request.ip, hook).await
+        && let Err(error) =
+            prober::run_handler(&*interfaces.runtime, container, &id, &request.ip, hook).await
     {
-        request.record_event(Event::warning("FailedPostStartHook", name, format!("PostStartHook failed: {error}")));
-        interfaces.runtime.stop(&id, (request.pod.grace_seconds() * 1_000).max(STOP_GRACE_MIN)).await?;
+        request.record_event(Event::warning(
+            "FailedPostStartHook",
+            name,
+            format!("PostStartHook failed: {error}"),
+        ));
+        interfaces
+            .runtime
+            .stop(&id, (request.pod.grace_seconds() * 1_000).max(STOP_GRACE_MIN))
+            .await?;
     }
     Ok(())
 }
@@ -448,17 +540,34 @@ async fn run_probe(
 ) -> Result<(), String> {
     let container = request.container(name).map_err(|error| error.to_string())?;
     let Some(handler) = kind.of(container) else { return Ok(()) };
-    let answer =
-        prober::run_probe(&*interfaces.runtime, container, id, &request.ip, handler, probe::timeout_ms(handler)).await;
+    let answer = prober::run_probe(
+        &*interfaces.runtime,
+        container,
+        id,
+        &request.ip,
+        handler,
+        probe::timeout_ms(handler),
+    )
+    .await;
     if let Err(error) = &answer {
         let mut title = kind.name().to_owned();
         title[..1].make_ascii_uppercase();
-        request.record_event(Event::warning("Unhealthy", name, format!("{title} probe failed: {error}")));
+        request.record_event(Event::warning(
+            "Unhealthy",
+            name,
+            format!("{title} probe failed: {error}"),
+        ));
     }
     answer
 }
 
-async fn run_pre_stop_hook(interfaces: &PodInterfaces, request: &ActionRequest, name: &str, id: &str, grace: u64) {
+async fn run_pre_stop_hook(
+    interfaces: &PodInterfaces,
+    request: &ActionRequest,
+    name: &str,
+    id: &str,
+    grace: u64,
+) {
     let Some(container) = request.pod.container(name) else { return };
     let Some(hook) = &container.lifecycle.pre_stop else { return };
     let handler = prober::run_handler(&*interfaces.runtime, container, id, &request.ip, hook);
@@ -467,7 +576,11 @@ async fn run_pre_stop_hook(interfaces: &PodInterfaces, request: &ActionRequest, 
         Some(Err(error)) => error,
         None => format!("it did not end within the grace period of {} s", grace / 1_000),
     };
-    request.record_event(Event::warning("FailedPreStopHook", name, format!("PreStopHook failed: {error}")));
+    request.record_event(Event::warning(
+        "FailedPreStopHook",
+        name,
+        format!("PreStopHook failed: {error}"),
+    ));
 }
 
 #[cfg(test)]
@@ -486,7 +599,11 @@ mod tests {
             (ActionResult::Volumes(Ok(())), None),
         ];
         for (result, reason) in table {
-            assert_eq!(result.failure_event().as_ref().map(|event| &*event.reason), reason, "{result:?}");
+            assert_eq!(
+                result.failure_event().as_ref().map(|event| &*event.reason),
+                reason,
+                "{result:?}"
+            );
         }
         let event = ActionResult::Volumes(Err("configmap \"x\" not found".into())).failure_event();
         assert!(event.is_some_and(|event| event.message.contains("\"x\"")));

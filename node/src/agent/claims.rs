@@ -1,4 +1,5 @@
-//! Finds the PersistentVolumes behind a pod's claims, and schedules the reclaiming of released volumes. Pure.
+//! Finds the PersistentVolumes behind a pod's claims, and schedules the reclaiming of released
+//! volumes. Pure.
 use super::object_cache::{ObjectCache, ObjectKey};
 use crate::limits::{MAKE_WAIT_FIRST, MAKE_WAIT_MAX};
 use crate::pod::backoff::doubling;
@@ -20,8 +21,9 @@ pub(crate) fn of_pod(pod: &Pod) -> impl Iterator<Item = (&Volume, ObjectKey)> {
     })
 }
 
-/// Returns the volume of the claim `key`. It repeats the scheduler's checks, which a pod with `nodeName` has bypassed.
-/// `owner` is the uid of the pod if the claim is ephemeral, and `in_use` says whether another pod has the claim.
+/// Returns the volume of the claim `key`. It repeats the scheduler's checks, which a pod with
+/// `nodeName` has bypassed. `owner` is the uid of the pod if the claim is ephemeral, and `in_use`
+/// says whether another pod has the claim.
 ///
 /// # Errors
 /// Why a pod on `node` cannot use the claim.
@@ -34,18 +36,26 @@ pub(crate) fn resolve(
 ) -> Result<Value, String> {
     let refuse = |problem: &str| Err(format!("persistentvolumeclaim {:?} {problem}", key.name));
     let Some(claim) = cache.get(key) else { return refuse("not found") };
-    let controls = |reference: &Value| reference["controller"] == true && reference["uid"].as_str() == owner;
+    let controls =
+        |reference: &Value| reference["controller"] == true && reference["uid"].as_str() == owner;
     if owner.is_some() && !list(claim, "/metadata/ownerReferences").iter().any(controls) {
         return refuse("was not created for this pod; delete the claim, or rename the volume");
     }
     let volume = cache.get(&ObjectKey::new(VOLUMES, "", text(claim, "/spec/volumeName")));
-    let Some(volume) = volume.filter(|volume| volume["spec"]["claimRef"]["uid"] == claim["metadata"]["uid"]) else {
+    let Some(volume) =
+        volume.filter(|volume| volume["spec"]["claimRef"]["uid"] == claim["metadata"]["uid"])
+    else {
         return refuse("is not bound; the claim's events say why");
     };
-    let labels = cache.get(&ObjectKey::new("nodes", "", node)).map(|node| labels(&node["metadata"]["labels"]));
+    let labels = cache
+        .get(&ObjectKey::new("nodes", "", node))
+        .map(|node| labels(&node["metadata"]["labels"]));
     let selected = || affinity_matches(volume, node, &labels.unwrap_or_default());
     if !local_path::node_of(volume).map_or_else(selected, |home| home == node) {
-        refuse("has a volume whose nodeAffinity excludes this node; let the scheduler choose the pod's node")
+        refuse(
+            "has a volume whose nodeAffinity excludes this node; let the scheduler choose the \
+             pod's node",
+        )
     } else if volume["spec"]["volumeMode"] == "Block" {
         refuse("has volumeMode Block, which this node does not support")
     } else if text(claim, "/spec/accessModes/0") == "ReadWriteOncePod" && in_use() {
@@ -58,7 +68,8 @@ pub(crate) fn resolve(
 /// The state of the released volumes that this node must delete or recycle.
 #[derive(Debug, Default)]
 pub(crate) struct Reclaims {
-    /// The cache has caught up in this session. An older request may have been cancelled, and is never carried out.
+    /// The cache has caught up in this session. An older request may have been cancelled, and is
+    /// never carried out.
     pub(crate) current: bool,
     running: BTreeSet<String>,
     /// By volume name: the number of attempts, and the earliest time of the next.
@@ -74,7 +85,8 @@ impl Reclaims {
         blocked: impl Fn(&Value) -> bool,
         now: u64,
     ) -> Vec<Value> {
-        let released = cache.list(VOLUMES).filter(|volume| self.current && reclaim_node(volume) == Some(node));
+        let released =
+            cache.list(VOLUMES).filter(|volume| self.current && reclaim_node(volume) == Some(node));
         let mut released: BTreeMap<&str, &Value> =
             released.map(|volume| (text(volume, "/metadata/name"), volume)).collect();
         self.attempts.retain(|name, _| released.contains_key(name.as_str()));
@@ -97,7 +109,8 @@ impl Reclaims {
 /// The periodic checks of one pod's volumes.
 #[derive(Debug, Default)]
 pub(crate) struct VolumeHealth {
-    /// The number of checks that have found the current setup, or the current call of the driver's check, unfinished.
+    /// The number of checks that have found the current setup, or the current call of the driver's
+    /// check, unfinished.
     pub(crate) unfinished: u64,
     pub(crate) checking: bool,
     /// The problem that was reported last.

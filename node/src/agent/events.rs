@@ -1,5 +1,5 @@
-//! Builds the Kubernetes Events of a node and its pods. Counts repeated Events and limits their rate for each object
-//! (client-go: `EventCorrelator`). Pure.
+//! Builds the Kubernetes Events of a node and its pods. Counts repeated Events and limits their
+//! rate for each object (client-go: `EventCorrelator`). Pure.
 use crate::limits::{EVENT_EVERY, EVENTS_BURST};
 use crate::pod::spec::{Container, Pod};
 use model::revision::Millis;
@@ -28,7 +28,11 @@ impl Event {
     }
 
     #[must_use]
-    pub(crate) fn warning(reason: impl Into<Cow<'static, str>>, container: &str, message: String) -> Self {
+    pub(crate) fn warning(
+        reason: impl Into<Cow<'static, str>>,
+        container: &str,
+        message: String,
+    ) -> Self {
         Self { kind: "Warning", reason: reason.into(), message, container: container.into() }
     }
 }
@@ -42,7 +46,9 @@ pub(crate) fn back_offs(before: Option<&Value>, status: &Value) -> Vec<Event> {
         let known = before.map(containers).unwrap_or_default();
         for container in containers(status) {
             let waiting = &container["state"]["waiting"];
-            let same = |old: &Value| old["name"] == container["name"] && old["state"]["waiting"] == *waiting;
+            let same = |old: &Value| {
+                old["name"] == container["name"] && old["state"]["waiting"] == *waiting
+            };
             let name = container["name"].as_str().unwrap_or_default();
             let message = waiting["message"].as_str().unwrap_or_default().to_owned();
             match waiting["reason"].as_str() {
@@ -65,7 +71,8 @@ pub(crate) struct EventRecorder {
 }
 
 impl EventRecorder {
-    /// Takes a token from the object's bucket, which holds `EVENTS_BURST` and gains one each `EVENT_EVERY`.
+    /// Takes a token from the object's bucket, which holds `EVENTS_BURST` and gains one each
+    /// `EVENT_EVERY`.
     fn take_token(&mut self, uid: &str, now: u64) -> bool {
         self.full_at.retain(|_, until| *until > now);
         let until = self.full_at.get(uid).copied().unwrap_or(now) + EVENT_EVERY;
@@ -76,10 +83,15 @@ impl EventRecorder {
         allowed
     }
 
-    /// The Event object for a pod; `None` if it is rate-limited. A repeated Event keeps its name and gets a higher
-    /// count and a later time.
-    /// Dropped Events are counted too.
-    pub(crate) fn pod_event(&mut self, node: &str, pod: &Pod, event: &Event, now: u64) -> Option<Value> {
+    /// The Event object for a pod; `None` if it is rate-limited. A repeated Event keeps its name
+    /// and gets a higher count and a later time. Dropped Events are counted too.
+    pub(crate) fn pod_event(
+        &mut self,
+        node: &str,
+        pod: &Pod,
+        event: &Event,
+        now: u64,
+    ) -> Option<Value> {
         let meta = &pod.metadata;
         let among = |list: &[Container]| list.iter().any(|one| one.name == event.container);
         let list = match () {
@@ -87,21 +99,35 @@ impl EventRecorder {
             () if among(&pod.spec.ephemeral_containers) => "ephemeralContainers",
             () => "containers",
         };
-        let mut involved =
-            json!({"apiVersion": "v1", "kind": "Pod", "namespace": meta.namespace, "name": meta.name, "uid": meta.uid});
+        let mut involved = json!({
+            "apiVersion": "v1", "kind": "Pod", "namespace": meta.namespace, "name": meta.name,
+            "uid": meta.uid,
+        });
         if !event.container.is_empty() {
             involved["fieldPath"] = format!("spec.{list}{{{}}}", event.container).into();
         }
         self.build(node, &involved, event, now)
     }
 
-    /// The Event object for the node. As in the kubelet, the uid is the node's name and the namespace is `default`.
+    /// The Event object for the node. As in the kubelet, the uid is the node's name and the
+    /// namespace is `default`.
     pub(crate) fn node_event(&mut self, node: &str, event: &Event, now: u64) -> Option<Value> {
-        self.build(node, &json!({"apiVersion": "v1", "kind": "Node", "name": node, "uid": node}), event, now)
+        self.build(
+            node,
+            &json!({"apiVersion": "v1", "kind": "Node", "name": node, "uid": node}),
+            event,
+            now,
+        )
     }
 
     /// The Event object for a Service.
-    pub(crate) fn service_event(&mut self, node: &str, service: &Value, event: &Event, now: u64) -> Option<Value> {
+    pub(crate) fn service_event(
+        &mut self,
+        node: &str,
+        service: &Value,
+        event: &Event,
+        now: u64,
+    ) -> Option<Value> {
         let meta = &service["metadata"];
         let involved = json!({"apiVersion": "v1", "kind": "Service",
             "namespace": meta["namespace"], "name": meta["name"], "uid": meta["uid"]});
@@ -111,7 +137,9 @@ impl EventRecorder {
     fn build(&mut self, node: &str, involved: &Value, event: &Event, now: u64) -> Option<Value> {
         let text = |field: &str| involved[field].as_str().unwrap_or_default();
         let Event { kind, reason, message, container } = event;
-        let digest = crate::image::digest_of(format!("{} {reason} {container} {message}", text("uid")).as_bytes());
+        let digest = crate::image::digest_of(
+            format!("{} {reason} {container} {message}", text("uid")).as_bytes(),
+        );
         let name = format!("{}.{}", text("name"), &digest["sha256:".len()..][..16]);
         if self.counts.len() >= REMEMBERED_MAX && !self.counts.contains_key(&name) {
             self.counts.clear();
@@ -123,12 +151,15 @@ impl EventRecorder {
             return None;
         }
         let namespace = involved["namespace"].as_str().unwrap_or("default");
-        Some(
-            json!({"apiVersion": "v1", "kind": "Event", "metadata": {"namespace": namespace, "name": name}, "involvedObject": involved,
-            "type": kind, "reason": reason, "message": message, "count": count,
-            "firstTimestamp": Millis(first).rfc3339(), "lastTimestamp": Millis(now).rfc3339(), "eventTime": null,
-            "source": {"component": "rutter-node", "host": node}, "reportingComponent": "rutter-node", "reportingInstance": node}),
-        )
+        Some(json!({
+            "apiVersion": "v1", "kind": "Event",
+            "metadata": {"namespace": namespace, "name": name},
+            "involvedObject": involved, "type": kind, "reason": reason, "message": message,
+            "count": count, "firstTimestamp": Millis(first).rfc3339(),
+            "lastTimestamp": Millis(now).rfc3339(), "eventTime": null,
+            "source": {"component": "rutter-node", "host": node},
+            "reportingComponent": "rutter-node", "reportingInstance": node,
+        }))
     }
 }
 
@@ -137,8 +168,10 @@ mod tests {
     use super::*;
 
     fn pod() -> Pod {
-        let pod =
-            json!({"metadata": {"name": "p", "namespace": "d", "uid": "u"}, "spec": {"containers": [{"name": "c"}]}});
+        let pod = json!({
+            "metadata": {"name": "p", "namespace": "d", "uid": "u"},
+            "spec": {"containers": [{"name": "c"}]},
+        });
         Pod::read(&pod).expect("a pod")
     }
 
@@ -148,8 +181,14 @@ mod tests {
         let event = Event::warning("BackOff", "c", "again".into());
         let first = recorder.pod_event("n", &pod(), &event, 1_000).expect("the first event");
         let second = recorder.pod_event("n", &pod(), &event, 9_000).expect("the second event");
-        assert_eq!((&first["metadata"]["name"], &first["count"]), (&second["metadata"]["name"], &json!(1)));
-        assert_eq!((&second["count"], &second["firstTimestamp"]), (&json!(2), &first["firstTimestamp"]));
+        assert_eq!(
+            (&first["metadata"]["name"], &first["count"]),
+            (&second["metadata"]["name"], &json!(1))
+        );
+        assert_eq!(
+            (&second["count"], &second["firstTimestamp"]),
+            (&json!(2), &first["firstTimestamp"])
+        );
         assert_eq!(second["involvedObject"]["fieldPath"], "spec.containers{c}");
     }
 
@@ -157,13 +196,21 @@ mod tests {
     fn frequent_events_are_rate_limited() {
         let mut recorder = EventRecorder::default();
         let event = Event::warning("Unhealthy", "c", "no answer".into());
-        let hour = (0..3_600).filter_map(|second| recorder.pod_event("n", &pod(), &event, 1_000_000 + second * 1_000));
+        let hour = (0..3_600).filter_map(|second| {
+            recorder.pod_event("n", &pod(), &event, 1_000_000 + second * 1_000)
+        });
         let counts: Vec<u64> = hour.filter_map(|event| event["count"].as_u64()).collect();
         assert_eq!(counts.len(), 25 + 11, "{counts:?}");
-        assert!(counts[24] == 25 && counts[25] > 250, "those that were held back are counted: {counts:?}");
+        assert!(
+            counts[24] == 25 && counts[25] > 250,
+            "those that were held back are counted: {counts:?}"
+        );
         let mut other = pod();
         other.metadata.uid = "v".into();
-        assert!(recorder.pod_event("n", &other, &event, 4_600_000).is_some(), "another pod is not held back");
+        assert!(
+            recorder.pod_event("n", &other, &event, 4_600_000).is_some(),
+            "another pod is not held back"
+        );
     }
 
     #[test]
@@ -173,7 +220,10 @@ mod tests {
                 {"name": "a", "state": {"running": {}}},
                 {"name": "c", "state": {"waiting": {"reason": reason, "message": message}}}]})
         };
-        let (first, second) = (status("CrashLoopBackOff", "back-off 10s"), status("CrashLoopBackOff", "back-off 20s"));
+        let (first, second) = (
+            status("CrashLoopBackOff", "back-off 10s"),
+            status("CrashLoopBackOff", "back-off 20s"),
+        );
         let expected = vec![Event::warning("BackOff", "c", "back-off 10s".into())];
         assert_eq!(back_offs(None, &first), expected);
         assert_eq!(back_offs(Some(&status("ContainerCreating", "")), &first), expected);

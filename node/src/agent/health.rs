@@ -1,7 +1,9 @@
-//! Periodic checks for the Node's status: runtime health, resource pressure and the list of images. Each check has its own task, so a
-//! check that hangs delays neither the others nor the sync loop.
+//! Periodic checks for the Node's status: runtime health, resource pressure and the list of images.
+//! Each check has its own task, so a check that hangs delays neither the others nor the sync loop.
 use super::pressure::{Pressure, PressureTracker, ResourceMeter};
-use crate::limits::{HEALTH_CHECK_EVERY, HEALTH_CHECK_WAIT, HEALTH_FAILURES_MAX, LIST_TIMEOUT, NODE_STATUS_EVERY};
+use crate::limits::{
+    HEALTH_CHECK_EVERY, HEALTH_CHECK_WAIT, HEALTH_FAILURES_MAX, LIST_TIMEOUT, NODE_STATUS_EVERY,
+};
 use crate::runtime::{ImageInfo, Runtime, RuntimeError};
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,18 +47,24 @@ impl NodeHealth {
                 self.failures = self.failures.saturating_add(1);
                 let went_down = self.failures == HEALTH_FAILURES_MAX;
                 if went_down {
-                    tracing::error!(error, "the container runtime is down; the node is NotReady until it answers");
+                    tracing::error!(
+                        error,
+                        "the container runtime is down; the node is NotReady until it answers"
+                    );
                     self.runtime_down = Some(format!("container runtime is down: {error}"));
                 }
                 went_down
             }
-            HealthUpdate::Pressures(pressures) => std::mem::replace(&mut self.pressures, pressures) != self.pressures,
+            HealthUpdate::Pressures(pressures) => {
+                std::mem::replace(&mut self.pressures, pressures) != self.pressures
+            }
             HealthUpdate::Images(images) => self.images.replace(images) != self.images,
         }
     }
 }
 
-/// Starts the checks. They stop when `send` returns false. A message to the returned channel lists the images again.
+/// Starts the checks. They stop when `send` returns false. A message to the returned channel lists
+/// the images again.
 pub(crate) fn start_checks(
     runtime: &Arc<dyn Runtime>,
     meter: Arc<dyn ResourceMeter>,
@@ -70,7 +78,9 @@ pub(crate) fn start_checks(
 }
 
 /// Cancels a listing after `LIST_TIMEOUT`, so that one lost call does not prevent all later ones.
-pub(crate) async fn with_timeout<T>(listing: impl Future<Output = Result<T, RuntimeError>>) -> Result<T, String> {
+pub(crate) async fn with_timeout<T>(
+    listing: impl Future<Output = Result<T, RuntimeError>>,
+) -> Result<T, String> {
     let result = rt::timeout(LIST_TIMEOUT, listing).await.ok_or_else(|| no_answer(LIST_TIMEOUT))?;
     result.map_err(|error| error.to_string())
 }
@@ -80,12 +90,15 @@ fn no_answer(timeout: Duration) -> String {
 }
 
 async fn check_runtime(runtime: Arc<dyn Runtime>, send: impl Fn(HealthUpdate) -> bool) {
-    // A call that blocks in the kernel cannot be cancelled. The next check waits for it again and does not block another thread.
+    // A call that blocks in the kernel cannot be cancelled. The next check waits for it again and
+    // does not block another thread.
     let mut unanswered = None;
     loop {
         let mut call = unanswered.take().unwrap_or_else(|| {
             let runtime = runtime.clone();
-            rt::spawn_may_block("runtime check", async move { with_timeout(runtime.list(Some(UNUSED_UID))).await })
+            rt::spawn_may_block("runtime check", async move {
+                with_timeout(runtime.list(Some(UNUSED_UID))).await
+            })
         });
         let result = match rt::timeout(HEALTH_CHECK_WAIT, &mut call).await {
             Some(Ok(listing)) => listing.map(drop),
@@ -109,13 +122,22 @@ async fn check_pressure(meter: Arc<dyn ResourceMeter>, send: impl Fn(HealthUpdat
     }
 }
 
-async fn list_images(runtime: Arc<dyn Runtime>, mut requests: Receiver<()>, send: impl Fn(HealthUpdate) -> bool) {
+async fn list_images(
+    runtime: Arc<dyn Runtime>,
+    mut requests: Receiver<()>,
+    send: impl Fn(HealthUpdate) -> bool,
+) {
     loop {
         match with_timeout(runtime.images()).await {
             Ok(images) => _ = send(HealthUpdate::Images(images)),
-            Err(error) => tracing::warn!(error, "listing images failed; the Node keeps its old list until the retry"),
+            Err(error) => tracing::warn!(
+                error,
+                "listing images failed; the Node keeps its old list until the retry"
+            ),
         }
-        if rt::timeout(Duration::from_millis(NODE_STATUS_EVERY), requests.recv()).await == Some(None) {
+        if rt::timeout(Duration::from_millis(NODE_STATUS_EVERY), requests.recv()).await
+            == Some(None)
+        {
             return;
         }
     }
@@ -129,7 +151,11 @@ mod tests {
     fn only_consecutive_failures_mark_the_runtime_as_down() {
         let mut health = NodeHealth::default();
         let down = [false, false, true, false, false, false, false, true].map(|passed| {
-            health.apply(HealthUpdate::Runtime(if passed { Ok(()) } else { Err("refused".into()) }));
+            health.apply(HealthUpdate::Runtime(if passed {
+                Ok(())
+            } else {
+                Err("refused".into())
+            }));
             health.runtime_down.is_some()
         });
         assert_eq!(down, [false, false, false, false, false, true, true, false]);

@@ -1,7 +1,8 @@
 //! Orders a pod's runtime listings and the results of its actions, which run concurrently. Pure.
 //!
-//! A listing that began before an action finished may not show the action's effect. With that listing and that result, the plan would start
-//! the same container again. So an action counts as running until a listing that began after it has arrived.
+//! A listing that began before an action finished may not show the action's effect. With that
+//! listing and that result, the plan would start the same container again. So an action counts as
+//! running until a listing that began after it has arrived.
 use super::actions::ActionResult;
 
 /// The listings of one pod. At most one runs at a time.
@@ -16,7 +17,8 @@ pub(crate) struct Listing {
 }
 
 impl Listing {
-    /// Returns true if the caller must start a listing. Otherwise one is running, and another must follow it.
+    /// Returns true if the caller must start a listing. Otherwise one is running, and another must
+    /// follow it.
     pub(crate) fn request(&mut self) -> bool {
         self.requested = self.running.is_some();
         self.running.get_or_insert(self.results.len());

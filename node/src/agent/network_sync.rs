@@ -1,10 +1,11 @@
-//! Keeps the node's network up to date: Service rules, routes to other nodes, and DNS records. Each part is applied as a whole, one
-//! update at a time, and retried with back-off.
+//! Keeps the node's network up to date: Service rules, routes to other nodes, and DNS records. Each
+//! part is applied as a whole, one update at a time, and retried with back-off.
 use super::events::{Event, EventRecorder};
 use super::object_cache::{ENDPOINT_SLICES, ObjectCache, ObjectKey};
 use crate::dns::{ClusterDns, DnsInputs};
 use crate::limits::{
-    MAKE_WAIT_FIRST, MAKE_WAIT_MAX, ROUTES_EVERY, ROUTES_SETTLE_MAX, SERVICE_PORTS_EVERY, SERVICE_SETTLE,
+    MAKE_WAIT_FIRST, MAKE_WAIT_MAX, ROUTES_EVERY, ROUTES_SETTLE_MAX, SERVICE_PORTS_EVERY,
+    SERVICE_SETTLE,
 };
 use crate::network::PodNetwork;
 use crate::network::address::Cidr;
@@ -66,7 +67,8 @@ impl NetworkSync {
         parts.iter().for_each(|part| self.schedules[*part as usize].plan(now + SERVICE_SETTLE));
     }
 
-    /// Schedules an update of the routes. Its cost grows with the cluster, so the delay grows too: one millisecond for each node.
+    /// Schedules an update of the routes. Its cost grows with the cluster, so the delay grows too:
+    /// one millisecond for each node.
     pub(crate) fn schedule_routes(&mut self, cache: &ObjectCache, now: u64) {
         let delay = (cache.routes().len() as u64).clamp(SERVICE_SETTLE, ROUTES_SETTLE_MAX);
         self.schedules[NetworkPart::Routes as usize].plan(now + delay);
@@ -81,7 +83,8 @@ impl NetworkSync {
         NetworkPart::ALL.into_iter().find(|part| self.schedules[*part as usize].begin(now))
     }
 
-    /// Takes the part's inputs from the cache, and returns the call that applies them. `range` is the node's podCIDR.
+    /// Takes the part's inputs from the cache, and returns the call that applies them. `range` is
+    /// the node's podCIDR.
     pub(crate) fn update(
         &mut self,
         part: NetworkPart,
@@ -95,7 +98,11 @@ impl NetworkSync {
         match part {
             NetworkPart::Routes => {
                 let others: Vec<Route> = cache.routes().collect();
-                let on_host = others.iter().filter(|route| Some(route.address) == self.host_ip).cloned().collect();
+                let on_host = others
+                    .iter()
+                    .filter(|route| Some(route.address) == self.host_ip)
+                    .cloned()
+                    .collect();
                 if std::mem::replace(&mut self.neighbours, on_host) != self.neighbours {
                     self.schedules[NetworkPart::Services as usize].plan(0);
                 }
@@ -105,37 +112,58 @@ impl NetworkSync {
                     if let Some(network) = &interfaces.network {
                         network.restore().await?;
                     }
-                    interfaces.routes.apply(&DesiredRoutes { own: range, others }).await.map(Applied::Warning)
+                    interfaces
+                        .routes
+                        .apply(&DesiredRoutes { own: range, others })
+                        .await
+                        .map(Applied::Warning)
                 })
             }
             NetworkPart::Services => {
                 let (services, slices) = (list("services"), list(ENDPOINT_SLICES));
-                let (node, address, others) = (self.node.clone(), self.host_ip, self.neighbours.clone());
+                let (node, address, others) =
+                    (self.node.clone(), self.host_ip, self.neighbours.clone());
                 Box::pin(async move {
-                    let ranges: Vec<Cidr> = range.into_iter().chain(others.iter().map(|route| route.range)).collect();
-                    let mut neighbours: Vec<&str> = others.iter().map(|route| route.node.as_str()).collect();
+                    let ranges: Vec<Cidr> =
+                        range.into_iter().chain(others.iter().map(|route| route.range)).collect();
+                    let mut neighbours: Vec<&str> =
+                        others.iter().map(|route| route.node.as_str()).collect();
                     // Leave the machine's ports only to an agent that really runs here.
-                    neighbours.retain(|other| node.as_str() < *other || interfaces.services.shares_machine_with(other));
+                    neighbours.retain(|other| {
+                        node.as_str() < *other || interfaces.services.shares_machine_with(other)
+                    });
                     let dns_address = range.filter(|_| dns_is_off).map(|range| range.gateway());
                     let host = Host { node: &node, address, neighbours: &neighbours, dns_address };
                     interfaces.services.set_pod_ranges(&ranges);
-                    interfaces.services.apply(&service_ports(&services, &slices, host)).await.map(Applied::Unserved)
+                    interfaces
+                        .services
+                        .apply(&service_ports(&services, &slices, host))
+                        .await
+                        .map(Applied::Unserved)
                 })
             }
             NetworkPart::Dns if dns_is_off => {
-                Box::pin(async move { interfaces.names.remove().await.map(|()| Applied::Warning(None)) })
+                Box::pin(
+                    async move { interfaces.names.remove().await.map(|()| Applied::Warning(None)) },
+                )
             }
             NetworkPart::Dns => {
                 let (services, slices) = (list("services"), list(ENDPOINT_SLICES));
                 let settings = cache.get(&dns_config_key()).cloned();
-                let input = DnsInputs { domain: domain.to_owned(), range, services, slices, settings };
+                let input =
+                    DnsInputs { domain: domain.to_owned(), range, services, slices, settings };
                 Box::pin(async move { interfaces.names.apply(&input).await.map(Applied::Warning) })
             }
         }
     }
 
     /// Records the result of an update. Returns whether the part's problem has changed.
-    pub(crate) fn finish(&mut self, part: NetworkPart, result: Result<Applied, String>, now: u64) -> bool {
+    pub(crate) fn finish(
+        &mut self,
+        part: NetworkPart,
+        result: Result<Applied, String>,
+        now: u64,
+    ) -> bool {
         let result = result.map(|applied| match applied {
             Applied::Warning(warning) => warning,
             Applied::Unserved(ports) => self.retry_unserved(ports, now),
@@ -147,31 +175,46 @@ impl NetworkSync {
         match &schedule.problem {
             _ if !changed => {}
             Some(NetworkProblem { failed: true, message }) => {
-                tracing::warn!(part, error = message, "network update failed; will retry with back-off");
+                tracing::warn!(
+                    part,
+                    error = message,
+                    "network update failed; will retry with back-off"
+                );
             }
             Some(NetworkProblem { message, .. }) => {
-                tracing::warn!(part, error = message, "network update was applied, but the network is impaired");
+                tracing::warn!(
+                    part,
+                    error = message,
+                    "network update was applied, but the network is impaired"
+                );
             }
-            None => tracing::info!(part, "network update was applied; the earlier problem is resolved"),
+            None => {
+                tracing::info!(part, "network update was applied; the earlier problem is resolved")
+            }
         }
         changed
     }
 
     /// Schedules another attempt to open the ports, and returns a warning about them.
     fn retry_unserved(&mut self, ports: Vec<UnservedPort>, now: u64) -> Option<String> {
-        self.unserved_retries = if ports == self.unserved { self.unserved_retries.saturating_add(1) } else { 0 };
+        self.unserved_retries =
+            if ports == self.unserved { self.unserved_retries.saturating_add(1) } else { 0 };
         self.unserved = ports;
         if self.unserved.is_empty() {
             return None;
         }
         let pause = doubling(MAKE_WAIT_FIRST, SERVICE_PORTS_EVERY, self.unserved_retries);
         self.schedules[NetworkPart::Services as usize].plan(now + pause);
-        let warnings: Vec<String> =
-            self.unserved.iter().map(|port| format!("{}: {}", port.service, port.message)).collect();
+        let warnings: Vec<String> = self
+            .unserved
+            .iter()
+            .map(|port| format!("{}: {}", port.service, port.message))
+            .collect();
         Some(warnings.join("; "))
     }
 
-    /// Builds the Events about the part's problem: one on the Service of each unserved port, or else one on the Node.
+    /// Builds the Events about the part's problem: one on the Service of each unserved port, or
+    /// else one on the Node.
     pub(crate) fn events(
         &self,
         part: NetworkPart,
@@ -187,7 +230,11 @@ impl NetworkSync {
         let event = |port: &UnservedPort| {
             let (namespace, name) = port.service.split_once('/')?;
             let service = cache.get(&ObjectKey::new("services", namespace, name))?;
-            let event = Event::warning("PortUnavailable", "", format!("node {} {}", self.node, port.message));
+            let event = Event::warning(
+                "PortUnavailable",
+                "",
+                format!("node {} {}", self.node, port.message),
+            );
             recorder.service_event(&self.node, service, &event, now)
         };
         self.unserved.iter().filter_map(event).collect()
@@ -241,8 +288,8 @@ impl NetworkPart {
         }
     }
 
-    /// Milliseconds after which the part is applied again without a change, because other programs may have modified
-    /// it.
+    /// Milliseconds after which the part is applied again without a change, because other programs
+    /// may have modified it.
     pub(crate) fn resync_period(self) -> Option<u64> {
         match self {
             Self::Routes => Some(ROUTES_EVERY),
@@ -342,7 +389,10 @@ mod tests {
             now = at;
             assert!(schedule.begin(now));
         }
-        assert!(pauses.windows(2).all(|pair| pair[0] <= pair[1]) && pauses[0] < pauses[7], "{pauses:?}");
+        assert!(
+            pauses.windows(2).all(|pair| pair[0] <= pair[1]) && pauses[0] < pauses[7],
+            "{pauses:?}"
+        );
         assert!(!schedule.end(Err("no".into()), now), "the same problem is no change");
         assert!(
             schedule.begin(now + MAKE_WAIT_MAX) && schedule.end(Ok(Some("slow".into())), now),

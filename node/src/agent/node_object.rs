@@ -31,8 +31,11 @@ pub(crate) struct NodeFacts<'a> {
 pub(crate) fn build(facts: &NodeFacts<'_>, before: Option<&Value>, now: u64) -> Value {
     let NodeFacts { name, machine, runtime, images, not_ready, pressures, network } = *facts;
     let amounts = |memory: u64| {
-        json!({"cpu": machine.cores.to_string(), "memory": format!("{}Ki", memory / 1_024), "pods": PODS_MAX.to_string(),
-            "ephemeral-storage": format!("{}Ki", machine.disk_bytes / 1_024)})
+        json!({
+            "cpu": machine.cores.to_string(), "memory": format!("{}Ki", memory / 1_024),
+            "pods": PODS_MAX.to_string(),
+            "ephemeral-storage": format!("{}Ki", machine.disk_bytes / 1_024),
+        })
     };
     let (status, reason, message) = match not_ready {
         None => ("True", "AgentReady", "the agent is ready for pods".to_owned()),
@@ -41,7 +44,8 @@ pub(crate) fn build(facts: &NodeFacts<'_>, before: Option<&Value>, now: u64) -> 
     let mut conditions = vec![condition("Ready", status, reason, &message, before, now)];
     for pressure in Pressure::ALL {
         let active = pressures.contains(&pressure);
-        let (status, (reason, message)) = (if active { "True" } else { "False" }, pressure.describe(active));
+        let (status, (reason, message)) =
+            (if active { "True" } else { "False" }, pressure.describe(active));
         conditions.push(condition(pressure.condition(), status, reason, message, before, now));
     }
     for (part, problem) in network {
@@ -86,34 +90,53 @@ fn list_images(images: &[ImageInfo]) -> Value {
     images.sort_by(|a, b| (b.bytes, &a.id).cmp(&(a.bytes, &b.id)));
     let shown = images.iter().take(NODE_IMAGES_MAX).map(|image| {
         let id = Some(&image.id).filter(|id| id.contains('@'));
-        let names: Vec<&String> = id.into_iter().chain(&image.names).take(NODE_IMAGE_NAMES_MAX).collect();
+        let names: Vec<&String> =
+            id.into_iter().chain(&image.names).take(NODE_IMAGE_NAMES_MAX).collect();
         json!({"names": names, "sizeBytes": image.bytes})
     });
     shown.collect()
 }
 
-/// Whether the capacity has an extended resource (`example.com/dongle`) that is not allocatable yet. The next
-/// registration makes it so.
+/// Whether the capacity has an extended resource (`example.com/dongle`) that is not allocatable
+/// yet. The next registration makes it so.
 #[must_use]
 pub(crate) fn has_new_resources(status: &Value) -> bool {
     let mut capacity = status["capacity"].as_object().into_iter().flatten();
-    capacity.any(|(resource, amount)| resource.contains('/') && status["allocatable"].get(resource) != Some(amount))
+    capacity.any(|(resource, amount)| {
+        resource.contains('/') && status["allocatable"].get(resource) != Some(amount)
+    })
 }
 
 /// The status of the Node's `Ready` condition; `None` if it is `Unknown` or missing.
 #[must_use]
 pub(crate) fn is_ready(node: &Value) -> Option<bool> {
-    let ready = node["status"]["conditions"].as_array()?.iter().find(|condition| condition["type"] == "Ready")?;
+    let ready = node["status"]["conditions"]
+        .as_array()?
+        .iter()
+        .find(|condition| condition["type"] == "Ready")?;
     (ready["status"] != "Unknown").then(|| ready["status"] == "True")
 }
 
-fn condition(kind: &str, status: &str, reason: &str, message: &str, before: Option<&Value>, now: u64) -> Value {
+fn condition(
+    kind: &str,
+    status: &str,
+    reason: &str,
+    message: &str,
+    before: Option<&Value>,
+    now: u64,
+) -> Value {
     let old = before.and_then(|node| node["status"]["conditions"].as_array());
-    let same = old.and_then(|old| old.iter().find(|old| old["type"] == kind && old["status"] == status));
+    let same =
+        old.and_then(|old| old.iter().find(|old| old["type"] == kind && old["status"] == status));
     let now = || Value::from(Millis(now).rfc3339());
-    let stamp = |field: &str| same.map(|old| old[field].clone()).filter(Value::is_string).unwrap_or_else(now);
-    json!({"type": kind, "status": status, "reason": reason, "message": message,
-        "lastHeartbeatTime": stamp("lastHeartbeatTime"), "lastTransitionTime": stamp("lastTransitionTime")})
+    let stamp = |field: &str| {
+        same.map(|old| old[field].clone()).filter(Value::is_string).unwrap_or_else(now)
+    };
+    json!({
+        "type": kind, "status": status, "reason": reason, "message": message,
+        "lastHeartbeatTime": stamp("lastHeartbeatTime"),
+        "lastTransitionTime": stamp("lastTransitionTime"),
+    })
 }
 
 #[cfg(test)]
@@ -124,7 +147,12 @@ mod tests {
     fn unchanged_facts_give_the_same_node() {
         let machine = Machine { cores: 2, memory_bytes: 4 << 30, ..Machine::default() };
         let runtime = RuntimeInfo { name: "oci".into(), ..RuntimeInfo::default() };
-        let image = |id: &str, bytes| ImageInfo { id: id.into(), names: vec!["r/i:1".into()], bytes, user: None };
+        let image = |id: &str, bytes| ImageInfo {
+            id: id.into(),
+            names: vec!["r/i:1".into()],
+            bytes,
+            user: None,
+        };
         let images = vec![image("sha256:1", 5), image("r/i@sha256:2", 7)];
         let facts = NodeFacts {
             name: "n1",
@@ -136,16 +164,29 @@ mod tests {
             network: &[],
         };
         let first = build(&NodeFacts { images: Some(&images), ..facts }, None, 1_000);
-        let shown = json!([{"names": ["r/i@sha256:2", "r/i:1"], "sizeBytes": 7}, {"names": ["r/i:1"], "sizeBytes": 5}]);
+        let shown = json!([
+            {"names": ["r/i@sha256:2", "r/i:1"], "sizeBytes": 7},
+            {"names": ["r/i:1"], "sizeBytes": 5},
+        ]);
         assert_eq!(first["status"]["images"], shown);
         assert_eq!(build(&facts, Some(&first), 900_000), first);
         let problem = NetworkProblem { failed: true, message: "no nft".into() };
         let network = &[(NetworkPart::Routes, Some(&problem))];
-        let unhealthy = build(&NodeFacts { not_ready: Some("no range"), network, ..facts }, Some(&first), 900_000);
-        assert_eq!(unhealthy["status"]["conditions"][0]["lastTransitionTime"], Millis(900_000).rfc3339());
+        let unhealthy = build(
+            &NodeFacts { not_ready: Some("no range"), network, ..facts },
+            Some(&first),
+            900_000,
+        );
+        assert_eq!(
+            unhealthy["status"]["conditions"][0]["lastTransitionTime"],
+            Millis(900_000).rfc3339()
+        );
         assert_eq!(unhealthy["status"]["conditions"][1], first["status"]["conditions"][1]);
         let network = &unhealthy["status"]["conditions"][4];
-        assert_eq!((&network["type"], &network["status"]), (&json!("NetworkUnavailable"), &json!("True")));
+        assert_eq!(
+            (&network["type"], &network["status"]),
+            (&json!("NetworkUnavailable"), &json!("True"))
+        );
         assert_eq!(first["status"]["capacity"]["memory"], "4194304Ki");
         let mut patched = first["status"].clone();
         assert!(!has_new_resources(&patched));

@@ -1,4 +1,5 @@
-//! The node's copy of the objects and routes that the leader has sent to it, like the store of an informer. Pure.
+//! The node's copy of the objects and routes that the leader has sent to it, like the store of an
+//! informer. Pure.
 use crate::network::address::Cidr;
 use crate::network::routes::Route;
 use crate::pod::env::Sources;
@@ -63,7 +64,8 @@ struct RouteMetadata {
 impl ObjectCache {
     /// With `full`, the leader sends all objects again. Otherwise it sends only changes.
     pub(crate) fn begin_session(&mut self, full: bool) {
-        self.unconfirmed = if full { self.texts.keys().cloned().collect() } else { BTreeSet::new() };
+        self.unconfirmed =
+            if full { self.texts.keys().cloned().collect() } else { BTreeSet::new() };
     }
 
     /// Adds or replaces an object or a route.
@@ -74,11 +76,13 @@ impl ObjectCache {
         let invalid = |error: serde_json::Error| format!("{resource}: {error}");
         let key = if resource == ROUTES {
             let route: RouteMessage = serde_json::from_str(json).map_err(invalid)?;
-            self.routes.insert(route.metadata.name.clone(), (Cidr::parse(&route.range)?, route.address));
+            self.routes
+                .insert(route.metadata.name.clone(), (Cidr::parse(&route.range)?, route.address));
             ObjectKey { resource, namespace: String::new(), name: route.metadata.name }
         } else {
             let object: Value = serde_json::from_str(json).map_err(invalid)?;
-            let text = |field: &str| object["metadata"][field].as_str().unwrap_or_default().to_owned();
+            let text =
+                |field: &str| object["metadata"][field].as_str().unwrap_or_default().to_owned();
             let key = ObjectKey { resource, namespace: text("namespace"), name: text("name") };
             self.objects.insert(key.clone(), Arc::new(object));
             key
@@ -88,11 +92,12 @@ impl ObjectCache {
         Ok(key)
     }
 
-    /// Adds the saved objects that no leader has sent, and returns their keys. The next [`Self::advance`] removes them
-    /// unless a leader has sent them by then.
+    /// Adds the saved objects that no leader has sent, and returns their keys. The next
+    /// [`Self::advance`] removes them unless a leader has sent them by then.
     pub(crate) fn restore(&mut self, saved: Vec<(String, Arc<str>)>) -> Vec<ObjectKey> {
         let mut old = Self::default();
-        let keys = saved.into_iter().filter_map(|(resource, json)| old.insert(resource, &json).ok());
+        let keys =
+            saved.into_iter().filter_map(|(resource, json)| old.insert(resource, &json).ok());
         let keys: Vec<ObjectKey> = keys.filter(|key| !self.texts.contains_key(key)).collect();
         old.objects.append(&mut self.objects);
         old.routes.append(&mut self.routes);
@@ -116,7 +121,8 @@ impl ObjectCache {
         }
     }
 
-    /// Records that all changes up to `revision` have arrived. Removes and returns the keys that a full resync did not include.
+    /// Records that all changes up to `revision` have arrived. Removes and returns the keys that a
+    /// full resync did not include.
     pub(crate) fn advance(&mut self, revision: u64) -> Vec<ObjectKey> {
         self.revision = revision;
         std::mem::take(&mut self.unconfirmed).into_iter().filter(|key| self.remove(key)).collect()
@@ -130,7 +136,8 @@ impl ObjectCache {
     /// The implementation that the ConfigMap `kube-system/parts` selects.
     #[must_use]
     pub(crate) fn choice(&self, part: Part) -> Choice {
-        self.get(&ObjectKey::parts()).map_or(Choice::Builtin, |config_map| part.choice_in(config_map))
+        self.get(&ObjectKey::parts())
+            .map_or(Choice::Builtin, |config_map| part.choice_in(config_map))
     }
 
     pub(crate) fn list<'a>(&'a self, resource: &'a str) -> impl Iterator<Item = &'a Value> {
@@ -140,30 +147,41 @@ impl ObjectCache {
 
     /// The routes to all other nodes, ordered by name.
     pub(crate) fn routes(&self) -> impl ExactSizeIterator<Item = Route> {
-        self.routes.iter().map(|(node, &(range, address))| Route { node: node.clone(), range, address })
+        self.routes.iter().map(|(node, &(range, address))| Route {
+            node: node.clone(),
+            range,
+            address,
+        })
     }
 
     fn api_slices(&self) -> Vec<Arc<Value>> {
         let key = |name| ObjectKey::new("endpointslices.discovery.k8s.io", "default", name);
         // This range holds `kubernetes` and the names that start with `kubernetes-`.
-        let slices = self.objects.range(key("kubernetes")..key("kubernetes.")).map(|(_, slice)| slice);
+        let slices =
+            self.objects.range(key("kubernetes")..key("kubernetes.")).map(|(_, slice)| slice);
         slices
-            .filter(|slice| slice["metadata"]["labels"]["kubernetes.io/service-name"] == "kubernetes")
+            .filter(|slice| {
+                slice["metadata"]["labels"]["kubernetes.io/service-name"] == "kubernetes"
+            })
             .cloned()
             .collect()
     }
 
-    /// The objects that a pod of `namespace` can refer to. The caller adds the facts about the node.
+    /// The objects that a pod of `namespace` can refer to. The caller adds the facts about the
+    /// node.
     #[must_use]
     pub(crate) fn sources(&self, namespace: &str) -> Sources {
         let of = |resource: &str| -> BTreeMap<String, Arc<Value>> {
             let objects = self.objects.range(ObjectKey::new(resource, namespace, "")..);
-            let objects = objects.take_while(|(key, _)| key.resource == resource && key.namespace == namespace);
+            let objects = objects
+                .take_while(|(key, _)| key.resource == resource && key.namespace == namespace);
             objects.map(|(key, object)| (key.name.clone(), object.clone())).collect()
         };
         let mut services: Vec<Arc<Value>> = of("services").into_values().collect();
         if namespace != "default" {
-            services.extend(self.objects.get(&ObjectKey::new("services", "default", "kubernetes")).cloned());
+            services.extend(
+                self.objects.get(&ObjectKey::new("services", "default", "kubernetes")).cloned(),
+            );
         }
         Sources {
             config_maps: of("configmaps"),
@@ -182,11 +200,13 @@ mod tests {
 
     #[test]
     fn saved_objects_never_replace_or_outlive_those_of_a_leader() {
-        let pod = |name: &str, from: &str| json!({"metadata": {"name": name}, "from": from}).to_string();
+        let pod =
+            |name: &str, from: &str| json!({"metadata": {"name": name}, "from": from}).to_string();
         let mut cache = ObjectCache::default();
         cache.begin_session(true);
         let sent = cache.insert("pods".into(), &pod("a", "leader")).expect("the object is valid");
-        let restored = cache.restore(["a", "b"].map(|name| ("pods".into(), pod(name, "file").into())).into());
+        let restored =
+            cache.restore(["a", "b"].map(|name| ("pods".into(), pod(name, "file").into())).into());
         assert_eq!(restored, [ObjectKey::new("pods", "", "b")]);
         assert_eq!(cache.advance(1), restored);
         assert_eq!(cache.get(&sent).expect("it stays")["from"], "leader");
@@ -197,12 +217,14 @@ mod tests {
     fn a_full_resync_removes_what_it_does_not_include() {
         let insert = |cache: &mut ObjectCache, resource: &str, name: &str| {
             let metadata = json!({"namespace": "d", "name": name});
-            let object = json!({"metadata": metadata, "range": "10.244.1.0/24", "address": "192.0.2.7"});
+            let object =
+                json!({"metadata": metadata, "range": "10.244.1.0/24", "address": "192.0.2.7"});
             cache.insert(resource.into(), &object.to_string()).expect("the object is valid")
         };
         let mut cache = ObjectCache::default();
         cache.begin_session(true);
-        let old = [("configmaps", "m"), ("pods", "a"), (ROUTES, "n2")].map(|(of, name)| insert(&mut cache, of, name));
+        let old = [("configmaps", "m"), ("pods", "a"), (ROUTES, "n2")]
+            .map(|(of, name)| insert(&mut cache, of, name));
         assert_eq!(old[1..], [ObjectKey::new("pods", "d", "a"), ObjectKey::new(ROUTES, "", "n2")]);
         insert(&mut cache, ROUTES, "n3");
         assert!(cache.advance(5).is_empty());

@@ -18,38 +18,50 @@ pub(crate) fn apply_listing(observed: &mut Observed, views: &[SandboxView], host
         created: view.created,
     });
     let newest = observed.sandbox.as_ref().map(|sandbox| sandbox.id.as_str());
-    let empty = views.iter().filter(|view| view.containers.is_empty() && Some(view.id.as_str()) != newest);
+    let empty =
+        views.iter().filter(|view| view.containers.is_empty() && Some(view.id.as_str()) != newest);
     observed.empty_sandboxes = empty.map(|view| view.id.clone()).collect();
     let mut containers: BTreeMap<String, Vec<ContainerRun>> = BTreeMap::new();
     for view in views {
         for container in &view.containers {
-            containers.entry(container.name.clone()).or_default().push(container_run(&view.id, container));
+            containers
+                .entry(container.name.clone())
+                .or_default()
+                .push(container_run(&view.id, container));
         }
     }
     containers.values_mut().for_each(|attempts| attempts.sort_by_key(|attempt| attempt.attempt));
     if injected(Bug::ForgetsTheDead) {
-        let ran =
-            |name: &str| observed.containers.get(name).and_then(|all| all.last()).is_some_and(ContainerRun::is_running);
-        containers.retain(|name, all| !(ran(name) && all.last().is_some_and(|last| !last.is_running())));
+        let ran = |name: &str| {
+            observed
+                .containers
+                .get(name)
+                .and_then(|all| all.last())
+                .is_some_and(ContainerRun::is_running)
+        };
+        containers
+            .retain(|name, all| !(ran(name) && all.last().is_some_and(|last| !last.is_running())));
         let previous = std::mem::take(&mut observed.containers);
         previous.into_iter().for_each(|(name, all)| _ = containers.entry(name).or_insert(all));
     }
     observed.containers = containers;
-    let running: BTreeSet<String> = observed.running().map(|(_, attempt)| attempt.id.clone()).collect();
+    let running: BTreeSet<String> =
+        observed.running().map(|(_, attempt)| attempt.id.clone()).collect();
     observed.stopping.retain(|id, _| running.contains(id));
     observed.pre_stops.retain(|id, _| running.contains(id));
 }
 
-/// Restores probe results from the pod's status after an agent restart. Containers stay started and ready until a probe
-/// fails (kubelet, with `ChangeContainerStatusOnKubeletRestart` off).
+/// Restores probe results from the pod's status after an agent restart. Containers stay started and
+/// ready until a probe fails (kubelet, with `ChangeContainerStatusOnKubeletRestart` off).
 pub(crate) fn restore_probes(observed: &mut Observed, status: &Value) {
     let lists = ["initContainerStatuses", "containerStatuses"].map(|list| status[list].as_array());
     for container in lists.into_iter().flatten().flatten() {
         let name = container["name"].as_str().unwrap_or_default();
-        let id = container["containerID"].as_str().and_then(|id| id.split_once("://")).map(|(_, id)| id);
-        let Some(id) =
-            id.filter(|id| observed.newest(name).is_some_and(|newest| newest.is_running() && newest.id == *id))
-        else {
+        let id =
+            container["containerID"].as_str().and_then(|id| id.split_once("://")).map(|(_, id)| id);
+        let Some(id) = id.filter(|id| {
+            observed.newest(name).is_some_and(|newest| newest.is_running() && newest.id == *id)
+        }) else {
             continue;
         };
         if !observed.probes.contains_key(name) {
@@ -110,15 +122,23 @@ mod tests {
         let containers = ["a", "b", "c"].map(running).into();
         let mut observed = Observed::default();
         apply_listing(&mut observed, &[SandboxView { containers, ..SandboxView::default() }], None);
-        let reported = |name: &str, id: &str, ready: bool| json!({"name": name, "containerID": id, "started": true, "ready": ready});
+        let reported = |name: &str, id: &str, ready: bool| {
+            json!({
+                "name": name, "containerID": id, "started": true, "ready": ready,
+            })
+        };
         let reported = [
             reported("a", "rutter://a1", true),
             reported("b", "rutter://b1", false),
             reported("c", "rutter://c0", true),
         ];
         restore_probes(&mut observed, &json!({"containerStatuses": reported}));
-        let verdicts =
-            |name: &str| observed.probes.get(name).map(|probes| (probes.startup.verdict, probes.readiness.verdict));
+        let verdicts = |name: &str| {
+            observed
+                .probes
+                .get(name)
+                .map(|probes| (probes.startup.verdict, probes.readiness.verdict))
+        };
         assert_eq!(verdicts("a"), Some((Some(true), Some(true))));
         assert_eq!(verdicts("b"), Some((Some(true), None)));
         assert_eq!(verdicts("c"), None, "it was restarted since");
@@ -153,11 +173,19 @@ mod tests {
             Some(("s1", vec!["192.0.2.1".to_owned()]))
         );
         assert!(observed.empty_sandboxes.is_empty(), "the older sandbox still has a container");
-        let ids: Vec<_> = observed.containers["c"].iter().map(|attempt| attempt.id.as_str()).collect();
+        let ids: Vec<_> =
+            observed.containers["c"].iter().map(|attempt| attempt.id.as_str()).collect();
         assert_eq!(ids, ["a", "b"]);
         assert!(observed.stopping.is_empty(), "an exited container is no longer stopping");
-        assert!(matches!(observed.newest("c").map(|newest| &newest.state), Some(ContainerState::Running { since: 5 })));
-        apply_listing(&mut observed, &[view("s1", 1, true, vec![]), view("s0", 0, false, vec![])], None);
+        assert!(matches!(
+            observed.newest("c").map(|newest| &newest.state),
+            Some(ContainerState::Running { since: 5 })
+        ));
+        apply_listing(
+            &mut observed,
+            &[view("s1", 1, true, vec![]), view("s0", 0, false, vec![])],
+            None,
+        );
         assert_eq!(observed.empty_sandboxes, ["s0"]);
     }
 }

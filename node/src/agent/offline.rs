@@ -1,4 +1,5 @@
-//! The sync loop's state and events for running without a leader, and the calls that it makes in separate tasks.
+//! The sync loop's state and events for running without a leader, and the calls that it makes in
+//! separate tasks.
 use super::events::Event;
 use super::health;
 use super::save_schedule::{SaveResult, SaveSchedule};
@@ -54,7 +55,10 @@ impl OfflineState {
 /// Writes the file. Removes it if there is nothing to save, or if the write fails.
 pub(super) async fn save(file: &dyn StateFile, saved: Option<SavedState>) -> SaveResult {
     let Some(saved) = saved else {
-        return file.remove().await.map_or_else(SaveResult::Outdated, |()| SaveResult::Saved { bytes: 0 });
+        return file
+            .remove()
+            .await
+            .map_or_else(SaveResult::Outdated, |()| SaveResult::Saved { bytes: 0 });
     };
     let write = async {
         let content = saved.encode()?;
@@ -63,7 +67,9 @@ pub(super) async fn save(file: &dyn StateFile, saved: Option<SavedState>) -> Sav
     };
     match write.await {
         Ok(bytes) => SaveResult::Saved { bytes },
-        Err(error) => file.remove().await.map_or_else(SaveResult::Outdated, |()| SaveResult::Removed(error)),
+        Err(error) => {
+            file.remove().await.map_or_else(SaveResult::Outdated, |()| SaveResult::Removed(error))
+        }
     }
 }
 

@@ -1,5 +1,5 @@
-//! Schedules the removal of orphans: pods that have a sandbox or volumes on this node but are not bound to it (kubelet:
-//! `HandlePodCleanups`). Pure.
+//! Schedules the removal of orphans: pods that have a sandbox or volumes on this node but are not
+//! bound to it (kubelet: `HandlePodCleanups`). Pure.
 use crate::limits::RELIST_EVERY;
 use std::collections::BTreeSet;
 
@@ -32,7 +32,8 @@ impl Orphans {
         due
     }
 
-    /// Returns the pods to remove now. `is_bound` protects pods that were bound to this node during the search.
+    /// Returns the pods to remove now. `is_bound` protects pods that were bound to this node during
+    /// the search.
     pub(crate) fn finish_search(
         &mut self,
         found: Result<BTreeSet<String>, String>,
@@ -44,7 +45,11 @@ impl Orphans {
             tracing::warn!(error, "listing pods to find orphans failed; will retry");
             self.schedule_search(now + RELIST_EVERY);
         }
-        found.into_iter().flatten().filter(|uid| !is_bound(uid) && self.removing.insert(uid.clone())).collect()
+        found
+            .into_iter()
+            .flatten()
+            .filter(|uid| !is_bound(uid) && self.removing.insert(uid.clone()))
+            .collect()
     }
 
     pub(crate) fn finish_removal(&mut self, uid: &str, result: Result<(), String>, now: u64) {
@@ -52,7 +57,11 @@ impl Orphans {
         match result {
             Ok(()) => tracing::info!(uid, "removed a pod that is not assigned to this node"),
             Err(error) => {
-                tracing::warn!(uid, error, "removing a pod that is not assigned to this node failed; will retry");
+                tracing::warn!(
+                    uid,
+                    error,
+                    "removing a pod that is not assigned to this node failed; will retry"
+                );
                 self.schedule_search(now + RELIST_EVERY);
             }
         }

@@ -33,7 +33,8 @@ pub(crate) struct PodState {
     pub(crate) status: Option<Value>,
     /// The last status that the leader acknowledged.
     pub(crate) acknowledged: Option<Value>,
-    /// The unacknowledged report: its id, the status (`None`: the pod's removal), and the time it was sent.
+    /// The unacknowledged report: its id, the status (`None`: the pod's removal), and the time it
+    /// was sent.
     pub(crate) sent: Option<(u64, Option<Value>, u64)>,
     /// The report that the leader refused last.
     refused: Option<RefusedReport>,
@@ -95,7 +96,8 @@ impl PodState {
         }
     }
 
-    /// Stores a new version of the Pod. Returns whether a field changed that downward API volumes can show.
+    /// Stores a new version of the Pod. Returns whether a field changed that downward API volumes
+    /// can show.
     pub(crate) fn update(&mut self, object: &Value) -> bool {
         self.deleted = false;
         self.pending_resize = None;
@@ -107,7 +109,8 @@ impl PodState {
             self.pending_resize = Some((requests, new.clone()));
             let new = Arc::make_mut(new);
             new.spec.keep_resources(&current.spec);
-            // Clients take a new observedGeneration without a resize condition for a finished resize.
+            // Clients take a new observedGeneration without a resize condition for a finished
+            // resize.
             new.metadata.generation = current.metadata.generation;
         } else {
             self.requests = requests;
@@ -124,7 +127,8 @@ impl PodState {
         self.pending_resize.as_ref().map(|(requests, _)| requests)
     }
 
-    /// Applies the pending resize, or records why it does not fit. Returns whether the pod's status may have changed.
+    /// Applies the pending resize, or records why it does not fit. Returns whether the pod's status
+    /// may have changed.
     pub(crate) fn resize(&mut self, fits: Result<(), (&'static str, String)>) -> bool {
         let pending = fits.err();
         let mut changed = pending.is_none() || pending != self.observed.resize_pending;
@@ -153,27 +157,32 @@ impl PodState {
         }
     }
 
-    /// Whether the pod needs no admission: it runs here, this node has reported its status before, or it is
-    /// terminating.
+    /// Whether the pod needs no admission: it runs here, this node has reported its status before,
+    /// or it is terminating.
     #[must_use]
     pub(crate) fn skips_admission(&self) -> bool {
         let Ok(pod) = &self.pod else { return true };
         let reported = pod.status.get("startTime").is_some_and(Value::is_string);
-        reported || self.deleted || pod.metadata.deletion_timestamp.is_some() || self.observed.sandbox.is_some()
+        reported
+            || self.deleted
+            || pod.metadata.deletion_timestamp.is_some()
+            || self.observed.sandbox.is_some()
     }
 
     /// Whether the pod's resources count as used when other pods are admitted.
     #[must_use]
     pub(crate) fn holds_resources(&self) -> bool {
         let stored = self.pod.as_ref().is_ok_and(|pod| ended(&pod.status));
-        let released = self.deleted || self.removed || stored || self.status.as_ref().is_some_and(ended);
+        let released =
+            self.deleted || self.removed || stored || self.status.as_ref().is_some_and(ended);
         matches!(self.admission, Some(Ok(()))) && !released
     }
 
     /// Whether the pod was admitted, and has neither ended nor begun to terminate.
     #[must_use]
     pub(crate) fn should_run(&self, now: u64) -> bool {
-        self.holds_resources() && self.pod.as_ref().is_ok_and(|pod| stage(pod, &self.observed, now) == Stage::Run)
+        self.holds_resources()
+            && self.pod.as_ref().is_ok_and(|pod| stage(pod, &self.observed, now) == Stage::Run)
     }
 
     /// Whether the next report lets the cluster reuse the pod's resources or its name.
@@ -185,7 +194,8 @@ impl PodState {
 
     /// Remembers the address of the observed sandbox.
     pub(crate) fn record_address(&mut self) {
-        let observed = self.observed.sandbox.as_ref().and_then(|sandbox| sandbox.ips.first()?.parse().ok());
+        let observed =
+            self.observed.sandbox.as_ref().and_then(|sandbox| sandbox.ips.first()?.parse().ok());
         self.address = observed.or(self.address);
     }
 
@@ -198,7 +208,8 @@ impl PodState {
     pub(crate) fn record_termination(&mut self, now: u64) {
         let Ok(pod) = &self.pod else { return };
         let ending = stage(pod, &self.observed, now) != Stage::Run;
-        self.observed.terminating_since = ending.then(|| self.observed.terminating_since.unwrap_or(now));
+        self.observed.terminating_since =
+            ending.then(|| self.observed.terminating_since.unwrap_or(now));
     }
 
     /// `namespace/name`, for logs.
@@ -211,11 +222,14 @@ impl PodState {
         self.pod.as_ref().ok().filter(|_| !self.deleted && !self.removed).cloned()
     }
 
-    /// Returns the pod if its volumes must be refreshed now. A refresh never overlaps the setup or the removal of the volumes.
+    /// Returns the pod if its volumes must be refreshed now. A refresh never overlaps the setup or
+    /// the removal of the volumes.
     pub(crate) fn begin_volume_refresh(&mut self) -> Option<Arc<Pod>> {
         let busy = ["volumes", "remove"].iter().any(|key| self.observed.busy.contains(*key));
         let due = self.volumes_stale && self.observed.volumes_ready && !busy;
-        let pod = self.live_pod().filter(|pod| due && !pod.spec.volumes.is_empty() && self.tokens.complete(pod))?;
+        let pod = self
+            .live_pod()
+            .filter(|pod| due && !pod.spec.volumes.is_empty() && self.tokens.complete(pod))?;
         (self.volumes_stale, self.volume_health.unfinished) = (false, 0);
         self.observed.busy.insert("volumes".into());
         Some(pod)
@@ -241,7 +255,9 @@ impl PodState {
             Action::PreStop { id, grace, .. } => {
                 _ = self.observed.pre_stops.insert(id.clone(), now.saturating_add(*grace))
             }
-            Action::Stop { id, grace, .. } => _ = self.observed.stopping.insert(id.clone(), now.saturating_add(*grace)),
+            Action::Stop { id, grace, .. } => {
+                _ = self.observed.stopping.insert(id.clone(), now.saturating_add(*grace))
+            }
             _ => {}
         }
     }
@@ -283,7 +299,11 @@ impl PodState {
             ActionResult::Discarded(id, result) => {
                 let action = format!("discard/{id}");
                 self.observed.busy.remove(&action);
-                self.record_result(&action, result.map_err(|error| ("FailedKillPod", error.to_string())), now);
+                self.record_result(
+                    &action,
+                    result.map_err(|error| ("FailedKillPod", error.to_string())),
+                    now,
+                );
             }
             ActionResult::Probed { container, id, kind, answer } => {
                 self.observed.busy.remove(&format!("probe/{container}/{}", kind.name()));
@@ -298,7 +318,11 @@ impl PodState {
             ActionResult::Resized(id, result) => {
                 let action = format!("resize/{id}");
                 self.observed.busy.remove(&action);
-                self.record_result(&action, result.map_err(|error| ("ResizeError", error.to_string())), now);
+                self.record_result(
+                    &action,
+                    result.map_err(|error| ("ResizeError", error.to_string())),
+                    now,
+                );
             }
             ActionResult::PreStopped(id) => _ = self.observed.busy.remove(&format!("hook/{id}")),
             ActionResult::Stopped(id, result) => {
@@ -310,7 +334,11 @@ impl PodState {
             }
             ActionResult::SandboxStopped(result) => {
                 self.observed.busy.remove("sandbox");
-                self.record_result("end", result.map_err(|error| ("FailedKillPod", error.to_string())), now);
+                self.record_result(
+                    "end",
+                    result.map_err(|error| ("FailedKillPod", error.to_string())),
+                    now,
+                );
             }
             ActionResult::Removed(result) => {
                 self.observed.busy.remove("remove");
@@ -320,9 +348,14 @@ impl PodState {
         }
     }
 
-    /// Handles the response to a token request. Returns whether this pod made the request. An error appears in the
-    /// status of a waiting pod.
-    pub(crate) fn handle_token(&mut self, id: u64, answer: Result<(String, u64), &str>, now: u64) -> bool {
+    /// Handles the response to a token request. Returns whether this pod made the request. An error
+    /// appears in the status of a waiting pod.
+    pub(crate) fn handle_token(
+        &mut self,
+        id: u64,
+        answer: Result<(String, u64), &str>,
+        now: u64,
+    ) -> bool {
         let error = answer.as_ref().err().map(|error| (*error).to_owned());
         let own = self.tokens.handle_response(id, answer, now);
         if let Some(error) = error.filter(|_| own && !self.observed.volumes_ready) {
@@ -336,7 +369,13 @@ impl PodState {
             Ok(()) => _ = self.observed.failures.remove(action),
             Err((reason, error)) => {
                 let (pod, part) = (self.full_name(), action);
-                tracing::warn!(pod, part, reason, error, "syncing a part of the pod failed; will retry with back-off");
+                tracing::warn!(
+                    pod,
+                    part,
+                    reason,
+                    error,
+                    "syncing a part of the pod failed; will retry with back-off"
+                );
                 self.observed.fail(action, reason, error, now);
                 self.sync_at = now + MAKE_WAIT_FIRST;
             }
@@ -353,7 +392,9 @@ impl PodState {
                     _ => "ErrImagePull",
                 };
                 let pod = self.full_name();
-                tracing::warn!(pod, container, reason, %error, "getting an image failed; the container waits");
+                tracing::warn!(
+                    pod, container, reason, %error, "getting an image failed; the container waits"
+                );
                 let count = match self.observed.images.get(&container) {
                     Some(ImageState::Failed(failure)) => failure.count,
                     _ => 0,
@@ -369,17 +410,17 @@ impl PodState {
         self.observed.images.insert(container, image);
     }
 
-    /// Whether to send `status` (`None`: the removal) now: it has changed, or its acknowledgement is overdue.
+    /// Whether to send `status` (`None`: the removal) now: it has changed, or its acknowledgement
+    /// is overdue.
     #[must_use]
     pub(crate) fn should_report(&self, status: Option<&Value>, now: u64) -> bool {
         match &self.sent {
             Some((_, sent, at)) if sent.as_ref() == status => {
                 now >= at + REPORT_AGAIN_AFTER && !injected(Bug::SaysOnce)
             }
-            _ if self
-                .refused
-                .as_ref()
-                .is_some_and(|refused| refused.status.as_ref() == status && now < refused.until) =>
+            _ if self.refused.as_ref().is_some_and(|refused| {
+                refused.status.as_ref() == status && now < refused.until
+            }) =>
             {
                 false
             }
@@ -399,7 +440,12 @@ impl PodState {
             let count = self.refused.as_ref().map_or(0, |refused| refused.count);
             let until = now + doubling(MAKE_WAIT_FIRST, MAKE_WAIT_MAX, count);
             let pod = self.full_name();
-            tracing::info!(pod, error, wait_ms = until - now, "the leader refused the pod's status report; will retry");
+            tracing::info!(
+                pod,
+                error,
+                wait_ms = until - now,
+                "the leader refused the pod's status report; will retry"
+            );
             self.refused = Some(RefusedReport { status, count: count + 1, until });
             self.sync_at = until;
         }
@@ -413,10 +459,15 @@ mod tests {
     use serde_json::json;
 
     fn state() -> PodState {
-        PodState::new(
-            &json!({"metadata": {"name": "p", "namespace": "d", "uid": "u"}, "spec": {"containers": [{"name": "c",
-            "livenessProbe": {"tcpSocket": {"port": 1}, "failureThreshold": 1}}]}}),
-        )
+        PodState::new(&json!({
+            "metadata": {"name": "p", "namespace": "d", "uid": "u"},
+            "spec": {
+                "containers": [{
+                    "name": "c",
+                    "livenessProbe": {"tcpSocket": {"port": 1}, "failureThreshold": 1},
+                }]
+            },
+        }))
     }
 
     #[test]
@@ -433,7 +484,15 @@ mod tests {
         );
         state.finish(ActionResult::Started("c".into(), Ok(())), 7);
         assert!(state.observed.failures.is_empty());
-        state.begin(&Action::Stop { container: "c".into(), id: "x".into(), grace: 10, reason: String::new() }, 5);
+        state.begin(
+            &Action::Stop {
+                container: "c".into(),
+                id: "x".into(),
+                grace: 10,
+                reason: String::new(),
+            },
+            5,
+        );
         assert_eq!(state.observed.stopping["x"], 15);
         state.finish(
             ActionResult::Probed {
@@ -447,30 +506,48 @@ mod tests {
         assert_eq!(state.observed.probes["c"].liveness.verdict, Some(false));
         for count in 1..3 {
             state.finish(ActionResult::Image("c".into(), Err(RuntimeError::Pull("no".into()))), 9);
-            assert!(matches!(&state.observed.images["c"], ImageState::Failed(failure) if failure.count == count));
+            assert!(matches!(
+                &state.observed.images["c"],
+                ImageState::Failed(failure) if failure.count == count
+            ));
         }
     }
 
     #[test]
     fn resources_wait_until_they_fit() {
         let object = |cpu: &str| {
-            json!({"metadata": {"name": "p", "namespace": "d", "uid": "u", "generation": cpu.parse::<u8>().ok()},
-                "spec": {"containers": [{"name": "c", "resources": {"requests": {"cpu": cpu}}}]}})
+            json!({
+                "metadata": {
+                    "name": "p", "namespace": "d", "uid": "u", "generation": cpu.parse::<u8>().ok(),
+                },
+                "spec": {"containers": [{"name": "c", "resources": {"requests": {"cpu": cpu}}}]},
+            })
         };
         let mut state = PodState::new(&object("1"));
         state.admission = Some(Ok(()));
-        let shares =
-            |state: &PodState| limits(&state.pod.as_ref().expect("a pod").spec.containers[0].resources).cpu_shares;
+        let shares = |state: &PodState| {
+            limits(&state.pod.as_ref().expect("a pod").spec.containers[0].resources).cpu_shares
+        };
         state.update(&object("2"));
-        assert_eq!((shares(&state), state.pending_resize()), (1_024, Some(&Requests::of(&object("2")))));
-        let generation = |state: &PodState| json!(state.pod.as_ref().expect("a pod").metadata.generation);
+        assert_eq!(
+            (shares(&state), state.pending_resize()),
+            (1_024, Some(&Requests::of(&object("2"))))
+        );
+        let generation =
+            |state: &PodState| json!(state.pod.as_ref().expect("a pod").metadata.generation);
         assert_eq!(generation(&state), 1, "the node has not decided on the resize yet");
         let full = || Err(("Deferred", "full".to_owned()));
-        assert!(state.resize(full()) && !state.resize(full()), "only the first call changes the status");
+        assert!(
+            state.resize(full()) && !state.resize(full()),
+            "only the first call changes the status"
+        );
         assert_eq!(generation(&state), 2, "the condition tells that it is deferred");
         state.update(&object("2"));
         assert!(shares(&state) == 1_024 && state.resize(Ok(())));
-        assert_eq!((shares(&state), state.pending_resize(), &state.observed.resize_pending), (2_048, None, &None));
+        assert_eq!(
+            (shares(&state), state.pending_resize(), &state.observed.resize_pending),
+            (2_048, None, &None)
+        );
     }
 
     #[test]
@@ -479,13 +556,18 @@ mod tests {
         let status = json!({"phase": "Running"});
         assert!(state.should_report(Some(&status), 0));
         state.sent = Some((1, Some(status.clone()), 0));
-        assert!(!state.should_report(Some(&status), 5) && state.should_report(Some(&status), REPORT_AGAIN_AFTER));
+        assert!(
+            !state.should_report(Some(&status), 5)
+                && state.should_report(Some(&status), REPORT_AGAIN_AFTER)
+        );
         assert!(state.should_report(Some(&json!({"phase": "Failed"})), 5));
         state.handle_response(2, "", 5);
         assert!(state.sent.is_some(), "the answer to another report");
         state.handle_response(1, "", 5);
         assert!(!state.should_report(Some(&status), 9));
-        for (id, (now, again)) in [(5, 1_005), (1_005, 3_005), (3_005, 7_005)].into_iter().enumerate() {
+        for (id, (now, again)) in
+            [(5, 1_005), (1_005, 3_005), (3_005, 7_005)].into_iter().enumerate()
+        {
             assert!(state.should_report(None, now));
             state.sent = Some((id as u64, None, now));
             state.handle_response(id as u64, "it has finalizers", now);

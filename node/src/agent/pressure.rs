@@ -1,9 +1,10 @@
-//! Measures free memory, disk space, inodes and PIDs for the Node's pressure conditions (kubelet: the signals of `pkg/kubelet/eviction`).
-//! The node lifecycle controller turns the conditions into taints that keep new pods away. Running pods are not evicted.
+//! Measures free memory, disk space, inodes and PIDs for the Node's pressure conditions (kubelet:
+//! the signals of `pkg/kubelet/eviction`). The node lifecycle controller turns the conditions into
+//! taints that keep new pods away. Running pods are not evicted.
 use super::machine::meminfo_bytes;
 use crate::limits::{
-    DISK_FREE_BYTES_ENOUGH, DISK_FREE_PERCENT_MIN, INODES_FREE_ENOUGH, INODES_FREE_PERCENT_MIN, MEMORY_FREE_BYTES_MIN,
-    PIDS_FREE_PERCENT_MIN, PRESSURE_TRANSITION_PERIOD,
+    DISK_FREE_BYTES_ENOUGH, DISK_FREE_PERCENT_MIN, INODES_FREE_ENOUGH, INODES_FREE_PERCENT_MIN,
+    MEMORY_FREE_BYTES_MIN, PIDS_FREE_PERCENT_MIN, PRESSURE_TRANSITION_PERIOD,
 };
 use crate::runtime::{Counters, stats};
 use std::collections::BTreeMap;
@@ -17,7 +18,8 @@ pub trait ResourceMeter: Send + Sync {
     fn counters(&self) -> Option<Counters>;
 }
 
-/// One measurement. `None` means that the resource could not be measured, which never counts as pressure.
+/// One measurement. `None` means that the resource could not be measured, which never counts as
+/// pressure.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FreeResources {
     pub memory_bytes: Option<u64>,
@@ -48,7 +50,8 @@ impl ResourceMeter for HostMeter {
                 free: disk.blocks_available().saturating_mul(disk.fragment_size()),
                 total: disk.blocks().saturating_mul(disk.fragment_size()),
             }),
-            inodes: disk.map(|disk| Availability { free: disk.files_available(), total: disk.files() }),
+            inodes: disk
+                .map(|disk| Availability { free: disk.files_available(), total: disk.files() }),
             pids: parse_pids(&read("/proc/loadavg"), &limits),
         }
     }
@@ -83,21 +86,33 @@ impl Pressure {
         }
     }
 
-    /// The condition's reason and message. They have no numbers, so that a new measurement does not rewrite the Node.
+    /// The condition's reason and message. They have no numbers, so that a new measurement does not
+    /// rewrite the Node.
     pub(crate) fn describe(self, active: bool) -> (&'static str, &'static str) {
         match (self, active) {
-            (Self::Memory, false) => ("AgentHasSufficientMemory", "the node has sufficient memory available"),
-            (Self::Memory, true) => ("AgentHasInsufficientMemory", "the node has insufficient memory available"),
+            (Self::Memory, false) => {
+                ("AgentHasSufficientMemory", "the node has sufficient memory available")
+            }
+            (Self::Memory, true) => {
+                ("AgentHasInsufficientMemory", "the node has insufficient memory available")
+            }
             (Self::Disk, false) => ("AgentHasNoDiskPressure", "the node has no disk pressure"),
-            (Self::Disk, true) => ("AgentHasDiskPressure", "the agent's file system is low on space or inodes"),
-            (Self::Pid, false) => ("AgentHasSufficientPID", "the node has sufficient PIDs available"),
-            (Self::Pid, true) => ("AgentHasInsufficientPID", "the node has insufficient PIDs available"),
+            (Self::Disk, true) => {
+                ("AgentHasDiskPressure", "the agent's file system is low on space or inodes")
+            }
+            (Self::Pid, false) => {
+                ("AgentHasSufficientPID", "the node has sufficient PIDs available")
+            }
+            (Self::Pid, true) => {
+                ("AgentHasInsufficientPID", "the node has insufficient PIDs available")
+            }
         }
     }
 
     fn is_met(self, free: &FreeResources) -> bool {
         let below = |measured: Option<Availability>, percent: u64, enough: u64| {
-            measured.is_some_and(|one| one.free < (one.total.saturating_mul(percent) / 100).min(enough))
+            measured
+                .is_some_and(|one| one.free < (one.total.saturating_mul(percent) / 100).min(enough))
         };
         match self {
             Self::Memory => free.memory_bytes.is_some_and(|bytes| bytes < MEMORY_FREE_BYTES_MIN),
@@ -110,7 +125,8 @@ impl Pressure {
     }
 }
 
-/// Keeps each pressure active for `PRESSURE_TRANSITION_PERIOD` after it was last measured, so that conditions do not flap.
+/// Keeps each pressure active for `PRESSURE_TRANSITION_PERIOD` after it was last measured, so that
+/// conditions do not flap.
 #[derive(Debug, Default)]
 pub(crate) struct PressureTracker {
     last_met: BTreeMap<Pressure, rt::Instant>,
@@ -132,9 +148,16 @@ impl PressureTracker {
                         "the node is low on a resource; a taint will keep new pods away"
                     );
                 }
-            } else if self.last_met.get(&pressure).is_some_and(|at| now.since(*at) >= PRESSURE_TRANSITION_PERIOD) {
+            } else if self
+                .last_met
+                .get(&pressure)
+                .is_some_and(|at| now.since(*at) >= PRESSURE_TRANSITION_PERIOD)
+            {
                 self.last_met.remove(&pressure);
-                tracing::info!(condition, "the resource pressure has ended; its taint will be removed");
+                tracing::info!(
+                    condition,
+                    "the resource pressure has ended; its taint will be removed"
+                );
             }
         }
         self.last_met.keys().copied().collect()
@@ -150,10 +173,14 @@ mod tests {
         let unknown = FreeResources::default();
         let memory = |mib: u64| FreeResources { memory_bytes: Some(mib << 20), ..unknown };
         let of = |free, total| Some(Availability { free, total });
-        let disk = |mib: u64, total: u64| FreeResources { disk_bytes: of(mib << 20, total << 20), ..unknown };
+        let disk = |mib: u64, total: u64| FreeResources {
+            disk_bytes: of(mib << 20, total << 20),
+            ..unknown
+        };
         let inodes = |free, total| FreeResources { inodes: of(free, total), ..unknown };
         let pids = |free| FreeResources { pids: of(free, 1_000), ..unknown };
-        let met = |free| Pressure::ALL.into_iter().filter(|one| one.is_met(&free)).collect::<Vec<_>>();
+        let met =
+            |free| Pressure::ALL.into_iter().filter(|one| one.is_met(&free)).collect::<Vec<_>>();
         for (enough, low, pressure) in [
             (memory(100), memory(99), Pressure::Memory),
             (disk(100, 1_000), disk(99, 1_000), Pressure::Disk),

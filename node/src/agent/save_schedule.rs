@@ -1,12 +1,13 @@
-//! Decides when the state file is written, and holds back the report of a pod's end while the file could start that pod
-//! again. Pure.
+//! Decides when the state file is written, and holds back the report of a pod's end while the file
+//! could start that pod again. Pure.
 use crate::limits::{MAKE_WAIT_MAX, SAVE_BYTES_PER_SECOND, SAVE_PAUSE_MIN};
 use crate::pod::backoff::doubling;
 use std::collections::BTreeSet;
 
 #[derive(Debug, Default)]
 pub(crate) struct SaveSchedule {
-    /// The pods that the file may name after a power loss. `None`: any pod, because an earlier agent wrote the file.
+    /// The pods that the file may name after a power loss. `None`: any pod, because an earlier
+    /// agent wrote the file.
     on_disk: Option<BTreeSet<String>>,
     /// The pods of the running save.
     saving: Option<BTreeSet<String>>,
@@ -51,7 +52,8 @@ impl SaveSchedule {
         }
     }
 
-    /// Returns whether the report of the pod's end must wait. If so, [`Self::finish`] returns the uid.
+    /// Returns whether the report of the pod's end must wait. If so, [`Self::finish`] returns the
+    /// uid.
     pub(crate) fn hold_report(&mut self, uid: &str) -> bool {
         let held = self.on_disk.as_ref().is_none_or(|pods| pods.contains(uid));
         if held {
@@ -74,7 +76,10 @@ impl SaveSchedule {
             return None;
         }
         self.pausing = true;
-        Some(doubling(SAVE_PAUSE_MIN, MAKE_WAIT_MAX, self.failures).max(self.bytes * 1_000 / SAVE_BYTES_PER_SECOND))
+        Some(
+            doubling(SAVE_PAUSE_MIN, MAKE_WAIT_MAX, self.failures)
+                .max(self.bytes * 1_000 / SAVE_BYTES_PER_SECOND),
+        )
     }
 
     pub(crate) fn end_pause(&mut self) {
@@ -98,7 +103,9 @@ impl SaveSchedule {
         let saved = self.saving.take();
         self.failures = self.failures.saturating_add(1);
         match result {
-            SaveResult::Saved { bytes } => (self.on_disk, self.bytes, self.failures) = (saved, *bytes, 0),
+            SaveResult::Saved { bytes } => {
+                (self.on_disk, self.bytes, self.failures) = (saved, *bytes, 0)
+            }
             SaveResult::Removed(_) => (self.on_disk, self.changed) = (Some(BTreeSet::new()), true),
             SaveResult::Outdated(_) => self.changed = true,
         }
@@ -119,7 +126,10 @@ mod tests {
     #[test]
     fn a_report_waits_until_no_version_of_the_file_names_its_pod() {
         let mut schedule = SaveSchedule::default();
-        assert!(schedule.hold_report("a") && schedule.is_due(), "the file of an earlier agent may name any pod");
+        assert!(
+            schedule.hold_report("a") && schedule.is_due(),
+            "the file of an earlier agent may name any pod"
+        );
         schedule.begin(BTreeSet::new());
         assert_eq!(schedule.finish(&SAVED), pod_a());
         assert!(!schedule.hold_report("a"));
@@ -144,9 +154,16 @@ mod tests {
         schedule.begin(pod_a());
         schedule.finish(&SaveResult::Saved { bytes: 20 * SAVE_BYTES_PER_SECOND });
         schedule.record_end("b");
-        assert_eq!((schedule.begin_pause(), schedule.is_due()), (None, false), "nothing has changed");
+        assert_eq!(
+            (schedule.begin_pause(), schedule.is_due()),
+            (None, false),
+            "nothing has changed"
+        );
         schedule.record_change();
-        assert_eq!((schedule.begin_pause(), schedule.begin_pause(), schedule.is_due()), (Some(20_000), None, false));
+        assert_eq!(
+            (schedule.begin_pause(), schedule.begin_pause(), schedule.is_due()),
+            (Some(20_000), None, false)
+        );
         schedule.record_end("a");
         assert!(schedule.is_due());
     }

@@ -1,5 +1,5 @@
-//! The content of the state file: a line with the format and a CRC-32C of the rest, then one line of JSON with the facts
-//! that no object holds, then one line for each object. Pure.
+//! The content of the state file: a line with the format and a CRC-32C of the rest, then one line
+//! of JSON with the facts that no object holds, then one line for each object. Pure.
 use super::tokens::SavedTokens;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
@@ -44,7 +44,9 @@ impl SavedState {
             return Err("the state file is damaged, or has the format of another version".into());
         }
         // The parser's message may quote a Secret.
-        let invalid = |error: serde_json::Error| format!("line {} of the state file is invalid", error.line() + 1);
+        let invalid = |error: serde_json::Error| {
+            format!("line {} of the state file is invalid", error.line() + 1)
+        };
         let mut parser = serde_json::Deserializer::from_slice(body);
         let mut state = Self::deserialize(&mut parser).map_err(invalid)?;
         for object in parser.into_iter::<(String, &RawValue)>() {
@@ -66,14 +68,23 @@ mod tests {
     #[test]
     fn every_flipped_bit_and_every_truncation_is_detected() {
         let pod = SavedPod { address: Some(Ipv4Addr::new(10, 244, 0, 2)), ..SavedPod::default() };
-        let objects = vec![("secrets".into(), "{\"data\":\n{}}".into()), ("routes".into(), "{}".into())];
-        let state = SavedState { domain: "cluster.local".into(), pods: [("u".into(), pod)].into(), objects };
+        let objects =
+            vec![("secrets".into(), "{\"data\":\n{}}".into()), ("routes".into(), "{}".into())];
+        let state = SavedState {
+            domain: "cluster.local".into(),
+            pods: [("u".into(), pod)].into(),
+            objects,
+        };
         let content = state.encode().expect("encodes");
         assert_eq!(SavedState::decode(&content), Ok(state));
         for bit in 0..content.len() * 8 {
             let mut damaged = content.clone();
             damaged[bit / 8] ^= 1 << (bit % 8);
-            assert!(SavedState::decode(&damaged).is_err() && SavedState::decode(&content[..bit / 8]).is_err(), "{bit}");
+            assert!(
+                SavedState::decode(&damaged).is_err()
+                    && SavedState::decode(&content[..bit / 8]).is_err(),
+                "{bit}"
+            );
         }
     }
 }

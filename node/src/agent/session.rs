@@ -1,4 +1,5 @@
-//! One session with a member: sends `Hello`, awaits `Welcome`, then forwards messages in both directions.
+//! One session with a member: sends `Hello`, awaits `Welcome`, then forwards messages in both
+//! directions.
 pub(crate) mod dial;
 pub(crate) mod identity;
 pub(crate) mod renewal;
@@ -21,7 +22,8 @@ pub(crate) enum SessionEnd {
     Failed(LinkError),
 }
 
-/// Runs a session until it ends. Passes the member's messages to `inbox`, and sends the messages of `outbox`.
+/// Runs a session until it ends. Passes the member's messages to `inbox`, and sends the messages of
+/// `outbox`.
 pub(crate) async fn run_session(
     session: &Session,
     node: &str,
@@ -46,18 +48,25 @@ async fn exchange_messages(
 ) -> Result<SessionEnd, LinkError> {
     let closed = |error: &str| LinkError::Closed(error.into());
     let (mut sender, mut receiver) = session.open().await?;
-    let hello = FromNode::Hello { node: node.into(), seen, version: env!("CARGO_PKG_VERSION").into() };
+    let hello =
+        FromNode::Hello { node: node.into(), seen, version: env!("CARGO_PKG_VERSION").into() };
     sender.json(&hello).await?;
     let first = rt::timeout(WELCOME_MAX, receiver.json::<ToNode>()).await;
     match first.ok_or_else(|| closed("the member did not answer in time"))?? {
         Some(ToNode::Elsewhere { leader }) => return Ok(SessionEnd::Redirected(leader)),
         Some(message @ ToNode::Welcome { .. }) => {
-            // Drop messages that were queued for the previous session. The sync loop sends its reports again.
+            // Drop messages that were queued for the previous session. The sync loop sends its
+            // reports again.
             while outbox.try_recv().is_ok() {}
             on_welcome();
             inbox.send(message).await.map_err(|_| closed("the agent is stopping"))?;
         }
-        Some(_) => return Err(FrameError::Malformed("the first message of a member must be Welcome".into()).into()),
+        Some(_) => {
+            return Err(FrameError::Malformed(
+                "the first message of a member must be Welcome".into(),
+            )
+            .into());
+        }
         None => return Err(closed("the member gave no answer")),
     }
     let receiving = std::pin::pin!(receive(receiver, inbox));

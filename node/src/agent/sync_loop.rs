@@ -1,8 +1,10 @@
-//! The agent's event loop (kubelet: `syncLoop`). It turns the leader's messages and the runtime's changes into pod actions and status
-//! reports. `pod::plan` decides the actions and `pod::status` the status.
+//! The agent's event loop (kubelet: `syncLoop`). It turns the leader's messages and the runtime's
+//! changes into pod actions and status reports. `pod::plan` decides the actions and `pod::status`
+//! the status.
 //!
-//! The loop never waits for the runtime, the network or a disk: its handlers are not `async`. Each such call runs in its own task and
-//! returns as a [`LoopEvent`], so a call that hangs delays only the pod that needs it.
+//! The loop never waits for the runtime, the network or a disk: its handlers are not `async`. Each
+//! such call runs in its own task and returns as a [`LoopEvent`], so a call that hangs delays only
+//! the pod that needs it.
 mod persistent_volumes;
 mod save_and_restore;
 
@@ -20,7 +22,9 @@ use super::pressure::ResourceMeter;
 use super::resolver::{self, PodDefaults};
 use super::usage::UsageReporter;
 use super::{node_object, observe};
-use crate::limits::{MEASURE_EVERY, NODE_STATUS_EVERY, REGISTER_AGAIN, RELIST_EVERY, RELIST_WITHOUT_EVENTS};
+use crate::limits::{
+    MEASURE_EVERY, NODE_STATUS_EVERY, REGISTER_AGAIN, RELIST_EVERY, RELIST_WITHOUT_EVENTS,
+};
 use crate::network::address::Cidr;
 use crate::pod::admission::{self, Rejection, Requests};
 use crate::pod::env::Sources;
@@ -53,7 +57,8 @@ const PODS: &str = "pods";
 pub(crate) enum LoopEvent {
     Connected,
     Disconnected,
-    /// A call beside the loop panicked. The loop panics too, because it would otherwise wait for the result for ever.
+    /// A call beside the loop panicked. The loop panics too, because it would otherwise wait for
+    /// the result for ever.
     Panicked(Box<dyn Any + Send>),
     Message(ToNode),
     Offline(OfflineEvent),
@@ -96,7 +101,8 @@ pub(crate) struct SyncLoop {
     /// Requests a new list of images.
     relist_images: Sender<()>,
     connected: bool,
-    /// A leader has sent all objects at least once. Only then may the agent remove pods that are not in the cache.
+    /// A leader has sent all objects at least once. Only then may the agent remove pods that are
+    /// not in the cache.
     cache_synced: bool,
     /// A session has started. Unacknowledged reports are sent again when the cache has caught up.
     new_session: bool,
@@ -150,7 +156,8 @@ impl SyncLoop {
         }
     }
 
-    /// Runs until the future is dropped, which affects no pod. Stores the cache's revision in `revision`.
+    /// Runs until the future is dropped, which affects no pod. Stores the cache's revision in
+    /// `revision`.
     pub(crate) async fn run(
         mut self,
         mut events: UnboundedReceiver<LoopEvent>,
@@ -179,7 +186,9 @@ impl SyncLoop {
             revision.store(self.cache.revision, Ordering::SeqCst);
             let now = rt::wall();
             self.run_timers(now);
-            timer.reset(rt::now().after(Duration::from_millis(self.next_timer(now).saturating_sub(now))));
+            timer.reset(
+                rt::now().after(Duration::from_millis(self.next_timer(now).saturating_sub(now))),
+            );
         }
     }
 
@@ -188,11 +197,14 @@ impl SyncLoop {
         let events = self.events.clone();
         rt::spawn_may_block(name, async move {
             // If the agent has stopped, the next one finds the effect in the runtime.
-            let _ = events.send(AssertUnwindSafe(call).catch_unwind().await.unwrap_or_else(LoopEvent::Panicked));
+            let _ = events.send(
+                AssertUnwindSafe(call).catch_unwind().await.unwrap_or_else(LoopEvent::Panicked),
+            );
         });
     }
 
-    /// The time of the next timer. Work that cannot start yet is left out, because the loop would spin on it.
+    /// The time of the next timer. Work that cannot start yet is left out, because the loop would
+    /// spin on it.
     fn next_timer(&self, now: u64) -> u64 {
         let pods = self.pods.values().map(|state| state.sync_at);
         let register = self.register_at.filter(|_| self.connected);
@@ -212,8 +224,12 @@ impl SyncLoop {
         if self.has_objects() {
             self.sync_state_file(now);
             while let Some(part) = self.network.begin_due(now) {
-                let update = self.network.update(part, &self.cache, self.pod_range(), &self.defaults.domain);
-                self.spawn(part.name(), async move { LoopEvent::NetworkUpdated(part, update.await) });
+                let update =
+                    self.network.update(part, &self.cache, self.pod_range(), &self.defaults.domain);
+                self.spawn(
+                    part.name(),
+                    async move { LoopEvent::NetworkUpdated(part, update.await) },
+                );
             }
         }
         if self.cache_synced && self.orphans.begin_search(now) && !injected(Bug::NeverSweeps) {
@@ -228,7 +244,9 @@ impl SyncLoop {
         match event {
             LoopEvent::Panicked(payload) => resume_unwind(payload),
             LoopEvent::Connected => self.connected = true,
-            LoopEvent::Disconnected => (self.connected, self.reclaims.current, self.register_at) = (false, false, None),
+            LoopEvent::Disconnected => {
+                (self.connected, self.reclaims.current, self.register_at) = (false, false, None)
+            }
             LoopEvent::Message(message) => self.handle_message(message),
             LoopEvent::Offline(event) => self.handle_offline(event),
             LoopEvent::RuntimeChanged(uid) => self.request_sync(&uid),
@@ -259,11 +277,14 @@ impl SyncLoop {
             }
             LoopEvent::Health(update) => {
                 if self.health.apply(update) {
-                    self.register_at = self.register_at.map(|at| at.min(rt::wall() + REGISTER_AGAIN));
+                    self.register_at =
+                        self.register_at.map(|at| at.min(rt::wall() + REGISTER_AGAIN));
                 }
             }
             LoopEvent::OrphansListed(listing) => self.remove_orphans(listing),
-            LoopEvent::OrphanRemoved(uid, result) => self.orphans.finish_removal(&uid, result, rt::wall()),
+            LoopEvent::OrphanRemoved(uid, result) => {
+                self.orphans.finish_removal(&uid, result, rt::wall())
+            }
         }
     }
 
@@ -280,7 +301,9 @@ impl SyncLoop {
             }
             ToNode::Set { resource, object } => match self.cache.insert(resource, object.get()) {
                 Ok(key) => self.handle_change(&key),
-                Err(error) => tracing::warn!(error, "cannot parse an object from the leader; ignoring it"),
+                Err(error) => {
+                    tracing::warn!(error, "cannot parse an object from the leader; ignoring it")
+                }
             },
             ToNode::Gone { resource, namespace, name } => {
                 let key = ObjectKey { resource, namespace, name };
@@ -293,7 +316,10 @@ impl SyncLoop {
                 self.pods.values_mut().for_each(|state| state.handle_response(id, &error, now));
             }
             ToNode::Token { id, token, expires, error } => {
-                self.handle_token(id, if error.is_empty() { Ok((token, expires)) } else { Err(&error) });
+                self.handle_token(
+                    id,
+                    if error.is_empty() { Ok((token, expires)) } else { Err(&error) },
+                );
             }
             ToNode::Pong { .. } | ToNode::Elsewhere { .. } => {}
         }
@@ -331,7 +357,9 @@ impl SyncLoop {
         let now = rt::wall();
         match key.resource.as_str() {
             PODS => self.handle_pod_change(key),
-            "services" | ENDPOINT_SLICES => self.network.schedule(&[NetworkPart::Services, NetworkPart::Dns], now),
+            "services" | ENDPOINT_SLICES => {
+                self.network.schedule(&[NetworkPart::Services, NetworkPart::Dns], now)
+            }
             ROUTES => self.network.schedule_routes(&self.cache, now),
             "nodes" if key.name == self.interfaces.node => self.handle_node_change(),
             "persistentvolumes" => self.handle_volume_change(key),
@@ -342,10 +370,14 @@ impl SyncLoop {
                 let refers_to_it = |state: &PodState| {
                     let pod = self.cache.get(&ObjectKey::new(PODS, &state.namespace, &state.name));
                     pod.is_some_and(|pod| {
-                        references::config_maps(pod).chain(references::secrets(pod)).any(|name| name == key.name)
+                        references::config_maps(pod)
+                            .chain(references::secrets(pod))
+                            .any(|name| name == key.name)
                     })
                 };
-                for uid in self.select_pods(|state| state.namespace == key.namespace && refers_to_it(state)) {
+                for uid in self
+                    .select_pods(|state| state.namespace == key.namespace && refers_to_it(state))
+                {
                     self.invalidate_volumes(&uid);
                 }
             }
@@ -354,8 +386,15 @@ impl SyncLoop {
     }
 
     fn handle_pod_change(&mut self, key: &ObjectKey) {
-        let uid = self.cache.get(key).and_then(|pod| pod["metadata"]["uid"].as_str()).unwrap_or_default().to_owned();
-        for other in self.select_pods(|state| state.namespace == key.namespace && state.name == key.name) {
+        let uid = self
+            .cache
+            .get(key)
+            .and_then(|pod| pod["metadata"]["uid"].as_str())
+            .unwrap_or_default()
+            .to_owned();
+        for other in
+            self.select_pods(|state| state.namespace == key.namespace && state.name == key.name)
+        {
             if let Some(state) = self.pods.get_mut(&other).filter(|_| other != uid) {
                 state.mark_deleted(&Millis(rt::wall()).rfc3339());
                 self.request_sync(&other);
@@ -373,13 +412,16 @@ impl SyncLoop {
     fn handle_node_change(&mut self) {
         self.network.schedule(&NetworkPart::ALL, rt::wall());
         let Some(node) = self.node() else {
-            return tracing::warn!("the Node object was deleted; start the agent with a new token to register again");
+            return tracing::warn!(
+                "the Node object was deleted; start the agent with a new token to register again"
+            );
         };
         let mut outdated = node_object::has_new_resources(&node["status"]);
         if let Some(cidr) = self.pod_cidr().filter(|_| self.interfaces.network.is_some()) {
             let (interfaces, cidr) = (self.interfaces.clone(), cidr.to_owned());
             rt::blocking("pod CIDR", move || interfaces.set_pod_cidr(&cidr));
-            // Answering every change would never end: two updates with different timestamps would trigger each other.
+            // Answering every change would never end: two updates with different timestamps would
+            // trigger each other.
             outdated |= node_object::is_ready(node) != Some(self.not_ready_message().is_none());
             outdated |= injected(Bug::AnswersItself);
         }
@@ -391,7 +433,9 @@ impl SyncLoop {
     /// Admits or rejects new pods, the oldest first. The cache must have all pods of this node.
     fn admit_new_pods(&mut self) {
         let mut new = self.select_pods(|state| state.admission.is_none());
-        new.sort_by_key(|uid| self.pods[uid].pod.as_ref().ok().map(|pod| &pod.metadata.creation_timestamp));
+        new.sort_by_key(|uid| {
+            self.pods[uid].pod.as_ref().ok().map(|pod| &pod.metadata.creation_timestamp)
+        });
         for uid in new {
             let state = &self.pods[&uid];
             let pod = self.cache.get(&ObjectKey::new(PODS, &state.namespace, &state.name));
@@ -410,7 +454,10 @@ impl SyncLoop {
     /// Applies the pending resizes for which the node has enough resources.
     fn resize_pods(&mut self) {
         for uid in self.select_pods(|state| state.pending_resize().is_some()) {
-            let (Some(node), Some(requests)) = (self.node(), self.pods[&uid].pending_resize()) else { continue };
+            let (Some(node), Some(requests)) = (self.node(), self.pods[&uid].pending_resize())
+            else {
+                continue;
+            };
             let fits = admission::resize(requests, node, &self.allocated_to_others(&uid));
             if self.pods.get_mut(&uid).is_some_and(|state| state.resize(fits)) {
                 self.request_sync(&uid);
@@ -419,7 +466,8 @@ impl SyncLoop {
     }
 
     fn allocated_to_others(&self, uid: &str) -> Vec<&Requests> {
-        let others = self.pods.iter().filter(|(other, state)| *other != uid && state.holds_resources());
+        let others =
+            self.pods.iter().filter(|(other, state)| *other != uid && state.holds_resources());
         others.map(|(_, state)| &state.requests).collect()
     }
 
@@ -462,7 +510,11 @@ impl SyncLoop {
                 self.sync_pod(uid, now);
             }
             Err(error) => {
-                tracing::warn!(pod = state.full_name(), error, "listing the pod's containers failed; will retry");
+                tracing::warn!(
+                    pod = state.full_name(),
+                    error,
+                    "listing the pod's containers failed; will retry"
+                );
             }
         }
         if self.pods.get(uid).is_some_and(|state| state.listing.is_requested()) {
@@ -472,7 +524,9 @@ impl SyncLoop {
 
     /// Starts the pod's next actions and reports its status (kubelet: `SyncPod`).
     fn sync_pod(&mut self, uid: &str, now: u64) {
-        let Some(state) = self.pods.get_mut(uid).filter(|state| state.admission.is_some()) else { return };
+        let Some(state) = self.pods.get_mut(uid).filter(|state| state.admission.is_some()) else {
+            return;
+        };
         let Some(pod) = state.pod.clone().ok().filter(|_| !state.removed) else {
             if state.deleted {
                 self.pods.remove(uid);
@@ -490,7 +544,9 @@ impl SyncLoop {
             let has_tokens = state.tokens.complete(&pod);
             self.request_tokens(uid);
             // Volumes wait for their tokens. The arrival of a token triggers another sync.
-            for action in plan.actions.into_iter().filter(|action| has_tokens || *action != Action::Volumes) {
+            for action in
+                plan.actions.into_iter().filter(|action| has_tokens || *action != Action::Volumes)
+            {
                 self.start_action(uid, &pod, action, now);
             }
             self.refresh_volumes(uid);
@@ -502,7 +558,11 @@ impl SyncLoop {
         let Some(state) = self.pods.get_mut(uid) else { return };
         state.begin(&action, now);
         let sandbox = state.observed.sandbox.clone().unwrap_or_default();
-        let ip = if pod.spec.host_network { Some(self.machine.ip.clone()) } else { sandbox.ips.first().cloned() };
+        let ip = if pod.spec.host_network {
+            Some(self.machine.ip.clone())
+        } else {
+            sandbox.ips.first().cloned()
+        };
         let mut sources = self.sources(&self.pods[uid]);
         if action == Action::Volumes {
             sources.persistent_volumes = self.persistent_volumes(&self.pods[uid]);
@@ -520,27 +580,34 @@ impl SyncLoop {
             events: self.pod_events.0.clone(),
         };
         let (interfaces, uid) = (self.interfaces.clone(), uid.to_owned());
-        self.spawn(
-            "pod action",
-            async move { LoopEvent::ActionFinished(uid, actions::perform(interfaces, request).await) },
-        );
+        self.spawn("pod action", async move {
+            LoopEvent::ActionFinished(uid, actions::perform(interfaces, request).await)
+        });
     }
 
     /// Sends the pod's status if it has changed.
     fn report_status(&mut self, uid: &str) {
         let Some(state) = self.pods.get_mut(uid) else { return };
         // Before the first listing, a restarted agent would report running containers as waiting.
-        if !self.connected || !self.cache_synced || state.deleted || !state.listing.has_succeeded() {
+        if !self.connected || !self.cache_synced || state.deleted || !state.listing.has_succeeded()
+        {
             return;
         }
-        let (now, host) = (rt::wall(), HostInfo { ip: self.machine.ip.clone(), runtime: self.runtime.scheme.clone() });
+        let (now, host) = (
+            rt::wall(),
+            HostInfo { ip: self.machine.ip.clone(), runtime: self.runtime.scheme.clone() },
+        );
         let previous = state.status.as_ref();
         let status = match (&state.pod, &state.admission) {
             _ if state.removed => None,
-            (Ok(pod), Some(Err(rejection))) => Some(status::rejected(pod, rejection, previous, now)),
+            (Ok(pod), Some(Err(rejection))) => {
+                Some(status::rejected(pod, rejection, previous, now))
+            }
             (Ok(pod), _) if status::is_frozen(pod, &state.observed) => Some(status::frozen(pod)),
             (Ok(pod), _) => Some(status::generate(pod, &state.observed, previous, &host, now)),
-            (Err(error), _) => Some(previous.cloned().unwrap_or_else(|| status::unreadable(error, &host, now))),
+            (Err(error), _) => {
+                Some(previous.cloned().unwrap_or_else(|| status::unreadable(error, &host, now)))
+            }
         };
         if let Some(status) = &status {
             for event in back_offs(previous, status) {
@@ -548,14 +615,19 @@ impl SyncLoop {
             }
             state.status = Some(status.clone());
         }
-        if !state.should_report(status.as_ref(), now) || (state.has_new_end() && self.offline.saves.hold_report(uid)) {
+        if !state.should_report(status.as_ref(), now)
+            || (state.has_new_end() && self.offline.saves.hold_report(uid))
+        {
             return;
         }
         self.last_request += 1;
-        let (id, namespace, name, uid) = (self.last_request, state.namespace.clone(), state.name.clone(), uid.into());
+        let (id, namespace, name, uid) =
+            (self.last_request, state.namespace.clone(), state.name.clone(), uid.into());
         let message = match status.as_ref().map(serde_json::value::to_raw_value) {
             None => FromNode::Removed { id, namespace, name, uid },
-            Some(Ok(status)) => FromNode::Status { id, resource: PODS.into(), namespace, name, uid, status },
+            Some(Ok(status)) => {
+                FromNode::Status { id, resource: PODS.into(), namespace, name, uid, status }
+            }
             Some(Err(_)) => return,
         };
         // If the outbox is full, the next sync sends the status.
@@ -568,7 +640,10 @@ impl SyncLoop {
     fn request_tokens(&mut self, uid: &str) {
         let now = rt::wall();
         let Some(state) = self.pods.get_mut(uid) else { return };
-        let Some(pod) = state.live_pod().filter(|pod| pod.metadata.deletion_timestamp.is_none()) else { return };
+        let Some(pod) = state.live_pod().filter(|pod| pod.metadata.deletion_timestamp.is_none())
+        else {
+            return;
+        };
         if let Some(at) = state.tokens.next_due(&pod).filter(|at| *at > now) {
             state.sync_at = state.sync_at.min(at);
         }
@@ -592,7 +667,9 @@ impl SyncLoop {
     fn handle_token(&mut self, id: u64, response: Result<(String, u64), &str>) {
         let now = rt::wall();
         let mut pods = self.pods.iter_mut();
-        let owner = pods.find_map(|(uid, state)| state.handle_token(id, response.clone(), now).then(|| uid.clone()));
+        let owner = pods.find_map(|(uid, state)| {
+            state.handle_token(id, response.clone(), now).then(|| uid.clone())
+        });
         let Some(uid) = owner else { return };
         self.offline.saves.record_change();
         if let Err(error) = response
@@ -613,19 +690,25 @@ impl SyncLoop {
     }
 
     fn refresh_volumes(&mut self, uid: &str) {
-        let Some(pod) = self.pods.get_mut(uid).and_then(PodState::begin_volume_refresh) else { return };
-        let (volumes, sources, uid) = (self.interfaces.volumes.clone(), self.sources(&self.pods[uid]), uid.to_owned());
-        self.spawn(
-            "volume refresh",
-            async move { LoopEvent::VolumesRefreshed(uid, volumes.set_up(&pod, &sources).await) },
-        );
+        let Some(pod) = self.pods.get_mut(uid).and_then(PodState::begin_volume_refresh) else {
+            return;
+        };
+        let (volumes, sources, uid) =
+            (self.interfaces.volumes.clone(), self.sources(&self.pods[uid]), uid.to_owned());
+        self.spawn("volume refresh", async move {
+            LoopEvent::VolumesRefreshed(uid, volumes.set_up(&pod, &sources).await)
+        });
     }
 
     fn handle_refreshed_volumes(&mut self, uid: &str, result: Result<(), String>) {
         let Some(state) = self.pods.get_mut(uid) else { return };
         state.finish_volume_refresh();
         if let Err(error) = result {
-            tracing::warn!(pod = state.full_name(), error, "updating a volume failed; the pod keeps the old files");
+            tracing::warn!(
+                pod = state.full_name(),
+                error,
+                "updating a volume failed; the pod keeps the old files"
+            );
             self.record_pod_event(uid, &Event::warning("FailedMount", "", error));
         }
         // The plan starts no container and removes no pod during a refresh.
@@ -635,11 +718,15 @@ impl SyncLoop {
     /// Measures the pods that have a storage limit.
     fn measure_disk_usage(&mut self, now: u64) {
         self.measure_at = now + MEASURE_EVERY;
-        let pods: Vec<Arc<Pod>> = self.pods.values_mut().filter_map(PodState::begin_measurement).collect();
+        let pods: Vec<Arc<Pod>> =
+            self.pods.values_mut().filter_map(PodState::begin_measurement).collect();
         for pod in pods {
             let interfaces = self.interfaces.clone();
             self.spawn("disk usage", async move {
-                LoopEvent::DiskMeasured(pod.metadata.uid.clone(), actions::disk_usage(&interfaces, &pod).await)
+                LoopEvent::DiskMeasured(
+                    pod.metadata.uid.clone(),
+                    actions::disk_usage(&interfaces, &pod).await,
+                )
             });
         }
     }
@@ -647,7 +734,11 @@ impl SyncLoop {
     fn evict_if_over_limit(&mut self, uid: &str, usage: &DiskUsage) {
         let Some(state) = self.pods.get_mut(uid) else { return };
         state.measuring = false;
-        let Some(message) = state.pod.as_ref().ok().and_then(|pod| storage::exceeded_limit(pod, usage)) else { return };
+        let Some(message) =
+            state.pod.as_ref().ok().and_then(|pod| storage::exceeded_limit(pod, usage))
+        else {
+            return;
+        };
         state.observed.evicted = Some(message.clone());
         self.record_pod_event(uid, &Event::warning("Evicted", "", message));
         self.request_sync(uid);
@@ -656,15 +747,22 @@ impl SyncLoop {
     fn list_orphans(&self) {
         let (interfaces, known) = (self.interfaces.clone(), self.select_pods(|_| true));
         self.spawn("orphan listing", async move {
-            LoopEvent::OrphansListed(health::with_timeout(interfaces.runtime.list(None)).await.map(|views| {
-                let uids = views.into_iter().map(|view| view.uid).chain(interfaces.pods_with_volumes());
-                uids.filter(|uid| !known.contains(uid)).collect()
-            }))
+            LoopEvent::OrphansListed(health::with_timeout(interfaces.runtime.list(None)).await.map(
+                |views| {
+                    let uids = views
+                        .into_iter()
+                        .map(|view| view.uid)
+                        .chain(interfaces.pods_with_volumes());
+                    uids.filter(|uid| !known.contains(uid)).collect()
+                },
+            ))
         });
     }
 
     fn remove_orphans(&mut self, listing: Result<BTreeSet<String>, String>) {
-        for uid in self.orphans.finish_search(listing, |uid| self.pods.contains_key(uid), rt::wall()) {
+        for uid in
+            self.orphans.finish_search(listing, |uid| self.pods.contains_key(uid), rt::wall())
+        {
             let interfaces = self.interfaces.clone();
             self.spawn("orphan removal", async move {
                 let result = actions::remove(&interfaces, &uid, None).await;
@@ -695,7 +793,10 @@ impl SyncLoop {
     }
 
     fn record_pod_event(&mut self, uid: &str, event: &Event) {
-        let Some(Ok(pod)) = self.pods.get(uid).filter(|_| self.connected).map(|state| &state.pod) else { return };
+        let Some(Ok(pod)) = self.pods.get(uid).filter(|_| self.connected).map(|state| &state.pod)
+        else {
+            return;
+        };
         let object = self.recorder.pod_event(&self.interfaces.node, pod, event, rt::wall());
         self.send_event(object);
     }
@@ -723,7 +824,12 @@ impl SyncLoop {
             tokens: state.tokens.texts(),
             node_name: self.interfaces.node.clone(),
             host_ip: self.machine.ip.clone(),
-            pod_ips: state.observed.sandbox.as_ref().map(|sandbox| sandbox.ips.clone()).unwrap_or_default(),
+            pod_ips: state
+                .observed
+                .sandbox
+                .as_ref()
+                .map(|sandbox| sandbox.ips.clone())
+                .unwrap_or_default(),
             cpu_milli: self.machine.cores * 1_000,
             memory_bytes: self.machine.memory_bytes,
             ..self.cache.sources(&state.namespace)

@@ -1,6 +1,6 @@
-//! Tracks the service account tokens of one pod's volumes, and decides when to request them (kubelet: token manager).
-//! Pure.
-//! Tokens are stored in memory, in the pod's volumes and in the state file.
+//! Tracks the service account tokens of one pod's volumes, and decides when to request them
+//! (kubelet: token manager). Pure. Tokens are stored in memory, in the pod's volumes and in the
+//! state file.
 use crate::limits::{REPORT_AGAIN_AFTER, TOKEN_AGE_MAX, TOKEN_ASK_AGAIN};
 use crate::pod::env::TokenKey;
 use crate::pod::spec::Pod;
@@ -30,7 +30,8 @@ impl Tokens {
     /// The tokens to request at `now`: missing ones, and those that are due for renewal.
     #[must_use]
     pub(crate) fn due(&self, pod: &Pod, now: u64) -> Vec<TokenKey> {
-        let free = |key: &TokenKey| self.requested.get(key).is_none_or(|(_, retry_at)| *retry_at <= now);
+        let free =
+            |key: &TokenKey| self.requested.get(key).is_none_or(|(_, retry_at)| *retry_at <= now);
         let old = |key: &TokenKey| self.issued.get(key).is_none_or(|issued| issued.renew_at <= now);
         tokens(pod).into_iter().filter(|key| old(key) && free(key)).collect()
     }
@@ -60,17 +61,31 @@ impl Tokens {
         self.requested.clear();
     }
 
-    /// Handles a response: a token and its expiry, or an error. Returns whether this pod made the request.
-    pub(crate) fn handle_response(&mut self, id: u64, answer: Result<(String, u64), &str>, now: u64) -> bool {
-        let Some(key) = self.requested.iter().find(|(_, (requested, _))| *requested == id).map(|(key, _)| key.clone())
+    /// Handles a response: a token and its expiry, or an error. Returns whether this pod made the
+    /// request.
+    pub(crate) fn handle_response(
+        &mut self,
+        id: u64,
+        answer: Result<(String, u64), &str>,
+        now: u64,
+    ) -> bool {
+        let Some(key) = self
+            .requested
+            .iter()
+            .find(|(_, (requested, _))| *requested == id)
+            .map(|(key, _)| key.clone())
         else {
             return false;
         };
         match answer {
             Ok((token, expires)) => {
-                // Like the kubelet, renew after 80 % of the lifetime, and after a day at the latest.
+                // Like the kubelet, renew after 80 % of the lifetime, and after a day at the
+                // latest.
                 let life = expires.saturating_sub(now) / 5 * 4;
-                self.issued.insert(key.clone(), IssuedToken { token, renew_at: now + life.min(TOKEN_AGE_MAX) });
+                self.issued.insert(
+                    key.clone(),
+                    IssuedToken { token, renew_at: now + life.min(TOKEN_AGE_MAX) },
+                );
                 self.requested.remove(&key);
             }
             Err(_) => _ = self.requested.insert(key, (id, now + TOKEN_ASK_AGAIN)),
@@ -83,7 +98,8 @@ impl Tokens {
         SavedTokens(self.issued.clone().into_iter().collect())
     }
 
-    /// Adds saved tokens, even expired ones: the pod's volumes need them, and the next session renews them.
+    /// Adds saved tokens, even expired ones: the pod's volumes need them, and the next session
+    /// renews them.
     pub(crate) fn restore(&mut self, saved: SavedTokens) {
         for (key, token) in saved.0 {
             self.issued.entry(key).or_insert(token);
@@ -105,24 +121,34 @@ mod tests {
     #[test]
     fn tokens_are_asked_for_kept_and_renewed() {
         let source = json!({"serviceAccountToken": {"path": "token", "expirationSeconds": 600}});
-        let pod = Pod::read(
-            &json!({"metadata": {"name": "p", "namespace": "d", "uid": "u"}, "spec": {"containers": [{"name": "c"}],
-            "volumes": [{"name": "v", "projected": {"sources": [source]}}]}}),
-        )
+        let pod = Pod::read(&json!({
+            "metadata": {"name": "p", "namespace": "d", "uid": "u"},
+            "spec": {
+                "containers": [{"name": "c"}],
+                "volumes": [{"name": "v", "projected": {"sources": [source]}}],
+            },
+        }))
         .expect("a pod");
         let mut tokens = Tokens::default();
         let due = tokens.due(&pod, 5);
         assert_eq!(due, [TokenKey { audience: String::new(), seconds: 600 }]);
         tokens.record_request(due[0].clone(), 1, 5);
         assert!(tokens.due(&pod, 6).is_empty() && !tokens.complete(&pod));
-        assert!(!tokens.handle_response(2, Ok((String::new(), 0)), 6), "the response to another pod's request");
+        assert!(
+            !tokens.handle_response(2, Ok((String::new(), 0)), 6),
+            "the response to another pod's request"
+        );
         assert!(tokens.handle_response(1, Err("no"), 6));
         assert!(tokens.due(&pod, 7).is_empty(), "a refused request waits before its retry");
         tokens.forget_requests();
         tokens.record_request(tokens.due(&pod, 7)[0].clone(), 3, 7);
         assert!(tokens.handle_response(3, Ok(("t".into(), 600_007)), 7) && tokens.complete(&pod));
         assert_eq!(
-            (tokens.next_due(&pod), tokens.due(&pod, 480_000).len(), tokens.due(&pod, 480_007).len()),
+            (
+                tokens.next_due(&pod),
+                tokens.due(&pod, 480_000).len(),
+                tokens.due(&pod, 480_007).len()
+            ),
             (Some(480_007), 0, 1)
         );
         assert!(

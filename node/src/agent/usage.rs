@@ -1,4 +1,5 @@
-//! Samples the CPU and memory usage of the node and its pods, and reports it to the leader (kubelet: `/metrics/resource`).
+//! Samples the CPU and memory usage of the node and its pods, and reports it to the leader
+//! (kubelet: `/metrics/resource`).
 use super::health::with_timeout;
 use super::pressure::ResourceMeter;
 use crate::runtime::{ContainerStats, Counters, Runtime};
@@ -25,7 +26,11 @@ pub(crate) struct UsageReporter {
 
 impl UsageReporter {
     /// Starts the task. It reads nothing until it is enabled.
-    pub(crate) fn start(runtime: Arc<dyn Runtime>, meter: Arc<dyn ResourceMeter>, outbox: Sender<FromNode>) -> Self {
+    pub(crate) fn start(
+        runtime: Arc<dyn Runtime>,
+        meter: Arc<dyn ResourceMeter>,
+        outbox: Sender<FromNode>,
+    ) -> Self {
         let (enabled, (requests, requested)) = (Arc::<AtomicBool>::default(), mpsc::channel(1));
         rt::spawn_may_block("usage", run(runtime, meter, outbox, enabled.clone(), requested));
         Self { enabled, requests }
@@ -58,12 +63,16 @@ async fn run(
             continue;
         }
         let containers = with_timeout(runtime.stats()).await;
-        if let (false, Err(error)) = (std::mem::replace(&mut failing, containers.is_err()), &containers) {
+        if let (false, Err(error)) =
+            (std::mem::replace(&mut failing, containers.is_err()), &containers)
+        {
             tracing::warn!(error, "reading the usage of containers failed; will retry");
-            // After a single failure the leader keeps the last report. Later reports have only the node's own usage.
+            // After a single failure the leader keeps the last report. Later reports have only the
+            // node's own usage.
             continue;
         }
-        let (report, complete) = readings.add(rt::now(), meter.counters(), containers.unwrap_or_default());
+        let (report, complete) =
+            readings.add(rt::now(), meter.counters(), containers.unwrap_or_default());
         // If the outbox is full, the next report replaces this one.
         let _ = outbox.try_send(FromNode::Usage(report));
         if !complete {
@@ -73,8 +82,8 @@ async fn run(
     }
 }
 
-/// Recent readings of CPU time by container id, the oldest first. Several are kept, so that an early report for a new container does
-/// not shorten the windows of the others.
+/// Recent readings of CPU time by container id, the oldest first. Several are kept, so that an
+/// early report for a new container does not shorten the windows of the others.
 #[derive(Default)]
 struct Readings(VecDeque<(rt::Instant, BTreeMap<String, u64>)>);
 
@@ -95,7 +104,8 @@ impl Readings {
         }
         let node = machine.and_then(|counters| self.sample(now, MACHINE, counters));
         let mut report = UsageReport { node, pods: BTreeMap::new() };
-        let mut reading: BTreeMap<_, _> = machine.iter().map(|counters| (MACHINE.into(), counters.cpu_nanos)).collect();
+        let mut reading: BTreeMap<_, _> =
+            machine.iter().map(|counters| (MACHINE.into(), counters.cpu_nanos)).collect();
         let mut incomplete = Vec::new();
         for ContainerStats { id, pod_uid, name, counters } in containers {
             if let Some(Sample { window, total, .. }) = self.sample(now, &id, counters) {
@@ -116,12 +126,16 @@ impl Readings {
         (report, complete)
     }
 
-    /// Compares `counters` with the oldest reading of `id`. Readings from before a reset of the counter are skipped.
+    /// Compares `counters` with the oldest reading of `id`. Readings from before a reset of the
+    /// counter are skipped.
     fn sample(&self, now: rt::Instant, id: &str, counters: Counters) -> Option<Sample> {
         self.0.iter().find_map(|(at, reading)| {
             let used = counters.cpu_nanos.checked_sub(*reading.get(id)?)?;
             let window = u64::try_from(now.since(*at).as_millis()).ok()?;
-            let total = Usage { cpu: used.checked_mul(1_000)?.checked_div(window)?, memory: counters.memory_bytes };
+            let total = Usage {
+                cpu: used.checked_mul(1_000)?.checked_div(window)?,
+                memory: counters.memory_bytes,
+            };
             Some(Sample { window, total, containers: Vec::new() })
         })
     }
@@ -140,7 +154,8 @@ mod tests {
                 let counters = Counters { cpu_nanos: millis * 1_000_000, memory_bytes: 1 };
                 ContainerStats { id: id.into(), pod_uid: "p".into(), name: id.into(), counters }
             });
-            let (report, complete) = readings.add(rt::Instant(second * 1_000_000_000), None, stats.collect());
+            let (report, complete) =
+                readings.add(rt::Instant(second * 1_000_000_000), None, stats.collect());
             assert_eq!(complete, !report.pods.is_empty());
             report.pods.get("p").map(|pod| (pod.window, pod.total.cpu / 1_000_000))
         };
@@ -148,7 +163,11 @@ mod tests {
         assert_eq!(add(2, &[("a", 1_500)]), Some((2_000, 500)));
         assert_eq!(add(17, &[("a", 3_000)]), Some((15_000, 100)));
         assert_eq!(add(20, &[("a", 3_000), ("b", 0)]), None);
-        assert_eq!(add(22, &[("a", 3_500), ("b", 2_000)]), Some((20_000, 1_100)), "a keeps its long window");
+        assert_eq!(
+            add(22, &[("a", 3_500), ("b", 2_000)]),
+            Some((20_000, 1_100)),
+            "a keeps its long window"
+        );
         assert_eq!(add(37, &[("a", 10)]), None, "the counter was reset");
         assert_eq!(add(200, &[("a", 20)]), None, "the last reading is too old");
     }

@@ -1,4 +1,5 @@
-//! A small binary for tests with only the shim, the DNS server and the program of the built-in image.
+//! A small binary for tests with only the shim, the DNS server and the program of the built-in
+//! image.
 fn main() {
     let args: Vec<String> = std::env::args().skip(1).collect();
     let code = match args.first().map(String::as_str) {
@@ -6,7 +7,9 @@ fn main() {
         Some("node-dns") => node::dns::server::main(&args[1..]),
         Some("hello") => node::hello_server::main(args.get(1).map(String::as_str)),
         _ => {
-            eprintln!("usage: rutter-shim pod-shim DIRECTORY | node-dns DIRECTORY RESOLV.CONF | hello");
+            eprintln!(
+                "usage: rutter-shim pod-shim DIRECTORY | node-dns DIRECTORY RESOLV.CONF | hello"
+            );
             2
         }
     };

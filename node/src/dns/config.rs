@@ -31,7 +31,10 @@ impl ServerConfig {
         let (mut upstreams, warnings) = Upstreams::read(inputs.settings.as_ref());
         upstreams.own = own_addresses(inputs, range.gateway());
         let zone = Zone::new(inputs);
-        (Self { address: range.gateway(), length: range.length, foreign_pods, zone, upstreams }, warnings)
+        (
+            Self { address: range.gateway(), length: range.length, foreign_pods, zone, upstreams },
+            warnings,
+        )
     }
 
     /// Whether this address is in the range of this node's pods.
@@ -45,8 +48,11 @@ impl ServerConfig {
 /// The addresses that reach this server: its listen address and the cluster IP of the DNS Service.
 fn own_addresses(inputs: &DnsInputs, address: Ipv4Addr) -> Vec<IpAddr> {
     let ours = |service: &&Value| is_cluster_dns(service) && !has_selector(service);
-    let addresses =
-        inputs.services.iter().filter(ours).filter_map(|service| service["spec"]["clusterIP"].as_str()?.parse().ok());
+    let addresses = inputs
+        .services
+        .iter()
+        .filter(ours)
+        .filter_map(|service| service["spec"]["clusterIP"].as_str()?.parse().ok());
     [IpAddr::V4(address)].into_iter().chain(addresses).collect()
 }
 
@@ -56,7 +62,8 @@ pub fn is_cluster_dns(service: &Value) -> bool {
     service["metadata"]["namespace"] == "kube-system" && service["metadata"]["name"] == "kube-dns"
 }
 
-/// Whether the Service has a selector. If the DNS Service has one, its pods serve DNS instead of the nodes.
+/// Whether the Service has a selector. If the DNS Service has one, its pods serve DNS instead of
+/// the nodes.
 #[must_use]
 pub fn has_selector(service: &Value) -> bool {
     service["spec"]["selector"].as_object().is_some_and(|selector| !selector.is_empty())
@@ -74,14 +81,16 @@ pub struct Upstreams {
 }
 
 impl Upstreams {
-    /// Parses `stubDomains` and `upstreamNameservers` (both JSON) of the ConfigMap `kube-system/kube-dns`. Invalid
-    /// entries are skipped and returned as a warning.
+    /// Parses `stubDomains` and `upstreamNameservers` (both JSON) of the ConfigMap
+    /// `kube-system/kube-dns`. Invalid entries are skipped and returned as a warning.
     #[must_use]
     pub fn read(settings: Option<&Value>) -> (Self, Option<String>) {
         let mut warnings = Vec::new();
         let mut member = |name: &str| -> Option<Value> {
             let text = settings?["data"][name].as_str().filter(|text| !text.trim().is_empty())?;
-            serde_json::from_str(text).map_err(|error| warnings.push(format!("{name} is not valid JSON: {error}"))).ok()
+            serde_json::from_str(text)
+                .map_err(|error| warnings.push(format!("{name} is not valid JSON: {error}")))
+                .ok()
         };
         let (stubs, upstream) = (member("stubDomains"), member("upstreamNameservers"));
         let mut upstreams = Self::default();
@@ -93,13 +102,20 @@ impl Upstreams {
             upstreams.upstream = parse_servers(list, "upstreamNameservers", &mut warnings);
         }
         if stubs.as_ref().is_some_and(|stubs| !stubs.is_object()) {
-            warnings.push("stubDomains must be an object of domains, each with a list of addresses".into());
+            warnings.push(
+                "stubDomains must be an object of domains, each with a list of addresses".into(),
+            );
         }
         let warnings = warnings.join("; ");
-        (upstreams, (!warnings.is_empty()).then(|| format!("invalid ConfigMap kube-system/kube-dns: {warnings}")))
+        (
+            upstreams,
+            (!warnings.is_empty())
+                .then(|| format!("invalid ConfigMap kube-system/kube-dns: {warnings}")),
+        )
     }
 
-    /// The servers of the longest matching stub domain, or else the default ones. `machine` lists the host's servers.
+    /// The servers of the longest matching stub domain, or else the default ones. `machine` lists
+    /// the host's servers.
     #[must_use]
     pub fn servers(&self, name: &str, machine: &[SocketAddr]) -> Vec<SocketAddr> {
         let mut rest = Some(name);
@@ -132,7 +148,9 @@ fn parse_servers(list: &Value, member: &str, warnings: &mut Vec<String>) -> Vec<
     for one in list {
         match one.as_str().and_then(server) {
             Some(address) => found.push(address),
-            None => warnings.push(format!("{member}: {one} is not an IP address with an optional port")),
+            None => {
+                warnings.push(format!("{member}: {one} is not an IP address with an optional port"))
+            }
         }
     }
     found
@@ -146,7 +164,10 @@ fn server(text: &str) -> Option<SocketAddr> {
 #[must_use]
 pub fn parse_nameservers(text: &str) -> Vec<SocketAddr> {
     let words = text.lines().map(str::split_whitespace);
-    let servers = words.filter_map(|mut words| if words.next() == Some("nameserver") { words.next() } else { None });
+    let servers =
+        words.filter_map(
+            |mut words| if words.next() == Some("nameserver") { words.next() } else { None },
+        );
     servers.filter_map(server).collect()
 }
 
@@ -156,8 +177,12 @@ mod tests {
     use serde_json::json;
 
     fn config(settings: Value) -> (ServerConfig, Option<String>) {
-        let service =
-            |name: &str, spec: Value| json!({"metadata": {"namespace": "kube-system", "name": name}, "spec": spec});
+        let service = |name: &str, spec: Value| {
+            json!({
+                "metadata": {"namespace": "kube-system", "name": name},
+                "spec": spec,
+            })
+        };
         let services = vec![
             service("kube-dns", json!({"clusterIP": "10.96.0.10"})),
             service("other", json!({"clusterIP": "10.96.0.11"})),
@@ -172,7 +197,8 @@ mod tests {
         let (config, warnings) = config(json!({"data": {"stubDomains": stubs}}));
         assert_eq!(warnings, None);
         let machine = parse_nameservers(
-            "# a\nnameserver 192.0.2.9\nsearch x\nnameserver ::1\nnameserver 10.244.1.1\nnameserver\n",
+            "# a\nnameserver 192.0.2.9\nsearch x\nnameserver ::1\nnameserver 10.244.1.1\n\
+             nameserver\n",
         );
         let table = [
             ("example", "192.0.2.9:53 [::1]:53"),
@@ -183,8 +209,12 @@ mod tests {
             ("a.loop", ""),
         ];
         for (name, want) in table {
-            let servers: Vec<String> =
-                config.upstreams.servers(name, &machine).iter().map(SocketAddr::to_string).collect();
+            let servers: Vec<String> = config
+                .upstreams
+                .servers(name, &machine)
+                .iter()
+                .map(SocketAddr::to_string)
+                .collect();
             assert_eq!(servers.join(" "), want, "{name}");
         }
     }
@@ -204,7 +234,10 @@ mod tests {
             ("stubDomains", "{\"x\": 1}", "1 is not a list"),
         ] {
             let (bad, warnings) = config(json!({"data": {member: text}}));
-            assert!(warnings.as_ref().is_some_and(|warnings| warnings.contains(expected)), "{text}: {warnings:?}");
+            assert!(
+                warnings.as_ref().is_some_and(|warnings| warnings.contains(expected)),
+                "{text}: {warnings:?}"
+            );
             assert_eq!(bad.upstreams.servers("y", &machine), machine);
         }
     }
@@ -213,6 +246,9 @@ mod tests {
     fn pods_are_known_by_their_range() {
         let (config, _) = config(json!({}));
         let within = |text: &str| config.in_range(text.parse().expect("an address"));
-        assert_eq!(["10.244.1.1", "10.244.1.255", "10.244.2.1", "192.0.2.1"].map(within), [true, true, false, false]);
+        assert_eq!(
+            ["10.244.1.1", "10.244.1.255", "10.244.2.1", "192.0.2.1"].map(within),
+            [true, true, false, false]
+        );
     }
 }

@@ -1,12 +1,14 @@
-//! The node's DNS server, `rutter node-dns`: a separate process that the agent starts and configures. It outlives the
-//! agent and drops root privileges after it has bound its ports.
+//! The node's DNS server, `rutter node-dns`: a separate process that the agent starts and
+//! configures. It outlives the agent and drops root privileges after it has bound its ports.
 use super::answer::{QueryAction, answer, merge_response, query_for_target};
 use super::config::{PORT, ServerConfig};
 use super::forward::{Forwarder, read, write};
 use crate::limits::{DNS_CONNECTIONS_MAX, DNS_IDLE_MAX};
 use crate::shim::{discard_stdout, protocol};
 use nix::errno::Errno;
-use nix::sys::socket::{AddressFamily, Backlog, SockFlag, SockType, SockaddrIn, bind, setsockopt, socket, sockopt};
+use nix::sys::socket::{
+    AddressFamily, Backlog, SockFlag, SockType, SockaddrIn, bind, setsockopt, socket, sockopt,
+};
 use nix::unistd::{Gid, Uid};
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4, TcpListener, UdpSocket};
@@ -70,7 +72,8 @@ fn run(dir: &Path, resolver: PathBuf) -> Result<(), String> {
     let _ = nix::unistd::setsid();
     let (udp, tcp, port) = listen(config.address)?;
     stop_previous(dir);
-    let agent = protocol::listen(dir).map_err(|error| format!("cannot listen on the control socket: {error}"))?;
+    let agent = protocol::listen(dir)
+        .map_err(|error| format!("cannot listen on the control socket: {error}"))?;
     drop_privileges().map_err(|error| format!("cannot drop root privileges: {error}"))?;
     let address = config.address;
     let at = ListenAddress { address, port };
@@ -81,8 +84,10 @@ fn run(dir: &Path, resolver: PathBuf) -> Result<(), String> {
         rotation: AtomicUsize::new(0),
         connections: AtomicUsize::new(0),
     });
-    let runtime =
-        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| error.to_string())?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .map_err(|error| error.to_string())?;
     runtime.block_on(async {
         let failed = |error: std::io::Error| format!("cannot listen: {error}");
         let udp = tokio::net::UdpSocket::from_std(udp).map_err(failed)?;
@@ -98,8 +103,8 @@ fn run(dir: &Path, resolver: PathBuf) -> Result<(), String> {
     })
 }
 
-/// Binds port 53, or a free port if another program uses it. The previous Rutter server shares the port
-/// (`SO_REUSEPORT`) until it exits.
+/// Binds port 53, or a free port if another program uses it. The previous Rutter server shares the
+/// port (`SO_REUSEPORT`) until it exits.
 fn listen(address: Ipv4Addr) -> Result<(UdpSocket, TcpListener, u16), String> {
     let mut error = Errno::EADDRINUSE;
     for port in std::iter::once(PORT).chain(std::iter::repeat_n(0, PORT_ATTEMPTS)) {
@@ -115,9 +120,17 @@ fn listen(address: Ipv4Addr) -> Result<(UdpSocket, TcpListener, u16), String> {
 }
 
 /// Binds the same port for UDP and TCP.
-pub(super) fn listen_at(address: Ipv4Addr, port: u16) -> nix::Result<(UdpSocket, TcpListener, u16)> {
+pub(super) fn listen_at(
+    address: Ipv4Addr,
+    port: u16,
+) -> nix::Result<(UdpSocket, TcpListener, u16)> {
     let open = |kind, port| -> nix::Result<OwnedFd> {
-        let socket = socket(AddressFamily::Inet, kind, SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK, None)?;
+        let socket = socket(
+            AddressFamily::Inet,
+            kind,
+            SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK,
+            None,
+        )?;
         setsockopt(&socket, sockopt::ReusePort, &true)?;
         if kind == SockType::Stream {
             setsockopt(&socket, sockopt::ReuseAddr, &true)?;
@@ -182,14 +195,22 @@ impl DnsServer {
             if !is_allowed_client(&config, client.ip()) {
                 continue;
             }
-            match answer(&config.zone, &buffer[..length], false, self.rotation.fetch_add(1, Ordering::Relaxed)) {
+            match answer(
+                &config.zone,
+                &buffer[..length],
+                false,
+                self.rotation.fetch_add(1, Ordering::Relaxed),
+            ) {
                 // The client may be unreachable by now.
                 QueryAction::Reply(reply) => _ = socket.send_to(&reply, client).await,
                 QueryAction::Ignore => {}
                 step => {
-                    let (server, socket, question) = (self.clone(), socket.clone(), buffer[..length].to_vec());
+                    let (server, socket, question) =
+                        (self.clone(), socket.clone(), buffer[..length].to_vec());
                     rt::spawn("question", async move {
-                        if let Some(reply) = server.respond(&config, step, &question, client, false).await {
+                        if let Some(reply) =
+                            server.respond(&config, step, &question, client, false).await
+                        {
                             // As above.
                             let _ = socket.send_to(&reply, client).await;
                         }
@@ -250,8 +271,15 @@ impl DnsServer {
         let idle = Duration::from_millis(DNS_IDLE_MAX);
         while let Some(Ok(Some(question))) = rt::timeout(idle, read(&mut stream)).await {
             let config = self.config();
-            let step = answer(&config.zone, &question, true, self.rotation.fetch_add(1, Ordering::Relaxed));
-            let Some(reply) = self.respond(&config, step, &question, client, true).await else { return };
+            let step = answer(
+                &config.zone,
+                &question,
+                true,
+                self.rotation.fetch_add(1, Ordering::Relaxed),
+            );
+            let Some(reply) = self.respond(&config, step, &question, client, true).await else {
+                return;
+            };
             if !matches!(rt::timeout(idle, write(&mut stream, &reply)).await, Some(Ok(()))) {
                 return;
             }
@@ -277,7 +305,8 @@ impl DnsServer {
                 }
             }
         };
-        let accepting: std::pin::Pin<&mut (dyn Future<Output = ()> + Send)> = std::pin::pin!(accepting);
+        let accepting: std::pin::Pin<&mut (dyn Future<Output = ()> + Send)> =
+            std::pin::pin!(accepting);
         futures::future::select(accepting, std::pin::pin!(ended.recv())).await;
     }
 
@@ -316,7 +345,9 @@ impl DnsServer {
 /// Whether the client is this host or one of its pods. Other clients get no response.
 fn is_allowed_client(config: &ServerConfig, client: IpAddr) -> bool {
     let IpAddr::V4(address) = client else { return false };
-    config.in_range(address) || is_local(address) || config.foreign_pods && is_on_pod_network(address)
+    config.in_range(address)
+        || is_local(address)
+        || config.foreign_pods && is_on_pod_network(address)
 }
 
 /// Whether the address belongs to this host: only then can it be bound.
@@ -324,8 +355,8 @@ pub(crate) fn is_local(address: Ipv4Addr) -> bool {
     UdpSocket::bind((address, 0)).is_ok()
 }
 
-/// Whether the host reaches `address` from another source address than the default route uses, as it does for a pod
-/// network.
+/// Whether the host reaches `address` from another source address than the default route uses, as
+/// it does for a pod network.
 fn is_on_pod_network(address: Ipv4Addr) -> bool {
     let from = |to: SocketAddrV4| {
         let socket = UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).ok()?;

@@ -1,9 +1,11 @@
-//! Supervises the DNS server process, which outlives the agent: starts it, sends it changes, and restarts it if it
-//! exits.
+//! Supervises the DNS server process, which outlives the agent: starts it, sends it changes, and
+//! restarts it if it exits.
 use super::config::{PORT, ServerConfig};
 use super::server::{CONFIG_FILE, ControlRequest, ListenAddress, is_local, listen_at};
 use super::{ClusterDns, DnsInputs};
-use crate::limits::{DNS_ADDRESS_EVERY, DNS_ADDRESS_LOOKS, DNS_START_WAIT_FIRST, DNS_START_WAIT_MAX, SHIM_WAIT};
+use crate::limits::{
+    DNS_ADDRESS_EVERY, DNS_ADDRESS_LOOKS, DNS_START_WAIT_FIRST, DNS_START_WAIT_MAX, SHIM_WAIT,
+};
 use crate::network::NetworkFuture;
 use crate::nft;
 use crate::pod::backoff::doubling;
@@ -44,10 +46,17 @@ struct AppliedConfig {
 }
 
 impl DnsSupervisor {
-    /// Supervises the server of the agent in `dir`. If a saved configuration exists, the server is kept running even
-    /// while no member is reachable. `foreign_pods`: the runtime assigns pod addresses outside the node's pod CIDR.
+    /// Supervises the server of the agent in `dir`. If a saved configuration exists, the server is
+    /// kept running even while no member is reachable. `foreign_pods`: the runtime assigns pod
+    /// addresses outside the node's pod CIDR.
     #[must_use]
-    pub fn new(dir: &Path, binary: &Path, resolver: &Path, agent: &str, foreign_pods: bool) -> Self {
+    pub fn new(
+        dir: &Path,
+        binary: &Path,
+        resolver: &Path,
+        agent: &str,
+        foreign_pods: bool,
+    ) -> Self {
         let server = Arc::new(ServerProcess {
             dir: dir.join(DIR),
             binary: binary.to_owned(),
@@ -62,7 +71,10 @@ impl DnsSupervisor {
 }
 
 impl ClusterDns for DnsSupervisor {
-    fn apply<'a>(&'a self, inputs: &'a DnsInputs) -> NetworkFuture<'a, Result<Option<String>, String>> {
+    fn apply<'a>(
+        &'a self,
+        inputs: &'a DnsInputs,
+    ) -> NetworkFuture<'a, Result<Option<String>, String>> {
         Box::pin(self.0.apply(inputs))
     }
 
@@ -100,7 +112,12 @@ async fn supervise(server: Weak<ServerProcess>) {
         }
         drop(last);
         drop(one);
-        rt::sleep(Duration::from_millis(doubling(DNS_START_WAIT_FIRST, DNS_START_WAIT_MAX, failures))).await;
+        rt::sleep(Duration::from_millis(doubling(
+            DNS_START_WAIT_FIRST,
+            DNS_START_WAIT_MAX,
+            failures,
+        )))
+        .await;
     }
 }
 
@@ -114,12 +131,15 @@ impl ServerProcess {
             return Ok(warning);
         }
         let file = self.dir.join(CONFIG_FILE);
-        let written = std::fs::create_dir_all(&self.dir).and_then(|()| protocol::write_file(&file, &config));
-        // A running server gets the records through its socket, so a full disk does not hide new Services.
+        let written =
+            std::fs::create_dir_all(&self.dir).and_then(|()| protocol::write_file(&file, &config));
+        // A running server gets the records through its socket, so a full disk does not hide new
+        // Services.
         let running = self.ensure_running(config, &mut last).await;
         if let Err(error) = written {
             last.config = None;
-            let effect = if running.is_ok() { "names still resolve" } else { "the DNS server cannot start" };
+            let effect =
+                if running.is_ok() { "names still resolve" } else { "the DNS server cannot start" };
             return Err(format!(
                 "cannot save {}: {error}; {effect}; free space on that disk or repair it",
                 file.display()
@@ -130,12 +150,22 @@ impl ServerProcess {
         Ok((!both.is_empty()).then(|| both.join("; ")))
     }
 
-    /// Ensures that a server runs with this configuration. Returns a warning if it cannot use port 53.
-    async fn ensure_running(&self, config: ServerConfig, last: &mut AppliedConfig) -> Result<Option<String>, String> {
+    /// Ensures that a server runs with this configuration. Returns a warning if it cannot use port
+    /// 53.
+    async fn ensure_running(
+        &self,
+        config: ServerConfig,
+        last: &mut AppliedConfig,
+    ) -> Result<Option<String>, String> {
         last.config = None;
         let at = match self.send_config(&config).await {
             // Restart on port 53 if that port has become free.
-            Ok(at) if at.address == config.address && (at.port == PORT || listen_at(at.address, PORT).is_err()) => at,
+            Ok(at)
+                if at.address == config.address
+                    && (at.port == PORT || listen_at(at.address, PORT).is_err()) =>
+            {
+                at
+            }
             _ => {
                 // The pod network creates this address concurrently.
                 for _ in 0..DNS_ADDRESS_LOOKS {
@@ -145,7 +175,9 @@ impl ServerProcess {
                     rt::sleep(Duration::from_millis(DNS_ADDRESS_EVERY)).await;
                 }
                 self.start().await?;
-                self.send_config(&config).await.map_err(|error| format!("the DNS server does not respond: {error}"))?
+                self.send_config(&config)
+                    .await
+                    .map_err(|error| format!("the DNS server does not respond: {error}"))?
             }
         };
         let taken = || format!("port {PORT} of {} is in use by another program", at.address);
@@ -155,13 +187,17 @@ impl ServerProcess {
             // On port 53 a failure is harmless: a host without nft has no old rules to remove.
             if at.port != PORT {
                 done.map_err(|error| {
-                    format!("{}, and DNS queries cannot be redirected to another port: {error}", taken())
+                    format!(
+                        "{}, and DNS queries cannot be redirected to another port: {error}",
+                        taken()
+                    )
                 })?;
             }
             last.port = Some(at.port);
         }
         last.config = Some(config);
-        Ok((at.port != PORT).then(|| format!("{}; DNS queries are redirected to port {}", taken(), at.port)))
+        Ok((at.port != PORT)
+            .then(|| format!("{}; DNS queries are redirected to port {}", taken(), at.port)))
     }
 
     fn connect(&self) -> std::io::Result<UnixStream> {
@@ -195,14 +231,23 @@ impl ServerProcess {
 
     async fn start(&self) -> Result<(), String> {
         let path = self.dir.join("log");
-        let log = std::fs::File::create(&path).map_err(|error| format!("{}: {error}", path.display()))?;
+        let log =
+            std::fs::File::create(&path).map_err(|error| format!("{}: {error}", path.display()))?;
         let mut command = tokio::process::Command::new(&self.binary);
         command.arg("node-dns").arg(&self.dir).arg(&self.resolver);
-        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(log).env_clear().current_dir("/");
-        let mut child = command.spawn().map_err(|error| format!("cannot start the DNS server: {error}"))?;
+        command
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .stderr(log)
+            .env_clear()
+            .current_dir("/");
+        let mut child =
+            command.spawn().map_err(|error| format!("cannot start the DNS server: {error}"))?;
         let mut line = String::new();
         let out = child.stdout.take().ok_or("the DNS server has no stdout pipe")?;
-        let read = rt::timeout(Duration::from_millis(SHIM_WAIT), BufReader::new(out).read_line(&mut line)).await;
+        let read =
+            rt::timeout(Duration::from_millis(SHIM_WAIT), BufReader::new(out).read_line(&mut line))
+                .await;
         if !line.starts_with("ready ") {
             // It may have exited already.
             let _ = child.start_kill();
@@ -255,7 +300,8 @@ fn delete_table(table: &str) -> String {
     format!("add table ip {table}\ndelete table ip {table}\n")
 }
 
-/// Rules that redirect queries to the server's port, ahead of the Service rules. On port 53 they only delete the table.
+/// Rules that redirect queries to the server's port, ahead of the Service rules. On port 53 they
+/// only delete the table.
 fn redirect_rules(table: &str, config: &ServerConfig, at: ListenAddress) -> String {
     let mut text = delete_table(table);
     if at.port == PORT {
@@ -263,11 +309,13 @@ fn redirect_rules(table: &str, config: &ServerConfig, at: ListenAddress) -> Stri
     }
     let own: Vec<String> = config.upstreams.own().map(|address| address.to_string()).collect();
     text += &format!("add table ip {table}\n");
-    for (chain, hook) in [("pods", "prerouting priority -110"), ("machine", "output priority -110")] {
+    for (chain, hook) in [("pods", "prerouting priority -110"), ("machine", "output priority -110")]
+    {
         text += &format!("add chain ip {table} {chain} {{ type nat hook {hook}; }}\n");
         for protocol in ["udp", "tcp"] {
             text += &format!(
-                "add rule ip {table} {chain} ip daddr {{ {} }} {protocol} dport {PORT} dnat to {}:{}\n",
+                "add rule ip {table} {chain} ip daddr {{ {} }} {protocol} dport {PORT} dnat to \
+                 {}:{}\n",
                 own.join(", "),
                 at.address,
                 at.port

@@ -1,4 +1,5 @@
-//! The cluster's DNS zone, built from Services and EndpointSlices (Kubernetes DNS specification 1.1.0). Pure.
+//! The cluster's DNS zone, built from Services and EndpointSlices (Kubernetes DNS specification
+//! 1.1.0). Pure.
 use super::DnsInputs;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -92,12 +93,15 @@ impl Zone {
         if let Some(data) = self.names.get(name) {
             return Lookup::Records(Cow::Borrowed(data));
         }
-        let Some(inner) = name.strip_suffix(&self.domain).and_then(|rest| rest.strip_suffix('.')) else {
+        let Some(inner) = name.strip_suffix(&self.domain).and_then(|rest| rest.strip_suffix('.'))
+        else {
             return Lookup::OutsideZone;
         };
         let pod = inner.strip_suffix(".pod").map(|pod| pod.split_once('.').unwrap_or(("", pod)));
         match pod {
-            Some((_, namespace)) if namespace.is_empty() || namespace.contains('.') => Lookup::Missing,
+            Some((_, namespace)) if namespace.is_empty() || namespace.contains('.') => {
+                Lookup::Missing
+            }
             // The node has no list of namespaces, so every namespace exists.
             Some(("", _)) => Lookup::Records(Cow::Borrowed(&[])),
             Some((address, _)) => match parse_dashed(address) {
@@ -136,7 +140,10 @@ impl Zone {
             if !all && endpoint["conditions"]["ready"] == false {
                 continue;
             }
-            for address in list(&endpoint["addresses"]).iter().filter_map(|address| address.as_str()?.parse().ok()) {
+            for address in list(&endpoint["addresses"])
+                .iter()
+                .filter_map(|address| address.as_str()?.parse().ok())
+            {
                 let host = match text(endpoint, "hostname") {
                     "" => IpAddr::to_string(&address).replace(['.', ':'], "-"),
                     host => host.to_ascii_lowercase(),
@@ -200,7 +207,11 @@ fn reverse_name(address: IpAddr) -> String {
             format!("{d}.{c}.{b}.{a}.in-addr.arpa")
         }
         IpAddr::V6(address) => {
-            let digits = address.octets().into_iter().rev().map(|byte| format!("{:x}.{:x}.", byte & 15, byte >> 4));
+            let digits = address
+                .octets()
+                .into_iter()
+                .rev()
+                .map(|byte| format!("{:x}.{:x}.", byte & 15, byte >> 4));
             digits.collect::<String>() + "ip6.arpa"
         }
     }

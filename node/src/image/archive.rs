@@ -1,5 +1,5 @@
-//! Loads images from a tar archive: an OCI image layout or the output of `docker save`. Names and digests in it are
-//! untrusted.
+//! Loads images from a tar archive: an OCI image layout or the output of `docker save`. Names and
+//! digests in it are untrusted.
 use super::reference::Reference;
 use super::store::ImageStore;
 use super::{Descriptor, Image, Index, digest_text};
@@ -31,7 +31,10 @@ pub fn load(images: &ImageStore, path: &Path, name: Option<&str>) -> Result<Vec<
         .map_err(|error| format!("cannot open {}: {error}", path.display()))?;
     let mut archive = tar::Archive::new(file);
     let mut files: BTreeMap<String, (String, u64)> = BTreeMap::new();
-    for entry in archive.entries().map_err(|error| format!("{} is not a tar archive: {error}", path.display()))? {
+    for entry in archive
+        .entries()
+        .map_err(|error| format!("{} is not a tar archive: {error}", path.display()))?
+    {
         let mut entry = entry.map_err(|error| {
             if files.is_empty() {
                 format!("{} is not a tar archive", path.display())
@@ -42,13 +45,21 @@ pub fn load(images: &ImageStore, path: &Path, name: Option<&str>) -> Result<Vec<
         if !entry.header().entry_type().is_file() {
             continue;
         }
-        let inside =
-            entry.path().map_err(|error| error.to_string())?.to_string_lossy().trim_start_matches("./").to_owned();
+        let inside = entry
+            .path()
+            .map_err(|error| error.to_string())?
+            .to_string_lossy()
+            .trim_start_matches("./")
+            .to_owned();
         let stored = store_file(images, &mut entry)?;
         if let Some(claimed) = inside.strip_prefix("blobs/sha256/")
             && stored.0 != format!("sha256:{claimed}")
         {
-            return Err(format!("{} is truncated or damaged: {inside} has digest {}", path.display(), stored.0));
+            return Err(format!(
+                "{} is truncated or damaged: {inside} has digest {}",
+                path.display(),
+                stored.0
+            ));
         }
         files.insert(inside, stored);
     }
@@ -57,7 +68,10 @@ pub fn load(images: &ImageStore, path: &Path, name: Option<&str>) -> Result<Vec<
     }
     match files.get("manifest.json") {
         Some((digest, _)) => load_docker_archive(images, digest, &files, name),
-        None => Err(format!("{} is not an image archive: it has neither index.json nor manifest.json", path.display())),
+        None => Err(format!(
+            "{} is not an image archive: it has neither index.json nor manifest.json",
+            path.display()
+        )),
     }
 }
 
@@ -85,14 +99,20 @@ fn store_file(images: &ImageStore, from: &mut impl Read) -> Result<(String, u64)
     Ok((digest, size))
 }
 
-fn load_oci_layout(images: &ImageStore, digest: &str, name: Option<&str>) -> Result<Vec<Image>, String> {
+fn load_oci_layout(
+    images: &ImageStore,
+    digest: &str,
+    name: Option<&str>,
+) -> Result<Vec<Image>, String> {
     let index: Index = images.read_json(digest)?;
     let mut loaded = Vec::new();
     for descriptor in &index.manifests {
         let annotated = ["io.containerd.image.name", "org.opencontainers.image.ref.name"]
             .iter()
             .find_map(|key| descriptor.annotations.get(*key));
-        let name = name.or(annotated.map(String::as_str)).ok_or("the image in the archive has no name; give it one")?;
+        let name = name
+            .or(annotated.map(String::as_str))
+            .ok_or("the image in the archive has no name; give it one")?;
         let manifest = resolve(images, descriptor)?;
         loaded.push(images.register(&Reference::parse(name)?, &manifest)?);
     }
@@ -101,12 +121,14 @@ fn load_oci_layout(images: &ImageStore, digest: &str, name: Option<&str>) -> Res
 
 /// The digest of the manifest for this platform. Follows at most one index.
 fn resolve(images: &ImageStore, descriptor: &Descriptor) -> Result<String, String> {
-    if !descriptor.media_type.contains("index") && !descriptor.media_type.contains("manifest.list") {
+    if !descriptor.media_type.contains("index") && !descriptor.media_type.contains("manifest.list")
+    {
         return Ok(descriptor.digest.clone());
     }
     let index: Index = images.read_json(&descriptor.digest)?;
-    let chosen =
-        index.choose().ok_or_else(|| format!("the image has no manifest for linux/{}", super::architecture()))?;
+    let chosen = index
+        .choose()
+        .ok_or_else(|| format!("the image has no manifest for linux/{}", super::architecture()))?;
     Ok(chosen.digest.clone())
 }
 
@@ -117,8 +139,11 @@ fn load_docker_archive(
     name: Option<&str>,
 ) -> Result<Vec<Image>, String> {
     let all: Vec<DockerManifest> = images.read_json(digest)?;
-    let find =
-        |path: &String| files.get(path).ok_or_else(|| format!("the archive refers to {path} but does not contain it"));
+    let find = |path: &String| {
+        files
+            .get(path)
+            .ok_or_else(|| format!("the archive refers to {path} but does not contain it"))
+    };
     let mut loaded = Vec::new();
     for saved in &all {
         let (config, size) = find(&saved.config)?;
@@ -127,8 +152,12 @@ fn load_docker_archive(
             .iter()
             .map(|layer| find(layer).map(|(digest, size)| json!({"digest": digest, "size": size})))
             .collect::<Result<Vec<_>, _>>()?;
-        let manifest =
-            json!({"schemaVersion": 2, "config": {"digest": config, "size": size}, "layers": layers}).to_string();
+        let manifest = json!({
+            "schemaVersion": 2,
+            "config": {"digest": config, "size": size},
+            "layers": layers,
+        })
+        .to_string();
         if manifest.len() > MANIFEST_BYTES_MAX {
             return Err("the image has too many layers".into());
         }
@@ -143,5 +172,9 @@ fn load_docker_archive(
             loaded.push(images.register(&Reference::parse(name)?, &digest)?);
         }
     }
-    if loaded.is_empty() { Err("the image in the archive has no name; give it one".into()) } else { Ok(loaded) }
+    if loaded.is_empty() {
+        Err("the image in the archive has no name; give it one".into())
+    } else {
+        Ok(loaded)
+    }
 }

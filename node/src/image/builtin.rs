@@ -1,4 +1,5 @@
-//! The built-in image `rutter.dev/hello`, made of the running binary and its shared libraries. It needs no registry.
+//! The built-in image `rutter.dev/hello`, made of the running binary and its shared libraries. It
+//! needs no registry.
 use super::reference::Reference;
 use super::{Image, ImageConfig};
 use std::path::{Path, PathBuf};
@@ -8,15 +9,21 @@ use std::path::{Path, PathBuf};
 /// # Errors
 /// If the binary or its libraries cannot be linked or copied.
 pub fn image(dir: &Path, binary: &Path, reference: &Reference) -> Result<Image, String> {
-    let meta =
-        std::fs::metadata(binary).map_err(|error| format!("cannot read the binary {}: {error}", binary.display()))?;
-    let stamp =
-        meta.modified().ok().and_then(|time| time.duration_since(std::time::UNIX_EPOCH).ok()).unwrap_or_default();
-    let mark = super::digest_of(format!("{} {} {}", binary.display(), meta.len(), stamp.as_nanos()).as_bytes());
+    let meta = std::fs::metadata(binary)
+        .map_err(|error| format!("cannot read the binary {}: {error}", binary.display()))?;
+    let stamp = meta
+        .modified()
+        .ok()
+        .and_then(|time| time.duration_since(std::time::UNIX_EPOCH).ok())
+        .unwrap_or_default();
+    let mark = super::digest_of(
+        format!("{} {} {}", binary.display(), meta.len(), stamp.as_nanos()).as_bytes(),
+    );
     let layer_dir = dir.join("layers").join(format!("builtin-{}", &mark["sha256:".len()..][..16]));
     if !layer_dir.is_dir() {
         let temporary = dir.join("coming").join(format!("{:016x}.builtin", rt::random()));
-        fill(&temporary, binary).map_err(|error| format!("cannot create the built-in image: {error}"))?;
+        fill(&temporary, binary)
+            .map_err(|error| format!("cannot create the built-in image: {error}"))?;
         if std::fs::rename(&temporary, &layer_dir).is_err() {
             // Another pull was faster.
             let _ = std::fs::remove_dir_all(&temporary);
@@ -61,10 +68,12 @@ fn fill(root: &Path, binary: &Path) -> std::io::Result<()> {
         std::fs::create_dir_all(root.join(part))?;
     }
     let program = root.join("rutter");
-    std::fs::hard_link(std::fs::canonicalize(binary)?, &program).or_else(|_| copy_durably(binary, &program))?;
+    std::fs::hard_link(std::fs::canonicalize(binary)?, &program)
+        .or_else(|_| copy_durably(binary, &program))?;
     let Some(loader) = interpreter(&std::fs::read(binary)?) else { return Ok(()) };
     // Ask the dynamic loader for the libraries, as `ldd` does.
-    let listing = std::process::Command::new(binary).env("LD_TRACE_LOADED_OBJECTS", "1").output()?;
+    let listing =
+        std::process::Command::new(binary).env("LD_TRACE_LOADED_OBJECTS", "1").output()?;
     for path in libraries(&String::from_utf8_lossy(&listing.stdout)) {
         if let Some(name) = path.file_name() {
             copy_durably(&path, &root.join("lib").join(name))?;
@@ -80,7 +89,8 @@ fn fill(root: &Path, binary: &Path) -> std::io::Result<()> {
     copy_durably(&loader, &root.join("loader"))
 }
 
-/// Libraries are never hard links, because `chown -R` on the node's directory would then change the machine's own.
+/// Libraries are never hard links, because `chown -R` on the node's directory would then change the
+/// machine's own.
 fn copy_durably(from: &Path, to: &Path) -> std::io::Result<()> {
     std::fs::copy(from, to)?;
     std::fs::File::open(to)?.sync_all()
@@ -97,11 +107,15 @@ fn libraries(listing: &str) -> Vec<PathBuf> {
     listing.lines().filter_map(path).collect()
 }
 
-/// The loader that an ELF file asks for (System V ABI: program header `PT_INTERP`, 3); `None` if it is static.
+/// The loader that an ELF file asks for (System V ABI: program header `PT_INTERP`, 3); `None` if it
+/// is static.
 fn interpreter(elf: &[u8]) -> Option<PathBuf> {
     let number = |at: usize, length: usize| -> Option<usize> {
         let bytes = elf.get(at..at.checked_add(length)?)?;
-        bytes.iter().rev().try_fold(0_usize, |sum, byte| sum.checked_mul(256)?.checked_add(usize::from(*byte)))
+        bytes
+            .iter()
+            .rev()
+            .try_fold(0_usize, |sum, byte| sum.checked_mul(256)?.checked_add(usize::from(*byte)))
     };
     if elf.get(..5)? != b"\x7fELF\x02" {
         return None;
@@ -136,15 +150,21 @@ mod tests {
     fn an_image_shares_no_library_with_the_machine() {
         use std::os::unix::fs::MetadataExt as _;
         let root = tempfile::tempdir().expect("a directory");
-        fill(root.path(), &std::env::current_exe().expect("ourselves")).expect("the files are copied");
+        fill(root.path(), &std::env::current_exe().expect("ourselves"))
+            .expect("the files are copied");
         for file in ["loader", "lib/libc.so.6"] {
-            assert_eq!(std::fs::metadata(root.path().join(file)).expect("it exists").nlink(), 1, "{file}");
+            assert_eq!(
+                std::fs::metadata(root.path().join(file)).expect("it exists").nlink(),
+                1,
+                "{file}"
+            );
         }
     }
 
     #[test]
     fn the_loaders_listing_is_read() {
-        let listing = "\tlinux-vdso.so.1 (0x1)\n\tlibc.so.6 => /lib/libc.so.6 (0x2)\n\t/lib64/ld.so (0x3)\n";
+        let listing =
+            "\tlinux-vdso.so.1 (0x1)\n\tlibc.so.6 => /lib/libc.so.6 (0x2)\n\t/lib64/ld.so (0x3)\n";
         assert_eq!(libraries(listing), [PathBuf::from("/lib/libc.so.6")]);
     }
 }

@@ -18,17 +18,24 @@ impl FromStr for RegistryEndpoint {
     fn from_str(text: &str) -> Result<Self, String> {
         let wrong = || {
             format!(
-                "invalid registry endpoint {text:?}: use HOST=URL, such as docker.io=https://mirror.example/project"
+                "invalid registry endpoint {text:?}: use HOST=URL, such as \
+                 docker.io=https://mirror.example/project"
             )
         };
-        let (registry, url) = text.split_once('=').filter(|(registry, _)| !registry.is_empty()).ok_or_else(wrong)?;
+        let (registry, url) =
+            text.split_once('=').filter(|(registry, _)| !registry.is_empty()).ok_or_else(wrong)?;
         let (scheme, rest) = url.split_once("://").ok_or_else(wrong)?;
         let (host, project) = rest.split_once('/').unwrap_or((rest, ""));
         let project = project.trim_matches('/');
         let hosts = [registry, host];
-        let fine =
-            |host: &str| !host.is_empty() && host.bytes().all(|b| b.is_ascii_alphanumeric() || b".:-[]".contains(&b));
-        if !matches!(scheme, "http" | "https") || !hosts.into_iter().all(fine) || project.contains(['?', '#', ' ']) {
+        let fine = |host: &str| {
+            !host.is_empty()
+                && host.bytes().all(|b| b.is_ascii_alphanumeric() || b".:-[]".contains(&b))
+        };
+        if !matches!(scheme, "http" | "https")
+            || !hosts.into_iter().all(fine)
+            || project.contains(['?', '#', ' '])
+        {
             return Err(wrong());
         }
         let project = if project.is_empty() { String::new() } else { format!("{project}/") };
@@ -43,13 +50,17 @@ impl std::fmt::Display for RegistryEndpoint {
 }
 
 impl RegistryEndpoint {
-    /// The endpoints of `registry` in the order in which they are tried: those in `settings`, then the registry itself
-    /// unless `settings` has it. The registry itself uses HTTPS, or plain HTTP on loopback.
+    /// The endpoints of `registry` in the order in which they are tried: those in `settings`, then
+    /// the registry itself unless `settings` has it. The registry itself uses HTTPS, or plain HTTP
+    /// on loopback.
     #[must_use]
     pub fn of(registry: &str, settings: &[Self]) -> Vec<Self> {
-        let mut found: Vec<Self> = settings.iter().filter(|endpoint| endpoint.registry == registry).cloned().collect();
+        let mut found: Vec<Self> =
+            settings.iter().filter(|endpoint| endpoint.registry == registry).cloned().collect();
         let address = if registry == "docker.io" { "registry-1.docker.io" } else { registry };
-        let own = |endpoint: &Self| endpoint.origin.split_once("://").is_some_and(|(_, host)| host == address);
+        let own = |endpoint: &Self| {
+            endpoint.origin.split_once("://").is_some_and(|(_, host)| host == address)
+        };
         if !found.iter().any(own) {
             let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
             let here = host == "localhost"
@@ -74,8 +85,11 @@ mod tests {
 
     #[test]
     fn mirrors_come_before_the_registry_itself() {
-        let settings =
-            ["docker.io=https://mirror.corp/hub/", "docker.io=http://10.0.0.7:5000", "reg.corp=http://reg.corp"];
+        let settings = [
+            "docker.io=https://mirror.corp/hub/",
+            "docker.io=http://10.0.0.7:5000",
+            "reg.corp=http://reg.corp",
+        ];
         let settings = settings.map(|text| text.parse::<RegistryEndpoint>().expect("an address"));
         let addresses = |registry| -> Vec<String> {
             let found = RegistryEndpoint::of(registry, &settings);
@@ -83,14 +97,30 @@ mod tests {
         };
         assert_eq!(
             addresses("docker.io"),
-            ["https://mirror.corp hub/a/b", "http://10.0.0.7:5000 a/b", "https://registry-1.docker.io a/b"]
+            [
+                "https://mirror.corp hub/a/b",
+                "http://10.0.0.7:5000 a/b",
+                "https://registry-1.docker.io a/b"
+            ]
         );
-        assert_eq!(addresses("reg.corp"), ["http://reg.corp a/b"], "plain HTTP where a setting says so");
+        assert_eq!(
+            addresses("reg.corp"),
+            ["http://reg.corp a/b"],
+            "plain HTTP where a setting says so"
+        );
         assert_eq!(addresses("127.0.0.2:5000"), ["http://127.0.0.2:5000 a/b"]);
-        assert_eq!(addresses("127.example.com"), ["https://127.example.com a/b"], "a name is no loopback address");
+        assert_eq!(
+            addresses("127.example.com"),
+            ["https://127.example.com a/b"],
+            "a name is no loopback address"
+        );
         assert_eq!(addresses("quay.io"), ["https://quay.io a/b"]);
         assert_eq!(addresses("localhost:5000"), ["http://localhost:5000 a/b"]);
-        assert_eq!(settings[0].to_string().parse().as_ref(), Ok(&settings[0]), "another process is given the same");
+        assert_eq!(
+            settings[0].to_string().parse().as_ref(),
+            Ok(&settings[0]),
+            "another process is given the same"
+        );
     }
 
     #[test]

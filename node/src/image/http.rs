@@ -1,5 +1,5 @@
-//! The HTTP client for registries. It trusts the host's CA certificates, including private CAs, and follows
-//! `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`.
+//! The HTTP client for registries. It trusts the host's CA certificates, including private CAs, and
+//! follows `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`.
 use bytes::Bytes;
 use http_body_util::Empty;
 use hyper::{Request, Response, Uri, body::Incoming};
@@ -38,18 +38,32 @@ impl HttpClient {
     /// Trusts the built-in public CAs if `roots` is empty.
     fn new(roots: RootCertStore, proxies: Matcher) -> Self {
         let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
-        let builder = builder.with_safe_default_protocol_versions().expect("the provider has the default versions");
-        let builder =
-            if roots.is_empty() { builder.with_webpki_roots() } else { builder.with_root_certificates(roots) };
+        let builder = builder
+            .with_safe_default_protocol_versions()
+            .expect("the provider has the default versions");
+        let builder = if roots.is_empty() {
+            builder.with_webpki_roots()
+        } else {
+            builder.with_root_certificates(roots)
+        };
         let tls = builder.with_no_client_auth();
-        let connector =
-            HttpsConnectorBuilder::new().with_tls_config(tls.clone()).https_or_http().enable_http1().build();
+        let connector = HttpsConnectorBuilder::new()
+            .with_tls_config(tls.clone())
+            .https_or_http()
+            .enable_http1()
+            .build();
         Self { tls, proxies, direct: Client::builder(TokioExecutor::new()).build(connector) }
     }
 
-    /// Sends the request, through a proxy by `CONNECT` if the environment names one for its address.
-    pub(super) async fn request(&self, mut request: Request<Empty<Bytes>>) -> Result<Response<Incoming>, Error> {
-        let Some(proxy) = self.proxies.intercept(request.uri()) else { return self.direct.request(request).await };
+    /// Sends the request, through a proxy by `CONNECT` if the environment names one for its
+    /// address.
+    pub(super) async fn request(
+        &self,
+        mut request: Request<Empty<Bytes>>,
+    ) -> Result<Response<Incoming>, Error> {
+        let Some(proxy) = self.proxies.intercept(request.uri()) else {
+            return self.direct.request(request).await;
+        };
         // The tunnel defaults to port 443.
         if request.uri().scheme_str() == Some("http") && request.uri().port().is_none() {
             *request.uri_mut() = with_port(request.uri(), 80);
@@ -59,8 +73,14 @@ impl HttpClient {
             Some(value) => tunnel.with_auth(value.clone()),
             None => tunnel,
         };
-        let connector = HttpsConnectorBuilder::new().with_tls_config(self.tls.clone()).https_or_http().enable_http1();
-        Client::builder(TokioExecutor::new()).build(connector.wrap_connector(tunnel)).request(request).await
+        let connector = HttpsConnectorBuilder::new()
+            .with_tls_config(self.tls.clone())
+            .https_or_http()
+            .enable_http1();
+        Client::builder(TokioExecutor::new())
+            .build(connector.wrap_connector(tunnel))
+            .request(request)
+            .await
     }
 }
 
@@ -75,7 +95,10 @@ fn bundles() -> Vec<PathBuf> {
     let file = std::env::var_os("SSL_CERT_FILE").map(PathBuf::from);
     let file = file.or_else(|| BUNDLES.iter().map(PathBuf::from).find(|path| path.is_file()));
     let dirs = std::env::var_os("SSL_CERT_DIR").unwrap_or_default();
-    let listed = std::env::split_paths(&dirs).filter_map(|dir| std::fs::read_dir(dir).ok()).flatten().flatten();
+    let listed = std::env::split_paths(&dirs)
+        .filter_map(|dir| std::fs::read_dir(dir).ok())
+        .flatten()
+        .flatten();
     file.into_iter().chain(listed.map(|entry| entry.path())).collect()
 }
 
@@ -85,7 +108,11 @@ fn roots(bundles: &[PathBuf]) -> RootCertStore {
         match CertificateDer::pem_file_iter(path) {
             // Skip old certificates in a bundle that cannot be parsed.
             Ok(found) => _ = roots.add_parsable_certificates(found.filter_map(Result::ok)),
-            Err(error) => tracing::warn!(path = %path.display(), %error, "cannot read a CA bundle, skipping it"),
+            Err(error) => {
+                tracing::warn!(
+                    path = %path.display(), %error, "cannot read a CA bundle, skipping it"
+                )
+            }
         }
     }
     roots
@@ -105,14 +132,16 @@ mod tests {
     async fn registry(authority: &Authority) -> std::net::SocketAddr {
         let holder = CertificateSubject::ApiServer { names: vec!["registry.test".into()] };
         let own = authority.issue(&holder, Millis(rt::wall())).expect("a certificate");
-        let certificate = CertificateDer::from_pem_slice(own.certificate_pem.as_bytes()).expect("a certificate");
+        let certificate =
+            CertificateDer::from_pem_slice(own.certificate_pem.as_bytes()).expect("a certificate");
         let key = PrivateKeyDer::from_pem_slice(own.key_pem.as_bytes()).expect("a key");
-        let config = rustls::ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
-            .with_safe_default_protocol_versions()
-            .expect("versions")
-            .with_no_client_auth()
-            .with_single_cert(vec![certificate], key)
-            .expect("an identity");
+        let config =
+            rustls::ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+                .with_safe_default_protocol_versions()
+                .expect("versions")
+                .with_no_client_auth()
+                .with_single_cert(vec![certificate], key)
+                .expect("an identity");
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("binds");
         let address = listener.local_addr().expect("an address");
         drop(rt::spawn("registry", async move {
@@ -159,12 +188,26 @@ mod tests {
         let bundle = dir.path().join("ca.crt");
         std::fs::write(&bundle, own.authority_pem).expect("writes");
         let ask = async |roots: RootCertStore| {
-            let http =
-                HttpClient::new(roots, Matcher::builder().https(format!("http://{proxy}")).no("other.test").build());
-            http.request(Request::get("https://registry.test/v2/").body(Empty::new()).expect("a request")).await
+            let http = HttpClient::new(
+                roots,
+                Matcher::builder().https(format!("http://{proxy}")).no("other.test").build(),
+            );
+            http.request(
+                Request::get("https://registry.test/v2/").body(Empty::new()).expect("a request"),
+            )
+            .await
         };
-        let answer = ask(roots(&[bundle])).await.expect("an answer").into_body().collect().await.expect("a body");
+        let answer = ask(roots(&[bundle]))
+            .await
+            .expect("an answer")
+            .into_body()
+            .collect()
+            .await
+            .expect("a body");
         assert_eq!(answer.to_bytes(), "hi");
-        assert!(ask(RootCertStore::empty()).await.is_err(), "an authority that only the company knows");
+        assert!(
+            ask(RootCertStore::empty()).await.is_err(),
+            "an authority that only the company knows"
+        );
     }
 }

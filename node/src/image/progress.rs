@@ -3,7 +3,8 @@ use std::fs::File;
 use std::io::{self, BufReader, Read};
 use std::path::Path;
 
-/// Receives the name of a step, the bytes that it has read, and the bytes that it will read (0 for a pipe).
+/// Receives the name of a step, the bytes that it has read, and the bytes that it will read (0 for
+/// a pipe).
 pub type Progress = dyn Fn(&str, u64, u64) + Send + Sync;
 
 /// Bytes that are read, and reported, at once.
@@ -18,10 +19,17 @@ struct ProgressReader<'a> {
 }
 
 /// Opens a file whose reading is reported to `progress` as `step`.
-pub(super) fn open<'a>(path: &Path, step: &'a str, progress: &'a Progress) -> io::Result<impl io::BufRead + use<'a>> {
+pub(super) fn open<'a>(
+    path: &Path,
+    step: &'a str,
+    progress: &'a Progress,
+) -> io::Result<impl io::BufRead + use<'a>> {
     let file = File::open(path)?;
     let total = file.metadata()?.len();
-    Ok(BufReader::with_capacity(READ_BYTES, ProgressReader { file, step, done: 0, total, progress }))
+    Ok(BufReader::with_capacity(
+        READ_BYTES,
+        ProgressReader { file, step, done: 0, total, progress },
+    ))
 }
 
 impl Read for ProgressReader<'_> {

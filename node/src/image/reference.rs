@@ -1,4 +1,5 @@
-//! Parses image references (registry, repository, tag, digest) as Docker's distribution project does. Pure.
+//! Parses image references (registry, repository, tag, digest) as Docker's distribution project
+//! does. Pure.
 use std::fmt;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,22 +40,32 @@ impl Reference {
             Some((path, tag)) if !tag.contains('/') => (path, Some(tag.to_owned())),
             _ => (path, None),
         };
-        let path =
-            if registry == "docker.io" && !path.contains('/') { format!("library/{path}") } else { path.to_owned() };
+        let path = if registry == "docker.io" && !path.contains('/') {
+            format!("library/{path}")
+        } else {
+            path.to_owned()
+        };
         let letters = |part: &str| {
             !part.is_empty()
                 && !part.starts_with('.')
-                && part.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b"._-".contains(&b))
+                && part
+                    .bytes()
+                    .all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b"._-".contains(&b))
         };
         if !path.split('/').all(letters) {
-            return wrong("invalid repository name (use lower-case letters, digits, . _ - and / only)");
+            return wrong(
+                "invalid repository name (use lower-case letters, digits, . _ - and / only)",
+            );
         }
         if tag.as_ref().is_some_and(|tag| {
-            tag.is_empty() || tag.len() > 128 || !tag.bytes().all(|b| b.is_ascii_alphanumeric() || b"._-".contains(&b))
+            tag.is_empty()
+                || tag.len() > 128
+                || !tag.bytes().all(|b| b.is_ascii_alphanumeric() || b"._-".contains(&b))
         }) {
             return wrong("the tag must be 1 to 128 letters, digits, . _ or -");
         }
-        let host = registry.starts_with(|first: char| first.is_ascii_alphanumeric() || first == '[');
+        let host =
+            registry.starts_with(|first: char| first.is_ascii_alphanumeric() || first == '[');
         if !host || !registry.bytes().all(|b| b.is_ascii_alphanumeric() || b".:-[]".contains(&b)) {
             return wrong("invalid registry host");
         }
@@ -78,7 +89,8 @@ impl Reference {
         self.digest.as_deref().or(self.tag.as_deref()).unwrap_or("latest")
     }
 
-    /// A file name for the reference. It is a hash, because references can be too long and contain slashes.
+    /// A file name for the reference. It is a hash, because references can be too long and contain
+    /// slashes.
     #[must_use]
     pub fn file(&self) -> String {
         super::digest_of(self.to_string().as_bytes()).split_off("sha256:".len())
@@ -112,14 +124,32 @@ mod tests {
             (&format!("quay.io/a/b:v1@{digest}"), format!("quay.io/a/b@{digest}")),
         ];
         for (text, full) in table {
-            assert_eq!(Reference::parse(text).map(|reference| reference.to_string()), Ok(full), "{text}");
+            assert_eq!(
+                Reference::parse(text).map(|reference| reference.to_string()),
+                Ok(full),
+                "{text}"
+            );
         }
-        assert!(Reference::parse("rutter.dev/hello:v9").is_ok_and(|reference| reference.is_builtin()));
+        assert!(
+            Reference::parse("rutter.dev/hello:v9").is_ok_and(|reference| reference.is_builtin())
+        );
     }
 
     #[test]
     fn what_is_no_name_is_refused() {
-        for text in ["", "UPPER", "a b", "a:", "a//b", "../x", "a@sha256:12", "a:b:c", "x/../y", "host!:1/a", "é"] {
+        for text in [
+            "",
+            "UPPER",
+            "a b",
+            "a:",
+            "a//b",
+            "../x",
+            "a@sha256:12",
+            "a:b:c",
+            "x/../y",
+            "host!:1/a",
+            "é",
+        ] {
             assert!(Reference::parse(text).is_err(), "{text}");
         }
     }

@@ -1,11 +1,13 @@
-//! Pulls images by the OCI distribution specification v1.1, anonymously or with credentials. Content that is requested
-//! by digest is verified against it.
+//! Pulls images by the OCI distribution specification v1.1, anonymously or with credentials.
+//! Content that is requested by digest is verified against it.
 use super::endpoint::RegistryEndpoint;
 use super::http::HttpClient;
 use super::reference::Reference;
 use super::store::ImageStore;
 use super::{Descriptor, Image, Index, Manifest, digest_of, digest_text};
-use crate::limits::{LAYER_BYTES_MAX, MANIFEST_BYTES_MAX, PULL_TIME_MAX, REDIRECTS_MAX, REGISTRY_WAIT};
+use crate::limits::{
+    LAYER_BYTES_MAX, MANIFEST_BYTES_MAX, PULL_TIME_MAX, REDIRECTS_MAX, REGISTRY_WAIT,
+};
 use crate::runtime::{Credentials, RuntimeError};
 use base64::Engine as _;
 use bytes::Bytes;
@@ -18,8 +20,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-const MANIFEST_TYPES: &str = "application/vnd.oci.image.manifest.v1+json, application/vnd.oci.image.index.v1+json, \
-    application/vnd.docker.distribution.manifest.v2+json, application/vnd.docker.distribution.manifest.list.v2+json";
+const MANIFEST_TYPES: &str = "application/vnd.oci.image.manifest.v1+json, \
+    application/vnd.oci.image.index.v1+json, \
+    application/vnd.docker.distribution.manifest.v2+json, \
+    application/vnd.docker.distribution.manifest.list.v2+json";
 
 struct Registry<'a> {
     http: &'a HttpClient,
@@ -46,7 +50,9 @@ pub async fn pull(
     }
     let _lock = images.fetching.hold(&reference.to_string()).await;
     let _held = images.hold().map_err(RuntimeError::Failed)?;
-    let fetched = rt::timeout(Duration::from_millis(PULL_TIME_MAX), fetch(images, &reference, credentials)).await;
+    let fetched =
+        rt::timeout(Duration::from_millis(PULL_TIME_MAX), fetch(images, &reference, credentials))
+            .await;
     let manifest = fetched.ok_or_else(|| {
         RuntimeError::Pull(format!(
             "failed to pull {reference}: it took longer than {} minutes",
@@ -68,7 +74,9 @@ pub async fn pull(
 pub async fn find(images: &Arc<ImageStore>, name: &str) -> Result<Option<Image>, RuntimeError> {
     let (store, name) = (images.clone(), name.to_owned());
     let found = rt::blocking("image-find", move || store.find(&name)).await;
-    found.map_err(|_| RuntimeError::Failed("the image lookup task was aborted".into()))?.map_err(RuntimeError::Failed)
+    found
+        .map_err(|_| RuntimeError::Failed("the image lookup task was aborted".into()))?
+        .map_err(RuntimeError::Failed)
 }
 
 /// Downloads the image from the first endpoint that has it, and returns the manifest's digest.
@@ -82,7 +90,8 @@ async fn fetch(
     for endpoint in RegistryEndpoint::of(&reference.registry, &images.endpoints) {
         let origin = endpoint.origin.clone();
         let credentials = credentials.clone();
-        let mut registry = Registry { http: &http, endpoint, reference, credentials, authorization: None };
+        let mut registry =
+            Registry { http: &http, endpoint, reference, credentials, authorization: None };
         match registry.fetch(images).await {
             Ok(digest) => return Ok(digest),
             Err(error) => failures.push((origin, error)),
@@ -91,7 +100,10 @@ async fn fetch(
     match failures.pop() {
         Some((_, only)) if failures.is_empty() => Err(only),
         last => {
-            let all = failures.into_iter().chain(last).map(|(origin, error)| format!("{origin}: {error}"));
+            let all = failures
+                .into_iter()
+                .chain(last)
+                .map(|(origin, error)| format!("{origin}: {error}"));
             Err(RuntimeError::Pull(all.collect::<Vec<_>>().join("; ")))
         }
     }
@@ -103,12 +115,17 @@ impl Registry<'_> {
         let (mut digest, mut bytes) = self.manifest(reference.version()).await?;
         if let Ok(index) = serde_json::from_slice::<Index>(&bytes) {
             let chosen = index.choose().ok_or_else(|| {
-                RuntimeError::InvalidImage(format!("{reference} has no manifest for linux/{}", super::architecture()))
+                RuntimeError::InvalidImage(format!(
+                    "{reference} has no manifest for linux/{}",
+                    super::architecture()
+                ))
             })?;
             (digest, bytes) = self.manifest(&chosen.digest).await?;
         }
         let manifest: Manifest = serde_json::from_slice(&bytes).map_err(|error| {
-            RuntimeError::InvalidImage(format!("the manifest of {reference} cannot be read: {error}"))
+            RuntimeError::InvalidImage(format!(
+                "the manifest of {reference} cannot be read: {error}"
+            ))
         })?;
         images.put(&digest, &bytes).map_err(RuntimeError::InvalidImage)?;
         for blob in std::iter::once(&manifest.config).chain(&manifest.layers) {
@@ -118,7 +135,11 @@ impl Registry<'_> {
     }
 
     fn address(&self, rest: &str) -> String {
-        format!("{}/v2/{}/{rest}", self.endpoint.origin, self.endpoint.repository(&self.reference.path))
+        format!(
+            "{}/v2/{}/{rest}",
+            self.endpoint.origin,
+            self.endpoint.repository(&self.reference.path)
+        )
     }
 
     async fn manifest(&mut self, version: &str) -> Result<(String, Bytes), RuntimeError> {
@@ -133,7 +154,11 @@ impl Registry<'_> {
         Ok((digest, bytes))
     }
 
-    async fn blob(&mut self, images: &ImageStore, descriptor: &Descriptor) -> Result<(), RuntimeError> {
+    async fn blob(
+        &mut self,
+        images: &ImageStore,
+        descriptor: &Descriptor,
+    ) -> Result<(), RuntimeError> {
         let path = images.blob(&descriptor.digest).map_err(RuntimeError::InvalidImage)?;
         // Images share layers.
         let _lock = images.fetching.hold(&descriptor.digest).await;
@@ -166,7 +191,8 @@ impl Registry<'_> {
         for _ in 0..REDIRECTS_MAX + 2 {
             // Never send the token to another host after a redirect.
             authorized &= origin_of(&address) == first;
-            let response = self.send(&address, self.authorization.as_deref().filter(|_| authorized)).await?;
+            let response =
+                self.send(&address, self.authorization.as_deref().filter(|_| authorized)).await?;
             match response.status() {
                 StatusCode::OK => return Ok(response),
                 StatusCode::UNAUTHORIZED if !tried && authorized => {
@@ -180,17 +206,29 @@ impl Registry<'_> {
                     self.authorization = Some(self.authorize(&challenge).await?);
                 }
                 status if status.is_redirection() => {
-                    let next = response.headers().get(LOCATION).and_then(|value| value.to_str().ok());
+                    let next =
+                        response.headers().get(LOCATION).and_then(|value| value.to_str().ok());
                     let next = next.ok_or_else(|| {
-                        RuntimeError::Pull(format!("{address} sent a redirect without a Location header"))
+                        RuntimeError::Pull(format!(
+                            "{address} sent a redirect without a Location header"
+                        ))
                     })?;
-                    address = if next.starts_with('/') { format!("{first}{next}") } else { next.to_owned() };
+                    address = if next.starts_with('/') {
+                        format!("{first}{next}")
+                    } else {
+                        next.to_owned()
+                    };
                 }
                 status => {
-                    let words = read_body(response).await.map(|bytes| error_message(&bytes)).unwrap_or_default();
+                    let words = read_body(response)
+                        .await
+                        .map(|bytes| error_message(&bytes))
+                        .unwrap_or_default();
                     let what = match status {
                         StatusCode::NOT_FOUND => "not found",
-                        StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => "access denied, or it does not exist",
+                        StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {
+                            "access denied, or it does not exist"
+                        }
                         _ => "the registry returned an error",
                     };
                     return Err(RuntimeError::Pull(format!(
@@ -203,25 +241,37 @@ impl Registry<'_> {
         Err(RuntimeError::Pull(format!("failed to pull {}: too many redirects", self.reference)))
     }
 
-    async fn send(&self, address: &str, authorization: Option<&str>) -> Result<Response<Incoming>, RuntimeError> {
-        let uri: Uri =
-            address.parse().map_err(|error| RuntimeError::Pull(format!("invalid URL {address:?}: {error}")))?;
+    async fn send(
+        &self,
+        address: &str,
+        authorization: Option<&str>,
+    ) -> Result<Response<Incoming>, RuntimeError> {
+        let uri: Uri = address
+            .parse()
+            .map_err(|error| RuntimeError::Pull(format!("invalid URL {address:?}: {error}")))?;
         let mut request = Request::get(uri)
             .header(ACCEPT, MANIFEST_TYPES)
             .header("user-agent", concat!("rutter/", env!("CARGO_PKG_VERSION")));
         if let Some(authorization) = authorization {
             request = request.header(AUTHORIZATION, authorization);
         }
-        let request = request.body(Empty::new()).map_err(|error| RuntimeError::Pull(error.to_string()))?;
+        let request =
+            request.body(Empty::new()).map_err(|error| RuntimeError::Pull(error.to_string()))?;
         match rt::timeout(Duration::from_millis(REGISTRY_WAIT), self.http.request(request)).await {
             Some(Ok(response)) => Ok(response),
             Some(Err(error)) => {
-                let cause = std::error::Error::source(&error).map(|cause| format!(": {cause}")).unwrap_or_default();
-                Err(RuntimeError::Pull(format!("failed to pull {}: {address}: {error}{cause}", self.reference)))
+                let cause = std::error::Error::source(&error)
+                    .map(|cause| format!(": {cause}"))
+                    .unwrap_or_default();
+                Err(RuntimeError::Pull(format!(
+                    "failed to pull {}: {address}: {error}{cause}",
+                    self.reference
+                )))
             }
-            None => {
-                Err(RuntimeError::Pull(format!("failed to pull {}: {address} did not answer in time", self.reference)))
-            }
+            None => Err(RuntimeError::Pull(format!(
+                "failed to pull {}: {address} did not answer in time",
+                self.reference
+            ))),
         }
     }
 
@@ -231,7 +281,9 @@ impl Registry<'_> {
             let pair = format!("{}:{}", credentials.user, credentials.password);
             format!("Basic {}", base64::engine::general_purpose::STANDARD.encode(pair))
         });
-        let Some(parameters) = challenge.strip_prefix("Bearer ").or_else(|| challenge.strip_prefix("bearer ")) else {
+        let Some(parameters) =
+            challenge.strip_prefix("Bearer ").or_else(|| challenge.strip_prefix("bearer "))
+        else {
             return basic.ok_or_else(|| {
                 RuntimeError::Pull(format!(
                     "{} requires a user name and a password; add an imagePullSecret",
@@ -240,22 +292,35 @@ impl Registry<'_> {
             });
         };
         let find = |name: &str| parameter(parameters, name);
-        let realm = find("realm")
-            .ok_or_else(|| RuntimeError::Pull("the registry's authentication challenge has no realm".into()))?;
-        let scope = find("scope")
-            .unwrap_or_else(|| format!("repository:{}:pull", self.endpoint.repository(&self.reference.path)));
-        let mut address = format!("{realm}{}scope={}", if realm.contains('?') { "&" } else { "?" }, escape(&scope));
+        let realm = find("realm").ok_or_else(|| {
+            RuntimeError::Pull("the registry's authentication challenge has no realm".into())
+        })?;
+        let scope = find("scope").unwrap_or_else(|| {
+            format!("repository:{}:pull", self.endpoint.repository(&self.reference.path))
+        });
+        let mut address = format!(
+            "{realm}{}scope={}",
+            if realm.contains('?') { "&" } else { "?" },
+            escape(&scope)
+        );
         if let Some(service) = find("service") {
             address.push_str(&format!("&service={}", escape(&service)));
         }
         let response = self.send(&address, basic.as_deref()).await?;
         if response.status() != StatusCode::OK {
-            return Err(RuntimeError::Pull(format!("token request to {realm} failed ({})", response.status())));
+            return Err(RuntimeError::Pull(format!(
+                "token request to {realm} failed ({})",
+                response.status()
+            )));
         }
         let answer: serde_json::Value = serde_json::from_slice(&read_body(response).await?)
-            .map_err(|error| RuntimeError::Pull(format!("invalid token response from {realm}: {error}")))?;
+            .map_err(|error| {
+                RuntimeError::Pull(format!("invalid token response from {realm}: {error}"))
+            })?;
         let token = answer["token"].as_str().or_else(|| answer["access_token"].as_str());
-        token.map(|token| format!("Bearer {token}")).ok_or_else(|| RuntimeError::Pull(format!("{realm} sent no token")))
+        token
+            .map(|token| format!("Bearer {token}"))
+            .ok_or_else(|| RuntimeError::Pull(format!("{realm} sent no token")))
     }
 }
 
@@ -307,27 +372,36 @@ async fn read_body(response: Response<Incoming>) -> Result<Bytes, RuntimeError> 
     let body = http_body_util::Limited::new(response.into_body(), MANIFEST_BYTES_MAX);
     match rt::timeout(Duration::from_millis(REGISTRY_WAIT), body.collect()).await {
         Some(Ok(body)) => Ok(body.to_bytes()),
-        Some(Err(error)) => {
-            Err(RuntimeError::Pull(format!("the registry's response is incomplete or too large: {error}")))
-        }
+        Some(Err(error)) => Err(RuntimeError::Pull(format!(
+            "the registry's response is incomplete or too large: {error}"
+        ))),
         None => Err(RuntimeError::Pull("timed out reading the registry's response".into())),
     }
 }
 
 /// Streams a body into a file and returns its digest.
-async fn download(response: Response<Incoming>, into: &std::path::Path) -> Result<String, RuntimeError> {
-    let words = |error: std::io::Error| RuntimeError::Failed(format!("cannot write a layer: {error}"));
+async fn download(
+    response: Response<Incoming>,
+    into: &std::path::Path,
+) -> Result<String, RuntimeError> {
+    let words =
+        |error: std::io::Error| RuntimeError::Failed(format!("cannot write a layer: {error}"));
     let mut file = std::fs::File::create(into).map_err(words)?;
     let (mut digest, mut size, mut body) = (Sha256::new(), 0_u64, response.into_body());
     loop {
         let frame = rt::timeout(Duration::from_millis(REGISTRY_WAIT), body.frame()).await;
-        let frame = frame.ok_or_else(|| RuntimeError::Pull("the download of a layer stalled".into()))?;
+        let frame =
+            frame.ok_or_else(|| RuntimeError::Pull("the download of a layer stalled".into()))?;
         let Some(frame) = frame else { break };
-        let frame = frame.map_err(|error| RuntimeError::Pull(format!("the download of a layer failed: {error}")))?;
+        let frame = frame.map_err(|error| {
+            RuntimeError::Pull(format!("the download of a layer failed: {error}"))
+        })?;
         let Some(bytes) = frame.data_ref() else { continue };
         size += bytes.len() as u64;
         if size > LAYER_BYTES_MAX {
-            return Err(RuntimeError::InvalidImage(format!("a layer is larger than {LAYER_BYTES_MAX} bytes")));
+            return Err(RuntimeError::InvalidImage(format!(
+                "a layer is larger than {LAYER_BYTES_MAX} bytes"
+            )));
         }
         digest.update(bytes);
         file.write_all(bytes).map_err(words)?;

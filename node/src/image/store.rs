@@ -89,9 +89,9 @@ impl ImageStore {
         }
         let path = self.dir.join("names").join(reference.file());
         match std::fs::read(&path) {
-            Ok(bytes) => self
-                .read(&bytes)
-                .map_err(|error| format!("the metadata of image {name} is corrupt ({error}); pull it again")),
+            Ok(bytes) => self.read(&bytes).map_err(|error| {
+                format!("the metadata of image {name} is corrupt ({error}); pull it again")
+            }),
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
             Err(error) => Err(format!("cannot read the metadata of image {name}: {error}")),
         }
@@ -102,16 +102,20 @@ impl ImageStore {
     /// # Errors
     /// If the store cannot be read.
     pub fn all(&self) -> Result<Vec<ImageInfo>, String> {
-        let entries =
-            std::fs::read_dir(self.dir.join("names")).map_err(|error| format!("cannot list images: {error}"))?;
+        let entries = std::fs::read_dir(self.dir.join("names"))
+            .map_err(|error| format!("cannot list images: {error}"))?;
         let mut by_id: BTreeMap<String, ImageInfo> = BTreeMap::new();
         for entry in entries.flatten() {
-            let Some(image) = std::fs::read(entry.path()).ok().and_then(|bytes| self.read(&bytes).ok().flatten())
+            let Some(image) =
+                std::fs::read(entry.path()).ok().and_then(|bytes| self.read(&bytes).ok().flatten())
             else {
                 continue;
             };
             let info = image.info();
-            by_id.entry(info.id.clone()).and_modify(|known| known.names.extend(info.names.clone())).or_insert(info);
+            by_id
+                .entry(info.id.clone())
+                .and_modify(|known| known.names.extend(info.names.clone()))
+                .or_insert(info);
         }
         Ok(by_id.into_values().collect())
     }
@@ -137,16 +141,24 @@ impl ImageStore {
         }
         let bytes = manifest.layers.iter().map(|layer| layer.size).sum();
         let id = format!("{}@{manifest_digest}", reference.repository());
-        let image =
-            Image { id, names: vec![reference.to_string()], bytes, config: config.config, lowers, builtin: false };
-        let names = image.lowers.iter().filter_map(|lower| lower.file_name()).map(PathBuf::from).collect();
-        let text = serde_json::to_vec(&Image { lowers: names, ..image.clone() }).map_err(|error| error.to_string())?;
+        let image = Image {
+            id,
+            names: vec![reference.to_string()],
+            bytes,
+            config: config.config,
+            lowers,
+            builtin: false,
+        };
+        let names =
+            image.lowers.iter().filter_map(|lower| lower.file_name()).map(PathBuf::from).collect();
+        let text = serde_json::to_vec(&Image { lowers: names, ..image.clone() })
+            .map_err(|error| error.to_string())?;
         self.write(&self.dir.join("names").join(reference.file()), &text)?;
         Ok(image)
     }
 
-    /// Parses a file of `names`; `None` if a layer is missing. Layers are recorded by digest, so that the store can be
-    /// moved. Older files have full paths that end in the digest.
+    /// Parses a file of `names`; `None` if a layer is missing. Layers are recorded by digest, so
+    /// that the store can be moved. Older files have full paths that end in the digest.
     fn read(&self, bytes: &[u8]) -> Result<Option<Image>, serde_json::Error> {
         let mut image: Image = serde_json::from_slice(bytes)?;
         for lower in &mut image.lowers {
@@ -188,9 +200,12 @@ impl ImageStore {
                     let _ = std::fs::remove_dir_all(&temporary);
                     Ok(())
                 }
-                done => done.map_err(|error| format!("cannot move a layer into the image store: {error}")),
+                done => done
+                    .map_err(|error| format!("cannot move a layer into the image store: {error}")),
             },
-            false => Err(format!("a layer has digest {digest}, but the image configuration expects {diff}")),
+            false => Err(format!(
+                "a layer has digest {digest}, but the image configuration expects {diff}"
+            )),
         });
         if let Err(error) = unpacked {
             let _ = std::fs::remove_dir_all(&temporary);
@@ -234,9 +249,14 @@ impl ImageStore {
             .map_err(|error| format!("cannot move a blob into the image store: {error}"))
     }
 
-    pub(super) fn read_json<T: serde::de::DeserializeOwned>(&self, digest: &str) -> Result<T, String> {
-        let bytes = std::fs::read(self.blob(digest)?).map_err(|error| format!("cannot read blob {digest}: {error}"))?;
-        serde_json::from_slice(&bytes).map_err(|error| format!("cannot parse blob {digest}: {error}"))
+    pub(super) fn read_json<T: serde::de::DeserializeOwned>(
+        &self,
+        digest: &str,
+    ) -> Result<T, String> {
+        let bytes = std::fs::read(self.blob(digest)?)
+            .map_err(|error| format!("cannot read blob {digest}: {error}"))?;
+        serde_json::from_slice(&bytes)
+            .map_err(|error| format!("cannot parse blob {digest}: {error}"))
     }
 
     fn write(&self, path: &Path, bytes: &[u8]) -> Result<(), String> {
@@ -267,10 +287,13 @@ mod tests {
     /// An image with one layer, whose archive is empty.
     fn load(images: &ImageStore) -> Image {
         let layer = vec![0_u8; 1_024];
-        let config = json!({"rootfs": {"type": "layers", "diff_ids": [digest_of(&layer)]}}).to_string();
-        let manifest =
-            json!({"config": {"digest": digest_of(config.as_bytes())}, "layers": [{"digest": digest_of(&layer)}]})
-                .to_string();
+        let config =
+            json!({"rootfs": {"type": "layers", "diff_ids": [digest_of(&layer)]}}).to_string();
+        let manifest = json!({
+            "config": {"digest": digest_of(config.as_bytes())},
+            "layers": [{"digest": digest_of(&layer)}],
+        })
+        .to_string();
         for bytes in [&layer[..], config.as_bytes(), manifest.as_bytes()] {
             images.put(&digest_of(bytes), bytes).expect("keeps");
         }
@@ -295,9 +318,18 @@ mod tests {
     fn unpacking_reports_its_progress() {
         let dir = tempfile::tempdir().expect("a directory");
         let (report, reports) = std::sync::mpsc::channel();
-        let progress = move |step: &str, done, total| report.send((step.to_owned(), done, total)).expect("is heard");
-        load(&ImageStore::open(dir.path(), Path::new("/none")).expect("opens").with_progress(Box::new(progress)));
-        assert_eq!(reports.try_iter().last(), Some(("unpacking layer 1 of 1".into(), 1_024, 1_024)));
+        let progress = move |step: &str, done, total| {
+            report.send((step.to_owned(), done, total)).expect("is heard")
+        };
+        load(
+            &ImageStore::open(dir.path(), Path::new("/none"))
+                .expect("opens")
+                .with_progress(Box::new(progress)),
+        );
+        assert_eq!(
+            reports.try_iter().last(),
+            Some(("unpacking layer 1 of 1".into(), 1_024, 1_024))
+        );
     }
 
     #[test]
@@ -316,12 +348,20 @@ mod tests {
 
         // The older format has the path with which the store was opened.
         let digest = found.lowers[0].file_name().unwrap_or_default();
-        let old = Image { lowers: vec![Path::new(".rutter/images/layers").join(digest)], ..found.clone() };
-        let file = moved.dir.join("names").join(Reference::parse("localhost/a:1").expect("a name").file());
+        let old = Image {
+            lowers: vec![Path::new(".rutter/images/layers").join(digest)],
+            ..found.clone()
+        };
+        let file =
+            moved.dir.join("names").join(Reference::parse("localhost/a:1").expect("a name").file());
         std::fs::write(&file, serde_json::to_vec(&old).expect("encodes")).expect("writes");
         assert_eq!(moved.find("localhost/a:1"), Ok(Some(found.clone())));
 
         std::fs::remove_dir_all(&found.lowers[0]).expect("removes");
-        assert_eq!((moved.find("localhost/a:1"), moved.all()), (Ok(None), Ok(vec![])), "what cannot run is not there");
+        assert_eq!(
+            (moved.find("localhost/a:1"), moved.all()),
+            (Ok(None), Ok(vec![])),
+            "what cannot run is not there"
+        );
     }
 }

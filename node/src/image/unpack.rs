@@ -1,5 +1,6 @@
-//! Unpacks a layer into a lower directory for overlayfs, converting whiteouts (OCI image specification, "Layer
-//! Filesystem Changeset"). A malicious layer cannot write outside the directory or exceed the size limits.
+//! Unpacks a layer into a lower directory for overlayfs, converting whiteouts (OCI image
+//! specification, "Layer Filesystem Changeset"). A malicious layer cannot write outside the
+//! directory or exceed the size limits.
 use crate::limits::{IMAGE_FILES_MAX, LAYER_BYTES_MAX};
 use flate2::read::MultiGzDecoder;
 use nix::libc;
@@ -21,7 +22,9 @@ impl<R: Read> Read for HashingReader<R> {
         let count = self.inner.read(buffer)?;
         self.bytes += count as u64;
         if self.bytes > LAYER_BYTES_MAX {
-            return Err(io::Error::other(format!("the layer is larger than {LAYER_BYTES_MAX} bytes")));
+            return Err(io::Error::other(format!(
+                "the layer is larger than {LAYER_BYTES_MAX} bytes"
+            )));
         }
         self.digest.update(&buffer[..count]);
         Ok(count)
@@ -34,7 +37,8 @@ impl<R: Read> Read for HashingReader<R> {
 /// If the layer is corrupt, has a path outside its root, or cannot be written.
 pub fn layer(mut blob: impl io::BufRead, into: &Path) -> Result<String, String> {
     let failed = |error: io::Error| {
-        let cause = std::error::Error::source(&error).map(|cause| format!(": {cause}")).unwrap_or_default();
+        let cause =
+            std::error::Error::source(&error).map(|cause| format!(": {cause}")).unwrap_or_default();
         format!("cannot unpack a layer: {error}{cause}")
     };
     let mut head = [0; 4];
@@ -62,7 +66,9 @@ fn unpack(from: &mut impl Read, into: &Path) -> io::Result<()> {
     archive.set_overwrite(true);
     for (count, entry) in archive.entries()?.enumerate() {
         if count as u64 > IMAGE_FILES_MAX {
-            return Err(io::Error::other(format!("the layer has more than {IMAGE_FILES_MAX} files")));
+            return Err(io::Error::other(format!(
+                "the layer has more than {IMAGE_FILES_MAX} files"
+            )));
         }
         let mut entry = entry?;
         let path = entry.path()?.into_owned();
@@ -72,11 +78,16 @@ fn unpack(from: &mut impl Read, into: &Path) -> io::Result<()> {
             continue;
         }
         match entry.header().entry_type() {
-            tar::EntryType::Char | tar::EntryType::Block | tar::EntryType::Fifo if !root => continue,
+            tar::EntryType::Char | tar::EntryType::Block | tar::EntryType::Fifo if !root => {
+                continue;
+            }
             _ => {}
         }
         if !entry.unpack_in(into)? {
-            return Err(io::Error::other(format!("path {} is outside the layer's root", path.display())));
+            return Err(io::Error::other(format!(
+                "path {} is outside the layer's root",
+                path.display()
+            )));
         }
     }
     Ok(())
@@ -86,20 +97,26 @@ fn unpack(from: &mut impl Read, into: &Path) -> io::Result<()> {
 fn whiteout(into: &Path, path: &Path, hidden: &[u8], root: bool) -> io::Result<()> {
     let parent = path.parent().unwrap_or(Path::new(""));
     if hidden.is_empty() || hidden == b".." || hidden == b"." {
-        return Err(io::Error::other(format!("whiteout {} is outside the layer's root", path.display())));
+        return Err(io::Error::other(format!(
+            "whiteout {} is outside the layer's root",
+            path.display()
+        )));
     }
     let resolved = create_dir_within(into, parent)?;
     if hidden == b".wh..opq" {
         let resolved = CString::new(resolved.as_os_str().as_bytes()).map_err(io::Error::other)?;
         let name = if root { c"trusted.overlay.opaque" } else { c"user.overlay.opaque" };
         // SAFETY: both strings are NUL-terminated, and the value has the given length.
-        let done = unsafe { libc::lsetxattr(resolved.as_ptr(), name.as_ptr(), b"y".as_ptr().cast(), 1, 0) };
+        let done = unsafe {
+            libc::lsetxattr(resolved.as_ptr(), name.as_ptr(), b"y".as_ptr().cast(), 1, 0)
+        };
         return if done == 0 { Ok(()) } else { Err(io::Error::last_os_error()) };
     }
     let target = resolved.join(std::ffi::OsStr::from_bytes(hidden));
     let _ = std::fs::remove_file(&target);
     if !root {
-        // Only root can create the whiteout device. Without root the `.wh.` file stays as the marker.
+        // Only root can create the whiteout device. Without root the `.wh.` file stays as the
+        // marker.
         return std::fs::write(resolved.join(path.file_name().unwrap_or_default()), b"");
     }
     let target = CString::new(target.as_os_str().as_bytes()).map_err(io::Error::other)?;
@@ -110,23 +127,34 @@ fn whiteout(into: &Path, path: &Path, hidden: &[u8], root: bool) -> io::Result<(
     }
 }
 
-/// Creates the directory `path` under `into` one component at a time, so that no symlink can lead outside.
+/// Creates the directory `path` under `into` one component at a time, so that no symlink can lead
+/// outside.
 fn create_dir_within(into: &Path, path: &Path) -> io::Result<PathBuf> {
     let mut resolved = into.to_owned();
     for part in path.components() {
         match part {
             Component::CurDir => continue,
             Component::Normal(part) => resolved.push(part),
-            _ => return Err(io::Error::other(format!("path {} is outside the layer's root", path.display()))),
+            _ => {
+                return Err(io::Error::other(format!(
+                    "path {} is outside the layer's root",
+                    path.display()
+                )));
+            }
         }
         match std::fs::symlink_metadata(&resolved) {
             Ok(meta) if meta.is_dir() => {}
             Ok(_) => resolved = std::fs::canonicalize(&resolved)?,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => std::fs::create_dir(&resolved)?,
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                std::fs::create_dir(&resolved)?
+            }
             Err(error) => return Err(error),
         }
         if !resolved.starts_with(into) {
-            return Err(io::Error::other(format!("path {} follows a symlink out of the layer's root", path.display())));
+            return Err(io::Error::other(format!(
+                "path {} follows a symlink out of the layer's root",
+                path.display()
+            )));
         }
     }
     Ok(resolved)
@@ -168,7 +196,10 @@ mod tests {
         let plain = archive(&[("a/b", b"text"), ("a/.wh.gone", b"")]);
         let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
         gzip.write_all(&plain).expect("writes");
-        let zstd = ruzstd::encoding::compress_to_vec(&plain[..], ruzstd::encoding::CompressionLevel::Fastest);
+        let zstd = ruzstd::encoding::compress_to_vec(
+            &plain[..],
+            ruzstd::encoding::CompressionLevel::Fastest,
+        );
         for bytes in [plain.clone(), gzip.finish().expect("gzip"), zstd] {
             let (dir, digest) = unpacked(&bytes);
             assert_eq!(digest, Ok(super::super::digest_of(&plain)));
@@ -182,9 +213,12 @@ mod tests {
 
     #[test]
     fn a_hostile_layer_stays_inside_or_is_refused() {
-        for entries in
-            [&[("../evil", b"x" as &[u8])][..], &[("a/../../evil", b"x")], &[("../.wh.evil", b"")], &[(".wh...", b"")]]
-        {
+        for entries in [
+            &[("../evil", b"x" as &[u8])][..],
+            &[("a/../../evil", b"x")],
+            &[("../.wh.evil", b"")],
+            &[(".wh...", b"")],
+        ] {
             let (dir, result) = unpacked(&archive(entries));
             assert!(result.is_err(), "{entries:?}");
             assert!(!dir.path().join("evil").exists());
@@ -203,7 +237,10 @@ mod tests {
         bytes.truncate(512);
         bytes.extend(archive(&[("out/evil/.wh.x", b"")]));
         let (dir, result) = unpacked(&bytes);
-        assert!(result.as_ref().is_err_and(|error| error.contains("follows a symlink out")), "{result:?}");
+        assert!(
+            result.as_ref().is_err_and(|error| error.contains("follows a symlink out")),
+            "{result:?}"
+        );
         assert!(!dir.path().join("evil").exists());
         let (_dir, result) = unpacked(b"this is no archive, whatever its name says it is");
         assert!(result.is_err());

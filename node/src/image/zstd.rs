@@ -1,4 +1,5 @@
-//! Decompresses zstd (RFC 8878): all frames of a file one after another. Skippable frames, as `zstd:chunked` layers have them, are left out.
+//! Decompresses zstd (RFC 8878): all frames of a file one after another. Skippable frames, as
+//! `zstd:chunked` layers have them, are left out.
 use ruzstd::decoding::errors::{FrameDecoderError, ReadFrameHeaderError};
 use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
 use std::io::{self, BufRead, Read};
@@ -18,7 +19,10 @@ impl<R: BufRead> Decoder<R> {
         while !self.source.fill_buf()?.is_empty() {
             match self.frame.reset(&mut self.source) {
                 Ok(()) => return Ok(true),
-                Err(FrameDecoderError::ReadFrameHeaderError(ReadFrameHeaderError::SkipFrame { length, .. })) => {
+                Err(FrameDecoderError::ReadFrameHeaderError(ReadFrameHeaderError::SkipFrame {
+                    length,
+                    ..
+                })) => {
                     io::copy(&mut self.source.by_ref().take(u64::from(length)), &mut io::sink())?;
                 }
                 Err(error) => return Err(io::Error::other(error)),
@@ -56,6 +60,9 @@ mod tests {
         let mut read = Vec::new();
         Decoder::new(&file[..]).read_to_end(&mut read).expect("decompresses");
         assert!(read == [first, second].concat());
-        assert!(Decoder::new(&file[..file.len() - 3]).read_to_end(&mut Vec::new()).is_err(), "a file that is cut off");
+        assert!(
+            Decoder::new(&file[..file.len() - 3]).read_to_end(&mut Vec::new()).is_err(),
+            "a file that is cut off"
+        );
     }
 }

@@ -22,20 +22,32 @@ pub type ApiReply = (u16, BoxStream<'static, Result<Bytes, String>>);
 
 /// Sends requests as the proxy's ServiceAccount.
 pub trait ClusterApi: Send + Sync {
-    /// Sends a GET, or a POST if there is a body. The body of the response ends with an error if the server dies.
-    fn request<'a>(&'a self, path: &'a str, body: Option<Value>) -> BoxFuture<'a, Result<ApiReply, String>>;
+    /// Sends a GET, or a POST if there is a body. The body of the response ends with an error if
+    /// the server dies.
+    fn request<'a>(
+        &'a self,
+        path: &'a str,
+        body: Option<Value>,
+    ) -> BoxFuture<'a, Result<ApiReply, String>>;
 }
 
 /// Returns the status code and the whole body of a response.
-pub(super) async fn fetch(api: &dyn ClusterApi, path: &str, body: Option<Value>) -> Result<(u16, Vec<u8>), String> {
+pub(super) async fn fetch(
+    api: &dyn ClusterApi,
+    path: &str,
+    body: Option<Value>,
+) -> Result<(u16, Vec<u8>), String> {
     let exchange = async {
         let (code, chunks) = api.request(path, body).await?;
         Ok((code, chunks.try_collect::<Vec<_>>().await?.concat()))
     };
-    rt::timeout(API_TIMEOUT, exchange).await.ok_or_else(|| format!("{path}: the API server did not answer in time"))?
+    rt::timeout(API_TIMEOUT, exchange)
+        .await
+        .ok_or_else(|| format!("{path}: the API server did not answer in time"))?
 }
 
-/// An HTTPS client with a pod's credentials. Requests are rare, so each has its own connection and uses the next server.
+/// An HTTPS client with a pod's credentials. Requests are rare, so each has its own connection and
+/// uses the next server.
 pub(super) struct InClusterApi {
     /// `host:port`; never empty.
     pub(super) servers: Vec<String>,
@@ -53,19 +65,32 @@ impl InClusterApi {
     ) -> Result<ApiReply, Box<dyn std::error::Error + Send + Sync>> {
         let read = |name: &str| {
             let path = self.credentials.join(name);
-            std::fs::read_to_string(&path).map_err(|error| format!("cannot read {}: {error}", path.display()))
+            std::fs::read_to_string(&path)
+                .map_err(|error| format!("cannot read {}: {error}", path.display()))
         };
         let mut roots = rustls::RootCertStore::empty();
-        roots.add_parsable_certificates(CertificateDer::pem_slice_iter(read("ca.crt")?.as_bytes()).flatten());
-        let tls = rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
-        let mut tls = tls.with_safe_default_protocol_versions()?.with_root_certificates(roots).with_no_client_auth();
+        roots.add_parsable_certificates(
+            CertificateDer::pem_slice_iter(read("ca.crt")?.as_bytes()).flatten(),
+        );
+        let tls = rustls::ClientConfig::builder_with_provider(Arc::new(
+            rustls::crypto::ring::default_provider(),
+        ));
+        let mut tls = tls
+            .with_safe_default_protocol_versions()?
+            .with_root_certificates(roots)
+            .with_no_client_auth();
         tls.alpn_protocols = vec![b"h2".to_vec()];
-        let stream = rt::timeout(CONNECT_TIMEOUT, TcpStream::connect(server)).await.ok_or("connection timed out")??;
+        let stream = rt::timeout(CONNECT_TIMEOUT, TcpStream::connect(server))
+            .await
+            .ok_or("connection timed out")??;
         stream.set_nodelay(true)?;
-        let stream =
-            tokio_rustls::TlsConnector::from(Arc::new(tls)).connect(ServerName::try_from(SERVER_NAME)?, stream).await?;
+        let stream = tokio_rustls::TlsConnector::from(Arc::new(tls))
+            .connect(ServerName::try_from(SERVER_NAME)?, stream)
+            .await?;
         let mut http = hyper::client::conn::http2::Builder::new(TokioExecutor::new());
-        http.timer(TokioTimer::new()).keep_alive_interval(API_TIMEOUT).keep_alive_timeout(API_TIMEOUT);
+        http.timer(TokioTimer::new())
+            .keep_alive_interval(API_TIMEOUT)
+            .keep_alive_timeout(API_TIMEOUT);
         let (mut sender, connection) = http.handshake(TokioIo::new(stream)).await?;
         rt::spawn("api connection", connection);
         let request = hyper::Request::builder()
@@ -84,8 +109,15 @@ impl InClusterApi {
 }
 
 impl ClusterApi for InClusterApi {
-    fn request<'a>(&'a self, path: &'a str, body: Option<Value>) -> BoxFuture<'a, Result<ApiReply, String>> {
+    fn request<'a>(
+        &'a self,
+        path: &'a str,
+        body: Option<Value>,
+    ) -> BoxFuture<'a, Result<ApiReply, String>> {
         let server = &self.servers[self.next.fetch_add(1, Ordering::Relaxed) % self.servers.len()];
-        Box::pin(self.send(server, path, body).map_err(move |error| format!("API server {server}: {error}")))
+        Box::pin(
+            self.send(server, path, body)
+                .map_err(move |error| format!("API server {server}: {error}")),
+        )
     }
 }

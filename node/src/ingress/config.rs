@@ -1,4 +1,5 @@
-//! Everything that a proxy needs to serve: the routing table with its endpoints and certificates. Pure.
+//! Everything that a proxy needs to serve: the routing table with its endpoints and certificates.
+//! Pure.
 use super::certificate::TlsCertificate;
 use api::kinds::networking::ingress::route_table::{HostRoutes, find_backend};
 use serde::{Deserialize, Serialize};
@@ -23,7 +24,8 @@ pub struct BackendEndpoints {
     pub endpoints: Vec<SocketAddr>,
     /// Whether the endpoints expect HTTP/2 without TLS.
     pub http2: bool,
-    /// The Service's cluster IP and port. A retry reaches the current pods there after all `endpoints` were replaced.
+    /// The Service's cluster IP and port. A retry reaches the current pods there after all
+    /// `endpoints` were replaced.
     pub cluster_address: Option<SocketAddr>,
 }
 
@@ -37,7 +39,8 @@ pub struct ListenAddresses {
 /// Returns the backend for a `Host` header and a path without its query.
 ///
 /// # Errors
-/// The status code of the response: 400 for an invalid host or path, 404 without a route, 503 without endpoints.
+/// The status code of the response: 400 for an invalid host or path, 404 without a route, 503
+/// without endpoints.
 pub fn route<'a, T>(
     routes: &HostRoutes,
     backends: &'a BTreeMap<String, T>,

@@ -1,5 +1,5 @@
-//! The default ingress proxy, built on hyper and rustls. A new configuration replaces one pointer, so no connection
-//! notices a change.
+//! The default ingress proxy, built on hyper and rustls. A new configuration replaces one pointer,
+//! so no connection notices a change.
 mod client;
 mod forward;
 mod headers;
@@ -29,8 +29,8 @@ use tokio::net::{TcpListener, TcpSocket};
 use tokio::sync::{Semaphore, watch};
 use tokio_rustls::TlsAcceptor;
 
-/// How long a stopping proxy keeps idle connections. A busy client meanwhile gets `Connection: close` with a response,
-/// so it does not send a request into a closing connection.
+/// How long a stopping proxy keeps idle connections. A busy client meanwhile gets
+/// `Connection: close` with a response, so it does not send a request into a closing connection.
 const DRAIN_DELAY: Duration = Duration::from_secs(1);
 
 /// The proxy inside the `rutter` binary.
@@ -54,7 +54,9 @@ impl EmbeddedProxy {
     /// If the default certificate cannot be generated.
     pub fn new(listen: ListenAddresses) -> Result<Self, String> {
         let router = Arc::new(Router::new()?);
-        let tls = rustls::ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+        let tls = rustls::ServerConfig::builder_with_provider(Arc::new(
+            rustls::crypto::ring::default_provider(),
+        ));
         let tls = tls.with_safe_default_protocol_versions().map_err(|error| error.to_string())?;
         let mut tls = tls.with_no_client_auth().with_cert_resolver(router.clone());
         tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec(), b"http/1.0".to_vec()];
@@ -62,8 +64,13 @@ impl EmbeddedProxy {
         http.http1().max_buf_size(HEAD_BYTES_MAX as usize);
         http.http2().max_header_list_size(HEAD_BYTES_MAX);
         let connections = Arc::new(Semaphore::new(CONNECTIONS_MAX as usize));
-        let server =
-            ProxyServer { router, tls: Arc::new(tls).into(), http, connections, stopping: watch::Sender::new(false) };
+        let server = ProxyServer {
+            router,
+            tls: Arc::new(tls).into(),
+            http,
+            connections,
+            stopping: watch::Sender::new(false),
+        };
         Ok(Self { listen, listening: false.into(), server: Arc::new(server) })
     }
 }
@@ -73,8 +80,12 @@ impl IngressProxy for EmbeddedProxy {
         Box::pin(async move {
             self.server.router.replace(config)?;
             if !self.listening.load(Ordering::Relaxed) {
-                let bind = |address| listen(address).map_err(|error| format!("cannot listen on {address}: {error}"));
-                for (listener, tls) in [(bind(self.listen.https)?, true), (bind(self.listen.http)?, false)] {
+                let bind = |address| {
+                    listen(address).map_err(|error| format!("cannot listen on {address}: {error}"))
+                };
+                for (listener, tls) in
+                    [(bind(self.listen.https)?, true), (bind(self.listen.http)?, false)]
+                {
                     let server = self.server.clone();
                     rt::spawn("ingress listener", async move {
                         select(pin!(server.accept(listener, tls)), pin!(server.stopped())).await;
@@ -120,19 +131,26 @@ impl ProxyServer {
                     continue;
                 }
             };
-            let (server, client) = (self.clone(), Arc::new(ClientState::new(peer.ip(), tls, permit)));
+            let (server, client) =
+                (self.clone(), Arc::new(ClientState::new(peer.ip(), tls, permit)));
             let stream = ClientStream { socket, state: client.clone() };
             rt::spawn("ingress connection", async move {
                 if !tls {
                     server.serve(stream, client).await;
-                } else if let Some(Ok(stream)) = rt::timeout(IDLE_TIMEOUT, server.tls.accept(stream)).await {
+                } else if let Some(Ok(stream)) =
+                    rt::timeout(IDLE_TIMEOUT, server.tls.accept(stream)).await
+                {
                     server.serve(Box::new(stream), client).await;
                 }
             });
         }
     }
 
-    async fn serve(&self, stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, client: Arc<ClientState>) {
+    async fn serve(
+        &self,
+        stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+        client: Arc<ClientState>,
+    ) {
         let service = hyper::service::service_fn(|request: Request<_>| {
             let (router, active, http1) =
                 (self.router.clone(), client.begin_request(), request.version() < Version::HTTP_2);
@@ -145,10 +163,15 @@ impl ProxyServer {
                 Ok::<_, Infallible>(response)
             }
         });
-        let mut connection = pin!(self.http.serve_connection_with_upgrades(TokioIo::new(stream), service));
-        // The set polls its future only when that future is woken, not for each event of the connection.
+        let mut connection =
+            pin!(self.http.serve_connection_with_upgrades(TokioIo::new(stream), service));
+        // The set polls its future only when that future is woken, not for each event of the
+        // connection.
         let mut closing = FuturesUnordered::from_iter([async {
-            let stopped = matches!(select(pin!(self.stopped()), pin!(client.expired())).await, Either::Left(_));
+            let stopped = matches!(
+                select(pin!(self.stopped()), pin!(client.expired())).await,
+                Either::Left(_)
+            );
             client.draining.store(true, Ordering::Relaxed);
             rt::sleep(DRAIN_DELAY).await;
             stopped
@@ -156,7 +179,11 @@ impl ProxyServer {
         if let Either::Right((stopped, _)) = select(connection.as_mut(), closing.next()).await {
             connection.as_mut().graceful_shutdown();
             // An error concerns only this client.
-            let _ = rt::timeout(if stopped == Some(true) { IDLE_TIMEOUT } else { DRAIN_DELAY }, connection).await;
+            let _ = rt::timeout(
+                if stopped == Some(true) { IDLE_TIMEOUT } else { DRAIN_DELAY },
+                connection,
+            )
+            .await;
         }
     }
 }

@@ -1,4 +1,5 @@
-//! Runs another program as the ingress proxy: writes its configuration, lets the program check it, and reloads it.
+//! Runs another program as the ingress proxy: writes its configuration, lets the program check it,
+//! and reloads it.
 mod haproxy;
 mod nginx;
 mod render;
@@ -25,10 +26,11 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::Command;
 use tokio::sync::watch;
 
-/// The waits for a reload, in milliseconds. The signal is repeated after each, because HAProxy ignores it while it
-/// finishes the previous reload.
+/// The waits for a reload, in milliseconds. The signal is repeated after each, because HAProxy
+/// ignores it while it finishes the previous reload.
 const RELOAD_WAITS: [u64; 4] = [500, 2_000, 8_000, 30_000];
-/// The reloads that an old worker may outlive. This bounds the memory when each keeps one long connection.
+/// The reloads that an old worker may outlive. This bounds the memory when each keeps one long
+/// connection.
 const RELOADS_MAX: usize = 50;
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(60);
@@ -40,7 +42,8 @@ pub struct ExternalProxy {
     program: &'static ProxyProgram,
     executable: PathBuf,
     listen: ListenAddresses,
-    /// The program's working directory, of mode 0700. Each configuration has its other files in a subdirectory.
+    /// The program's working directory, of mode 0700. Each configuration has its other files in a
+    /// subdirectory.
     dir: PathBuf,
     fallback: TlsCertificate,
     history: tokio::sync::Mutex<ReloadHistory>,
@@ -50,7 +53,8 @@ pub struct ExternalProxy {
 
 #[derive(Default)]
 struct ReloadHistory {
-    /// The version of the configuration in `CONFIG_FILE`, which is also the name of its subdirectory.
+    /// The version of the configuration in `CONFIG_FILE`, which is also the name of its
+    /// subdirectory.
     version: Option<String>,
     /// The workers before each recent reload, oldest first.
     workers: VecDeque<Vec<Pid>>,
@@ -59,13 +63,19 @@ struct ReloadHistory {
 impl ExternalProxy {
     /// # Errors
     /// If the program is not installed, or no directory can be created in `dir`.
-    pub fn new(program: &'static ProxyProgram, listen: ListenAddresses, dir: &Path) -> Result<Self, String> {
+    pub fn new(
+        program: &'static ProxyProgram,
+        listen: ListenAddresses,
+        dir: &Path,
+    ) -> Result<Self, String> {
         let (name, path) = (program.name, std::env::var("PATH").unwrap_or_default());
         let folders = path.split(':').chain(["/usr/local/sbin", "/usr/sbin"]);
-        let executable = folders.map(|folder| Path::new(folder).join(name)).find(|file| file.is_file());
+        let executable =
+            folders.map(|folder| Path::new(folder).join(name)).find(|file| file.is_file());
         let executable = executable.ok_or_else(|| {
             format!(
-                "{name} is not installed: set ingress-image in the ConfigMap kube-system/parts to an image that has it"
+                "{name} is not installed: set ingress-image in the ConfigMap kube-system/parts to \
+                 an image that has it"
             )
         })?;
         let dir = dir.join(name);
@@ -74,7 +84,16 @@ impl ExternalProxy {
         let created = std::fs::DirBuilder::new().mode(0o700).create(&dir);
         created.map_err(|error| format!("cannot create {}: {error}", dir.display()))?;
         let (history, process, exit) = Default::default();
-        Ok(Self { program, executable, listen, dir, fallback: TlsCertificate::fallback()?, history, process, exit })
+        Ok(Self {
+            program,
+            executable,
+            listen,
+            dir,
+            fallback: TlsCertificate::fallback()?,
+            history,
+            process,
+            exit,
+        })
     }
 
     fn command(&self, arguments: &[&str], file: &str) -> Command {
@@ -89,18 +108,24 @@ impl ExternalProxy {
         let (text, files) = (self.program.render)(&input);
         let checked = async {
             std::fs::create_dir_all(self.dir.join(version))?;
-            for (name, text) in
-                files.into_iter().chain(input.certificate_files()).chain([(CANDIDATE_FILE.into(), text)])
+            for (name, text) in files
+                .into_iter()
+                .chain(input.certificate_files())
+                .chain([(CANDIDATE_FILE.into(), text)])
             {
                 std::fs::write(self.dir.join(name), text)?;
             }
-            let output = self.command(self.program.check, CANDIDATE_FILE).kill_on_drop(true).output();
+            let output =
+                self.command(self.program.check, CANDIDATE_FILE).kill_on_drop(true).output();
             rt::timeout(CHECK_TIMEOUT, output).await.ok_or(std::io::ErrorKind::TimedOut)?
         };
         let name = self.program.name;
-        let output = checked.await.map_err(|error| format!("cannot check the configuration of {name}: {error}"))?;
+        let output = checked
+            .await
+            .map_err(|error| format!("cannot check the configuration of {name}: {error}"))?;
         let log = String::from_utf8_lossy(&output.stderr);
-        let complaint = log.lines().find(|line| line.contains(self.program.error_tag)).unwrap_or(&log);
+        let complaint =
+            log.lines().find(|line| line.contains(self.program.error_tag)).unwrap_or(&log);
         match output.status.code() {
             Some(0) => Ok(None),
             Some(_) => Ok(Some(format!("{name} reports: {complaint:.400}"))),
@@ -123,9 +148,14 @@ impl ExternalProxy {
         let (name, exit) = (self.program.name, self.exit.clone());
         let child = self.command(self.program.run, CONFIG_FILE).spawn();
         let mut child = child.map_err(|error| format!("cannot start {name}: {error}"))?;
-        self.process.get_or_init(|| Pid::from_raw(child.id().expect("the child was not awaited").cast_signed()));
+        self.process.get_or_init(|| {
+            Pid::from_raw(child.id().expect("the child was not awaited").cast_signed())
+        });
         rt::spawn("ingress process", async move {
-            let status = child.wait().await.map_or_else(|error| error.to_string(), |status| status.to_string());
+            let status = child
+                .wait()
+                .await
+                .map_or_else(|error| error.to_string(), |status| status.to_string());
             exit.send_replace(Some(format!("{name} exited: {status}")));
         });
         Ok(())
@@ -133,13 +163,20 @@ impl ExternalProxy {
 
     /// Returns whether the program runs and got the signal.
     fn signal(&self, signal: Signal) -> bool {
-        self.exit.borrow().is_none() && self.process.get().is_some_and(|process| kill(*process, signal).is_ok())
+        self.exit.borrow().is_none()
+            && self.process.get().is_some_and(|process| kill(*process, signal).is_ok())
     }
 
     fn workers(&self) -> Vec<Pid> {
-        let children =
-            self.process.get().and_then(|pid| std::fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).ok());
-        children.unwrap_or_default().split_whitespace().filter_map(|pid| pid.parse().ok()).map(Pid::from_raw).collect()
+        let children = self.process.get().and_then(|pid| {
+            std::fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).ok()
+        });
+        children
+            .unwrap_or_default()
+            .split_whitespace()
+            .filter_map(|pid| pid.parse().ok())
+            .map(Pid::from_raw)
+            .collect()
     }
 
     /// Starts or reloads the program, and waits until it serves `version`.
@@ -153,7 +190,8 @@ impl ExternalProxy {
                 break;
             }
             let loaded = async {
-                while !self.served_version().await.is_ok_and(|response| response.ends_with(version)) {
+                while !self.served_version().await.is_ok_and(|response| response.ends_with(version))
+                {
                     rt::sleep(POLL_INTERVAL).await;
                 }
             };
@@ -165,8 +203,11 @@ impl ExternalProxy {
     }
 
     async fn served_version(&self) -> std::io::Result<String> {
-        let mut stream = tokio::net::TcpStream::connect((Ipv4Addr::LOCALHOST, self.listen.http.port())).await?;
-        stream.write_all(format!("GET / HTTP/1.0\r\nhost: {VERSION_HOST}\r\n\r\n").as_bytes()).await?;
+        let mut stream =
+            tokio::net::TcpStream::connect((Ipv4Addr::LOCALHOST, self.listen.http.port())).await?;
+        stream
+            .write_all(format!("GET / HTTP/1.0\r\nhost: {VERSION_HOST}\r\n\r\n").as_bytes())
+            .await?;
         let mut response = String::new();
         stream.read_to_string(&mut response).await?;
         Ok(response)
@@ -199,11 +240,18 @@ impl IngressProxy for ExternalProxy {
     }
 
     /// OpenSSL rejects some certificates that rustls serves, such as those with weak signatures.
-    fn rejection<'a>(&'a self, certificate: &'a TlsCertificate) -> BoxFuture<'a, Result<Option<String>, String>> {
+    fn rejection<'a>(
+        &'a self,
+        certificate: &'a TlsCertificate,
+    ) -> BoxFuture<'a, Result<Option<String>, String>> {
         Box::pin(async move {
             let _candidate = self.history.lock().await;
             let certificates = [(String::new(), certificate.clone())].into();
-            let config = ProxyConfig { tls: [Default::default()].into(), certificates, ..ProxyConfig::default() };
+            let config = ProxyConfig {
+                tls: [Default::default()].into(),
+                certificates,
+                ..ProxyConfig::default()
+            };
             let complaint = self.check(&config, "secret").await;
             self.discard("secret");
             complaint
@@ -221,7 +269,11 @@ impl IngressProxy for ExternalProxy {
     fn exited(&self) -> BoxFuture<'_, String> {
         Box::pin(async {
             let mut exit = self.exit.subscribe();
-            exit.wait_for(Option::is_some).await.ok().and_then(|reason| reason.clone()).unwrap_or_default()
+            exit.wait_for(Option::is_some)
+                .await
+                .ok()
+                .and_then(|reason| reason.clone())
+                .unwrap_or_default()
         })
     }
 }

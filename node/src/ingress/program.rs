@@ -14,7 +14,8 @@ use std::time::Duration;
 
 /// The names of the proxies, as in the ConfigMap `kube-system/parts`.
 pub const PROXIES: [&str; 3] = ["builtin", "haproxy", "nginx"];
-/// How long the proxy accepts connections after SIGTERM, while nodes remove its pod from the Service.
+/// How long the proxy accepts connections after SIGTERM, while nodes remove its pod from the
+/// Service.
 const STOP_DELAY: Duration = Duration::from_secs(2);
 /// The wait for requests in flight. It ends within the pod's grace period of 30 seconds.
 const STOP_TIMEOUT: Duration = Duration::from_secs(25);
@@ -23,7 +24,11 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(25);
 ///
 /// # Errors
 /// If the name is unknown, the program is not installed, or `dir` is not writable.
-pub fn open_proxy(name: &str, listen: ListenAddresses, dir: &Path) -> Result<Box<dyn IngressProxy>, String> {
+pub fn open_proxy(
+    name: &str,
+    listen: ListenAddresses,
+    dir: &Path,
+) -> Result<Box<dyn IngressProxy>, String> {
     Ok(match name {
         "builtin" => Box::new(EmbeddedProxy::new(listen)?),
         "haproxy" => Box::new(ExternalProxy::new(&HAPROXY, listen, dir)?),
@@ -32,27 +37,34 @@ pub fn open_proxy(name: &str, listen: ListenAddresses, dir: &Path) -> Result<Box
     })
 }
 
-/// Serves with the proxy `name` until `stopped` completes, and then lets the requests in flight end.
+/// Serves with the proxy `name` until `stopped` completes, and then lets the requests in flight
+/// end.
 ///
 /// # Errors
 /// If the process is not in a pod, or the proxy cannot be created or exits.
 pub fn run<'a>(name: &'a str, stopped: BoxFuture<'a, ()>) -> BoxFuture<'a, Result<(), String>> {
     Box::pin(async move {
-        let servers = api_servers().ok_or("this process is not in a pod: KUBERNETES_SERVICE_HOST is not set")?;
+        let servers = api_servers()
+            .ok_or("this process is not in a pod: KUBERNETES_SERVICE_HOST is not set")?;
         let api = InClusterApi {
             servers,
             next: 0.into(),
             credentials: mounted("/var/run/secrets/kubernetes.io/serviceaccount"),
         };
         let dir = mounted(STATE_DIR);
-        let listen = ListenAddresses { http: ([0_u8; 4], HTTP_PORT).into(), https: ([0_u8; 4], HTTPS_PORT).into() };
-        let (proxy, store) = (open_proxy(name, listen, &dir)?, SavedConfigFile(dir.join("config.json")));
+        let listen = ListenAddresses {
+            http: ([0_u8; 4], HTTP_PORT).into(),
+            https: ([0_u8; 4], HTTPS_PORT).into(),
+        };
+        let (proxy, store) =
+            (open_proxy(name, listen, &dir)?, SavedConfigFile(dir.join("config.json")));
         let delayed = async {
             stopped.await;
             rt::sleep(STOP_DELAY).await;
         };
         let cluster_ips = std::env::var_os(API_SERVERS_VARIABLE).is_none();
-        let serving = select(Box::pin(sync::run(&api, &*proxy, &store, cluster_ips)), Box::pin(delayed));
+        let serving =
+            select(Box::pin(sync::run(&api, &*proxy, &store, cluster_ips)), Box::pin(delayed));
         if let Either::Right((reason, _)) = select(pin!(serving), proxy.exited()).await {
             return Err(reason);
         }
@@ -72,6 +84,10 @@ fn api_servers() -> Option<Vec<String>> {
     let variable = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
     Some(match variable(API_SERVERS_VARIABLE) {
         Some(servers) => servers.split(',').map(str::to_owned).collect(),
-        None => vec![format!("{}:{}", variable("KUBERNETES_SERVICE_HOST")?, variable("KUBERNETES_SERVICE_PORT")?)],
+        None => vec![format!(
+            "{}:{}",
+            variable("KUBERNETES_SERVICE_HOST")?,
+            variable("KUBERNETES_SERVICE_PORT")?
+        )],
     })
 }

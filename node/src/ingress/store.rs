@@ -21,13 +21,19 @@ pub(super) struct SavedConfigFile(pub(super) PathBuf);
 impl ConfigStore for SavedConfigFile {
     fn load(&self) -> Option<ProxyConfig> {
         let parsed = serde_json::from_slice(&std::fs::read(&self.0).ok()?);
-        parsed.inspect_err(|error| tracing::warn!(%error, "the saved configuration is damaged and is ignored")).ok()
+        parsed
+            .inspect_err(
+                |error| tracing::warn!(%error, "the saved configuration is damaged and is ignored"),
+            )
+            .ok()
     }
 
     fn save<'a>(&'a self, config: &'a ProxyConfig) -> BoxFuture<'a, Result<(), String>> {
         let (path, bytes) = (self.0.clone(), serde_json::to_vec(config));
         Box::pin(async move {
-            let written = rt::blocking("save ingress configuration", move || write_durably(&path, &bytes?)).await;
+            let written =
+                rt::blocking("save ingress configuration", move || write_durably(&path, &bytes?))
+                    .await;
             let written = written.or(Err("saving the configuration was interrupted"))?;
             written.map_err(|error| format!("cannot write {}: {error}", self.0.display()))
         })
@@ -36,7 +42,8 @@ impl ConfigStore for SavedConfigFile {
 
 fn write_durably(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
     let temporary = path.with_extension("new");
-    let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
+    let mut file =
+        File::options().write(true).create(true).truncate(true).mode(0o600).open(&temporary)?;
     file.write_all(bytes)?;
     file.sync_all()?;
     std::fs::rename(temporary, path)?;
@@ -52,7 +59,8 @@ mod tests {
     async fn the_file_is_private_and_a_damaged_one_is_ignored() {
         let dir = tempfile::tempdir().expect("a directory");
         let file = SavedConfigFile(dir.path().join("config.json"));
-        let config = ProxyConfig { tls: [("host".into(), "a/tls".into())].into(), ..ProxyConfig::default() };
+        let config =
+            ProxyConfig { tls: [("host".into(), "a/tls".into())].into(), ..ProxyConfig::default() };
         file.save(&config).await.expect("it is written");
         assert_eq!(file.load(), Some(config));
         assert_eq!(file.0.metadata().expect("it exists").mode() & 0o777, 0o600);

@@ -1,4 +1,5 @@
-//! Keeps a proxy configured from the routing table, EndpointSlices and Secrets. The simulator runs this code too.
+//! Keeps a proxy configured from the routing table, EndpointSlices and Secrets. The simulator runs
+//! this code too.
 mod endpoints;
 mod secrets;
 
@@ -8,7 +9,9 @@ use super::config::{BackendEndpoints, ProxyConfig};
 use super::limits::{RETRY_FIRST, RETRY_MAX};
 use super::store::ConfigStore;
 use super::watch::{CollectionChange, follow};
-use api::kinds::networking::ingress::route_table::{PROXY_NAME, PROXY_NAMESPACE, RouteTable, TABLE_KEY};
+use api::kinds::networking::ingress::route_table::{
+    PROXY_NAME, PROXY_NAMESPACE, RouteTable, TABLE_KEY,
+};
 use endpoints::EndpointIndex;
 use secrets::CertificateCache;
 use serde_json::Value;
@@ -20,21 +23,35 @@ use tokio::sync::watch;
 #[derive(Default)]
 struct WatchedObjects {
     table: Option<Arc<RouteTable>>,
-    /// The endpoints of all Services, so that a changed rule finds those of its new backend at once.
+    /// The endpoints of all Services, so that a changed rule finds those of its new backend at
+    /// once.
     endpoints: Option<EndpointIndex>,
 }
 
-/// Serves the saved configuration and then follows the cluster. It never returns, and retries whatever fails.
+/// Serves the saved configuration and then follows the cluster. It never returns, and retries
+/// whatever fails.
 ///
-/// `cluster_ips` says whether the node serves cluster IPs. If it does not, requests to them would leave the cluster.
-pub async fn run(api: &dyn ClusterApi, proxy: &dyn IngressProxy, store: &dyn ConfigStore, cluster_ips: bool) {
+/// `cluster_ips` says whether the node serves cluster IPs. If it does not, requests to them would
+/// leave the cluster.
+pub async fn run(
+    api: &dyn ClusterApi,
+    proxy: &dyn IngressProxy,
+    store: &dyn ConfigStore,
+    cluster_ips: bool,
+) {
     let (objects, changes) = watch::channel(WatchedObjects::default());
-    let table = format!("/api/v1/namespaces/{PROXY_NAMESPACE}/configmaps?fieldSelector=metadata.name%3D{PROXY_NAME}&");
+    let table = format!(
+        "/api/v1/namespaces/{PROXY_NAMESPACE}/configmaps?fieldSelector=metadata.name%3D{PROXY_NAME}&"
+    );
     let slices = "/apis/discovery.k8s.io/v1/endpointslices?";
     futures::future::join3(
         configure(api, proxy, store, cluster_ips, changes),
-        follow(api, &table, &|change| _ = objects.send_if_modified(|objects| objects.update_table(change))),
-        follow(api, slices, &|change| _ = objects.send_if_modified(|objects| objects.update_endpoints(change))),
+        follow(api, &table, &|change| {
+            _ = objects.send_if_modified(|objects| objects.update_table(change))
+        }),
+        follow(api, slices, &|change| {
+            _ = objects.send_if_modified(|objects| objects.update_endpoints(change))
+        }),
     )
     .await;
 }
@@ -47,15 +64,17 @@ async fn configure(
     mut objects: watch::Receiver<WatchedObjects>,
 ) {
     let mut saved = store.load().map(Arc::new);
-    let mut certificates =
-        CertificateCache::new(saved.as_ref().map(|saved| saved.certificates.clone()).unwrap_or_default());
+    let mut certificates = CertificateCache::new(
+        saved.as_ref().map(|saved| saved.certificates.clone()).unwrap_or_default(),
+    );
     let (mut desired, mut applied, mut pause) = (saved.clone(), None, RETRY_FIRST);
     loop {
         let mut result = Ok(());
         let table = objects.borrow_and_update().table.clone();
         if let Some(table) = table {
             result = certificates.refresh(&table, api, proxy).await;
-            // A new pod should not become ready without its certificates, but one unreadable Secret must not stop it.
+            // A new pod should not become ready without its certificates, but one unreadable Secret
+            // must not stop it.
             let postponed = result.is_err() && desired.is_none() && pause < RETRY_MAX;
             if !postponed && let Some(endpoints) = &objects.borrow().endpoints {
                 let tls = certificates.resolve(&table, desired.as_deref());
@@ -68,7 +87,11 @@ async fn configure(
         }
         if let Some(config) = desired.as_ref().filter(|_| desired != applied) {
             result = result.and(proxy.apply(config).await.map(|()| {
-                tracing::info!(hosts = config.routes.len(), backends = config.backends.len(), "configuration applied");
+                tracing::info!(
+                    hosts = config.routes.len(),
+                    backends = config.backends.len(),
+                    "configuration applied"
+                );
                 applied = Some(config.clone());
             }));
         }
@@ -94,16 +117,19 @@ fn resolve_backends(
     let backends = table.backends.iter().filter_map(|(name, backend)| {
         let endpoints = index.endpoints(&backend.service, &backend.port);
         let cluster_address = backend.cluster_address.filter(|_| cluster_ips);
-        (!endpoints.is_empty())
-            .then(|| (name.clone(), BackendEndpoints { endpoints, http2: backend.http2, cluster_address }))
+        (!endpoints.is_empty()).then(|| {
+            (name.clone(), BackendEndpoints { endpoints, http2: backend.http2, cluster_address })
+        })
     });
     backends.collect()
 }
 
 impl WatchedObjects {
-    /// Returns whether there is a new table. A deleted or damaged one is ignored, because the controller restores it.
+    /// Returns whether there is a new table. A deleted or damaged one is ignored, because the
+    /// controller restores it.
     fn update_table(&mut self, change: CollectionChange<'_>) -> bool {
-        let parse = |config_map: &Value| serde_json::from_str(config_map["data"][TABLE_KEY].as_str()?).ok();
+        let parse =
+            |config_map: &Value| serde_json::from_str(config_map["data"][TABLE_KEY].as_str()?).ok();
         let table = match change {
             CollectionChange::Listed(all) => all.next().as_ref().and_then(parse),
             CollectionChange::Written(config_map) => parse(config_map),

@@ -30,9 +30,14 @@ pub(super) async fn follow(api: &dyn ClusterApi, path: &str, handle: ChangeHandl
         let began = rt::now();
         let result = resume(api, path, &mut revision, handle).await;
         if let Err(error) = result {
-            tracing::warn!(path, error, "watch failed, will retry: the last configuration stays in use");
+            tracing::warn!(
+                path,
+                error,
+                "watch failed, will retry: the last configuration stays in use"
+            );
         }
-        pause = if rt::now().since(began) > RETRY_MAX { RETRY_FIRST } else { RETRY_MAX.min(pause * 2) };
+        pause =
+            if rt::now().since(began) > RETRY_MAX { RETRY_FIRST } else { RETRY_MAX.min(pause * 2) };
         rt::sleep(pause).await;
     }
 }
@@ -62,14 +67,18 @@ async fn resume(
             if !piece.ends_with(b"\n") {
                 continue;
             }
-            let event: Value = serde_json::from_slice(&std::mem::take(&mut line)).unwrap_or_default();
+            let event: Value =
+                serde_json::from_slice(&std::mem::take(&mut line)).unwrap_or_default();
             match text(&event, "/type") {
                 "ADDED" | "MODIFIED" => handle(CollectionChange::Written(&event["object"])),
                 "DELETED" => handle(CollectionChange::Deleted(&event["object"])),
                 "BOOKMARK" => {}
                 _ => {
                     *revision = None;
-                    return Err(format!("the API server ended the watch: {}", text(&event, "/object/message")));
+                    return Err(format!(
+                        "the API server ended the watch: {}",
+                        text(&event, "/object/message")
+                    ));
                 }
             }
             *revision = Some(text(&event, "/object/metadata/resourceVersion").to_owned());
@@ -79,12 +88,18 @@ async fn resume(
 }
 
 /// Returns the revision of the list.
-async fn list(api: &dyn ClusterApi, path: &str, handle: ChangeHandler<'_>) -> Result<String, String> {
+async fn list(
+    api: &dyn ClusterApi,
+    path: &str,
+    handle: ChangeHandler<'_>,
+) -> Result<String, String> {
     let (code, body) = fetch(api, path, None).await?;
     if code != 200 {
         return Err(format!("the API server answered {code}: {}", String::from_utf8_lossy(&body)));
     }
     let list: ObjectList<'_> = serde_json::from_slice(&body).map_err(|error| error.to_string())?;
-    handle(CollectionChange::Listed(&mut list.items.iter().filter_map(|item| serde_json::from_str(item.get()).ok())));
+    handle(CollectionChange::Listed(
+        &mut list.items.iter().filter_map(|item| serde_json::from_str(item.get()).ok()),
+    ));
     Ok(text(&list.metadata, "/resourceVersion").to_owned())
 }

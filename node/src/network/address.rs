@@ -16,9 +16,13 @@ impl Cidr {
     /// # Errors
     /// If it is invalid, or its prefix length is not 8 to 29.
     pub fn parse(text: &str) -> Result<Self, String> {
-        let (ip, length) = text.split_once('/').ok_or_else(|| format!("podCIDR {text:?} is not in CIDR notation"))?;
-        let ip: Ipv4Addr = ip.parse().map_err(|_| format!("podCIDR {text:?}: only IPv4 ranges are supported"))?;
-        let length: u8 = length.parse().map_err(|_| format!("podCIDR {text:?} has no prefix length"))?;
+        let (ip, length) = text
+            .split_once('/')
+            .ok_or_else(|| format!("podCIDR {text:?} is not in CIDR notation"))?;
+        let ip: Ipv4Addr =
+            ip.parse().map_err(|_| format!("podCIDR {text:?}: only IPv4 ranges are supported"))?;
+        let length: u8 =
+            length.parse().map_err(|_| format!("podCIDR {text:?} has no prefix length"))?;
         if !(8..=29).contains(&length) {
             return Err(format!("podCIDR {text:?}: the prefix length must be 8 to 29"));
         }
@@ -29,7 +33,10 @@ impl Cidr {
     #[must_use]
     pub fn around(ip: Ipv4Addr, length: u8) -> Self {
         let length = length.min(32);
-        Self { base: ip.to_bits() & u32::MAX.checked_shl(32 - u32::from(length)).unwrap_or(0), length }
+        Self {
+            base: ip.to_bits() & u32::MAX.checked_shl(32 - u32::from(length)).unwrap_or(0),
+            length,
+        }
     }
 
     /// The network address, which no pod gets.
@@ -67,10 +74,12 @@ impl Cidr {
     /// Whether a pod can get `ip`.
     #[must_use]
     pub fn is_free(self, ip: Ipv4Addr, used: &BTreeSet<Ipv4Addr>) -> bool {
-        (self.base + 2..self.base + (self.size() - 1)).contains(&ip.to_bits()) && !used.contains(&ip)
+        (self.base + 2..self.base + (self.size() - 1)).contains(&ip.to_bits())
+            && !used.contains(&ip)
     }
 
-    /// The next free address after `last`, wrapping around, so that a released address is reused as late as possible.
+    /// The next free address after `last`, wrapping around, so that a released address is reused as
+    /// late as possible.
     #[must_use]
     pub fn next(self, used: &BTreeSet<Ipv4Addr>, last: Option<Ipv4Addr>) -> Option<Ipv4Addr> {
         // Skip the network, gateway and broadcast addresses.
@@ -79,7 +88,9 @@ impl Cidr {
             .map(Ipv4Addr::to_bits)
             .filter(|last| (first..first + count).contains(last))
             .map_or(0, |last| last - first + 1);
-        (0..count).map(|step| Ipv4Addr::from_bits(first + (after + step) % count)).find(|ip| !used.contains(ip))
+        (0..count)
+            .map(|step| Ipv4Addr::from_bits(first + (after + step) % count))
+            .find(|ip| !used.contains(ip))
     }
 }
 
@@ -97,10 +108,13 @@ mod tests {
     #[test]
     fn ranges_are_read_or_refused() {
         assert_eq!(
-            Cidr::parse("10.244.3.7/24").map(|range| (range.to_string(), range.gateway().to_string())),
+            Cidr::parse("10.244.3.7/24")
+                .map(|range| (range.to_string(), range.gateway().to_string())),
             Ok(("10.244.3.0/24".into(), "10.244.3.1".into()))
         );
-        for text in ["", "10.0.0.0", "fd00::/64", "10.0.0.0/30", "10.0.0.0/x", "10.0.0.0/0", "1.2.3/24"] {
+        for text in
+            ["", "10.0.0.0", "fd00::/64", "10.0.0.0/30", "10.0.0.0/x", "10.0.0.0/0", "1.2.3/24"]
+        {
             assert!(Cidr::parse(text).is_err(), "{text}");
         }
     }
@@ -112,7 +126,11 @@ mod tests {
             Cidr::around(ip.parse().expect("an address"), length.parse().expect("a length"))
         };
         let pods = range("10.244.3.0/24");
-        assert!(pods.contains(range("10.244.3.9/32")) && pods.contains(pods) && !pods.contains(range("10.244.0.0/16")));
+        assert!(
+            pods.contains(range("10.244.3.9/32"))
+                && pods.contains(pods)
+                && !pods.contains(range("10.244.0.0/16"))
+        );
         assert!(pods.overlaps(range("10.244.0.0/16")) && pods.overlaps(range("0.0.0.0/0")));
         assert!(!pods.overlaps(range("10.244.2.0/24")) && !pods.overlaps(range("10.244.4.1/32")));
     }
@@ -123,7 +141,9 @@ mod tests {
             let range = Cidr::parse(&format!("{}/{length}", Ipv4Addr::from_bits(start))).expect("a range");
             let (mut used, mut last) = (BTreeSet::new(), None);
             while let Some(ip) = range.next(&used, last) {
-                prop_assert!(range.is_free(ip, &used) && used.insert(ip) && ip != range.gateway() && range.holds(ip));
+                prop_assert!(
+                    range.is_free(ip, &used) && used.insert(ip) && ip != range.gateway() && range.holds(ip)
+                );
                 last = Some(ip);
             }
             let mut nearby = (0..=range.size()).map(|step| Ipv4Addr::from_bits(range.base.wrapping_add(step)));

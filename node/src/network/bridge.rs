@@ -1,5 +1,5 @@
-//! The pod network on a Linux bridge: a network namespace and a veth pair for each pod, with an address from the pod
-//! CIDR. Allocations are on disk and survive a restart of the agent.
+//! The pod network on a Linux bridge: a network namespace and a veth pair for each pod, with an
+//! address from the pod CIDR. Allocations are on disk and survive a restart of the agent.
 use super::address::Cidr;
 use super::{Attachment, NetworkFuture, PodNetwork, links, netns};
 use crate::nft;
@@ -96,7 +96,8 @@ impl Bridge {
         if !netns.exists() && given.is_none() {
             return;
         }
-        // The kernel deletes the link with its namespace, but deleting it first frees the address at once.
+        // The kernel deletes the link with its namespace, but deleting it first frees the address
+        // at once.
         if let Err(error) = links::remove(&veth_names(id).0).await {
             tracing::debug!(id, error, "cannot remove the veth pair of a sandbox");
         }
@@ -106,7 +107,9 @@ impl Bridge {
             let table = &self.table;
             let drop: String = port_chains(id)
                 .iter()
-                .map(|chain| format!("add chain ip {table} {chain}\ndelete chain ip {table} {chain}\n"))
+                .map(|chain| {
+                    format!("add chain ip {table} {chain}\ndelete chain ip {table} {chain}\n")
+                })
                 .collect();
             let drop = format!("add table ip {table}\n{drop}");
             if let Err(error) = nft::apply(&drop).await {
@@ -124,11 +127,16 @@ impl Bridge {
         if !self.dir.join("netns").exists() || nft::table_exists(&self.table).await {
             return Ok(());
         }
-        tracing::warn!("a reboot or another program deleted the nftables table of the pod network; restoring it");
+        tracing::warn!(
+            "a reboot or another program deleted the nftables table of the pod network; restoring \
+             it"
+        );
         self.write_rules().await?;
         let files = std::fs::read_dir(self.dir.join("ports")).into_iter().flatten().flatten();
         // After a reboot, the files belong to sandboxes that no longer run.
-        for file in files.filter(|file| netns::is_namespace(&self.dir.join("netns").join(file.file_name()))) {
+        for file in
+            files.filter(|file| netns::is_namespace(&self.dir.join("netns").join(file.file_name())))
+        {
             let rules = std::fs::read_to_string(file.path())
                 .map_err(|error| format!("cannot read the saved hostPort rules: {error}"))?;
             nft::apply(&rules).await?;
@@ -154,47 +162,65 @@ impl Bridge {
         }
         links::bridge(&self.bridge, range).await?;
         if let Err(error) = std::fs::write("/proc/sys/net/ipv4/ip_forward", "1") {
-            tracing::warn!(%error, "cannot enable ip_forward: pods cannot reach addresses outside this host");
+            tracing::warn!(
+                %error, "cannot enable ip_forward: pods cannot reach addresses outside this host"
+            );
         }
         let bridge = &self.bridge;
-        // A member may serve the API on loopback. Pods reach it through the Service `kubernetes`; the rules drop their
-        // direct traffic to loopback.
-        if let Err(error) = std::fs::write(format!("/proc/sys/net/ipv4/conf/{bridge}/route_localnet"), "1") {
-            tracing::warn!(%error, "cannot enable route_localnet: pods cannot reach an API server that listens on loopback");
+        // A member may serve the API on loopback. Pods reach it through the Service `kubernetes`;
+        // the rules drop their direct traffic to loopback.
+        if let Err(error) =
+            std::fs::write(format!("/proc/sys/net/ipv4/conf/{bridge}/route_localnet"), "1")
+        {
+            tracing::warn!(
+                %error,
+                "cannot enable route_localnet: pods cannot reach an API server that listens on \
+                 loopback"
+            );
         }
         self.write_rules().await
     }
 
-    /// Writes the rules without creating the bridge. The masquerade rule that Services need applies to pods on any
-    /// link.
+    /// Writes the rules without creating the bridge. The masquerade rule that Services need applies
+    /// to pods on any link.
     ///
     /// # Errors
     /// If nft fails.
     pub async fn write_rules(&self) -> Result<(), String> {
         let (table, bridge) = (&self.table, &self.bridge);
         nft::apply(&format!(
-            "add table ip {table}\nadd chain ip {table} post {{ type nat hook postrouting priority srcnat; }}\nflush chain ip {table} post\n\
+            "add table ip {table}\nadd chain ip {table} post {{ type nat hook postrouting priority \
+             srcnat; }}\nflush chain ip {table} post\n\
              add rule ip {table} post ip saddr 127.0.0.0/8 oifname \"{bridge}\" masquerade\n\
-             add rule ip {table} post meta mark and 0x4000 == 0x4000 meta mark set meta mark xor 0x4000 masquerade\n\
-             add chain ip {table} guard {{ type filter hook input priority filter; }}\nflush chain ip {table} guard\n\
-             add rule ip {table} guard iifname \"{bridge}\" ip daddr 127.0.0.0/8 ct status dnat accept\n\
+             add rule ip {table} post meta mark and 0x4000 == 0x4000 meta mark set meta mark xor \
+             0x4000 masquerade\n\
+             add chain ip {table} guard {{ type filter hook input priority filter; }}\nflush chain \
+             ip {table} guard\n\
+             add rule ip {table} guard iifname \"{bridge}\" ip daddr 127.0.0.0/8 ct status dnat \
+             accept\n\
              add rule ip {table} guard iifname \"{bridge}\" ip daddr 127.0.0.0/8 drop\n"
         ))
         .await
     }
 
-    /// The hostPort rules of a pod in two chains: one for incoming connections, one for local processes.
+    /// The hostPort rules of a pod in two chains: one for incoming connections, one for local
+    /// processes.
     fn port_rules(&self, id: &str, ip: Ipv4Addr, ports: &[HostPort]) -> String {
         use std::fmt::Write as _;
         let table = &self.table;
         let mut text = format!("add table ip {table}\n");
-        // These chains precede those of Services, so that a load balancer does not take the port from the pod.
-        for (chain, hook) in port_chains(id).iter().zip(["prerouting priority -101", "output priority -101"]) {
+        // These chains precede those of Services, so that a load balancer does not take the port
+        // from the pod.
+        for (chain, hook) in
+            port_chains(id).iter().zip(["prerouting priority -101", "output priority -101"])
+        {
             let _ = writeln!(text, "add chain ip {table} {chain} {{ type nat hook {hook}; }}");
             for port in ports {
                 let address = match port.address.as_str() {
                     "" | "0.0.0.0" => String::new(),
-                    address if address.parse::<Ipv4Addr>().is_ok() => format!("ip daddr {address} "),
+                    address if address.parse::<Ipv4Addr>().is_ok() => {
+                        format!("ip daddr {address} ")
+                    }
                     // The pod has an IPv4 address only.
                     _ => continue,
                 };
@@ -204,8 +230,13 @@ impl Bridge {
                 };
                 let to = format!("fib daddr type local {address}{protocol} dport {}", port.host);
                 // Hairpin traffic must be masqueraded.
-                let _ = writeln!(text, "add rule ip {table} {chain} ip saddr {ip} {to} {}", nft::MARK);
-                let _ = writeln!(text, "add rule ip {table} {chain} {to} dnat to {ip}:{}", port.container);
+                let _ =
+                    writeln!(text, "add rule ip {table} {chain} ip saddr {ip} {to} {}", nft::MARK);
+                let _ = writeln!(
+                    text,
+                    "add rule ip {table} {chain} {to} dnat to {ip}:{}",
+                    port.container
+                );
             }
         }
         text
@@ -219,23 +250,37 @@ impl Bridge {
             .map(|path| (path, true))
     }
 
-    fn allocate(&self, id: &str, range: Cidr, wanted: Option<Ipv4Addr>) -> Result<Ipv4Addr, String> {
+    fn allocate(
+        &self,
+        id: &str,
+        range: Cidr,
+        wanted: Option<Ipv4Addr>,
+    ) -> Result<Ipv4Addr, String> {
         let dir = self.dir.join("addresses");
         if let Some((path, _)) = self.allocation(id)
-            && let Some(ip) = path.file_name().and_then(|name| name.to_str()).and_then(|name| name.parse().ok())
+            && let Some(ip) =
+                path.file_name().and_then(|name| name.to_str()).and_then(|name| name.parse().ok())
         {
             return Ok(ip);
         }
-        let entries =
-            std::fs::read_dir(&dir).map_err(|error| format!("cannot read the pod IP allocations: {error}"))?.flatten();
+        let entries = std::fs::read_dir(&dir)
+            .map_err(|error| format!("cannot read the pod IP allocations: {error}"))?
+            .flatten();
         let used = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect();
-        let last = std::fs::read_to_string(self.dir.join("last")).ok().and_then(|text| text.parse().ok());
+        let last =
+            std::fs::read_to_string(self.dir.join("last")).ok().and_then(|text| text.parse().ok());
         let wanted = wanted.filter(|ip| range.is_free(*ip, &used));
-        let ip = wanted.or_else(|| range.next(&used, last)).ok_or_else(|| format!("no free pod IP in {range}"))?;
+        let ip = wanted
+            .or_else(|| range.next(&used, last))
+            .ok_or_else(|| format!("no free pod IP in {range}"))?;
         std::fs::write(dir.join(ip.to_string()), id)
-            .and_then(
-                |()| if wanted.is_some() { Ok(()) } else { std::fs::write(self.dir.join("last"), ip.to_string()) },
-            )
+            .and_then(|()| {
+                if wanted.is_some() {
+                    Ok(())
+                } else {
+                    std::fs::write(self.dir.join("last"), ip.to_string())
+                }
+            })
             .map_err(|error| format!("cannot save a pod IP allocation: {error}"))?;
         Ok(ip)
     }
@@ -248,7 +293,11 @@ impl PodNetwork for Bridge {
         Ok(())
     }
 
-    fn attach<'a>(&'a self, id: &'a str, spec: &'a SandboxSpec) -> NetworkFuture<'a, Result<Attachment, String>> {
+    fn attach<'a>(
+        &'a self,
+        id: &'a str,
+        spec: &'a SandboxSpec,
+    ) -> NetworkFuture<'a, Result<Attachment, String>> {
         Box::pin(self.attach_pod(id, spec))
     }
 

@@ -1,5 +1,5 @@
-//! Writes the CNI configuration (bridge and pod CIDR) for runtimes that call CNI plug-ins themselves, such as
-//! containerd. It never changes another program's configuration.
+//! Writes the CNI configuration (bridge and pod CIDR) for runtimes that call CNI plug-ins
+//! themselves, such as containerd. It never changes another program's configuration.
 use super::address::Cidr;
 use super::bridge::Bridge;
 use super::routes::{DesiredRoutes, Routes};
@@ -23,7 +23,8 @@ pub struct CniPaths {
 
 impl Default for CniPaths {
     fn default() -> Self {
-        let plugins = ["/opt/cni/bin", "/usr/lib/cni", "/usr/libexec/cni"].map(PathBuf::from).to_vec();
+        let plugins =
+            ["/opt/cni/bin", "/usr/lib/cni", "/usr/libexec/cni"].map(PathBuf::from).to_vec();
         Self { configurations: "/etc/cni/net.d".into(), plugins }
     }
 }
@@ -33,10 +34,13 @@ impl CniPaths {
     #[must_use]
     pub fn read(status: &Value) -> Self {
         let defaults = Self::default();
-        let plugins = status["PluginDirs"].as_array().into_iter().flatten().filter_map(Value::as_str);
+        let plugins =
+            status["PluginDirs"].as_array().into_iter().flatten().filter_map(Value::as_str);
         let plugins: Vec<PathBuf> = plugins.map(PathBuf::from).collect();
         Self {
-            configurations: status["PluginConfDir"].as_str().map_or(defaults.configurations, PathBuf::from),
+            configurations: status["PluginConfDir"]
+                .as_str()
+                .map_or(defaults.configurations, PathBuf::from),
             plugins: if plugins.is_empty() { defaults.plugins } else { plugins },
         }
     }
@@ -44,7 +48,8 @@ impl CniPaths {
     /// The first configuration of another program, if there is one.
     fn foreign_configuration(&self) -> Option<PathBuf> {
         let entries = std::fs::read_dir(&self.configurations).into_iter().flatten().flatten();
-        let mut files: Vec<PathBuf> = entries.map(|entry| entry.path()).filter(|path| is_configuration(path)).collect();
+        let mut files: Vec<PathBuf> =
+            entries.map(|entry| entry.path()).filter(|path| is_configuration(path)).collect();
         files.sort();
         files.into_iter().find(|path| {
             let read = std::fs::read(path).ok().and_then(|text| serde_json::from_slice(&text).ok());
@@ -62,13 +67,18 @@ impl CniPaths {
 /// Whether the runtime reads this file and Rutter did not write it.
 fn is_configuration(path: &Path) -> bool {
     let kind = path.extension().and_then(|extension| extension.to_str());
-    matches!(kind, Some("conf" | "conflist" | "json")) && path.file_name().is_some_and(|name| name != FILE)
+    matches!(kind, Some("conf" | "conflist" | "json"))
+        && path.file_name().is_some_and(|name| name != FILE)
 }
 
 /// CRI-O's package installs a loopback-only file beside its network configuration.
 fn only_loopback(configuration: &Value) -> bool {
     let one = std::slice::from_ref(configuration);
-    configuration["plugins"].as_array().map_or(one, Vec::as_slice).iter().all(|plugin| plugin["type"] == "loopback")
+    configuration["plugins"]
+        .as_array()
+        .map_or(one, Vec::as_slice)
+        .iter()
+        .all(|plugin| plugin["type"] == "loopback")
 }
 
 /// All subnets in a configuration. Some plug-ins list none and get them elsewhere.
@@ -88,19 +98,25 @@ fn check_foreign(file: &Path, text: &[u8], range: Cidr) -> Option<String> {
     let file = file.display();
     let read: Value = match serde_json::from_slice(text) {
         Ok(read) => read,
-        Err(error) => return Some(format!("{file} is not a valid CNI configuration ({error}): correct or remove it")),
+        Err(error) => {
+            return Some(format!(
+                "{file} is not a valid CNI configuration ({error}): correct or remove it"
+            ));
+        }
     };
     let subnets = subnets(&read);
     let fits = subnets.is_empty() || subnets.iter().any(|subnet| Cidr::parse(subnet) == Ok(range));
     (!fits).then(|| {
         format!(
-            "{file} assigns pod addresses from {}, but this node's podCIDR is {range}: remove that file, or set its subnet to {range}",
+            "{file} assigns pod addresses from {}, but this node's podCIDR is {range}: remove that \
+             file, or set its subnet to {range}",
             subnets.join(", ")
         )
     })
 }
 
-/// Wraps `Routes`, and writes the CNI configuration first, so that pods get addresses from the routed CIDR.
+/// Wraps `Routes`, and writes the CNI configuration first, so that pods get addresses from the
+/// routed CIDR.
 pub struct Cni {
     paths: CniPaths,
     bridge: Arc<Bridge>,
@@ -110,7 +126,8 @@ pub struct Cni {
 }
 
 impl Cni {
-    /// `dir` is the agent's directory. Pods attach to `bridge`; `routes` connects them to other nodes.
+    /// `dir` is the agent's directory. Pods attach to `bridge`; `routes` connects them to other
+    /// nodes.
     #[must_use]
     pub fn new(paths: CniPaths, dir: &Path, bridge: Arc<Bridge>, routes: Arc<dyn Routes>) -> Self {
         Self { paths, bridge, addresses: dir.join("cni"), routes }
@@ -139,9 +156,11 @@ impl Cni {
             return Ok(check_foreign(&file, &std::fs::read(&file).unwrap_or_default(), range));
         }
         if let Some(name) = self.paths.missing_plugin() {
-            let dirs: Vec<String> = self.paths.plugins.iter().map(|dir| dir.display().to_string()).collect();
+            let dirs: Vec<String> =
+                self.paths.plugins.iter().map(|dir| dir.display().to_string()).collect();
             return Err(format!(
-                "cannot assign pod addresses: the CNI plug-in {name} is not in {}; install containernetworking-plugins, or set `bin_dir` in containerd's configuration",
+                "cannot assign pod addresses: the CNI plug-in {name} is not in {}; install \
+                 containernetworking-plugins, or set `bin_dir` in containerd's configuration",
                 dirs.join(", ")
             ));
         }
@@ -158,13 +177,17 @@ impl Cni {
         written.map(|()| None).map_err(|error| format!("cannot write {}: {error}", ours.display()))
     }
 
-    /// Uses CNI 0.4.0, which old and new plug-ins support. `ipMasq` is off, because only Rutter knows the CIDRs of
-    /// other nodes.
+    /// Uses CNI 0.4.0, which old and new plug-ins support. `ipMasq` is off, because only Rutter
+    /// knows the CIDRs of other nodes.
     fn configuration(&self, range: Cidr) -> Value {
-        let ipam =
-            json!({"type": "host-local", "dataDir": self.addresses, "ranges": [[{"subnet": range.to_string()}]]});
-        let mut bridge = json!({"type": "bridge", "bridge": self.bridge.name(), "isDefaultGateway": true, "forceAddress": true,
-            "hairpinMode": true, "ipMasq": false, "ipam": ipam});
+        let ipam = json!({
+            "type": "host-local", "dataDir": self.addresses,
+            "ranges": [[{"subnet": range.to_string()}]],
+        });
+        let mut bridge = json!({
+            "type": "bridge", "bridge": self.bridge.name(), "isDefaultGateway": true,
+            "forceAddress": true, "hairpinMode": true, "ipMasq": false, "ipam": ipam,
+        });
         if let Some(mtu) = self.bridge.mtu() {
             bridge["mtu"] = mtu.into();
         }
@@ -180,7 +203,10 @@ impl Cni {
 }
 
 impl Routes for Cni {
-    fn apply<'a>(&'a self, desired: &'a DesiredRoutes) -> NetworkFuture<'a, Result<Option<String>, String>> {
+    fn apply<'a>(
+        &'a self,
+        desired: &'a DesiredRoutes,
+    ) -> NetworkFuture<'a, Result<Option<String>, String>> {
         Box::pin(self.write(desired))
     }
 
@@ -190,8 +216,8 @@ impl Routes for Cni {
 }
 
 impl PodNetwork for Cni {
-    /// Deletes a configuration for another CIDR at once, so that the runtime starts no pods until `apply` writes the
-    /// new one.
+    /// Deletes a configuration for another CIDR at once, so that the runtime starts no pods until
+    /// `apply` writes the new one.
     fn set_pod_cidr(&self, cidr: &str) -> Result<(), String> {
         self.bridge.set_pod_cidr(cidr)?;
         let text = format!("{:#}\n", self.configuration(Cidr::parse(cidr)?));
@@ -201,7 +227,11 @@ impl PodNetwork for Cni {
         }
     }
 
-    fn attach<'a>(&'a self, id: &'a str, spec: &'a SandboxSpec) -> NetworkFuture<'a, Result<Attachment, String>> {
+    fn attach<'a>(
+        &'a self,
+        id: &'a str,
+        spec: &'a SandboxSpec,
+    ) -> NetworkFuture<'a, Result<Attachment, String>> {
         self.bridge.attach(id, spec)
     }
 
@@ -235,7 +265,9 @@ mod tests {
     fn the_configuration_of_somebody_else_is_found_and_judged() {
         let dir = tempfile::tempdir().expect("a directory");
         let paths = CniPaths { configurations: dir.path().into(), plugins: Vec::new() };
-        let write = |name: &str, text: &Value| std::fs::write(dir.path().join(name), text.to_string()).expect("writes");
+        let write = |name: &str, text: &Value| {
+            std::fs::write(dir.path().join(name), text.to_string()).expect("writes")
+        };
         assert_eq!((paths.foreign_configuration(), paths.missing_plugin()), (None, Some("bridge")));
         write(FILE, &json!({"plugins": [{"type": "bridge"}]}));
         write("200-loopback.conf", &json!({"type": "loopback"}));
@@ -247,16 +279,28 @@ mod tests {
         let range = Cidr::parse("10.244.3.0/24").expect("a range");
         let checked = |text: &str| check_foreign(Path::new("/f"), text.as_bytes(), range);
         assert_eq!(checked(r#"{"plugins": [{"type": "flannel"}]}"#), None, "the subnet is unknown");
-        assert_eq!(checked(r#"{"plugins": [{"ipam": {"ranges": [[{"subnet": "10.244.3.0/24"}]]}}]}"#), None);
-        let error = checked(r#"{"type": "bridge", "ipam": {"subnet": "10.88.0.0/16"}}"#).expect("a remark");
-        assert!(error.contains("10.88.0.0/16") && error.contains("/f") && error.contains("10.244.3.0/24"), "{error}");
+        assert_eq!(
+            checked(r#"{"plugins": [{"ipam": {"ranges": [[{"subnet": "10.244.3.0/24"}]]}}]}"#),
+            None
+        );
+        let error =
+            checked(r#"{"type": "bridge", "ipam": {"subnet": "10.88.0.0/16"}}"#).expect("a remark");
+        assert!(
+            error.contains("10.88.0.0/16")
+                && error.contains("/f")
+                && error.contains("10.244.3.0/24"),
+            "{error}"
+        );
         assert!(checked("{").is_some_and(|error| error.contains("not a valid CNI configuration")));
     }
 
     #[test]
     fn places_are_read_or_the_usual_ones() {
         let status = json!({"PluginDirs": ["/p"], "PluginConfDir": "/c"});
-        assert_eq!(CniPaths::read(&status), CniPaths { configurations: "/c".into(), plugins: vec!["/p".into()] });
+        assert_eq!(
+            CniPaths::read(&status),
+            CniPaths { configurations: "/c".into(), plugins: vec!["/p".into()] }
+        );
         assert_eq!(CniPaths::read(&Value::Null), CniPaths::default());
     }
 }

@@ -1,6 +1,6 @@
-//! Kernel routes to the pods of other nodes, through a VXLAN tunnel or directly. Each update reads the kernel's state
-//! and changes only the difference, so a restart of the agent does not disturb traffic. Agents on one host share the
-//! tunnel; each has its own routes, rules and address.
+//! Kernel routes to the pods of other nodes, through a VXLAN tunnel or directly. Each update reads
+//! the kernel's state and changes only the difference, so a restart of the agent does not disturb
+//! traffic. Agents on one host share the tunnel; each has its own routes, rules and address.
 use super::NetworkFuture;
 use super::address::Cidr;
 use super::plan::{RoutePlan, own_cidr_conflict, plan};
@@ -72,9 +72,16 @@ pub struct KernelRoutes {
 }
 
 impl KernelRoutes {
-    /// `agent` distinguishes the agents of one host. `bridge` is the pod bridge, if the agent manages it.
+    /// `agent` distinguishes the agents of one host. `bridge` is the pod bridge, if the agent
+    /// manages it.
     #[must_use]
-    pub fn new(cluster: &str, agent: &str, ip: &str, mode: RoutingMode, bridge: Option<String>) -> Self {
+    pub fn new(
+        cluster: &str,
+        agent: &str,
+        ip: &str,
+        mode: RoutingMode,
+        bridge: Option<String>,
+    ) -> Self {
         let (cluster, mark) = (short_hash(cluster), short_hash(agent));
         Self {
             mode,
@@ -111,7 +118,8 @@ impl KernelRoutes {
             source: own.gateway(),
         };
         let routes = plan.routes.iter().map(pod_route);
-        let routes: BTreeSet<PodRoute> = routes.filter(|_| self.mode != RoutingMode::None).collect();
+        let routes: BTreeSet<PodRoute> =
+            routes.filter(|_| self.mode != RoutingMode::None).collect();
         table.write(self.agent, &routes).await?;
         if self.mode == RoutingMode::Vxlan && routes.is_empty() {
             self.remove_unused_tunnel(&table).await?;
@@ -122,15 +130,21 @@ impl KernelRoutes {
     }
 
     /// Sets up the tunnel and its peers, if there are any, and returns its link index.
-    async fn ensure_tunnel(&self, table: &RoutingTable, plan: &RoutePlan) -> Result<Option<u32>, String> {
+    async fn ensure_tunnel(
+        &self,
+        table: &RoutingTable,
+        plan: &RoutePlan,
+    ) -> Result<Option<u32>, String> {
         if self.mode != RoutingMode::Vxlan || plan.routes.is_empty() {
             return Ok(None);
         }
-        let local = self
-            .ip
-            .ok_or("the VXLAN tunnel needs an IPv4 node address, but this node does not reach the members over IPv4")?;
+        let local = self.ip.ok_or(
+            "the VXLAN tunnel needs an IPv4 node address, but this node does not reach the \
+                members over IPv4",
+        )?;
         let mtu = table.mtu(local).unwrap_or(MTU) - OVERHEAD;
-        let device = Device { name: self.device.clone(), vni: self.vni, local, mtu }.ensure().await?;
+        let device =
+            Device { name: self.device.clone(), vni: self.vni, local, mtu }.ensure().await?;
         let mut machines = table.gateways_of_others(self.agent, device);
         machines.extend(plan.routes.values().map(|(_, address)| *address));
         vxlan::set_peers(device, &machines).await?;
@@ -147,7 +161,8 @@ impl KernelRoutes {
         }
     }
 
-    /// The nftables table: masquerades traffic that leaves the pod network, and drops VXLAN packets from unknown hosts.
+    /// The nftables table: masquerades traffic that leaves the pod network, and drops VXLAN packets
+    /// from unknown hosts.
     fn rules(&self, plan: &RoutePlan) -> String {
         let (Self { table, vni, .. }, own) = (self, plan.own);
         let pods: Vec<String> = plan.pods.iter().map(Cidr::to_string).collect();
@@ -158,21 +173,23 @@ impl KernelRoutes {
              add rule ip {table} post ip saddr {own} ip daddr != @pods masquerade\n",
             pods.join(", ")
         );
-        let machines: BTreeSet<String> = plan.routes.values().map(|(_, address)| address.to_string()).collect();
+        let machines: BTreeSet<String> =
+            plan.routes.values().map(|(_, address)| address.to_string()).collect();
         if self.mode == RoutingMode::Vxlan && !machines.is_empty() {
             let machines = machines.into_iter().collect::<Vec<_>>().join(", ");
             let _ = write!(
                 text,
                 "add set ip {table} machines {{ type ipv4_addr; elements = {{ {machines} }}; }}\n\
                  add chain ip {table} tunnel {{ type filter hook input priority filter; }}\n\
-                 add rule ip {table} tunnel udp dport {PORT} @th,96,24 {vni} ip saddr != @machines drop\n"
+                 add rule ip {table} tunnel udp dport {PORT} @th,96,24 {vni} ip saddr != @machines \
+                 drop\n"
             );
         }
         text
     }
 
-    /// Pings some peers, and returns a warning for each whose host responds while its pod gateway does not. A host that
-    /// does not respond may just be down.
+    /// Pings some peers, and returns a warning for each whose host responds while its pod gateway
+    /// does not. A host that does not respond may just be down.
     async fn check_peers(
         &self,
         plan: &RoutePlan,
@@ -182,10 +199,14 @@ impl KernelRoutes {
         let all: Vec<(&Cidr, &(String, Ipv4Addr))> = plan.routes.iter().collect();
         let start = usize::try_from(rt::random()).unwrap_or_default() % all.len().max(1);
         let some = all.iter().cycle().skip(start).take(PEERS_SAMPLED.min(all.len()));
-        let probed = some.chain(all.iter().filter(|(_, (node, _))| unreachable_since.contains_key(node)));
-        let probed: BTreeMap<&str, (Ipv4Addr, Ipv4Addr)> =
-            probed.map(|(range, (node, address))| (node.as_str(), (range.gateway(), *address))).collect();
-        let replied = ping::reachable(&probed.values().flat_map(|(pod, machine)| [*pod, *machine]).collect()).await?;
+        let probed =
+            some.chain(all.iter().filter(|(_, (node, _))| unreachable_since.contains_key(node)));
+        let probed: BTreeMap<&str, (Ipv4Addr, Ipv4Addr)> = probed
+            .map(|(range, (node, address))| (node.as_str(), (range.gateway(), *address)))
+            .collect();
+        let replied =
+            ping::reachable(&probed.values().flat_map(|(pod, machine)| [*pod, *machine]).collect())
+                .await?;
         let mut warnings = Vec::new();
         for (node, (pod, machine)) in probed {
             if replied.contains(&pod) || !replied.contains(&machine) {
@@ -203,9 +224,13 @@ impl KernelRoutes {
 
     fn unreachable_message(&self, node: &str, machine: Ipv4Addr) -> String {
         let remedy = match self.mode {
-            RoutingMode::Vxlan => format!("open port {PORT}/udp between the machines, in both directions"),
+            RoutingMode::Vxlan => {
+                format!("open port {PORT}/udp between the machines, in both directions")
+            }
             RoutingMode::Direct => {
-                "the network between the nodes drops pod traffic; allow it, or choose --pod-routes vxlan".into()
+                "the network between the nodes drops pod traffic; allow it, or choose --pod-routes \
+                 vxlan"
+                    .into()
             }
             RoutingMode::None => "check that the provider routes the podCIDR to that node".into(),
         };
@@ -226,7 +251,10 @@ impl KernelRoutes {
 }
 
 impl Routes for KernelRoutes {
-    fn apply<'a>(&'a self, desired: &'a DesiredRoutes) -> NetworkFuture<'a, Result<Option<String>, String>> {
+    fn apply<'a>(
+        &'a self,
+        desired: &'a DesiredRoutes,
+    ) -> NetworkFuture<'a, Result<Option<String>, String>> {
         Box::pin(self.write(desired))
     }
 

@@ -2,7 +2,10 @@
 use super::address::Cidr;
 use super::netns;
 use futures::TryStreamExt as _;
-use rtnetlink::{Handle, LinkBridge, LinkBridgePort, LinkMessageBuilder, LinkUnspec, LinkVeth, RouteMessageBuilder};
+use rtnetlink::{
+    Handle, LinkBridge, LinkBridgePort, LinkMessageBuilder, LinkUnspec, LinkVeth,
+    RouteMessageBuilder,
+};
 use std::net::{IpAddr, Ipv4Addr};
 use std::os::fd::AsRawFd as _;
 use std::path::Path;
@@ -47,8 +50,8 @@ pub(super) async fn bridge(name: &str, range: Cidr) -> Result<(), String> {
         .execute()
         .await
         .map_err(context("cannot assign the bridge's address"))?;
-    // Set a fixed MAC address. By default a bridge uses the lowest one of its ports, and when that pod is removed, the
-    // ARP entries of the others are stale for most of a minute.
+    // Set a fixed MAC address. By default a bridge uses the lowest one of its ports, and when that
+    // pod is removed, the ARP entries of the others are stale for most of a minute.
     let [a, b, c, d] = range.gateway().octets();
     handle
         .link()
@@ -67,8 +70,8 @@ pub(super) struct PodInterface {
     pub(super) mtu: Option<u32>,
 }
 
-/// Creates the pod's veth pair: one end on the bridge, the other in the namespace as `eth0` with address and default
-/// route.
+/// Creates the pod's veth pair: one end on the bridge, the other in the namespace as `eth0` with
+/// address and default route.
 pub(super) async fn join(
     bridge: &str,
     host: &str,
@@ -78,7 +81,12 @@ pub(super) async fn join(
 ) -> Result<(), String> {
     let handle = open()?;
     if let Some(old) = index(&handle, host).await {
-        handle.link().del(old).execute().await.map_err(context("cannot remove a stale veth pair"))?;
+        handle
+            .link()
+            .del(old)
+            .execute()
+            .await
+            .map_err(context("cannot remove a stale veth pair"))?;
     }
     handle
         .link()
@@ -91,8 +99,8 @@ pub(super) async fn join(
         require_index(&handle, host).await?,
         require_index(&handle, inside).await?,
     );
-    let file =
-        std::fs::File::open(netns).map_err(|error| format!("cannot open the pod's network namespace: {error}"))?;
+    let file = std::fs::File::open(netns)
+        .map_err(|error| format!("cannot open the pod's network namespace: {error}"))?;
     handle
         .link()
         .set(LinkUnspec::new_with_index(inner).setns_by_fd(file.as_raw_fd()).build())
@@ -107,19 +115,30 @@ pub(super) async fn join(
         .map_err(context("cannot attach the veth to the bridge"))?;
     // Lets a pod reach itself through a Service.
     let hairpin = LinkBridgePort::new(outer).hairpin(true).build();
-    handle.link().set_port(hairpin).execute().await.map_err(context("cannot enable hairpin mode"))?;
+    handle
+        .link()
+        .set_port(hairpin)
+        .execute()
+        .await
+        .map_err(context("cannot enable hairpin mode"))?;
     let name = inside.to_owned();
     netns::inside(Some(netns), move || async move { configure(&name, pod).await }).await
 }
 
-fn with_mtu(link: LinkMessageBuilder<LinkUnspec>, mtu: Option<u32>) -> LinkMessageBuilder<LinkUnspec> {
+fn with_mtu(
+    link: LinkMessageBuilder<LinkUnspec>,
+    mtu: Option<u32>,
+) -> LinkMessageBuilder<LinkUnspec> {
     match mtu {
         Some(mtu) => link.mtu(mtu),
         None => link,
     }
 }
 
-async fn configure(name: &str, PodInterface { ip, range, mtu }: PodInterface) -> Result<(), String> {
+async fn configure(
+    name: &str,
+    PodInterface { ip, range, mtu }: PodInterface,
+) -> Result<(), String> {
     let handle = open()?;
     let lo = require_index(&handle, "lo").await?;
     handle
@@ -149,7 +168,12 @@ async fn configure(name: &str, PodInterface { ip, range, mtu }: PodInterface) ->
 pub(super) async fn remove(name: &str) -> Result<(), String> {
     let handle = open()?;
     match index(&handle, name).await {
-        Some(index) => handle.link().del(index).execute().await.map_err(context("cannot remove a network interface")),
+        Some(index) => handle
+            .link()
+            .del(index)
+            .execute()
+            .await
+            .map_err(context("cannot remove a network interface")),
         None => Ok(()),
     }
 }

@@ -1,4 +1,5 @@
-//! Linux network namespaces, persisted by a bind mount. Only dedicated threads create and enter them.
+//! Linux network namespaces, persisted by a bind mount. Only dedicated threads create and enter
+//! them.
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, setns, unshare};
 use std::path::Path;
@@ -10,7 +11,8 @@ pub(super) async fn make(path: &Path) -> Result<(), String> {
     }
     let mount_point = path.to_owned();
     inside(None, move || async move {
-        let failed = |error: std::io::Error| format!("cannot mount the pod's network namespace: {error}");
+        let failed =
+            |error: std::io::Error| format!("cannot mount the pod's network namespace: {error}");
         std::fs::File::create(&mount_point).map_err(failed)?;
         let ours = Path::new("/proc/thread-self/ns/net");
         mount(Some(ours), &mount_point, None::<&str>, MsFlags::MS_BIND, None::<&str>)
@@ -26,10 +28,12 @@ pub(super) fn remove(path: &Path) {
 }
 
 pub(super) fn is_namespace(path: &Path) -> bool {
-    nix::sys::statfs::statfs(path).is_ok_and(|fs| fs.filesystem_type() == nix::sys::statfs::NSFS_MAGIC)
+    nix::sys::statfs::statfs(path)
+        .is_ok_and(|fs| fs.filesystem_type() == nix::sys::statfs::NSFS_MAGIC)
 }
 
-/// Runs `body` on a new thread in the namespace at `path`, or in a new namespace. The thread is never reused.
+/// Runs `body` on a new thread in the namespace at `path`, or in a new namespace. The thread is
+/// never reused.
 pub(super) async fn inside<T, F, R>(path: Option<&Path>, body: F) -> Result<T, String>
 where
     T: Send + 'static,
@@ -46,18 +50,21 @@ where
             Some(file) => setns(file, CloneFlags::CLONE_NEWNET),
             None => unshare(CloneFlags::CLONE_NEWNET),
         };
-        let done = moved.map_err(|error| format!("cannot enter the pod's network namespace: {error}")).and_then(|()| {
-            let runtime = tokio::runtime::Builder::new_current_thread()
-                .enable_all()
-                .build()
-                .map_err(|error| error.to_string())?;
-            runtime.block_on(body())
-        });
+        let done = moved
+            .map_err(|error| format!("cannot enter the pod's network namespace: {error}"))
+            .and_then(|()| {
+                let runtime = tokio::runtime::Builder::new_current_thread()
+                    .enable_all()
+                    .build()
+                    .map_err(|error| error.to_string())?;
+                runtime.block_on(body())
+            });
         let _ = send.send(done);
     };
     #[expect(
         clippy::disallowed_methods,
-        reason = "a network namespace belongs to a thread, and a worker of the runtime must never leave its own"
+        reason = "a network namespace belongs to a thread, and a worker of the runtime must never \
+            leave its own"
     )]
     std::thread::spawn(work);
     receive.await.map_err(|_| "the thread in the pod's network namespace died".to_owned())?

@@ -13,8 +13,8 @@ const TIMEOUT: Duration = Duration::from_millis(200);
 pub(super) async fn reachable(targets: &BTreeSet<Ipv4Addr>) -> Result<BTreeSet<Ipv4Addr>, String> {
     let words = |error: std::io::Error| format!("cannot ping other nodes: {error}");
     let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
-    let raw =
-        socket(AddressFamily::Inet, SockType::Raw, flags, SockProtocol::Icmp).map_err(|error| words(error.into()))?;
+    let raw = socket(AddressFamily::Inet, SockType::Raw, flags, SockProtocol::Icmp)
+        .map_err(|error| words(error.into()))?;
     // `sendto` and `recvfrom` are the same for raw and UDP sockets.
     let socket = UdpSocket::from_std(raw.into()).map_err(words)?;
     #[expect(clippy::cast_possible_truncation, reason = "any 16 bits do")]
@@ -45,8 +45,9 @@ pub(super) async fn reachable(targets: &BTreeSet<Ipv4Addr>) -> Result<BTreeSet<I
 
 fn request(identifier: u16) -> [u8; 8] {
     // Type 8 is an echo request. The checksum is the one's complement of the sum of all words.
-    let sum =
-        !0x0800_u16.wrapping_add(identifier).wrapping_add(u16::from(0x0800_u16.checked_add(identifier).is_none()));
+    let sum = !0x0800_u16
+        .wrapping_add(identifier)
+        .wrapping_add(u16::from(0x0800_u16.checked_add(identifier).is_none()));
     let ([first, second], [high, low]) = (sum.to_be_bytes(), identifier.to_be_bytes());
     [8, 0, first, second, high, low, 0, 0]
 }
@@ -54,7 +55,9 @@ fn request(identifier: u16) -> [u8; 8] {
 /// Whether this packet, its IP header included, is the reply to our request.
 fn is_reply(packet: &[u8], identifier: u16) -> bool {
     let header = packet.first().map_or(0, |first| usize::from(first & 15) * 4);
-    packet.get(header..header + 6).is_some_and(|icmp| icmp[0] == 0 && icmp[4..6] == identifier.to_be_bytes())
+    packet
+        .get(header..header + 6)
+        .is_some_and(|icmp| icmp[0] == 0 && icmp[4..6] == identifier.to_be_bytes())
 }
 
 #[cfg(test)]

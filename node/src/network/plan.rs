@@ -1,4 +1,5 @@
-//! Computes the routes to the pods of other nodes, and rejects those that conflict with other networks. Pure.
+//! Computes the routes to the pods of other nodes, and rejects those that conflict with other
+//! networks. Pure.
 use super::address::Cidr;
 use super::routes::Route;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,15 +15,16 @@ pub(super) struct HostNetwork {
 }
 
 impl HostNetwork {
-    /// Whether this network would capture traffic for the pod CIDR. A wider network does not, because the longest
-    /// prefix wins.
+    /// Whether this network would capture traffic for the pod CIDR. A wider network does not,
+    /// because the longest prefix wins.
     fn conflicts_with(&self, range: Cidr) -> bool {
         range.contains(self.range)
     }
 
     /// Whether pod routes may shadow hosts of this network.
     fn is_shadowed_by(&self, pods: &BTreeSet<Cidr>) -> bool {
-        self.connected && pods.iter().any(|range| range.overlaps(self.range) && !self.conflicts_with(*range))
+        self.connected
+            && pods.iter().any(|range| range.overlaps(self.range) && !self.conflicts_with(*range))
     }
 }
 
@@ -39,11 +41,18 @@ pub(super) struct RoutePlan {
 }
 
 /// `ip` is this host's address; `networks` are its other networks.
-pub(super) fn plan(own: Cidr, others: &[Route], ip: Option<Ipv4Addr>, networks: &[HostNetwork]) -> RoutePlan {
-    let mut plan = RoutePlan { own, pods: [own].into(), routes: BTreeMap::new(), warnings: Vec::new() };
+pub(super) fn plan(
+    own: Cidr,
+    others: &[Route],
+    ip: Option<Ipv4Addr>,
+    networks: &[HostNetwork],
+) -> RoutePlan {
+    let mut plan =
+        RoutePlan { own, pods: [own].into(), routes: BTreeMap::new(), warnings: Vec::new() };
     // A rejected CIDR must not make another node's address look like a pod address.
     let free = |range: &Cidr| !networks.iter().any(|network| network.conflicts_with(*range));
-    let mut ranges: Vec<Cidr> = others.iter().map(|route| route.range).filter(free).chain([own]).collect();
+    let mut ranges: Vec<Cidr> =
+        others.iter().map(|route| route.range).filter(free).chain([own]).collect();
     ranges.sort();
     ranges.dedup_by(|later, earlier| earlier.contains(*later));
     let ranges = BTreeSet::from_iter(ranges);
@@ -53,16 +62,21 @@ pub(super) fn plan(own: Cidr, others: &[Route], ip: Option<Ipv4Addr>, networks: 
         let here = Some(*address) == ip;
         let refusal = if let Some(taken) = overlapping(&plan.pods, *range) {
             Some(format!(
-                "podCIDR {range} of node {node} overlaps podCIDR {taken} of another node; delete one of the two Nodes and join it again"
+                "podCIDR {range} of node {node} overlaps podCIDR {taken} of another node; delete \
+                 one of the two Nodes and join it again"
             ))
         } else if here {
             // That node is on this host, and its agent routes to its pods.
             None
-        } else if let Some(network) = networks.iter().find(|network| network.conflicts_with(*range)) {
+        } else if let Some(network) = networks.iter().find(|network| network.conflicts_with(*range))
+        {
             Some(conflict_message(&format!("node {node}"), *range, network))
         } else {
             address_problem(*address, &ranges).map(|what| {
-                format!("node {node} reports the address {address}, which is {what}; give its host a routable address")
+                format!(
+                    "node {node} reports the address {address}, which is {what}; give its host \
+                    a routable address"
+                )
             })
         };
         match refusal {
@@ -75,9 +89,12 @@ pub(super) fn plan(own: Cidr, others: &[Route], ip: Option<Ipv4Addr>, networks: 
             }
         }
     }
-    for HostNetwork { range, link, .. } in networks.iter().filter(|network| network.is_shadowed_by(&plan.pods)) {
+    for HostNetwork { range, link, .. } in
+        networks.iter().filter(|network| network.is_shadowed_by(&plan.pods))
+    {
         plan.warnings.push(format!(
-            "network {range} on interface {link} overlaps the pod network; make sure that no host there uses a pod address"
+            "network {range} on interface {link} overlaps the pod network; make sure that no host \
+             there uses a pod address"
         ));
     }
     plan
@@ -87,23 +104,32 @@ pub(super) fn plan(own: Cidr, others: &[Route], ip: Option<Ipv4Addr>, networks: 
 #[must_use]
 pub fn valid_routes(own: Cidr, others: &[Route]) -> (Vec<Route>, Option<String>) {
     let RoutePlan { routes, warnings, .. } = plan(own, others, None, &[]);
-    let valid = others.iter().filter(|route| routes.get(&route.range).is_some_and(|(node, _)| *node == route.node));
+    let valid = others
+        .iter()
+        .filter(|route| routes.get(&route.range).is_some_and(|(node, _)| *node == route.node));
     (valid.cloned().collect(), (!warnings.is_empty()).then(|| warnings.join("; ")))
 }
 
-/// Returns the first of the `disjoint` ranges that overlaps `range`. It can only be a neighbour in their order.
+/// Returns the first of the `disjoint` ranges that overlaps `range`. It can only be a neighbour in
+/// their order.
 fn overlapping(disjoint: &BTreeSet<Cidr>, range: Cidr) -> Option<Cidr> {
     let neighbours = [disjoint.range(..range).next_back(), disjoint.range(range..).next()];
     neighbours.into_iter().flatten().copied().find(|other| other.overlaps(range))
 }
 
-fn conflict_message(whose: &str, range: Cidr, HostNetwork { range: other, link, .. }: &HostNetwork) -> String {
+fn conflict_message(
+    whose: &str,
+    range: Cidr,
+    HostNetwork { range: other, link, .. }: &HostNetwork,
+) -> String {
     let remedy = if link.starts_with("rub") {
         "it belongs to another node on this host: stop that node and `rutter purge` its directory"
     } else {
         "change the address range of that network"
     };
-    format!("podCIDR {range} of {whose} conflicts with network {other} on interface {link}; {remedy}")
+    format!(
+        "podCIDR {range} of {whose} conflicts with network {other} on interface {link}; {remedy}"
+    )
 }
 
 /// Says why `address` cannot be a node's address, if it cannot.
@@ -118,9 +144,13 @@ fn address_problem(address: Ipv4Addr, pods: &BTreeSet<Cidr>) -> Option<&'static 
     }
 }
 
-/// Returns an error message if this node's pod CIDR conflicts with another network of the host. `pods` is the pod
-/// bridge.
-pub(super) fn own_cidr_conflict(own: Cidr, pods: Option<&str>, networks: &[HostNetwork]) -> Option<String> {
+/// Returns an error message if this node's pod CIDR conflicts with another network of the host.
+/// `pods` is the pod bridge.
+pub(super) fn own_cidr_conflict(
+    own: Cidr,
+    pods: Option<&str>,
+    networks: &[HostNetwork],
+) -> Option<String> {
     let foreign = |network: &&HostNetwork| match pods {
         Some(link) => network.link != link,
         // The bridge's name is unknown: take the link with exactly this CIDR for it.
@@ -146,11 +176,20 @@ mod tests {
             range: range(pods),
             address: address.parse().expect("an address"),
         };
-        plan(range("10.244.0.0/24"), &others.iter().map(route).collect::<Vec<_>>(), Some(IP), networks)
+        plan(
+            range("10.244.0.0/24"),
+            &others.iter().map(route).collect::<Vec<_>>(),
+            Some(IP),
+            networks,
+        )
     }
 
     fn network(text: &str, length: u8, link: &str, connected: bool) -> HostNetwork {
-        HostNetwork { range: Cidr::around(text.parse().expect("an address"), length), link: link.into(), connected }
+        HostNetwork {
+            range: Cidr::around(text.parse().expect("an address"), length),
+            link: link.into(),
+            connected,
+        }
     }
 
     #[test]
@@ -167,7 +206,8 @@ mod tests {
 
     #[test]
     fn what_would_lead_packets_astray_is_refused_with_a_remedy() {
-        let networks = [network("10.244.7.0", 24, "eth1", true), network("10.244.8.128", 25, "vpn", false)];
+        let networks =
+            [network("10.244.7.0", 24, "eth1", true), network("10.244.8.128", 25, "vpn", false)];
         for (other, word) in [
             (("a", "10.244.1.0/24", "10.244.0.9"), "a pod address"),
             (("a", "10.244.1.0/24", "10.244.1.1"), "a pod address"),
@@ -179,7 +219,11 @@ mod tests {
         ] {
             let good = ("b", "10.244.2.0/24", "192.0.2.2");
             let plan = planned(&[other, good], &networks);
-            assert!(plan.warnings.len() == 1 && plan.warnings[0].contains(word), "{other:?}: {:?}", plan.warnings);
+            assert!(
+                plan.warnings.len() == 1 && plan.warnings[0].contains(word),
+                "{other:?}: {:?}",
+                plan.warnings
+            );
             assert_eq!((plan.routes.len(), plan.pods.len()), (1, 2), "the others are reached");
         }
     }
@@ -197,10 +241,14 @@ mod tests {
     #[test]
     fn the_own_range_is_no_other_networks() {
         let own = range("10.244.0.0/24");
-        let links = [network("10.244.0.0", 24, "rubours", true), network("192.0.2.0", 24, "eth0", true)];
+        let links =
+            [network("10.244.0.0", 24, "rubours", true), network("192.0.2.0", 24, "eth0", true)];
         assert_eq!(own_cidr_conflict(own, Some("rubours"), &links), None);
         assert_eq!(own_cidr_conflict(own, None, &links), None);
-        assert!(own_cidr_conflict(own, Some("rubother"), &links).is_some_and(|error| error.contains("purge")));
+        assert!(
+            own_cidr_conflict(own, Some("rubother"), &links)
+                .is_some_and(|error| error.contains("purge"))
+        );
         assert!(own_cidr_conflict(own, None, &[network("10.244.0.0", 25, "eth0", true)]).is_some());
     }
 
@@ -208,7 +256,10 @@ mod tests {
     fn a_wider_host_network_keeps_the_routes_and_warns_once() {
         let wide = [network("10.0.0.0", 8, "eth0", true)];
         assert_eq!(own_cidr_conflict(range("10.244.0.0/24"), Some("rubours"), &wide), None);
-        let plan = planned(&[("a", "10.244.1.0/24", "10.0.0.2"), ("b", "10.244.2.0/24", "10.0.0.3")], &wide);
+        let plan = planned(
+            &[("a", "10.244.1.0/24", "10.0.0.2"), ("b", "10.244.2.0/24", "10.0.0.3")],
+            &wide,
+        );
         assert_eq!((plan.routes.len(), plan.warnings.len()), (2, 1), "{:?}", plan.warnings);
         assert!(plan.warnings[0].contains("10.0.0.0/8"));
     }

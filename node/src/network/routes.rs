@@ -22,10 +22,13 @@ pub struct DesiredRoutes {
 
 /// Routes pod traffic between nodes.
 pub trait Routes: Send + Sync {
-    /// Replaces all routes. Idempotent; the caller should retry after an error. Returns a warning if routing is
-    /// degraded, for example because a peer is unreachable. An invalid route is left out, with a warning.
-    /// Changes nothing while the node has no pod CIDR.
-    fn apply<'a>(&'a self, reach: &'a DesiredRoutes) -> NetworkFuture<'a, Result<Option<String>, String>>;
+    /// Replaces all routes. Idempotent; the caller should retry after an error. Returns a warning
+    /// if routing is degraded, for example because a peer is unreachable. An invalid route is left
+    /// out, with a warning. Changes nothing while the node has no pod CIDR.
+    fn apply<'a>(
+        &'a self,
+        reach: &'a DesiredRoutes,
+    ) -> NetworkFuture<'a, Result<Option<String>, String>>;
 
     /// Removes all routes. Idempotent.
     fn remove(&self) -> NetworkFuture<'_, Result<(), String>>;
@@ -35,7 +38,10 @@ pub trait Routes: Send + Sync {
 pub struct NoRoutes;
 
 impl Routes for NoRoutes {
-    fn apply<'a>(&'a self, _: &'a DesiredRoutes) -> NetworkFuture<'a, Result<Option<String>, String>> {
+    fn apply<'a>(
+        &'a self,
+        _: &'a DesiredRoutes,
+    ) -> NetworkFuture<'a, Result<Option<String>, String>> {
         Box::pin(async { Ok(None) })
     }
 

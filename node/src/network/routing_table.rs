@@ -58,7 +58,8 @@ impl RouteEntry {
         if header.table != RouteHeader::RT_TABLE_MAIN || header.kind != RouteType::Unicast {
             return None;
         }
-        let (mut to, mut via, mut device, mut source, mut priority) = (Ipv4Addr::UNSPECIFIED, None, 0, None, 0);
+        let (mut to, mut via, mut device, mut source, mut priority) =
+            (Ipv4Addr::UNSPECIFIED, None, 0, None, 0);
         for attribute in &message.attributes {
             match attribute {
                 RouteAttribute::Destination(RouteAddress::Inet(ip)) => to = *ip,
@@ -74,7 +75,8 @@ impl RouteEntry {
     }
 
     fn matches(&self, pod_route: &PodRoute) -> bool {
-        (self.range, self.via, self.source) == (pod_route.range, Some(pod_route.via), Some(pod_route.source))
+        (self.range, self.via, self.source)
+            == (pod_route.range, Some(pod_route.via), Some(pod_route.source))
             && pod_route.device.is_none_or(|device| device == self.device)
     }
 }
@@ -84,8 +86,13 @@ impl RoutingTable {
         let handle = open()?;
         let failed = context("cannot read the routing table");
         let all = handle.route().get(RouteMessageBuilder::<Ipv4Addr>::new().build()).execute();
-        let entries =
-            all.try_collect::<Vec<_>>().await.map_err(&failed)?.into_iter().filter_map(RouteEntry::read).collect();
+        let entries = all
+            .try_collect::<Vec<_>>()
+            .await
+            .map_err(&failed)?
+            .into_iter()
+            .filter_map(RouteEntry::read)
+            .collect();
         let mut links = BTreeMap::new();
         for link in handle.link().get().execute().try_collect::<Vec<_>>().await.map_err(&failed)? {
             let mut read = Link::default();
@@ -104,8 +111,10 @@ impl RoutingTable {
 
     /// The host's networks, without Rutter's routes and the default route.
     pub(super) fn networks(&self) -> Vec<HostNetwork> {
-        let foreign =
-            self.entries.iter().filter(|entry| entry.message.header.protocol != PROTOCOL && entry.range.length > 0);
+        let foreign = self
+            .entries
+            .iter()
+            .filter(|entry| entry.message.header.protocol != PROTOCOL && entry.range.length > 0);
         let network = |entry: &RouteEntry| HostNetwork {
             range: entry.range,
             link: self.links.get(&entry.device).map(|link| link.name.clone()).unwrap_or_default(),
@@ -121,18 +130,24 @@ impl RoutingTable {
     }
 
     /// Replaces the routes of `agent`.
-    pub(super) async fn write(&self, agent: u32, routes: &BTreeSet<PodRoute>) -> Result<(), String> {
-        let ours = |entry: &&RouteEntry| entry.message.header.protocol == PROTOCOL && entry.priority == agent;
+    pub(super) async fn write(
+        &self,
+        agent: u32,
+        routes: &BTreeSet<PodRoute>,
+    ) -> Result<(), String> {
+        let ours = |entry: &&RouteEntry| {
+            entry.message.header.protocol == PROTOCOL && entry.priority == agent
+        };
         // A direct route replaces an old route through a tunnel.
-        let tunnel =
-            |entry: &RouteEntry| self.links.get(&entry.device).is_some_and(|link| link.name.starts_with(TUNNEL));
+        let tunnel = |entry: &RouteEntry| {
+            self.links.get(&entry.device).is_some_and(|link| link.name.starts_with(TUNNEL))
+        };
         let is_installed = |pod_route: &PodRoute, entry: &RouteEntry| {
             entry.matches(pod_route) && (pod_route.device.is_some() || !tunnel(entry))
         };
-        for pod_route in routes
-            .iter()
-            .filter(|pod_route| !self.entries.iter().filter(ours).any(|entry| is_installed(pod_route, entry)))
-        {
+        for pod_route in routes.iter().filter(|pod_route| {
+            !self.entries.iter().filter(ours).any(|entry| is_installed(pod_route, entry))
+        }) {
             let PodRoute { range, via, device, source } = *pod_route;
             let mut route = RouteMessageBuilder::<Ipv4Addr>::new()
                 .destination_prefix(range.network(), range.length)
@@ -144,19 +159,23 @@ impl RoutingTable {
                 route = route.output_interface(device).onlink();
             }
             let written = self.handle.route().add(route.build()).replace().execute().await;
-            written.map_err(|error| format!("cannot write the route to {range} via {via}: {error}"))?;
+            written
+                .map_err(|error| format!("cannot write the route to {range} via {via}: {error}"))?;
         }
-        let wanted = |entry: &&RouteEntry| routes.iter().any(|pod_route| pod_route.range == entry.range);
+        let wanted =
+            |entry: &&RouteEntry| routes.iter().any(|pod_route| pod_route.range == entry.range);
         for entry in self.entries.iter().filter(ours).filter(|entry| !wanted(entry)) {
             let deleted = self.handle.route().del(entry.message.clone()).execute().await;
-            deleted.map_err(|error| format!("cannot remove the route to {}: {error}", entry.range))?;
+            deleted
+                .map_err(|error| format!("cannot remove the route to {}: {error}", entry.range))?;
         }
         Ok(())
     }
 
     /// The gateways of other agents' routes through the device.
     pub(super) fn gateways_of_others(&self, agent: u32, device: u32) -> BTreeSet<Ipv4Addr> {
-        let others = self.entries.iter().filter(|entry| entry.device == device && entry.priority != agent);
+        let others =
+            self.entries.iter().filter(|entry| entry.device == device && entry.priority != agent);
         others.filter_map(|entry| entry.via).collect()
     }
 
@@ -169,10 +188,17 @@ impl RoutingTable {
         self.addresses.iter().any(|one| has_label(one, label))
     }
 
-    /// Assigns the pod gateway address to `lo` under `label`, replacing the previous one. Also removes addresses of an
-    /// old pod CIDR from `bridge`.
-    pub(super) async fn address(&self, label: &str, ip: Option<Ipv4Addr>, bridge: Option<&str>) -> Result<(), String> {
-        let Some(lo) = self.device("lo") else { return Err("this host has no loopback interface".into()) };
+    /// Assigns the pod gateway address to `lo` under `label`, replacing the previous one. Also
+    /// removes addresses of an old pod CIDR from `bridge`.
+    pub(super) async fn address(
+        &self,
+        label: &str,
+        ip: Option<Ipv4Addr>,
+        bridge: Option<&str>,
+    ) -> Result<(), String> {
+        let Some(lo) = self.device("lo") else {
+            return Err("this host has no loopback interface".into());
+        };
         let bridge = bridge.and_then(|name| self.device(name));
         let mut exists = false;
         for one in &self.addresses {

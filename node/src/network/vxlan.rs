@@ -1,5 +1,6 @@
-//! The VXLAN tunnel: one device for all agents of a cluster on a host. It needs neither learning nor ARP: each peer has
-//! permanent FDB and neighbor entries, with a MAC address derived from its IP address.
+//! The VXLAN tunnel: one device for all agents of a cluster on a host. It needs neither learning
+//! nor ARP: each peer has permanent FDB and neighbor entries, with a MAC address derived from its
+//! IP address.
 use super::links::{context, index, open};
 use futures::TryStreamExt as _;
 use rtnetlink::packet_route::AddressFamily;
@@ -35,7 +36,15 @@ impl Device {
     /// Creates the device, or replaces it if its settings differ. Returns its link index.
     pub(super) async fn ensure(&self) -> Result<u32, String> {
         let handle = open()?;
-        let found = handle.link().get().match_name(self.name.clone()).execute().try_next().await.ok().flatten();
+        let found = handle
+            .link()
+            .get()
+            .match_name(self.name.clone())
+            .execute()
+            .try_next()
+            .await
+            .ok()
+            .flatten();
         if let Some(link) = found {
             if self.matches(&link) {
                 return Ok(link.header.index);
@@ -43,11 +52,13 @@ impl Device {
             let deleted = handle.link().del(link.header.index).execute().await;
             deleted.map_err(context("cannot remove an outdated VXLAN device"))?;
         }
-        let device = LinkVxlan::new(&self.name, self.vni).port(PORT).local(self.local).learning(false);
+        let device =
+            LinkVxlan::new(&self.name, self.vni).port(PORT).local(self.local).learning(false);
         let device = device.address(mac_address(self.local)).mtu(self.mtu).up().build();
         handle.link().add(device).execute().await.map_err(|error| {
             format!(
-                "cannot create the VXLAN device (UDP port {PORT}): {error}; if this kernel lacks VXLAN, choose --pod-routes direct"
+                "cannot create the VXLAN device (UDP port {PORT}): {error}; if this kernel lacks \
+                 VXLAN, choose --pod-routes direct"
             )
         })?;
         index(&handle, &self.name)
@@ -73,7 +84,9 @@ impl Device {
             }
         }
         let wanted = [InfoVxlan::Id(self.vni), InfoVxlan::Local(self.local), InfoVxlan::Port(PORT)];
-        address == mac_address(self.local) && mtu == self.mtu && wanted.iter().all(|one| data.contains(one))
+        address == mac_address(self.local)
+            && mtu == self.mtu
+            && wanted.iter().all(|one| data.contains(one))
     }
 }
 
@@ -97,7 +110,10 @@ pub(super) async fn set_peers(device: u32, wanted: &BTreeSet<Ipv4Addr>) -> Resul
                 let entry = handle.neighbours().add_bridge(device, &mac_address(*ip));
                 entry.destination(IpAddr::V4(*ip)).flags(NeighbourFlags::Own)
             } else {
-                handle.neighbours().add(device, IpAddr::V4(*ip)).link_layer_address(&mac_address(*ip))
+                handle
+                    .neighbours()
+                    .add(device, IpAddr::V4(*ip))
+                    .link_layer_address(&mac_address(*ip))
             };
             request.replace().execute().await.map_err(context("cannot add a VXLAN peer"))?;
         }
@@ -105,9 +121,14 @@ pub(super) async fn set_peers(device: u32, wanted: &BTreeSet<Ipv4Addr>) -> Resul
     Ok(())
 }
 
-async fn entries(handle: &Handle, device: u32, family: AddressFamily) -> Result<Vec<NeighbourMessage>, String> {
+async fn entries(
+    handle: &Handle,
+    device: u32,
+    family: AddressFamily,
+) -> Result<Vec<NeighbourMessage>, String> {
     let all = handle.neighbours().get().set_address_family(family).execute();
-    let all: Vec<NeighbourMessage> = all.try_collect().await.map_err(context("cannot list the VXLAN peers"))?;
+    let all: Vec<NeighbourMessage> =
+        all.try_collect().await.map_err(context("cannot list the VXLAN peers"))?;
     Ok(all.into_iter().filter(|entry| entry.header.ifindex == device).collect())
 }
 

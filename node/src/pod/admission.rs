@@ -1,6 +1,7 @@
 //! Admits pods to this node: resources, node affinity, host ports, `NoExecute` taints (kubelet:
 //! `lifecycle/predicate.go`). Pure.
-//! Rutter's scheduler has not checked pods that were bound by `spec.nodeName` or by another scheduler.
+//! Rutter's scheduler has not checked pods that were bound by `spec.nodeName` or by another
+//! scheduler.
 use api::scheduling::{self, HostPort, host_ports};
 use model::object::facet;
 use serde_json::Value;
@@ -42,14 +43,24 @@ pub fn check(pod: &Value, node: &Value, others: &[&Requests]) -> Result<(), Reje
     if !scheduling::matches_node_selector(&pod["spec"], name, &labels) {
         return Err(predicate("NodeAffinity", "node(s) didn't match Pod's node affinity/selector"));
     }
-    let taken = |port: &HostPort| others.iter().flat_map(|other| &other.ports).any(|other| other.clashes(port));
+    let taken = |port: &HostPort| {
+        others.iter().flat_map(|other| &other.ports).any(|other| other.clashes(port))
+    };
     if requests.ports.iter().any(taken) {
-        return Err(predicate("NodePorts", "node(s) didn't have free ports for the requested pod ports"));
+        return Err(predicate(
+            "NodePorts",
+            "node(s) didn't have free ports for the requested pod ports",
+        ));
     }
     let tolerations = pod["spec"]["tolerations"].as_array().map_or(&[][..], Vec::as_slice);
-    let evicts = |taint: &scheduling::Taint| taint.effect == "NoExecute" && !scheduling::tolerated(tolerations, taint);
+    let evicts = |taint: &scheduling::Taint| {
+        taint.effect == "NoExecute" && !scheduling::tolerated(tolerations, taint)
+    };
     if scheduling::taints(node).iter().any(evicts) {
-        return Err(predicate("TaintToleration", "node(s) had taints that the pod didn't tolerate"));
+        return Err(predicate(
+            "TaintToleration",
+            "node(s) had taints that the pod didn't tolerate",
+        ));
     }
     Ok(())
 }
@@ -58,7 +69,11 @@ pub fn check(pod: &Value, node: &Value, others: &[&Requests]) -> Result<(), Reje
 ///
 /// # Errors
 /// The reason and message of the condition `PodResizePending`.
-pub fn resize(requests: &Requests, node: &Value, others: &[&Requests]) -> Result<(), (&'static str, String)> {
+pub fn resize(
+    requests: &Requests,
+    node: &Value,
+    others: &[&Requests],
+) -> Result<(), (&'static str, String)> {
     check_resources(requests, node, others).map_err(|(_, error)| {
         let ever = check_resources(requests, node, &[]).is_ok();
         (if ever { "Deferred" } else { "Infeasible" }, error)
@@ -66,7 +81,11 @@ pub fn resize(requests: &Requests, node: &Value, others: &[&Requests]) -> Result
 }
 
 /// Fails with the first insufficient resource and a message.
-fn check_resources(requests: &Requests, node: &Value, others: &[&Requests]) -> Result<(), (Box<str>, String)> {
+fn check_resources(
+    requests: &Requests,
+    node: &Value,
+    others: &[&Requests],
+) -> Result<(), (Box<str>, String)> {
     // Resources that the Node does not list are not checked.
     let allocatable = api::kinds::facet("nodes", node).amounts;
     for (resource, capacity) in &allocatable {
@@ -77,10 +96,13 @@ fn check_resources(requests: &Requests, node: &Value, others: &[&Requests]) -> R
         let (requested, used) = (of(requests), others.iter().map(|other| of(other)).sum::<i128>());
         if requested > 0 && used + requested > i128::from(*capacity) {
             // The CPU is shown in thousandths, everything else in whole units.
-            let shown = |amount: i128| if &**resource == "cpu" { amount } else { amount.div_euclid(1_000) };
-            let (requested, used, capacity) = (shown(requested), shown(used), shown(i128::from(*capacity)));
+            let shown =
+                |amount: i128| if &**resource == "cpu" { amount } else { amount.div_euclid(1_000) };
+            let (requested, used, capacity) =
+                (shown(requested), shown(used), shown(i128::from(*capacity)));
             let error = format!(
-                "Node didn't have enough resource: {resource}, requested: {requested}, used: {used}, capacity: {capacity}"
+                "Node didn't have enough resource: {resource}, requested: {requested}, used: \
+                 {used}, capacity: {capacity}"
             );
             return Err((resource.clone(), error));
         }
@@ -89,7 +111,10 @@ fn check_resources(requests: &Requests, node: &Value, others: &[&Requests]) -> R
 }
 
 fn predicate(name: &str, error: &str) -> Rejection {
-    Rejection { reason: name.into(), message: format!("Pod was rejected: Predicate {name} failed: {error}") }
+    Rejection {
+        reason: name.into(),
+        message: format!("Pod was rejected: Predicate {name} failed: {error}"),
+    }
 }
 
 #[cfg(test)]
@@ -103,26 +128,38 @@ mod tests {
             "spec": {"taints": [{"key": "soft", "effect": "NoSchedule"}]},
             "status": {"allocatable": {"cpu": "2", "memory": "1Gi", "pods": "3"}}});
         let pod = |cpu: &str, port: u16| {
-            json!({"spec": {"containers": [{"name": "c", "resources": {"requests": {"cpu": cpu, "example.com/gpu": "1"}},
-                "ports": [{"containerPort": 80, "hostPort": port}]}]}})
+            json!({
+                "spec": {
+                    "containers": [{
+                        "name": "c",
+                        "resources": {"requests": {"cpu": cpu, "example.com/gpu": "1"}},
+                        "ports": [{"containerPort": 80, "hostPort": port}],
+                    }]
+                }
+            })
         };
         let first = Requests::of(&pod("1500m", 8080));
-        let reason =
-            |pod: &Value, node: &Value, others: &[&Requests]| check(pod, node, others).map_err(|error| error.reason);
+        let reason = |pod: &Value, node: &Value, others: &[&Requests]| {
+            check(pod, node, others).map_err(|error| error.reason)
+        };
         assert_eq!(check(&pod("500m", 8081), &node, &[&first]), Ok(()));
         let full = check(&pod("501m", 8081), &node, &[&first]).expect_err("too much");
-        let message =
-            "Pod was rejected: Node didn't have enough resource: cpu, requested: 501, used: 1500, capacity: 2000";
+        let message = "Pod was rejected: Node didn't have enough resource: cpu, requested: 501, \
+            used: 1500, capacity: 2000";
         assert_eq!((full.reason.as_str(), full.message.as_str()), ("OutOfcpu", message));
         assert_eq!(reason(&pod("1m", 8080), &node, &[&first]), Err("NodePorts".into()));
-        let requested =
-            |cpu: &str| resize(&Requests::of(&pod(cpu, 8081)), &node, &[&first]).map_err(|(reason, _)| reason);
+        let requested = |cpu: &str| {
+            resize(&Requests::of(&pod(cpu, 8081)), &node, &[&first]).map_err(|(reason, _)| reason)
+        };
         assert_eq!(
             [requested("500m"), requested("501m"), requested("3")],
             [Ok(()), Err("Deferred"), Err("Infeasible")]
         );
         let small = Requests::of(&pod("1m", 1));
-        assert_eq!(reason(&pod("1m", 2), &node, &[&small, &small, &small]), Err("OutOfpods".into()));
+        assert_eq!(
+            reason(&pod("1m", 2), &node, &[&small, &small, &small]),
+            Err("OutOfpods".into())
+        );
         let mut elsewhere = pod("1m", 1);
         elsewhere["spec"]["nodeSelector"] = json!({"zone": "b"});
         assert_eq!(reason(&elsewhere, &node, &[]), Err("NodeAffinity".into()));

@@ -2,13 +2,12 @@
 use super::observed::{ContainerRun, Exit, Failure, ObservedSandbox};
 use super::spec::{Container, Pod, RestartPolicy};
 use crate::limits::{
-    MAKE_WAIT_FIRST, MAKE_WAIT_MAX, PULL_WAIT_FIRST, PULL_WAIT_MAX, RESTART_BACKOFF_RESET, RESTART_WAIT_FIRST,
-    RESTART_WAIT_MAX,
+    MAKE_WAIT_FIRST, MAKE_WAIT_MAX, PULL_WAIT_FIRST, PULL_WAIT_MAX, RESTART_BACKOFF_RESET,
+    RESTART_WAIT_FIRST, RESTART_WAIT_MAX,
 };
 
-/// Whether an exited container restarts: by its own rules, its own policy, or the pod's. Init containers run until they
-/// succeed.
-/// Ephemeral containers run once.
+/// Whether an exited container restarts: by its own rules, its own policy, or the pod's. Init
+/// containers run until they succeed. Ephemeral containers run once.
 #[must_use]
 pub fn should_restart(pod: &Pod, container: &Container, exit: &Exit) -> bool {
     let of = |list: &[Container]| list.iter().any(|one| one.name == container.name);
@@ -29,7 +28,8 @@ pub fn should_restart(pod: &Pod, container: &Container, exit: &Exit) -> bool {
     }
 }
 
-/// The time of the next restart. The first is immediate; then the delay is 10 s and doubles up to 300 s.
+/// The time of the next restart. The first is immediate; then the delay is 10 s and doubles up to
+/// 300 s.
 #[must_use]
 pub fn restart_due(attempt: &ContainerRun, exit: &Exit) -> u64 {
     if resets_backoff(exit) || attempt.level == 0 {
@@ -60,11 +60,17 @@ pub fn retry_due(failure: &Failure) -> u64 {
     failure.at + doubling(MAKE_WAIT_FIRST, MAKE_WAIT_MAX, failure.count.saturating_sub(1))
 }
 
-/// The time at which a dead sandbox may be replaced. The delay counts from its creation and doubles with each sandbox.
+/// The time at which a dead sandbox may be replaced. The delay counts from its creation and doubles
+/// with each sandbox.
 #[must_use]
 pub fn sandbox_due(lost: &ObservedSandbox, now: u64) -> u64 {
     // The clock may have been set back since.
-    lost.created.min(now) + if lost.created > now { 0 } else { doubling(MAKE_WAIT_FIRST, MAKE_WAIT_MAX, lost.attempt) }
+    lost.created.min(now)
+        + if lost.created > now {
+            0
+        } else {
+            doubling(MAKE_WAIT_FIRST, MAKE_WAIT_MAX, lost.attempt)
+        }
 }
 
 /// `first` doubled `times` times, at most `most`.
@@ -100,23 +106,45 @@ mod tests {
             user: serde_json::Value::Null,
             state: ContainerState::Exited(exit(1)),
         };
-        let waits: Vec<_> = (0..9).map(|level| restart_due(&attempt(level), &exit(1)) - 1).collect();
+        let waits: Vec<_> =
+            (0..9).map(|level| restart_due(&attempt(level), &exit(1)) - 1).collect();
         assert_eq!(waits, [0, 10_000, 20_000, 40_000, 80_000, 160_000, 300_000, 300_000, 300_000]);
         assert_eq!(restart_due(&attempt(8), &exit(600_000)), 600_000);
-        assert_eq!((level_after(&attempt(8), &exit(600_000)), level_after(&attempt(8), &exit(5))), (1, 9));
+        assert_eq!(
+            (level_after(&attempt(8), &exit(600_000)), level_after(&attempt(8), &exit(5))),
+            (1, 9)
+        );
     }
 
     #[test]
     fn a_container_follows_its_rules_then_its_policy_then_the_pods() {
         let rules = json!([{"action": "Restart", "exitCodes": {"operator": "In", "values": [42]}}]);
-        let pod = json!({"metadata": {"name": "p", "namespace": "d", "uid": "u"}, "spec": {"restartPolicy": "Always",
-            "initContainers": [{"name": "init"}, {"name": "once", "restartPolicy": "Never"}, {"name": "side", "restartPolicy": "Always"}],
-            "containers": [{"name": "main"}, {"name": "never", "restartPolicy": "Never"},
-                {"name": "ruled", "restartPolicy": "Never", "restartPolicyRules": rules}],
-            "ephemeralContainers": [{"name": "debug"}]}});
+        let pod = json!({
+            "metadata": {"name": "p", "namespace": "d", "uid": "u"},
+            "spec": {
+                "restartPolicy": "Always",
+                "initContainers": [
+                    {"name": "init"},
+                    {"name": "once", "restartPolicy": "Never"},
+                    {"name": "side", "restartPolicy": "Always"},
+                ],
+                "containers": [
+                    {"name": "main"},
+                    {"name": "never", "restartPolicy": "Never"},
+                    {"name": "ruled", "restartPolicy": "Never", "restartPolicyRules": rules},
+                ],
+                "ephemeralContainers": [{"name": "debug"}],
+            },
+        });
         let pod = Pod::read(&pod).expect("a pod");
-        let exit =
-            |code| Exit { code, signal: 0, reason: String::new(), message: String::new(), started: 0, finished: 0 };
+        let exit = |code| Exit {
+            code,
+            signal: 0,
+            reason: String::new(),
+            message: String::new(),
+            started: 0,
+            finished: 0,
+        };
         for (name, codes) in [
             ("init", vec![1, 42]),
             ("once", vec![]),
@@ -127,8 +155,10 @@ mod tests {
             ("debug", vec![]),
         ] {
             let container = pod.container(name).expect("there");
-            let restarted: Vec<i32> =
-                [0, 1, 42].into_iter().filter(|code| should_restart(&pod, container, &exit(*code))).collect();
+            let restarted: Vec<i32> = [0, 1, 42]
+                .into_iter()
+                .filter(|code| should_restart(&pod, container, &exit(*code)))
+                .collect();
             assert_eq!(restarted, codes, "{name}");
         }
     }

@@ -1,4 +1,5 @@
-//! The environment of a container: `env`, `envFrom`, references, `$(VAR)`, and the variables that name services. Pure.
+//! The environment of a container: `env`, `envFrom`, references, `$(VAR)`, and the variables that
+//! name services. Pure.
 use super::resources::{memory_bytes, millicores, thousandths};
 use super::spec::{Container, Pod, Quantity, ResourceFieldRef, ValueFrom};
 use base64::Engine as _;
@@ -6,7 +7,8 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The data that variables and volumes can refer to: objects of the pod's namespace, and facts about the node.
+/// The data that variables and volumes can refer to: objects of the pod's namespace, and facts
+/// about the node.
 #[derive(Clone, Debug, Default)]
 pub struct Sources {
     pub config_maps: BTreeMap<String, Arc<Value>>,
@@ -17,7 +19,8 @@ pub struct Sources {
     pub api_slices: Vec<Arc<Value>>,
     /// The layers of images that are mounted as volumes, top first, by the image's name.
     pub images: BTreeMap<String, Vec<std::path::PathBuf>>,
-    /// For each of the pod's volumes that has a claim: the PersistentVolume, or why the pod cannot use it.
+    /// For each of the pod's volumes that has a claim: the PersistentVolume, or why the pod cannot
+    /// use it.
     pub persistent_volumes: BTreeMap<String, Result<Value, String>>,
     /// The paths at which drivers have published these volumes. A refresh leaves it empty.
     pub published: BTreeMap<String, std::path::PathBuf>,
@@ -43,7 +46,11 @@ pub struct TokenKey {
 ///
 /// # Errors
 /// If a required source is missing. The container then waits with `CreateContainerConfigError`.
-pub fn resolve(pod: &Pod, container: &Container, sources: &Sources) -> Result<Vec<(String, String)>, String> {
+pub fn resolve(
+    pod: &Pod,
+    container: &Container,
+    sources: &Sources,
+) -> Result<Vec<(String, String)>, String> {
     let mut known: BTreeMap<String, String> = BTreeMap::new();
     if pod.spec.enable_service_links.unwrap_or(true) {
         sources.services.iter().for_each(|service| add_service_variables(service, &mut known));
@@ -89,7 +96,8 @@ pub fn resolve(pod: &Pod, container: &Container, sources: &Sources) -> Result<Ve
         };
         all = put(&mut variables, variable.name.clone(), value);
     }
-    let named: std::collections::BTreeSet<_> = variables.iter().map(|(name, _)| name.clone()).collect();
+    let named: std::collections::BTreeSet<_> =
+        variables.iter().map(|(name, _)| name.clone()).collect();
     let mut result: Vec<_> = links.into_iter().filter(|(name, _)| !named.contains(name)).collect();
     result.extend(variables);
     Ok(result)
@@ -103,7 +111,8 @@ pub fn expand(text: &str, known: &BTreeMap<String, String>) -> String {
     while let Some(at) = rest.find('$') {
         out.push_str(&rest[..at]);
         rest = &rest[at..];
-        let name = rest.strip_prefix("$(").and_then(|inner| inner.find(')').map(|end| &inner[..end]));
+        let name =
+            rest.strip_prefix("$(").and_then(|inner| inner.find(')').map(|end| &inner[..end]));
         if rest.starts_with("$$") {
             out.push('$');
             rest = &rest[2..];
@@ -140,14 +149,19 @@ fn resolve_value_from(
         (None, None) => return Err("valueFrom has no source that this node supports".into()),
     };
     let Some(object) = objects.get(&reference.name) else {
-        return if reference.optional { Ok(None) } else { Err(format!("{kind} \"{}\" not found", reference.name)) };
+        return if reference.optional {
+            Ok(None)
+        } else {
+            Err(format!("{kind} \"{}\" not found", reference.name))
+        };
     };
     match texts(object).remove(&reference.key) {
         Some(value) => Ok(Some(value)),
         None if reference.optional => Ok(None),
-        None => {
-            Err(format!("couldn't find key {} in {kind} {}/{}", reference.key, pod.metadata.namespace, reference.name))
-        }
+        None => Err(format!(
+            "couldn't find key {} in {kind} {}/{}",
+            reference.key, pod.metadata.namespace, reference.name
+        )),
     }
 }
 
@@ -157,10 +171,15 @@ fn resolve_value_from(
 /// If there is no such field.
 pub fn field(pod: &Pod, path: &str, sources: &Sources) -> Result<String, String> {
     let lines = |map: &BTreeMap<String, String>| {
-        map.iter().map(|(key, value)| format!("{key}={}", Value::from(value.as_str()))).collect::<Vec<_>>().join("\n")
+        map.iter()
+            .map(|(key, value)| format!("{key}={}", Value::from(value.as_str())))
+            .collect::<Vec<_>>()
+            .join("\n")
     };
     let keyed = |prefix: &str| {
-        path.strip_prefix(prefix).and_then(|rest| rest.strip_prefix("['")).and_then(|rest| rest.strip_suffix("']"))
+        path.strip_prefix(prefix)
+            .and_then(|rest| rest.strip_prefix("['"))
+            .and_then(|rest| rest.strip_suffix("']"))
     };
     if let Some(key) = keyed("metadata.labels") {
         return Ok(pod.metadata.labels.get(key).cloned().unwrap_or_default());
@@ -197,18 +216,25 @@ pub fn resource(
 ) -> Result<String, String> {
     let container = match reference.container_name.as_str() {
         "" => container,
-        name => pod.container(name).ok_or_else(|| format!("resourceFieldRef: no container {name}"))?,
+        name => {
+            pod.container(name).ok_or_else(|| format!("resourceFieldRef: no container {name}"))?
+        }
     };
     let resources = &container.resources;
     let amount = match reference.resource.as_str() {
         "limits.cpu" => i128::from(millicores(&resources.limits).unwrap_or(sources.cpu_milli)),
-        "requests.cpu" => {
-            i128::from(millicores(&resources.requests).or_else(|| millicores(&resources.limits)).unwrap_or(0))
+        "requests.cpu" => i128::from(
+            millicores(&resources.requests).or_else(|| millicores(&resources.limits)).unwrap_or(0),
+        ),
+        "limits.memory" => {
+            i128::from(memory_bytes(&resources.limits).unwrap_or(sources.memory_bytes)) * 1_000
         }
-        "limits.memory" => i128::from(memory_bytes(&resources.limits).unwrap_or(sources.memory_bytes)) * 1_000,
         "requests.memory" => {
-            i128::from(memory_bytes(&resources.requests).or_else(|| memory_bytes(&resources.limits)).unwrap_or(0))
-                * 1_000
+            i128::from(
+                memory_bytes(&resources.requests)
+                    .or_else(|| memory_bytes(&resources.limits))
+                    .unwrap_or(0),
+            ) * 1_000
         }
         other => {
             let (side, name) = other.split_once('.').unwrap_or(("", other));
@@ -238,12 +264,17 @@ pub(crate) fn texts(object: &Value) -> BTreeMap<String, String> {
         let bytes = base64::engine::general_purpose::STANDARD.decode(text).ok()?;
         Some(String::from_utf8_lossy(&bytes).into_owned())
     };
-    data.into_iter().flatten().filter_map(|(key, value)| Some((key.clone(), read(value)?))).collect()
+    data.into_iter()
+        .flatten()
+        .filter_map(|(key, value)| Some((key.clone(), read(value)?)))
+        .collect()
 }
 
 /// Adds `REDIS_SERVICE_HOST` and the other variables of Docker links for a Service.
 fn add_service_variables(service: &Value, into: &mut BTreeMap<String, String>) {
-    let (Some(name), Some(ip)) = (service["metadata"]["name"].as_str(), service["spec"]["clusterIP"].as_str()) else {
+    let (Some(name), Some(ip)) =
+        (service["metadata"]["name"].as_str(), service["spec"]["clusterIP"].as_str())
+    else {
         return;
     };
     if ip.is_empty() || ip == "None" {

@@ -1,8 +1,8 @@
-//! Tests that no field of a pod's spec is ignored silently. The node or another component reads it, or
-//! `api/data/unimplemented.tsv` lists it and the client gets a warning.
+//! Tests that no field of a pod's spec is ignored silently. The node or another component reads it,
+//! or `api/data/unimplemented.tsv` lists it and the client gets a warning.
 use super::spec::{
-    Container, ContainerPort, DnsConfig, EmptyDir, Handler, HttpGet, Lifecycle, PodSecurityContext, PodSpec,
-    SecurityContext, VolumeMount,
+    Container, ContainerPort, DnsConfig, EmptyDir, Handler, HttpGet, Lifecycle, PodSecurityContext,
+    PodSpec, SecurityContext, VolumeMount,
 };
 use serde::de::value::Error;
 use serde::de::{Deserialize, Deserializer, Error as _, Visitor};
@@ -96,11 +96,13 @@ fn each_member_of_a_pod_is_acted_on_or_warned_of() {
         ("VolumeMount", "spec.containers[].volumeMounts[]", read_by_node::<VolumeMount>()),
     ] {
         assert!(!read.is_empty(), "{message} is no struct to serde");
-        let known = api::schema::structure::message(&format!("api.core.v1.{message}")).expect("a message");
+        let known =
+            api::schema::structure::message(&format!("api.core.v1.{message}")).expect("a message");
         // A field without a name is an inlined message, which has its own row above.
         for field in known.fields.iter().filter(|field| !field.name.is_empty()) {
             let member = format!("{place}.{}", field.name);
-            let acted = read.contains(&field.name) || ELSEWHERE.iter().any(|(name, _)| *name == member);
+            let acted =
+                read.contains(&field.name) || ELSEWHERE.iter().any(|(name, _)| *name == member);
             let known = acted || warned.iter().any(|field| below(field, &member));
             assert!(known, "{member} has no effect: add it to unimplemented.tsv or to ELSEWHERE");
             assert!(
@@ -110,6 +112,7 @@ fn each_member_of_a_pod_is_acted_on_or_warned_of() {
             used.insert(member);
         }
     }
-    let stale: Vec<&&str> = ELSEWHERE.iter().map(|(name, _)| name).filter(|name| !used.contains(**name)).collect();
+    let stale: Vec<&&str> =
+        ELSEWHERE.iter().map(|(name, _)| name).filter(|name| !used.contains(**name)).collect();
     assert!(stale.is_empty(), "no such members: {stale:?}");
 }

@@ -19,8 +19,8 @@ pub struct Observed {
     pub failures: BTreeMap<String, Failure>,
     /// The probe states of each container's newest run.
     pub probes: BTreeMap<String, Probes>,
-    /// Running actions: `volumes`, `sandbox`, `remove`, `image/NAME`, `start/NAME`, `probe/NAME/KIND`, `discard/ID`,
-    /// `resize/ID`, `hook/ID` (a preStop hook).
+    /// Running actions: `volumes`, `sandbox`, `remove`, `image/NAME`, `start/NAME`,
+    /// `probe/NAME/KIND`, `discard/ID`, `resize/ID`, `hook/ID` (a preStop hook).
     pub busy: BTreeSet<String>,
     /// The reason and message of a resize that does not fit. The old resources apply until it does.
     pub resize_pending: Option<(&'static str, String)>,
@@ -112,7 +112,8 @@ pub struct ProbeState {
     pub passes: u32,
     pub failures: u32,
     pub last: Option<u64>,
-    /// Whether the success (`true`) or the failure (`false`) threshold was reached last; `None` before either.
+    /// Whether the success (`true`) or the failure (`false`) threshold was reached last; `None`
+    /// before either.
     pub verdict: Option<bool>,
     pub message: String,
 }
@@ -127,7 +128,9 @@ impl Observed {
     pub fn running(&self) -> impl Iterator<Item = (&str, &ContainerRun)> {
         self.containers
             .iter()
-            .flat_map(|(name, attempts)| attempts.iter().map(move |attempt| (name.as_str(), attempt)))
+            .flat_map(|(name, attempts)| {
+                attempts.iter().map(move |attempt| (name.as_str(), attempt))
+            })
             .filter(|(_, attempt)| matches!(attempt.state, ContainerState::Running { .. }))
     }
 
@@ -145,7 +148,8 @@ impl Observed {
     /// Records that the action `what` failed at `now`.
     pub fn fail(&mut self, what: &str, reason: &str, message: String, now: u64) {
         let count = self.failures.get(what).map_or(0, |failure| failure.count) + 1;
-        self.failures.insert(what.into(), Failure { reason: reason.into(), message, at: now, count });
+        self.failures
+            .insert(what.into(), Failure { reason: reason.into(), message, at: now, count });
     }
 
     /// The probe states of the run `id`. They are reset when the id changes.

@@ -1,4 +1,5 @@
-//! Computes a pod's next actions from its spec, its observed state and the time (kubelet: `computePodActions`). Pure.
+//! Computes a pod's next actions from its spec, its observed state and the time (kubelet:
+//! `computePodActions`). Pure.
 use super::backoff;
 use super::observed::{ContainerRun, ContainerState, ImageState, Observed};
 use super::probe::{self, ProbeKind};
@@ -8,8 +9,8 @@ use crate::limits::STOP_GRACE_MIN;
 use model::injected_bugs::{Bug, injected};
 use model::revision::Millis;
 
-/// One step of a plan. A running action is recorded in `Observed::busy` or `Observed::stopping`, so it never starts
-/// twice.
+/// One step of a plan. A running action is recorded in `Observed::busy` or `Observed::stopping`, so
+/// it never starts twice.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Action {
     /// Set up the pod's volumes.
@@ -18,7 +19,8 @@ pub enum Action {
     RunSandbox {
         attempt: u32,
     },
-    /// Make the image of a container or a volume (`volume/NAME`) present, following its pull policy.
+    /// Make the image of a container or a volume (`volume/NAME`) present, following its pull
+    /// policy.
     Image {
         container: String,
     },
@@ -44,8 +46,8 @@ pub enum Action {
         grace: u64,
         reason: String,
     },
-    /// Send the stop signal, and SIGKILL after `grace` milliseconds. `why` is empty if `PreStop` has recorded the
-    /// Event.
+    /// Send the stop signal, and SIGKILL after `grace` milliseconds. `why` is empty if `PreStop`
+    /// has recorded the Event.
     Stop {
         container: String,
         id: String,
@@ -110,7 +112,8 @@ pub fn stage(pod: &Pod, observed: &Observed, now: u64) -> Stage {
     }
     let done = completion(pod, observed);
     match (done, deadline(pod).filter(|deadline| now >= *deadline)) {
-        // Sidecars may still be stopping at the deadline. A pod whose other containers exited in time is done.
+        // Sidecars may still be stopping at the deadline. A pod whose other containers exited in
+        // time is done.
         (Some((failed, finished)), Some(deadline)) if finished < deadline => Stage::Done { failed },
         (_, Some(_)) => Stage::DeadlineExceeded,
         (Some((failed, _)), None) => Stage::Done { failed },
@@ -124,7 +127,8 @@ fn completion(pod: &Pod, observed: &Observed) -> Option<(bool, u64)> {
         let exit = observed.newest(&container.name).and_then(ContainerRun::exit);
         exit.filter(|exit| !backoff::should_restart(pod, container, exit)).cloned()
     };
-    let begun = pod.spec.containers.iter().any(|container| observed.newest(&container.name).is_some());
+    let begun =
+        pod.spec.containers.iter().any(|container| observed.newest(&container.name).is_some());
     let inits = pod.spec.init_containers.iter().filter(|container| !container.is_sidecar());
     let mut broken = inits.filter_map(last).filter(|exit| exit.code != 0);
     if let Some(exit) = broken.next().filter(|_| !begun) {
@@ -134,7 +138,8 @@ fn completion(pod: &Pod, observed: &Observed) -> Option<(bool, u64)> {
     Some((ends.iter().any(|exit| exit.code != 0), ends.iter().map(|exit| exit.finished).max()?))
 }
 
-/// If the stored phase is terminal: whether it is `Failed`. A terminal phase never changes, whatever the runtime shows.
+/// If the stored phase is terminal: whether it is `Failed`. A terminal phase never changes,
+/// whatever the runtime shows.
 #[must_use]
 pub fn terminal_phase(pod: &Pod) -> Option<bool> {
     match pod.status.get("phase").and_then(serde_json::Value::as_str) {
@@ -146,7 +151,8 @@ pub fn terminal_phase(pod: &Pod) -> Option<bool> {
 
 fn deadline(pod: &Pod) -> Option<u64> {
     let seconds = pod.spec.active_deadline_seconds?;
-    let start = pod.status.get("startTime").and_then(serde_json::Value::as_str).and_then(Millis::parse)?;
+    let start =
+        pod.status.get("startTime").and_then(serde_json::Value::as_str).and_then(Millis::parse)?;
     Some(start.0.saturating_add(seconds.saturating_mul(1_000)))
 }
 
@@ -166,10 +172,24 @@ pub fn plan(pod: &Pod, observed: &Observed, now: u64) -> Plan {
             }
         }
         Stage::DeadlineExceeded => {
-            _ = terminate_pod(pod, observed, now, "the pod was active longer than its deadline", &mut plan)
+            _ = terminate_pod(
+                pod,
+                observed,
+                now,
+                "the pod was active longer than its deadline",
+                &mut plan,
+            )
         }
         Stage::Evicted => _ = terminate_pod(pod, observed, now, "the pod is evicted", &mut plan),
-        Stage::Done { .. } => _ = terminate_pod(pod, observed, now, "the pod's other containers have ended", &mut plan),
+        Stage::Done { .. } => {
+            _ = terminate_pod(
+                pod,
+                observed,
+                now,
+                "the pod's other containers have ended",
+                &mut plan,
+            )
+        }
         Stage::Run => {
             if let Some(deadline) = deadline(pod) {
                 plan.wake(deadline);
@@ -188,10 +208,12 @@ pub fn plan(pod: &Pod, observed: &Observed, now: u64) -> Plan {
     plan
 }
 
-/// Stops the pod. Returns true once all containers and the sandbox have stopped. One grace period covers the whole pod:
-/// sidecars stop in reverse order after the other containers, or when the grace period is over.
+/// Stops the pod. Returns true once all containers and the sandbox have stopped. One grace period
+/// covers the whole pod: sidecars stop in reverse order after the other containers, or when the
+/// grace period is over.
 fn terminate_pod(pod: &Pod, observed: &Observed, now: u64, reason: &str, plan: &mut Plan) -> bool {
-    let grace = if observed.evicted.is_some() { 0 } else { pod.grace_seconds().saturating_mul(1_000) };
+    let grace =
+        if observed.evicted.is_some() { 0 } else { pod.grace_seconds().saturating_mul(1_000) };
     let kill_at = observed.terminating_since.unwrap_or(now).saturating_add(grace);
     let rank = |name: &str| {
         let sidecar = |init: &Container| init.name == name && init.is_sidecar();
@@ -204,10 +226,19 @@ fn terminate_pod(pod: &Pod, observed: &Observed, now: u64, reason: &str, plan: &
             plan_probes(observed, container, attempt, true, now, plan);
         }
         let may_signal = Some(rank(name)) == first;
-        stop_container(pod, observed, (name, attempt), &StopOptions { kill_at, may_signal, reason }, now, plan);
+        stop_container(
+            pod,
+            observed,
+            (name, attempt),
+            &StopOptions { kill_at, may_signal, reason },
+            now,
+            plan,
+        );
     }
-    let starting =
-        observed.busy.iter().any(|busy| busy.starts_with("start/") || busy == "sandbox" || busy == "volumes");
+    let starting = observed
+        .busy
+        .iter()
+        .any(|busy| busy.starts_with("start/") || busy == "sandbox" || busy == "volumes");
     if !running.is_empty() || starting {
         return false;
     }
@@ -226,13 +257,14 @@ fn terminate_pod(pod: &Pod, observed: &Observed, now: u64, reason: &str, plan: &
 /// The parameters for stopping a container.
 struct StopOptions<'a> {
     kill_at: u64,
-    /// False: the stop signal waits until other containers have exited. The preStop hook does not wait.
+    /// False: the stop signal waits until other containers have exited. The preStop hook does not
+    /// wait.
     may_signal: bool,
     reason: &'a str,
 }
 
-/// Stops a container: first its preStop hook, then the signal. A running stop is repeated only to shorten its grace
-/// period.
+/// Stops a container: first its preStop hook, then the signal. A running stop is repeated only to
+/// shorten its grace period.
 fn stop_container(
     pod: &Pod,
     observed: &Observed,
@@ -245,9 +277,15 @@ fn stop_container(
     let hooked = observed.pre_stops.get(&id);
     let kill_at = hooked.map_or(by.kill_at, |planned| by.kill_at.min(*planned));
     if now < kill_at && !observed.stopping.contains_key(&id) {
-        let hook = pod.container(name).is_some_and(|container| container.lifecycle.pre_stop.is_some());
+        let hook =
+            pod.container(name).is_some_and(|container| container.lifecycle.pre_stop.is_some());
         if hook && hooked.is_none() {
-            plan.actions.push(Action::PreStop { container, id, grace: kill_at - now, reason: by.reason.into() });
+            plan.actions.push(Action::PreStop {
+                container,
+                id,
+                grace: kill_at - now,
+                reason: by.reason.into(),
+            });
             return plan.wake(kill_at);
         }
         if !by.may_signal || observed.busy.contains(&format!("hook/{id}")) {
@@ -255,7 +293,8 @@ fn stop_container(
         }
     }
     let grace = kill_at.saturating_sub(now).max(STOP_GRACE_MIN);
-    let requested = observed.stopping.get(&id).is_some_and(|planned| *planned <= now.saturating_add(grace));
+    let requested =
+        observed.stopping.get(&id).is_some_and(|planned| *planned <= now.saturating_add(grace));
     if !requested && due_now(&format!("stop/{id}"), observed, now, plan) {
         let reason = if hooked.is_some() { String::new() } else { by.reason.into() };
         plan.actions.push(Action::Stop { container, id, grace, reason });
@@ -277,7 +316,11 @@ fn plan_probes(
     wake.into_iter().for_each(|when| plan.wake(when));
     for kind in due.into_iter().filter(|kind| !stopping || *kind == ProbeKind::Readiness) {
         if !observed.busy.contains(&format!("probe/{}/{}", container.name, kind.name())) {
-            plan.actions.push(Action::Probe { container: container.name.clone(), id: attempt.id.clone(), kind });
+            plan.actions.push(Action::Probe {
+                container: container.name.clone(),
+                id: attempt.id.clone(),
+                kind,
+            });
         }
     }
 }
@@ -285,7 +328,9 @@ fn plan_probes(
 fn run_pod(pod: &Pod, observed: &Observed, now: u64, plan: &mut Plan) {
     if !observed.volumes_ready {
         let images = pod.spec.volumes.iter().filter(|volume| volume.image.is_some());
-        let missing = images.filter(|volume| !ensure_image(observed, &format!("volume/{}", volume.name), now, plan));
+        let missing = images.filter(|volume| {
+            !ensure_image(observed, &format!("volume/{}", volume.name), now, plan)
+        });
         if missing.count() == 0 && due_now("volumes", observed, now, plan) {
             plan.actions.push(Action::Volumes);
         }
@@ -312,10 +357,20 @@ fn run_pod(pod: &Pod, observed: &Observed, now: u64, plan: &mut Plan) {
     }
 }
 
-/// Runs init containers in order. Returns true once all have completed and all sidecars have started.
-fn run_init_containers(pod: &Pod, observed: &Observed, sandbox: &str, now: u64, plan: &mut Plan) -> bool {
-    let begun =
-        pod.spec.containers.iter().any(|c| observed.newest(&c.name).is_some_and(|attempt| attempt.sandbox == sandbox));
+/// Runs init containers in order. Returns true once all have completed and all sidecars have
+/// started.
+fn run_init_containers(
+    pod: &Pod,
+    observed: &Observed,
+    sandbox: &str,
+    now: u64,
+    plan: &mut Plan,
+) -> bool {
+    let begun = pod
+        .spec
+        .containers
+        .iter()
+        .any(|c| observed.newest(&c.name).is_some_and(|attempt| attempt.sandbox == sandbox));
     for container in &pod.spec.init_containers {
         let newest = observed.newest(&container.name);
         if container.is_sidecar() {
@@ -327,8 +382,9 @@ fn run_init_containers(pod: &Pod, observed: &Observed, sandbox: &str, now: u64, 
             }
             continue;
         }
-        let done = newest
-            .is_some_and(|attempt| attempt.sandbox == sandbox && attempt.exit().is_some_and(|exit| exit.code == 0));
+        let done = newest.is_some_and(|attempt| {
+            attempt.sandbox == sandbox && attempt.exit().is_some_and(|exit| exit.code == 0)
+        });
         if !done && !begun {
             sync_container(pod, observed, container, sandbox, now, plan);
             return false;
@@ -338,7 +394,14 @@ fn run_init_containers(pod: &Pod, observed: &Observed, sandbox: &str, now: u64, 
 }
 
 /// Starts, probes, resizes or restarts one container, following its restart policy.
-fn sync_container(pod: &Pod, observed: &Observed, container: &Container, sandbox: &str, now: u64, plan: &mut Plan) {
+fn sync_container(
+    pod: &Pod,
+    observed: &Observed,
+    container: &Container,
+    sandbox: &str,
+    now: u64,
+    plan: &mut Plan,
+) {
     let Some(newest) = observed.newest(&container.name) else {
         return start_container(observed, container, 0, 0, now, plan);
     };
@@ -350,12 +413,17 @@ fn sync_container(pod: &Pod, observed: &Observed, container: &Container, sandbox
             }
         }
         ContainerState::Running { .. } => {
-            let probes = observed.probes.get(&container.name).filter(|probes| probes.id == newest.id);
+            let probes =
+                observed.probes.get(&container.name).filter(|probes| probes.id == newest.id);
             let failed_probe = probe::failed_probe(container, probes);
             plan_probes(observed, container, newest, failed_probe.is_some(), now, plan);
             if let Some((reason, grace)) = failed_probe {
                 let grace = grace.unwrap_or_else(|| pod.grace_seconds()).saturating_mul(1_000);
-                let by = StopOptions { kill_at: now.saturating_add(grace), may_signal: true, reason: &reason };
+                let by = StopOptions {
+                    kill_at: now.saturating_add(grace),
+                    may_signal: true,
+                    reason: &reason,
+                };
                 stop_container(pod, observed, (&container.name, newest), &by, now, plan);
             } else {
                 resize(pod, observed, container, newest, now, plan);
@@ -364,10 +432,18 @@ fn sync_container(pod: &Pod, observed: &Observed, container: &Container, sandbox
         ContainerState::Exited(exit) => {
             let moved = newest.sandbox != sandbox;
             let again = backoff::should_restart(pod, container, exit);
-            let due = if moved && again { exit.finished } else { backoff::restart_due(newest, exit) };
+            let due =
+                if moved && again { exit.finished } else { backoff::restart_due(newest, exit) };
             let again = again || (moved && is_init_container(pod, container));
             if again && due <= now {
-                start_container(observed, container, newest.attempt + 1, backoff::level_after(newest, exit), now, plan);
+                start_container(
+                    observed,
+                    container,
+                    newest.attempt + 1,
+                    backoff::level_after(newest, exit),
+                    now,
+                    plan,
+                );
             } else if again {
                 plan.wake(due);
             }
@@ -375,14 +451,23 @@ fn sync_container(pod: &Pod, observed: &Observed, container: &Container, sandbox
     }
 }
 
-/// Applies changed CPU and memory to a running container. Restarts the container if its resize policy requires that.
-fn resize(pod: &Pod, observed: &Observed, container: &Container, attempt: &ContainerRun, now: u64, plan: &mut Plan) {
+/// Applies changed CPU and memory to a running container. Restarts the container if its resize
+/// policy requires that.
+fn resize(
+    pod: &Pod,
+    observed: &Observed,
+    container: &Container,
+    attempt: &ContainerRun,
+    now: u64,
+    plan: &mut Plan,
+) {
     let desired = limits(&container.resources);
     let Some(current) = attempt.limits.filter(|current| *current != desired) else { return };
     let memory = current.memory_bytes != desired.memory_bytes;
     let cpu = (current.cpu_shares, current.cpu_quota) != (desired.cpu_shares, desired.cpu_quota);
     let restarts = container.resize_policy.iter().any(|policy| {
-        let changed = (memory && policy.resource_name == "memory") || (cpu && policy.resource_name == "cpu");
+        let changed =
+            (memory && policy.resource_name == "memory") || (cpu && policy.resource_name == "cpu");
         changed && policy.restart_policy == "RestartContainer"
     });
     if restarts {
@@ -403,7 +488,14 @@ fn is_init_container(pod: &Pod, container: &Container) -> bool {
     pod.spec.init_containers.iter().any(|init| init.name == container.name)
 }
 
-fn start_container(observed: &Observed, container: &Container, attempt: u32, level: u32, now: u64, plan: &mut Plan) {
+fn start_container(
+    observed: &Observed,
+    container: &Container,
+    attempt: u32,
+    level: u32,
+    now: u64,
+    plan: &mut Plan,
+) {
     let name = &container.name;
     if observed.busy.contains(&format!("start/{name}")) && !injected(Bug::StartsTwice) {
         return;
@@ -414,13 +506,15 @@ fn start_container(observed: &Observed, container: &Container, attempt: u32, lev
             return plan.wake(due);
         }
     }
-    // A container that started during a refresh of the volumes could get new variables and old files.
+    // A container that started during a refresh of the volumes could get new variables and old
+    // files.
     if ensure_image(observed, name, now, plan) && !observed.busy.contains("volumes") {
         plan.actions.push(Action::Start { container: name.clone(), attempt, level });
     }
 }
 
-/// Returns whether the image of a container or volume is present. Otherwise plans a pull, after any back-off.
+/// Returns whether the image of a container or volume is present. Otherwise plans a pull, after any
+/// back-off.
 fn ensure_image(observed: &Observed, name: &str, now: u64, plan: &mut Plan) -> bool {
     if observed.busy.contains(&format!("image/{name}")) {
         return false;
@@ -458,7 +552,9 @@ fn due_now(what: &str, observed: &Observed, now: u64, plan: &mut Plan) -> bool {
 fn discard_old(attempts: &[ContainerRun], observed: &Observed, now: u64, plan: &mut Plan) {
     let old = attempts.len().saturating_sub(crate::limits::ATTEMPTS_KEPT);
     for attempt in attempts.iter().take(old) {
-        if attempt.exit().is_some() && due_now(&format!("discard/{}", attempt.id), observed, now, plan) {
+        if attempt.exit().is_some()
+            && due_now(&format!("discard/{}", attempt.id), observed, now, plan)
+        {
             plan.actions.push(Action::Discard { id: attempt.id.clone() });
         }
     }

@@ -84,35 +84,50 @@ pub fn record(probe: &Probe, state: &mut ProbeState, passed: bool, message: &str
 /// The container has started: it has no startup probe, or that has passed.
 #[must_use]
 pub fn started(container: &Container, probes: Option<&Probes>) -> bool {
-    container.startup_probe.is_none() || probes.is_some_and(|probes| probes.startup.verdict == Some(true))
+    container.startup_probe.is_none()
+        || probes.is_some_and(|probes| probes.startup.verdict == Some(true))
 }
 
 /// A running container is ready: started, and its readiness probe, if it has one, has passed.
 #[must_use]
 pub fn ready(container: &Container, probes: Option<&Probes>) -> bool {
     started(container, probes)
-        && (container.readiness_probe.is_none() || probes.is_some_and(|probes| probes.readiness.verdict == Some(true)))
+        && (container.readiness_probe.is_none()
+            || probes.is_some_and(|probes| probes.readiness.verdict == Some(true)))
 }
 
-/// If a startup or liveness probe has failed: the message, and the probe's own grace period in seconds.
+/// If a startup or liveness probe has failed: the message, and the probe's own grace period in
+/// seconds.
 #[must_use]
-pub fn failed_probe(container: &Container, probes: Option<&Probes>) -> Option<(String, Option<u64>)> {
+pub fn failed_probe(
+    container: &Container,
+    probes: Option<&Probes>,
+) -> Option<(String, Option<u64>)> {
     let probes = probes?;
     [ProbeKind::Startup, ProbeKind::Liveness].into_iter().find_map(|kind| {
         let state = kind.state(probes);
         let probe = kind.of(container).filter(|_| state.verdict == Some(false))?;
-        let error = format!("Container {} failed {} probe: {}", container.name, kind.name(), state.message);
+        let error =
+            format!("Container {} failed {} probe: {}", container.name, kind.name(), state.message);
         Some((error, probe.termination_grace_period_seconds))
     })
 }
 
 /// The probes to run now, and the time at which the next one is due.
 #[must_use]
-pub fn schedule(container: &Container, probes: Option<&Probes>, since: u64, now: u64) -> (Vec<ProbeKind>, Option<u64>) {
+pub fn schedule(
+    container: &Container,
+    probes: Option<&Probes>,
+    since: u64,
+    now: u64,
+) -> (Vec<ProbeKind>, Option<u64>) {
     let fresh = Probes::default();
     let states = probes.unwrap_or(&fresh);
-    let kinds: &[ProbeKind] =
-        if started(container, probes) { &[ProbeKind::Readiness, ProbeKind::Liveness] } else { &[ProbeKind::Startup] };
+    let kinds: &[ProbeKind] = if started(container, probes) {
+        &[ProbeKind::Readiness, ProbeKind::Liveness]
+    } else {
+        &[ProbeKind::Startup]
+    };
     let (mut due_now, mut wake) = (Vec::new(), None::<u64>);
     for kind in kinds {
         let Some(probe) = kind.of(container) else { continue };
@@ -133,15 +148,21 @@ mod tests {
 
     fn container(probes: serde_json::Value) -> Container {
         let mut value = json!({"name": "c"});
-        value.as_object_mut().expect("an object").extend(probes.as_object().cloned().unwrap_or_default());
+        value
+            .as_object_mut()
+            .expect("an object")
+            .extend(probes.as_object().cloned().unwrap_or_default());
         serde_json::from_value(value).expect("a container")
     }
 
     #[test]
     fn thresholds_turn_results_into_verdicts() {
-        let container = container(
-            json!({"livenessProbe": {"tcpSocket": {"port": 1}, "failureThreshold": 2, "successThreshold": 1}}),
-        );
+        let container = container(json!({
+            "livenessProbe": {
+                "tcpSocket": {"port": 1},
+                "failureThreshold": 2, "successThreshold": 1,
+            }
+        }));
         let probe = container.liveness_probe.as_ref().expect("a probe");
         let table: [(&[bool], Option<bool>); 6] = [
             (&[], None),
@@ -161,16 +182,36 @@ mod tests {
     #[test]
     fn other_probes_wait_for_the_startup_probe() {
         let container = container(json!({
-            "startupProbe": {"exec": {"command": ["a"]}, "initialDelaySeconds": 3, "periodSeconds": 2},
-            "readinessProbe": {"httpGet": {"port": "web"}}, "livenessProbe": {"httpGet": {"port": 80}, "initialDelaySeconds": 60}}));
+            "startupProbe": {
+                "exec": {"command": ["a"]},
+                "initialDelaySeconds": 3, "periodSeconds": 2,
+            },
+            "readinessProbe": {"httpGet": {"port": "web"}},
+            "livenessProbe": {"httpGet": {"port": 80}, "initialDelaySeconds": 60},
+        }));
         assert_eq!(schedule(&container, None, 0, 2_999), (vec![], Some(3_000)));
         assert_eq!(schedule(&container, None, 0, 3_000), (vec![ProbeKind::Startup], None));
         let mut probes = Probes::default();
         assert!(!ready(&container, Some(&probes)));
-        record(container.startup_probe.as_ref().expect("there"), &mut probes.startup, true, "", 3_000);
-        assert_eq!(schedule(&container, Some(&probes), 0, 3_100), (vec![ProbeKind::Readiness], Some(60_000)));
+        record(
+            container.startup_probe.as_ref().expect("there"),
+            &mut probes.startup,
+            true,
+            "",
+            3_000,
+        );
+        assert_eq!(
+            schedule(&container, Some(&probes), 0, 3_100),
+            (vec![ProbeKind::Readiness], Some(60_000))
+        );
         assert!(started(&container, Some(&probes)) && !ready(&container, Some(&probes)));
-        record(container.readiness_probe.as_ref().expect("there"), &mut probes.readiness, true, "", 3_200);
+        record(
+            container.readiness_probe.as_ref().expect("there"),
+            &mut probes.readiness,
+            true,
+            "",
+            3_200,
+        );
         assert!(ready(&container, Some(&probes)));
         assert_eq!(schedule(&container, Some(&probes), 0, 4_000), (vec![], Some(13_200)));
     }

@@ -9,7 +9,9 @@ pub fn thousandths(amount: &Quantity) -> Option<i128> {
         Quantity::Text(text) => text.clone(),
         Quantity::Number(number) => number.to_string(),
     };
-    let split = text.find(|c: char| !(c.is_ascii_digit() || c == '.' || c == '-' || c == '+')).unwrap_or(text.len());
+    let split = text
+        .find(|c: char| !(c.is_ascii_digit() || c == '.' || c == '-' || c == '+'))
+        .unwrap_or(text.len());
     let (number, suffix) = text.split_at(split);
     // In thousandths: suffix as (numerator, denominator).
     let (numerator, denominator): (i128, i128) = match suffix {
@@ -28,7 +30,8 @@ pub fn thousandths(amount: &Quantity) -> Option<i128> {
         "Ti" => (1_000 << 40, 1),
         "Pi" => (1_000 << 50, 1),
         _ => {
-            let power: u32 = suffix.strip_prefix(['e', 'E'])?.parse().ok().filter(|power| *power <= 18)?;
+            let power: u32 =
+                suffix.strip_prefix(['e', 'E'])?.parse().ok().filter(|power| *power <= 18)?;
             (1_000 * 10_i128.pow(power), 1)
         }
     };
@@ -53,7 +56,8 @@ pub fn memory_bytes(amounts: &std::collections::BTreeMap<String, Quantity>) -> O
 /// CFS weight on cgroup v1: 1024 a core, at least 2 (kubelet's `MilliCPUToShares`).
 #[must_use]
 pub fn shares(resources: &Resources) -> u64 {
-    let milli = millicores(&resources.requests).or_else(|| millicores(&resources.limits)).unwrap_or(0);
+    let milli =
+        millicores(&resources.requests).or_else(|| millicores(&resources.limits)).unwrap_or(0);
     (milli.saturating_mul(1_024) / 1_000).clamp(2, 262_144)
 }
 
@@ -104,13 +108,18 @@ impl Qos {
     }
 }
 
-/// The pod's QoS class, from CPU and memory. Pod-level resources take precedence over those of containers.
+/// The pod's QoS class, from CPU and memory. Pod-level resources take precedence over those of
+/// containers.
 #[must_use]
 pub fn qos(pod: &Pod) -> Qos {
     let (spec, own) = (&pod.spec, &pod.spec.resources);
-    let containers = spec.containers.iter().chain(&spec.init_containers).map(|container| &container.resources);
-    let all: Vec<&Resources> =
-        if own.requests.is_empty() && own.limits.is_empty() { containers.collect() } else { vec![own] };
+    let containers =
+        spec.containers.iter().chain(&spec.init_containers).map(|container| &container.resources);
+    let all: Vec<&Resources> = if own.requests.is_empty() && own.limits.is_empty() {
+        containers.collect()
+    } else {
+        vec![own]
+    };
     let set = |amount: Option<&Quantity>| amount.and_then(thousandths).filter(|amount| *amount > 0);
     let mut any = false;
     let mut guaranteed = true;
@@ -165,9 +174,17 @@ mod tests {
         assert_eq!(class(json!({})), Qos::BestEffort);
         assert_eq!(class(json!({"requests": {"cpu": "1"}})), Qos::Burstable);
         assert_eq!(class(json!({"limits": {"cpu": 1, "memory": "1Gi"}})), Qos::Guaranteed);
-        assert_eq!(class(json!({"limits": {"cpu": 1, "memory": "1Gi"}, "requests": {"cpu": "500m"}})), Qos::Burstable);
-        let whole = json!({"metadata": {"name": "p", "namespace": "d", "uid": "u"},
-            "spec": {"resources": {"limits": {"cpu": 1, "memory": "1Gi"}}, "containers": [{"name": "c"}]}});
+        assert_eq!(
+            class(json!({"limits": {"cpu": 1, "memory": "1Gi"}, "requests": {"cpu": "500m"}})),
+            Qos::Burstable
+        );
+        let whole = json!({
+            "metadata": {"name": "p", "namespace": "d", "uid": "u"},
+            "spec": {
+                "resources": {"limits": {"cpu": 1, "memory": "1Gi"}},
+                "containers": [{"name": "c"}],
+            },
+        });
         assert_eq!(qos(&Pod::read(&whole).expect("a pod")), Qos::Guaranteed);
     }
 }

@@ -1,5 +1,5 @@
-//! The fields of a Pod that the node reads. Other fields are not decoded. A field of the wrong type is an error, never
-//! a panic.
+//! The fields of a Pod that the node reads. Other fields are not decoded. A field of the wrong type
+//! is an error, never a panic.
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -33,7 +33,8 @@ pub struct PodSpec {
     pub node_name: String,
     pub containers: Vec<Container>,
     pub init_containers: Vec<Container>,
-    /// Added to a pod that runs (`kubectl debug`): they run once, and the pod's phase and readiness do not depend on them.
+    /// Added to a pod that runs (`kubectl debug`): they run once, and the pod's phase and readiness
+    /// do not depend on them.
     pub ephemeral_containers: Vec<Container>,
     /// Pod-level resources, which take precedence over those of the containers.
     pub resources: Resources,
@@ -177,7 +178,8 @@ pub struct ResizePolicy {
     pub restart_policy: String,
 }
 
-/// A container that ends with such an exit code is restarted, whatever its policy. Its only action is `Restart`.
+/// A container that ends with such an exit code is restarted, whatever its policy. Its only action
+/// is `Restart`.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct RestartRule {
@@ -536,7 +538,9 @@ impl PodSpec {
     /// Copies the containers' resources from `current`.
     pub fn keep_resources(&mut self, current: &Self) {
         for container in self.containers.iter_mut().chain(&mut self.init_containers) {
-            if let Some(current) = current.all_containers().find(|current| current.name == container.name) {
+            if let Some(current) =
+                current.all_containers().find(|current| current.name == container.name)
+            {
                 container.resources.clone_from(&current.resources);
             }
         }
@@ -556,7 +560,8 @@ impl Pod {
     pub fn read(object: &Value) -> Result<Self, String> {
         let mut object = object.clone();
         strip_nulls(&mut object);
-        let pod: Self = serde_json::from_value(object).map_err(|error| format!("the pod cannot be read: {error}"))?;
+        let pod: Self = serde_json::from_value(object)
+            .map_err(|error| format!("the pod cannot be read: {error}"))?;
         if pod.metadata.uid.is_empty() || pod.metadata.name.is_empty() {
             return Err("the pod has no name or no uid".into());
         }
@@ -633,10 +638,19 @@ mod tests {
             (json!({"metadata": {"name": "p"}}), "no uid"),
             (json!({"metadata": meta}), "no containers"),
             (json!({"metadata": meta, "spec": {"containers": "x"}}), "cannot be read"),
-            (json!({"metadata": meta, "spec": {"containers": [{"name": "../x"}]}}), "invalid container name"),
-            (json!({"metadata": meta, "spec": {"containers": [{"name": "a"}, {"name": "a"}]}}), "two containers"),
+            (
+                json!({"metadata": meta, "spec": {"containers": [{"name": "../x"}]}}),
+                "invalid container name",
+            ),
+            (
+                json!({"metadata": meta, "spec": {"containers": [{"name": "a"}, {"name": "a"}]}}),
+                "two containers",
+            ),
             (json!({"metadata": {"name": "p", "namespace": "d", "uid": "../../etc"}}), "file name"),
-            (json!({"metadata": meta, "spec": {"restartPolicy": "Perhaps", "containers": []}}), "Perhaps"),
+            (
+                json!({"metadata": meta, "spec": {"restartPolicy": "Perhaps", "containers": []}}),
+                "Perhaps",
+            ),
         ];
         for (pod, expected) in table {
             let error = Pod::read(&pod).expect_err("an odd pod");
@@ -646,8 +660,13 @@ mod tests {
 
     #[test]
     fn nulls_are_absent() {
-        let pod = Pod::read(&json!({"metadata": {"name": "p", "namespace": "d", "uid": "u", "labels": null},
-            "spec": {"containers": [{"name": "a", "env": null, "livenessProbe": null}], "volumes": null}}));
+        let pod = Pod::read(&json!({
+            "metadata": {"name": "p", "namespace": "d", "uid": "u", "labels": null},
+            "spec": {
+                "containers": [{"name": "a", "env": null, "livenessProbe": null}],
+                "volumes": null,
+            },
+        }));
         assert_eq!(pod.map(|pod| pod.grace_seconds()), Ok(30));
     }
 }

@@ -1,5 +1,5 @@
-//! Generates a pod's `PodStatus` from its spec, its observed state, its previous status and the time (kubelet:
-//! `generateAPIPodStatus`). Pure.
+//! Generates a pod's `PodStatus` from its spec, its observed state, its previous status and the
+//! time (kubelet: `generateAPIPodStatus`). Pure.
 use super::admission::Rejection;
 use super::backoff;
 use super::observed::{ContainerRun, ContainerState, Exit, ImageState, Observed};
@@ -9,8 +9,8 @@ use super::resources::{self, limits};
 use super::spec::{Container, Pod};
 use crate::limits::ERROR_SHOWN;
 use api::kinds::core::pod::conditions::{
-    CONTAINERS_READY, INITIALIZED, POD_READY, POD_READY_TO_START_CONTAINERS, POD_RESIZE_IN_PROGRESS,
-    POD_RESIZE_PENDING, POD_SCHEDULED,
+    CONTAINERS_READY, INITIALIZED, POD_READY, POD_READY_TO_START_CONTAINERS,
+    POD_RESIZE_IN_PROGRESS, POD_RESIZE_PENDING, POD_SCHEDULED,
 };
 use model::revision::Millis;
 use serde_json::{Map, Value, json};
@@ -23,28 +23,47 @@ pub struct HostInfo {
     pub runtime: String,
 }
 
-/// The pod's status at `now`. Unchanged conditions keep their timestamps from `before`, or else from `pod.status`.
+/// The pod's status at `now`. Unchanged conditions keep their timestamps from `before`, or else
+/// from `pod.status`.
 #[must_use]
-pub fn generate(pod: &Pod, observed: &Observed, before: Option<&Value>, host: &HostInfo, now: u64) -> Value {
+pub fn generate(
+    pod: &Pod,
+    observed: &Observed,
+    before: Option<&Value>,
+    host: &HostInfo,
+    now: u64,
+) -> Value {
     let before = before.unwrap_or(&pod.status);
     let stage = stage(pod, observed, now);
     let phase = phase(pod, observed, stage);
     let mut status = Map::new();
     status.insert("phase".into(), phase.into());
     let statuses = |containers: &[Container], init: bool| -> Vec<Value> {
-        containers.iter().map(|container| container_status(pod, observed, container, init, stage, host, now)).collect()
+        containers
+            .iter()
+            .map(|container| container_status(pod, observed, container, init, stage, host, now))
+            .collect()
     };
     let inits = statuses(&pod.spec.init_containers, true);
     let mains = statuses(&pod.spec.containers, false);
     let ready = |statuses: &[Value]| statuses.iter().all(|status| status["ready"] == true);
     let names = |containers: &[Container], statuses: &[Value]| -> String {
-        let late: Vec<&str> =
-            containers.iter().zip(statuses).filter(|(_, s)| s["ready"] != true).map(|(c, _)| c.name.as_str()).collect();
+        let late: Vec<&str> = containers
+            .iter()
+            .zip(statuses)
+            .filter(|(_, s)| s["ready"] != true)
+            .map(|(c, _)| c.name.as_str())
+            .collect();
         late.join(" ")
     };
-    let initialized = ready(&inits) || pod.spec.containers.iter().any(|c| observed.newest(&c.name).is_some());
-    let sidecars_ready =
-        pod.spec.init_containers.iter().zip(&inits).all(|(c, s)| !c.is_sidecar() || s["ready"] == true);
+    let initialized =
+        ready(&inits) || pod.spec.containers.iter().any(|c| observed.newest(&c.name).is_some());
+    let sidecars_ready = pod
+        .spec
+        .init_containers
+        .iter()
+        .zip(&inits)
+        .all(|(c, s)| !c.is_sidecar() || s["ready"] == true);
     let all_ready = ready(&mains) && sidecars_ready && !matches!(phase, "Succeeded" | "Failed");
     let cause = match (phase, all_ready) {
         (_, true) => None,
@@ -58,15 +77,26 @@ pub fn generate(pod: &Pod, observed: &Observed, before: Option<&Value>, host: &H
     let late_inits = (!initialized).then(|| {
         (
             "ContainersNotInitialized",
-            format!("containers with incomplete status: [{}]", names(&pod.spec.init_containers, &inits)),
+            format!(
+                "containers with incomplete status: [{}]",
+                names(&pod.spec.init_containers, &inits)
+            ),
         )
     });
     let gates = gates_open(pod);
     let pod_cause = cause.clone().or_else(|| {
-        (!gates).then(|| ("ReadinessGatesNotReady", "the condition of a readiness gate is not True".to_owned()))
+        (!gates).then(|| {
+            ("ReadinessGatesNotReady", "the condition of a readiness gate is not True".to_owned())
+        })
     });
     let mut conditions = vec![
-        condition(POD_READY_TO_START_CONTAINERS, observed.sandbox.as_ref().is_some_and(|s| s.ready), None, before, now),
+        condition(
+            POD_READY_TO_START_CONTAINERS,
+            observed.sandbox.as_ref().is_some_and(|s| s.ready),
+            None,
+            before,
+            now,
+        ),
         condition(INITIALIZED, initialized, late_inits, before, now),
         condition(POD_READY, all_ready && gates, pod_cause, before, now),
         condition(CONTAINERS_READY, all_ready, cause, before, now),
@@ -76,7 +106,9 @@ pub fn generate(pod: &Pod, observed: &Observed, before: Option<&Value>, host: &H
     if pod.metadata.generation > 0 {
         // Which generation of the pod this status is about (KEP-5067).
         status.insert("observedGeneration".into(), pod.metadata.generation.into());
-        conditions.iter_mut().for_each(|condition| condition["observedGeneration"] = pod.metadata.generation.into());
+        conditions
+            .iter_mut()
+            .for_each(|condition| condition["observedGeneration"] = pod.metadata.generation.into());
     }
     status.insert("conditions".into(), conditions.into());
     status.insert("hostIP".into(), host.ip.clone().into());
@@ -100,7 +132,8 @@ pub fn generate(pod: &Pod, observed: &Observed, before: Option<&Value>, host: &H
     Value::Object(status)
 }
 
-/// Whether the pod has terminated and the runtime has nothing left of it. It then reports the [`frozen`] status.
+/// Whether the pod has terminated and the runtime has nothing left of it. It then reports the
+/// [`frozen`] status.
 #[must_use]
 pub fn is_frozen(pod: &Pod, observed: &Observed) -> bool {
     terminal_phase(pod).is_some() && observed.sandbox.is_none() && observed.containers.is_empty()
@@ -124,29 +157,41 @@ fn termination_reason(
     phase: &str,
 ) -> Option<(&'static str, String)> {
     let previous = |field: &str| before.get(field).and_then(Value::as_str).unwrap_or_default();
-    let evicted =
-        observed.evicted.clone().or_else(|| (previous("reason") == "Evicted").then(|| previous("message").to_owned()));
-    let late = phase == "Failed" && (stage == Stage::DeadlineExceeded || previous("reason") == "DeadlineExceeded");
-    let late = late.then(|| "Pod was active on the node longer than the specified deadline".to_owned());
-    evicted.map(|cause| ("Evicted", cause)).or_else(|| late.map(|cause| ("DeadlineExceeded", cause)))
+    let evicted = observed
+        .evicted
+        .clone()
+        .or_else(|| (previous("reason") == "Evicted").then(|| previous("message").to_owned()));
+    let late = phase == "Failed"
+        && (stage == Stage::DeadlineExceeded || previous("reason") == "DeadlineExceeded");
+    let late =
+        late.then(|| "Pod was active on the node longer than the specified deadline".to_owned());
+    evicted
+        .map(|cause| ("Evicted", cause))
+        .or_else(|| late.map(|cause| ("DeadlineExceeded", cause)))
 }
 
 /// The `Failed` status of a pod that cannot be parsed.
 #[must_use]
 pub fn unreadable(cause: &str, host: &HostInfo, now: u64) -> Value {
-    json!({"phase": "Failed", "reason": "InvalidPod", "message": cause, "hostIP": host.ip, "startTime": Millis(now).rfc3339()})
+    json!({
+        "phase": "Failed", "reason": "InvalidPod", "message": cause, "hostIP": host.ip,
+        "startTime": Millis(now).rfc3339(),
+    })
 }
 
 /// The status of a pod that node admission rejected.
 #[must_use]
 pub fn rejected(pod: &Pod, cause: &Rejection, before: Option<&Value>, now: u64) -> Value {
     let start = before.and_then(|before| before.get("startTime")).cloned();
-    json!({"phase": "Failed", "reason": cause.reason, "message": cause.message, "qosClass": resources::qos(pod).name(),
-        "startTime": start.unwrap_or_else(|| Millis(now).rfc3339().into())})
+    json!({
+        "phase": "Failed", "reason": cause.reason, "message": cause.message,
+        "qosClass": resources::qos(pod).name(),
+        "startTime": start.unwrap_or_else(|| Millis(now).rfc3339().into()),
+    })
 }
 
-/// The phase is terminal only when no container runs, sidecars included. Then the pod's resources are free and it may
-/// be replaced.
+/// The phase is terminal only when no container runs, sidecars included. Then the pod's resources
+/// are free and it may be replaced.
 fn phase(pod: &Pod, observed: &Observed, stage: Stage) -> &'static str {
     if let Some(failed) = terminal_phase(pod) {
         return if failed { "Failed" } else { "Succeeded" };
@@ -157,16 +202,27 @@ fn phase(pod: &Pod, observed: &Observed, stage: Stage) -> &'static str {
         Stage::Done { failed: true } | Stage::DeadlineExceeded | Stage::Evicted => return "Failed",
         Stage::Run => {}
         Stage::Terminating => {
-            // A deleted pod whose containers have all exited is terminal, so that its owner may replace it.
-            let exits: Vec<_> =
-                pod.spec.containers.iter().map(|c| observed.newest(&c.name).and_then(ContainerRun::exit)).collect();
+            // A deleted pod whose containers have all exited is terminal, so that its owner may
+            // replace it.
+            let exits: Vec<_> = pod
+                .spec
+                .containers
+                .iter()
+                .map(|c| observed.newest(&c.name).and_then(ContainerRun::exit))
+                .collect();
             if exits.iter().all(Option::is_some) {
-                return if exits.iter().flatten().any(|exit| exit.code != 0) { "Failed" } else { "Succeeded" };
+                return if exits.iter().flatten().any(|exit| exit.code != 0) {
+                    "Failed"
+                } else {
+                    "Succeeded"
+                };
             }
         }
     }
     let started = |container: &Container| {
-        observed.newest(&container.name).is_some_and(|attempt| attempt.state != ContainerState::Created)
+        observed
+            .newest(&container.name)
+            .is_some_and(|attempt| attempt.state != ContainerState::Created)
     };
     if pod.spec.containers.iter().all(started) { "Running" } else { "Pending" }
 }
@@ -184,13 +240,20 @@ fn addresses(pod: &Pod, observed: &Observed, host: &HostInfo, status: &mut Map<S
 }
 
 /// `why`: reason and message when false.
-fn condition(kind: &str, value: bool, cause: Option<(&str, String)>, before: &Value, now: u64) -> Value {
+fn condition(
+    kind: &str,
+    value: bool,
+    cause: Option<(&str, String)>,
+    before: &Value,
+    now: u64,
+) -> Value {
     let status = if value { "True" } else { "False" };
     let old = before
         .get("conditions")
         .and_then(Value::as_array)
         .and_then(|all| all.iter().find(|old| old["type"] == kind && old["status"] == status));
-    let stamp = old.and_then(|old| old.get("lastTransitionTime").filter(|stamp| stamp.is_string()).cloned());
+    let stamp = old
+        .and_then(|old| old.get("lastTransitionTime").filter(|stamp| stamp.is_string()).cloned());
     let mut condition = json!({"type": kind, "status": status, "lastProbeTime": null,
         "lastTransitionTime": stamp.unwrap_or_else(|| Millis(now).rfc3339().into())});
     if let (false, Some((reason, message))) = (value, cause) {
@@ -205,13 +268,21 @@ fn condition(kind: &str, value: bool, cause: Option<(&str, String)>, before: &Va
 /// The conditions of a pending or running resize.
 fn resizing(pod: &Pod, observed: &Observed, before: &Value, now: u64) -> Vec<Value> {
     let progress = observed.running().find_map(|(name, attempt)| {
-        let container = pod.spec.containers.iter().chain(&pod.spec.init_containers).find(|one| one.name == *name)?;
-        let differs = attempt.limits.is_some_and(|current| current != super::resources::limits(&container.resources));
+        let container = pod
+            .spec
+            .containers
+            .iter()
+            .chain(&pod.spec.init_containers)
+            .find(|one| one.name == *name)?;
+        let differs = attempt
+            .limits
+            .is_some_and(|current| current != super::resources::limits(&container.resources));
         let what = format!("resize/{}", attempt.id);
         let failure = observed.failure(&what).map(|failure| ("Error", failure.message.clone()));
         failure.or_else(|| (differs || observed.busy.contains(&what)).then(|| ("", String::new())))
     });
-    let states = [(POD_RESIZE_PENDING, observed.resize_pending.clone()), (POD_RESIZE_IN_PROGRESS, progress)];
+    let states =
+        [(POD_RESIZE_PENDING, observed.resize_pending.clone()), (POD_RESIZE_IN_PROGRESS, progress)];
     let made = states.into_iter().filter_map(|(kind, state)| {
         let (reason, message) = state?;
         let mut condition = condition(kind, true, None, before, now);
@@ -226,8 +297,9 @@ fn resizing(pod: &Pod, observed: &Observed, before: &Value, now: u64) -> Vec<Val
 fn gates_open(pod: &Pod) -> bool {
     let conditions = pod.status.get("conditions").and_then(Value::as_array);
     pod.spec.readiness_gates.iter().all(|gate| {
-        conditions
-            .is_some_and(|all| all.iter().any(|c| c["type"] == gate.condition_type.as_str() && c["status"] == "True"))
+        conditions.is_some_and(|all| {
+            all.iter().any(|c| c["type"] == gate.condition_type.as_str() && c["status"] == "True")
+        })
     })
 }
 
@@ -242,16 +314,23 @@ fn container_status(
 ) -> Value {
     let attempts = observed.containers.get(&container.name).map(Vec::as_slice).unwrap_or_default();
     let newest = attempts.last();
-    let probes = newest.and_then(|newest| observed.probes.get(&container.name).filter(|probes| probes.id == newest.id));
+    let probes = newest.and_then(|newest| {
+        observed.probes.get(&container.name).filter(|probes| probes.id == newest.id)
+    });
     let runs = newest.is_some_and(ContainerRun::is_running);
     let started = runs && probe::started(container, probes);
     let done = newest.and_then(ContainerRun::exit).is_some_and(|exit| exit.code == 0);
     // The kubelet never reports ephemeral containers as ready.
     let serves = !pod.spec.ephemeral_containers.iter().any(|one| one.name == container.name);
-    let ready = if init && !container.is_sidecar() { done } else { serves && runs && probe::ready(container, probes) };
+    let ready = if init && !container.is_sidecar() {
+        done
+    } else {
+        serves && runs && probe::ready(container, probes)
+    };
     // An exited container that will restart is shown as waiting, with its exit in `lastState`.
     let exit = newest.and_then(ContainerRun::exit);
-    let again = stage == Stage::Run && exit.is_some_and(|exit| backoff::should_restart(pod, container, exit));
+    let again = stage == Stage::Run
+        && exit.is_some_and(|exit| backoff::should_restart(pod, container, exit));
     let waiting = || waiting(pod, observed, container, now);
     let previous = attempts
         .len()
@@ -274,8 +353,11 @@ fn container_status(
         (None, Some(ImageState::Present { id })) => id.clone(),
         _ => String::new(),
     };
-    let mut status = json!({"name": container.name, "state": state, "lastState": {}, "ready": ready, "started": started,
-        "restartCount": newest.map_or(0, |attempt| attempt.attempt), "image": container.image, "imageID": image_id});
+    let mut status = json!({
+        "name": container.name, "state": state, "lastState": {}, "ready": ready, "started": started,
+        "restartCount": newest.map_or(0, |attempt| attempt.attempt), "image": container.image,
+        "imageID": image_id,
+    });
     if let Some((exit, attempt)) = last {
         status["lastState"] = terminated(exit, attempt, host);
     }
@@ -287,7 +369,12 @@ fn container_status(
 }
 
 /// Adds the mounts, stop signal, resources and user of the container's newest run.
-fn add_setup(container: &Container, newest: Option<&ContainerRun>, host: &HostInfo, status: &mut Value) {
+fn add_setup(
+    container: &Container,
+    newest: Option<&ContainerRun>,
+    host: &HostInfo,
+    status: &mut Value,
+) {
     let mounts = container.volume_mounts.iter().map(|mount| {
         let mut shown = json!({"name": mount.name, "mountPath": mount.mount_path});
         if mount.read_only {
@@ -324,8 +411,10 @@ fn id(attempt: &ContainerRun, host: &HostInfo) -> String {
 }
 
 fn terminated(exit: &Exit, attempt: &ContainerRun, host: &HostInfo) -> Value {
-    let mut terminated = json!({"exitCode": exit.code, "reason": exit.reason, "containerID": id(attempt, host),
-        "startedAt": Millis(exit.started).rfc3339(), "finishedAt": Millis(exit.finished).rfc3339()});
+    let mut terminated = json!({
+        "exitCode": exit.code, "reason": exit.reason, "containerID": id(attempt, host),
+        "startedAt": Millis(exit.started).rfc3339(), "finishedAt": Millis(exit.finished).rfc3339(),
+    });
     if exit.signal != 0 {
         terminated["signal"] = exit.signal.into();
     }
@@ -343,17 +432,21 @@ fn waiting(pod: &Pod, observed: &Observed, container: &Container, now: u64) -> V
         }
         json!({"waiting": waiting})
     };
-    // In a pod with init containers, all containers that have not started wait with `PodInitializing`.
-    let creating = if pod.spec.init_containers.is_empty() { "ContainerCreating" } else { "PodInitializing" };
+    // In a pod with init containers, all containers that have not started wait with
+    // `PodInitializing`.
+    let creating =
+        if pod.spec.init_containers.is_empty() { "ContainerCreating" } else { "PodInitializing" };
     for what in ["volumes", "sandbox"] {
         if let Some(failure) = observed.failure(what) {
             return waiting_with(creating, &failure.message);
         }
     }
-    let back_off =
-        observed.newest(&container.name).and_then(|newest| Some(backoff::restart_due(newest, newest.exit()?)));
-    if let Some(failure) =
-        observed.failure(&format!("container/{}", container.name)).filter(|_| back_off.is_none_or(|due| due <= now))
+    let back_off = observed
+        .newest(&container.name)
+        .and_then(|newest| Some(backoff::restart_due(newest, newest.exit()?)));
+    if let Some(failure) = observed
+        .failure(&format!("container/{}", container.name))
+        .filter(|_| back_off.is_none_or(|due| due <= now))
     {
         return waiting_with(&failure.reason, &failure.message);
     }
@@ -370,7 +463,8 @@ fn waiting(pod: &Pod, observed: &Observed, container: &Container, now: u64) -> V
         };
     }
     let Some(newest) = observed.newest(&container.name) else { return waiting_with(creating, "") };
-    let due = newest.exit().map(|exit| backoff::restart_due(newest, exit).saturating_sub(exit.finished));
+    let due =
+        newest.exit().map(|exit| backoff::restart_due(newest, exit).saturating_sub(exit.finished));
     match due.filter(|wait| *wait > 0) {
         Some(wait) => waiting_with(
             "CrashLoopBackOff",

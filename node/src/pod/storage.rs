@@ -1,5 +1,5 @@
-//! Checks a pod's disk usage against `emptyDir.sizeLimit` and `ephemeral-storage` limits, with the kubelet's rules and
-//! messages (`pkg/kubelet/eviction`). Pure.
+//! Checks a pod's disk usage against `emptyDir.sizeLimit` and `ephemeral-storage` limits, with the
+//! kubelet's rules and messages (`pkg/kubelet/eviction`). Pure.
 use super::resources::thousandths;
 use super::spec::{Container, Pod, Quantity};
 use std::collections::BTreeMap;
@@ -25,28 +25,42 @@ pub fn has_limit(pod: &Pod) -> bool {
 pub fn exceeded_limit(pod: &Pod, used: &DiskUsage) -> Option<String> {
     for (name, amount, limit) in sizes(pod) {
         if used.volumes.get(name).is_some_and(|used| *used > limit) {
-            return Some(format!("Usage of EmptyDir volume \"{name}\" exceeds the limit \"{}\". ", text(amount)));
+            return Some(format!(
+                "Usage of EmptyDir volume \"{name}\" exceeds the limit \"{}\". ",
+                text(amount)
+            ));
         }
     }
     let limits: Vec<u64> = containers(pod).filter_map(limit).collect();
-    let (whole, most) =
-        (used.volumes.values().chain(used.containers.values()).sum::<u64>(), limits.iter().sum::<u64>());
+    let (whole, most) = (
+        used.volumes.values().chain(used.containers.values()).sum::<u64>(),
+        limits.iter().sum::<u64>(),
+    );
     if !limits.is_empty() && whole > most {
         let most = format_bytes(most);
-        return Some(format!("Pod ephemeral local storage usage exceeds the total limit of containers {most}. "));
+        return Some(format!(
+            "Pod ephemeral local storage usage exceeds the total limit of containers {most}. "
+        ));
     }
     containers(pod).find_map(|container| {
         let used = used.containers.get(&container.name).copied().unwrap_or(0);
         let amount = container.resources.limits.get(RESOURCE)?;
         (used > limit(container)?).then(|| {
-            format!("Container {} exceeded its local ephemeral storage limit \"{}\". ", container.name, text(amount))
+            format!(
+                "Container {} exceeded its local ephemeral storage limit \"{}\". ",
+                container.name,
+                text(amount)
+            )
         })
     })
 }
 
 /// Main containers and sidecars. Other init containers have exited and do not count.
 fn containers(pod: &Pod) -> impl Iterator<Item = &Container> {
-    pod.spec.containers.iter().chain(pod.spec.init_containers.iter().filter(|container| container.is_sidecar()))
+    pod.spec
+        .containers
+        .iter()
+        .chain(pod.spec.init_containers.iter().filter(|container| container.is_sidecar()))
 }
 
 /// Disk-backed volumes with a limit. A tmpfs enforces its own limit.
@@ -87,29 +101,58 @@ mod tests {
 
     #[test]
     fn exceeded_limits_have_the_kubelets_messages() {
-        let container = |name: &str, limit: &str| json!({"name": name, "resources": {"limits": {RESOURCE: limit}}});
+        let container = |name: &str, limit: &str| {
+            json!({
+                "name": name,
+                "resources": {"limits": {RESOURCE: limit}},
+            })
+        };
         let pod = |containers: serde_json::Value| {
-            let volumes = json!([{"name": "v", "emptyDir": {"sizeLimit": "1Mi"}}, {"name": "w", "emptyDir": {}},
-                {"name": "m", "emptyDir": {"medium": "Memory", "sizeLimit": "1Mi"}}]);
-            let pod = json!({"metadata": {"name": "p", "namespace": "d", "uid": "u"}, "spec": {"containers": containers, "volumes": volumes}});
+            let volumes = json!([
+                {"name": "v", "emptyDir": {"sizeLimit": "1Mi"}},
+                {"name": "w", "emptyDir": {}},
+                {"name": "m", "emptyDir": {"medium": "Memory", "sizeLimit": "1Mi"}},
+            ]);
+            let pod = json!({
+                "metadata": {"name": "p", "namespace": "d", "uid": "u"},
+                "spec": {"containers": containers, "volumes": volumes},
+            });
             Pod::read(&pod).expect("a pod")
         };
         let used = |volumes: [u64; 3], containers: [u64; 2]| DiskUsage {
-            volumes: ["v", "w", "m"].map(str::to_owned).into_iter().zip(volumes.map(|mib| mib << 20)).collect(),
-            containers: ["a", "b"].map(str::to_owned).into_iter().zip(containers.map(|mib| mib << 20)).collect(),
+            volumes: ["v", "w", "m"]
+                .map(str::to_owned)
+                .into_iter()
+                .zip(volumes.map(|mib| mib << 20))
+                .collect(),
+            containers: ["a", "b"]
+                .map(str::to_owned)
+                .into_iter()
+                .zip(containers.map(|mib| mib << 20))
+                .collect(),
         };
         let two = pod(json!([container("a", "4Mi"), container("b", "4Mi")]));
         let free = pod(json!([{"name": "a"}]));
         assert!(has_limit(&two) && has_limit(&free));
         let table = [
             (&two, used([1, 2, 0], [4, 1]), None),
-            (&two, used([2, 0, 0], [0, 0]), Some("Usage of EmptyDir volume \"v\" exceeds the limit \"1Mi\". ")),
+            (
+                &two,
+                used([2, 0, 0], [0, 0]),
+                Some("Usage of EmptyDir volume \"v\" exceeds the limit \"1Mi\". "),
+            ),
             (
                 &two,
                 used([0, 4, 0], [3, 2]),
-                Some("Pod ephemeral local storage usage exceeds the total limit of containers 8Mi. "),
+                Some(
+                    "Pod ephemeral local storage usage exceeds the total limit of containers 8Mi. ",
+                ),
             ),
-            (&two, used([0, 0, 0], [5, 0]), Some("Container a exceeded its local ephemeral storage limit \"4Mi\". ")),
+            (
+                &two,
+                used([0, 0, 0], [5, 0]),
+                Some("Container a exceeded its local ephemeral storage limit \"4Mi\". "),
+            ),
             (&free, used([0, 99, 99], [99, 99]), None),
         ];
         for (pod, used, expected) in table {

@@ -1,5 +1,5 @@
-//! Finds features that a container requests and this node does not support. Such a container is not created, because
-//! its author may rely on the feature. Pure.
+//! Finds features that a container requests and this node does not support. Such a container is not
+//! created, because its author may rely on the feature. Pure.
 use super::spec::{Container, Pod};
 
 /// Features that differ between nodes.
@@ -13,11 +13,16 @@ pub struct NodeFeatures {
 
 /// The status message for a container that cannot run on this node.
 #[must_use]
-pub fn find_unsupported(pod: &Pod, container: &Container, features: NodeFeatures) -> Option<String> {
+pub fn find_unsupported(
+    pod: &Pod,
+    container: &Container,
+    features: NodeFeatures,
+) -> Option<String> {
     let (own, all) = (&container.security_context, &pod.spec.security_context);
     let profile = own.app_armor_profile.as_ref().or(all.app_armor_profile.as_ref());
     let recursive = |mount: &&super::spec::VolumeMount| mount.recursive_read_only == "Enabled";
-    let recursive = container.volume_mounts.iter().find(recursive).filter(|_| !features.recursive_read_only);
+    let recursive =
+        container.volume_mounts.iter().find(recursive).filter(|_| !features.recursive_read_only);
     if !pod.spec.runtime_class_name.is_empty() {
         return Some(format!(
             "runtimeClassName {:?}: this node has no runtime handlers beside its own runtime",
@@ -34,13 +39,22 @@ pub fn find_unsupported(pod: &Pod, container: &Container, features: NodeFeatures
         ));
     }
     if features.se_linux && (own.se_linux_options.is_some() || all.se_linux_options.is_some()) {
-        return Some("seLinuxOptions: this node cannot label containers, and its machine enforces labels".into());
+        return Some(
+            "seLinuxOptions: this node cannot label containers, and its machine enforces labels"
+                .into(),
+        );
     }
     if let Some(device) = container.volume_devices.first() {
-        return Some(format!("volumeDevices {:?}: block volumes are not supported by this node", device.name));
+        return Some(format!(
+            "volumeDevices {:?}: block volumes are not supported by this node",
+            device.name
+        ));
     }
     recursive.map(|mount| {
-        format!("recursiveReadOnly of volumeMount {:?} is not supported by this node's runtime", mount.name)
+        format!(
+            "recursiveReadOnly of volumeMount {:?} is not supported by this node's runtime",
+            mount.name
+        )
     })
 }
 
@@ -55,7 +69,8 @@ mod tests {
             let mut spec = json!({"containers": [{"name": "c"}]});
             let place = if of_container { &mut spec["containers"][0] } else { &mut spec };
             place[field_name] = value;
-            let pod = json!({"metadata": {"name": "p", "namespace": "d", "uid": "u"}, "spec": spec});
+            let pod =
+                json!({"metadata": {"name": "p", "namespace": "d", "uid": "u"}, "spec": spec});
             let pod = Pod::read(&pod).expect("a pod");
             let ask = |features| find_unsupported(&pod, &pod.spec.containers[0], features);
             (
@@ -64,7 +79,11 @@ mod tests {
             )
         };
         let profile = |kind: &str| json!({"appArmorProfile": {"type": kind}});
-        let mount = |how: &str| json!([{"name": "v", "mountPath": "/v", "readOnly": true, "recursiveReadOnly": how}]);
+        let mount = |how: &str| {
+            json!([{
+                "name": "v", "mountPath": "/v", "readOnly": true, "recursiveReadOnly": how,
+            }])
+        };
         let table = [
             ("restartPolicy", json!("Never"), false, (false, false)),
             ("runtimeClassName", json!("gvisor"), false, (true, true)),
@@ -79,7 +98,11 @@ mod tests {
             ("volumeMounts", mount("IfPossible"), true, (false, false)),
         ];
         for (field_name, value, of_container, expected) in table {
-            assert_eq!(ask(field_name, value.clone(), of_container), expected, "{field_name} {value}");
+            assert_eq!(
+                ask(field_name, value.clone(), of_container),
+                expected,
+                "{field_name} {value}"
+            );
         }
     }
 }

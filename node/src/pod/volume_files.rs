@@ -1,4 +1,5 @@
-//! The files of config map, secret, downward API and projected volumes: path to bytes and mode. Pure.
+//! The files of config map, secret, downward API and projected volumes: path to bytes and mode.
+//! Pure.
 use super::env::{self, Sources, TokenKey};
 use super::spec::{Container, FileItem, FileSource, Pod, Projected, TokenSource, Volume};
 use crate::limits::VOLUME_BYTES_MAX;
@@ -23,10 +24,24 @@ pub struct File {
 pub fn render(pod: &Pod, volume: &Volume, sources: &Sources) -> Result<Option<Files>, String> {
     let mut files = Files::new();
     if let Some(source) = &volume.config_map {
-        add_object(source, &source.name, "configmap", &sources.config_maps, mode(source.default_mode), &mut files)?;
+        add_object(
+            source,
+            &source.name,
+            "configmap",
+            &sources.config_maps,
+            mode(source.default_mode),
+            &mut files,
+        )?;
     } else if let Some(source) = &volume.secret {
         let name = if source.secret_name.is_empty() { &source.name } else { &source.secret_name };
-        add_object(source, name, "secret", &sources.secrets, mode(source.default_mode), &mut files)?;
+        add_object(
+            source,
+            name,
+            "secret",
+            &sources.secrets,
+            mode(source.default_mode),
+            &mut files,
+        )?;
     } else if let Some(source) = &volume.downward_api {
         add_downward_api(pod, source, sources, mode(source.default_mode), &mut files)?;
     } else if let Some(projected) = &volume.projected {
@@ -36,7 +51,10 @@ pub fn render(pod: &Pod, volume: &Volume, sources: &Sources) -> Result<Option<Fi
     }
     let size: usize = files.values().map(|file| file.bytes.len()).sum();
     if size > VOLUME_BYTES_MAX {
-        return Err(format!("volume {} would hold {size} bytes; the limit is {VOLUME_BYTES_MAX}", volume.name));
+        return Err(format!(
+            "volume {} would hold {size} bytes; the limit is {VOLUME_BYTES_MAX}",
+            volume.name
+        ));
     }
     Ok(Some(files))
 }
@@ -45,7 +63,12 @@ fn mode(mode: Option<u32>) -> u32 {
     mode.unwrap_or(0o644) & 0o777
 }
 
-fn add_projection(pod: &Pod, projected: &Projected, sources: &Sources, files: &mut Files) -> Result<(), String> {
+fn add_projection(
+    pod: &Pod,
+    projected: &Projected,
+    sources: &Sources,
+    files: &mut Files,
+) -> Result<(), String> {
     let mode = mode(projected.default_mode);
     for projection in &projected.sources {
         if let Some(kind) = projection.other.keys().next() {
@@ -61,7 +84,10 @@ fn add_projection(pod: &Pod, projected: &Projected, sources: &Sources, files: &m
             add_downward_api(pod, source, sources, mode, files)?;
         }
         if let Some(source) = &projection.service_account_token {
-            let token = sources.tokens.get(&key(source)).ok_or("the service account token has not been issued yet")?;
+            let token = sources
+                .tokens
+                .get(&key(source))
+                .ok_or("the service account token has not been issued yet")?;
             add_file(&source.path, File { bytes: token.clone().into_bytes(), mode }, files)?;
         }
     }
@@ -72,13 +98,21 @@ fn add_projection(pod: &Pod, projected: &Projected, sources: &Sources, files: &m
 const TOKEN_SECONDS: u64 = 3_600;
 
 fn key(source: &TokenSource) -> TokenKey {
-    TokenKey { audience: source.audience.clone(), seconds: source.expiration_seconds.unwrap_or(TOKEN_SECONDS) }
+    TokenKey {
+        audience: source.audience.clone(),
+        seconds: source.expiration_seconds.unwrap_or(TOKEN_SECONDS),
+    }
 }
 
 /// The service account tokens that the pod's volumes need.
 #[must_use]
 pub fn tokens(pod: &Pod) -> BTreeSet<TokenKey> {
-    let sources = pod.spec.volumes.iter().filter_map(|volume| volume.projected.as_ref()).flat_map(|all| &all.sources);
+    let sources = pod
+        .spec
+        .volumes
+        .iter()
+        .filter_map(|volume| volume.projected.as_ref())
+        .flat_map(|all| &all.sources);
     sources.filter_map(|source| source.service_account_token.as_ref()).map(key).collect()
 }
 
@@ -128,7 +162,11 @@ fn add_downward_api(
             (None, Some(resource)) => env::resource(pod, &none, resource, sources)?,
             (None, None) => return Err(format!("downward API item {path} names no field")),
         };
-        add_file(path, File { bytes: text.into_bytes(), mode: own.map_or(mode, |mode| mode & 0o777) }, files)?;
+        add_file(
+            path,
+            File { bytes: text.into_bytes(), mode: own.map_or(mode, |mode| mode & 0o777) },
+            files,
+        )?;
     }
     Ok(())
 }
@@ -146,14 +184,17 @@ fn add_file(path: &str, file: File, files: &mut Files) -> Result<(), String> {
 
 /// `data` and `binaryData` of a config map, `data` of a secret.
 fn bytes(object: &Value) -> BTreeMap<String, Vec<u8>> {
-    let decode = |value: &Value| base64::engine::general_purpose::STANDARD.decode(value.as_str()?).ok();
+    let decode =
+        |value: &Value| base64::engine::general_purpose::STANDARD.decode(value.as_str()?).ok();
     let members = |name: &str| object.get(name).and_then(Value::as_object).into_iter().flatten();
     let secret = object["kind"] == "Secret";
     let plain = members("data").filter_map(|(key, value)| {
         let bytes = if secret { decode(value)? } else { value.as_str()?.as_bytes().to_vec() };
         Some((key.clone(), bytes))
     });
-    plain.chain(members("binaryData").filter_map(|(key, value)| Some((key.clone(), decode(value)?)))).collect()
+    plain
+        .chain(members("binaryData").filter_map(|(key, value)| Some((key.clone(), decode(value)?))))
+        .collect()
 }
 
 #[cfg(test)]
@@ -162,12 +203,19 @@ mod tests {
     use serde_json::json;
 
     fn files(volume: Value) -> Result<Option<Files>, String> {
-        let pod = Pod::read(&json!({"metadata": {"name": "p", "namespace": "d", "uid": "u", "labels": {"a": "1"}},
-            "spec": {"containers": [{"name": "c"}], "volumes": [volume]}}))?;
+        let pod = Pod::read(
+            &json!({"metadata": {"name": "p", "namespace": "d", "uid": "u", "labels": {"a": "1"}},
+            "spec": {"containers": [{"name": "c"}], "volumes": [volume]}}),
+        )?;
         let sources = Sources {
             config_maps: [(
                 "m".into(),
-                json!({"kind": "ConfigMap", "data": {"a": "1", "b": "2"}, "binaryData": {"c": "AAE="}}).into(),
+                json!({
+                    "kind": "ConfigMap",
+                    "data": {"a": "1", "b": "2"},
+                    "binaryData": {"c": "AAE="},
+                })
+                .into(),
             )]
             .into(),
             tokens: [(TokenKey { audience: String::new(), seconds: 3_600 }, "t".to_owned())].into(),
@@ -179,20 +227,44 @@ mod tests {
 
     #[test]
     fn files_of_every_source() {
-        let all = files(json!({"name": "v", "configMap": {"name": "m"}})).expect("made").expect("files");
+        let all =
+            files(json!({"name": "v", "configMap": {"name": "m"}})).expect("made").expect("files");
         assert_eq!(all.keys().collect::<Vec<_>>(), ["a", "b", "c"]);
         assert_eq!(all["c"], File { bytes: vec![0, 1], mode: 0o644 });
-        let one = files(
-            json!({"name": "v", "secret": {"secretName": "s", "defaultMode": 256, "items": [{"key": "k", "path": "x/y"}]}}),
+        let one = files(json!({
+            "name": "v",
+            "secret": {
+                "secretName": "s", "defaultMode": 256,
+                "items": [{"key": "k", "path": "x/y"}],
+            },
+        }));
+        assert_eq!(
+            one.expect("made").expect("files")["x/y"],
+            File { bytes: b"hi".to_vec(), mode: 0o400 }
         );
-        assert_eq!(one.expect("made").expect("files")["x/y"], File { bytes: b"hi".to_vec(), mode: 0o400 });
-        let many = files(
-            json!({"name": "v", "projected": {"sources": [{"configMap": {"name": "m", "items": [{"key": "a", "path": "a"}]}},
-            {"downwardAPI": {"items": [{"path": "labels", "fieldRef": {"fieldPath": "metadata.labels"}}]}}, {"serviceAccountToken": {"path": "token"}}]}}),
-        );
+        let many = files(json!({
+            "name": "v",
+            "projected": {
+                "sources": [
+                    {"configMap": {"name": "m", "items": [{"key": "a", "path": "a"}]}},
+                    {
+                        "downwardAPI": {
+                            "items": [{
+                                "path": "labels",
+                                "fieldRef": {"fieldPath": "metadata.labels"},
+                            }]
+                        }
+                    },
+                    {"serviceAccountToken": {"path": "token"}},
+                ]
+            },
+        }));
         let many = many.expect("made").expect("files");
         assert_eq!(many.keys().collect::<Vec<_>>(), ["a", "labels", "token"]);
-        let other = json!({"name": "v", "projected": {"sources": [{"serviceAccountToken": {"path": "token", "audience": "x"}}]}});
+        let other = json!({
+            "name": "v",
+            "projected": {"sources": [{"serviceAccountToken": {"path": "token", "audience": "x"}}]},
+        });
         assert!(files(other).expect_err("not there").contains("has not been issued yet"));
         assert_eq!(many["labels"].bytes, b"a=\"1\"");
         assert_eq!(files(json!({"name": "v", "emptyDir": {}})), Ok(None));
@@ -202,12 +274,36 @@ mod tests {
     fn invalid_sources_are_errors() {
         let table = [
             (json!({"name": "v", "configMap": {"name": "none"}}), "not found"),
-            (json!({"name": "v", "configMap": {"name": "m", "items": [{"key": "z", "path": "z"}]}}), "no key z"),
-            (json!({"name": "v", "configMap": {"name": "m", "items": [{"key": "a", "path": "../a"}]}}), "not a path"),
-            (json!({"name": "v", "configMap": {"name": "m", "items": [{"key": "a", "path": "/a"}]}}), "not a path"),
+            (
+                json!({
+                    "name": "v",
+                    "configMap": {"name": "m", "items": [{"key": "z", "path": "z"}]},
+                }),
+                "no key z",
+            ),
+            (
+                json!({
+                    "name": "v",
+                    "configMap": {"name": "m", "items": [{"key": "a", "path": "../a"}]},
+                }),
+                "not a path",
+            ),
+            (
+                json!({
+                    "name": "v",
+                    "configMap": {"name": "m", "items": [{"key": "a", "path": "/a"}]},
+                }),
+                "not a path",
+            ),
         ];
-        let unknown = json!([{"configMap": {"name": "m"}}, {"clusterTrustBundle": {"name": "b", "path": "ca.crt"}}]);
-        let unknown = (json!({"name": "v", "projected": {"sources": unknown}}), "clusterTrustBundle is not supported");
+        let unknown = json!([
+            {"configMap": {"name": "m"}},
+            {"clusterTrustBundle": {"name": "b", "path": "ca.crt"}},
+        ]);
+        let unknown = (
+            json!({"name": "v", "projected": {"sources": unknown}}),
+            "clusterTrustBundle is not supported",
+        );
         for (volume, expected) in table.into_iter().chain([unknown]) {
             assert!(files(volume).expect_err("bad").contains(expected), "{expected}");
         }

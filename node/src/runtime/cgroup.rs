@@ -1,5 +1,5 @@
-//! The machine's cgroup hierarchies, and a container's view of its own cgroup at `/sys/fs/cgroup`, where programs read their
-//! limits (Java, .NET, Node and Go among them).
+//! The machine's cgroup hierarchies, and a container's view of its own cgroup at `/sys/fs/cgroup`,
+//! where programs read their limits (Java, .NET, Node and Go among them).
 mod controllers;
 mod limit;
 
@@ -15,7 +15,8 @@ use std::path::{Path, PathBuf};
 pub(super) const ROOT: &str = "rutter";
 /// The cgroup mount point on the host and in containers.
 pub(crate) const CGROUPS: &str = "/sys/fs/cgroup";
-/// On v1, beside the bundle: a directory for each hierarchy, on which the container's own cgroup of that hierarchy is mounted.
+/// On v1, beside the bundle: a directory for each hierarchy, on which the container's own cgroup of
+/// that hierarchy is mounted.
 const VIEW: &str = "cgroup";
 /// The maximum of cgroup v1.
 const CPU_SHARES_MAX: u64 = 262_144;
@@ -44,8 +45,13 @@ pub(crate) fn unified() -> bool {
 pub(crate) fn dirs(path: &str) -> Vec<PathBuf> {
     let relative = path.trim_start_matches('/');
     let root = Path::new(CGROUPS);
-    let hierarchies = std::fs::read_dir(root).into_iter().flatten().flatten().map(|entry| entry.path());
-    hierarchies.chain([root.to_owned()]).map(|hierarchy| hierarchy.join(relative)).filter(|dir| dir.is_dir()).collect()
+    let hierarchies =
+        std::fs::read_dir(root).into_iter().flatten().flatten().map(|entry| entry.path());
+    hierarchies
+        .chain([root.to_owned()])
+        .map(|hierarchy| hierarchy.join(relative))
+        .filter(|dir| dir.is_dir())
+        .collect()
 }
 
 /// The path of a pod's cgroup in each hierarchy; `None` if `cgroup` is empty.
@@ -53,16 +59,22 @@ pub(crate) fn of_pod(cgroup: &str) -> Option<String> {
     (!cgroup.is_empty()).then(|| format!("/{ROOT}/{cgroup}"))
 }
 
-/// Sets the limits of the pod's cgroup. CPU shares default to the sum over its containers; otherwise all pods would get
-/// equal CPU time on a busy host, whatever they request.
+/// Sets the limits of the pod's cgroup. CPU shares default to the sum over its containers;
+/// otherwise all pods would get equal CPU time on a busy host, whatever they request.
 pub(super) fn limit_pod(pod: &SandboxSpec, containers: &[ContainerView]) {
-    let there = containers.iter().filter(|container| container.end.is_none()).filter_map(|container| container.limits);
+    let there = containers
+        .iter()
+        .filter(|container| container.end.is_none())
+        .filter_map(|container| container.limits);
     let together: u64 = there.map(|limits| limits.cpu_shares).sum();
     let shares = if pod.limits.cpu_shares == 0 { together } else { pod.limits.cpu_shares };
     let limits = Limits { cpu_shares: shares.min(CPU_SHARES_MAX), ..pod.limits };
     let dirs = of_pod(&pod.cgroup).map(|cgroup| dirs(&cgroup)).unwrap_or_default();
     if let Err(error) = limit(&dirs, limits) {
-        tracing::warn!(pod = format!("{}/{}", pod.namespace, pod.name), %error, "cannot set the limits of the pod's cgroup; only container limits apply");
+        tracing::warn!(
+            pod = format!("{}/{}", pod.namespace, pod.name), %error,
+            "cannot set the limits of the pod's cgroup; only container limits apply"
+        );
     }
 }
 
@@ -71,18 +83,26 @@ pub(super) fn prepare() {
     if unified()
         && let Err(error) = controllers::enable(Path::new(CGROUPS))
     {
-        tracing::warn!(%error, "cannot enable cgroup controllers: containers whose limits need them will not start");
+        tracing::warn!(
+            %error,
+            "cannot enable cgroup controllers: containers whose limits need them will not start"
+        );
     }
 }
 
-/// The mounts that expose `cgroup` to its container, writable only if it is privileged. On v1 the mount points are
-/// created in `bundle`.
+/// The mounts that expose `cgroup` to its container, writable only if it is privileged. On v1 the
+/// mount points are created in `bundle`.
 ///
 /// # Errors
 /// On an I/O error.
 pub(super) fn view(bundle: &Path, cgroup: &str, privileged: bool) -> io::Result<Vec<Value>> {
     let access = if privileged { "rw" } else { "ro" };
-    let mount = |target: &Path, kind: &str, source: &Path| json!({"destination": target, "type": kind, "source": source, "options": ["nosuid", "noexec", "nodev", access]});
+    let mount = |target: &Path, kind: &str, source: &Path| {
+        json!({
+            "destination": target, "type": kind, "source": source,
+            "options": ["nosuid", "noexec", "nodev", access],
+        })
+    };
     let root = Path::new(CGROUPS);
     if unified() {
         return Ok(vec![mount(root, "cgroup", Path::new("cgroup"))]);
@@ -101,7 +121,11 @@ pub(super) fn view(bundle: &Path, cgroup: &str, privileged: bool) -> io::Result<
             symlink(std::fs::read_link(entry.path())?, place.join(&name))?;
         } else {
             std::fs::create_dir_all(place.join(&name))?;
-            mounts.push(mount(&root.join(&name), "bind", &entry.path().join(cgroup.trim_start_matches('/'))));
+            mounts.push(mount(
+                &root.join(&name),
+                "bind",
+                &entry.path().join(cgroup.trim_start_matches('/')),
+            ));
         }
     }
     Ok(mounts)

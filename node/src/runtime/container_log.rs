@@ -1,4 +1,5 @@
-//! The log files of a container. They are removed with the container, so that a crash loop cannot fill the disk.
+//! The log files of a container. They are removed with the container, so that a crash loop cannot
+//! fill the disk.
 use super::RuntimeError;
 use std::path::{Path, PathBuf};
 
@@ -16,7 +17,10 @@ pub fn remove(log: &Path) -> Result<(), RuntimeError> {
     for file in [log.to_owned(), rotated(log)] {
         match std::fs::remove_file(&file) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                return Err(RuntimeError::Failed(format!("cannot remove the log {}: {error}", file.display())));
+                return Err(RuntimeError::Failed(format!(
+                    "cannot remove the log {}: {error}",
+                    file.display()
+                )));
             }
             _ => {}
         }

@@ -1,13 +1,14 @@
-//! The `Runtime` for a CRI v1 socket (containerd, CRI-O). State that must survive a restart is stored in labels and
-//! annotations of the sandboxes and containers.
+//! The `Runtime` for a CRI v1 socket (containerd, CRI-O). State that must survive a restart is
+//! stored in labels and annotations of the sandboxes and containers.
 mod client;
 mod messages;
 mod spec;
 mod stream;
 
 use super::{
-    BoxDuplex, ContainerSpec, ContainerStats, ContainerView, Counters, Credentials, ExecSpec, ImageInfo, Runtime,
-    RuntimeError, RuntimeFuture, RuntimeInfo, SandboxSpec, SandboxView, cgroup, container_log, oci,
+    BoxDuplex, ContainerSpec, ContainerStats, ContainerView, Counters, Credentials, ExecSpec,
+    ImageInfo, Runtime, RuntimeError, RuntimeFuture, RuntimeInfo, SandboxSpec, SandboxView, cgroup,
+    container_log, oci,
 };
 use crate::image::reference::Reference;
 use crate::limits::{CRI_NETWORK_TRIES, CRI_NETWORK_WAIT, CRI_PULL_WAIT, CRI_WAIT};
@@ -49,15 +50,23 @@ impl Cri {
         let client = Arc::new(CriClient::open(socket)?);
         let version = cri::VersionRequest { version: "v1".into() };
         let version: cri::VersionResponse = client.call(method!("Version"), version).await?;
-        let status: cri::StatusResponse = client.call(method!("Status"), cri::StatusRequest { verbose: true }).await?;
+        let status: cri::StatusResponse =
+            client.call(method!("Status"), cri::StatusRequest { verbose: true }).await?;
         let plugins = status.info.get("cniconfig").and_then(|text| serde_json::from_str(text).ok());
-        let mut limitations =
-            vec!["Exec with input or a terminal, and attach, are not supported with a CRI runtime.".to_owned()];
+        let mut limitations = vec![
+            "Exec with input or a terminal, and attach, are not supported with a CRI runtime."
+                .to_owned(),
+        ];
         let conditions = status.status.unwrap_or_default().conditions;
         // The agent configures the network later, when it knows the pod CIDR.
-        let failed = conditions.into_iter().filter(|condition| !condition.status && condition.kind != "NetworkReady");
+        let failed = conditions
+            .into_iter()
+            .filter(|condition| !condition.status && condition.kind != "NetworkReady");
         limitations.extend(failed.map(|condition| {
-            format!("The runtime's condition {} is false: {} {}", condition.kind, condition.reason, condition.message)
+            format!(
+                "The runtime's condition {} is false: {} {}",
+                condition.kind, condition.reason, condition.message
+            )
         }));
         let runtime_info = RuntimeInfo {
             name: "cri".into(),
@@ -67,28 +76,42 @@ impl Cri {
             events: false,
             limitations,
         };
-        Ok(Self { client, runtime_info, cni: CniPaths::read(&plugins.unwrap_or_default()), resized: Mutex::default() })
+        Ok(Self {
+            client,
+            runtime_info,
+            cni: CniPaths::read(&plugins.unwrap_or_default()),
+            resized: Mutex::default(),
+        })
     }
 
     async fn image_status(&self, name: &str) -> Result<Option<cri::CriImage>, RuntimeError> {
-        let request = cri::ImageStatusRequest { image: Some(cri::ImageSpec { image: name.to_owned() }) };
-        let response: cri::ImageStatusResponse = self.client.call(method!(image "ImageStatus"), request).await?;
+        let request =
+            cri::ImageStatusRequest { image: Some(cri::ImageSpec { image: name.to_owned() }) };
+        let response: cri::ImageStatusResponse =
+            self.client.call(method!(image "ImageStatus"), request).await?;
         Ok(response.image)
     }
 
-    async fn pull_image(&self, name: &str, credentials: Option<Credentials>) -> Result<ImageInfo, RuntimeError> {
+    async fn pull_image(
+        &self,
+        name: &str,
+        credentials: Option<Credentials>,
+    ) -> Result<ImageInfo, RuntimeError> {
         Reference::parse(name).map_err(RuntimeError::InvalidImage)?;
-        let auth = credentials.map(|known| cri::AuthConfig { username: known.user, password: known.password });
-        let request = cri::PullImageRequest { image: Some(cri::ImageSpec { image: name.to_owned() }), auth };
-        let pulled = self.client.call_within(CRI_PULL_WAIT, method!(image "PullImage"), request).await;
+        let auth = credentials
+            .map(|known| cri::AuthConfig { username: known.user, password: known.password });
+        let request =
+            cri::PullImageRequest { image: Some(cri::ImageSpec { image: name.to_owned() }), auth };
+        let pulled =
+            self.client.call_within(CRI_PULL_WAIT, method!(image "PullImage"), request).await;
         let pulled: cri::PullImageResponse = pulled.map_err(|error| match error {
             RuntimeError::Config(error) => RuntimeError::InvalidImage(error),
             error => RuntimeError::Pull(error.to_string()),
         })?;
         let found = self.image_status(&pulled.image_ref).await?;
-        found
-            .map(|image| spec::image(&image))
-            .ok_or_else(|| RuntimeError::Pull(format!("image {name} not found after it was pulled")))
+        found.map(|image| spec::image(&image)).ok_or_else(|| {
+            RuntimeError::Pull(format!("image {name} not found after it was pulled"))
+        })
     }
 
     async fn conditions(&self) -> Result<Vec<cri::RuntimeCondition>, RuntimeError> {
@@ -102,12 +125,16 @@ impl Cri {
         let mut tries = 0;
         loop {
             let all = self.conditions().await?;
-            let Some(missing) = all.into_iter().find(|one| one.kind == "NetworkReady" && !one.status) else {
+            let Some(missing) =
+                all.into_iter().find(|one| one.kind == "NetworkReady" && !one.status)
+            else {
                 return Ok(());
             };
             if tries == CRI_NETWORK_TRIES {
-                let error =
-                    format!("the container runtime's network is not ready: {} {}", missing.reason, missing.message);
+                let error = format!(
+                    "the container runtime's network is not ready: {} {}",
+                    missing.reason, missing.message
+                );
                 return Err(RuntimeError::Failed(error));
             }
             tries += 1;
@@ -119,10 +146,12 @@ impl Cri {
         if !spec.host_network {
             self.wait_for_network().await?;
         }
-        std::fs::create_dir_all(&spec.log_dir)
-            .map_err(|error| RuntimeError::Failed(format!("cannot create the pod's log directory: {error}")))?;
+        std::fs::create_dir_all(&spec.log_dir).map_err(|error| {
+            RuntimeError::Failed(format!("cannot create the pod's log directory: {error}"))
+        })?;
         let request = cri::RunSandboxRequest { config: Some(spec::sandbox(&spec)) };
-        let response: cri::RunSandboxResponse = self.client.call(method!("RunPodSandbox"), request).await?;
+        let response: cri::RunSandboxResponse =
+            self.client.call(method!("RunPodSandbox"), request).await?;
         Ok(response.pod_sandbox_id)
     }
 
@@ -132,7 +161,8 @@ impl Cri {
         verbose: bool,
     ) -> Result<(cri::SandboxStatus, cri::SandboxStatusResponse), RuntimeError> {
         let request = cri::SandboxRequest { pod_sandbox_id: id.to_owned(), verbose };
-        let mut response: cri::SandboxStatusResponse = self.client.call(method!("PodSandboxStatus"), request).await?;
+        let mut response: cri::SandboxStatusResponse =
+            self.client.call(method!("PodSandboxStatus"), request).await?;
         let status = response.status.take().ok_or_else(|| missing(id))?;
         Ok((status, response))
     }
@@ -141,7 +171,8 @@ impl Cri {
         let request = cri::SandboxRequest { pod_sandbox_id: id.to_owned(), verbose: false };
         let stop = || self.client.call(method!("StopPodSandbox"), request.clone());
         ignore_not_found(match stop().await {
-            // containerd 1.6 sometimes loses the connection to the shim that it is stopping. The call is idempotent.
+            // containerd 1.6 sometimes loses the connection to the shim that it is stopping. The
+            // call is idempotent.
             Err(RuntimeError::Failed(error)) if error.contains("ttrpc: closed") => stop().await,
             done => done,
         })
@@ -155,7 +186,8 @@ impl Cri {
         };
         self.stop_pod_sandbox(id).await?;
         let request = cri::SandboxRequest { pod_sandbox_id: id.to_owned(), verbose: false };
-        let done: Result<cri::Empty, _> = self.client.call(method!("RemovePodSandbox"), request).await;
+        let done: Result<cri::Empty, _> =
+            self.client.call(method!("RemovePodSandbox"), request).await;
         ignore_not_found(done)?;
         if let Some(stored) = stored {
             // The runtime removes the containers' cgroups; the agent must remove the pod's.
@@ -164,11 +196,16 @@ impl Cri {
         Ok(())
     }
 
-    async fn create_container(&self, sandbox: &str, spec: ContainerSpec) -> Result<String, RuntimeError> {
+    async fn create_container(
+        &self,
+        sandbox: &str,
+        spec: ContainerSpec,
+    ) -> Result<String, RuntimeError> {
         let (status, _) = self.status(sandbox, false).await?;
         let pod = spec::stored_spec(&status)?;
         let image = self.image_status(&spec.image).await?;
-        let image = image.ok_or_else(|| RuntimeError::NotFound(format!("image {} not found", spec.image)))?;
+        let image = image
+            .ok_or_else(|| RuntimeError::NotFound(format!("image {} not found", spec.image)))?;
         spec::check_non_root(&spec, &image)?;
         if spec.groups_strict {
             // An older runtime would ignore the field and add the groups.
@@ -177,11 +214,14 @@ impl Cri {
             ));
         }
         if !spec.stop_signal.is_empty() {
-            return Err(RuntimeError::Config("lifecycle.stopSignal is not supported through a CRI runtime".into()));
+            return Err(RuntimeError::Config(
+                "lifecycle.stopSignal is not supported through a CRI runtime".into(),
+            ));
         }
         let ips = spec::sandbox_view(status, Vec::new()).ips;
-        let files = write_files(&pod, &spec, &ips)
-            .map_err(|error| RuntimeError::Failed(format!("cannot create the container's files: {error}")))?;
+        let files = write_files(&pod, &spec, &ips).map_err(|error| {
+            RuntimeError::Failed(format!("cannot create the container's files: {error}"))
+        })?;
         let mut config = spec::container(&pod, &spec, &files);
         if !spec.target.is_empty()
             && let Some(target) = spec.target_in(&self.view(sandbox).await?)?
@@ -193,7 +233,8 @@ impl Cri {
             config: Some(config),
             sandbox_config: Some(spec::sandbox(&pod)),
         };
-        let response: cri::CreateContainerResponse = self.client.call(method!("CreateContainer"), request).await?;
+        let response: cri::CreateContainerResponse =
+            self.client.call(method!("CreateContainer"), request).await?;
         // The runtime has made the pod's cgroup with the sandbox.
         cgroup::limit_pod(&pod, &self.view(sandbox).await?.containers);
         Ok(response.container_id)
@@ -201,7 +242,8 @@ impl Cri {
 
     async fn container(&self, id: &str) -> Result<cri::ContainerStatus, RuntimeError> {
         let request = cri::ContainerRequest { container_id: id.to_owned() };
-        let response: cri::ContainerStatusResponse = self.client.call(method!("ContainerStatus"), request).await?;
+        let response: cri::ContainerStatusResponse =
+            self.client.call(method!("ContainerStatus"), request).await?;
         response.status.ok_or_else(|| missing(id))
     }
 
@@ -231,7 +273,8 @@ impl Cri {
         };
         let last = spec::termination_file_of(&status);
         let request = cri::ContainerRequest { container_id: id.to_owned() };
-        let done: Result<cri::Empty, _> = self.client.call(method!("RemoveContainer"), request).await;
+        let done: Result<cri::Empty, _> =
+            self.client.call(method!("RemoveContainer"), request).await;
         ignore_not_found(done)?;
         self.resized().remove(id);
         if let Some(last) = last {
@@ -241,9 +284,11 @@ impl Cri {
     }
 
     async fn views(&self, uid: Option<&str>) -> Result<Vec<SandboxView>, RuntimeError> {
-        let filter = Some(cri::SandboxFilter { id: String::new(), label_selector: spec::selector(uid) });
+        let filter =
+            Some(cri::SandboxFilter { id: String::new(), label_selector: spec::selector(uid) });
         let request = cri::ListSandboxesRequest { filter };
-        let found: cri::ListSandboxesResponse = self.client.call(method!("ListPodSandbox"), request).await?;
+        let found: cri::ListSandboxesResponse =
+            self.client.call(method!("ListPodSandbox"), request).await?;
         let mut views = Vec::new();
         for sandbox in found.items {
             match self.view(&sandbox.id).await {
@@ -258,9 +303,11 @@ impl Cri {
     }
 
     async fn view(&self, id: &str) -> Result<SandboxView, RuntimeError> {
-        let filter = Some(cri::ContainerFilter { id: String::new(), pod_sandbox_id: id.to_owned() });
+        let filter =
+            Some(cri::ContainerFilter { id: String::new(), pod_sandbox_id: id.to_owned() });
         let request = cri::ListContainersRequest { filter };
-        let found: cri::ListContainersResponse = self.client.call(method!("ListContainers"), request).await?;
+        let found: cri::ListContainersResponse =
+            self.client.call(method!("ListContainers"), request).await?;
         let mut containers: Vec<ContainerView> = Vec::new();
         for container in found.containers {
             match self.container(&container.id).await {
@@ -282,7 +329,8 @@ impl Cri {
         let mut sums = BTreeMap::new();
         for container in self.views(Some(uid)).await?.into_iter().flat_map(|view| view.containers) {
             let request = cri::ContainerRequest { container_id: container.id };
-            let answer: cri::ContainerStatsResponse = self.client.call(method!("ContainerStats"), request).await?;
+            let answer: cri::ContainerStatsResponse =
+                self.client.call(method!("ContainerStats"), request).await?;
             let layer = answer.stats.and_then(|stats| stats.writable_layer);
             let bytes = layer.and_then(|layer| layer.used_bytes).map_or(0, |bytes| bytes.value);
             *sums.entry(container.name).or_insert(0) += bytes;
@@ -298,25 +346,39 @@ impl Cri {
         if spec::stored_spec(&status)?.host_network {
             return stream::forward(None, port).await;
         }
-        let info: serde_json::Value =
-            response.info.get("info").and_then(|text| serde_json::from_str(text).ok()).unwrap_or_default();
+        let info: serde_json::Value = response
+            .info
+            .get("info")
+            .and_then(|text| serde_json::from_str(text).ok())
+            .unwrap_or_default();
         match info["pid"].as_u64().filter(|pid| *pid > 0) {
             Some(pid) => stream::forward(Some(pid), port).await,
             None => Err(RuntimeError::State(
-                "cannot forward a port: the container runtime does not report the sandbox's PID".into(),
+                "cannot forward a port: the container runtime does not report the sandbox's PID"
+                    .into(),
             )),
         }
     }
 }
 
-/// Writes the hosts and termination message files into the pod's log directory, with which they are removed.
-fn write_files(pod: &SandboxSpec, spec: &ContainerSpec, ips: &[String]) -> std::io::Result<spec::ContainerFiles> {
+/// Writes the hosts and termination message files into the pod's log directory, with which they are
+/// removed.
+fn write_files(
+    pod: &SandboxSpec,
+    spec: &ContainerSpec,
+    ips: &[String],
+) -> std::io::Result<spec::ContainerFiles> {
     use std::os::unix::fs::PermissionsExt as _;
     let hosts = pod.log_dir.join("hosts");
     std::fs::create_dir_all(pod.log_dir.join(&spec.log_path).parent().unwrap_or(&pod.log_dir))?;
     std::fs::write(&hosts, oci::hosts(pod, ips))?;
     let termination_file = if spec.termination_path.starts_with('/') {
-        let path = pod.log_dir.join(format!("{}-{}-{:08x}.last", spec.name, spec.attempt, rt::random() >> 32));
+        let path = pod.log_dir.join(format!(
+            "{}-{}-{:08x}.last",
+            spec.name,
+            spec.attempt,
+            rt::random() >> 32
+        ));
         std::fs::write(&path, b"")?;
         std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o666))?;
         Some(path)
@@ -359,12 +421,17 @@ impl Runtime for Cri {
     fn images(&self) -> RuntimeFuture<'_, Vec<ImageInfo>> {
         Box::pin(async move {
             let request = cri::ListImagesRequest {};
-            let found: cri::ListImagesResponse = self.client.call(method!(image "ListImages"), request).await?;
+            let found: cri::ListImagesResponse =
+                self.client.call(method!(image "ListImages"), request).await?;
             Ok(found.images.iter().map(spec::image).collect())
         })
     }
 
-    fn pull<'a>(&'a self, name: &'a str, credentials: Option<Credentials>) -> RuntimeFuture<'a, ImageInfo> {
+    fn pull<'a>(
+        &'a self,
+        name: &'a str,
+        credentials: Option<Credentials>,
+    ) -> RuntimeFuture<'a, ImageInfo> {
         Box::pin(self.pull_image(name, credentials))
     }
 
@@ -397,7 +464,10 @@ impl Runtime for Cri {
             let timeout = i64::try_from(grace.div_ceil(1_000)).unwrap_or(i64::MAX);
             let request = cri::StopContainerRequest { container_id: container.to_owned(), timeout };
             let wait = grace.saturating_add(CRI_WAIT);
-            self.client.call_within(wait, method!("StopContainer"), request).await.map(|_: cri::Empty| ())
+            self.client
+                .call_within(wait, method!("StopContainer"), request)
+                .await
+                .map(|_: cri::Empty| ())
         })
     }
 
@@ -413,7 +483,10 @@ impl Runtime for Cri {
         Box::pin(self.views(uid))
     }
 
-    fn writable_layer_bytes<'a>(&'a self, uid: &'a str) -> RuntimeFuture<'a, BTreeMap<String, u64>> {
+    fn writable_layer_bytes<'a>(
+        &'a self,
+        uid: &'a str,
+    ) -> RuntimeFuture<'a, BTreeMap<String, u64>> {
         Box::pin(self.usage(uid))
     }
 

@@ -1,13 +1,15 @@
-//! Device nodes and device rules in a container's runtime spec (`linux.devices`, `linux.resources.devices`).
+//! Device nodes and device rules in a container's runtime spec (`linux.devices`,
+//! `linux.resources.devices`).
 use serde_json::{Value, json};
 use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::Path;
 
-/// Directories and files of `/dev` that are always the container's own: terminals, shared memory, message queues.
+/// Directories and files of `/dev` that are always the container's own: terminals, shared memory,
+/// message queues.
 const OWN: [&str; 6] = ["pts", "shm", "fd", "mqueue", "console", "ptmx"];
 
-/// The device rules. An ordinary container is denied all devices here; the few that every container may open are allowed by
-/// libcontainer on cgroup v1 and by `shim/device_filter.rs` on v2.
+/// The device rules. An ordinary container is denied all devices here; the few that every container
+/// may open are allowed by libcontainer on cgroup v1 and by `shim/device_filter.rs` on v2.
 pub(super) fn rules(privileged: bool) -> Value {
     json!([{"allow": privileged, "access": "rwm"}])
 }
@@ -29,7 +31,8 @@ pub(super) fn host_devices(dir: &Path) -> Vec<Value> {
             kind if kind.is_block_device() => "b",
             _ => continue,
         };
-        let (major, minor) = (nix::sys::stat::major(meta.rdev()), nix::sys::stat::minor(meta.rdev()));
+        let (major, minor) =
+            (nix::sys::stat::major(meta.rdev()), nix::sys::stat::minor(meta.rdev()));
         found.push(json!({"path": path, "type": kind, "major": major, "minor": minor,
             "fileMode": meta.mode() & 0o777, "uid": meta.uid(), "gid": meta.gid()}));
     }

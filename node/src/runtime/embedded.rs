@@ -1,8 +1,8 @@
-//! The built-in runtime: one shim process for each pod. `oci` and `process` have the engine-specific parts. All state
-//! is on disk, so a restarted agent finds the running containers.
+//! The built-in runtime: one shim process for each pod. `oci` and `process` have the
+//! engine-specific parts. All state is on disk, so a restarted agent finds the running containers.
 use super::{
-    BoxDuplex, ContainerSpec, ContainerStats, ContainerView, Credentials, ExecSpec, ImageInfo, Runtime, RuntimeError,
-    RuntimeFuture, RuntimeInfo, SandboxSpec, SandboxView,
+    BoxDuplex, ContainerSpec, ContainerStats, ContainerView, Credentials, ExecSpec, ImageInfo,
+    Runtime, RuntimeError, RuntimeFuture, RuntimeInfo, SandboxSpec, SandboxView,
 };
 use crate::disk_usage;
 use crate::image::registry;
@@ -12,8 +12,8 @@ use crate::network::PodNetwork;
 use crate::pod::resources::Limits;
 use crate::runtime::{cgroup, container_log, oci, process, stats, termination};
 use crate::shim::protocol::{
-    self, CONTAINER_FILE, CONTAINERS, ContainerRecord, Engine, LOST_FILE, ProcessSpec, SANDBOX_FILE, STATE_FILE,
-    SandboxRecord, ShimReply, ShimRequest, StateRecord,
+    self, CONTAINER_FILE, CONTAINERS, ContainerRecord, Engine, LOST_FILE, ProcessSpec,
+    SANDBOX_FILE, STATE_FILE, SandboxRecord, ShimReply, ShimRequest, StateRecord,
 };
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -68,7 +68,8 @@ impl Embedded {
         for id in runtime.ids() {
             match runtime.sandbox(&id) {
                 Ok(record) => runtime.watch_shim(&id, &record.spec),
-                // The agent exited while it created this sandbox, and nothing else would clean it up.
+                // The agent exited while it created this sandbox, and nothing else would clean it
+                // up.
                 Err(_) if !protocol::alive(&runtime.sandbox_dir(&id)) => {
                     runtime.network.detach(&id).await;
                     remove_tree(&runtime.sandbox_dir(&id))?;
@@ -81,7 +82,8 @@ impl Embedded {
 
     fn ids(&self) -> Vec<String> {
         let entries = std::fs::read_dir(&self.dir).into_iter().flatten().flatten();
-        let mut ids: Vec<_> = entries.filter_map(|entry| entry.file_name().into_string().ok()).collect();
+        let mut ids: Vec<_> =
+            entries.filter_map(|entry| entry.file_name().into_string().ok()).collect();
         ids.sort();
         ids
     }
@@ -97,9 +99,13 @@ impl Embedded {
 
     /// A container's sandbox and directory. Container ids begin with their sandbox's.
     fn container(&self, id: &str) -> Result<(String, PathBuf), RuntimeError> {
-        let sandbox =
-            id.split_once('.').map(|(sandbox, _)| sandbox).filter(|sandbox| !sandbox.is_empty() && !id.contains('/'));
-        let dir = sandbox.map(|sandbox| self.sandbox_dir(sandbox).join(CONTAINERS).join(id)).filter(|dir| dir.is_dir());
+        let sandbox = id
+            .split_once('.')
+            .map(|(sandbox, _)| sandbox)
+            .filter(|sandbox| !sandbox.is_empty() && !id.contains('/'));
+        let dir = sandbox
+            .map(|sandbox| self.sandbox_dir(sandbox).join(CONTAINERS).join(id))
+            .filter(|dir| dir.is_dir());
         match (sandbox, dir) {
             (Some(sandbox), Some(dir)) => Ok((sandbox.to_owned(), dir)),
             _ => Err(RuntimeError::NotFound(format!("container {id} not found"))),
@@ -110,16 +116,20 @@ impl Embedded {
     fn remove_unused_layers(&self) {
         let (images, dir, ids) = (self.images.clone(), self.dir.clone(), self.ids());
         rt::blocking("unused-layers", move || {
-            let containers =
-                ids.iter().flat_map(|id| std::fs::read_dir(dir.join(id).join(CONTAINERS)).into_iter().flatten());
-            let records = containers
-                .flatten()
-                .filter_map(|entry| protocol::read_file::<ContainerRecord>(&entry.path().join(CONTAINER_FILE)).ok());
+            let containers = ids.iter().flat_map(|id| {
+                std::fs::read_dir(dir.join(id).join(CONTAINERS)).into_iter().flatten()
+            });
+            let records = containers.flatten().filter_map(|entry| {
+                protocol::read_file::<ContainerRecord>(&entry.path().join(CONTAINER_FILE)).ok()
+            });
             match images.remove_unused(&records.flat_map(|record| record.run.lowers).collect()) {
                 Ok(0) => {}
                 Ok(count) => tracing::info!(count, "removed unused image layers and blobs"),
                 Err(error) => {
-                    tracing::warn!(error, "cannot remove unused image layers, will retry after the next pull")
+                    tracing::warn!(
+                        error,
+                        "cannot remove unused image layers, will retry after the next pull"
+                    )
                 }
             }
         });
@@ -127,7 +137,8 @@ impl Embedded {
 
     async fn start_shim(&self, id: &str) -> Result<(), RuntimeError> {
         let dir = self.sandbox_dir(id);
-        let log = std::fs::File::create(dir.join("shim.log")).map_err(failed("cannot create the shim's log"))?;
+        let log = std::fs::File::create(dir.join("shim.log"))
+            .map_err(failed("cannot create the shim's log"))?;
         let mut command = tokio::process::Command::new(&self.shim);
         command
             .arg("pod-shim")
@@ -139,20 +150,32 @@ impl Embedded {
             .current_dir("/");
         let mut child = command.spawn().map_err(failed("cannot start the pod's shim"))?;
         let mut line = String::new();
-        let out = child.stdout.take().ok_or_else(|| RuntimeError::Failed("the shim has no stdout pipe".into()))?;
-        let read = rt::timeout(Duration::from_millis(SHIM_WAIT), BufReader::new(out).read_line(&mut line)).await;
+        let out = child
+            .stdout
+            .take()
+            .ok_or_else(|| RuntimeError::Failed("the shim has no stdout pipe".into()))?;
+        let read =
+            rt::timeout(Duration::from_millis(SHIM_WAIT), BufReader::new(out).read_line(&mut line))
+                .await;
         if line.trim() != "ready" {
             let _ = child.start_kill();
             let stderr = std::fs::read_to_string(dir.join("shim.log")).unwrap_or_default();
             let late = if read.is_none() { "it did not become ready in time" } else { "it exited" };
-            return Err(RuntimeError::Failed(format!("cannot start the pod's shim: {late}: {}", stderr.trim())));
+            return Err(RuntimeError::Failed(format!(
+                "cannot start the pod's shim: {late}: {}",
+                stderr.trim()
+            )));
         }
         // Reap the child when it exits. It keeps running if the agent exits first.
         rt::spawn("shim-wait", async move { child.wait().await });
         Ok(())
     }
 
-    async fn call_shim(&self, sandbox: &str, request: &ShimRequest) -> Result<UnixStream, RuntimeError> {
+    async fn call_shim(
+        &self,
+        sandbox: &str,
+        request: &ShimRequest,
+    ) -> Result<UnixStream, RuntimeError> {
         let dir = self.sandbox_dir(sandbox);
         let exchange = async {
             let stream = protocol::connect(&dir)?;
@@ -165,10 +188,12 @@ impl Embedded {
             Ok::<_, std::io::Error>((stream, reply))
         };
         match rt::timeout(Duration::from_millis(SHIM_WAIT), exchange).await {
-            None => Err(RuntimeError::Failed(format!("the shim of sandbox {sandbox} does not respond"))),
-            Some(Err(error)) => {
-                Err(RuntimeError::State(format!("cannot reach the shim of sandbox {sandbox}: {error}")))
+            None => {
+                Err(RuntimeError::Failed(format!("the shim of sandbox {sandbox} does not respond")))
             }
+            Some(Err(error)) => Err(RuntimeError::State(format!(
+                "cannot reach the shim of sandbox {sandbox}: {error}"
+            ))),
             Some(Ok((stream, ShimReply::Done))) => Ok(stream),
             Some(Ok((_, ShimReply::NotFound(error)))) => Err(RuntimeError::NotFound(error)),
             Some(Ok((_, ShimReply::State(error)))) => Err(RuntimeError::State(error)),
@@ -215,14 +240,18 @@ impl Embedded {
     async fn create_sandbox(&self, spec: SandboxSpec) -> Result<String, RuntimeError> {
         let id = format!("{}{:08x}", prefix(&spec.uid), rt::random() >> 32);
         let dir = self.sandbox_dir(&id);
-        std::fs::create_dir_all(dir.join(CONTAINERS)).map_err(failed("cannot create the sandbox's directory"))?;
+        std::fs::create_dir_all(dir.join(CONTAINERS))
+            .map_err(failed("cannot create the sandbox's directory"))?;
         let followed = spec.clone();
         let made = async {
             let address = match (self.engine, spec.host_network) {
-                (Engine::Oci, false) => Some(self.network.attach(&id, &spec).await.map_err(RuntimeError::Failed)?),
+                (Engine::Oci, false) => {
+                    Some(self.network.attach(&id, &spec).await.map_err(RuntimeError::Failed)?)
+                }
                 _ => None,
             };
-            let (netns, ips) = address.map_or((None, Vec::new()), |address| (Some(address.netns), address.ips));
+            let (netns, ips) =
+                address.map_or((None, Vec::new()), |address| (Some(address.netns), address.ips));
             let record = SandboxRecord {
                 id: id.clone(),
                 engine: self.engine,
@@ -260,12 +289,16 @@ impl Embedded {
                 rt::sleep(Duration::from_millis(20)).await;
             }
             if protocol::alive(&dir) {
-                return Err(RuntimeError::Failed(format!("timed out waiting for the shim of sandbox {id} to exit")));
+                return Err(RuntimeError::Failed(format!(
+                    "timed out waiting for the shim of sandbox {id} to exit"
+                )));
             }
         }
         // The pod's cgroup may hold the containers of the sandbox that replaced this one.
         let replaced = self.ids().iter().any(|other| {
-            other != id && other.starts_with(&prefix(&record.spec.uid)) && protocol::alive(&self.sandbox_dir(other))
+            other != id
+                && other.starts_with(&prefix(&record.spec.uid))
+                && protocol::alive(&self.sandbox_dir(other))
         });
         match self.engine {
             Engine::Oci if replaced => oci::reclaim_sandbox(&record.spec.cgroup, id),
@@ -283,18 +316,28 @@ impl Embedded {
     }
 
     /// The PID namespace of the target container, if one is set.
-    fn target_pid_namespace(&self, sandbox: &str, spec: &ContainerSpec) -> Result<Option<PathBuf>, RuntimeError> {
+    fn target_pid_namespace(
+        &self,
+        sandbox: &str,
+        spec: &ContainerSpec,
+    ) -> Result<Option<PathBuf>, RuntimeError> {
         let view = if spec.target.is_empty() { None } else { self.view(sandbox) };
-        let Some(target) = spec.target_in(&view.unwrap_or_default())?.map(|target| target.id.clone()) else {
+        let Some(target) =
+            spec.target_in(&view.unwrap_or_default())?.map(|target| target.id.clone())
+        else {
             return Ok(None);
         };
         let state = self.container(&target)?.1.join(STATE_FILE);
-        let state: StateRecord =
-            protocol::read_file(&state).map_err(failed("cannot read the target container's state"))?;
+        let state: StateRecord = protocol::read_file(&state)
+            .map_err(failed("cannot read the target container's state"))?;
         Ok(Some(format!("/proc/{}/ns/pid", state.pid).into()))
     }
 
-    async fn create_container(&self, sandbox: &str, spec: ContainerSpec) -> Result<String, RuntimeError> {
+    async fn create_container(
+        &self,
+        sandbox: &str,
+        spec: ContainerSpec,
+    ) -> Result<String, RuntimeError> {
         let record = self.sandbox(sandbox)?;
         let _held = self.images.hold().map_err(RuntimeError::Failed)?;
         let processes = self.target_pid_namespace(sandbox, &spec)?;
@@ -308,20 +351,29 @@ impl Embedded {
         let made = match self.engine {
             Engine::Oci => oci::resolve(&record, &spec, &image).and_then(|run| {
                 let run = ProcessSpec { processes, ..run };
-                let container =
-                    ContainerRecord { id: id.clone(), spec, image_id: image.id.clone(), created: rt::wall(), log, run };
+                let container = ContainerRecord {
+                    id: id.clone(),
+                    spec,
+                    image_id: image.id.clone(),
+                    created: rt::wall(),
+                    log,
+                    run,
+                };
                 oci::write_bundle(&self.sandbox_dir(sandbox), &dir, &record, &container)?;
                 Ok(container)
             }),
             Engine::Process => {
-                let (dir, shim, id, created) = (dir.clone(), self.shim.clone(), id.clone(), rt::wall());
+                let (dir, shim, id, created) =
+                    (dir.clone(), self.shim.clone(), id.clone(), rt::wall());
                 // Copying the image's files blocks.
                 let made = rt::blocking("container-files", move || {
                     let run = process::resolve(&spec, &image, &dir, &shim)?;
                     Ok(ContainerRecord { id, spec, image_id: image.id, created, log, run })
                 });
                 made.await.unwrap_or_else(|_| {
-                    Err(RuntimeError::Failed("the task that copies the image's files was aborted".into()))
+                    Err(RuntimeError::Failed(
+                        "the task that copies the image's files was aborted".into(),
+                    ))
                 })
             }
         };
@@ -342,9 +394,11 @@ impl Embedded {
             .map_err(|error| RuntimeError::NotFound(error.to_string()))?;
         let ended = || {
             let state: Option<StateRecord> = protocol::read_file(&dir.join(STATE_FILE)).ok();
-            state.is_none_or(|state| state.end.is_some()) || !protocol::alive(&self.sandbox_dir(&sandbox))
+            state.is_none_or(|state| state.end.is_some())
+                || !protocol::alive(&self.sandbox_dir(&sandbox))
         };
-        let soft = if record.run.stop_signal == 0 { nix::libc::SIGTERM } else { record.run.stop_signal };
+        let soft =
+            if record.run.stop_signal == 0 { nix::libc::SIGTERM } else { record.run.stop_signal };
         let steps = [(soft, grace), (nix::libc::SIGKILL, SHIM_WAIT)];
         for (signal, wait) in steps {
             if ended() {
@@ -353,7 +407,8 @@ impl Embedded {
             if wait == 0 {
                 continue;
             }
-            match self.call_shim(&sandbox, &ShimRequest::Signal { id: id.to_owned(), signal }).await {
+            match self.call_shim(&sandbox, &ShimRequest::Signal { id: id.to_owned(), signal }).await
+            {
                 Ok(_) | Err(RuntimeError::State(_)) => {}
                 Err(error) => return Err(error),
             }
@@ -364,7 +419,11 @@ impl Embedded {
                 pause = (pause * 2).min(100);
             }
         }
-        if ended() { Ok(()) } else { Err(RuntimeError::Failed(format!("container {id} did not exit after SIGKILL"))) }
+        if ended() {
+            Ok(())
+        } else {
+            Err(RuntimeError::Failed(format!("container {id} did not exit after SIGKILL")))
+        }
     }
 
     fn view(&self, id: &str) -> Option<SandboxView> {
@@ -396,11 +455,15 @@ impl Embedded {
         let sandboxes: Vec<SandboxRecord> = ids.filter_map(|id| self.sandbox(&id).ok()).collect();
         let mut running = Vec::new();
         for sandbox in &sandboxes {
-            for entry in
-                std::fs::read_dir(self.sandbox_dir(&sandbox.id).join(CONTAINERS)).into_iter().flatten().flatten()
+            for entry in std::fs::read_dir(self.sandbox_dir(&sandbox.id).join(CONTAINERS))
+                .into_iter()
+                .flatten()
+                .flatten()
             {
-                if let Ok(StateRecord { pid, end: None, .. }) = protocol::read_file(&entry.path().join(STATE_FILE))
-                    && let Ok(container) = protocol::read_file::<ContainerRecord>(&entry.path().join(CONTAINER_FILE))
+                if let Ok(StateRecord { pid, end: None, .. }) =
+                    protocol::read_file(&entry.path().join(STATE_FILE))
+                    && let Ok(container) =
+                        protocol::read_file::<ContainerRecord>(&entry.path().join(CONTAINER_FILE))
                 {
                     running.push((sandbox, container, pid));
                 }
@@ -409,13 +472,21 @@ impl Embedded {
         // The process engine starts each container as the leader of a session.
         let leaders: Vec<i32> = running.iter().map(|(_, _, pid)| *pid).collect();
         let sessions = std::cell::LazyCell::new(|| stats::of_sessions(&leaders));
-        let measured = running.into_iter().filter_map(|(sandbox, ContainerRecord { id, spec, .. }, pid)| {
-            let counters = match self.engine {
-                Engine::Oci => stats::of_cgroup(Path::new(cgroup::CGROUPS), &oci::cgroup(sandbox, &id))?,
-                Engine::Process => *sessions.get(&pid)?,
-            };
-            Some(ContainerStats { id, pod_uid: sandbox.spec.uid.clone(), name: spec.name, counters })
-        });
+        let measured =
+            running.into_iter().filter_map(|(sandbox, ContainerRecord { id, spec, .. }, pid)| {
+                let counters = match self.engine {
+                    Engine::Oci => {
+                        stats::of_cgroup(Path::new(cgroup::CGROUPS), &oci::cgroup(sandbox, &id))?
+                    }
+                    Engine::Process => *sessions.get(&pid)?,
+                };
+                Some(ContainerStats {
+                    id,
+                    pod_uid: sandbox.spec.uid.clone(),
+                    name: spec.name,
+                    counters,
+                })
+            });
         measured.collect()
     }
 
@@ -427,20 +498,23 @@ impl Embedded {
     fn update_limits(&self, id: &str, limits: Limits) -> Result<(), RuntimeError> {
         let (sandbox, dir) = self.container(id)?;
         let path = dir.join(CONTAINER_FILE);
-        let mut container: ContainerRecord =
-            protocol::read_file(&path).map_err(|error| RuntimeError::NotFound(error.to_string()))?;
+        let mut container: ContainerRecord = protocol::read_file(&path)
+            .map_err(|error| RuntimeError::NotFound(error.to_string()))?;
         if self.engine == Engine::Oci {
             cgroup::limit(&cgroup::dirs(&oci::cgroup(&self.sandbox(&sandbox)?, id)), limits)?;
         }
         container.spec.set_limits(limits);
-        protocol::write_file(&path, &container).map_err(failed("cannot save the container's record"))?;
+        protocol::write_file(&path, &container)
+            .map_err(failed("cannot save the container's record"))?;
         self.limit_pod(&sandbox);
         Ok(())
     }
 
     /// Updates the pod's cgroup, which exists once its first container has started.
     fn limit_pod(&self, sandbox: &str) {
-        if let (Engine::Oci, Ok(record), Some(view)) = (self.engine, self.sandbox(sandbox), self.view(sandbox)) {
+        if let (Engine::Oci, Ok(record), Some(view)) =
+            (self.engine, self.sandbox(sandbox), self.view(sandbox))
+        {
             cgroup::limit_pod(&record.spec, &view.containers);
         }
     }
@@ -478,7 +552,8 @@ fn view(dir: &Path, alive: bool, engine: Engine) -> Option<ContainerView> {
         });
     }
     if let Some(end) = end.as_mut().filter(|end| end.message.is_empty()) {
-        let log = Some(record.log.as_path()).filter(|_| record.spec.termination_log && end.code != 0);
+        let log =
+            Some(record.log.as_path()).filter(|_| record.spec.termination_log && end.code != 0);
         end.message = termination::message(&dir.join(oci::TERMINATION_FILE), log);
     }
     let limits = Some(record.spec.limits());
@@ -518,7 +593,9 @@ fn remove_tree(dir: &Path) -> Result<(), RuntimeError> {
     match std::fs::remove_dir_all(dir) {
         Ok(()) => Ok(()),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
-        Err(error) => Err(RuntimeError::Failed(format!("cannot remove {}: {error}", dir.display()))),
+        Err(error) => {
+            Err(RuntimeError::Failed(format!("cannot remove {}: {error}", dir.display())))
+        }
     }
 }
 
@@ -568,11 +645,17 @@ impl Runtime for Embedded {
     fn layers<'a>(&'a self, name: &'a str) -> RuntimeFuture<'a, Vec<PathBuf>> {
         Box::pin(async move {
             let found = registry::find(&self.images, name).await?;
-            found.map(|image| image.lowers).ok_or_else(|| RuntimeError::NotFound(format!("image {name} not found")))
+            found
+                .map(|image| image.lowers)
+                .ok_or_else(|| RuntimeError::NotFound(format!("image {name} not found")))
         })
     }
 
-    fn pull<'a>(&'a self, name: &'a str, credentials: Option<Credentials>) -> RuntimeFuture<'a, ImageInfo> {
+    fn pull<'a>(
+        &'a self,
+        name: &'a str,
+        credentials: Option<Credentials>,
+    ) -> RuntimeFuture<'a, ImageInfo> {
         Box::pin(async move {
             let pulled = registry::pull(&self.images, name, credentials).await?;
             self.remove_unused_layers();
@@ -622,29 +705,41 @@ impl Runtime for Embedded {
             // IDs start with the pod's UID, so other pods' files need not be read.
             let mine = |id: &String| uid.is_none_or(|uid| id.starts_with(&prefix(uid)));
             let all = self.ids().into_iter().filter(mine).filter_map(|id| self.view(&id));
-            let mut views: Vec<_> = all.filter(|view| uid.is_none_or(|uid| view.uid == uid)).collect();
+            let mut views: Vec<_> =
+                all.filter(|view| uid.is_none_or(|uid| view.uid == uid)).collect();
             views.sort_by_key(|view| view.attempt);
             Ok(views)
         })
     }
 
-    fn writable_layer_bytes<'a>(&'a self, uid: &'a str) -> RuntimeFuture<'a, BTreeMap<String, u64>> {
+    fn writable_layer_bytes<'a>(
+        &'a self,
+        uid: &'a str,
+    ) -> RuntimeFuture<'a, BTreeMap<String, u64>> {
         Box::pin(async move {
             let ids = self.ids().into_iter().filter(|id| id.starts_with(&prefix(uid)));
             let dirs: Vec<PathBuf> = ids.map(|id| self.sandbox_dir(&id).join(CONTAINERS)).collect();
             let sums = rt::blocking("container usage", move || {
                 let mut sums = BTreeMap::new();
-                for dir in dirs.iter().filter_map(|dir| std::fs::read_dir(dir).ok()).flatten().flatten() {
+                for dir in
+                    dirs.iter().filter_map(|dir| std::fs::read_dir(dir).ok()).flatten().flatten()
+                {
                     // Only the OCI engine has a separate writable layer.
-                    let Ok(record) = protocol::read_file::<ContainerRecord>(&dir.path().join(CONTAINER_FILE)) else {
+                    let Ok(record) =
+                        protocol::read_file::<ContainerRecord>(&dir.path().join(CONTAINER_FILE))
+                    else {
                         continue;
                     };
-                    *sums.entry(record.spec.name).or_insert(0) += disk_usage::bytes(&dir.path().join("upper"));
+                    *sums.entry(record.spec.name).or_insert(0) +=
+                        disk_usage::bytes(&dir.path().join("upper"));
                 }
                 sums
             });
-            sums.await
-                .map_err(|_| RuntimeError::Failed("the task that measures container disk usage was aborted".into()))
+            sums.await.map_err(|_| {
+                RuntimeError::Failed(
+                    "the task that measures container disk usage was aborted".into(),
+                )
+            })
         })
     }
 
@@ -655,7 +750,9 @@ impl Runtime for Embedded {
     fn exec<'a>(&'a self, container: &'a str, spec: ExecSpec) -> RuntimeFuture<'a, BoxDuplex> {
         Box::pin(async move {
             let (sandbox, _) = self.container(container)?;
-            let stream = self.call_shim(&sandbox, &ShimRequest::Exec { id: container.to_owned(), exec: spec }).await?;
+            let stream = self
+                .call_shim(&sandbox, &ShimRequest::Exec { id: container.to_owned(), exec: spec })
+                .await?;
             Ok(Box::new(stream) as BoxDuplex)
         })
     }
@@ -663,7 +760,9 @@ impl Runtime for Embedded {
     fn attach<'a>(&'a self, container: &'a str, stdin: bool) -> RuntimeFuture<'a, BoxDuplex> {
         Box::pin(async move {
             let (sandbox, _) = self.container(container)?;
-            let stream = self.call_shim(&sandbox, &ShimRequest::Attach { id: container.to_owned(), stdin }).await?;
+            let stream = self
+                .call_shim(&sandbox, &ShimRequest::Attach { id: container.to_owned(), stdin })
+                .await?;
             Ok(Box::new(stream) as BoxDuplex)
         })
     }

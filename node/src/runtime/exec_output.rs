@@ -1,4 +1,5 @@
-//! Reads the channel frames of an exec to its end: output and exit code. For probes, hooks and tests.
+//! Reads the channel frames of an exec to its end: output and exit code. For probes, hooks and
+//! tests.
 use super::BoxDuplex;
 use link::message::ExecExit;
 use tokio::io::AsyncReadExt as _;
@@ -21,13 +22,19 @@ pub async fn collect(mut stream: BoxDuplex) -> Result<ExecOutput, String> {
     let mut collected = ExecOutput::default();
     loop {
         let mut head = [0; 5];
-        stream.read_exact(&mut head).await.map_err(|error| format!("the exec stream ended early: {error}"))?;
+        stream
+            .read_exact(&mut head)
+            .await
+            .map_err(|error| format!("the exec stream ended early: {error}"))?;
         let length = u32::from_be_bytes([head[1], head[2], head[3], head[4]]) as usize;
         if length > crate::limits::STREAM_FRAME_MAX * 16 {
             return Err(format!("an exec frame of {length} bytes is too large"));
         }
         let mut bytes = vec![0; length];
-        stream.read_exact(&mut bytes).await.map_err(|error| format!("the exec stream ended early: {error}"))?;
+        stream
+            .read_exact(&mut bytes)
+            .await
+            .map_err(|error| format!("the exec stream ended early: {error}"))?;
         let keep = |into: &mut Vec<u8>| {
             let remaining = OUTPUT_MAX.saturating_sub(into.len()).min(bytes.len());
             into.extend_from_slice(&bytes[..remaining]);
@@ -36,8 +43,8 @@ pub async fn collect(mut stream: BoxDuplex) -> Result<ExecOutput, String> {
             1 => keep(&mut collected.stdout),
             2 => keep(&mut collected.stderr),
             3 => {
-                let exit: ExecExit =
-                    serde_json::from_slice(&bytes).map_err(|error| format!("invalid exec exit status: {error}"))?;
+                let exit: ExecExit = serde_json::from_slice(&bytes)
+                    .map_err(|error| format!("invalid exec exit status: {error}"))?;
                 if !exit.error.is_empty() {
                     return Err(exit.error);
                 }

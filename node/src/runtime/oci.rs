@@ -1,5 +1,5 @@
-//! Prepares OCI containers for the shim: the bundle with its runtime spec, and the files that a pod's containers share.
-//! Also removes their cgroups.
+//! Prepares OCI containers for the shim: the bundle with its runtime spec, and the files that a
+//! pod's containers share. Also removes their cgroups.
 use super::cgroup::{self, ROOT};
 use super::{ContainerSpec, RuntimeError, devices, seccomp, user};
 use crate::image::Image;
@@ -14,7 +14,8 @@ pub const TERMINATION_FILE: &str = "termination-log";
 pub(crate) const PID_NAMESPACE_FILE: &str = "processes";
 
 /// Names in every pod's `/etc/hosts`.
-const LOCAL_HOSTS: &str = "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\nfe00::0\tip6-localnet\n\
+const LOCAL_HOSTS: &str = "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n\
+    fe00::0\tip6-localnet\n\
     fe00::0\tip6-mcastprefix\nfe00::1\tip6-allnodes\nfe00::2\tip6-allrouters\n";
 
 const CAPABILITIES: [&str; 14] = [
@@ -99,10 +100,16 @@ const ALL_CAPABILITIES: [&str; 41] = [
 ///
 /// # Errors
 /// `Config` if there is no command, or the user is unknown or forbidden.
-pub fn resolve(sandbox: &SandboxRecord, spec: &ContainerSpec, image: &Image) -> Result<ProcessSpec, RuntimeError> {
+pub fn resolve(
+    sandbox: &SandboxRecord,
+    spec: &ContainerSpec,
+    image: &Image,
+) -> Result<ProcessSpec, RuntimeError> {
     let args = image.command(&spec.command, &spec.args);
     if args.is_empty() {
-        return Err(RuntimeError::Config("no command specified: neither the pod nor the image names one".into()));
+        return Err(RuntimeError::Config(
+            "no command specified: neither the pod nor the image names one".into(),
+        ));
     }
     let (user, group, groups) = user::resolve(spec, image)?;
     let mut env = image.environment();
@@ -114,7 +121,11 @@ pub fn resolve(sandbox: &SandboxRecord, spec: &ContainerSpec, image: &Image) -> 
         env.retain(|(other, _)| other != name);
         env.push((name.clone(), value.clone()));
     }
-    let cwd = if spec.working_dir.is_empty() { image.config.working_dir.clone() } else { spec.working_dir.clone() };
+    let cwd = if spec.working_dir.is_empty() {
+        image.config.working_dir.clone()
+    } else {
+        spec.working_dir.clone()
+    };
     let cwd = if cwd.starts_with('/') { cwd } else { format!("/{cwd}") };
     Ok(ProcessSpec {
         args,
@@ -133,11 +144,15 @@ pub fn resolve(sandbox: &SandboxRecord, spec: &ContainerSpec, image: &Image) -> 
 
 /// The stop signal; 0 if neither the pod nor the image sets one.
 pub(crate) fn stop_signal(spec: &ContainerSpec, image: &Image) -> i32 {
-    parse_signal(if spec.stop_signal.is_empty() { &image.config.stop_signal } else { &spec.stop_signal })
+    parse_signal(if spec.stop_signal.is_empty() {
+        &image.config.stop_signal
+    } else {
+        &spec.stop_signal
+    })
 }
 
-/// Parses a signal name or number, including real-time signals (systemd stops on `SIGRTMIN+3`). Returns 0 if it is
-/// empty or unknown.
+/// Parses a signal name or number, including real-time signals (systemd stops on `SIGRTMIN+3`).
+/// Returns 0 if it is empty or unknown.
 fn parse_signal(text: &str) -> i32 {
     let name = text.strip_prefix("SIG").unwrap_or(text);
     let from = |first: i32, offset: &str| match offset {
@@ -161,8 +176,8 @@ pub fn cgroup(sandbox: &SandboxRecord, container: &str) -> String {
     format!("/{ROOT}/{}/{container}", sandbox.spec.cgroup)
 }
 
-/// Builds the container's OCI runtime spec. `available` lists the capabilities that the host allows; `limits` has the
-/// mounts of the container's cgroup.
+/// Builds the container's OCI runtime spec. `available` lists the capabilities that the host
+/// allows; `limits` has the mounts of the container's cgroup.
 ///
 /// # Errors
 /// `Config` if the seccomp profile cannot be loaded.
@@ -179,7 +194,9 @@ fn runtime_spec(
     let mut namespaces = vec![json!({"type": "mount"})];
     match &sandbox.spec {
         pod if pod.host_pid => {}
-        pod if pod.share_processes => namespaces.push(json!({"type": "pid", "path": pod_dir.join(PID_NAMESPACE_FILE)})),
+        pod if pod.share_processes => {
+            namespaces.push(json!({"type": "pid", "path": pod_dir.join(PID_NAMESPACE_FILE)}))
+        }
         _ => namespaces.push(match &run.processes {
             Some(path) => json!({"type": "pid", "path": path}),
             None => json!({"type": "pid"}),
@@ -193,15 +210,20 @@ fn runtime_spec(
         "user": {"uid": run.user, "gid": run.group, "additionalGids": run.groups},
         "args": run.args, "cwd": run.cwd,
         "env": run.env.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>(),
-        "capabilities": {"bounding": capabilities, "effective": capabilities, "permitted": capabilities},
+        "capabilities": {
+            "bounding": capabilities, "effective": capabilities, "permitted": capabilities,
+        },
     });
     if spec.no_new_privileges {
-        // Never set it to `false`: libcontainer would then load the seccomp filter after it has dropped the needed
-        // privileges.
+        // Never set it to `false`: libcontainer would then load the seccomp filter after it has
+        // dropped the needed privileges.
         process["noNewPrivileges"] = true.into();
     }
-    let mut resources = json!({"cpu": {"shares": spec.cpu_shares.max(2)}, "devices": devices::rules(spec.privileged),
-            "pids": {"limit": CONTAINER_PROCESSES_MAX}});
+    let mut resources = json!({
+        "cpu": {"shares": spec.cpu_shares.max(2)},
+        "devices": devices::rules(spec.privileged),
+        "pids": {"limit": CONTAINER_PROCESSES_MAX},
+    });
     if let Some(quota) = spec.cpu_quota {
         resources["cpu"]["quota"] = quota.into();
         resources["cpu"]["period"] = 100_000.into();
@@ -209,8 +231,10 @@ fn runtime_spec(
     if let Some(bytes) = spec.memory_bytes {
         resources["memory"] = json!({"limit": bytes});
     }
-    let mut linux =
-        json!({"namespaces": namespaces, "resources": resources, "cgroupsPath": cgroup(sandbox, &container.id)});
+    let mut linux = json!({
+        "namespaces": namespaces, "resources": resources,
+        "cgroupsPath": cgroup(sandbox, &container.id),
+    });
     if spec.privileged {
         linux["devices"] = devices::host_devices(Path::new("/dev")).into();
     } else {
@@ -228,12 +252,17 @@ fn runtime_spec(
 fn capabilities(spec: &ContainerSpec, available: &[String]) -> Vec<String> {
     let short = |name: &String| name.to_uppercase().trim_start_matches("CAP_").to_owned();
     let all = |list: &[String]| list.iter().any(|name| name.eq_ignore_ascii_case("ALL"));
-    let (add, drop): (Vec<_>, Vec<_>) =
-        (spec.capabilities_add.iter().map(short).collect(), spec.capabilities_drop.iter().map(short).collect());
+    let (add, drop): (Vec<_>, Vec<_>) = (
+        spec.capabilities_add.iter().map(short).collect(),
+        spec.capabilities_drop.iter().map(short).collect(),
+    );
     let wanted = |name: &str| {
         let listed = |list: &[String]| list.iter().any(|other| other == name);
         let base = CAPABILITIES.contains(&name) && !all(&spec.capabilities_drop);
-        spec.privileged || all(&spec.capabilities_add) && !listed(&drop) || listed(&add) || base && !listed(&drop)
+        spec.privileged
+            || all(&spec.capabilities_add) && !listed(&drop)
+            || listed(&add)
+            || base && !listed(&drop)
     };
     ALL_CAPABILITIES
         .iter()
@@ -243,24 +272,52 @@ fn capabilities(spec: &ContainerSpec, available: &[String]) -> Vec<String> {
         .collect()
 }
 
-fn mounts(pod_dir: &Path, dir: &Path, sandbox: &SandboxRecord, spec: &ContainerSpec, limits: Vec<Value>) -> Vec<Value> {
-    let special = |target: &str, kind: &str, options: &[&str]| json!({"destination": target, "type": kind, "source": kind, "options": options});
-    let bound = |target: &str, source: &Path, access: &str| json!({"destination": target, "type": "bind", "source": source, "options": ["rbind", access]});
-    let bind =
-        |target: &str, source: PathBuf, read_only: bool| bound(target, &source, if read_only { "ro" } else { "rw" });
+fn mounts(
+    pod_dir: &Path,
+    dir: &Path,
+    sandbox: &SandboxRecord,
+    spec: &ContainerSpec,
+    limits: Vec<Value>,
+) -> Vec<Value> {
+    let special = |target: &str, kind: &str, options: &[&str]| {
+        json!({
+            "destination": target, "type": kind, "source": kind, "options": options,
+        })
+    };
+    let bound = |target: &str, source: &Path, access: &str| {
+        json!({
+            "destination": target, "type": "bind", "source": source,
+            "options": ["rbind", access],
+        })
+    };
+    let bind = |target: &str, source: PathBuf, read_only: bool| {
+        bound(target, &source, if read_only { "ro" } else { "rw" })
+    };
     let sys = if spec.privileged { "rw" } else { "ro" };
     let mut mounts = vec![
         special("/proc", "proc", &["nosuid", "noexec", "nodev"]),
         special("/dev", "tmpfs", &["nosuid", "strictatime", "mode=755", "size=65536k"]),
-        special("/dev/pts", "devpts", &["nosuid", "noexec", "newinstance", "ptmxmode=0666", "mode=0620", "gid=5"]),
+        special(
+            "/dev/pts",
+            "devpts",
+            &["nosuid", "noexec", "newinstance", "ptmxmode=0666", "mode=0620", "gid=5"],
+        ),
         special("/dev/mqueue", "mqueue", &["nosuid", "noexec", "nodev"]),
         special("/sys", "sysfs", &["nosuid", "noexec", "nodev", sys]),
-        bind("/dev/shm", if sandbox.spec.host_ipc { "/dev/shm".into() } else { pod_dir.join("shm") }, false),
+        bind(
+            "/dev/shm",
+            if sandbox.spec.host_ipc { "/dev/shm".into() } else { pod_dir.join("shm") },
+            false,
+        ),
     ];
     mounts.extend(limits);
-    let taken = |target: &str| spec.mounts.iter().any(|mount| mount.target.trim_end_matches('/') == target);
-    for (target, file) in [("/etc/hosts", "hosts"), ("/etc/hostname", "hostname"), ("/etc/resolv.conf", "resolv.conf")]
-    {
+    let taken =
+        |target: &str| spec.mounts.iter().any(|mount| mount.target.trim_end_matches('/') == target);
+    for (target, file) in [
+        ("/etc/hosts", "hosts"),
+        ("/etc/hostname", "hostname"),
+        ("/etc/resolv.conf", "resolv.conf"),
+    ] {
         if !taken(target) {
             mounts.push(bind(target, pod_dir.join(file), false));
         }
@@ -292,8 +349,8 @@ pub fn write_pod_files(dir: &Path, sandbox: &SandboxRecord) -> Result<(), String
     std::fs::write(dir.join("resolv.conf"), resolv_conf(&spec.dns)).map_err(failed)
 }
 
-/// The pod's `/etc/hosts` in the kubelet's format (`managedHostsFileContent`, `nodeHostsFileContent`). Other programs
-/// check its first line.
+/// The pod's `/etc/hosts` in the kubelet's format (`managedHostsFileContent`,
+/// `nodeHostsFileContent`). Other programs check its first line.
 pub(crate) fn hosts(spec: &super::SandboxSpec, ips: &[String]) -> String {
     let mut text = match spec.host_network {
         true => {
@@ -301,7 +358,8 @@ pub(crate) fn hosts(spec: &super::SandboxSpec, ips: &[String]) -> String {
             format!("# Kubernetes-managed hosts file (host network).\n{machine}")
         }
         false => {
-            let own: String = ips.iter().map(|ip| format!("{ip}\t{}\n", spec.names.join("\t"))).collect();
+            let own: String =
+                ips.iter().map(|ip| format!("{ip}\t{}\n", spec.names.join("\t"))).collect();
             format!("# Kubernetes-managed hosts file.\n{LOCAL_HOSTS}{own}")
         }
     };
@@ -317,13 +375,17 @@ pub(crate) fn hosts(spec: &super::SandboxSpec, ips: &[String]) -> String {
 /// The host name that the pod's programs see.
 fn hostname(spec: &super::SandboxSpec) -> String {
     match spec.host_network {
-        true => nix::unistd::gethostname().ok().and_then(|name| name.into_string().ok()).unwrap_or_default(),
+        true => nix::unistd::gethostname()
+            .ok()
+            .and_then(|name| name.into_string().ok())
+            .unwrap_or_default(),
         false => spec.hostname.clone(),
     }
 }
 
 fn resolv_conf(dns: &super::Dns) -> String {
-    let mut text: String = dns.servers.iter().map(|server| format!("nameserver {server}\n")).collect();
+    let mut text: String =
+        dns.servers.iter().map(|server| format!("nameserver {server}\n")).collect();
     if !dns.searches.is_empty() {
         text += &format!("search {}\n", dns.searches.join(" "));
     }
@@ -343,15 +405,26 @@ pub fn write_bundle(
     sandbox: &SandboxRecord,
     container: &ContainerRecord,
 ) -> Result<(), RuntimeError> {
-    let failed = |error: std::io::Error| RuntimeError::Failed(format!("cannot write the container's bundle: {error}"));
-    let limits = cgroup::view(dir, &cgroup(sandbox, &container.id), container.spec.privileged).map_err(failed)?;
+    let failed = |error: std::io::Error| {
+        RuntimeError::Failed(format!("cannot write the container's bundle: {error}"))
+    };
+    let limits = cgroup::view(dir, &cgroup(sandbox, &container.id), container.spec.privileged)
+        .map_err(failed)?;
     let spec = runtime_spec(pod_dir, dir, sandbox, container, &bounding_set(), limits)?;
-    let written = ["rootfs", "upper", "work"].iter().try_for_each(|part| std::fs::create_dir_all(dir.join(part)));
-    let written = written.and_then(|()| std::fs::write(dir.join(TERMINATION_FILE), b"")).and_then(|()| {
-        use std::os::unix::fs::PermissionsExt as _;
-        std::fs::set_permissions(dir.join(TERMINATION_FILE), std::fs::Permissions::from_mode(0o666))
-    });
-    written.and_then(|()| write_private(&dir.join("config.json"), spec.to_string().as_bytes())).map_err(failed)
+    let written = ["rootfs", "upper", "work"]
+        .iter()
+        .try_for_each(|part| std::fs::create_dir_all(dir.join(part)));
+    let written =
+        written.and_then(|()| std::fs::write(dir.join(TERMINATION_FILE), b"")).and_then(|()| {
+            use std::os::unix::fs::PermissionsExt as _;
+            std::fs::set_permissions(
+                dir.join(TERMINATION_FILE),
+                std::fs::Permissions::from_mode(0o666),
+            )
+        });
+    written
+        .and_then(|()| write_private(&dir.join("config.json"), spec.to_string().as_bytes()))
+        .map_err(failed)
 }
 
 /// The agent's capability bounding set. Containers can get only these capabilities.
@@ -377,12 +450,15 @@ pub fn reclaim(cgroup: &str) {
     }
 }
 
-/// Kills the containers of a sandbox whose shim has exited. They are found by their ID prefix, so a newer sandbox of
-/// the pod is not affected.
+/// Kills the containers of a sandbox whose shim has exited. They are found by their ID prefix, so a
+/// newer sandbox of the pod is not affected.
 pub fn reclaim_sandbox(cgroup: &str, sandbox: &str) {
     for dir in cgroup::of_pod(cgroup).iter().flat_map(|path| cgroup::dirs(path)) {
         let of_it = |child: &&PathBuf| {
-            child.file_name().and_then(|name| name.to_str()).is_some_and(|name| name.starts_with(sandbox))
+            child
+                .file_name()
+                .and_then(|name| name.to_str())
+                .is_some_and(|name| name.starts_with(sandbox))
         };
         child_cgroups(&dir).iter().filter(of_it).for_each(|child| kill_and_remove(child));
     }
@@ -406,7 +482,10 @@ fn child_cgroups(dir: &Path) -> Vec<PathBuf> {
 fn kill_and_remove(child: &Path) {
     let processes = std::fs::read_to_string(child.join("cgroup.procs")).unwrap_or_default();
     for pid in processes.lines().filter_map(|line| line.parse().ok()) {
-        let _ = nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid), nix::sys::signal::Signal::SIGKILL);
+        let _ = nix::sys::signal::kill(
+            nix::unistd::Pid::from_raw(pid),
+            nix::sys::signal::Signal::SIGKILL,
+        );
     }
     // Fails until the processes are reaped; the next reclaim retries.
     let _ = std::fs::remove_dir(child);
@@ -417,8 +496,11 @@ mod tests {
     use super::*;
 
     fn caps(spec: ContainerSpec) -> Vec<String> {
-        let available: Vec<String> =
-            ALL_CAPABILITIES.iter().filter(|name| **name != "SYS_RESOURCE").map(|name| format!("CAP_{name}")).collect();
+        let available: Vec<String> = ALL_CAPABILITIES
+            .iter()
+            .filter(|name| **name != "SYS_RESOURCE")
+            .map(|name| format!("CAP_{name}"))
+            .collect();
         capabilities(&spec, &available)
     }
 
@@ -426,7 +508,10 @@ mod tests {
     fn capabilities_follow_the_pod_and_the_machine() {
         assert_eq!(caps(ContainerSpec::default()).len(), 14);
         assert_eq!(
-            caps(ContainerSpec { capabilities_drop: vec!["ALL".into()], ..ContainerSpec::default() }),
+            caps(ContainerSpec {
+                capabilities_drop: vec!["ALL".into()],
+                ..ContainerSpec::default()
+            }),
             Vec::<String>::new()
         );
         let one = ContainerSpec {
@@ -446,22 +531,35 @@ mod tests {
             ..Default::default()
         };
         let text = hosts(&spec, &["10.244.0.2".into()]);
-        assert!(text.starts_with("# Kubernetes-managed hosts file.\n127.0.0.1\tlocalhost\n"), "{text}");
-        let end = "\n10.244.0.2\th.s.d.svc.cluster.local\th\n\n# Entries added by HostAliases.\n192.0.2.7\tfoo.local\tbar.local\n";
+        assert!(
+            text.starts_with("# Kubernetes-managed hosts file.\n127.0.0.1\tlocalhost\n"),
+            "{text}"
+        );
+        let end = "\n10.244.0.2\th.s.d.svc.cluster.local\th\n\n# Entries added by HostAliases.\n\
+            192.0.2.7\tfoo.local\tbar.local\n";
         assert!(text.ends_with(end), "{text}");
         spec.host_network = true;
         let text = hosts(&spec, &["192.0.2.1".into()]);
         assert!(text.starts_with("# Kubernetes-managed hosts file (host network).\n"), "{text}");
-        assert!(text.ends_with("192.0.2.7\tfoo.local\tbar.local\n") && !text.contains("cluster.local"), "{text}");
+        assert!(
+            text.ends_with("192.0.2.7\tfoo.local\tbar.local\n") && !text.contains("cluster.local"),
+            "{text}"
+        );
         let machine = nix::unistd::gethostname().ok().and_then(|name| name.into_string().ok());
         assert_eq!(Some(hostname(&spec)), machine);
     }
 
     #[test]
     fn names_of_signals() {
-        for (text, number) in
-            [("", 0), ("SIGQUIT", 3), ("TERM", 15), ("9", 9), ("SIGNONSENSE", 0), ("SIGRTMIN+3", 37), ("RTMAX-1", 63)]
-        {
+        for (text, number) in [
+            ("", 0),
+            ("SIGQUIT", 3),
+            ("TERM", 15),
+            ("9", 9),
+            ("SIGNONSENSE", 0),
+            ("SIGRTMIN+3", 37),
+            ("RTMAX-1", 63),
+        ] {
             assert_eq!(parse_signal(text), number, "{text}");
         }
     }

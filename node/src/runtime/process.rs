@@ -1,4 +1,5 @@
-//! Prepares containers that the shim runs as plain processes: no namespaces, no mounts, the host's network.
+//! Prepares containers that the shim runs as plain processes: no namespaces, no mounts, the host's
+//! network.
 use super::{ContainerSpec, RuntimeError, user};
 use crate::image::Image;
 use crate::shim::protocol::{self, CONTAINERS, ProcessSpec, STATE_FILE, StateRecord};
@@ -10,7 +11,8 @@ use std::os::unix::fs::FileTypeExt as _;
 use std::path::Path;
 use std::sync::Arc;
 
-/// The variable that lists the API servers as `host:port,...`, because cluster IPs do not work with this engine.
+/// The variable that lists the API servers as `host:port,...`, because cluster IPs do not work with
+/// this engine.
 pub(crate) const API_SERVERS_VARIABLE: &str = "RUTTER_API_SERVERS";
 
 /// Returns the variable that names the directory of the volume for the mount path `target`.
@@ -19,10 +21,12 @@ pub(crate) fn mount_variable(target: &str) -> String {
     format!("RUTTER_MOUNT_{}", name.to_ascii_uppercase())
 }
 
-/// Returns the value of [`API_SERVERS_VARIABLE`] from the EndpointSlices of the Service `kubernetes`.
+/// Returns the value of [`API_SERVERS_VARIABLE`] from the EndpointSlices of the Service
+/// `kubernetes`.
 pub(crate) fn api_servers(slices: &[Arc<Value>]) -> String {
     let servers = slices.iter().flat_map(|slice| {
-        let server = |endpoint| format!("{}:{}", text(endpoint, "/addresses/0"), slice["ports"][0]["port"]);
+        let server =
+            |endpoint| format!("{}:{}", text(endpoint, "/addresses/0"), slice["ports"][0]["port"]);
         list(slice, "/endpoints").iter().map(server)
     });
     servers.collect::<Vec<_>>().join(",")
@@ -33,9 +37,11 @@ pub(crate) fn api_servers(slices: &[Arc<Value>]) -> String {
 pub fn limitations(cause: &str) -> Vec<String> {
     vec![
         format!(
-            "Containers are plain processes of this machine ({cause}): no isolation, no limits, the machine's network, and two pods cannot use the same port."
+            "Containers are plain processes of this machine ({cause}): no isolation, no limits, \
+             the machine's network, and two pods cannot use the same port."
         ),
-        "Volumes are not mounted: their directories are named by variables RUTTER_MOUNT_<PATH>.".into(),
+        "Volumes are not mounted: their directories are named by variables RUTTER_MOUNT_<PATH>."
+            .into(),
         "Cluster IPs of Services do not work on this node.".into(),
     ]
 }
@@ -44,10 +50,17 @@ pub fn limitations(cause: &str) -> Vec<String> {
 ///
 /// # Errors
 /// `Config` if there is no command or the user is invalid, `Failed` if the copy fails.
-pub fn resolve(spec: &ContainerSpec, image: &Image, dir: &Path, binary: &Path) -> Result<ProcessSpec, RuntimeError> {
+pub fn resolve(
+    spec: &ContainerSpec,
+    image: &Image,
+    dir: &Path,
+    binary: &Path,
+) -> Result<ProcessSpec, RuntimeError> {
     let mut args = image.command(&spec.command, &spec.args);
     if args.is_empty() {
-        return Err(RuntimeError::Config("no command specified: neither the pod nor the image names one".into()));
+        return Err(RuntimeError::Config(
+            "no command specified: neither the pod nor the image names one".into(),
+        ));
     }
     let (uid, gid, groups) = user::resolve(spec, image)?;
     let mut env = image.environment();
@@ -55,7 +68,8 @@ pub fn resolve(spec: &ContainerSpec, image: &Image, dir: &Path, binary: &Path) -
         true => {
             // The built-in image is this binary, so it needs no root directory.
             env.clear();
-            let own = binary.parent().map(|folder| folder.display().to_string()).unwrap_or_default();
+            let own =
+                binary.parent().map(|folder| folder.display().to_string()).unwrap_or_default();
             env.push(("PATH".into(), format!("{own}:/usr/local/bin:/usr/bin:/bin")));
             if args[0] == "/rutter" {
                 args[0] = binary.to_string_lossy().into_owned();
@@ -65,8 +79,9 @@ pub fn resolve(spec: &ContainerSpec, image: &Image, dir: &Path, binary: &Path) -
         false => {
             let root = dir.join("root");
             for lower in image.lowers.iter().rev() {
-                merge(lower, &root)
-                    .map_err(|cause| RuntimeError::Failed(format!("cannot copy the image's files: {cause}")))?;
+                merge(lower, &root).map_err(|cause| {
+                    RuntimeError::Failed(format!("cannot copy the image's files: {cause}"))
+                })?;
             }
             Some(root)
         }
@@ -78,7 +93,11 @@ pub fn resolve(spec: &ContainerSpec, image: &Image, dir: &Path, binary: &Path) -
         env.retain(|(other, _)| other != name);
         env.push((name.clone(), value.clone()));
     }
-    let cwd = if spec.working_dir.is_empty() { image.config.working_dir.clone() } else { spec.working_dir.clone() };
+    let cwd = if spec.working_dir.is_empty() {
+        image.config.working_dir.clone()
+    } else {
+        spec.working_dir.clone()
+    };
     let chroot = root.is_some() && nix::unistd::geteuid().is_root();
     Ok(ProcessSpec {
         args,
@@ -99,8 +118,14 @@ pub fn resolve(spec: &ContainerSpec, image: &Image, dir: &Path, binary: &Path) -
 pub fn reclaim(sandbox: &Path) {
     let containers = std::fs::read_dir(sandbox.join(CONTAINERS)).into_iter().flatten().flatten();
     for container in containers {
-        let Ok(state) = protocol::read_file::<StateRecord>(&container.path().join(STATE_FILE)) else { continue };
-        if state.end.is_none() && state.ticks.is_some() && state.ticks == protocol::start_ticks(state.pid) {
+        let Ok(state) = protocol::read_file::<StateRecord>(&container.path().join(STATE_FILE))
+        else {
+            continue;
+        };
+        if state.end.is_none()
+            && state.ticks.is_some()
+            && state.ticks == protocol::start_ticks(state.pid)
+        {
             let _ = nix::sys::signal::killpg(Pid::from_raw(state.pid), Signal::SIGKILL);
         }
     }
@@ -113,7 +138,8 @@ pub(crate) fn merge(from: &Path, to: &Path) -> std::io::Result<()> {
         let entry = entry?;
         let (name, kind) = (entry.file_name(), entry.file_type()?);
         let target = to.join(&name);
-        let hidden = name.to_str().and_then(|name| name.strip_prefix(".wh.")).map(|name| to.join(name));
+        let hidden =
+            name.to_str().and_then(|name| name.strip_prefix(".wh.")).map(|name| to.join(name));
         if kind.is_char_device() || hidden.is_some() {
             let removed = hidden.unwrap_or(target);
             let _ = std::fs::remove_dir_all(&removed).or_else(|_| std::fs::remove_file(&removed));

@@ -1,12 +1,15 @@
-//! The termination message of a container (`state.terminated.message`): the end of the file that it may write, else of its log.
+//! The termination message of a container (`state.terminated.message`): the end of the file that it
+//! may write, else of its log.
 use crate::limits::{
-    TERMINATION_LOG_BYTES, TERMINATION_LOG_LINES, TERMINATION_LOG_RECORD_MAX, TERMINATION_MESSAGE_BYTES,
+    TERMINATION_LOG_BYTES, TERMINATION_LOG_LINES, TERMINATION_LOG_RECORD_MAX,
+    TERMINATION_MESSAGE_BYTES,
 };
 use std::fs::File;
 use std::io::{Read as _, Seek as _, SeekFrom};
 use std::path::Path;
 
-/// `log`: read if `file` is empty; only for a container that failed and has the policy `FallbackToLogsOnError`.
+/// `log`: read if `file` is empty; only for a container that failed and has the policy
+/// `FallbackToLogsOnError`.
 pub(super) fn message(file: &Path, log: Option<&Path>) -> String {
     let written = read_tail(file, TERMINATION_MESSAGE_BYTES).unwrap_or_default();
     match log {
@@ -27,7 +30,8 @@ fn read_tail(path: &Path, bytes_max: usize) -> std::io::Result<Vec<u8>> {
 /// The text of the log's last lines. Records are those of the CRI: `STAMP STREAM TAG TEXT`.
 fn log_tail(log: &Path) -> String {
     let bytes =
-        read_tail(log, TERMINATION_LOG_BYTES + TERMINATION_LOG_LINES * TERMINATION_LOG_RECORD_MAX).unwrap_or_default();
+        read_tail(log, TERMINATION_LOG_BYTES + TERMINATION_LOG_LINES * TERMINATION_LOG_RECORD_MAX)
+            .unwrap_or_default();
     let mut lines: Vec<Vec<u8>> = Vec::new();
     let mut open = false;
     for record in bytes.split_inclusive(|byte| *byte == b'\n') {
@@ -61,7 +65,8 @@ mod tests {
             std::fs::write(&log, logged).expect("writes");
             (message(&file, None), message(&file, Some(&log)))
         };
-        let record = |tag: &str, text: &str| format!("2026-12-19T00:00:00.000000000Z stderr {tag} {text}\n");
+        let record =
+            |tag: &str, text: &str| format!("2026-12-19T00:00:00.000000000Z stderr {tag} {text}\n");
         let long = format!("begin{}", "x".repeat(TERMINATION_MESSAGE_BYTES));
         assert_eq!(messages(&long, "").0, "x".repeat(TERMINATION_MESSAGE_BYTES));
         assert_eq!(messages("word", &record("F", "other")), ("word".into(), "word".into()));
@@ -69,7 +74,10 @@ mod tests {
         assert_eq!(messages("", &pieces), (String::new(), "first\na b\n".into()));
         let many: String = (0..200).map(|number| record("F", &number.to_string())).collect();
         let (_, text) = messages("", &many);
-        assert_eq!((text.lines().count(), text.lines().next()), (TERMINATION_LOG_LINES, Some("120")));
+        assert_eq!(
+            (text.lines().count(), text.lines().next()),
+            (TERMINATION_LOG_LINES, Some("120"))
+        );
         let (_, text) = messages("", &record("F", &"é".repeat(8_000)));
         assert!(text.len() <= TERMINATION_LOG_BYTES + 4 && text.ends_with("é\n"), "{text}");
     }

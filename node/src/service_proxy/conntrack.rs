@@ -1,5 +1,5 @@
-//! Finds stale UDP conntrack entries after a Service change and deletes them with `conntrack`. TCP connections are
-//! never touched.
+//! Finds stale UDP conntrack entries after a Service change and deletes them with `conntrack`. TCP
+//! connections are never touched.
 use super::table::{Endpoint, Protocol, ServicePort};
 use crate::limits::SERVICE_FLOWS_CUT_MAX;
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,29 +20,38 @@ pub(super) fn stale(before: &[ServicePort], after: &[ServicePort]) -> Vec<Vec<St
     let mut cuts = BTreeSet::new();
     for (frontend, old) in &before {
         let now = after.get(frontend);
-        for removed in old.iter().filter(|endpoint| !now.is_some_and(|now| now.contains(endpoint))) {
+        for removed in old.iter().filter(|endpoint| !now.is_some_and(|now| now.contains(endpoint)))
+        {
             cuts.insert((*frontend, Some(removed.ip)));
         }
     }
     // Flows that began before the Service had endpoints would keep bypassing the rules.
-    cuts.extend(after.keys().filter(|frontend| !before.contains_key(*frontend)).map(|frontend| (*frontend, None)));
-    cuts.into_iter().take(SERVICE_FLOWS_CUT_MAX).map(|(frontend, endpoint)| arguments(frontend, endpoint)).collect()
+    cuts.extend(
+        after
+            .keys()
+            .filter(|frontend| !before.contains_key(*frontend))
+            .map(|frontend| (*frontend, None)),
+    );
+    cuts.into_iter()
+        .take(SERVICE_FLOWS_CUT_MAX)
+        .map(|(frontend, endpoint)| arguments(frontend, endpoint))
+        .collect()
 }
 
 /// The endpoints of each UDP frontend that has any.
 fn udp_endpoints(servers: &[ServicePort]) -> BTreeMap<Frontend, BTreeSet<Endpoint>> {
     let mut udp_endpoints: BTreeMap<Frontend, BTreeSet<Endpoint>> = BTreeMap::new();
-    for service_port in servers
-        .iter()
-        .filter(|service_port| service_port.protocol == Protocol::Udp && !service_port.endpoints.is_empty())
-    {
+    for service_port in servers.iter().filter(|service_port| {
+        service_port.protocol == Protocol::Udp && !service_port.endpoints.is_empty()
+    }) {
         let all = service_port
             .cluster_addresses
             .iter()
             .chain(&service_port.external_addresses)
             .chain(&service_port.balancer_addresses);
-        let frontends =
-            all.map(|ip| (Some(*ip), service_port.port)).chain(service_port.node_port.map(|port| (None, port)));
+        let frontends = all
+            .map(|ip| (Some(*ip), service_port.port))
+            .chain(service_port.node_port.map(|port| (None, port)));
         for frontend in frontends {
             udp_endpoints
                 .entry(frontend)
@@ -69,15 +78,25 @@ fn arguments((ip, port): Frontend, endpoint: Option<Ipv4Addr>) -> Vec<String> {
 pub(super) async fn delete_entries(stale: Vec<Vec<String>>) {
     for arguments in stale {
         let mut command = tokio::process::Command::new("conntrack");
-        command.args(&arguments).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true);
+        command
+            .args(&arguments)
+            .stdin(Stdio::null())
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .kill_on_drop(true);
         match rt::timeout(TIMEOUT, command.status()).await {
             // The exit code is 1 if no entry matched.
             Some(Ok(_)) => {}
             Some(Err(error)) => {
-                tracing::debug!(%error, "cannot run conntrack: stale UDP flows remain until they expire");
+                tracing::debug!(
+                    %error, "cannot run conntrack: stale UDP flows remain until they expire"
+                );
                 return;
             }
-            None => tracing::debug!(?arguments, "conntrack timed out: stale UDP flows remain until they expire"),
+            None => tracing::debug!(
+                ?arguments,
+                "conntrack timed out: stale UDP flows remain until they expire"
+            ),
         }
     }
 }
@@ -112,15 +131,19 @@ mod tests {
         let args = |before: &[ServicePort], after: &[ServicePort]| -> Vec<String> {
             stale(before, after).into_iter().map(|args| args[3..].join(" ")).collect()
         };
-        let (one, two) =
-            (service_port(Protocol::Udp, &["10.1.0.1"]), service_port(Protocol::Udp, &["10.1.0.1", "10.1.0.2"]));
+        let (one, two) = (
+            service_port(Protocol::Udp, &["10.1.0.1"]),
+            service_port(Protocol::Udp, &["10.1.0.1", "10.1.0.2"]),
+        );
         assert_eq!(args(&[], &[]), [""; 0]);
         let fresh = ["--orig-port-dst 30053", "--orig-port-dst 53 --orig-dst 10.96.0.10"];
         assert_eq!(args(&[], std::slice::from_ref(&one)), fresh);
         assert_eq!(args(&[service_port(Protocol::Udp, &[])], std::slice::from_ref(&one)), fresh);
         assert_eq!(args(std::slice::from_ref(&one), std::slice::from_ref(&two)), [""; 0]);
-        let removed =
-            ["--orig-port-dst 30053 --dst-nat 10.1.0.2", "--orig-port-dst 53 --orig-dst 10.96.0.10 --dst-nat 10.1.0.2"];
+        let removed = [
+            "--orig-port-dst 30053 --dst-nat 10.1.0.2",
+            "--orig-port-dst 53 --orig-dst 10.96.0.10 --dst-nat 10.1.0.2",
+        ];
         assert_eq!(args(&[two], &[one]), removed);
         assert_eq!(args(&[service_port(Protocol::Tcp, &["10.1.0.1"])], &[]), [""; 0]);
     }

@@ -1,5 +1,5 @@
-//! The interface of a Service proxy. An implementation changes only its own rules, never exposes a half-written state,
-//! and does not take a load balancer's port from a process of the machine.
+//! The interface of a Service proxy. An implementation changes only its own rules, never exposes a
+//! half-written state, and does not take a load balancer's port from a process of the machine.
 use super::table::{Endpoint, Protocol, ServicePort};
 use crate::network::address::Cidr;
 use std::future::Future;
@@ -11,8 +11,9 @@ pub type ProxyFuture<'a, T = ()> = Pin<Box<dyn Future<Output = Result<T, String>
 
 /// Makes Services reachable on this node.
 pub trait ServiceProxy: Send + Sync {
-    /// Replaces the whole table, and returns the ports that cannot be opened. All others are served. Idempotent.
-    /// After an error the previous table stays in use, and the caller should retry.
+    /// Replaces the whole table, and returns the ports that cannot be opened. All others are
+    /// served. Idempotent. After an error the previous table stays in use, and the caller should
+    /// retry.
     fn apply<'a>(&'a self, table: &'a [ServicePort]) -> ProxyFuture<'a, Vec<UnservedPort>>;
 
     /// Restores rules that another program deleted, as a reload of the host's nftables rules does.
@@ -26,7 +27,8 @@ pub trait ServiceProxy: Send + Sync {
     /// Sets the pod CIDRs of all agents on this host. Takes effect with the next `apply`.
     fn set_pod_ranges(&self, ranges: &[Cidr]);
 
-    /// Whether the agent of another node runs on this machine. Its Node object cannot tell: it may be stale or forged.
+    /// Whether the agent of another node runs on this machine. Its Node object cannot tell: it may
+    /// be stale or forged.
     fn shares_machine_with(&self, _node: &str) -> bool {
         false
     }
@@ -44,21 +46,34 @@ pub struct UnservedPort {
 }
 
 impl UnservedPort {
-    pub(super) fn new(service: &str, protocol: Protocol, address: SocketAddrV4, error: &Error) -> Self {
+    pub(super) fn new(
+        service: &str,
+        protocol: Protocol,
+        address: SocketAddrV4,
+        error: &Error,
+    ) -> Self {
         let reason = match error.kind() {
-            ErrorKind::AddrInUse => "another process uses it; stop that process, or choose another port".into(),
+            ErrorKind::AddrInUse => {
+                "another process uses it; stop that process, or choose another port".into()
+            }
             ErrorKind::PermissionDenied => {
-                "the agent does not run as root; choose a port from 1024, or lower the sysctl net.ipv4.ip_unprivileged_port_start".into()
+                "the agent does not run as root; choose a port from 1024, or lower the sysctl \
+                 net.ipv4.ip_unprivileged_port_start"
+                    .into()
             }
             _ => error.to_string(),
         };
-        let (ip, port, protocol) = (address.ip(), address.port(), protocol.text().to_ascii_uppercase());
-        Self { service: service.to_owned(), message: format!("cannot open port {port}/{protocol} on {ip}: {reason}") }
+        let (ip, port, protocol) =
+            (address.ip(), address.port(), protocol.text().to_ascii_uppercase());
+        Self {
+            service: service.to_owned(),
+            message: format!("cannot open port {port}/{protocol} on {ip}: {reason}"),
+        }
     }
 }
 
-/// Removes the load balancer addresses whose port a process of the machine holds, and returns them. An endpoint on the host
-/// network may hold the port of its own Service.
+/// Removes the load balancer addresses whose port a process of the machine holds, and returns them.
+/// An endpoint on the host network may hold the port of its own Service.
 pub fn remove_taken_ports(
     table: &mut [ServicePort],
     is_taken: impl Fn(Protocol, SocketAddrV4) -> bool,
@@ -67,9 +82,11 @@ pub fn remove_taken_ports(
     for ServicePort { service, protocol, port, balancer_addresses, endpoints, .. } in table {
         balancer_addresses.retain(|&ip| {
             let address = SocketAddrV4::new(ip, *port);
-            let taken = !endpoints.contains(&Endpoint { ip, port: *port }) && is_taken(*protocol, address);
-            unserved
-                .extend(taken.then(|| UnservedPort::new(service, *protocol, address, &ErrorKind::AddrInUse.into())));
+            let taken =
+                !endpoints.contains(&Endpoint { ip, port: *port }) && is_taken(*protocol, address);
+            unserved.extend(taken.then(|| {
+                UnservedPort::new(service, *protocol, address, &ErrorKind::AddrInUse.into())
+            }));
             !taken
         });
     }

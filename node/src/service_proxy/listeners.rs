@@ -1,4 +1,5 @@
-//! The TCP ports on which the agent itself listens for Services, and the handler of each `healthCheckNodePort`.
+//! The TCP ports on which the agent itself listens for Services, and the handler of each
+//! `healthCheckNodePort`.
 use super::interface::UnservedPort;
 use super::table::{Protocol, ServicePort};
 use crate::limits::{SERVICE_ACCEPT_WAIT, SERVICE_CONNECT_WAIT, SERVICE_HEALTH_CHECKS_MAX};
@@ -28,13 +29,22 @@ pub(super) struct Listeners {
 
 impl Listeners {
     pub(super) fn new(handler: Handler, connections_max: usize) -> Self {
-        Self { handler, open: Mutex::default(), connections: Arc::new(Semaphore::new(connections_max)) }
+        Self {
+            handler,
+            open: Mutex::default(),
+            connections: Arc::new(Semaphore::new(connections_max)),
+        }
     }
 
-    /// Listens on exactly these addresses, and returns those that cannot be bound. Established connections continue.
-    pub(super) async fn set(&self, wanted: BTreeMap<SocketAddrV4, &ServicePort>) -> Vec<UnservedPort> {
+    /// Listens on exactly these addresses, and returns those that cannot be bound. Established
+    /// connections continue.
+    pub(super) async fn set(
+        &self,
+        wanted: BTreeMap<SocketAddrV4, &ServicePort>,
+    ) -> Vec<UnservedPort> {
         let mut open = self.open.lock().await;
-        let closing: Vec<_> = open.extract_if(.., |address, _| !wanted.contains_key(address)).collect();
+        let closing: Vec<_> =
+            open.extract_if(.., |address, _| !wanted.contains_key(address)).collect();
         for (_, (sender, task)) in closing {
             drop(sender);
             // Wait, so that the port is free on return.
@@ -52,7 +62,9 @@ impl Listeners {
                     let task = accept(listener, receiver, self.handler, self.connections.clone());
                     open.insert(address, (sender, rt::spawn("service port", task)));
                 }
-                Err(error) => unserved.push(UnservedPort::new(&port.service, Protocol::Tcp, address, &error)),
+                Err(error) => {
+                    unserved.push(UnservedPort::new(&port.service, Protocol::Tcp, address, &error))
+                }
             }
         }
         unserved
@@ -75,7 +87,9 @@ async fn accept(
         let client = match accepted {
             Ok((client, _)) => client,
             Err(error) => {
-                tracing::debug!(%error, "cannot accept a connection on the port of a Service, will retry");
+                tracing::debug!(
+                    %error, "cannot accept a connection on the port of a Service, will retry"
+                );
                 rt::sleep(Duration::from_millis(SERVICE_ACCEPT_WAIT)).await;
                 continue;
             }
@@ -91,23 +105,29 @@ async fn accept(
     }
 }
 
-/// Answers every HTTP request to a `healthCheckNodePort` as kube-proxy does: 200 if the node has a ready endpoint,
-/// otherwise 503.
+/// Answers every HTTP request to a `healthCheckNodePort` as kube-proxy does: 200 if the node has a
+/// ready endpoint, otherwise 503.
 pub(super) struct HealthChecks(Listeners);
 
 impl Default for HealthChecks {
     fn default() -> Self {
-        Self(Listeners::new(|client, port, _| Box::pin(answer_health_check(client, port)), SERVICE_HEALTH_CHECKS_MAX))
+        Self(Listeners::new(
+            |client, port, _| Box::pin(answer_health_check(client, port)),
+            SERVICE_HEALTH_CHECKS_MAX,
+        ))
     }
 }
 
 impl HealthChecks {
     pub(super) async fn apply(&self, table: &[ServicePort]) -> Vec<UnservedPort> {
-        let mut checked: Vec<_> = table.iter().filter_map(|port| Some((port.health_check?, port))).collect();
-        // The ports of a Service share its check. The last one, which has the most endpoints, stays in the map.
+        let mut checked: Vec<_> =
+            table.iter().filter_map(|port| Some((port.health_check?, port))).collect();
+        // The ports of a Service share its check. The last one, which has the most endpoints, stays
+        // in the map.
         checked.sort_by_key(|(check, _)| check.ready);
-        let wanted =
-            checked.into_iter().map(|(check, port)| (SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, check.port), port));
+        let wanted = checked
+            .into_iter()
+            .map(|(check, port)| (SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, check.port), port));
         let wanted = wanted.collect();
         self.0.set(wanted).await
     }
@@ -116,7 +136,10 @@ impl HealthChecks {
 async fn answer_health_check(client: TcpStream, port: Arc<ServicePort>) {
     let ready = port.health_check.map_or(0, |check| check.ready);
     let (namespace, name) = port.service.split_once('/').unwrap_or_default();
-    let body = json!({"service": {"namespace": namespace, "name": name}, "localEndpoints": ready, "serviceProxyHealthy": true});
+    let body = json!({
+        "service": {"namespace": namespace, "name": name},
+        "localEndpoints": ready, "serviceProxyHealthy": true,
+    });
     let respond = service_fn(move |_| {
         let response = hyper::Response::builder()
             .status(if ready > 0 { 200 } else { 503 })
@@ -124,7 +147,8 @@ async fn answer_health_check(client: TcpStream, port: Arc<ServicePort>) {
             .header("x-load-balancing-endpoint-weight", ready);
         std::future::ready(response.body(body.to_string()))
     });
-    let serving = http1::Builder::new().keep_alive(false).serve_connection(TokioIo::new(client), respond);
+    let serving =
+        http1::Builder::new().keep_alive(false).serve_connection(TokioIo::new(client), respond);
     // An error concerns only this client.
     let _ = rt::timeout(Duration::from_millis(SERVICE_CONNECT_WAIT), serving).await;
 }

@@ -1,4 +1,5 @@
-//! The nftables Service proxy. It remembers the last ruleset and applies only the difference, in one transaction.
+//! The nftables Service proxy. It remembers the last ruleset and applies only the difference, in
+//! one transaction.
 pub mod render;
 pub mod ruleset;
 
@@ -63,7 +64,8 @@ impl Nftables {
                 if let Err(error) = nft::apply(&ruleset.diff_script(&before, &self.table)).await {
                     tracing::warn!(
                         error,
-                        "incremental update of the Service rules failed; rewriting the whole nftables table"
+                        "incremental update of the Service rules failed; rewriting the whole \
+                         nftables table"
                     );
                     nft::apply(&ruleset.replace_script(&self.table)).await?;
                 }
@@ -80,7 +82,9 @@ impl Nftables {
         let written = self.written.lock().await;
         match &written.ruleset {
             Some(ruleset) if !nft::table_exists(&self.table).await => {
-                tracing::warn!("another program deleted the nftables table of Services; restoring it");
+                tracing::warn!(
+                    "another program deleted the nftables table of Services; restoring it"
+                );
                 nft::apply(&ruleset.replace_script(&self.table)).await
             }
             _ => Ok(()),
@@ -95,7 +99,8 @@ impl Nftables {
     }
 }
 
-/// Whether a process of this machine is bound to the address. The probe never listens, so it accepts no connection.
+/// Whether a process of this machine is bound to the address. The probe never listens, so it
+/// accepts no connection.
 fn is_taken(protocol: Protocol, address: SocketAddrV4) -> bool {
     let bound = match protocol {
         // With SO_REUSEADDR, connections in TIME_WAIT do not count.

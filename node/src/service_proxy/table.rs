@@ -1,4 +1,5 @@
-//! Builds the table of Service ports from Services and EndpointSlices. Pure; invalid input is skipped.
+//! Builds the table of Service ports from Services and EndpointSlices. Pure; invalid input is
+//! skipped.
 use crate::dns::config::{self, is_cluster_dns};
 use crate::limits::SERVICE_AFFINITY_SECONDS;
 use serde_json::Value;
@@ -81,7 +82,9 @@ impl ServicePort {
     /// Whether `loadBalancerSourceRanges` admits the client.
     #[must_use]
     pub fn admits(&self, client: Ipv4Addr) -> bool {
-        self.sources.as_ref().is_none_or(|ranges| ranges.iter().any(|(base, length)| network(client, *length) == *base))
+        self.sources.as_ref().is_none_or(|ranges| {
+            ranges.iter().any(|(base, length)| network(client, *length) == *base)
+        })
     }
 
     /// The endpoints that a traffic policy allows.
@@ -91,7 +94,8 @@ impl ServicePort {
     }
 }
 
-/// The `healthCheckNodePort`, at which an external load balancer asks whether this node has endpoints.
+/// The `healthCheckNodePort`, at which an external load balancer asks whether this node has
+/// endpoints.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct HealthCheck {
     pub port: u16,
@@ -107,8 +111,8 @@ pub struct Host<'a> {
     pub address: Option<Ipv4Addr>,
     /// The other nodes on the same machine.
     pub neighbours: &'a [&'a str],
-    /// The address of the node's DNS server while that server is off. Pods still send their queries there, so it becomes an
-    /// address of the Service `kube-dns`.
+    /// The address of the node's DNS server while that server is off. Pods still send their queries
+    /// there, so it becomes an address of the Service `kube-dns`.
     pub dns_address: Option<Ipv4Addr>,
 }
 
@@ -119,7 +123,8 @@ impl<'a> From<&'a str> for Host<'a> {
 }
 
 impl Host<'_> {
-    /// Of the nodes that share a machine, only the first by name opens ports on the machine's addresses.
+    /// Of the nodes that share a machine, only the first by name opens ports on the machine's
+    /// addresses.
     fn opens_ports(&self) -> bool {
         self.neighbours.iter().all(|other| self.node < *other)
     }
@@ -135,20 +140,32 @@ enum EndpointPreference {
 
 /// All Service ports, ordered by namespace and name.
 #[must_use]
-pub fn service_ports<'a>(services: &[Value], slices: &[Value], host: impl Into<Host<'a>>) -> Vec<ServicePort> {
+pub fn service_ports<'a>(
+    services: &[Value],
+    slices: &[Value],
+    host: impl Into<Host<'a>>,
+) -> Vec<ServicePort> {
     let host = host.into();
     let mut slices_of: BTreeMap<(&str, &str), Vec<&Value>> = BTreeMap::new();
-    let ours = |slice: &&Value| matches!(text(slice, "/addressType"), "IPv4" | "") && !is_headless(slice);
+    let ours =
+        |slice: &&Value| matches!(text(slice, "/addressType"), "IPv4" | "") && !is_headless(slice);
     for slice in slices.iter().filter(ours) {
         let owner = text(slice, "/metadata/labels/kubernetes.io~1service-name");
         slices_of.entry((text(slice, "/metadata/namespace"), owner)).or_default().push(slice);
     }
-    let named = |service| ((text(service, "/metadata/namespace"), text(service, "/metadata/name")), service);
-    let services: BTreeMap<_, _> = services.iter().filter(|service| is_proxied(service)).map(named).collect();
+    let named = |service| {
+        ((text(service, "/metadata/namespace"), text(service, "/metadata/name")), service)
+    };
+    let services: BTreeMap<_, _> =
+        services.iter().filter(|service| is_proxied(service)).map(named).collect();
     let mut servers = Vec::new();
     for (key, service) in services {
         let slices = slices_of.get(&key).map_or(&[][..], Vec::as_slice);
-        servers.extend(list(service, "/spec/ports").iter().filter_map(|port| parse_port(service, port, slices, &host)));
+        servers.extend(
+            list(service, "/spec/ports")
+                .iter()
+                .filter_map(|port| parse_port(service, port, slices, &host)),
+        );
     }
     servers
 }
@@ -166,29 +183,45 @@ fn is_proxied(service: &Value) -> bool {
         && service.pointer("/metadata/labels/service.kubernetes.io~1service-proxy-name").is_none()
 }
 
-fn parse_port(service: &Value, port: &Value, slices: &[&Value], host: &Host<'_>) -> Option<ServicePort> {
+fn parse_port(
+    service: &Value,
+    port: &Value,
+    slices: &[&Value],
+    host: &Host<'_>,
+) -> Option<ServicePort> {
     let protocol = Protocol::parse(text(port, "/protocol"))?;
     let port_name = text(port, "/name");
     let (node_port, port) = (number(port, "/nodePort"), number(port, "/port")?);
     let internal_policy = policy(service, "/spec/internalTrafficPolicy");
     // External clients cannot tell the nodes of one machine apart.
     let is_local = |node: &str| {
-        node == host.node || (internal_policy == TrafficPolicy::Cluster && host.neighbours.contains(&node))
+        node == host.node
+            || (internal_policy == TrafficPolicy::Cluster && host.neighbours.contains(&node))
     };
     let found = usable_endpoints(slices, port_name, protocol, is_local);
-    let ready = found.values().filter(|endpoint| **endpoint == (EndpointPreference::Ready, true)).count();
+    let ready =
+        found.values().filter(|endpoint| **endpoint == (EndpointPreference::Ready, true)).count();
     let mut external_addresses = addresses(list(service, "/spec/externalIPs"));
-    external_addresses.extend(host.dns_address.filter(|_| port == config::PORT && is_cluster_dns(service)));
+    external_addresses
+        .extend(host.dns_address.filter(|_| port == config::PORT && is_cluster_dns(service)));
     let kind = text(service, "/spec/type");
     let balanced = kind == "LoadBalancer";
     Some(ServicePort {
-        service: format!("{}/{}", text(service, "/metadata/namespace"), text(service, "/metadata/name")),
+        service: format!(
+            "{}/{}",
+            text(service, "/metadata/namespace"),
+            text(service, "/metadata/name")
+        ),
         port_name: port_name.to_owned(),
         protocol,
         port,
         cluster_addresses: cluster_addresses(service),
         external_addresses,
-        balancer_addresses: if balanced { balancer_addresses(service, protocol, port, host) } else { BTreeSet::new() },
+        balancer_addresses: if balanced {
+            balancer_addresses(service, protocol, port, host)
+        } else {
+            BTreeSet::new()
+        },
         node_port: node_port.filter(|_| (balanced || kind == "NodePort") && host.opens_ports()),
         sources: if balanced { sources(service) } else { None },
         affinity: affinity(service),
@@ -212,14 +245,18 @@ fn usable_endpoints(
     let mut found = BTreeMap::new();
     for slice in slices {
         let same = |port: &&Value| {
-            text(port, "/name") == port_name && Protocol::parse(text(port, "/protocol")) == Some(protocol)
+            text(port, "/name") == port_name
+                && Protocol::parse(text(port, "/protocol")) == Some(protocol)
         };
-        let numbers = list(slice, "/ports").iter().filter(same).filter_map(|port| number(port, "/port"));
+        let numbers =
+            list(slice, "/ports").iter().filter(same).filter_map(|port| number(port, "/port"));
         let Some(port) = numbers.into_iter().next() else { continue };
         for endpoint in list(slice, "/endpoints") {
             // All addresses of an endpoint lead to the same pod.
             let first = list(endpoint, "/addresses").first().and_then(Value::as_str);
-            let (Some(ip), Some(preference)) = (first.and_then(|ip| ip.parse().ok()), preference(endpoint)) else {
+            let (Some(ip), Some(preference)) =
+                (first.and_then(|ip| ip.parse().ok()), preference(endpoint))
+            else {
                 continue;
             };
             let local = endpoint["nodeName"].as_str().is_some_and(&is_local);
@@ -231,7 +268,9 @@ fn usable_endpoints(
 }
 
 fn preference(endpoint: &Value) -> Option<EndpointPreference> {
-    let condition = |name: &str| endpoint.pointer("/conditions").and_then(|all| all.get(name)).and_then(Value::as_bool);
+    let condition = |name: &str| {
+        endpoint.pointer("/conditions").and_then(|all| all.get(name)).and_then(Value::as_bool)
+    };
     // `ready` defaults to true, `terminating` to false.
     let ready = condition("ready").unwrap_or(true);
     let serving = condition("serving").unwrap_or(ready);
@@ -245,10 +284,19 @@ fn preference(endpoint: &Value) -> Option<EndpointPreference> {
     }
 }
 
-fn preferred_endpoints(found: &BTreeMap<Endpoint, (EndpointPreference, bool)>, only_local: bool) -> Vec<Endpoint> {
+fn preferred_endpoints(
+    found: &BTreeMap<Endpoint, (EndpointPreference, bool)>,
+    only_local: bool,
+) -> Vec<Endpoint> {
     let allowed = |local: bool| local || !only_local;
-    let most = found.values().filter(|(_, local)| allowed(*local)).map(|(preference, _)| *preference).max();
-    let chosen = found.iter().filter(|(_, (preference, local))| allowed(*local) && Some(*preference) == most);
+    let most = found
+        .values()
+        .filter(|(_, local)| allowed(*local))
+        .map(|(preference, _)| *preference)
+        .max();
+    let chosen = found
+        .iter()
+        .filter(|(_, (preference, local))| allowed(*local) && Some(*preference) == most);
     chosen.map(|(endpoint, _)| *endpoint).collect()
 }
 
@@ -258,16 +306,23 @@ fn cluster_addresses(service: &Value) -> BTreeSet<Ipv4Addr> {
     all
 }
 
-fn balancer_addresses(service: &Value, protocol: Protocol, port: u16, host: &Host<'_>) -> BTreeSet<Ipv4Addr> {
+fn balancer_addresses(
+    service: &Value,
+    protocol: Protocol,
+    port: u16,
+    host: &Host<'_>,
+) -> BTreeSet<Ipv4Addr> {
     // A port that a user has just added to the spec is not claimed until the status lists it.
     let claimed = |status: &Value| {
-        let same =
-            number(status, "/port") == Some(port) && Protocol::parse(text(status, "/protocol")) == Some(protocol);
+        let same = number(status, "/port") == Some(port)
+            && Protocol::parse(text(status, "/protocol")) == Some(protocol);
         same && status["error"].is_null()
     };
     let served = |entry: &Value| {
         let ip = text(entry, "/ip").parse().ok()?;
-        let own = Some(ip) == host.address && host.opens_ports() && list(entry, "/ports").iter().any(claimed);
+        let own = Some(ip) == host.address
+            && host.opens_ports()
+            && list(entry, "/ports").iter().any(claimed);
         // With `ipMode: Proxy`, only the machine that has the address handles its traffic.
         (own || text(entry, "/ipMode") != "Proxy").then_some(ip)
     };
@@ -276,14 +331,20 @@ fn balancer_addresses(service: &Value, protocol: Protocol, port: u16, host: &Hos
 
 fn sources(service: &Value) -> Option<BTreeSet<SourceRange>> {
     let ranges = list(service, "/spec/loadBalancerSourceRanges");
-    let parsed: BTreeSet<SourceRange> = ranges.iter().filter_map(Value::as_str).filter_map(source).collect();
+    let parsed: BTreeSet<SourceRange> =
+        ranges.iter().filter_map(Value::as_str).filter_map(source).collect();
     // A list without a valid entry allows no source.
-    if ranges.is_empty() || parsed.iter().any(|(_, length)| *length == 0) { None } else { Some(parsed) }
+    if ranges.is_empty() || parsed.iter().any(|(_, length)| *length == 0) {
+        None
+    } else {
+        Some(parsed)
+    }
 }
 
 fn source(text: &str) -> Option<SourceRange> {
     let (ip, length) = text.trim().split_once('/')?;
-    let (ip, length) = (ip.parse::<Ipv4Addr>().ok()?, length.parse::<u8>().ok().filter(|length| *length <= 32)?);
+    let (ip, length) =
+        (ip.parse::<Ipv4Addr>().ok()?, length.parse::<u8>().ok().filter(|length| *length <= 32)?);
     Some((network(ip, length), length))
 }
 
@@ -293,9 +354,12 @@ fn network(ip: Ipv4Addr, length: u8) -> Ipv4Addr {
 }
 
 fn affinity(service: &Value) -> Option<u64> {
-    let seconds = service.pointer("/spec/sessionAffinityConfig/clientIP/timeoutSeconds").and_then(Value::as_u64);
+    let seconds = service
+        .pointer("/spec/sessionAffinityConfig/clientIP/timeoutSeconds")
+        .and_then(Value::as_u64);
     let asked = text(service, "/spec/sessionAffinity") == "ClientIP";
-    // Clamp to the API's maximum of one day, so that an invalid value cannot fail the whole ruleset.
+    // Clamp to the API's maximum of one day, so that an invalid value cannot fail the whole
+    // ruleset.
     asked.then(|| seconds.unwrap_or(SERVICE_AFFINITY_SECONDS).clamp(1, 86_400))
 }
 
@@ -308,7 +372,11 @@ fn addresses(values: &[Value]) -> BTreeSet<Ipv4Addr> {
 }
 
 fn number(value: &Value, pointer: &str) -> Option<u16> {
-    value.pointer(pointer).and_then(Value::as_u64).and_then(|port| u16::try_from(port).ok()).filter(|port| *port != 0)
+    value
+        .pointer(pointer)
+        .and_then(Value::as_u64)
+        .and_then(|port| u16::try_from(port).ok())
+        .filter(|port| *port != 0)
 }
 
 fn text<'a>(value: &'a Value, pointer: &str) -> &'a str {

@@ -75,12 +75,18 @@ impl Session {
         match std::mem::replace(&mut self.state, SessionState::Closing) {
             SessionState::Connecting { peer, port, .. } => match peer.take_error() {
                 Ok(None) => {
-                    self.state =
-                        SessionState::Forward { peer, to_peer: Vec::new(), peer_ended: false, shutdown_sent: false };
+                    self.state = SessionState::Forward {
+                        peer,
+                        to_peer: Vec::new(),
+                        peer_ended: false,
+                        shutdown_sent: false,
+                    };
                     self.send(&ShimReply::Done);
                 }
                 Ok(Some(error)) | Err(error) => {
-                    self.send(&ShimReply::Failed(format!("cannot connect to port {port} in the pod: {error}")));
+                    self.send(&ShimReply::Failed(format!(
+                        "cannot connect to port {port} in the pod: {error}"
+                    )));
                 }
             },
             other => self.state = other,

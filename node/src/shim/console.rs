@@ -8,19 +8,23 @@ use std::path::{Path, PathBuf};
 
 /// A new terminal: (master, slave).
 pub(super) fn open() -> Result<(OwnedFd, OwnedFd), String> {
-    let pair = nix::pty::openpty(None, None).map_err(|error| format!("cannot open a terminal: {error}"))?;
+    let pair = nix::pty::openpty(None, None)
+        .map_err(|error| format!("cannot open a terminal: {error}"))?;
     Ok((pair.master, pair.slave))
 }
 
 /// Sets the window size from `{"Width":…,"Height":…}`.
 pub(super) fn resize(master: &OwnedFd, text: &[u8]) {
     let Ok(size) = serde_json::from_slice::<serde_json::Value>(text) else { return };
-    let side =
-        |name: &str| size.get(name).or_else(|| size.get(name.to_lowercase())).and_then(serde_json::Value::as_u64);
+    let side = |name: &str| {
+        size.get(name).or_else(|| size.get(name.to_lowercase())).and_then(serde_json::Value::as_u64)
+    };
     let (Some(width), Some(height)) = (side("Width"), side("Height")) else { return };
     let clip = |number: u64| u16::try_from(number).unwrap_or(u16::MAX);
-    let size = libc::winsize { ws_row: clip(height), ws_col: clip(width), ws_xpixel: 0, ws_ypixel: 0 };
-    // SAFETY: TIOCSWINSZ reads one winsize; the descriptor is open for as long as `master` lives. A failure leaves the old size.
+    let size =
+        libc::winsize { ws_row: clip(height), ws_col: clip(width), ws_xpixel: 0, ws_ypixel: 0 };
+    // SAFETY: TIOCSWINSZ reads one winsize; the descriptor is open for as long as `master` lives. A
+    // failure leaves the old size.
     unsafe {
         libc::ioctl(master.as_raw_fd(), libc::TIOCSWINSZ, &raw const size);
     }
@@ -34,13 +38,15 @@ pub(super) struct ConsoleSocket {
 
 impl ConsoleSocket {
     pub(super) fn open(dir: &Path) -> Result<Self, String> {
-        let failed = |error: std::io::Error| format!("cannot listen on the console socket: {error}");
+        let failed =
+            |error: std::io::Error| format!("cannot listen on the console socket: {error}");
         let path = dir.join("console.sock");
         let _ = std::fs::remove_file(&path);
         // A socket's path has at most 107 bytes, so it is named through the open directory.
         let open = std::fs::File::open(dir).map_err(failed)?;
         let listener =
-            UnixListener::bind(format!("/proc/self/fd/{}/console.sock", open.as_raw_fd())).map_err(failed)?;
+            UnixListener::bind(format!("/proc/self/fd/{}/console.sock", open.as_raw_fd()))
+                .map_err(failed)?;
         Ok(Self { path, listener })
     }
 
@@ -53,8 +59,13 @@ impl ConsoleSocket {
         let mut bytes = [0; 4096];
         let mut parts = [IoSliceMut::new(&mut bytes)];
         let mut space = nix::cmsg_space!([RawFd; 1]);
-        let message = recvmsg::<()>(stream.as_raw_fd(), &mut parts, Some(&mut space), MsgFlags::MSG_CMSG_CLOEXEC)
-            .map_err(|error| failed(&error))?;
+        let message = recvmsg::<()>(
+            stream.as_raw_fd(),
+            &mut parts,
+            Some(&mut space),
+            MsgFlags::MSG_CMSG_CLOEXEC,
+        )
+        .map_err(|error| failed(&error))?;
         for control in message.cmsgs().map_err(|error| failed(&error))? {
             if let ControlMessageOwned::ScmRights(fds) = control
                 && let Some(fd) = fds.first()

@@ -1,5 +1,6 @@
-//! The device rules of a container on cgroup v2, where the kernel asks a BPF program (`BPF_PROG_TYPE_CGROUP_DEVICE`). On v1
-//! libcontainer writes the same rules to the `devices` controller.
+//! The device rules of a container on cgroup v2, where the kernel asks a BPF program
+//! (`BPF_PROG_TYPE_CGROUP_DEVICE`). On v1 libcontainer writes the same rules to the `devices`
+//! controller.
 use nix::libc;
 use std::fs::File;
 use std::os::fd::{AsRawFd as _, FromRawFd as _, OwnedFd};
@@ -76,7 +77,9 @@ struct AttachAttributes {
 /// # Errors
 /// If the kernel rejects the program. Nothing is denied then.
 pub(super) fn attach(cgroup: &Path) -> Result<(), String> {
-    let failed = |error: std::io::Error| format!("cannot restrict the devices of {}: {error}", cgroup.display());
+    let failed = |error: std::io::Error| {
+        format!("cannot restrict the devices of {}: {error}", cgroup.display())
+    };
     let target = File::open(cgroup).map_err(failed)?;
     let program = program();
     let load = LoadAttributes {
@@ -90,7 +93,8 @@ pub(super) fn attach(cgroup: &Path) -> Result<(), String> {
         kernel_version: 0,
         flags: 0,
     };
-    // SAFETY: the attributes are those of this command, and the program they point to lives until the end of this function.
+    // SAFETY: the attributes are those of this command, and the program they point to lives until
+    // the end of this function.
     let loaded = unsafe { bpf(PROG_LOAD, &load) }.map_err(failed)?;
     // SAFETY: the descriptor is new and has no other owner.
     let loaded = unsafe { OwnedFd::from_raw_fd(loaded) };
@@ -108,14 +112,25 @@ pub(super) fn attach(cgroup: &Path) -> Result<(), String> {
 /// `attributes` must have the layout that the kernel's `union bpf_attr` has for this command.
 unsafe fn bpf<T>(command: libc::c_int, attributes: &T) -> std::io::Result<i32> {
     // SAFETY: the kernel reads only the given number of bytes.
-    let answer = unsafe { libc::syscall(libc::SYS_bpf, command, std::ptr::from_ref(attributes), size_of::<T>()) };
-    if answer < 0 { Err(std::io::Error::last_os_error()) } else { Ok(i32::try_from(answer).unwrap_or(i32::MAX)) }
+    let answer = unsafe {
+        libc::syscall(libc::SYS_bpf, command, std::ptr::from_ref(attributes), size_of::<T>())
+    };
+    if answer < 0 {
+        Err(std::io::Error::last_os_error())
+    } else {
+        Ok(i32::try_from(answer).unwrap_or(i32::MAX))
+    }
 }
 
-/// The BPF program. It gets a `struct bpf_cgroup_dev_ctx` (access and type, major, minor) and returns 1 to allow the
-/// access.
+/// The BPF program. It gets a `struct bpf_cgroup_dev_ctx` (access and type, major, minor) and
+/// returns 1 to allow the access.
 fn program() -> Vec<Instruction> {
-    let step = |code, to: u8, from: u8, offset, value| Instruction { code, registers: from << 4 | to, offset, value };
+    let step = |code, to: u8, from: u8, offset, value| Instruction {
+        code,
+        registers: from << 4 | to,
+        offset,
+        value,
+    };
     let end = |answer| [step(SET, 0, 0, 0, answer), step(EXIT, 0, 0, 0, 0)];
     let (context, kind, access, major, minor) = (1, 2, 3, 4, 5);
     let mut program = vec![
@@ -132,7 +147,13 @@ fn program() -> Vec<Instruction> {
     program.push(step(JUMP_IF_EQUAL, kind, 0, 2, TYPE_CHARACTER));
     program.extend(end(0));
     for (of_major, of_minor) in DEFAULT_DEVICES {
-        program.push(step(JUMP_IF_DIFFERENT, major, 0, if of_minor.is_some() { 3 } else { 2 }, of_major));
+        program.push(step(
+            JUMP_IF_DIFFERENT,
+            major,
+            0,
+            if of_minor.is_some() { 3 } else { 2 },
+            of_major,
+        ));
         program.extend(of_minor.map(|number| step(JUMP_IF_DIFFERENT, minor, 0, 2, number)));
         program.extend(end(1));
     }
@@ -164,12 +185,17 @@ mod tests {
         let script = "echo $$ > $1/cgroup.procs && mknod $2/disk b 7 0 && mknod $2/memory c 1 1 && \
             head -c 1 /dev/zero > /dev/null; head -c 1 $2/disk; head -c 1 $2/memory";
         let run = || {
-            let made =
-                Command::new("sh").env("LC_ALL", "C").args(["-c", script, "sh"]).args([&cgroup, dir.path()]).output();
+            let made = Command::new("sh")
+                .env("LC_ALL", "C")
+                .args(["-c", script, "sh"])
+                .args([&cgroup, dir.path()])
+                .output();
             for name in ["disk", "memory"] {
                 std::fs::remove_file(dir.path().join(name)).expect("the node was made");
             }
-            String::from_utf8_lossy(&made.expect("runs").stderr).matches("Operation not permitted").count()
+            String::from_utf8_lossy(&made.expect("runs").stderr)
+                .matches("Operation not permitted")
+                .count()
         };
         let before = run();
         let attached = attach(&cgroup);

@@ -1,4 +1,5 @@
-//! Dispatches the shim's process operations to the sandbox's engine: libcontainer or plain child processes.
+//! Dispatches the shim's process operations to the sandbox's engine: libcontainer or plain child
+//! processes.
 use super::child::ChildProcess;
 use super::protocol::{ContainerRecord, Engine, ProcessSpec, SandboxRecord};
 use super::{oci, process};
@@ -13,7 +14,11 @@ pub(super) fn enter(dir: &Path, record: &SandboxRecord) -> Result<(), String> {
     }
 }
 
-pub(super) fn start(engine: Engine, dir: &Path, record: &ContainerRecord) -> Result<ChildProcess, String> {
+pub(super) fn start(
+    engine: Engine,
+    dir: &Path,
+    record: &ContainerRecord,
+) -> Result<ChildProcess, String> {
     match engine {
         Engine::Process => process::start(&record.run, record.spec.tty, record.spec.stdin),
         Engine::Oci => oci::start(dir, record),

@@ -1,12 +1,13 @@
-//! The shim's event loop: polls all pipes, sockets and processes of the pod, and copies bytes between them.
+//! The shim's event loop: polls all pipes, sockets and processes of the pod, and copies bytes
+//! between them.
 use super::child::ChildProcess;
 use super::connection::{Session, SessionState};
 use super::console;
 use super::engine;
 use super::log::LogWriter;
 use super::protocol::{
-    self, CONTAINER_FILE, CONTAINERS, ContainerRecord, Engine, STATE_FILE, SandboxRecord, ShimReply, ShimRequest,
-    StateRecord, frame, take_frame,
+    self, CONTAINER_FILE, CONTAINERS, ContainerRecord, Engine, STATE_FILE, SandboxRecord,
+    ShimReply, ShimRequest, StateRecord, frame, take_frame,
 };
 use crate::limits::{SHIM_REQUEST_MAX, STREAM_FRAME_MAX};
 use crate::runtime::ContainerExit;
@@ -24,7 +25,8 @@ use std::path::PathBuf;
 
 /// Bytes buffered for a slow reader before backpressure applies.
 const PENDING_MAX: usize = 256 * 1024;
-/// An attached client that is this far behind is disconnected, so that it never blocks the container.
+/// An attached client that is this far behind is disconnected, so that it never blocks the
+/// container.
 const ATTACH_PENDING_MAX: usize = 4 * 1024 * 1024;
 /// Orphans are reaped at least this often, milliseconds.
 const TICK: u16 = 1_000;
@@ -64,7 +66,15 @@ pub(super) struct EventLoop {
 
 impl EventLoop {
     pub(super) fn new(dir: PathBuf, record: SandboxRecord, listener: UnixListener) -> Self {
-        Self { dir, record, listener, sessions: BTreeMap::new(), children: BTreeMap::new(), next: 1, ending: false }
+        Self {
+            dir,
+            record,
+            listener,
+            sessions: BTreeMap::new(),
+            children: BTreeMap::new(),
+            next: 1,
+            ending: false,
+        }
     }
 
     /// Runs until the sandbox is stopped.
@@ -115,11 +125,20 @@ impl EventLoop {
                 tokens.push(Token::Stdin(*key));
                 fds.push(PollFd::new(stdin.as_fd(), PollFlags::POLLOUT));
             }
-            let slow = matches!(child.role, Role::Exec { session } if self.sessions.get(&session).is_some_and(|s| s.output.len() >= PENDING_MAX));
-            for (is_stderr, pipe) in [(false, &child.streams.stdout), (true, &child.streams.stderr)] {
+            let slow = matches!(
+                child.role,
+                Role::Exec { session } if self.sessions.get(&session).is_some_and(
+                    |s| s.output.len() >= PENDING_MAX
+                )
+            );
+            for (is_stderr, pipe) in [(false, &child.streams.stdout), (true, &child.streams.stderr)]
+            {
                 if let (Some(pipe), false) = (pipe, slow) {
                     let mut flags = PollFlags::POLLIN;
-                    flags.set(PollFlags::POLLOUT, !is_stderr && child.streams.tty && !child.to_stdin.is_empty());
+                    flags.set(
+                        PollFlags::POLLOUT,
+                        !is_stderr && child.streams.tty && !child.to_stdin.is_empty(),
+                    );
                     tokens.push(Token::Output(*key, is_stderr));
                     fds.push(PollFd::new(pipe.as_fd(), flags));
                 }
@@ -133,17 +152,17 @@ impl EventLoop {
             Ok(_) | Err(Errno::EINTR) => {}
             Err(error) => return Err(format!("poll failed: {error}")),
         }
-        let ready = tokens
-            .into_iter()
-            .zip(&fds)
-            .filter_map(|(token, fd)| Some((token, fd.revents()?)).filter(|(_, flags)| !flags.is_empty()));
+        let ready = tokens.into_iter().zip(&fds).filter_map(|(token, fd)| {
+            Some((token, fd.revents()?)).filter(|(_, flags)| !flags.is_empty())
+        });
         Ok(ready.collect())
     }
 
     /// Whether more input of the session can be buffered.
     fn accepts_input(&self, session: &Session) -> bool {
-        let has_capacity =
-            |child: &u64| self.children.get(child).is_some_and(|child| child.to_stdin.len() < PENDING_MAX);
+        let has_capacity = |child: &u64| {
+            self.children.get(child).is_some_and(|child| child.to_stdin.len() < PENDING_MAX)
+        };
         match &session.state {
             SessionState::Exec { child } => has_capacity(child),
             SessionState::Attach { container, .. } => {
@@ -189,7 +208,8 @@ impl EventLoop {
         match session.stream.read(&mut buffer) {
             Ok(0) => session.ended = true,
             Ok(count) => session.input.extend_from_slice(&buffer[..count]),
-            Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {}
+            Err(error)
+                if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {}
             Err(_) => session.broken = true,
         }
     }
@@ -219,7 +239,9 @@ impl EventLoop {
                 }
                 SessionState::Connecting { until, port, .. } => {
                     if rt::now() >= *until {
-                        let reply = ShimReply::Failed(format!("cannot connect to port {port} in the pod: timed out"));
+                        let reply = ShimReply::Failed(format!(
+                            "cannot connect to port {port} in the pod: timed out"
+                        ));
                         session.state = SessionState::Closing;
                         session.send(&reply);
                     }
@@ -237,15 +259,24 @@ impl EventLoop {
             | SessionState::Connecting { .. } => session.ended,
             SessionState::Exec { .. } | SessionState::Forward { .. } => false,
         };
-        let leaving: Vec<u64> =
-            self.sessions.iter().filter(|(_, session)| is_finished(session)).map(|(key, _)| *key).collect();
+        let leaving: Vec<u64> = self
+            .sessions
+            .iter()
+            .filter(|(_, session)| is_finished(session))
+            .map(|(key, _)| *key)
+            .collect();
         for key in leaving {
             self.sessions.remove(&key);
             // Kill an exec whose client has disconnected.
-            for child in
-                self.children.values().filter(|child| matches!(child.role, Role::Exec { session } if session == key))
+            for child in self
+                .children
+                .values()
+                .filter(|child| matches!(child.role, Role::Exec { session } if session == key))
             {
-                let _ = nix::sys::signal::kill(Pid::from_raw(child.streams.pid), nix::sys::signal::Signal::SIGKILL);
+                let _ = nix::sys::signal::kill(
+                    Pid::from_raw(child.streams.pid),
+                    nix::sys::signal::Signal::SIGKILL,
+                );
             }
         }
     }
@@ -267,14 +298,21 @@ impl EventLoop {
             Err(error) => ShimReply::Failed(format!("invalid request: {error}")),
         };
         session.send(&reply);
-        let stays =
-            matches!(session.state, SessionState::Exec { .. } | SessionState::Attach { .. } | SessionState::Events);
+        let stays = matches!(
+            session.state,
+            SessionState::Exec { .. } | SessionState::Attach { .. } | SessionState::Events
+        );
         if !stays && reply != ShimReply::Done {
             session.state = SessionState::Closing;
         }
     }
 
-    fn handle_request(&mut self, key: u64, session: &mut Session, request: ShimRequest) -> ShimReply {
+    fn handle_request(
+        &mut self,
+        key: u64,
+        session: &mut Session,
+        request: ShimRequest,
+    ) -> ShimReply {
         match request {
             ShimRequest::Start { id } => self.start(&id),
             ShimRequest::Signal { id, signal } => self.signal(&id, signal),
@@ -298,9 +336,9 @@ impl EventLoop {
                 session.state = SessionState::Attach { container: id, stdin };
                 ShimReply::Done
             }
-            ShimRequest::Forward { port } => {
-                ShimReply::Failed(format!("internal error: the request to forward port {port} was not handled"))
-            }
+            ShimRequest::Forward { port } => ShimReply::Failed(format!(
+                "internal error: the request to forward port {port} was not handled"
+            )),
             ShimRequest::Events => {
                 session.state = SessionState::Events;
                 ShimReply::Done
@@ -329,7 +367,12 @@ impl EventLoop {
     fn child_of(&self, container: &str) -> Option<u64> {
         self.children
             .iter()
-            .find(|(_, child)| matches!(&child.role, Role::Container { record, .. } if record.id == container))
+            .find(|(_, child)| {
+                matches!(
+                    &child.role,
+                    Role::Container { record, .. } if record.id == container
+                )
+            })
             .map(|(key, _)| *key)
     }
 
@@ -355,16 +398,27 @@ impl EventLoop {
         let started = rt::wall();
         let streams = LogWriter::open(&record.log)
             .map_err(|error| format!("cannot open the container's log: {error}"))
-            .and_then(|log| engine::start(self.record.engine, &dir, &record).map(|streams| (log, streams)));
+            .and_then(|log| {
+                engine::start(self.record.engine, &dir, &record).map(|streams| (log, streams))
+            });
         match streams {
             Ok((log, streams)) => {
-                let state =
-                    StateRecord { pid: streams.pid, ticks: protocol::start_ticks(streams.pid), started, end: None };
+                let state = StateRecord {
+                    pid: streams.pid,
+                    ticks: protocol::start_ticks(streams.pid),
+                    started,
+                    end: None,
+                };
                 let written = protocol::write_file(&dir.join(STATE_FILE), &state);
-                self.adopt(Role::Container { record: Box::new(record), dir, log, started }, streams);
+                self.adopt(
+                    Role::Container { record: Box::new(record), dir, log, started },
+                    streams,
+                );
                 self.notify_change(id);
                 written.map_or_else(
-                    |error| ShimReply::Failed(format!("cannot save the container's state: {error}")),
+                    |error| {
+                        ShimReply::Failed(format!("cannot save the container's state: {error}"))
+                    },
                     |()| ShimReply::Done,
                 )
             }
@@ -399,11 +453,16 @@ impl EventLoop {
 
     fn adopt(&mut self, role: Role, streams: ChildProcess) -> u64 {
         for pipe in [&streams.stdin, &streams.stdout, &streams.stderr].into_iter().flatten() {
-            let _ = nix::fcntl::fcntl(pipe, nix::fcntl::FcntlArg::F_SETFL(nix::fcntl::OFlag::O_NONBLOCK));
+            let _ = nix::fcntl::fcntl(
+                pipe,
+                nix::fcntl::FcntlArg::F_SETFL(nix::fcntl::OFlag::O_NONBLOCK),
+            );
         }
         let pidfd = open_pidfd(streams.pid);
-        self.children
-            .insert(self.next, TrackedChild { role, streams, pidfd, to_stdin: Vec::new(), close_stdin: false });
+        self.children.insert(
+            self.next,
+            TrackedChild { role, streams, pidfd, to_stdin: Vec::new(), close_stdin: false },
+        );
         self.next += 1;
         self.next - 1
     }
@@ -420,7 +479,8 @@ impl EventLoop {
                     }
                 }
                 Ok(Some((255, _))) if stdin => {
-                    child.close_stdin |= matches!(child.role, Role::Exec { .. }) || stdin_once(child)
+                    child.close_stdin |=
+                        matches!(child.role, Role::Exec { .. }) || stdin_once(child)
                 }
                 Ok(Some(_)) => {}
                 Ok(None) => break,
@@ -430,7 +490,9 @@ impl EventLoop {
                 }
             }
         }
-        child.close_stdin |= session.ended && stdin && (matches!(child.role, Role::Exec { .. }) || stdin_once(child));
+        child.close_stdin |= session.ended
+            && stdin
+            && (matches!(child.role, Role::Exec { .. }) || stdin_once(child));
         self.write_stdin(key);
     }
 
@@ -480,7 +542,10 @@ impl EventLoop {
                 // Drop output that cannot be written: a full disk must not stop the container.
                 let _ = log.take(is_stderr, bytes);
                 for session in self.sessions.values_mut() {
-                    if matches!(&session.state, SessionState::Attach { container, .. } if *container == record.id) {
+                    if matches!(
+                        &session.state,
+                        SessionState::Attach { container, .. } if *container == record.id
+                    ) {
                         session.output.extend_from_slice(&frame(channel, bytes));
                         session.broken |= session.output.len() > ATTACH_PENDING_MAX;
                     }
@@ -495,13 +560,15 @@ impl EventLoop {
         count
     }
 
-    /// Reads the remaining output of an exited process, up to the pipe's capacity, because its children could write
-    /// forever.
+    /// Reads the remaining output of an exited process, up to the pipe's capacity, because its
+    /// children could write forever.
     fn drain(&mut self, key: u64, is_stderr: bool) {
         let streams = self.children.get(&key).map(|child| &child.streams);
-        let pipe =
-            streams.and_then(|streams| if is_stderr { streams.stderr.as_ref() } else { streams.stdout.as_ref() });
-        let holds = pipe.and_then(|pipe| nix::fcntl::fcntl(pipe, nix::fcntl::FcntlArg::F_GETPIPE_SZ).ok());
+        let pipe = streams.and_then(|streams| {
+            if is_stderr { streams.stderr.as_ref() } else { streams.stdout.as_ref() }
+        });
+        let holds =
+            pipe.and_then(|pipe| nix::fcntl::fcntl(pipe, nix::fcntl::FcntlArg::F_GETPIPE_SZ).ok());
         // A terminal has no pipe size; its buffer is smaller than a default pipe's.
         let mut left = holds.and_then(|bytes| usize::try_from(bytes).ok()).unwrap_or(64 * 1024);
         while left > 0 {
@@ -515,17 +582,21 @@ impl EventLoop {
     fn handle_peer(&mut self, key: u64) {
         let Some(session) = self.sessions.get_mut(&key) else { return };
         session.connected();
-        let SessionState::Forward { peer, to_peer, peer_ended, .. } = &mut session.state else { return };
+        let SessionState::Forward { peer, to_peer, peer_ended, .. } = &mut session.state else {
+            return;
+        };
         let mut buffer = [0; 16 * 1024];
         match peer.read(&mut buffer) {
             Ok(0) => *peer_ended = true,
             Ok(count) => session.output.extend_from_slice(&buffer[..count]),
-            Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {}
+            Err(error)
+                if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {}
             Err(_) => *peer_ended = true,
         }
         match peer.write(to_peer) {
             Ok(count) => _ = to_peer.drain(..count),
-            Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {}
+            Err(error)
+                if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::Interrupted) => {}
             Err(_) => session.broken = true,
         }
     }
@@ -535,17 +606,24 @@ impl EventLoop {
         loop {
             let (pid, code, signal) = match waitpid(None::<Pid>, Some(WaitPidFlag::WNOHANG)) {
                 Ok(WaitStatus::Exited(pid, code)) => (pid, code, 0),
-                Ok(WaitStatus::Signaled(pid, signal, _)) => (pid, 128 + signal as i32, signal as i32),
+                Ok(WaitStatus::Signaled(pid, signal, _)) => {
+                    (pid, 128 + signal as i32, signal as i32)
+                }
                 Ok(WaitStatus::StillAlive) | Err(_) => return,
                 Ok(_) => continue,
             };
-            let Some(key) =
-                self.children.iter().find(|(_, child)| child.streams.pid == pid.as_raw()).map(|(key, _)| *key)
+            let Some(key) = self
+                .children
+                .iter()
+                .find(|(_, child)| child.streams.pid == pid.as_raw())
+                .map(|(key, _)| *key)
             else {
                 continue;
             };
-            if matches!(self.children.get(&key), Some(TrackedChild { role: Role::Container { .. }, .. }))
-                && self.record.engine == Engine::Process
+            if matches!(
+                self.children.get(&key),
+                Some(TrackedChild { role: Role::Container { .. }, .. })
+            ) && self.record.engine == Engine::Process
             {
                 // Kill the remaining processes, as a PID namespace would.
                 let _ = nix::sys::signal::killpg(pid, nix::sys::signal::Signal::SIGKILL);
@@ -562,7 +640,8 @@ impl EventLoop {
         match child.role {
             Role::Exec { session } => {
                 if let Some(session) = self.sessions.get_mut(&session) {
-                    let exit = serde_json::to_vec(&ExecExit { code, error: String::new() }).unwrap_or_default();
+                    let exit = serde_json::to_vec(&ExecExit { code, error: String::new() })
+                        .unwrap_or_default();
                     session.output.extend_from_slice(&frame(3, &exit));
                     session.state = SessionState::Closing;
                 }
@@ -578,15 +657,24 @@ impl EventLoop {
                 } else {
                     "Error"
                 };
-                let end =
-                    ContainerExit { code, signal, reason: reason.into(), message: String::new(), finished: rt::wall() };
+                let end = ContainerExit {
+                    code,
+                    signal,
+                    reason: reason.into(),
+                    message: String::new(),
+                    finished: rt::wall(),
+                };
                 let _ = protocol::write_file(
                     &dir.join(STATE_FILE),
                     &StateRecord { started, end: Some(end), ..StateRecord::default() },
                 );
-                let exit = serde_json::to_vec(&ExecExit { code, error: String::new() }).unwrap_or_default();
+                let exit = serde_json::to_vec(&ExecExit { code, error: String::new() })
+                    .unwrap_or_default();
                 for session in self.sessions.values_mut() {
-                    if matches!(&session.state, SessionState::Attach { container, .. } if *container == record.id) {
+                    if matches!(
+                        &session.state,
+                        SessionState::Attach { container, .. } if *container == record.id
+                    ) {
                         session.output.extend_from_slice(&frame(3, &exit));
                         session.state = SessionState::Closing;
                     }
@@ -597,7 +685,11 @@ impl EventLoop {
     }
 
     fn notify_change(&mut self, id: &str) {
-        for session in self.sessions.values_mut().filter(|session| matches!(session.state, SessionState::Events)) {
+        for session in self
+            .sessions
+            .values_mut()
+            .filter(|session| matches!(session.state, SessionState::Events))
+        {
             session.send(&id);
         }
     }
@@ -634,7 +726,8 @@ fn stdin_once(child: &TrackedChild) -> bool {
     matches!(&child.role, Role::Container { record, .. } if record.spec.stdin_once)
 }
 
-/// Opens a pidfd, which becomes readable when the process exits. Without one, the next tick detects the exit.
+/// Opens a pidfd, which becomes readable when the process exits. Without one, the next tick detects
+/// the exit.
 fn open_pidfd(pid: i32) -> Option<OwnedFd> {
     // SAFETY: pidfd_open takes a pid and flags and returns a new descriptor or -1.
     let fd = unsafe { libc::syscall(libc::SYS_pidfd_open, pid, 0) };
@@ -642,7 +735,8 @@ fn open_pidfd(pid: i32) -> Option<OwnedFd> {
     i32::try_from(fd).ok().filter(|fd| *fd >= 0).map(|fd| unsafe { OwnedFd::from_raw_fd(fd) })
 }
 
-/// Signals a container's first process. The process engine has no PID namespace, so it signals the process group.
+/// Signals a container's first process. The process engine has no PID namespace, so it signals the
+/// process group.
 fn send_signal(pid: i32, signal: i32, engine: Engine) {
     let target = if engine == Engine::Process { -pid } else { pid };
     // SAFETY: kill(2) takes only integers. `nix` does not support real-time signals.

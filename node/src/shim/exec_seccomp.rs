@@ -1,5 +1,5 @@
-//! Runs the process of an exec under its container's seccomp filter: libcontainer 0.7 gives the filter only to a container's
-//! first process.
+//! Runs the process of an exec under its container's seccomp filter: libcontainer 0.7 gives the
+//! filter only to a container's first process.
 use libcontainer::capabilities::drop_privileges;
 use libcontainer::oci_spec::runtime::{LinuxCapabilities, LinuxSeccomp, Spec};
 use libcontainer::seccomp::initialize_seccomp;
@@ -8,7 +8,8 @@ use libcontainer::workload::default::DefaultExecutor;
 use libcontainer::workload::{Executor, ExecutorError, ExecutorValidationError};
 use serde_json::Value;
 
-/// Capabilities needed to load a filter without `no_new_privs`, and to reduce the bounding set afterwards.
+/// Capabilities needed to load a filter without `no_new_privs`, and to reduce the bounding set
+/// afterwards.
 const SETUP_CAPABILITIES: [&str; 2] = ["CAP_SYS_ADMIN", "CAP_SETPCAP"];
 
 #[derive(Clone)]
@@ -18,7 +19,8 @@ pub(super) struct SeccompExecutor {
 }
 
 impl SeccompExecutor {
-    /// Returns `None` if `filter` is null. Adds to `process` the capabilities that it needs until the filter is loaded.
+    /// Returns `None` if `filter` is null. Adds to `process` the capabilities that it needs until
+    /// the filter is loaded.
     ///
     /// # Errors
     /// If the bundle is corrupt.
@@ -26,9 +28,12 @@ impl SeccompExecutor {
         if filter.is_null() {
             return Ok(None);
         }
-        let damaged = |error: serde_json::Error| format!("cannot read the container's seccomp filter: {error}");
+        let damaged = |error: serde_json::Error| {
+            format!("cannot read the container's seccomp filter: {error}")
+        };
         let filter = serde_json::from_value(filter.clone()).map_err(damaged)?;
-        let capabilities = serde_json::from_value(process["capabilities"].clone()).map_err(damaged)?;
+        let capabilities =
+            serde_json::from_value(process["capabilities"].clone()).map_err(damaged)?;
         if process["noNewPrivileges"] != true {
             for set in ["bounding", "effective", "permitted"] {
                 let Some(names) = process["capabilities"][set].as_array_mut() else { continue };
@@ -41,7 +46,9 @@ impl SeccompExecutor {
 
 impl Executor for SeccompExecutor {
     fn exec(&self, spec: &Spec) -> Result<(), ExecutorError> {
-        let failed = |what: &str, error: &dyn std::error::Error| ExecutorError::Other(format!("{what}: {error}"));
+        let failed = |what: &str, error: &dyn std::error::Error| {
+            ExecutorError::Other(format!("{what}: {error}"))
+        };
         initialize_seccomp(&self.filter)
             .map_err(|error| failed("cannot load the container's seccomp filter", &error))?;
         drop_privileges(&self.capabilities, create_syscall().as_ref())

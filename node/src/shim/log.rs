@@ -1,5 +1,5 @@
-//! Writes a container's log in the CRI format, `TIMESTAMP stdout F text`, and rotates it by size. Parts of a long line
-//! and an unterminated last line are tagged `P`.
+//! Writes a container's log in the CRI format, `TIMESTAMP stdout F text`, and rotates it by size.
+//! Parts of a long line and an unterminated last line are tagged `P`.
 use crate::limits::{LOG_FILE_MAX, LOG_LINE_MAX};
 use crate::runtime::container_log;
 use model::revision::Millis;

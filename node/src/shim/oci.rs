@@ -1,5 +1,5 @@
-//! Runs OCI containers with libcontainer: pod namespaces, overlay root, start, exec and cleanup. It needs the shim's
-//! single thread, because libcontainer forks and changes the working directory.
+//! Runs OCI containers with libcontainer: pod namespaces, overlay root, start, exec and cleanup. It
+//! needs the shim's single thread, because libcontainer forks and changes the working directory.
 use super::child::ChildProcess;
 use super::exec_seccomp::SeccompExecutor;
 use super::protocol::{ContainerRecord, SandboxRecord, write_private};
@@ -22,20 +22,25 @@ const STATE: &str = "oci";
 /// The host's mount namespace.
 static HOST_MOUNT_NAMESPACE: OnceLock<std::fs::File> = OnceLock::new();
 
-/// Moves the shim into the pod's namespaces: what is started from here inherits network, host name, IPC and mounts.
+/// Moves the shim into the pod's namespaces: what is started from here inherits network, host name,
+/// IPC and mounts.
 pub(super) fn enter(dir: &Path, record: &SandboxRecord) -> Result<(), String> {
     let context = |what: &'static str| move |error: nix::Error| format!("{what}: {error}");
     if let Some(netns) = &record.netns {
-        let file =
-            std::fs::File::open(netns).map_err(|error| format!("cannot open the pod's network namespace: {error}"))?;
-        setns(file, CloneFlags::CLONE_NEWNET).map_err(context("cannot enter the pod's network namespace"))?;
+        let file = std::fs::File::open(netns)
+            .map_err(|error| format!("cannot open the pod's network namespace: {error}"))?;
+        setns(file, CloneFlags::CLONE_NEWNET)
+            .map_err(context("cannot enter the pod's network namespace"))?;
     }
     if !record.spec.host_network {
-        unshare(CloneFlags::CLONE_NEWUTS).map_err(context("cannot create the pod's UTS namespace"))?;
-        nix::unistd::sethostname(&record.spec.hostname).map_err(context("cannot set the pod's host name"))?;
+        unshare(CloneFlags::CLONE_NEWUTS)
+            .map_err(context("cannot create the pod's UTS namespace"))?;
+        nix::unistd::sethostname(&record.spec.hostname)
+            .map_err(context("cannot set the pod's host name"))?;
     }
     if !record.spec.host_ipc {
-        unshare(CloneFlags::CLONE_NEWIPC).map_err(context("cannot create the pod's IPC namespace"))?;
+        unshare(CloneFlags::CLONE_NEWIPC)
+            .map_err(context("cannot create the pod's IPC namespace"))?;
     }
     let machine = std::fs::File::open("/proc/self/ns/mnt")
         .map_err(|error| format!("cannot open the mount namespace: {error}"))?;
@@ -64,9 +69,12 @@ pub(super) fn enter(dir: &Path, record: &SandboxRecord) -> Result<(), String> {
         let own = name.starts_with("net.") && record.netns.is_some()
             || of_ipc.iter().any(|prefix| name.starts_with(prefix)) && !record.spec.host_ipc;
         if !own || name.contains("..") {
-            return Err(format!("sysctl {name} is not allowed: it does not belong to a namespace of the pod"));
+            return Err(format!(
+                "sysctl {name} is not allowed: it does not belong to a namespace of the pod"
+            ));
         }
-        std::fs::write(&path, value).map_err(|error| format!("cannot set sysctl {name}: {error}"))?;
+        std::fs::write(&path, value)
+            .map_err(|error| format!("cannot set sysctl {name}: {error}"))?;
     }
     Ok(())
 }
@@ -84,7 +92,8 @@ pub(super) fn start(dir: &Path, record: &ContainerRecord) -> Result<ChildProcess
     let mut container = built.map_err(|error| error_chain(&error))?;
     // The container's process waits for its start: none of its own code has run yet.
     if !record.spec.privileged && unified() {
-        let cgroup = cgroup(dir).ok_or("the container has no cgroup, so its devices cannot be restricted")?;
+        let cgroup = cgroup(dir)
+            .ok_or("the container has no cgroup, so its devices cannot be restricted")?;
         device_filter::attach(&Path::new(CGROUPS).join(cgroup.trim_start_matches('/')))?;
     }
     ours.pid = container.pid().ok_or("the container has no process")?.as_raw();
@@ -98,10 +107,15 @@ pub(super) fn start(dir: &Path, record: &ContainerRecord) -> Result<ChildProcess
     Ok(ours)
 }
 
-pub(super) fn exec(dir: &Path, record: &ContainerRecord, exec: &ExecSpec) -> Result<ChildProcess, String> {
-    let text = std::fs::read(dir.join("config.json")).map_err(|error| format!("cannot read the bundle: {error}"))?;
-    let mut bundle: Value =
-        serde_json::from_slice(&text).map_err(|error| format!("cannot read the bundle: {error}"))?;
+pub(super) fn exec(
+    dir: &Path,
+    record: &ContainerRecord,
+    exec: &ExecSpec,
+) -> Result<ChildProcess, String> {
+    let text = std::fs::read(dir.join("config.json"))
+        .map_err(|error| format!("cannot read the bundle: {error}"))?;
+    let mut bundle: Value = serde_json::from_slice(&text)
+        .map_err(|error| format!("cannot read the bundle: {error}"))?;
     let mut process = bundle["process"].take();
     process["args"] = exec.command.clone().into();
     process["terminal"] = exec.tty.into();
@@ -123,8 +137,12 @@ pub(super) fn exec(dir: &Path, record: &ContainerRecord, exec: &ExecSpec) -> Res
         builder = builder.with_executor(filter);
     }
     (builder.stdin, builder.stdout, builder.stderr) = theirs.take();
-    let pid =
-        builder.as_tenant().with_detach(true).with_process(Some(file)).build().map_err(|error| error_chain(&error))?;
+    let pid = builder
+        .as_tenant()
+        .with_detach(true)
+        .with_process(Some(file))
+        .build()
+        .map_err(|error| error_chain(&error))?;
     if let Some(listener) = listener {
         ours.stdout = Some(listener.receive()?);
     }
@@ -133,8 +151,8 @@ pub(super) fn exec(dir: &Path, record: &ContainerRecord, exec: &ExecSpec) -> Res
     Ok(ours)
 }
 
-/// Sets `oom_score_adj`. libcontainer would set it on the shim first, so that the shim could be killed before its
-/// containers.
+/// Sets `oom_score_adj`. libcontainer would set it on the shim first, so that the shim could be
+/// killed before its containers.
 fn set_oom_score(pid: i32, score: i32) {
     // Only raise it: lowering needs a capability that many hosts do not grant.
     if score > 0
@@ -161,7 +179,8 @@ pub(super) fn discard(dir: &Path) {
 
 fn container_builder(dir: &Path, id: &str) -> Result<ContainerBuilder, String> {
     let state = dir.join(STATE);
-    std::fs::create_dir_all(&state).map_err(|error| format!("cannot create the container's state: {error}"))?;
+    std::fs::create_dir_all(&state)
+        .map_err(|error| format!("cannot create the container's state: {error}"))?;
     let builder = ContainerBuilder::new(id.to_owned(), SyscallType::default())
         .with_root_path(state)
         .map_err(|error| error_chain(&error))?;
@@ -182,16 +201,25 @@ fn error_chain(error: &dyn std::error::Error) -> String {
     text
 }
 
-/// Mounts the root. Lower directories use relative paths, because mount options are limited to one page. The mount is
-/// `nodev` unless the container is privileged.
+/// Mounts the root. Lower directories use relative paths, because mount options are limited to one
+/// page. The mount is `nodev` unless the container is privileged.
 fn mount_root(dir: &Path, lowers: &[PathBuf], privileged: bool) -> Result<(), String> {
     let rootfs = dir.join("rootfs");
-    let parent = lowers.first().and_then(|lower| lower.parent()).ok_or("the image has no layers")?;
-    std::env::set_current_dir(parent).map_err(|error| format!("cannot enter the image's layers: {error}"))?;
-    let names: Vec<String> =
-        lowers.iter().map(|lower| lower.strip_prefix(parent).unwrap_or(lower).to_string_lossy().into_owned()).collect();
+    let parent =
+        lowers.first().and_then(|lower| lower.parent()).ok_or("the image has no layers")?;
+    std::env::set_current_dir(parent)
+        .map_err(|error| format!("cannot enter the image's layers: {error}"))?;
+    let names: Vec<String> = lowers
+        .iter()
+        .map(|lower| lower.strip_prefix(parent).unwrap_or(lower).to_string_lossy().into_owned())
+        .collect();
     let (upper, work) = (dir.join("upper"), dir.join("work"));
-    let options = format!("lowerdir={},upperdir={},workdir={}", names.join(":"), upper.display(), work.display());
+    let options = format!(
+        "lowerdir={},upperdir={},workdir={}",
+        names.join(":"),
+        upper.display(),
+        work.display()
+    );
     let flags = if privileged { MsFlags::empty() } else { MsFlags::MS_NODEV };
     let done = mount(Some("overlay"), &rootfs, Some("overlay"), flags, Some(options.as_str()))
         .map_err(|error| format!("cannot mount the container's root: {error}"));
@@ -214,8 +242,10 @@ fn pipes(tty: bool, stdin: bool) -> Result<(ChildProcess, ChildStdio), String> {
     if tty {
         return Ok((ours, theirs));
     }
-    let pipe =
-        || nix::unistd::pipe2(nix::fcntl::OFlag::O_CLOEXEC).map_err(|error| format!("cannot create pipes: {error}"));
+    let pipe = || {
+        nix::unistd::pipe2(nix::fcntl::OFlag::O_CLOEXEC)
+            .map_err(|error| format!("cannot create pipes: {error}"))
+    };
     let (read, write) = pipe()?;
     (ours.stdout, theirs.1) = (Some(read), Some(write));
     let (read, write) = pipe()?;
@@ -225,7 +255,8 @@ fn pipes(tty: bool, stdin: bool) -> Result<(ChildProcess, ChildStdio), String> {
         ours.stdin = Some(write);
         Some(read)
     } else {
-        let null = std::fs::File::open("/dev/null").map_err(|error| format!("cannot open /dev/null: {error}"))?;
+        let null = std::fs::File::open("/dev/null")
+            .map_err(|error| format!("cannot open /dev/null: {error}"))?;
         Some(null.into())
     };
     Ok((ours, theirs))
@@ -236,13 +267,15 @@ fn oom_killed(dir: &Path) -> bool {
     cgroup(dir).iter().flat_map(|path| cgroup::dirs(path)).any(|dir| {
         ["memory.oom_control", "memory.events"].iter().any(|file| {
             let text = std::fs::read_to_string(dir.join(file)).unwrap_or_default();
-            text.lines().any(|line| line.strip_prefix("oom_kill ").is_some_and(|count| count.trim() != "0"))
+            text.lines()
+                .any(|line| line.strip_prefix("oom_kill ").is_some_and(|count| count.trim() != "0"))
         })
     })
 }
 
 /// The container's cgroup, as its bundle names it.
 fn cgroup(dir: &Path) -> Option<String> {
-    let bundle: Value = serde_json::from_slice(&std::fs::read(dir.join("config.json")).ok()?).ok()?;
+    let bundle: Value =
+        serde_json::from_slice(&std::fs::read(dir.join("config.json")).ok()?).ok()?;
     bundle["linux"]["cgroupsPath"].as_str().filter(|path| !path.is_empty()).map(str::to_owned)
 }

@@ -1,4 +1,5 @@
-//! The pause process: PID 1 of a pod with `shareProcessNamespace`. It keeps the PID namespace alive and reaps orphans.
+//! The pause process: PID 1 of a pod with `shareProcessNamespace`. It keeps the PID namespace alive
+//! and reaps orphans.
 use nix::libc;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, setns, unshare};
@@ -10,7 +11,8 @@ use std::path::Path;
 /// The user `nobody`.
 const NOBODY: u32 = 65_534;
 
-/// Starts the process and mounts its PID namespace at `mount_point` for the containers. `empty` is any empty directory.
+/// Starts the process and mounts its PID namespace at `mount_point` for the containers. `empty` is
+/// any empty directory.
 ///
 /// # Errors
 /// If a system call fails.
@@ -33,11 +35,12 @@ pub(super) fn start(mount_point: &Path, empty: &Path) -> Result<(), String> {
     let children = Some("/proc/self/ns/pid_for_children");
     mount(children, mount_point, None::<&str>, MsFlags::MS_BIND, None::<&str>)
         .map_err(context("cannot mount the pod's PID namespace"))?;
-    setns(own, CloneFlags::CLONE_NEWPID).map_err(context("cannot return to the host's PID namespace"))
+    setns(own, CloneFlags::CLONE_NEWPID)
+        .map_err(context("cannot return to the host's PID namespace"))
 }
 
-/// Drops the host's files, the root user and all capabilities, because containers can see this process. Returns only on
-/// failure.
+/// Drops the host's files, the root user and all capabilities, because containers can see this
+/// process. Returns only on failure.
 fn confine(empty: &Path) -> nix::Result<std::convert::Infallible> {
     let none = None::<&str>;
     unshare(CloneFlags::CLONE_NEWNS)?;

@@ -1,4 +1,5 @@
-//! The process engine: runs each container as a plain child process in its own session. It does not need root.
+//! The process engine: runs each container as a plain child process in its own session. It does not
+//! need root.
 use super::child::ChildProcess;
 use super::protocol::ProcessSpec;
 use super::{console, working_directory};
@@ -12,7 +13,11 @@ pub(super) fn start(run: &ProcessSpec, tty: bool, stdin: bool) -> Result<ChildPr
     let program = run.args.first().ok_or("there is no command to run")?;
     let path = find_executable(program, run)?;
     let mut command = Command::new(&path);
-    command.args(&run.args[1..]).arg0(program).env_clear().envs(run.env.iter().map(|(name, value)| (name, value)));
+    command
+        .args(&run.args[1..])
+        .arg0(program)
+        .env_clear()
+        .envs(run.env.iter().map(|(name, value)| (name, value)));
     let cwd = if run.cwd.is_empty() { "/" } else { &run.cwd };
     if let Some(root) = &run.root {
         working_directory::make(root, &[], cwd);
@@ -24,20 +29,26 @@ pub(super) fn start(run: &ProcessSpec, tty: bool, stdin: bool) -> Result<ChildPr
         // The directory is changed later, after the chroot.
         (Some(_), true) => {}
     }
-    let (mut ours, mut slave) = (ChildProcess { pid: 0, stdin: None, stdout: None, stderr: None, tty }, None);
+    let (mut ours, mut slave) =
+        (ChildProcess { pid: 0, stdin: None, stdout: None, stderr: None, tty }, None);
     if tty {
         let (master, end) = console::open()?;
-        let copy = || end.try_clone().map_err(|error| format!("cannot share the terminal: {error}"));
+        let copy =
+            || end.try_clone().map_err(|error| format!("cannot share the terminal: {error}"));
         command.stdin(copy()?).stdout(copy()?).stderr(copy()?);
         ours.stdout = Some(master);
         slave = Some(end);
     } else {
-        command.stdin(if stdin { Stdio::piped() } else { Stdio::null() }).stdout(Stdio::piped()).stderr(Stdio::piped());
+        command
+            .stdin(if stdin { Stdio::piped() } else { Stdio::null() })
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped());
     }
     let (user, group, cwd) = (run.user, run.group, PathBuf::from(cwd));
     let master = ours.stdout.as_ref().map(AsRawFd::as_raw_fd);
     let change = nix::unistd::geteuid().is_root();
-    // SAFETY: between fork and exec only system calls are made: this process has one thread, so no lock can be held by another.
+    // SAFETY: between fork and exec only system calls are made: this process has one thread, so no
+    // lock can be held by another.
     unsafe {
         command.pre_exec(move || {
             nix::unistd::setsid()?;
@@ -68,8 +79,8 @@ pub(super) fn start(run: &ProcessSpec, tty: bool, stdin: bool) -> Result<ChildPr
     Ok(ours)
 }
 
-/// Finds the executable, using the container's PATH for a bare name. Without chroot the result includes the root
-/// directory.
+/// Finds the executable, using the container's PATH for a bare name. Without chroot the result
+/// includes the root directory.
 fn find_executable(program: &str, run: &ProcessSpec) -> Result<PathBuf, String> {
     let path = run
         .env

@@ -126,7 +126,8 @@ pub enum ShimReply {
     Failed(String),
 }
 
-/// The process's start time in clock ticks since boot (proc(5), field 22 of `stat`); `None` if it does not exist.
+/// The process's start time in clock ticks since boot (proc(5), field 22 of `stat`); `None` if it
+/// does not exist.
 #[must_use]
 pub fn start_ticks(pid: i32) -> Option<u64> {
     let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
@@ -157,7 +158,8 @@ pub fn write_file<T: Serialize>(path: &Path, value: &T) -> io::Result<()> {
 /// # Errors
 /// On an I/O error.
 pub(crate) fn write_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
-    let mut file = File::options().create(true).truncate(true).write(true).mode(0o600).open(path)?;
+    let mut file =
+        File::options().create(true).truncate(true).write(true).mode(0o600).open(path)?;
     file.write_all(bytes)
 }
 
@@ -171,8 +173,8 @@ pub fn lock(path: &Path) -> io::Result<File> {
     Ok(file)
 }
 
-/// A write lock on a whole file. It is used as an open file description lock (fcntl(2)), which can be tested without
-/// taking it, so listing sandboxes cannot block a starting shim.
+/// A write lock on a whole file. It is used as an open file description lock (fcntl(2)), which can
+/// be tested without taking it, so listing sandboxes cannot block a starting shim.
 fn whole_file() -> libc::flock {
     // SAFETY: all fields are integers, for which 0 is valid.
     let mut lock: libc::flock = unsafe { std::mem::zeroed() };
@@ -186,11 +188,12 @@ fn whole_file() -> libc::flock {
 pub fn alive(dir: &Path) -> bool {
     let Ok(file) = File::options().write(true).open(dir.join(LOCK_FILE)) else { return false };
     let mut lock = whole_file();
-    fcntl(&file, FcntlArg::F_OFD_GETLK(&mut lock)).is_ok() && lock.l_type != libc::F_UNLCK as libc::c_short
+    fcntl(&file, FcntlArg::F_OFD_GETLK(&mut lock)).is_ok()
+        && lock.l_type != libc::F_UNLCK as libc::c_short
 }
 
-/// Listens on the pod's socket. Socket paths are limited to 107 bytes, so the path goes through the directory's
-/// descriptor.
+/// Listens on the pod's socket. Socket paths are limited to 107 bytes, so the path goes through the
+/// directory's descriptor.
 ///
 /// # Errors
 /// If the socket cannot be bound.

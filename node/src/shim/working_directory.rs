@@ -1,13 +1,15 @@
-//! Creates a container's working directory if it is missing, as runc does and libcontainer does not.
+//! Creates a container's working directory if it is missing, as runc does and libcontainer does
+//! not.
 use crate::runtime::Mount;
 use crate::volume::subpath;
 use std::path::Path;
 
-/// Creates `cwd` in the volume that contains it (unless that is read-only), or else in `rootfs`. If it is still
-/// missing, the container's start reports the error.
+/// Creates `cwd` in the volume that contains it (unless that is read-only), or else in `rootfs`. If
+/// it is still missing, the container's start reports the error.
 pub(super) fn make(rootfs: &Path, mounts: &[Mount], cwd: &str) {
     let cwd = Path::new(cwd);
-    let volumes = mounts.iter().filter_map(|mount| Some((mount, cwd.strip_prefix(&mount.target).ok()?)));
+    let volumes =
+        mounts.iter().filter_map(|mount| Some((mount, cwd.strip_prefix(&mount.target).ok()?)));
     let (base, rest) = match volumes.min_by_key(|(_, rest)| rest.components().count()) {
         Some((volume, _)) if volume.read_only => return,
         Some((volume, rest)) => (volume.source.as_path(), rest),
@@ -37,9 +39,14 @@ mod tests {
             recursive_read_only: false,
             propagation: Propagation::None,
         };
-        let mounts =
-            [mount("outer", "/data", false), mount("inner", "/data/in", false), mount("fixed", "/fixed", true)];
-        for (cwd, made) in [("/app/x", "root/app/x"), ("/data/x", "outer/x"), ("/data/in/x/y", "inner/x/y")] {
+        let mounts = [
+            mount("outer", "/data", false),
+            mount("inner", "/data/in", false),
+            mount("fixed", "/fixed", true),
+        ];
+        for (cwd, made) in
+            [("/app/x", "root/app/x"), ("/data/x", "outer/x"), ("/data/in/x/y", "inner/x/y")]
+        {
             make(&at("root"), &mounts, cwd);
             assert!(at(made).is_dir(), "{cwd}");
         }

@@ -1,4 +1,5 @@
-//! Copies bytes in both directions between a member's stream and a pod's. Exec frames pass through unparsed.
+//! Copies bytes in both directions between a member's stream and a pod's. Exec frames pass through
+//! unparsed.
 use crate::limits::{STREAM_IDLE_MAX, STREAM_LINGER};
 use crate::runtime::BoxDuplex;
 use futures::future::{Either, select};
@@ -17,9 +18,14 @@ enum CopyResult {
     WriteFailed,
 }
 
-/// Copies until the pod's side ends. With `half_close`, the client's input is forwarded for a while longer, as TCP
-/// allows.
-pub(super) async fn bidirectional(mut sender: Sender, mut receiver: Receiver, pod: BoxDuplex, half_close: bool) {
+/// Copies until the pod's side ends. With `half_close`, the client's input is forwarded for a while
+/// longer, as TCP allows.
+pub(super) async fn bidirectional(
+    mut sender: Sender,
+    mut receiver: Receiver,
+    pod: BoxDuplex,
+    half_close: bool,
+) {
     let (mut from_pod, mut to_pod) = tokio::io::split(pod);
     let last_activity = AtomicU64::new(rt::now().0);
     let both = async {
@@ -32,7 +38,9 @@ pub(super) async fn bidirectional(mut sender: Sender, mut receiver: Receiver, po
             // The pod's side ended, or the client's stream failed.
             Either::Left(_) | Either::Right((CopyResult::ReadFailed, _)) => {}
             // Input has ended, but the pod may still send output.
-            Either::Right((CopyResult::Complete | CopyResult::WriteFailed, outward)) => _ = outward.await,
+            Either::Right((CopyResult::Complete | CopyResult::WriteFailed, outward)) => {
+                _ = outward.await
+            }
         }
     };
     select(std::pin::pin!(both), std::pin::pin!(idle(&last_activity))).await;
@@ -46,7 +54,13 @@ async fn copy(
     let mut buffer = vec![0; BUFFER_BYTES];
     loop {
         let count = match from.read(&mut buffer).await {
-            Ok(0) => return if to.shutdown().await.is_ok() { CopyResult::Complete } else { CopyResult::WriteFailed },
+            Ok(0) => {
+                return if to.shutdown().await.is_ok() {
+                    CopyResult::Complete
+                } else {
+                    CopyResult::WriteFailed
+                };
+            }
             Ok(count) => count,
             Err(_) => return CopyResult::ReadFailed,
         };

@@ -34,10 +34,12 @@ impl LogFiles {
         Ok(0)
     }
 
-    /// Checks for a rotation and returns whether there is a new file. The old file is finished first, because it may
-    /// have grown.
+    /// Checks for a rotation and returns whether there is a new file. The old file is finished
+    /// first, because it may have grown.
     pub(super) fn advance(&mut self) -> io::Result<bool> {
-        let Some((file, newest)) = open(&self.path)?.filter(|(_, number)| self.newest != Some(*number)) else {
+        let Some((file, newest)) =
+            open(&self.path)?.filter(|(_, number)| self.newest != Some(*number))
+        else {
             return Ok(false);
         };
         // The rotated file is unread on the first call and after two rotations.

@@ -41,8 +41,9 @@ impl LogStream {
         });
         let opened = opening.await.unwrap_or_else(|_| Err(io::ErrorKind::Other.into()));
         let path = view.log.display();
-        let (files, lines) =
-            opened.map_err(|error| refuse(500, &format!("failed to open log file \"{path}\": {error}")))?;
+        let (files, lines) = opened.map_err(|error| {
+            refuse(500, &format!("failed to open log file \"{path}\": {error}"))
+        })?;
         options.skip = tail.map_or(0, |tail| lines.saturating_sub(tail));
         // The container may write more lines after they were counted.
         options.lines = tail.filter(|_| !follow);
@@ -51,7 +52,12 @@ impl LogStream {
 }
 
 /// Sends until the log ends or the client disconnects.
-pub(super) async fn send(log: LogStream, mut sender: Sender, mut receiver: Receiver, runtime: Arc<dyn Runtime>) {
+pub(super) async fn send(
+    log: LogStream,
+    mut sender: Sender,
+    mut receiver: Receiver,
+    runtime: Arc<dyn Runtime>,
+) {
     let follow = log.follow;
     let sending = async {
         if let Err(error) = run(log, &mut sender, &runtime).await {
@@ -80,12 +86,15 @@ async fn run(log: LogStream, sender: &mut Sender, runtime: &Arc<dyn Runtime>) ->
         let reading = rt::blocking("log-read", move || {
             let mut count = files.read(&mut buffer);
             if let Ok(0) = count {
-                count = files.advance().and_then(|more| if more { files.read(&mut buffer) } else { Ok(0) });
+                count = files
+                    .advance()
+                    .and_then(|more| if more { files.read(&mut buffer) } else { Ok(0) });
             }
             (files, buffer, count)
         });
         let count;
-        (files, buffer, count) = reading.await.map_err(|_| io::Error::other("the log reader task was aborted"))?;
+        (files, buffer, count) =
+            reading.await.map_err(|_| io::Error::other("the log reader task was aborted"))?;
         let mut out = Vec::new();
         match count? {
             0 if last => break,
@@ -119,7 +128,8 @@ async fn write(sender: &mut Sender, bytes: &[u8]) -> io::Result<()> {
     rt::timeout(Duration::from_millis(STREAM_IDLE_MAX), writing).await.ok_or_else(late)?
 }
 
-/// Whether the container has exited or was removed. False on a runtime error, so that the check is repeated.
+/// Whether the container has exited or was removed. False on a runtime error, so that the check is
+/// repeated.
 async fn ended(runtime: &Arc<dyn Runtime>, uid: &str, container: &str) -> bool {
     let (runtime, uid) = (runtime.clone(), uid.to_owned());
     let listing = rt::spawn_may_block("log listing", async move { runtime.list(Some(&uid)).await });

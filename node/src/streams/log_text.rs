@@ -147,7 +147,9 @@ impl LineCounter {
             let remaining = BEGINNING.saturating_sub(self.rest.len());
             self.rest.extend_from_slice(&piece[..piece.len().min(remaining)]);
             if piece.last() == Some(&b'\n') {
-                if let Some(record) = parse_record(self.rest.strip_suffix(b"\n").unwrap_or(&self.rest)) {
+                if let Some(record) =
+                    parse_record(self.rest.strip_suffix(b"\n").unwrap_or(&self.rest))
+                {
                     self.whole += u64::from(record.full);
                     self.open = !record.full;
                 }
@@ -231,7 +233,10 @@ not a record
             (LogOptions { skip: 99, ..none() }, ""),
             (LogOptions { limit: Some(5), ..none() }, "one\no"),
             (LogOptions { limit: Some(0), ..none() }, ""),
-            (LogOptions { since: at("2024-01-01T00:00:03Z"), ..none() }, "three  spaces \n\n\nopen"),
+            (
+                LogOptions { since: at("2024-01-01T00:00:03Z"), ..none() },
+                "three  spaces \n\n\nopen",
+            ),
             (
                 LogOptions { since: at("2024-01-01T00:00:05Z"), timestamps: true, ..none() },
                 "2024-01-01T00:00:05.000000000Z \n2024-01-01T00:00:06.000000000Z open",
@@ -239,7 +244,11 @@ not a record
         ];
         for (options, expected) in table {
             for pieces in [1, 7, 50, 10_000] {
-                assert_eq!(read_in(pieces, &options), expected, "{options:?} in pieces of {pieces}");
+                assert_eq!(
+                    read_in(pieces, &options),
+                    expected,
+                    "{options:?} in pieces of {pieces}"
+                );
             }
         }
         for pieces in [1, 7, 10_000] {

@@ -1,4 +1,5 @@
-//! Finds the sandbox and container attempt that a stream refers to, or returns the kubelet's error message.
+//! Finds the sandbox and container attempt that a stream refers to, or returns the kubelet's error
+//! message.
 use crate::runtime::{ContainerView, Runtime, SandboxView};
 use link::message::StreamReply;
 
@@ -15,7 +16,10 @@ pub(super) fn refuse(code: u16, message: &str) -> StreamReply {
 
 impl Target {
     /// The pod's sandboxes on this node, newest last.
-    pub(super) async fn sandboxes(&self, runtime: &dyn Runtime) -> Result<Vec<SandboxView>, StreamReply> {
+    pub(super) async fn sandboxes(
+        &self,
+        runtime: &dyn Runtime,
+    ) -> Result<Vec<SandboxView>, StreamReply> {
         let uid = Some(self.uid.as_str()).filter(|uid| !uid.is_empty());
         let all = runtime
             .list(uid)
@@ -27,8 +31,13 @@ impl Target {
     fn of(&self, all: Vec<SandboxView>) -> Vec<SandboxView> {
         let mut views: Vec<SandboxView> = match self.uid.as_str() {
             "" => {
-                let named = |view: &&SandboxView| view.name == self.pod && view.namespace == self.namespace;
-                let newest = all.iter().filter(named).max_by_key(|view| view.created).map(|view| view.uid.clone());
+                let named =
+                    |view: &&SandboxView| view.name == self.pod && view.namespace == self.namespace;
+                let newest = all
+                    .iter()
+                    .filter(named)
+                    .max_by_key(|view| view.created)
+                    .map(|view| view.uid.clone());
                 all.into_iter().filter(|view| newest.as_ref() == Some(&view.uid)).collect()
             }
             uid => all.into_iter().filter(|view| view.uid == uid).collect(),
@@ -41,13 +50,15 @@ impl Target {
 /// Attempts of the container over all sandboxes, oldest first.
 fn attempts(sandboxes: &[SandboxView], container: &str) -> Vec<ContainerView> {
     let all = sandboxes.iter().flat_map(|sandbox| &sandbox.containers);
-    let mut attempts: Vec<ContainerView> = all.filter(|view| view.name == container).cloned().collect();
+    let mut attempts: Vec<ContainerView> =
+        all.filter(|view| view.name == container).cloned().collect();
     // The sort is stable, so equal attempt numbers stay in sandbox order.
     attempts.sort_by_key(|view| view.attempt);
     attempts
 }
 
-/// The attempt whose log is requested. A failed attempt also counts as `previous` until the next one starts.
+/// The attempt whose log is requested. A failed attempt also counts as `previous` until the next
+/// one starts.
 pub(super) fn log_source(
     sandboxes: &[SandboxView],
     target: &Target,
@@ -56,20 +67,31 @@ pub(super) fn log_source(
 ) -> Result<ContainerView, StreamReply> {
     let pod = &target.pod;
     let mut started = attempts(sandboxes, container);
-    let waits = started.last().is_some_and(|newest| newest.started.is_none() && newest.end.is_none());
+    let waits =
+        started.last().is_some_and(|newest| newest.started.is_none() && newest.end.is_none());
     started.retain(|view| view.started.is_some() || view.end.is_some());
     let newest = started.pop();
     if previous {
-        let failed = |view: &ContainerView| view.end.as_ref().is_some_and(|end| waits || end.code != 0);
+        let failed =
+            |view: &ContainerView| view.end.as_ref().is_some_and(|end| waits || end.code != 0);
         let found = newest.filter(failed).or_else(|| started.pop());
-        let words =
-            || refuse(400, &format!("previous terminated container \"{container}\" in pod \"{pod}\" not found"));
+        let words = || {
+            refuse(
+                400,
+                &format!(
+                    "previous terminated container \"{container}\" in pod \"{pod}\" not found"
+                ),
+            )
+        };
         return found.ok_or_else(words);
     }
     let words = || {
         let began = sandboxes.iter().any(|sandbox| !sandbox.containers.is_empty());
         let reason = if began && !waits { "PodInitializing" } else { "ContainerCreating" };
-        refuse(400, &format!("container \"{container}\" in pod \"{pod}\" is waiting to start: {reason}"))
+        refuse(
+            400,
+            &format!("container \"{container}\" in pod \"{pod}\" is waiting to start: {reason}"),
+        )
     };
     newest.ok_or_else(words)
 }
@@ -84,7 +106,8 @@ pub(super) fn running(
         return Err(refuse(404, &format!("pod \"{}\" has no sandbox on this node", target.pod)));
     }
     let newest = attempts(sandboxes, container).pop();
-    let newest = newest.ok_or_else(|| refuse(404, &format!("container not found (\"{container}\")")))?;
+    let newest =
+        newest.ok_or_else(|| refuse(404, &format!("container not found (\"{container}\")")))?;
     if newest.end.is_some() || newest.started.is_none() {
         let message = format!("container \"{container}\" in pod \"{}\" is not running", target.pod);
         return Err(refuse(400, &message));
@@ -93,10 +116,19 @@ pub(super) fn running(
 }
 
 /// The newest sandbox, if it is running.
-pub(super) fn ready<'a>(sandboxes: &'a [SandboxView], target: &Target) -> Result<&'a SandboxView, StreamReply> {
+pub(super) fn ready<'a>(
+    sandboxes: &'a [SandboxView],
+    target: &Target,
+) -> Result<&'a SandboxView, StreamReply> {
     let (pod, namespace) = (&target.pod, &target.namespace);
-    let newest = sandboxes.last().ok_or_else(|| refuse(404, &format!("pod not found (\"{pod}_{namespace}\")")))?;
-    if newest.ready { Ok(newest) } else { Err(refuse(400, &format!("pod \"{pod}\" is not running"))) }
+    let newest = sandboxes
+        .last()
+        .ok_or_else(|| refuse(404, &format!("pod not found (\"{pod}_{namespace}\")")))?;
+    if newest.ready {
+        Ok(newest)
+    } else {
+        Err(refuse(400, &format!("pod \"{pod}\" is not running")))
+    }
 }
 
 #[cfg(test)]
@@ -135,21 +167,43 @@ mod tests {
             (vec![attempt(0, true, None)], Ok("c0"), Err(none), Ok("c0")),
             (vec![attempt(0, true, Some(0))], Ok("c0"), Err(none), Err(idle)),
             (vec![attempt(0, true, Some(1))], Ok("c0"), Ok("c0"), Err(idle)),
-            (vec![attempt(0, true, Some(0)), attempt(1, false, None)], Ok("c0"), Ok("c0"), Err(idle)),
+            (
+                vec![attempt(0, true, Some(0)), attempt(1, false, None)],
+                Ok("c0"),
+                Ok("c0"),
+                Err(idle),
+            ),
             (vec![attempt(1, true, None), attempt(0, true, Some(1))], Ok("c1"), Ok("c0"), Ok("c1")),
-            (vec![attempt(0, true, Some(1)), attempt(1, true, Some(0))], Ok("c1"), Ok("c0"), Err(idle)),
-            (vec![attempt(0, true, Some(1)), attempt(1, true, Some(1))], Ok("c1"), Ok("c1"), Err(idle)),
+            (
+                vec![attempt(0, true, Some(1)), attempt(1, true, Some(0))],
+                Ok("c1"),
+                Ok("c0"),
+                Err(idle),
+            ),
+            (
+                vec![attempt(0, true, Some(1)), attempt(1, true, Some(1))],
+                Ok("c1"),
+                Ok("c1"),
+                Err(idle),
+            ),
         ];
         for (at, (containers, now, previous, runs)) in table.into_iter().enumerate() {
             let views = [SandboxView { containers, ..SandboxView::default() }];
             let own = |answer: Result<&str, &str>| answer.map(str::to_owned).map_err(str::to_owned);
             assert_eq!(words(log_source(&views, &target, "c", false)), own(now), "log of {at}");
-            assert_eq!(words(log_source(&views, &target, "c", true)), own(previous), "previous of {at}");
+            assert_eq!(
+                words(log_source(&views, &target, "c", true)),
+                own(previous),
+                "previous of {at}"
+            );
             assert_eq!(words(running(&views, &target, "c")), own(runs), "running of {at}");
         }
         let other = ContainerView { name: "init".into(), ..attempt(0, true, None) };
         let views = [SandboxView { containers: vec![other], ..SandboxView::default() }];
-        assert!(words(log_source(&views, &target, "c", false)).is_err_and(|error| error.ends_with("PodInitializing")));
+        assert!(
+            words(log_source(&views, &target, "c", false))
+                .is_err_and(|error| error.ends_with("PodInitializing"))
+        );
     }
 
     #[test]
@@ -163,7 +217,14 @@ mod tests {
             attempt,
             ..SandboxView::default()
         };
-        let all = || vec![view("a", "p", 1, 0), view("b", "p", 3, 1), view("b", "p", 2, 0), view("c", "q", 9, 0)];
+        let all = || {
+            vec![
+                view("a", "p", 1, 0),
+                view("b", "p", 3, 1),
+                view("b", "p", 2, 0),
+                view("c", "q", 9, 0),
+            ]
+        };
         let ids = |uid: &str, pod: &str| {
             let target = Target { namespace: "d".into(), pod: pod.into(), uid: uid.into() };
             target.of(all()).into_iter().map(|view| view.id).collect::<Vec<_>>()

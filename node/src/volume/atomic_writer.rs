@@ -1,5 +1,6 @@
-//! Updates the files of a volume atomically (Kubernetes' `AtomicWriter`): a timestamped directory, the symlink `..data`
-//! to it, and a symlink through `..data` for each name. Programs rely on this layout.
+//! Updates the files of a volume atomically (Kubernetes' `AtomicWriter`): a timestamped directory,
+//! the symlink `..data` to it, and a symlink through `..data` for each name. Programs rely on this
+//! layout.
 use super::mount;
 use crate::pod::volume_files::{File, Files};
 use model::revision::Millis;
@@ -16,7 +17,8 @@ const DATA_NEW: &str = "..data_tmp";
 /// # Errors
 /// On an I/O error.
 pub(super) fn write(location: &Path, files: &Files, group: Option<u32>) -> Result<(), String> {
-    update(location, files, group).map_err(|error| format!("cannot write {}: {error}", location.display()))
+    update(location, files, group)
+        .map_err(|error| format!("cannot write {}: {error}", location.display()))
 }
 
 /// Mounts a tmpfs for Secrets and tokens, if mounting is allowed and the directory is empty.
@@ -69,7 +71,9 @@ fn mode(file: &File, group: Option<u32>) -> u32 {
 
 fn is_up_to_date(current: &Path, files: &Files, group: Option<u32>) -> bool {
     let mut existing = BTreeSet::new();
-    if list_files(current, Path::new(""), &mut existing).is_err() || !files.keys().eq(existing.iter()) {
+    if list_files(current, Path::new(""), &mut existing).is_err()
+        || !files.keys().eq(existing.iter())
+    {
         return false;
     }
     files.iter().all(|(path, file)| {
@@ -103,7 +107,11 @@ fn write_files(fresh: &Path, files: &Files, group: Option<u32>) -> io::Result<()
     directory(fresh, group)?;
     for (path, file) in files {
         let location = fresh.join(path);
-        let parents: Vec<_> = Path::new(path).ancestors().skip(1).filter(|part| !part.as_os_str().is_empty()).collect();
+        let parents: Vec<_> = Path::new(path)
+            .ancestors()
+            .skip(1)
+            .filter(|part| !part.as_os_str().is_empty())
+            .collect();
         for parent in parents.into_iter().rev() {
             if made.insert(parent.to_owned()) {
                 directory(&fresh.join(parent), group)?;
@@ -126,7 +134,8 @@ fn directory(path: &Path, group: Option<u32>) -> io::Result<()> {
     mount::directory(path, if group.is_some() { 0o2755 } else { 0o755 })
 }
 
-/// Creates the visible symlinks and removes outdated entries. This also completes an update that a crash interrupted.
+/// Creates the visible symlinks and removes outdated entries. This also completes an update that a
+/// crash interrupted.
 fn sync_links(location: &Path, files: &Files) -> io::Result<()> {
     let tops: BTreeSet<&str> = files.keys().filter_map(|path| path.split('/').next()).collect();
     for top in &tops {
@@ -142,7 +151,9 @@ fn sync_links(location: &Path, files: &Files) -> io::Result<()> {
     for entry in std::fs::read_dir(location)? {
         let entry = entry?;
         let name = entry.file_name();
-        let kept = name == DATA || name == current.as_os_str() || name.to_str().is_some_and(|name| tops.contains(name));
+        let kept = name == DATA
+            || name == current.as_os_str()
+            || name.to_str().is_some_and(|name| tops.contains(name));
         match (kept, entry.file_type()?.is_dir()) {
             (true, _) => {}
             (false, true) => std::fs::remove_dir_all(entry.path())?,

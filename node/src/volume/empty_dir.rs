@@ -9,7 +9,9 @@ use std::path::Path;
 /// If the medium is unsupported, the size limit is invalid, or a system call fails.
 pub(super) fn make(mount_point: &Path, empty: &EmptyDir, group: Option<u32>) -> Result<(), String> {
     let fresh = std::fs::symlink_metadata(mount_point).is_err();
-    let made = || directory(mount_point, group).map_err(|error| format!("{}: {error}", mount_point.display()));
+    let made = || {
+        directory(mount_point, group).map_err(|error| format!("{}: {error}", mount_point.display()))
+    };
     match empty.medium.as_str() {
         "" => made(),
         "Memory" => {
@@ -20,11 +22,17 @@ pub(super) fn make(mount_point: &Path, empty: &EmptyDir, group: Option<u32>) -> 
                 && !mount::tmpfs(mount_point, mode(group), group, limit)?
                 && fresh
             {
-                tracing::warn!(volume = %mount_point.display(), "mounting tmpfs is not permitted: an emptyDir with medium Memory is stored on disk");
+                tracing::warn!(
+                    volume = %mount_point.display(),
+                    "mounting tmpfs is not permitted: an emptyDir with medium Memory is stored on \
+                     disk"
+                );
             }
             Ok(())
         }
-        medium => Err(format!("the medium {medium:?} of an emptyDir is not supported by this node")),
+        medium => {
+            Err(format!("the medium {medium:?} of an emptyDir is not supported by this node"))
+        }
     }
 }
 
@@ -38,7 +46,8 @@ fn mode(group: Option<u32>) -> u32 {
     if group.is_some() { 0o2777 } else { 0o777 }
 }
 
-/// Creates the directory under a temporary name and renames it, so that it never has a wrong owner or mode.
+/// Creates the directory under a temporary name and renames it, so that it never has a wrong owner
+/// or mode.
 pub(super) fn directory(mount_point: &Path, group: Option<u32>) -> io::Result<()> {
     match std::fs::symlink_metadata(mount_point) {
         Ok(meta) if meta.is_dir() => return Ok(()),

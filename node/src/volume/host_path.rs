@@ -1,4 +1,5 @@
-//! `hostPath` volumes: checks the path's type, and creates the path if the type allows it. Nothing is ever removed.
+//! `hostPath` volumes: checks the path's type, and creates the path if the type allows it. Nothing
+//! is ever removed.
 use crate::pod::spec::HostPath;
 use std::fs::{File, FileType};
 use std::io::ErrorKind;
@@ -9,13 +10,18 @@ use std::path::{Component, Path};
 /// The kubelet's message if the path has another type.
 pub(super) fn check(host: &HostPath) -> Result<(), String> {
     let path = Path::new(&host.path);
-    if !path.is_absolute() || path.components().any(|part| part == Component::ParentDir) || host.path.contains('\0') {
+    if !path.is_absolute()
+        || path.components().any(|part| part == Component::ParentDir)
+        || host.path.contains('\0')
+    {
         return Err(format!("hostPath {:?} must be an absolute path without '..'", host.path));
     }
     let failed = |error: std::io::Error| format!("hostPath {}: {error}", path.display());
     let kind: Option<FileType> = match std::fs::metadata(path) {
         Ok(meta) => Some(meta.file_type()),
-        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => None,
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
+            None
+        }
         Err(error) => return Err(failed(error)),
     };
     let must = |fine: fn(&FileType) -> bool, words: &str| match kind.as_ref().is_some_and(fine) {

@@ -24,17 +24,21 @@ pub(super) fn make(mount_point: &Path, layers: Option<&[PathBuf]>) -> Result<(),
         // An overlay without an upper directory needs at least two lower ones.
         let none = mount_point.with_file_name(".none");
         mount::directory(&none, 0o755).map_err(failed)?;
-        let opened = layers.iter().chain([&none]).map(|layer| open(layer)).collect::<io::Result<Vec<_>>>();
+        let opened =
+            layers.iter().chain([&none]).map(|layer| open(layer)).collect::<io::Result<Vec<_>>>();
         // Use descriptors, because full paths may not fit into one page of mount options.
         let opened = opened.map_err(failed)?;
-        let lowers: Vec<String> = opened.iter().map(|layer| format!("/proc/self/fd/{}", layer.as_raw_fd())).collect();
+        let lowers: Vec<String> =
+            opened.iter().map(|layer| format!("/proc/self/fd/{}", layer.as_raw_fd())).collect();
         if mount::overlay(mount_point, &lowers)? {
             return Ok(());
         }
     }
     // Mounting is not allowed: copy the layers, and rename so that the volume appears atomically.
-    let temporary =
-        mount_point.with_file_name(format!(".{}.new", mount_point.file_name().unwrap_or_default().to_string_lossy()));
+    let temporary = mount_point.with_file_name(format!(
+        ".{}.new",
+        mount_point.file_name().unwrap_or_default().to_string_lossy()
+    ));
     let copied = layers.iter().rev().try_for_each(|layer| process::merge(layer, &temporary));
     copied.and_then(|()| std::fs::rename(&temporary, mount_point)).map_err(failed)
 }

@@ -24,8 +24,14 @@ pub(super) fn directory(path: &Path, mode: u32) -> io::Result<()> {
     std::fs::set_permissions(path, Permissions::from_mode(mode))
 }
 
-/// Mounts a tmpfs, of the kernel's default size if there is no limit. Returns false if mounting is not permitted.
-pub(super) fn tmpfs(mount_point: &Path, mode: u32, group: Option<u32>, limit: Option<u64>) -> Result<bool, String> {
+/// Mounts a tmpfs, of the kernel's default size if there is no limit. Returns false if mounting is
+/// not permitted.
+pub(super) fn tmpfs(
+    mount_point: &Path,
+    mode: u32,
+    group: Option<u32>,
+    limit: Option<u64>,
+) -> Result<bool, String> {
     let mut options = format!("mode={mode:04o}");
     if let Some(group) = group {
         options += &format!(",gid={group}");
@@ -34,11 +40,14 @@ pub(super) fn tmpfs(mount_point: &Path, mode: u32, group: Option<u32>, limit: Op
         options += &format!(",size={bytes}");
     }
     let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV;
-    allowed(mount(Some("tmpfs"), mount_point, Some("tmpfs"), flags, Some(options.as_str())), mount_point)
+    allowed(
+        mount(Some("tmpfs"), mount_point, Some("tmpfs"), flags, Some(options.as_str())),
+        mount_point,
+    )
 }
 
-/// Makes `dir` a shared mount, so that later mounts under it propagate into the mount namespaces of running shims. With
-/// systemd all mounts are shared already.
+/// Makes `dir` a shared mount, so that later mounts under it propagate into the mount namespaces of
+/// running shims. With systemd all mounts are shared already.
 pub(super) fn share(dir: &Path) -> Result<(), String> {
     // Pods are set up in parallel, and each would otherwise add a mount of its own.
     static ONE_AT_A_TIME: std::sync::Mutex<()> = std::sync::Mutex::new(());
@@ -54,11 +63,15 @@ pub(super) fn share(dir: &Path) -> Result<(), String> {
     Ok(())
 }
 
-/// Mounts a read-only overlay, the first directory on top. Returns false if mounting is not permitted.
+/// Mounts a read-only overlay, the first directory on top. Returns false if mounting is not
+/// permitted.
 pub(super) fn overlay(mount_point: &Path, lowers: &[String]) -> Result<bool, String> {
     let options = format!("lowerdir={}", lowers.join(":"));
     let flags = MsFlags::MS_RDONLY | MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
-    allowed(mount(Some("overlay"), mount_point, Some("overlay"), flags, Some(options.as_str())), mount_point)
+    allowed(
+        mount(Some("overlay"), mount_point, Some("overlay"), flags, Some(options.as_str())),
+        mount_point,
+    )
 }
 
 /// Bind-mounts `handle`, replacing any previous mount. Returns false if mounting is not permitted.
@@ -76,10 +89,18 @@ pub(super) fn bind(handle: &OwnedFd, mount_point: &Path) -> Result<bool, String>
     }
     match is_dir {
         true => directory(mount_point, 0o755).map_err(failed)?,
-        false => File::options().create(true).append(true).open(mount_point).map(|_| ()).map_err(failed)?,
+        false => File::options()
+            .create(true)
+            .append(true)
+            .open(mount_point)
+            .map(|_| ())
+            .map_err(failed)?,
     }
     let source = format!("/proc/self/fd/{}", handle.as_raw_fd());
-    allowed(mount(Some(source.as_str()), mount_point, None::<&str>, MsFlags::MS_BIND, None::<&str>), mount_point)
+    allowed(
+        mount(Some(source.as_str()), mount_point, None::<&str>, MsFlags::MS_BIND, None::<&str>),
+        mount_point,
+    )
 }
 
 fn allowed(done: nix::Result<()>, mount_point: &Path) -> Result<bool, String> {
@@ -136,16 +157,22 @@ pub(super) fn shared(dir: &Path) -> Result<bool, String> {
     let dir = dir.canonicalize().map_err(|error| format!("{}: {error}", dir.display()))?;
     let holding = table()?.into_iter().filter(|(mount_point, _)| dir.starts_with(mount_point));
     // Of several mounts at one path, the last is visible.
-    Ok(holding.max_by_key(|(mount_point, _)| mount_point.components().count()).is_some_and(|(_, shared)| shared))
+    Ok(holding
+        .max_by_key(|(mount_point, _)| mount_point.components().count())
+        .is_some_and(|(_, shared)| shared))
 }
 
 /// Every mount in the order of mounting, and whether it is shared (proc_pid_mountinfo(5)).
 fn table() -> Result<Vec<(PathBuf, bool)>, String> {
-    let table = std::fs::read("/proc/self/mountinfo").map_err(|error| format!("cannot read the mounts: {error}"))?;
+    let table = std::fs::read("/proc/self/mountinfo")
+        .map_err(|error| format!("cannot read the mounts: {error}"))?;
     let read = |line: &[u8]| {
         let mut fields = line.split(|byte| *byte == b' ').skip(4);
         let mount_point = PathBuf::from(std::ffi::OsString::from_vec(unescaped(fields.next()?)));
-        let shared = fields.skip(1).take_while(|field| *field != b"-").any(|field| field.starts_with(b"shared:"));
+        let shared = fields
+            .skip(1)
+            .take_while(|field| *field != b"-")
+            .any(|field| field.starts_with(b"shared:"));
         Some((mount_point, shared))
     };
     Ok(table.split(|byte| *byte == b'\n').filter_map(read).collect())
@@ -157,8 +184,13 @@ fn unescaped(text: &[u8]) -> Vec<u8> {
     let mut rest = text;
     while let [first, after @ ..] = rest {
         let code = match after.first_chunk::<3>() {
-            Some(digits) if *first == b'\\' && digits.iter().all(|digit| (b'0'..=b'7').contains(digit)) => {
-                u8::try_from(digits.iter().fold(0_u32, |sum, digit| sum * 8 + u32::from(digit - b'0'))).ok()
+            Some(digits)
+                if *first == b'\\' && digits.iter().all(|digit| (b'0'..=b'7').contains(digit)) =>
+            {
+                u8::try_from(
+                    digits.iter().fold(0_u32, |sum, digit| sum * 8 + u32::from(digit - b'0')),
+                )
+                .ok()
             }
             _ => None,
         };

@@ -1,4 +1,5 @@
-//! Opens a subPath one component at a time, so that a container's symlinks cannot lead outside the volume.
+//! Opens a subPath one component at a time, so that a container's symlinks cannot lead outside the
+//! volume.
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, openat};
 use nix::sys::stat::{Mode, mkdirat};
@@ -14,25 +15,35 @@ pub(crate) struct OpenedSubPath {
     pub(crate) path: PathBuf,
 }
 
-/// Opens `sub_path` under `base`. With `create`, missing directories are created with the mode of `base`.
+/// Opens `sub_path` under `base`. With `create`, missing directories are created with the mode of
+/// `base`.
 ///
 /// # Errors
-/// If the path is absolute, contains `..`, leaves `base` through a symlink, or changes during the call.
+/// If the path is absolute, contains `..`, leaves `base` through a symlink, or changes during the
+/// call.
 pub(crate) fn open(base: &Path, sub_path: &str, create: bool) -> Result<OpenedSubPath, String> {
     let sub_path = Path::new(sub_path);
     for component in sub_path.components() {
         match component {
             Component::Normal(_) | Component::CurDir => {}
-            Component::ParentDir => return Err(format!("subPath {}: must not contain '..'", sub_path.display())),
+            Component::ParentDir => {
+                return Err(format!("subPath {}: must not contain '..'", sub_path.display()));
+            }
             Component::RootDir | Component::Prefix(_) => {
-                return Err(format!("subPath {}: must not be an absolute path", sub_path.display()));
+                return Err(format!(
+                    "subPath {}: must not be an absolute path",
+                    sub_path.display()
+                ));
             }
         }
     }
     let failed = |what: &Path, error: std::io::Error| format!("{}: {error}", what.display());
     let base = base.canonicalize().map_err(|error| failed(base, error))?;
     let existing = existing_prefix(&base, sub_path);
-    let full = base.join(&existing).canonicalize().map_err(|error| failed(&base.join(&existing), error))?;
+    let full = base
+        .join(&existing)
+        .canonicalize()
+        .map_err(|error| failed(&base.join(&existing), error))?;
     let Ok(inside) = full.strip_prefix(&base) else {
         return Err(format!("subpath {:?} not within volume path {:?}", full, base));
     };
@@ -47,7 +58,10 @@ pub(crate) fn open(base: &Path, sub_path: &str, create: bool) -> Result<OpenedSu
         handle = openat(handle.as_fd(), name.as_os_str(), look, Mode::empty())
             .map_err(|error| format!("{}: {error}", full.display()))?;
         if is_symlink(&handle)? {
-            return Err(format!("{} was replaced by a symlink while it was opened", full.display()));
+            return Err(format!(
+                "{} was replaced by a symlink while it was opened",
+                full.display()
+            ));
         }
     }
     let missing = sub_path.strip_prefix(&existing).unwrap_or(Path::new(""));
@@ -58,14 +72,17 @@ pub(crate) fn open(base: &Path, sub_path: &str, create: bool) -> Result<OpenedSu
         return Err(format!("subPath {} does not exist", sub_path.display()));
     }
     let mode = std::fs::metadata(&base).map_err(|error| failed(&base, error))?.permissions();
-    let made = create_dirs(handle, missing, &mode).map_err(|error| failed(&full.join(missing), error))?;
+    let made =
+        create_dirs(handle, missing, &mode).map_err(|error| failed(&full.join(missing), error))?;
     Ok(OpenedSubPath { handle: made, path: full.join(missing) })
 }
 
 /// The longest existing prefix of `sub_path`. A dangling symlink counts as existing.
 fn existing_prefix(base: &Path, sub_path: &Path) -> PathBuf {
     let mut existing = sub_path.to_owned();
-    while !existing.as_os_str().is_empty() && std::fs::symlink_metadata(base.join(&existing)).is_err() {
+    while !existing.as_os_str().is_empty()
+        && std::fs::symlink_metadata(base.join(&existing)).is_err()
+    {
         existing.pop();
     }
     existing
@@ -76,7 +93,11 @@ fn is_symlink(handle: &OwnedFd) -> Result<bool, String> {
     Ok(meta.st_mode & nix::libc::S_IFMT == nix::libc::S_IFLNK)
 }
 
-fn create_dirs(mut handle: OwnedFd, missing: &Path, mode: &std::fs::Permissions) -> std::io::Result<OwnedFd> {
+fn create_dirs(
+    mut handle: OwnedFd,
+    missing: &Path,
+    mode: &std::fs::Permissions,
+) -> std::io::Result<OwnedFd> {
     for name in missing.components().filter(|part| matches!(part, Component::Normal(_))) {
         let name = name.as_os_str();
         let made = match mkdirat(handle.as_fd(), name, Mode::S_IRWXU) {

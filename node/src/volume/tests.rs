@@ -28,8 +28,13 @@ impl Drop for Fixture {
 }
 
 fn pod(volumes: Value, mounts: Value, security: Value) -> Pod {
-    Pod::read(&json!({"metadata": {"name": "p", "namespace": "d", "uid": "u1"}, "spec": {"volumes": volumes,
-        "securityContext": security, "containers": [{"name": "c", "volumeMounts": mounts}]}}))
+    Pod::read(&json!({
+        "metadata": {"name": "p", "namespace": "d", "uid": "u1"},
+        "spec": {
+            "volumes": volumes, "securityContext": security,
+            "containers": [{"name": "c", "volumeMounts": mounts}],
+        },
+    }))
     .expect("a pod")
 }
 
@@ -49,8 +54,14 @@ fn mode(path: &Path) -> u32 {
 #[test]
 fn files_are_swapped_as_a_whole() {
     let fixture = Fixture::new();
-    let volumes = json!([{"name": "v", "configMap": {"name": "m", "defaultMode": 0o600,
-        "items": [{"key": "a", "path": "a"}, {"key": "b", "path": "deep/b", "mode": 0o640}], "optional": true}}]);
+    let volumes = json!([{
+        "name": "v",
+        "configMap": {
+            "name": "m", "defaultMode": 0o600,
+            "items": [{"key": "a", "path": "a"}, {"key": "b", "path": "deep/b", "mode": 0o640}],
+            "optional": true,
+        },
+    }]);
     let pod = pod(volumes, json!([{"name": "v", "mountPath": "/v"}]), json!({}));
     fixture.volumes.make(&pod, &sources(json!({"a": "1", "b": "2"}))).expect("made");
     let at = fixture.of("v");
@@ -68,7 +79,8 @@ fn files_are_swapped_as_a_whole() {
     symlink("nowhere", at.join("..data_tmp")).expect("made");
     fixture.volumes.make(&pod, &sources(json!({"a": "3"}))).expect("made");
     assert_ne!(data(), first);
-    let mut names: Vec<_> = std::fs::read_dir(&at).expect("reads").flatten().map(|entry| entry.file_name()).collect();
+    let mut names: Vec<_> =
+        std::fs::read_dir(&at).expect("reads").flatten().map(|entry| entry.file_name()).collect();
     names.sort();
     let mut expected = [data().into_os_string(), "..data".into(), "a".into()];
     expected.sort();
@@ -76,7 +88,10 @@ fn files_are_swapped_as_a_whole() {
     assert_eq!(text(&at.join("a")), "3");
 
     let mounts = fixture.volumes.mounts(&pod, &pod.spec.containers[0], &[]).expect("mounts");
-    assert_eq!(mounts, [Mount { source: at, target: "/v".into(), read_only: true, ..Mount::default() }]);
+    assert_eq!(
+        mounts,
+        [Mount { source: at, target: "/v".into(), read_only: true, ..Mount::default() }]
+    );
     assert_eq!(fixture.volumes.uids(), ["u1"]);
     fixture.volumes.remove("u1").expect("removed");
     fixture.volumes.remove("u1").expect("removed twice");
@@ -89,21 +104,37 @@ fn setup_errors_name_the_volume_and_the_cause() {
     let file = fixture.dir.path().join("file");
     std::fs::write(&file, "").expect("writes");
     let table = [
-        (json!({"name": "v", "configMap": {"name": "none"}}), "volume \"v\" : configmap \"none\" not found"),
+        (
+            json!({"name": "v", "configMap": {"name": "none"}}),
+            "volume \"v\" : configmap \"none\" not found",
+        ),
         (json!({"name": "v", "csi": {"driver": "x"}}), "csi is not supported"),
         (json!({"name": "v", "nfs": {"server": "x"}}), "nfs is not supported"),
         (json!({"name": "v", "emptyDir": {"medium": "HugePages"}}), "medium"),
         (json!({"name": "v", "emptyDir": {"medium": "Memory", "sizeLimit": "much"}}), "sizeLimit"),
-        (json!({"name": "v", "hostPath": {"path": file, "type": "Directory"}}), "is not a directory"),
-        (json!({"name": "v", "hostPath": {"path": file, "type": "Socket"}}), "is not a socket file"),
-        (json!({"name": "v", "hostPath": {"path": "/dev/null", "type": "BlockDevice"}}), "is not a block device"),
-        (json!({"name": "v", "hostPath": {"path": file.join("below"), "type": "File"}}), "is not a file"),
+        (
+            json!({"name": "v", "hostPath": {"path": file, "type": "Directory"}}),
+            "is not a directory",
+        ),
+        (
+            json!({"name": "v", "hostPath": {"path": file, "type": "Socket"}}),
+            "is not a socket file",
+        ),
+        (
+            json!({"name": "v", "hostPath": {"path": "/dev/null", "type": "BlockDevice"}}),
+            "is not a block device",
+        ),
+        (
+            json!({"name": "v", "hostPath": {"path": file.join("below"), "type": "File"}}),
+            "is not a file",
+        ),
         (json!({"name": "v", "hostPath": {"path": "a/b"}}), "absolute"),
         (json!({"name": "v", "hostPath": {"path": "/a/../b"}}), "absolute"),
         (json!({"name": "v", "hostPath": {"path": "/", "type": "Tape"}}), "invalid volume type"),
     ];
     for (volume, words) in table {
-        let error = fixture.volumes.make(&pod(json!([volume]), json!([]), json!({})), &Sources::default());
+        let error =
+            fixture.volumes.make(&pod(json!([volume]), json!([]), json!({})), &Sources::default());
         let error = error.expect_err(words);
         assert!(
             error.starts_with("MountVolume.SetUp failed for volume \"v\"") && error.contains(words),
@@ -123,20 +154,32 @@ fn an_image_shows_the_files_of_all_its_layers_and_takes_none() {
         for file in files {
             let location = layer.join(file);
             std::fs::create_dir_all(location.parent().expect("a parent")).expect("makes");
-            std::fs::write(location, layer.file_name().expect("a name").as_encoded_bytes()).expect("writes");
+            std::fs::write(location, layer.file_name().expect("a name").as_encoded_bytes())
+                .expect("writes");
         }
     }
-    let volumes = json!([{"name": "v", "image": {"reference": "i:1"}}, {"name": "w", "image": {"reference": "i:2"}}]);
+    let volumes = json!([
+        {"name": "v", "image": {"reference": "i:1"}},
+        {"name": "w", "image": {"reference": "i:2"}},
+    ]);
     let pod = pod(volumes, json!([{"name": "v", "mountPath": "/v"}]), json!({}));
     let error = fixture.volumes.make(&pod, &Sources::default()).expect_err("the image is not here");
     assert!(error.contains("volume \"v\"") && error.contains("not pulled yet"), "{error}");
-    let images = [("i:1".to_owned(), layers.to_vec()), ("i:2".to_owned(), layers[1..].to_vec())].into();
+    let images =
+        [("i:1".to_owned(), layers.to_vec()), ("i:2".to_owned(), layers[1..].to_vec())].into();
     fixture.volumes.make(&pod, &Sources { images, ..Sources::default() }).expect("made");
     fixture.volumes.make(&pod, &Sources::default()).expect("it stays as it is");
     let at = fixture.of("v");
     assert_eq!((text(&at.join("a")), text(&at.join("c"))), ("top".into(), "bottom".into()));
-    assert_eq!((text(&at.join("dir/b")), text(&fixture.of("w").join("a"))), ("top".into(), "bottom".into()));
-    assert_eq!(std::fs::write(at.join("new"), "").is_err(), mount::is_root(), "only a mount can be read-only");
+    assert_eq!(
+        (text(&at.join("dir/b")), text(&fixture.of("w").join("a"))),
+        ("top".into(), "bottom".into())
+    );
+    assert_eq!(
+        std::fs::write(at.join("new"), "").is_err(),
+        mount::is_root(),
+        "only a mount can be read-only"
+    );
     let mounts = fixture.volumes.mounts(&pod, &pod.spec.containers[0], &[]).expect("mounts");
     assert!(mounts[0].read_only && mounts[0].source == at);
     fixture.volumes.remove("u1").expect("removed");
@@ -149,17 +192,28 @@ fn host_paths_are_checked_and_made() {
     let at = |name: &str| fixture.dir.path().join(name);
     let make = |path: &Path, kind: &str| {
         let volumes = json!([{"name": "v", "hostPath": {"path": path, "type": kind}}]);
-        let pod = pod(volumes, json!([{"name": "v", "mountPath": "v", "readOnly": true}]), json!({}));
+        let pod =
+            pod(volumes, json!([{"name": "v", "mountPath": "v", "readOnly": true}]), json!({}));
         fixture
             .volumes
             .make(&pod, &Sources::default())
             .and_then(|()| fixture.volumes.mounts(&pod, &pod.spec.containers[0], &[]))
     };
-    let expected =
-        |path: &Path| Ok(vec![Mount { source: path.into(), target: "/v".into(), read_only: true, ..Mount::default() }]);
-    for (name, kind) in
-        [("a/b", "DirectoryOrCreate"), ("a/b", "Directory"), ("a/f", "FileOrCreate"), ("a/f", "File"), ("new", "")]
-    {
+    let expected = |path: &Path| {
+        Ok(vec![Mount {
+            source: path.into(),
+            target: "/v".into(),
+            read_only: true,
+            ..Mount::default()
+        }])
+    };
+    for (name, kind) in [
+        ("a/b", "DirectoryOrCreate"),
+        ("a/b", "Directory"),
+        ("a/f", "FileOrCreate"),
+        ("a/f", "File"),
+        ("new", ""),
+    ] {
         assert_eq!(make(&at(name), kind), expected(&at(name)), "{name} {kind}");
     }
     assert_eq!(make(Path::new("/dev/null"), "CharDevice"), expected(Path::new("/dev/null")));
@@ -171,7 +225,10 @@ fn host_paths_are_checked_and_made() {
 #[test]
 fn empty_directories_keep_what_is_in_them() {
     let fixture = Fixture::new();
-    let volumes = json!([{"name": "disk", "emptyDir": {}}, {"name": "memory", "emptyDir": {"medium": "Memory", "sizeLimit": "1Mi"}}]);
+    let volumes = json!([
+        {"name": "disk", "emptyDir": {}},
+        {"name": "memory", "emptyDir": {"medium": "Memory", "sizeLimit": "1Mi"}},
+    ]);
     let root = mount::is_root();
     let pod = pod(volumes, json!([]), json!({"fsGroup": 4_321}));
     fixture.volumes.make(&pod, &Sources::default()).expect("made");
@@ -186,7 +243,11 @@ fn empty_directories_keep_what_is_in_them() {
     }
     fixture.volumes.make(&pod, &Sources::default()).expect("made");
     for name in ["disk", "memory"] {
-        assert_eq!((text(&fixture.of(name).join("kept")), mode(&fixture.of(name))), ("x".into(), 0o700), "{name}");
+        assert_eq!(
+            (text(&fixture.of(name).join("kept")), mode(&fixture.of(name))),
+            ("x".into(), 0o700),
+            "{name}"
+        );
     }
     if mount::mounted(&fixture.of("memory")).expect("known") {
         let much = std::fs::write(fixture.of("memory").join("much"), vec![0; 2 << 20]);
@@ -225,15 +286,23 @@ fn sub_paths_stay_inside() {
     let fixture = Fixture::new();
     let volumes = json!([{"name": "e", "emptyDir": {}}, {"name": "m", "configMap": {"name": "m"}}]);
     let mounts = |name: &str, sub_path: &str, expression: &str| {
-        let mounts = json!([{"name": name, "mountPath": "/x", "subPath": sub_path, "subPathExpr": expression}]);
+        let mounts = json!([{
+            "name": name, "mountPath": "/x", "subPath": sub_path, "subPathExpr": expression,
+        }]);
         let pod = pod(volumes.clone(), mounts, json!({}));
         fixture.volumes.make(&pod, &sources(json!({"a": "1"}))).expect("made");
         let environment = [("POD".to_owned(), "p-1".to_owned())];
-        fixture.volumes.mounts(&pod, &pod.spec.containers[0], &environment).map(|mounts| mounts[0].clone())
+        fixture
+            .volumes
+            .mounts(&pod, &pod.spec.containers[0], &environment)
+            .map(|mounts| mounts[0].clone())
     };
     // The mount's source is the file at the path, with or without a bind mount.
     let same = |mount: &Mount, path: &Path| {
-        let (one, other) = (std::fs::metadata(&mount.source).expect("one"), std::fs::metadata(path).expect("other"));
+        let (one, other) = (
+            std::fs::metadata(&mount.source).expect("one"),
+            std::fs::metadata(path).expect("other"),
+        );
         assert_eq!((one.dev(), one.ino()), (other.dev(), other.ino()), "{}", path.display());
     };
     let made = mounts("e", "new/dir", "").expect("made");
@@ -246,7 +315,8 @@ fn sub_paths_stay_inside() {
 
     let outside = fixture.dir.path().join("outside");
     std::fs::create_dir(&outside).expect("made");
-    let link = |target: &Path, name: &str| symlink(target, fixture.of("e").join(name)).expect("links");
+    let link =
+        |target: &Path, name: &str| symlink(target, fixture.of("e").join(name)).expect("links");
     link(Path::new("new/dir"), "inner");
     link(&outside, "absolute");
     link(Path::new("../../../outside"), "back");
@@ -280,15 +350,25 @@ fn a_bound_host_path_survives_the_removal() {
     let host = fixture.dir.path().join("host");
     std::fs::create_dir_all(host.join("sub")).expect("made");
     std::fs::write(host.join("sub/file"), "x").expect("writes");
-    let mounts = json!([{"name": "h", "mountPath": "/a/b", "subPath": "sub"}, {"name": "h", "mountPath": "/a", "subPath": "sub/file"}]);
+    let mounts = json!([
+        {"name": "h", "mountPath": "/a/b", "subPath": "sub"},
+        {"name": "h", "mountPath": "/a", "subPath": "sub/file"},
+    ]);
     let pod = pod(json!([{"name": "h", "hostPath": {"path": host}}]), mounts, json!({}));
     fixture.volumes.make(&pod, &Sources::default()).expect("made");
     let mut last = Vec::new();
     for _ in 0..2 {
         last = fixture.volumes.mounts(&pod, &pod.spec.containers[0], &[]).expect("mounts");
     }
-    assert_eq!(last.iter().map(|mount| mount.target.as_str()).collect::<Vec<_>>(), ["/a", "/a/b"], "outer first");
-    assert_eq!((text(&last[0].source), text(&last[1].source.join("file"))), ("x".into(), "x".into()));
+    assert_eq!(
+        last.iter().map(|mount| mount.target.as_str()).collect::<Vec<_>>(),
+        ["/a", "/a/b"],
+        "outer first"
+    );
+    assert_eq!(
+        (text(&last[0].source), text(&last[1].source.join("file"))),
+        ("x".into(), "x".into())
+    );
     fixture.volumes.remove("u1").expect("removed");
     assert_eq!(text(&host.join("sub/file")), "x");
     assert!(!fixture.of("").exists());
@@ -298,11 +378,15 @@ fn a_bound_host_path_survives_the_removal() {
 fn secrets_are_not_on_the_disk() {
     let fixture = Fixture::new();
     let of_map = json!({"name": "m", "configMap": {"name": "m"}});
-    let volumes = json!([of_map, {"name": "p", "projected": {"sources": [{"configMap": {"name": "m"}}]}}]);
+    let volumes =
+        json!([of_map, {"name": "p", "projected": {"sources": [{"configMap": {"name": "m"}}]}}]);
     let pod = pod(volumes, json!([]), json!({}));
     for value in ["1", "2"] {
         fixture.volumes.make(&pod, &sources(json!({"a": value}))).expect("made");
-        assert_eq!((text(&fixture.of("m/a")), text(&fixture.of("p/a"))), (value.into(), value.into()));
+        assert_eq!(
+            (text(&fixture.of("m/a")), text(&fixture.of("p/a"))),
+            (value.into(), value.into())
+        );
     }
     assert!(!mount::mounted(&fixture.of("m")).expect("known"));
     match mount::mounted(&fixture.of("p")).expect("known") {
@@ -319,15 +403,19 @@ fn mounts_are_not_propagated_from_a_private_one() {
     let host = fixture.dir.path().join("host");
     std::fs::create_dir(&host).expect("made");
     let none = None::<&str>;
-    if !mount::is_root() || nix::mount::mount(Some(&host), &host, none, nix::mount::MsFlags::MS_BIND, none).is_err() {
+    if !mount::is_root()
+        || nix::mount::mount(Some(&host), &host, none, nix::mount::MsFlags::MS_BIND, none).is_err()
+    {
         return eprintln!("SKIPPED: mounting is not allowed here");
     }
-    let kind = |flags| nix::mount::mount(none, &host, none, flags, none).expect("changes the mount");
+    let kind =
+        |flags| nix::mount::mount(none, &host, none, flags, none).expect("changes the mount");
     for way in ["HostToContainer", "Bidirectional", "None"] {
         let mounts = json!([{"name": "v", "mountPath": "/v", "mountPropagation": way}]);
         let pod = pod(json!([{"name": "v", "hostPath": {"path": host}}]), mounts, json!({}));
         kind(nix::mount::MsFlags::MS_PRIVATE);
-        let refused = fixture.volumes.mounts(&pod, &pod.spec.containers[0], &[]).err().unwrap_or_default();
+        let refused =
+            fixture.volumes.mounts(&pod, &pod.spec.containers[0], &[]).err().unwrap_or_default();
         assert_eq!(refused.contains("is not on a shared mount"), way != "None", "{way}: {refused}");
         kind(nix::mount::MsFlags::MS_SHARED);
         assert!(fixture.volumes.mounts(&pod, &pod.spec.containers[0], &[]).is_ok(), "{way}");

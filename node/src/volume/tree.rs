@@ -1,5 +1,5 @@
-//! Changes the group of a directory tree, or empties it. A container may change the tree meanwhile, so every step goes
-//! through an open handle and no symlink is followed.
+//! Changes the group of a directory tree, or empties it. A container may change the tree meanwhile,
+//! so every step goes through an open handle and no symlink is followed.
 use crate::limits::VOLUME_DEPTH_MAX;
 use nix::fcntl::OFlag;
 use std::cell::Cell;
@@ -23,13 +23,20 @@ pub(super) fn ignore_missing(result: io::Result<()>) -> io::Result<()> {
 /// Receives a file and its depth below the root.
 type Visit<'a> = &'a dyn Fn(&Path, &Metadata, usize) -> io::Result<()>;
 
-/// Calls `enter` before the content of each directory, and `leave` after it and for each file. Symlinks are left out.
+/// Calls `enter` before the content of each directory, and `leave` after it and for each file.
+/// Symlinks are left out.
 fn walk(path: &Path, depth: usize, enter: Visit<'_>, leave: Visit<'_>) -> io::Result<()> {
     if depth > VOLUME_DEPTH_MAX {
-        return Err(io::Error::other(format!("directories are nested deeper than {VOLUME_DEPTH_MAX} levels")));
+        return Err(io::Error::other(format!(
+            "directories are nested deeper than {VOLUME_DEPTH_MAX} levels"
+        )));
     }
-    let file = File::options().read(true).custom_flags((OFlag::O_PATH | OFlag::O_NOFOLLOW).bits()).open(path)?;
-    let (handle, meta) = (PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd())), file.metadata()?);
+    let file = File::options()
+        .read(true)
+        .custom_flags((OFlag::O_PATH | OFlag::O_NOFOLLOW).bits())
+        .open(path)?;
+    let (handle, meta) =
+        (PathBuf::from(format!("/proc/self/fd/{}", file.as_raw_fd())), file.metadata()?);
     if meta.is_dir() {
         enter(&handle, &meta, depth)?;
         for entry in fs::read_dir(&handle)? {
@@ -39,7 +46,8 @@ fn walk(path: &Path, depth: usize, enter: Visit<'_>, leave: Visit<'_>) -> io::Re
     if meta.is_symlink() { Ok(()) } else { leave(&handle, &meta, depth) }
 }
 
-/// The permissions that an `fsGroup` adds. New files inherit the group of a directory with the setgid bit.
+/// The permissions that an `fsGroup` adds. New files inherit the group of a directory with the
+/// setgid bit.
 fn group_mode(meta: &Metadata) -> u32 {
     if meta.is_dir() { 0o2770 } else { 0o660 }
 }
@@ -49,15 +57,20 @@ pub(super) fn has_group(meta: &Metadata, group: u32) -> bool {
     meta.gid() == group && meta.mode() & group_mode(meta) == group_mode(meta)
 }
 
-/// Gives the tree to `group`. The root changes last, so `OnRootMismatch` notices an interrupted call.
+/// Gives the tree to `group`. The root changes last, so `OnRootMismatch` notices an interrupted
+/// call.
 pub(super) fn set_group(root: &Path, group: u32) -> io::Result<()> {
     walk(root, 0, &|_, _, _| Ok(()), &|file, meta, _| {
         if has_group(meta, group) {
             return Ok(());
         }
         std::os::unix::fs::chown(file, None, Some(group))?;
-        // The kernel has just cleared the setuid and setgid bits of a program, and they must stay cleared.
-        fs::set_permissions(file, Permissions::from_mode(fs::metadata(file)?.mode() | group_mode(meta)))
+        // The kernel has just cleared the setuid and setgid bits of a program, and they must stay
+        // cleared.
+        fs::set_permissions(
+            file,
+            Permissions::from_mode(fs::metadata(file)?.mode() | group_mode(meta)),
+        )
     })
 }
 
@@ -70,7 +83,12 @@ pub(super) fn empty(root: &Path) -> io::Result<()> {
             fs::set_permissions(dir, Permissions::from_mode(meta.mode() | 0o700))?;
         }
         // Deeper files move to the root, where the next pass finds them.
-        for entry in (depth == VOLUME_DEPTH_MAX).then(|| fs::read_dir(dir)).transpose()?.into_iter().flatten() {
+        for entry in (depth == VOLUME_DEPTH_MAX)
+            .then(|| fs::read_dir(dir))
+            .transpose()?
+            .into_iter()
+            .flatten()
+        {
             fs::rename(entry?.path(), root.join(rt::unique().to_string()))?;
             moved.set(true);
         }

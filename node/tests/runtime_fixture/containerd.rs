@@ -1,5 +1,5 @@
-//! A private containerd with its own root, state, socket and pod network. Needs root, and the programs of Debian's
-//! packages `containerd` and `containernetworking-plugins`.
+//! A private containerd with its own root, state, socket and pod network. Needs root, and the
+//! programs of Debian's packages `containerd` and `containernetworking-plugins`.
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -24,14 +24,24 @@ impl Containerd {
                 return Err(format!("needs {tool}"));
             }
         }
-        let plugins = ["/usr/lib/cni", "/opt/cni/bin"].into_iter().find(|dir| Path::new(dir).join("bridge").exists());
+        let plugins = ["/usr/lib/cni", "/opt/cni/bin"]
+            .into_iter()
+            .find(|dir| Path::new(dir).join("bridge").exists());
         let plugins = plugins.ok_or("needs the CNI plugins")?;
-        let (bridge, words) = (format!("rc{}", std::process::id()), |error: std::io::Error| error.to_string());
+        let (bridge, words) =
+            (format!("rc{}", std::process::id()), |error: std::io::Error| error.to_string());
         std::fs::create_dir_all(dir.join("cni")).map_err(words)?;
         if network {
-            let network = serde_json::json!({"cniVersion": "0.4.0", "name": "test", "plugins": [{
-                "type": "bridge", "bridge": bridge, "isGateway": true,
-                "ipam": {"type": "host-local", "dataDir": dir.join("ipam"), "ranges": [[{"subnet": "10.244.201.0/24"}]]}}]});
+            let network = serde_json::json!({
+                "cniVersion": "0.4.0", "name": "test",
+                "plugins": [{
+                    "type": "bridge", "bridge": bridge, "isGateway": true,
+                    "ipam": {
+                        "type": "host-local", "dataDir": dir.join("ipam"),
+                        "ranges": [[{"subnet": "10.244.201.0/24"}]],
+                    },
+                }],
+            });
             std::fs::write(dir.join("cni/10-test.conflist"), network.to_string()).map_err(words)?;
         }
         std::fs::write(dir.join("config.toml"), config(dir, plugins)).map_err(words)?;
@@ -46,9 +56,10 @@ impl Containerd {
             .map_err(words)?;
         let containerd = Self { dir: dir.to_owned(), bridge, child };
         containerd.wait().await?;
-        for (file, name, command) in
-            [("busybox", super::IMAGE, &["/bin/sh"][..]), ("pause", PAUSE, &["/bin/busybox", "sleep", "1000000"])]
-        {
+        for (file, name, command) in [
+            ("busybox", super::IMAGE, &["/bin/sh"][..]),
+            ("pause", PAUSE, &["/bin/busybox", "sleep", "1000000"]),
+        ] {
             let archive = dir.join(file).with_extension("tar");
             super::busybox_with_command(&archive, name, command)?;
             containerd.ctr(&["images", "import", &archive.display().to_string()])?;
@@ -63,8 +74,12 @@ impl Containerd {
     /// The process that holds the namespaces of a sandbox.
     #[allow(dead_code, reason = "each test file uses its part")]
     pub(crate) fn process(&self, sandbox: &str) -> Option<u32> {
-        let output =
-            Command::new("ctr").arg("-a").arg(self.socket()).args(["-n", "k8s.io", "tasks", "ls"]).output().ok()?;
+        let output = Command::new("ctr")
+            .arg("-a")
+            .arg(self.socket())
+            .args(["-n", "k8s.io", "tasks", "ls"])
+            .output()
+            .ok()?;
         let output = String::from_utf8_lossy(&output.stdout).into_owned();
         let words = output.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
         words.into_iter().find(|words| words.first() == Some(&sandbox))?.get(1)?.parse().ok()
@@ -83,7 +98,12 @@ impl Containerd {
     }
 
     fn ctr(&self, args: &[&str]) -> Result<(), String> {
-        let output = Command::new("ctr").arg("-a").arg(self.socket()).args(["-n", "k8s.io"]).args(args).output();
+        let output = Command::new("ctr")
+            .arg("-a")
+            .arg(self.socket())
+            .args(["-n", "k8s.io"])
+            .args(args)
+            .output();
         let output = output.map_err(|error| error.to_string())?;
         match output.status.success() {
             true => Ok(()),
@@ -95,9 +115,14 @@ impl Containerd {
 impl Drop for Containerd {
     fn drop(&mut self) {
         // Kill the tasks of a failed test first: their shims would outlive containerd.
-        let tasks =
-            Command::new("ctr").arg("-a").arg(self.socket()).args(["-n", "k8s.io", "tasks", "ls", "-q"]).output();
-        for task in String::from_utf8_lossy(&tasks.map(|output| output.stdout).unwrap_or_default()).lines() {
+        let tasks = Command::new("ctr")
+            .arg("-a")
+            .arg(self.socket())
+            .args(["-n", "k8s.io", "tasks", "ls", "-q"])
+            .output();
+        for task in
+            String::from_utf8_lossy(&tasks.map(|output| output.stdout).unwrap_or_default()).lines()
+        {
             let _ = self.ctr(&["tasks", "rm", "-f", task]);
         }
         let _ = self.child.kill();
@@ -106,7 +131,8 @@ impl Drop for Containerd {
     }
 }
 
-/// Sets `restrict_oom_score_adj`, without which sandboxes need the capability to lower the OOM score.
+/// Sets `restrict_oom_score_adj`, without which sandboxes need the capability to lower the OOM
+/// score.
 fn config(dir: &Path, plugins: &str) -> String {
     let dir = dir.display();
     format!(

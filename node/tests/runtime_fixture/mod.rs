@@ -1,5 +1,5 @@
-//! The fixture of runtime tests: a directory, a locally built busybox image, and each runtime that this machine
-//! supports.
+//! The fixture of runtime tests: a directory, a locally built busybox image, and each runtime that
+//! this machine supports.
 pub(crate) mod containerd;
 
 use containerd::Containerd;
@@ -76,7 +76,9 @@ impl RuntimeFixture {
             Kind::Embedded { engine, network } => (*engine, network.clone()),
             Kind::Cri(containerd) => {
                 let made = Cri::open(&containerd.socket()).await;
-                return made.map(|runtime| Box::new(runtime) as Box<dyn Runtime>).map_err(|error| error.to_string());
+                return made
+                    .map(|runtime| Box::new(runtime) as Box<dyn Runtime>)
+                    .map_err(|error| error.to_string());
             }
         };
         let images = Arc::new(ImageStore::open(&self.dir.path().join("images"), &shim())?);
@@ -95,7 +97,8 @@ pub(crate) fn shim() -> PathBuf {
     PathBuf::from(env!("CARGO_BIN_EXE_rutter-shim"))
 }
 
-/// The first of `files` that exists in the cgroup of a container or pod. The names differ between cgroup v1 and v2.
+/// The first of `files` that exists in the cgroup of a container or pod. The names differ between
+/// cgroup v1 and v2.
 #[allow(dead_code, reason = "each test file uses its part")]
 pub(crate) fn cgroup_file(container: &str, files: &[&str]) -> Option<PathBuf> {
     let mut dirs = vec![PathBuf::from("/sys/fs/cgroup")];
@@ -106,7 +109,8 @@ pub(crate) fn cgroup_file(container: &str, files: &[&str]) -> Option<PathBuf> {
                 return found;
             }
         }
-        let below = std::fs::read_dir(&dir).into_iter().flatten().flatten().map(|entry| entry.path());
+        let below =
+            std::fs::read_dir(&dir).into_iter().flatten().flatten().map(|entry| entry.path());
         dirs.extend(below.filter(|path| path.is_dir() && !path.is_symlink()));
     }
     None
@@ -127,7 +131,11 @@ pub(crate) fn kill_shim(sandbox: &str) {
         let words = String::from_utf8_lossy(&words).into_owned();
         let pid = process.file_name().to_str().and_then(|name| name.parse().ok());
         if let Some(pid) = pid.filter(|_| words.contains("pod-shim") && words.contains(sandbox)) {
-            nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid), nix::sys::signal::Signal::SIGKILL).expect("kills");
+            nix::sys::signal::kill(
+                nix::unistd::Pid::from_raw(pid),
+                nix::sys::signal::Signal::SIGKILL,
+            )
+            .expect("kills");
         }
     }
 }
@@ -148,7 +156,10 @@ fn busybox_with_command(path: &Path, name: &str, command: &[&str]) -> Result<(),
         .iter()
         .find(|path| Path::new(path).exists())
         .ok_or("needs busybox-static")?;
-    let list = std::process::Command::new(binary).arg("--list").output().map_err(|error| error.to_string())?;
+    let list = std::process::Command::new(binary)
+        .arg("--list")
+        .output()
+        .map_err(|error| error.to_string())?;
     let mut layer = tar::Builder::new(Vec::new());
     let mut header = tar::Header::new_gnu();
     header.set_uid(0);
@@ -167,22 +178,42 @@ fn busybox_with_command(path: &Path, name: &str, command: &[&str]) -> Result<(),
     for name in String::from_utf8_lossy(&list.stdout).lines().filter(|name| *name != "busybox") {
         header.set_entry_type(tar::EntryType::Symlink);
         header.set_size(0);
-        layer.append_link(&mut header, format!("bin/{name}"), "busybox").map_err(|error| error.to_string())?;
+        layer
+            .append_link(&mut header, format!("bin/{name}"), "busybox")
+            .map_err(|error| error.to_string())?;
     }
     let layer = layer.into_inner().map_err(|error| error.to_string())?;
     let digest = |bytes: &[u8]| node::image::digest_of(bytes);
-    let config = json!({"architecture": node::image::architecture(), "os": "linux", "config": {"Env": ["PATH=/bin"], "Cmd": command},
-        "rootfs": {"type": "layers", "diff_ids": [digest(&layer)]}})
+    let config = json!({
+        "architecture": node::image::architecture(), "os": "linux",
+        "config": {"Env": ["PATH=/bin"], "Cmd": command},
+        "rootfs": {"type": "layers", "diff_ids": [digest(&layer)]},
+    })
     .to_string();
-    let manifest = json!({"schemaVersion": 2, "mediaType": "application/vnd.oci.image.manifest.v1+json",
-        "config": {"mediaType": "application/vnd.oci.image.config.v1+json", "digest": digest(config.as_bytes()), "size": config.len()},
-        "layers": [{"mediaType": "application/vnd.oci.image.layer.v1.tar", "digest": digest(&layer), "size": layer.len()}]})
+    let manifest = json!({
+        "schemaVersion": 2, "mediaType": "application/vnd.oci.image.manifest.v1+json",
+        "config": {
+            "mediaType": "application/vnd.oci.image.config.v1+json",
+            "digest": digest(config.as_bytes()), "size": config.len(),
+        },
+        "layers": [{
+            "mediaType": "application/vnd.oci.image.layer.v1.tar", "digest": digest(&layer),
+            "size": layer.len(),
+        }],
+    })
     .to_string();
-    let index = json!({"schemaVersion": 2, "manifests": [{"mediaType": "application/vnd.oci.image.manifest.v1+json",
-        "digest": digest(manifest.as_bytes()), "size": manifest.len(), "platform": {"os": "linux", "architecture": node::image::architecture()},
-        "annotations": {"io.containerd.image.name": name}}]})
+    let index = json!({
+        "schemaVersion": 2,
+        "manifests": [{
+            "mediaType": "application/vnd.oci.image.manifest.v1+json",
+            "digest": digest(manifest.as_bytes()), "size": manifest.len(),
+            "platform": {"os": "linux", "architecture": node::image::architecture()},
+            "annotations": {"io.containerd.image.name": name},
+        }],
+    })
     .to_string();
-    let mut out = tar::Builder::new(std::fs::File::create(path).map_err(|error| error.to_string())?);
+    let mut out =
+        tar::Builder::new(std::fs::File::create(path).map_err(|error| error.to_string())?);
     let blob = |bytes: &[u8]| format!("blobs/sha256/{}", &digest(bytes)["sha256:".len()..]);
     let parts: [(String, &[u8]); 5] = [
         ("oci-layout".into(), br#"{"imageLayoutVersion":"1.0.0"}"#),

@@ -1,5 +1,5 @@
-//! A test network: a node, its pods and an external host, each in a network namespace that ends with the test. The
-//! machine's own network is not changed.
+//! A test network: a node, its pods and an external host, each in a network namespace that ends
+//! with the test. The machine's own network is not changed.
 pub(crate) mod netns;
 
 #[allow(unused_imports, reason = "each test file uses its part")]
@@ -84,8 +84,12 @@ impl TestNetwork {
     /// Adds the pod `pod-N`.
     pub(crate) fn start(&mut self, spec: &SandboxSpec) {
         let (network, index) = (&self.network, self.pods.len());
-        let attached = self.node.run(|| wait(network.attach(&format!("pod-{index}"), spec))).expect("a pod's network");
-        let namespace = NetworkNamespace::of(File::open(attached.netns).expect("the pod's namespace"));
+        let attached = self
+            .node
+            .run(|| wait(network.attach(&format!("pod-{index}"), spec)))
+            .expect("a pod's network");
+        let namespace =
+            NetworkNamespace::of(File::open(attached.netns).expect("the pod's namespace"));
         namespace.run(move || listen(&format!("pod-{index}")));
         self.pods.push((namespace, attached.ips[0].clone()));
     }
@@ -112,7 +116,9 @@ impl TestNetwork {
     }
 
     pub(crate) fn apply(&self, services: &[Value], slices: &[Value]) {
-        self.node.run(|| wait(self.services.apply(&service_ports(services, slices, "here")))).expect("applies");
+        self.node
+            .run(|| wait(self.services.apply(&service_ports(services, slices, "here"))))
+            .expect("applies");
     }
 
     /// Restores deleted rules, as the agent does periodically.
@@ -135,8 +141,8 @@ impl TestNetwork {
         self.show_bridge("0");
     }
 
-    /// Sets the sysctl in this namespace. Without br_netfilter it does not exist, and bridged traffic bypasses
-    /// netfilter.
+    /// Sets the sysctl in this namespace. Without br_netfilter it does not exist, and bridged
+    /// traffic bypasses netfilter.
     fn show_bridge(&self, value: &str) {
         let path = Path::new("/proc/sys/net/bridge/bridge-nf-call-iptables");
         self.node.run(|| {
@@ -156,10 +162,15 @@ impl Drop for TestNetwork {
 }
 
 pub(crate) fn wait<F: Future>(future: F) -> F::Output {
-    tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime").block_on(future)
+    tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .expect("a runtime")
+        .block_on(future)
 }
 
-/// Replies with its name and the client's address on TCP port 8080 and UDP port 5353, until the process exits.
+/// Replies with its name and the client's address on TCP port 8080 and UDP port 5353, until the
+/// process exits.
 pub(crate) fn listen(name: &str) {
     let tcp = TcpListener::bind("0.0.0.0:8080").expect("a port");
     let udp = UdpSocket::bind("0.0.0.0:5353").expect("a port");
@@ -178,7 +189,9 @@ pub(crate) fn listen(name: &str) {
 }
 
 fn answer(text: &str) -> Answer {
-    text.split_once(' ').map(|(name, peer)| (name.to_owned(), peer.to_owned())).ok_or_else(|| format!("said: {text}"))
+    text.split_once(' ')
+        .map(|(name, peer)| (name.to_owned(), peer.to_owned()))
+        .ok_or_else(|| format!("said: {text}"))
 }
 
 fn words(error: &std::io::Error) -> String {
@@ -215,11 +228,16 @@ pub(crate) fn udp(ip: &str, port: u16) -> UdpSocket {
 pub(crate) fn again(socket: &UdpSocket) -> Answer {
     let mut buffer = [0; 64];
     let asked = socket.send(b"who").and_then(|_| socket.recv(&mut buffer));
-    asked.map_err(|error| words(&error)).and_then(|length| answer(&String::from_utf8_lossy(&buffer[..length])))
+    asked
+        .map_err(|error| words(&error))
+        .and_then(|length| answer(&String::from_utf8_lossy(&buffer[..length])))
 }
 
 /// Counts each distinct result. All requests must succeed.
-pub(crate) fn count<T: Ord, E: std::fmt::Debug>(times: usize, ask: impl Fn() -> Result<T, E>) -> BTreeMap<T, usize> {
+pub(crate) fn count<T: Ord, E: std::fmt::Debug>(
+    times: usize,
+    ask: impl Fn() -> Result<T, E>,
+) -> BTreeMap<T, usize> {
     let mut found = BTreeMap::new();
     for _ in 0..times {
         *found.entry(ask().expect("an answer")).or_insert(0) += 1;

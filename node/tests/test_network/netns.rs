@@ -1,4 +1,5 @@
-//! An unnamed network namespace that disappears with the test and its processes. The calling thread never enters it.
+//! An unnamed network namespace that disappears with the test and its processes. The calling thread
+//! never enters it.
 use nix::sched::{CloneFlags, setns, unshare};
 use std::fs::File;
 use std::os::fd::AsRawFd as _;

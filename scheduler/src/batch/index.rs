@@ -1,7 +1,8 @@
 //! The nodes of a cluster, sorted into groups for one class of pods.
 //!
-//! The nodes of a group pass or fail the same filters, and differ only in their resource scores. So the plug-ins need to
-//! see only the best node of each group, and selecting a node takes O(groups + log nodes).
+//! The nodes of a group pass or fail the same filters, and differ only in their resource scores. So
+//! the plug-ins need to see only the best node of each group, and selecting a node takes O(groups +
+//! log nodes).
 use crate::cluster::node::NodeRef;
 use crate::cluster::{JournalEntry, Row};
 use crate::id::Id;
@@ -28,7 +29,8 @@ struct GroupKey {
 enum Feature {
     /// For a counter with large domains. Its changes move no nodes.
     Domain(Option<Id>),
-    /// For a counter with small domains, such as hosts. Its changes move the few nodes of one domain.
+    /// For a counter with small domains, such as hosts. Its changes move the few nodes of one
+    /// domain.
     Pods(Option<i64>),
     /// The position of a counter, and what the node's nominated pods add to it.
     Nominated(usize, i64),
@@ -84,8 +86,10 @@ impl ClassIndex {
             }
         }
         for (key, number) in &index.numbers {
-            let (group, mut members) =
-                (&mut index.groups[*number as usize], std::mem::take(&mut members[*number as usize]));
+            let (group, mut members) = (
+                &mut index.groups[*number as usize],
+                std::mem::take(&mut members[*number as usize]),
+            );
             group.size = members.len();
             if key.refusal.is_none() {
                 // The ids are in order already, and sorting by the few distinct scores is fast.
@@ -99,9 +103,11 @@ impl ClassIndex {
 
     /// Looks again at the nodes that changed since the index was last used.
     pub(super) fn update(&mut self, cycle: Cycle<'_>, visits: &mut usize) {
-        let same_layout =
-            cycle.counts().all(|count| has_small_domains(cycle, count) == self.small_domains[count.position]);
-        let Some(changes) = cycle.cluster.changes_since(self.position).filter(|_| same_layout) else {
+        let same_layout = cycle
+            .counts()
+            .all(|count| has_small_domains(cycle, count) == self.small_domains[count.position]);
+        let Some(changes) = cycle.cluster.changes_since(self.position).filter(|_| same_layout)
+        else {
             *self = Self::build(cycle, visits);
             return;
         };
@@ -110,7 +116,8 @@ impl ClassIndex {
         let mut key = GroupKey::default();
         for (row, old_id) in self.affected_rows(cycle, changes) {
             *visits += 1;
-            let new = cycle.cluster.at(row).map(|node| (self.place(cycle, node, &mut key), node.info.id));
+            let new =
+                cycle.cluster.at(row).map(|node| (self.place(cycle, node, &mut key), node.info.id));
             let old = std::mem::replace(&mut self.places[row], new.map(|(place, _)| place));
             if old.map(|place| (place, old_id)) == new {
                 continue;
@@ -123,30 +130,46 @@ impl ClassIndex {
             if let Some((place, id)) = new {
                 let group = &mut self.groups[place.group as usize];
                 group.size += 1;
-                group.members.extend(key.refusal.is_none().then_some((Reverse(place.score), id, row)));
+                group.members.extend(key.refusal.is_none().then_some((
+                    Reverse(place.score),
+                    id,
+                    row,
+                )));
             }
         }
-        let emptied = self.numbers.extract_if(.., |_, number| self.groups[*number as usize].size == 0);
+        let emptied =
+            self.numbers.extract_if(.., |_, number| self.groups[*number as usize].size == 0);
         self.free_numbers.extend(emptied.map(|(_, number)| number));
     }
 
     /// Returns each row whose place may have changed, with the id under which the index knows it.
-    fn affected_rows<'a>(&self, cycle: Cycle<'_>, changes: impl Iterator<Item = &'a JournalEntry>) -> Vec<(Row, Id)> {
+    fn affected_rows<'a>(
+        &self,
+        cycle: Cycle<'_>,
+        changes: impl Iterator<Item = &'a JournalEntry>,
+    ) -> Vec<(Row, Id)> {
         let summary = &cycle.cluster.summary;
         let (mut rows, mut neighbors) = (Vec::new(), Vec::new());
         for change in changes {
             rows.push((change.row, change.node.id));
             let Some((pod, presence)) = &change.pod else { continue };
-            for Count { query, .. } in cycle.counts().filter(|count| self.small_domains[count.position]) {
-                if !query.is_preferred_spread() && query.weight(pod, *presence, &summary.namespaces) != 0 {
-                    let domain =
-                        query.domain(&change.node).and_then(|domain| summary.domains.get(&query.key.id)?.get(&domain));
+            for Count { query, .. } in
+                cycle.counts().filter(|count| self.small_domains[count.position])
+            {
+                if !query.is_preferred_spread()
+                    && query.weight(pod, *presence, &summary.namespaces) != 0
+                {
+                    let domain = query
+                        .domain(&change.node)
+                        .and_then(|domain| summary.domains.get(&query.key.id)?.get(&domain));
                     let others = domain.into_iter().flatten().filter(|id| **id != change.node.id);
-                    neighbors.extend(others.filter_map(|id| Some((cycle.cluster.row_of(*id)?, *id))));
+                    neighbors
+                        .extend(others.filter_map(|id| Some((cycle.cluster.row_of(*id)?, *id))));
                 }
             }
         }
-        // Another node may have taken over a row. The row's first change names the old node, and the sort is stable.
+        // Another node may have taken over a row. The row's first change names the old node, and
+        // the sort is stable.
         rows.append(&mut neighbors);
         rows.sort_by_key(|(row, _)| *row);
         rows.dedup_by_key(|(row, _)| *row);
@@ -176,34 +199,48 @@ impl ClassIndex {
     }
 
     /// Gives the result of `schedule_one::select`.
-    pub(super) fn select<'a>(&self, cycle: Cycle<'a>, seed: Id, visits: &mut usize) -> Result<NodeRef<'a>, Diagnosis> {
+    pub(super) fn select<'a>(
+        &self,
+        cycle: Cycle<'a>,
+        seed: Id,
+        visits: &mut usize,
+    ) -> Result<NodeRef<'a>, Diagnosis> {
         *visits += self.numbers.len();
         let mut candidates = Vec::with_capacity(self.numbers.len());
         let mut totals = Vec::with_capacity(self.numbers.len());
         for (key, group) in self.groups() {
             if let Some((score, node)) = group.best(cycle)
-                && (!cycle.class.filters_by_topology() || plugins::filter(cycle, node, &Overlay::default()).is_ok())
+                && (!cycle.class.filters_by_topology()
+                    || plugins::filter(cycle, node, &Overlay::default()).is_ok())
             {
                 candidates.push(Candidate { node, represents: group.size, raw: key.raw });
                 totals.push((score, group));
             }
         }
-        plugins::score_candidates(cycle, &candidates, |position, _, score| totals[position].0 += score);
+        plugins::score_candidates(cycle, &candidates, |position, _, score| {
+            totals[position].0 += score
+        });
         let highest = totals.iter().map(|(total, _)| *total).max();
-        let tied =
-            totals.iter().filter(|(total, _)| Some(*total) == highest).filter_map(|(_, group)| group.best_from(seed));
+        let tied = totals
+            .iter()
+            .filter(|(total, _)| Some(*total) == highest)
+            .filter_map(|(_, group)| group.best_from(seed));
         let first = tied.min_by_key(|(_, id, _)| (*id < seed, *id));
         first.and_then(|(.., row)| cycle.cluster.at(*row)).ok_or_else(|| self.diagnose(cycle))
     }
 
     fn diagnose(&self, cycle: Cycle<'_>) -> Diagnosis {
-        let (mut refusals, mut preemption, mut hopeless) = (Refusals::default(), Refusals::default(), true);
+        let (mut refusals, mut preemption, mut hopeless) =
+            (Refusals::default(), Refusals::default(), true);
         for (key, group) in self.groups() {
-            let by_counters = || plugins::filter(cycle, group.best(cycle)?.1, &Overlay::default()).err();
+            let by_counters =
+                || plugins::filter(cycle, group.best(cycle)?.1, &Overlay::default()).err();
             let Some(reason) = key.refusal.or_else(by_counters) else { continue };
             refusals.add(reason, group.size);
             match key.preemption {
-                _ if !reason.is_resolvable() => preemption.add(Reason::PreemptionNotHelpful, group.size),
+                _ if !reason.is_resolvable() => {
+                    preemption.add(Reason::PreemptionNotHelpful, group.size)
+                }
                 Some(reason) => preemption.add(reason, group.size),
                 None => hopeless = false,
             }
@@ -222,8 +259,8 @@ impl ClassIndex {
 /// Compares the groups, but not their numbers.
 impl PartialEq for ClassIndex {
     fn eq(&self, other: &Self) -> bool {
-        let [own, other] =
-            [self, other].map(|index| index.groups().map(|(key, group)| (key, group.size, &group.members)));
+        let [own, other] = [self, other]
+            .map(|index| index.groups().map(|(key, group)| (key, group.size, &group.members)));
         own.eq(other)
     }
 }
@@ -243,14 +280,16 @@ impl GroupKey {
         self.refusal = plugins::filter_by_node(cycle, node, &nominated).err();
         self.features.clear();
         if let Some(reason) = self.refusal {
-            let filter = |overlay| plugins::filter_by_node(cycle, node, &plugins::add_nominated(cycle, node, &overlay));
+            let filter = |overlay| {
+                plugins::filter_by_node(cycle, node, &plugins::add_nominated(cycle, node, &overlay))
+            };
             let after_preemption = || without_lower_priorities(cycle, node).and_then(filter).err();
             self.preemption = reason.is_resolvable().then(after_preemption).flatten();
             self.raw = NodeScores::default();
             return;
         }
-        let no_victims =
-            class.filters_by_topology() && node.state.requests_below(class.template.priority).next().is_none();
+        let no_victims = class.filters_by_topology()
+            && node.state.requests_below(class.template.priority).next().is_none();
         self.preemption = no_victims.then_some(Reason::NoVictims);
         self.raw = node_affinity::raw_scores(class, node.info);
         for (count, small) in cycle.counts().zip(small_domains) {
@@ -281,6 +320,10 @@ impl Group {
     /// Returns the first of the best members from `seed` on, wrapping around.
     fn best_from(&self, seed: Id) -> Option<&Member> {
         let first = self.members.first()?;
-        self.members.range((first.0, seed, 0)..).next().filter(|next| next.0 == first.0).or(Some(first))
+        self.members
+            .range((first.0, seed, 0)..)
+            .next()
+            .filter(|next| next.0 == first.0)
+            .or(Some(first))
     }
 }

@@ -1,7 +1,8 @@
-//! Remembers why each node refuses an unschedulable class, so that later decisions look only at changed nodes.
+//! Remembers why each node refuses an unschedulable class, so that later decisions look only at
+//! changed nodes.
 //!
-//! A record takes one byte for each node, which is much less than an index, and it also serves pods with claims. It covers
-//! the filters that use no counters.
+//! A record takes one byte for each node, which is much less than an index, and it also serves pods
+//! with claims. It covers the filters that use no counters.
 use crate::cluster::node::NodeRef;
 use crate::cluster::{Cluster, Row};
 use crate::id::Id;
@@ -50,7 +51,10 @@ impl RefusalRecords {
     /// Gives the error of `schedule_one::select`, if a record shows that no node is feasible.
     pub(super) fn diagnose(&mut self, cycle: Cycle<'_>, visits: &mut usize) -> Option<Diagnosis> {
         let record = self.0.get_mut(&key(cycle))?;
-        if record.misses >= BINDS_MAX || !record.has_same_volumes(cycle) || record.update(cycle, visits).is_none() {
+        if record.misses >= BINDS_MAX
+            || !record.has_same_volumes(cycle)
+            || record.update(cycle, visits).is_none()
+        {
             self.0.remove(&key(cycle));
             return None;
         }
@@ -59,7 +63,8 @@ impl RefusalRecords {
         diagnosis
     }
 
-    /// Does nothing at the memory limit. Decisions use the records in a cycle, so replacing one would gain nothing.
+    /// Does nothing at the memory limit. Decisions use the records in a cycle, so replacing one
+    /// would gain nothing.
     pub(super) fn add(&mut self, cycle: Cycle<'_>, visits: &mut usize) {
         if self.0.len() * (FIXED_BYTES + cycle.cluster.row_count()) >= REFUSAL_RECORD_BYTES_MAX {
             return;
@@ -69,7 +74,10 @@ impl RefusalRecords {
             verdicts: vec![(Verdict::NoNode, 0)],
             rows: Vec::new(),
             volumes: cycle.volumes.map(Volumes::fingerprint),
-            storage: cycle.volumes.filter(|volumes| volumes.checks_limits()).map(|volumes| volumes.view.part(&INPUTS)),
+            storage: cycle
+                .volumes
+                .filter(|volumes| volumes.checks_limits())
+                .map(|volumes| volumes.view.part(&INPUTS)),
             misses: 0,
         };
         if record.check(cycle, 0..cycle.cluster.row_count(), visits).is_some() {
@@ -84,7 +92,9 @@ impl RefusalRecords {
 
 fn key(Cycle { class, volumes, .. }: Cycle<'_>) -> Id {
     volumes.map_or(class.id, |volumes| {
-        Id::of(volumes.claims.iter().map(|claim| claim.name.as_bytes()).chain([&class.id.bytes()[..]]))
+        Id::of(
+            volumes.claims.iter().map(|claim| claim.name.as_bytes()).chain([&class.id.bytes()[..]]),
+        )
     })
 }
 
@@ -101,13 +111,18 @@ impl Record {
     /// Returns `None` if the record cannot be brought up to date.
     fn update(&mut self, cycle: Cycle<'_>, visits: &mut usize) -> Option<()> {
         let since = std::mem::replace(&mut self.position, cycle.cluster.position());
-        if cycle.cluster.nodes_changed_at <= since && !self.current().any(|(verdict, _)| verdict.depends_on_pods()) {
+        if cycle.cluster.nodes_changed_at <= since
+            && !self.current().any(|(verdict, _)| verdict.depends_on_pods())
+        {
             return Some(());
         }
-        let depends_on_pods =
-            |row: Row| self.rows.get(row).is_some_and(|at| self.verdicts[usize::from(*at)].0.depends_on_pods());
-        let changes =
-            cycle.cluster.changes_since(since)?.filter(|change| change.pod.is_none() || depends_on_pods(change.row));
+        let depends_on_pods = |row: Row| {
+            self.rows.get(row).is_some_and(|at| self.verdicts[usize::from(*at)].0.depends_on_pods())
+        };
+        let changes = cycle
+            .cluster
+            .changes_since(since)?
+            .filter(|change| change.pod.is_none() || depends_on_pods(change.row));
         let mut rows: Vec<Row> = changes.map(|change| change.row).collect();
         rows.sort_unstable();
         rows.dedup();
@@ -115,16 +130,24 @@ impl Record {
     }
 
     /// Returns `None` if there are too many distinct verdicts.
-    fn check(&mut self, cycle: Cycle<'_>, rows: impl Iterator<Item = Row>, visits: &mut usize) -> Option<()> {
+    fn check(
+        &mut self,
+        cycle: Cycle<'_>,
+        rows: impl Iterator<Item = Row>,
+        visits: &mut usize,
+    ) -> Option<()> {
         self.verdicts[0].1 += cycle.cluster.row_count() - self.rows.len();
         self.rows.resize(cycle.cluster.row_count(), 0);
         for row in rows {
             *visits += 1;
-            let verdict = cycle.cluster.at(row).map_or(Verdict::NoNode, |node| Verdict::of(cycle, node));
-            let new = self.verdicts.iter().position(|(known, _)| *known == verdict).unwrap_or_else(|| {
-                self.verdicts.push((verdict, 0));
-                self.verdicts.len() - 1
-            });
+            let verdict =
+                cycle.cluster.at(row).map_or(Verdict::NoNode, |node| Verdict::of(cycle, node));
+            let new = self.verdicts.iter().position(|(known, _)| *known == verdict).unwrap_or_else(
+                || {
+                    self.verdicts.push((verdict, 0));
+                    self.verdicts.len() - 1
+                },
+            );
             let old = std::mem::replace(&mut self.rows[row], u8::try_from(new).ok()?);
             self.verdicts[usize::from(old)].1 -= 1;
             self.verdicts[new].1 += 1;
@@ -133,11 +156,15 @@ impl Record {
     }
 
     fn current(&self) -> impl Iterator<Item = (Verdict, usize)> {
-        self.verdicts.iter().copied().filter(|(verdict, nodes)| *nodes > 0 && *verdict != Verdict::NoNode)
+        self.verdicts
+            .iter()
+            .copied()
+            .filter(|(verdict, nodes)| *nodes > 0 && *verdict != Verdict::NoNode)
     }
 
     fn diagnose(&self) -> Option<Diagnosis> {
-        let mut diagnosis = Diagnosis { refusals: Refusals::default(), preemption: Some(Refusals::default()) };
+        let mut diagnosis =
+            Diagnosis { refusals: Refusals::default(), preemption: Some(Refusals::default()) };
         for (verdict, nodes) in self.current() {
             let Verdict::Refused(reason, preemption) = verdict else { return None };
             diagnosis.refusals.add(reason, nodes);
@@ -165,7 +192,10 @@ impl Verdict {
     fn depends_on_pods(self) -> bool {
         !matches!(
             self,
-            Self::Refused(Reason::Cordoned | Reason::Taint | Reason::EnforcedAffinity | Reason::NodeAffinity, _)
+            Self::Refused(
+                Reason::Cordoned | Reason::Taint | Reason::EnforcedAffinity | Reason::NodeAffinity,
+                _
+            )
         )
     }
 }

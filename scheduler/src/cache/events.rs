@@ -13,11 +13,14 @@ pub(crate) fn needs_decision(event: &WatchEvent) -> bool {
     let (key, object) = (&event.object.key, &*event.object);
     let old = event.before.as_deref();
     let new = Some(object).filter(|_| event.event_type != EventType::Deleted);
-    let differs = |same: fn(&Object, &Object) -> bool| old.zip(new).is_none_or(|(old, new)| !same(old, new));
+    let differs =
+        |same: fn(&Object, &Object) -> bool| old.zip(new).is_none_or(|(old, new)| !same(old, new));
     let catch_up = object.hash % CATCH_UP_CHANGES == 0;
     match &*key.resource {
         "pods" => {
-            catch_up || old.and_then(footprint) != new.and_then(footprint) || new.into_iter().chain(old).any(is_queued)
+            catch_up
+                || old.and_then(footprint) != new.and_then(footprint)
+                || new.into_iter().chain(old).any(is_queued)
         }
         "nodes" => catch_up || differs(filters_equally),
         "namespaces" => differs(|old, new| old.facet.labels == new.facet.labels),

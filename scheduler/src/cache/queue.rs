@@ -16,8 +16,14 @@ struct Queued(Arc<PodInfo>);
 
 impl Ord for Queued {
     fn cmp(&self, other: &Self) -> Ordering {
-        let [own, other] = [&self.0, &other.0]
-            .map(|pod| (Reverse(pod.priority()), pod.object.created, &pod.object.key.namespace, &pod.object.key.name));
+        let [own, other] = [&self.0, &other.0].map(|pod| {
+            (
+                Reverse(pod.priority()),
+                pod.object.created,
+                &pod.object.key.namespace,
+                &pod.object.key.name,
+            )
+        });
         own.cmp(&other)
     }
 }
@@ -41,8 +47,9 @@ impl Queue {
     /// Adds a pod if `sign` is 1, and removes it if `sign` is -1.
     pub(crate) fn change(&mut self, pod: &Arc<PodInfo>, sign: i64) {
         let queued = Queued(pod.clone());
-        let edit =
-            |pods: &mut BTreeSet<Queued>| if sign > 0 { pods.insert(queued.clone()) } else { pods.remove(&queued) };
+        let edit = |pods: &mut BTreeSet<Queued>| {
+            if sign > 0 { pods.insert(queued.clone()) } else { pods.remove(&queued) }
+        };
         let (old_head, _, new_head) = edit_entry(&mut self.lanes, pod.pending.lane, |lane| {
             (lane.first().cloned(), edit(lane), lane.first().cloned())
         });
@@ -65,8 +72,12 @@ impl Queue {
     }
 
     /// Starts a pass over the pods of these schedulers.
-    pub(crate) fn cursor<'a>(&'a self, scheduler_names: impl Iterator<Item = &'a Arc<str>>) -> Cursor<'a> {
-        let mut cursor = Cursor { queue: self, heads: BTreeMap::new(), started: BTreeMap::new(), current: None };
+    pub(crate) fn cursor<'a>(
+        &'a self,
+        scheduler_names: impl Iterator<Item = &'a Arc<str>>,
+    ) -> Cursor<'a> {
+        let mut cursor =
+            Cursor { queue: self, heads: BTreeMap::new(), started: BTreeMap::new(), current: None };
         for heads in scheduler_names.filter_map(|name| self.heads.get(name)) {
             push(&mut cursor.heads, heads.iter());
         }

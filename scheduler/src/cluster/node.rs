@@ -34,15 +34,17 @@ struct ContainerImage {
 
 impl NodeInfo {
     pub(crate) fn read(object: &Arc<Object>) -> Self {
-        let images =
-            raw::items(images(object)).filter_map(|image| serde_json::from_slice::<ContainerImage>(image).ok());
+        let images = raw::items(images(object))
+            .filter_map(|image| serde_json::from_slice::<ContainerImage>(image).ok());
         let sizes = |image: ContainerImage| {
             image.names.into_iter().flatten().map(move |name| (Id::of_text(name), image.size_bytes))
         };
         Self {
             id: Id::of_text(&*object.key.name),
             object: object.clone(),
-            allocatable: Resources::of(object.facet.amounts.iter().map(|(name, amount)| (&**name, *amount))),
+            allocatable: Resources::of(
+                object.facet.amounts.iter().map(|(name, amount)| (&**name, *amount)),
+            ),
             taints: taints(&json!({"spec": {"taints": object.value_at(&["spec", "taints"])}})),
             unschedulable: object.facet.field("spec.unschedulable") == Some("true"),
             labels: object
@@ -67,7 +69,14 @@ impl NodeInfo {
 impl PartialEq for NodeInfo {
     fn eq(&self, other: &Self) -> bool {
         (self.id, &self.allocatable, &self.taints, self.unschedulable, &self.labels, &self.images)
-            == (other.id, &other.allocatable, &other.taints, other.unschedulable, &other.labels, &other.images)
+            == (
+                other.id,
+                &other.allocatable,
+                &other.taints,
+                other.unschedulable,
+                &other.labels,
+                &other.images,
+            )
     }
 }
 
@@ -117,7 +126,11 @@ impl Node {
             Presence::Nominated => &mut self.nominated,
         };
         let key = (pod.priority(), pod.id);
-        let changed = if sign > 0 { pods.insert(key, pod.clone()).is_none() } else { pods.remove(&key).is_some() };
+        let changed = if sign > 0 {
+            pods.insert(key, pod.clone()).is_none()
+        } else {
+            pods.remove(&key).is_some()
+        };
         assert!(changed, "the scheduler added or removed {} twice", pod.object.key);
         if pods.is_empty() {
             // An emptied map keeps its memory until it is cleared.
@@ -128,9 +141,12 @@ impl Node {
             self.scored_requests.add(&pod.template.scored_requests, sign);
         }
         if presence == Presence::Bound {
-            match self.by_priority.binary_search_by_key(&pod.priority(), |(priority, _)| *priority) {
+            match self.by_priority.binary_search_by_key(&pod.priority(), |(priority, _)| *priority)
+            {
                 Ok(position) => self.by_priority[position].1.add(&pod.template.requests, sign),
-                Err(position) => self.by_priority.insert(position, (pod.priority(), pod.template.requests.clone())),
+                Err(position) => self
+                    .by_priority
+                    .insert(position, (pod.priority(), pod.template.requests.clone())),
             }
             self.by_priority.retain(|(_, requests)| *requests != Resources::default());
         }
@@ -138,7 +154,10 @@ impl Node {
 
     /// Returns the summed requests of `bound_below`, without looking at the pods.
     pub(crate) fn requests_below(&self, priority: i64) -> impl Iterator<Item = &Resources> {
-        self.by_priority.iter().take_while(move |(own, _)| *own < priority).map(|(_, requests)| requests)
+        self.by_priority
+            .iter()
+            .take_while(move |(own, _)| *own < priority)
+            .map(|(_, requests)| requests)
     }
 
     /// Returns the bound and the assumed pods.

@@ -3,8 +3,8 @@ use super::writes;
 use crate::cluster::Cluster;
 use crate::cluster::node::NodeInfo;
 use crate::limits::{
-    BACKLOG_PODS, BINDS_MAX, MESSAGE_MILLIS, MESSAGE_MILLIS_MAX, MESSAGE_MILLIS_PER_POD, REFUSALS_MAX,
-    SCHEDULED_EVENTS_MAX, SCHEDULED_EVENTS_MAX_IN_BACKLOG,
+    BACKLOG_PODS, BINDS_MAX, MESSAGE_MILLIS, MESSAGE_MILLIS_MAX, MESSAGE_MILLIS_PER_POD,
+    REFUSALS_MAX, SCHEDULED_EVENTS_MAX, SCHEDULED_EVENTS_MAX_IN_BACKLOG,
 };
 use crate::pod::{PodInfo, nominated_node_name, obstacle};
 use crate::preemption::Budgets;
@@ -38,7 +38,8 @@ pub(super) struct Placement {
 impl Placement {
     /// Whether the victims are terminating and the pod is nominated.
     pub(super) fn is_in_progress(&self) -> bool {
-        self.pod.pending.nominated == Some(self.node.id) && self.victims.iter().all(|victim| victim.is_terminating())
+        self.pod.pending.nominated == Some(self.node.id)
+            && self.victims.iter().all(|victim| victim.is_terminating())
     }
 }
 
@@ -55,9 +56,13 @@ pub(super) struct Commands<'a> {
 
 impl<'a> Commands<'a> {
     pub(super) fn new(context: Context<'a>, pending_pods: u64) -> Self {
-        let message_pause = (pending_pods * MESSAGE_MILLIS_PER_POD).clamp(MESSAGE_MILLIS, MESSAGE_MILLIS_MAX);
-        let events_max =
-            if pending_pods > BACKLOG_PODS { SCHEDULED_EVENTS_MAX_IN_BACKLOG } else { SCHEDULED_EVENTS_MAX };
+        let message_pause =
+            (pending_pods * MESSAGE_MILLIS_PER_POD).clamp(MESSAGE_MILLIS, MESSAGE_MILLIS_MAX);
+        let events_max = if pending_pods > BACKLOG_PODS {
+            SCHEDULED_EVENTS_MAX_IN_BACKLOG
+        } else {
+            SCHEDULED_EVENTS_MAX
+        };
         Self {
             context,
             decision: Decision::idle(),
@@ -94,8 +99,14 @@ impl<'a> Commands<'a> {
         true
     }
 
-    /// Marks the pod as unschedulable. If only the numbers in its message have changed, the write is delayed.
-    pub(super) fn refuse(&mut self, pod: &PodInfo, message: &str, keeps_nomination: bool) -> Progress {
+    /// Marks the pod as unschedulable. If only the numbers in its message have changed, the write
+    /// is delayed.
+    pub(super) fn refuse(
+        &mut self,
+        pod: &PodInfo,
+        message: &str,
+        keeps_nomination: bool,
+    ) -> Progress {
         if obstacle::is_too_large(&pod.object) {
             return self.refuse_too_large(pod);
         }
@@ -138,8 +149,9 @@ impl<'a> Commands<'a> {
         self.continue_later();
     }
 
-    /// Returns the writes that nominate the pods, delete their victims, charge the victims' budgets and clear the
-    /// nominations of lower priority on these nodes. Returns `None` if one command cannot hold them.
+    /// Returns the writes that nominate the pods, delete their victims, charge the victims' budgets
+    /// and clear the nominations of lower priority on these nodes. Returns `None` if one command
+    /// cannot hold them.
     pub(super) fn nominations(
         &self,
         placements: &[Placement],
@@ -148,7 +160,12 @@ impl<'a> Commands<'a> {
         budgets: &Budgets<'_>,
     ) -> Option<Vec<Write>> {
         let (mut all, mut cleared) = (Vec::new(), Vec::new());
-        let earlier = self.decision.commands.iter().flat_map(|command| &command.writes).map(|write| &write.key);
+        let earlier = self
+            .decision
+            .commands
+            .iter()
+            .flat_map(|command| &command.writes)
+            .map(|write| &write.key);
         let mut written: BTreeSet<_> =
             placements.iter().map(|placement| &placement.pod.object.key).chain(earlier).collect();
         // Two gangs with mixed priorities must not clear each other's nominations in turn.
@@ -159,7 +176,12 @@ impl<'a> Commands<'a> {
             for victim in victims.iter().filter(|victim| !victim.is_terminating()) {
                 all.extend(writes::preempt(self.context, &victim.object, pod, node)?);
             }
-            let lower = cluster.node(node.id)?.state.nominated.values().filter(|other| other.priority() < priority);
+            let lower = cluster
+                .node(node.id)?
+                .state
+                .nominated
+                .values()
+                .filter(|other| other.priority() < priority);
             cleared.extend(
                 lower
                     .filter(|other| written.insert(&other.object.key))
@@ -167,7 +189,12 @@ impl<'a> Commands<'a> {
             );
         }
         let view = self.context.view;
-        all.extend(budgets.used.iter().filter_map(|(key, used)| writes::charge_budget(view.get_key(key)?, *used)));
+        all.extend(
+            budgets
+                .used
+                .iter()
+                .filter_map(|(key, used)| writes::charge_budget(view.get_key(key)?, *used)),
+        );
         let required = all.len();
         all.append(&mut cleared);
         if !writes::fit_one_command(&all) {
@@ -178,9 +205,13 @@ impl<'a> Commands<'a> {
     }
 }
 
-/// Counts each letter. Messages sort their reasons by node counts, so the order of the letters must not matter.
+/// Counts each letter. Messages sort their reasons by node counts, so the order of the letters must
+/// not matter.
 fn letters(message: &str) -> [usize; 26] {
     let mut counts = [0; 26];
-    message.bytes().filter(u8::is_ascii_lowercase).for_each(|letter| counts[usize::from(letter - b'a')] += 1);
+    message
+        .bytes()
+        .filter(u8::is_ascii_lowercase)
+        .for_each(|letter| counts[usize::from(letter - b'a')] += 1);
     counts
 }

@@ -1,5 +1,5 @@
-//! Tries to place pods one after another. Each result is assumed in the cluster for the following pods, and is undone at
-//! the end of the decision.
+//! Tries to place pods one after another. Each result is assumed in the cluster for the following
+//! pods, and is undone at the end of the decision.
 use crate::batch::Batch;
 use crate::class::Class;
 use crate::cluster::Cluster;
@@ -96,12 +96,21 @@ impl<'a> Planner<'a> {
 
     pub(super) fn class(&mut self, pod: &PodInfo) -> Arc<Class> {
         let profiles = &self.configuration.profiles;
-        let build =
-            || Arc::new(Class::of(pod, &profiles[&pod.template.scheduler_name], self.cluster, self.context.view));
+        let build = || {
+            Arc::new(Class::of(
+                pod,
+                &profiles[&pod.template.scheduler_name],
+                self.cluster,
+                self.context.view,
+            ))
+        };
         if self.batch.is_none() {
             return build();
         }
-        self.classes.entry((pod.pending.equivalence, self.cluster.terms_version)).or_insert_with(build).clone()
+        self.classes
+            .entry((pod.pending.equivalence, self.cluster.terms_version))
+            .or_insert_with(build)
+            .clone()
     }
 
     pub(super) fn assume(&mut self, pod: &Arc<PodInfo>, node: Id, presence: Presence) {
@@ -109,19 +118,27 @@ impl<'a> Planner<'a> {
         self.change(node, pod, presence, 1);
     }
 
-    /// Removes the victims and the node's other terminating pods of lower priority. The next decision cannot tell them
-    /// apart, and it must find the same places for the rest of the gang.
+    /// Removes the victims and the node's other terminating pods of lower priority. The next
+    /// decision cannot tell them apart, and it must find the same places for the rest of the gang.
     pub(super) fn assume_preempted(&mut self, pod: &PodInfo, plan: &Plan) {
         self.budgets.charge(plan);
-        let lower = self.cluster.node(plan.node.id).into_iter().flat_map(|node| node.state.bound_below(pod.priority()));
+        let lower = self
+            .cluster
+            .node(plan.node.id)
+            .into_iter()
+            .flat_map(|node| node.state.bound_below(pod.priority()));
         let terminating: Vec<_> = lower.filter(|other| other.is_terminating()).cloned().collect();
-        for victim in plan.victims.iter().filter(|victim| !victim.is_terminating()).chain(&terminating) {
+        for victim in
+            plan.victims.iter().filter(|victim| !victim.is_terminating()).chain(&terminating)
+        {
             self.change(plan.node.id, victim, Presence::Bound, -1);
         }
     }
 
     pub(super) fn remove_nomination(&mut self, pod: &Arc<PodInfo>) {
-        if let Some(node) = pod.pending.nominated.filter(|node| self.cluster.is_nominated(pod, *node)) {
+        if let Some(node) =
+            pod.pending.nominated.filter(|node| self.cluster.is_nominated(pod, *node))
+        {
             self.change(node, pod, Presence::Nominated, -1);
         }
     }
@@ -141,20 +158,26 @@ impl<'a> Planner<'a> {
         }
     }
 
-    /// Finds a node or victims for the pod. It records the pod's volumes in `taken`, but does not assume the pod.
+    /// Finds a node or victims for the pod. It records the pod's volumes in `taken`, but does not
+    /// assume the pod.
     pub(super) fn attempt(&mut self, pod: &Arc<PodInfo>, in_gang: bool) -> Attempt {
         let (class, explained) = (self.class(pod), self.explained == Some(pod.id));
         if let Some(message) = obstacle::find(pod) {
             if explained {
-                self.explanation = Some(Explanation { message: message.clone(), ..Explanation::default() });
+                self.explanation =
+                    Some(Explanation { message: message.clone(), ..Explanation::default() });
             }
             return Attempt::Refused { message: message.into(), keeps_nomination: false };
         }
         if !in_gang && !pod.claims.is_empty() {
             self.taken.begin_command();
         }
-        let shared = self.batch.is_some() && pod.claims.is_empty() && pod.pending.nominated.is_none() && !explained;
-        let key = (class.id, self.cluster.position(), pod.group.as_ref().filter(|_| in_gang).cloned());
+        let shared = self.batch.is_some()
+            && pod.claims.is_empty()
+            && pod.pending.nominated.is_none()
+            && !explained;
+        let key =
+            (class.id, self.cluster.position(), pod.group.as_ref().filter(|_| in_gang).cloned());
         if shared && let Some(refused) = self.refused.get(&key) {
             return refused.clone();
         }
@@ -172,12 +195,25 @@ impl<'a> Planner<'a> {
         attempt
     }
 
-    fn pre_filter_and_search(&mut self, pod: &PodInfo, class: &Arc<Class>, in_gang: bool) -> Attempt {
+    fn pre_filter_and_search(
+        &mut self,
+        pod: &PodInfo,
+        class: &Arc<Class>,
+        in_gang: bool,
+    ) -> Attempt {
         if self.cluster.summary.node_count == 0 {
-            return Attempt::Refused { message: "no nodes available to schedule pods".into(), keeps_nomination: false };
+            return Attempt::Refused {
+                message: "no nodes available to schedule pods".into(),
+                keeps_nomination: false,
+            };
         }
         if class.named_nodes.as_ref().is_some_and(Vec::is_empty) {
-            return self.refuse_everywhere(pod, class, Plugin::NodeAffinity, "pod affinity terms conflict");
+            return self.refuse_everywhere(
+                pod,
+                class,
+                Plugin::NodeAffinity,
+                "pod affinity terms conflict",
+            );
         }
         if pod.claims.is_empty() {
             return self.search(pod, class, None, in_gang);
@@ -185,31 +221,50 @@ impl<'a> Planner<'a> {
         match Volumes::prepare(self.context.view, self.cluster, &class.profile, pod, &self.taken) {
             Ok(volumes) => self.search(pod, class, Some(&volumes), in_gang),
             Err(Blocked::Later) => Attempt::Later,
-            Err(Blocked::Unschedulable(reason)) => self.refuse_everywhere(pod, class, Plugin::VolumeBinding, &reason),
+            Err(Blocked::Unschedulable(reason)) => {
+                self.refuse_everywhere(pod, class, Plugin::VolumeBinding, &reason)
+            }
         }
     }
 
-    fn refuse_everywhere(&mut self, pod: &PodInfo, class: &Class, plugin: Plugin, reason: &str) -> Attempt {
+    fn refuse_everywhere(
+        &mut self,
+        pod: &PodInfo,
+        class: &Class,
+        plugin: Plugin,
+        reason: &str,
+    ) -> Attempt {
         if self.explained == Some(pod.id) {
             self.explanation = Some(Explanation::refused_everywhere(self.cluster, plugin, reason));
         }
         let nodes = self.cluster.summary.node_count;
         let mut message = none_available(nodes, reason);
         if class.profile.runs(Plugin::DefaultPreemption) {
-            let not_helpful = Refusals::default().with_rest(Reason::PreemptionNotHelpful, nodes).message(class);
+            let not_helpful =
+                Refusals::default().with_rest(Reason::PreemptionNotHelpful, nodes).message(class);
             message += " preemption: ";
             message += if pod.template.may_preempt { &not_helpful } else { preemption::NEVER };
         }
         Attempt::Refused { message: message.into(), keeps_nomination: false }
     }
 
-    fn search(&mut self, pod: &PodInfo, class: &Arc<Class>, volumes: Option<&Volumes<'_>>, in_gang: bool) -> Attempt {
+    fn search(
+        &mut self,
+        pod: &PodInfo,
+        class: &Arc<Class>,
+        volumes: Option<&Volumes<'_>>,
+        in_gang: bool,
+    ) -> Attempt {
         let cluster = &*self.cluster;
         let plain: Vec<Counter>;
         let (counters, indexes) = match &mut self.batch {
             Some(batch) => (batch.counters.of(class, cluster), Some(&mut batch.indexes)),
             None => {
-                plain = class.queries.iter().map(|(_, query)| Counter::count_plainly(query, cluster)).collect();
+                plain = class
+                    .queries
+                    .iter()
+                    .map(|(_, query)| Counter::count_plainly(query, cluster))
+                    .collect();
                 (plain.iter().collect(), None)
             }
         };
@@ -219,14 +274,17 @@ impl<'a> Planner<'a> {
         }
         let nominated = pod.pending.nominated.and_then(|id| cluster.node(id));
         let selected = match (nominated, indexes) {
-            (Some(node), _) if plugins::filter(cycle, node, &Overlay::default()).is_ok() => Ok(node),
+            (Some(node), _) if plugins::filter(cycle, node, &Overlay::default()).is_ok() => {
+                Ok(node)
+            }
             (_, Some(indexes)) => indexes.select(class, cycle, pod.seed()),
             (_, None) => schedule_one::select(cycle, pod.seed()),
         };
         match selected {
             Ok(NodeRef { info, .. }) => {
-                let volumes =
-                    volumes.map(|volumes| volumes.binding.bind(&info.object, self.context.now, &mut self.taken));
+                let volumes = volumes.map(|volumes| {
+                    volumes.binding.bind(&info.object, self.context.now, &mut self.taken)
+                });
                 Attempt::Fits {
                     node: info.clone(),
                     volumes: volumes.unwrap_or(Binding { writes: Vec::new(), ready: true }),
@@ -239,8 +297,9 @@ impl<'a> Planner<'a> {
                 let mut attempt = post_filter(cycle, pod, diagnosis, &mut self.budgets, scope);
                 if in_gang && let Attempt::Preempts { plan, volumes: binding, .. } = &mut attempt {
                     // The gang's other pods must not count on the same volumes.
-                    *binding = volumes
-                        .map(|volumes| volumes.binding.bind(&plan.node.object, self.context.now, &mut self.taken));
+                    *binding = volumes.map(|volumes| {
+                        volumes.binding.bind(&plan.node.object, self.context.now, &mut self.taken)
+                    });
                 }
                 attempt
             }
@@ -261,18 +320,24 @@ fn post_filter(
         keeps_nomination,
     };
     if !cycle.class.profile.runs(Plugin::DefaultPreemption) {
-        return Attempt::Refused { message: format!("{message} {NO_RESOURCE_CLAIMS}").into(), keeps_nomination: true };
+        return Attempt::Refused {
+            message: format!("{message} {NO_RESOURCE_CLAIMS}").into(),
+            keeps_nomination: true,
+        };
     }
     if !pod.template.may_preempt {
         return refused(preemption::NEVER, true);
     }
     let nominated = pod.pending.nominated.and_then(|id| cycle.cluster.node(id));
     // A gang needs a plan for each of its pods, to know whether it will still fit.
-    if scope.gang.is_none() && nominated.is_some_and(|node| preemption::waits_for_victims(cycle, node)) {
+    if scope.gang.is_none()
+        && nominated.is_some_and(|node| preemption::waits_for_victims(cycle, node))
+    {
         return refused(preemption::WAITING, true);
     }
     let in_progress = nominated.and_then(|node| preemption::plan_in_progress(cycle, node));
-    match in_progress.map_or_else(|| preemption::search(cycle, pod, diagnosis, scope, budgets), Ok) {
+    match in_progress.map_or_else(|| preemption::search(cycle, pod, diagnosis, scope, budgets), Ok)
+    {
         Ok(plan) => Attempt::Preempts { plan, message, volumes: None },
         Err(refusals) => refused(&refusals.message(cycle.class), false),
     }
@@ -288,22 +353,29 @@ fn describe(explanation: &mut Explanation, pod: &PodInfo, attempt: &Attempt) {
         Attempt::Fits { node, .. } => {
             explanation.message = provisioning_message(node);
             explanation.nominated_node = Some(node.name().into());
-            explanation.remedies.push("check that the provisioner of the claim's StorageClass is running".into());
+            explanation
+                .remedies
+                .push("check that the provisioner of the claim's StorageClass is running".into());
         }
         Attempt::Preempts { plan, message, .. } => {
             let keys = plan.victims.iter().map(|victim| &victim.object.key);
-            explanation.victims = keys.map(|key| format!("{}/{}", key.namespace, key.name)).collect();
+            explanation.victims =
+                keys.map(|key| format!("{}/{}", key.namespace, key.name)).collect();
             explanation.victims.sort();
             explanation.message.clone_from(message);
             explanation.nominate(Some(plan.node.name()));
         }
         Attempt::Refused { message, keeps_nomination } => {
             explanation.message = message.to_string();
-            explanation.nominate(crate::pod::nominated_node_name(&pod.object).filter(|_| *keeps_nomination));
+            explanation.nominate(
+                crate::pod::nominated_node_name(&pod.object).filter(|_| *keeps_nomination),
+            );
             if explanation.nodes.is_empty() {
                 explanation.remedies.push("add a node".into());
             }
         }
-        Attempt::Later => explanation.message = "waiting for an earlier pod in the queue to be bound".into(),
+        Attempt::Later => {
+            explanation.message = "waiting for an earlier pod in the queue to be bound".into()
+        }
     }
 }

@@ -1,5 +1,5 @@
-//! Gang scheduling (KEP-4671): one command binds enough pods of a PodGroup to reach its `minCount`, or none is bound.
-//! The group's other pods are then scheduled one by one.
+//! Gang scheduling (KEP-4671): one command binds enough pods of a PodGroup to reach its `minCount`,
+//! or none is bound. The group's other pods are then scheduled one by one.
 use super::commands::{Commands, Placement, Progress};
 use super::planner::{Attempt, Planner};
 use super::writes;
@@ -12,7 +12,8 @@ use model::object::Object;
 use model::object::key::Key;
 use std::sync::Arc;
 
-/// A PodGroup that is missing, names several schedulers, or has fewer bound pods than its `minCount`.
+/// A PodGroup that is missing, names several schedulers, or has fewer bound pods than its
+/// `minCount`.
 pub(super) struct Gang<'a> {
     key: &'a Key,
     object: Option<&'a Arc<Object>>,
@@ -45,7 +46,8 @@ enum GangFailure {
     /// The pods are nominated, and wait for what the text names.
     Waits(&'static str),
     Later,
-    /// The gang needs victims, but this decision has already preempted or has changed one of its pods.
+    /// The gang needs victims, but this decision has already preempted or has changed one of its
+    /// pods.
     AfterPreemption,
 }
 
@@ -58,11 +60,14 @@ impl<'a> Gang<'a> {
         planner: &Planner<'_>,
     ) -> Option<Self> {
         let mut names = queue.members(key).map(|pod| &*pod.template.scheduler_name);
-        let mixed_schedulers = names.next().and_then(|first| Some((first, names.find(|name| *name != first)?)));
+        let mixed_schedulers =
+            names.next().and_then(|first| Some((first, names.find(|name| *name != first)?)));
         let needed = match object.filter(|_| mixed_schedulers.is_none()) {
             Some(object) => {
                 let bound = planner.cluster.summary.group_members.get(key).copied().unwrap_or(0);
-                usize::try_from(i64::from(min_count(&object.value())?) - bound).ok().filter(|needed| *needed > 0)?
+                usize::try_from(i64::from(min_count(&object.value())?) - bound)
+                    .ok()
+                    .filter(|needed| *needed > 0)?
             }
             None => usize::MAX,
         };
@@ -75,20 +80,36 @@ impl<'a> Gang<'a> {
         })
     }
 
-    pub(super) fn schedule(&self, planner: &mut Planner<'_>, commands: &mut Commands<'_>) -> Progress {
-        let (savepoint, taken, binds) = (planner.savepoint(), planner.taken.clone(), commands.binds);
+    pub(super) fn schedule(
+        &self,
+        planner: &mut Planner<'_>,
+        commands: &mut Commands<'_>,
+    ) -> Progress {
+        let (savepoint, taken, binds) =
+            (planner.savepoint(), planner.taken.clone(), commands.binds);
         let displaced = self.pending.iter().any(|pod| commands.written.contains(&pod.object.key));
         let trial = if displaced { Err(GangFailure::AfterPreemption) } else { self.place(planner) };
         planner.roll_back(savepoint);
         let result = trial.and_then(|mut trial| {
             if trial.waits_for_volumes {
-                // Only the new volumes show on which nodes the pods can run, so no pod is preempted yet.
+                // Only the new volumes show on which nodes the pods can run, so no pod is preempted
+                // yet.
                 trial.placements.iter_mut().for_each(|placement| placement.victims.clear());
                 planner.budgets.used.clear();
-                self.nominate(trial, GangFailure::Waits("waits for volumes to be provisioned"), planner, commands)
+                self.nominate(
+                    trial,
+                    GangFailure::Waits("waits for volumes to be provisioned"),
+                    planner,
+                    commands,
+                )
             } else if trial.placements.iter().any(|placement| !placement.victims.is_empty()) {
                 let waits = GangFailure::Waits("waits for preempted pods to terminate");
-                self.nominate(Trial { volume_writes: Vec::new(), ..trial }, waits, planner, commands)?;
+                self.nominate(
+                    Trial { volume_writes: Vec::new(), ..trial },
+                    waits,
+                    planner,
+                    commands,
+                )?;
                 (planner.taken, planner.has_preempted) = (taken.clone(), true);
                 Ok(Progress::Uncounted)
             } else {
@@ -106,9 +127,13 @@ impl<'a> Gang<'a> {
         let (needed, pending) = (self.needed, self.pending.len());
         self.object.ok_or(GangFailure::Unschedulable(Obstacle::NoGroup))?;
         if let Some((first, second)) = self.mixed_schedulers {
-            return Err(GangFailure::Unschedulable(Obstacle::MixedSchedulers(first.into(), second.into())));
+            return Err(GangFailure::Unschedulable(Obstacle::MixedSchedulers(
+                first.into(),
+                second.into(),
+            )));
         }
-        let mut spare = pending.checked_sub(needed).ok_or(GangFailure::Unschedulable(Obstacle::TooFewPods))?;
+        let mut spare =
+            pending.checked_sub(needed).ok_or(GangFailure::Unschedulable(Obstacle::TooFewPods))?;
         let mut trial = Trial::default();
         planner.taken.begin_command();
         // Otherwise the gang's own nominations could refuse the places that led to them.
@@ -116,7 +141,9 @@ impl<'a> Gang<'a> {
         for pod in self.pending.iter().copied() {
             let found = match planner.attempt(pod, true) {
                 Attempt::Fits { node, volumes } => Ok((node, Vec::new(), Some(volumes))),
-                Attempt::Preempts { .. } if planner.has_preempted => return Err(GangFailure::AfterPreemption),
+                Attempt::Preempts { .. } if planner.has_preempted => {
+                    return Err(GangFailure::AfterPreemption);
+                }
                 Attempt::Preempts { plan, volumes, .. } => {
                     planner.assume_preempted(pod, &plan);
                     Ok((plan.node, plan.victims, volumes))
@@ -130,12 +157,18 @@ impl<'a> Gang<'a> {
                         trial.volume_writes.extend(volumes.writes);
                         trial.waits_for_volumes |= !volumes.ready;
                     }
-                    // The pods share one command, so they may rely on each other for required affinity.
+                    // The pods share one command, so they may rely on each other for required
+                    // affinity.
                     planner.assume(pod, node.id, Presence::Bound);
                     trial.placements.push(Placement { pod: pod.clone(), node, victims });
                 }
                 Err(_) if spare > 0 => spare -= 1,
-                Err(message) => return Err(GangFailure::Unschedulable(Obstacle::Refused(pod.clone(), message))),
+                Err(message) => {
+                    return Err(GangFailure::Unschedulable(Obstacle::Refused(
+                        pod.clone(),
+                        message,
+                    )));
+                }
             }
             if trial.placements.len() == needed {
                 break;
@@ -151,12 +184,17 @@ impl<'a> Gang<'a> {
         commands: &mut Commands<'_>,
     ) -> Result<Progress, GangFailure> {
         let mut writes = trial.volume_writes;
-        let complete = trial.placements.iter().all(|Placement { pod, node, .. }| commands.bind(pod, node, &mut writes));
+        let complete = trial
+            .placements
+            .iter()
+            .all(|Placement { pod, node, .. }| commands.bind(pod, node, &mut writes));
         writes.extend(self.condition(commands, None));
         if !complete || !writes::fit_one_command(&writes) {
             return Err(GangFailure::Unschedulable(Obstacle::TooLarge));
         }
-        trial.placements.iter().for_each(|Placement { pod, node, .. }| planner.assume(pod, node.id, Presence::Assumed));
+        trial.placements.iter().for_each(|Placement { pod, node, .. }| {
+            planner.assume(pod, node.id, Presence::Assumed)
+        });
         commands.decision.push(writes, writes::note("group", Some(&self.key.name)));
         Ok(if self.pending.len() > self.needed { commands.postpone() } else { Progress::Wrote })
     }
@@ -174,17 +212,30 @@ impl<'a> Gang<'a> {
         if volume_writes.is_empty() && placements.iter().all(Placement::is_in_progress) {
             return Err(waits);
         }
-        let writes = commands.nominations(&placements, &self.message(&waits), planner.cluster, &planner.budgets);
-        let writes =
-            writes.map(|writes| [volume_writes, writes].concat()).filter(|writes| writes::fit_one_command(writes));
+        let writes = commands.nominations(
+            &placements,
+            &self.message(&waits),
+            planner.cluster,
+            &planner.budgets,
+        );
+        let writes = writes
+            .map(|writes| [volume_writes, writes].concat())
+            .filter(|writes| writes::fit_one_command(writes));
         let writes = writes.ok_or(GangFailure::Unschedulable(Obstacle::TooLarge))?;
         commands.push_nominations(writes, writes::note("group", Some(&self.key.name)));
-        placements.iter().for_each(|Placement { pod, node, .. }| planner.assume(pod, node.id, Presence::Nominated));
+        placements.iter().for_each(|Placement { pod, node, .. }| {
+            planner.assume(pod, node.id, Presence::Nominated)
+        });
         self.explain(&waits, planner);
         Ok(Progress::Wrote)
     }
 
-    fn refuse(&self, failure: &GangFailure, planner: &mut Planner<'_>, commands: &mut Commands<'_>) -> Progress {
+    fn refuse(
+        &self,
+        failure: &GangFailure,
+        planner: &mut Planner<'_>,
+        commands: &mut Commands<'_>,
+    ) -> Progress {
         self.explain(failure, planner);
         match failure {
             GangFailure::Later => return commands.postpone(),
@@ -193,12 +244,19 @@ impl<'a> Gang<'a> {
         }
         let (message, mut progress) = (self.message(failure), Progress::Idle);
         for pod in &self.pending {
-            if commands.refuse(pod, &message, matches!(failure, GangFailure::Waits(_))) == Progress::Wrote {
+            if commands.refuse(pod, &message, matches!(failure, GangFailure::Waits(_)))
+                == Progress::Wrote
+            {
                 progress = Progress::Wrote;
             }
         }
         // The group repeats the message of its pods, so it is written no more often than they are.
-        if self.pending.iter().filter_map(|pod| pod.pending.unschedulable.as_ref()).any(|old| old.message == message) {
+        if self
+            .pending
+            .iter()
+            .filter_map(|pod| pod.pending.unschedulable.as_ref())
+            .any(|old| old.message == message)
+        {
             let condition = self.condition(commands, Some(&message));
             commands.decision.push(Vec::from_iter(condition), writes::note("node", None));
         }
@@ -214,7 +272,9 @@ impl<'a> Gang<'a> {
             GangFailure::Unschedulable(obstacle) => &self.problem(obstacle),
             GangFailure::Waits(problem) => *problem,
             GangFailure::Later => "waits for an earlier pod in the queue to be bound",
-            GangFailure::AfterPreemption => "waits for the preemption of an earlier pod in the queue",
+            GangFailure::AfterPreemption => {
+                "waits for the preemption of an earlier pod in the queue"
+            }
         };
         format!("pod group {:?} {problem}", self.key.name)
     }
@@ -223,14 +283,24 @@ impl<'a> Gang<'a> {
     fn problem(&self, obstacle: &Obstacle) -> String {
         match obstacle {
             Obstacle::NoGroup => "does not exist".into(),
-            Obstacle::MixedSchedulers(first, second) => format!("has pods for the schedulers {first:?} and {second:?}"),
+            Obstacle::MixedSchedulers(first, second) => {
+                format!("has pods for the schedulers {first:?} and {second:?}")
+            }
             Obstacle::TooFewPods => {
-                format!("needs {} more pod(s) to reach its minCount", self.needed - self.pending.len())
+                format!(
+                    "needs {} more pod(s) to reach its minCount",
+                    self.needed - self.pending.len()
+                )
             }
             Obstacle::Refused(pod, message) => {
-                format!("cannot reach its minCount, because {} does not fit: {message}", pod.object.key.name)
+                format!(
+                    "cannot reach its minCount, because {} does not fit: {message}",
+                    pod.object.key.name
+                )
             }
-            Obstacle::TooLarge => "needs more writes than one atomic command can hold; lower its minCount".into(),
+            Obstacle::TooLarge => {
+                "needs more writes than one atomic command can hold; lower its minCount".into()
+            }
         }
     }
 
@@ -238,12 +308,19 @@ impl<'a> Gang<'a> {
         let name = &self.key.name;
         match obstacle {
             Obstacle::NoGroup => format!("create the PodGroup {name}"),
-            Obstacle::MixedSchedulers(..) => format!("give all pods of the group {name} the same schedulerName"),
+            Obstacle::MixedSchedulers(..) => {
+                format!("give all pods of the group {name} the same schedulerName")
+            }
             Obstacle::TooFewPods => format!("create or ungate more pods of the group {name}"),
             Obstacle::Refused(pod, _) => {
-                format!("make {0} fit; `rutter why pod/{0}` says what it needs", pod.object.key.name)
+                format!(
+                    "make {0} fit; `rutter why pod/{0}` says what it needs",
+                    pod.object.key.name
+                )
             }
-            Obstacle::TooLarge => format!("use a PodGroup with a lower minCount than that of {name}"),
+            Obstacle::TooLarge => {
+                format!("use a PodGroup with a lower minCount than that of {name}")
+            }
         }
     }
 
@@ -258,7 +335,9 @@ impl<'a> Gang<'a> {
         match failure {
             GangFailure::Waits(_) => explanation.nominate(node.as_deref()),
             GangFailure::Later | GangFailure::AfterPreemption => {}
-            GangFailure::Unschedulable(Obstacle::Refused(pod, _)) if Some(pod.id) == planner.explained => {
+            GangFailure::Unschedulable(Obstacle::Refused(pod, _))
+                if Some(pod.id) == planner.explained =>
+            {
                 // The pod's own remedies hold, but the gang gives up its nominations.
                 if explanation.nominated_node.take().is_some() {
                     explanation.remedies.remove(0);

@@ -1,5 +1,5 @@
-//! Builds the scheduler's writes: bindings, conditions, deletions of victims and Events. Each write is conditional on the
-//! revision that was read.
+//! Builds the scheduler's writes: bindings, conditions, deletions of victims and Events. Each write
+//! is conditional on the revision that was read.
 use crate::cluster::node::NodeInfo;
 use crate::pod::template::DEFAULT_SCHEDULER;
 use crate::pod::{PodInfo, obstacle};
@@ -30,34 +30,64 @@ pub(super) fn bind(context: Context<'_>, pod: &PodInfo, node: &NodeInfo) -> Opti
 }
 
 fn blind_if_injected(write: Write) -> Write {
-    if injected(Bug::BindsBlindly) { Write { condition: Condition::Exists, ..write } } else { write }
+    if injected(Bug::BindsBlindly) {
+        Write { condition: Condition::Exists, ..write }
+    } else {
+        write
+    }
 }
 
-pub(super) fn scheduled_event(context: Context<'_>, pod: &PodInfo, node: &NodeInfo) -> Option<Write> {
+pub(super) fn scheduled_event(
+    context: Context<'_>,
+    pod: &PodInfo,
+    node: &NodeInfo,
+) -> Option<Write> {
     let key = &pod.object.key;
-    let message = &format!("Successfully assigned {}/{} to {}", key.namespace, key.name, node.name());
-    let event =
-        KubernetesEvent { component: &pod.template.scheduler_name, warning: false, reason: "Scheduled", message };
+    let message =
+        &format!("Successfully assigned {}/{} to {}", key.namespace, key.name, node.name());
+    let event = KubernetesEvent {
+        component: &pod.template.scheduler_name,
+        warning: false,
+        reason: "Scheduled",
+        message,
+    };
     record(context, &reference("v1", "Pod", &pod.object), event)
 }
 
-/// Sets the pod's condition and its nominated node. Returns no writes if the pod would become too large.
-pub(super) fn unschedulable(context: Context<'_>, pod: &PodInfo, message: &str, nominated: Option<&str>) -> Vec<Write> {
+/// Sets the pod's condition and its nominated node. Returns no writes if the pod would become too
+/// large.
+pub(super) fn unschedulable(
+    context: Context<'_>,
+    pod: &PodInfo,
+    message: &str,
+    nominated: Option<&str>,
+) -> Vec<Write> {
     let mut value = with_nomination(pod, nominated);
     let since = pod.pending.unschedulable.as_ref().and_then(|old| old.since).unwrap_or(context.now);
-    let condition = StatusCondition { kind: POD_SCHEDULED, status: "False", reason: "Unschedulable", message };
+    let condition =
+        StatusCondition { kind: POD_SCHEDULED, status: "False", reason: "Unschedulable", message };
     conditions::replace(&mut value, condition, since, Some(context.now));
     let Some(write) = replace(&pod.object, &value) else { return Vec::new() };
-    let event =
-        KubernetesEvent { component: &pod.template.scheduler_name, warning: true, reason: "FailedScheduling", message };
+    let event = KubernetesEvent {
+        component: &pod.template.scheduler_name,
+        warning: true,
+        reason: "FailedScheduling",
+        message,
+    };
     [blind_if_injected(write)].into_iter().chain(record(context, &value, event)).collect()
 }
 
 /// Reports a pod that has no space for a condition, unless the Event exists.
 pub(super) fn too_large_event(context: Context<'_>, pod: &PodInfo) -> Option<Write> {
     let component = &pod.template.scheduler_name;
-    let event = KubernetesEvent { component, warning: true, reason: "FailedScheduling", message: obstacle::TOO_LARGE };
-    record(context, &reference("v1", "Pod", &pod.object), event).filter(|write| write.condition == Condition::Absent)
+    let event = KubernetesEvent {
+        component,
+        warning: true,
+        reason: "FailedScheduling",
+        message: obstacle::TOO_LARGE,
+    };
+    record(context, &reference("v1", "Pod", &pod.object), event)
+        .filter(|write| write.condition == Condition::Absent)
 }
 
 pub(super) fn clear_nomination(pod: &PodInfo) -> Option<Write> {
@@ -74,22 +104,31 @@ fn with_nomination(pod: &PodInfo, node: Option<&str>) -> Value {
 }
 
 /// Deletes a victim with its grace period. Returns `None` if it would become too large.
-pub(super) fn preempt(context: Context<'_>, victim: &Object, pod: &PodInfo, node: &NodeInfo) -> Option<Vec<Write>> {
+pub(super) fn preempt(
+    context: Context<'_>,
+    victim: &Object,
+    pod: &PodInfo,
+    node: &NodeInfo,
+) -> Option<Vec<Write>> {
     let (mut value, component) = (victim.value(), &*pod.template.scheduler_name);
     let message = format!("{component}: preempting to accommodate a higher priority pod");
     mark_disrupted(&mut value, PREEMPTED, &message, context.now);
     let deletion = if mark_deleted(victim, &mut value, context.now) {
         replace(victim, &value)?
     } else {
-        Write { key: victim.key.clone(), condition: Condition::Revision(victim.revision), change: Change::Delete }
+        Write {
+            key: victim.key.clone(),
+            condition: Condition::Revision(victim.revision),
+            change: Change::Delete,
+        }
     };
     let message = &format!("Preempted by pod {} on node {}", pod.object.uid, node.name());
     let event = KubernetesEvent { component, warning: false, reason: "Preempted", message };
     Some([deletion].into_iter().chain(record(context, &value, event)).collect())
 }
 
-/// Lowers `disruptionsAllowed`. Otherwise an eviction or the next preemption could use the same allowance before the
-/// disruption controller has counted again.
+/// Lowers `disruptionsAllowed`. Otherwise an eviction or the next preemption could use the same
+/// allowance before the disruption controller has counted again.
 pub(super) fn charge_budget(budget: &Object, disruptions: i64) -> Option<Write> {
     let mut value = budget.value();
     let allowed = number(&value, "/status/disruptionsAllowed").filter(|allowed| *allowed > 0)?;
@@ -97,9 +136,15 @@ pub(super) fn charge_budget(budget: &Object, disruptions: i64) -> Option<Write> 
     replace(budget, &value)
 }
 
-/// Sets `PodGroupScheduled`, which becomes true for good if there is no `problem`. Returns `None` if nothing changes.
-pub(super) fn group_condition(context: Context<'_>, group: &Object, problem: Option<&str>) -> Option<Write> {
-    let (status, reason) = if problem.is_some() { ("False", "Unschedulable") } else { ("True", "Scheduled") };
+/// Sets `PodGroupScheduled`, which becomes true for good if there is no `problem`. Returns `None`
+/// if nothing changes.
+pub(super) fn group_condition(
+    context: Context<'_>,
+    group: &Object,
+    problem: Option<&str>,
+) -> Option<Write> {
+    let (status, reason) =
+        if problem.is_some() { ("False", "Unschedulable") } else { ("True", "Scheduled") };
     let message = problem.unwrap_or("the group's pods are scheduled");
     let old = Some(group.value()).filter(|old| !conditions::is_true(old, POD_GROUP_SCHEDULED))?;
     let mut value = old.clone();
@@ -113,10 +158,20 @@ pub(super) fn group_condition(context: Context<'_>, group: &Object, problem: Opt
 }
 
 /// Reports an invalid configuration, unless its Event exists.
-pub(super) fn configuration_warning(context: Context<'_>, configuration: &Configuration) -> Option<Write> {
-    let message = &format!("{}; only the default profile runs until this is corrected", configuration.error.as_ref()?);
-    let event =
-        KubernetesEvent { component: DEFAULT_SCHEDULER, warning: true, reason: "InvalidConfiguration", message };
+pub(super) fn configuration_warning(
+    context: Context<'_>,
+    configuration: &Configuration,
+) -> Option<Write> {
+    let message = &format!(
+        "{}; only the default profile runs until this is corrected",
+        configuration.error.as_ref()?
+    );
+    let event = KubernetesEvent {
+        component: DEFAULT_SCHEDULER,
+        warning: true,
+        reason: "InvalidConfiguration",
+        message,
+    };
     let about = reference("v1", "ConfigMap", configuration.source.as_ref()?);
     record(context, &about, event).filter(|write| write.condition == Condition::Absent)
 }
@@ -127,9 +182,14 @@ fn replace(old: &Object, value: &Value) -> Option<Write> {
 }
 
 /// Creates or updates the Event, unless the namespace is missing or terminating.
-fn record(Context { view, now, .. }: Context<'_>, about: &Value, event: KubernetesEvent<'_>) -> Option<Write> {
+fn record(
+    Context { view, now, .. }: Context<'_>,
+    about: &Value,
+    event: KubernetesEvent<'_>,
+) -> Option<Write> {
     let key = event.key(about);
-    view.get("namespaces", "", &key.namespace).filter(|namespace| namespace.facet.deleting.is_none())?;
+    view.get("namespaces", "", &key.namespace)
+        .filter(|namespace| namespace.facet.deleting.is_none())?;
     let old = view.get_key(&key);
     let condition = old.map_or(Condition::Absent, |old| Condition::Revision(old.revision));
     let value = event.value(about, old.map(AsRef::as_ref), now);
@@ -138,7 +198,8 @@ fn record(Context { view, now, .. }: Context<'_>, about: &Value, event: Kubernet
 
 pub(super) fn fit_one_command(writes: &[Write]) -> bool {
     let bytes = writes.iter().map(write_size);
-    writes.len() <= model::limits::COMMAND_WRITES_MAX && bytes.sum::<usize>() <= crate::limits::COMMAND_BYTES_MAX
+    writes.len() <= model::limits::COMMAND_WRITES_MAX
+        && bytes.sum::<usize>() <= crate::limits::COMMAND_BYTES_MAX
 }
 
 pub(super) fn changes_object(context: Context<'_>, write: &Write) -> bool {

@@ -39,18 +39,26 @@ impl Count<'_> {
 impl<'a> Cycle<'a> {
     pub(crate) fn counts(self) -> impl Iterator<Item = Count<'a>> {
         let pairs = self.class.queries.iter().zip(self.counters).enumerate();
-        pairs.map(|(position, ((purpose, query), counter))| Count { position, purpose: *purpose, query, counter })
+        pairs.map(|(position, ((purpose, query), counter))| Count {
+            position,
+            purpose: *purpose,
+            query,
+            counter,
+        })
     }
 
     /// Returns the nodes that the class names, or else all nodes, starting at `seed`.
     pub(crate) fn nodes(self, seed: Id) -> Box<dyn Iterator<Item = NodeRef<'a>> + 'a> {
-        let Some(named) = &self.class.named_nodes else { return Box::new(self.cluster.nodes_from(seed)) };
+        let Some(named) = &self.class.named_nodes else {
+            return Box::new(self.cluster.nodes_from(seed));
+        };
         let (before, after) = named.split_at(named.partition_point(|id| *id < seed));
         Box::new(after.iter().chain(before).filter_map(move |id| self.cluster.node(*id)))
     }
 }
 
-/// The effect of supposing that one node has more or fewer pods: nominated pods are added, and victims are removed.
+/// The effect of supposing that one node has more or fewer pods: nominated pods are added, and
+/// victims are removed.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Overlay {
     pub(crate) requested: Resources,
@@ -72,12 +80,13 @@ impl Overlay {
             add_count(&mut self.claim_users, claim.clone(), sign);
         }
         for count in cycle.counts().filter(|count| count.purpose.is_filter()) {
-            let weight = count.query.weight(pod, Presence::Bound, &cycle.cluster.summary.namespaces);
+            let weight =
+                count.query.weight(pod, Presence::Bound, &cycle.cluster.summary.namespaces);
             if weight != 0 && count.query.counted_domain(node).is_some() {
                 self.counts.resize(cycle.counters.len(), 0);
                 self.counts[count.position] += sign * weight;
-                self.repelled_by_higher |=
-                    count.purpose == Purpose::ExistingAntiAffinity && pod.priority() > cycle.class.template.priority;
+                self.repelled_by_higher |= count.purpose == Purpose::ExistingAntiAffinity
+                    && pod.priority() > cycle.class.template.priority;
             }
         }
     }

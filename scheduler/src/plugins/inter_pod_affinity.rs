@@ -7,8 +7,10 @@ use crate::limits::SCORE_MAX;
 
 /// Checks the required terms of the pod, and the required anti-affinity of existing pods.
 pub(super) fn filter(cycle: Cycle<'_>, node: &NodeInfo, overlay: &Overlay) -> Result<(), Reason> {
-    let occupied = |count: Count<'_>| count.at(node).is_some_and(|pods| pods + overlay.of(count) > 0);
-    let affinity = || cycle.counts().filter(|count| matches!(count.purpose, Purpose::Affinity { .. }));
+    let occupied =
+        |count: Count<'_>| count.at(node).is_some_and(|pods| pods + overlay.of(count) > 0);
+    let affinity =
+        || cycle.counts().filter(|count| matches!(count.purpose, Purpose::Affinity { .. }));
     // The first of a set of pods that require each other may start in any domain.
     let is_first = |count: Count<'_>| {
         count.purpose == Purpose::Affinity { matches_self: true }
@@ -20,16 +22,18 @@ pub(super) fn filter(cycle: Cycle<'_>, node: &NodeInfo, overlay: &Overlay) -> Re
         Err(Reason::PodAffinity)
     } else if violates(Purpose::AntiAffinity) {
         Err(Reason::PodAntiAffinity)
-    } else if violates(Purpose::ExistingAntiAffinity) && (overlay.repelled_by_higher || has_required_terms(cycle)) {
+    } else if violates(Purpose::ExistingAntiAffinity)
+        && (overlay.repelled_by_higher || has_required_terms(cycle))
+    {
         Err(Reason::ExistingAntiAffinity)
     } else {
         Ok(())
     }
 }
 
-/// Whether the pod has a required term, or a placed pod's term matches it. Otherwise kube-scheduler skips this filter, and
-/// so ignores the terms of nominated pods. Rutter still applies those of a higher priority, because that pod would
-/// preempt one replacement of its victim after another.
+/// Whether the pod has a required term, or a placed pod's term matches it. Otherwise kube-scheduler
+/// skips this filter, and so ignores the terms of nominated pods. Rutter still applies those of a
+/// higher priority, because that pod would preempt one replacement of its victim after another.
 fn has_required_terms(cycle: Cycle<'_>) -> bool {
     cycle.counts().any(|count| match count.purpose {
         Purpose::Affinity { .. } | Purpose::AntiAffinity => true,
@@ -38,7 +42,8 @@ fn has_required_terms(cycle: Cycle<'_>) -> bool {
     })
 }
 
-/// Whether earlier pods of this decision match the required affinity. They satisfy it only in the next decision.
+/// Whether earlier pods of this decision match the required affinity. They satisfy it only in the
+/// next decision.
 pub(crate) fn matches_assumed_pods(cycle: Cycle<'_>) -> bool {
     cycle.counts().any(|count| count.purpose == Purpose::AssumedAffinity && count.counter.total > 0)
 }
@@ -52,8 +57,11 @@ pub(super) fn score(cycle: Cycle<'_>, candidates: &[Candidate<'_>], scores: &mut
             *score += weight * count.at(candidate.node.info).unwrap_or(0);
         }
     }
-    let (Some(&lowest), Some(&highest)) = (scores.iter().min(), scores.iter().max()) else { return };
+    let (Some(&lowest), Some(&highest)) = (scores.iter().min(), scores.iter().max()) else {
+        return;
+    };
     for score in scores {
-        *score = ((*score - lowest) as f64 / (highest - lowest).max(1) as f64 * SCORE_MAX as f64) as i64;
+        *score =
+            ((*score - lowest) as f64 / (highest - lowest).max(1) as f64 * SCORE_MAX as f64) as i64;
     }
 }

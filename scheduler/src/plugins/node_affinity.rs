@@ -35,12 +35,15 @@ pub(super) fn filter<E>(
 }
 
 fn tolerates_cordon(class: &Class) -> bool {
-    let cordon = Taint { key: UNSCHEDULABLE.into(), value: String::new(), effect: "NoSchedule".into() };
+    let cordon =
+        Taint { key: UNSCHEDULABLE.into(), value: String::new(), effect: "NoSchedule".into() };
     injected(Bug::SchedulesOnCordoned) || tolerated(&class.template.tolerations, &cordon)
 }
 
 pub(crate) fn raw_scores(class: &Class, node: &NodeInfo) -> NodeScores {
-    let repels = |taint: &&Taint| taint.effect == "PreferNoSchedule" && !tolerated(&class.template.tolerations, taint);
+    let repels = |taint: &&Taint| {
+        taint.effect == "PreferNoSchedule" && !tolerated(&class.template.tolerations, taint)
+    };
     NodeScores {
         soft_taints: node.taints.iter().filter(repels).count() as i64,
         preference: class.rules.affinity.preference(&node.object)
@@ -55,9 +58,15 @@ pub(super) fn score_taints(_: Cycle<'_>, candidates: &[Candidate<'_>], scores: &
 }
 
 /// Prefers nodes by the weights of the preferred node affinity terms that they match.
-pub(super) fn score_affinity(Cycle { class, .. }: Cycle<'_>, candidates: &[Candidate<'_>], scores: &mut Vec<i64>) {
+pub(super) fn score_affinity(
+    Cycle { class, .. }: Cycle<'_>,
+    candidates: &[Candidate<'_>],
+    scores: &mut Vec<i64>,
+) {
     if class.rules.affinity.has_preferences() || class.profile.added_affinity.has_preferences() {
-        scores.extend(percent_of_highest(candidates.iter().map(|candidate| candidate.raw.preference)));
+        scores.extend(percent_of_highest(
+            candidates.iter().map(|candidate| candidate.raw.preference),
+        ));
     }
 }
 

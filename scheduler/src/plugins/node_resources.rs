@@ -1,5 +1,6 @@
 //! Plug-ins for what a pod takes from its node: host ports, resources and inline disks
-//! (upstream: `NodePorts`, `NodeResourcesFit`, `NodeResourcesBalancedAllocation`, `VolumeRestrictions`).
+//! (upstream: `NodePorts`, `NodeResourcesFit`, `NodeResourcesBalancedAllocation`,
+//! `VolumeRestrictions`).
 use super::cycle::Overlay;
 use super::reason::Reason;
 use crate::class::Class;
@@ -26,13 +27,18 @@ pub(super) fn filter(class: &Class, node: NodeRef<'_>, overlay: &Overlay) -> Res
     Ok(())
 }
 
-pub(super) fn filter_requests(class: &Class, node: NodeRef<'_>, overlay: &Overlay) -> Result<(), Reason> {
+pub(super) fn filter_requests(
+    class: &Class,
+    node: NodeRef<'_>,
+    overlay: &Overlay,
+) -> Result<(), Reason> {
     let (mut fits, mut requests, mut exceeds_node) = (true, 0, false);
     for (bit, (resource, amount)) in (0..).zip(&class.requests) {
         if *amount > free(node, overlay, resource) {
             fits = false;
             requests |= 1_u64.checked_shl(bit).unwrap_or(0);
-            exceeds_node |= *resource != Resource::Pods && *amount > node.info.allocatable.get(resource);
+            exceeds_node |=
+                *resource != Resource::Pods && *amount > node.info.allocatable.get(resource);
         }
     }
     if fits { Ok(()) } else { Err(Reason::Insufficient { requests, exceeds_node }) }
@@ -40,7 +46,9 @@ pub(super) fn filter_requests(class: &Class, node: NodeRef<'_>, overlay: &Overla
 
 #[inline]
 pub(crate) fn free(node: NodeRef<'_>, overlay: &Overlay, resource: &Resource) -> i128 {
-    node.info.allocatable.get(resource) - node.state.requested.get(resource) - overlay.requested.get(resource)
+    node.info.allocatable.get(resource)
+        - node.state.requested.get(resource)
+        - overlay.requested.get(resource)
 }
 
 /// Returns the node's allocatable amount, if the scores consider the resource.
@@ -49,7 +57,9 @@ fn scored_capacity(class: &Class, node: NodeRef<'_>, resource: &Resource) -> Opt
     let considered = match resource {
         Resource::Pods => false,
         Resource::Cpu | Resource::Memory => true,
-        Resource::Other(name) => &**name == "ephemeral-storage" || class.template.requests.get(resource) > 0,
+        Resource::Other(name) => {
+            &**name == "ephemeral-storage" || class.template.requests.get(resource) > 0
+        }
     };
     Some(node.info.allocatable.get(resource) as i64).filter(|capacity| considered && *capacity > 0)
 }
@@ -60,7 +70,10 @@ fn at_most(sum: i128, capacity: i64) -> i64 {
 
 fn percent(part: i64, whole: i64) -> i64 {
     // A division of 128 bits is much slower, and only petabytes need it.
-    part.checked_mul(100).map_or_else(|| (i128::from(part) * 100 / i128::from(whole)) as i64, |scaled| scaled / whole)
+    part.checked_mul(100).map_or_else(
+        || (i128::from(part) * 100 / i128::from(whole)) as i64,
+        |scaled| scaled / whole,
+    )
 }
 
 /// Scores the node's utilization with the pod on it, by the profile's strategy.
@@ -70,13 +83,16 @@ pub(super) fn score_fit(class: &Class, node: NodeRef<'_>) -> i64 {
     for (resource, weight) in &class.profile.scored_resources {
         let Some(capacity) = scored_capacity(class, node, resource) else { continue };
         let used = at_most(
-            node.state.scored_requests.get(resource) + class.template.incoming_requests.get(resource),
+            node.state.scored_requests.get(resource)
+                + class.template.incoming_requests.get(resource),
             capacity,
         );
         let score = match &class.profile.strategy {
             ScoringStrategy::LeastAllocated => percent(capacity - used, capacity),
             ScoringStrategy::MostAllocated => percent(used, capacity),
-            ScoringStrategy::RequestedToCapacityRatio(shape) => interpolate(shape, percent(used, capacity)),
+            ScoringStrategy::RequestedToCapacityRatio(shape) => {
+                interpolate(shape, percent(used, capacity))
+            }
         };
         sum += weight * score;
         weights += if shaped && score == 0 { 0 } else { *weight };
@@ -93,15 +109,16 @@ fn interpolate(shape: &[(i64, i64)], utilization: i64) -> i64 {
     }
 }
 
-/// Scores how the pod changes the balance of the node's resources: 75 means no change. A pod that requests none of them
-/// gets no score.
+/// Scores how the pod changes the balance of the node's resources: 75 means no change. A pod that
+/// requests none of them gets no score.
 pub(super) fn score_balance(class: &Class, node: NodeRef<'_>) -> Option<i64> {
     let (resources, requests) = (&class.profile.balanced_resources, &class.template.requests);
     resources.iter().find(|(resource, _)| requests.get(resource) > 0)?;
     let balance = |with_pod: bool| {
         let shares = resources.iter().filter_map(|(resource, _)| {
             let capacity = scored_capacity(class, node, resource)?;
-            let used = node.state.requested.get(resource) + if with_pod { requests.get(resource) } else { 0 };
+            let used = node.state.requested.get(resource)
+                + if with_pod { requests.get(resource) } else { 0 };
             Some(at_most(used, capacity) as f64 / capacity as f64)
         });
         ((1.0 - standard_deviation(shares)) * SCORE_MAX as f64) as i64

@@ -9,7 +9,9 @@ use std::collections::BTreeSet;
 /// Enforces `DoNotSchedule`: no domain may exceed the emptiest one by more than `maxSkew`.
 pub(super) fn filter(cycle: Cycle<'_>, node: &NodeInfo, overlay: &Overlay) -> Result<(), Reason> {
     for count in cycle.counts() {
-        let Purpose::RequiredSpread { max_skew, min_domains, matches_self } = count.purpose else { continue };
+        let Purpose::RequiredSpread { max_skew, min_domains, matches_self } = count.purpose else {
+            continue;
+        };
         let before = count.at(node).ok_or(Reason::MissingTopologyKey)?;
         let pods = before + overlay.of(count);
         let too_few_domains = (count.counter.domain_count() as u64) < min_domains;
@@ -21,25 +23,30 @@ pub(super) fn filter(cycle: Cycle<'_>, node: &NodeInfo, overlay: &Overlay) -> Re
     Ok(())
 }
 
-/// Prefers domains with fewer pods that match the `ScheduleAnyway` constraints. A pod weighs more in a topology with
-/// more domains.
+/// Prefers domains with fewer pods that match the `ScheduleAnyway` constraints. A pod weighs more
+/// in a topology with more domains.
 pub(super) fn score(cycle: Cycle<'_>, candidates: &[Candidate<'_>], scores: &mut Vec<i64>) {
     let preferred = || cycle.counts().filter(|count| count.query.is_preferred_spread());
     if preferred().next().is_none() {
         return;
     }
     let takes_part = |node: &NodeInfo| {
-        !cycle.class.spread_needs_all_keys || preferred().all(|count| count.query.domain(node).is_some())
+        !cycle.class.spread_needs_all_keys
+            || preferred().all(|count| count.query.domain(node).is_some())
     };
     let mut costs: Vec<Option<f64>> =
         candidates.iter().map(|candidate| takes_part(candidate.node.info).then_some(0.0)).collect();
     for count in cycle.counts() {
         let Purpose::PreferredSpread { max_skew } = count.purpose else { continue };
-        let scored = candidates.iter().zip(&costs).filter_map(|(candidate, cost)| cost.map(|_| candidate));
+        let scored =
+            candidates.iter().zip(&costs).filter_map(|(candidate, cost)| cost.map(|_| candidate));
         let domains = if count.query.key.is_hostname {
             scored.map(|candidate| candidate.represents).sum()
         } else {
-            scored.map(|candidate| count.query.domain(candidate.node.info)).collect::<BTreeSet<_>>().len()
+            scored
+                .map(|candidate| count.query.domain(candidate.node.info))
+                .collect::<BTreeSet<_>>()
+                .len()
         };
         let pod_weight = natural_log(domains + 2);
         for (cost, candidate) in costs.iter_mut().zip(candidates) {
@@ -49,17 +56,23 @@ pub(super) fn score(cycle: Cycle<'_>, candidates: &[Candidate<'_>], scores: &mut
         }
     }
     let rounded = || costs.iter().map(|cost| cost.map(|cost| (cost + 0.5) as i64));
-    let (lowest, highest) = (rounded().flatten().min().unwrap_or(0), rounded().flatten().fold(1, i64::max));
-    scores.extend(rounded().map(|cost| cost.map_or(0, |cost| (highest + lowest - cost) * SCORE_MAX / highest)));
+    let (lowest, highest) =
+        (rounded().flatten().min().unwrap_or(0), rounded().flatten().fold(1, i64::max));
+    scores.extend(
+        rounded()
+            .map(|cost| cost.map_or(0, |cost| (highest + lowest - cost) * SCORE_MAX / highest)),
+    );
 }
 
-/// Computes ln from the series of artanh. The system's `ln` may round differently on different machines.
+/// Computes ln from the series of artanh. The system's `ln` may round differently on different
+/// machines.
 fn natural_log(number: usize) -> f64 {
     const TERMS: u32 = 18;
     let exponent = number.ilog2();
     let power = 1_usize << exponent;
     let x = (number - power) as f64 / (number + power) as f64;
-    let series = (0..TERMS).rev().fold(0.0, |sum, term| sum * (x * x) + 1.0 / f64::from(2 * term + 1));
+    let series =
+        (0..TERMS).rev().fold(0.0, |sum, term| sum * (x * x) + 1.0 / f64::from(2 * term + 1));
     f64::from(exponent) * std::f64::consts::LN_2 + 2.0 * x * series
 }
 

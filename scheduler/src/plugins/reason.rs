@@ -33,7 +33,8 @@ pub(crate) enum Reason {
 }
 
 impl Reason {
-    /// Whether removing pods might help (upstream: `Unschedulable`, as opposed to `UnschedulableAndUnresolvable`).
+    /// Whether removing pods might help (upstream: `Unschedulable`, as opposed to
+    /// `UnschedulableAndUnresolvable`).
     pub(crate) fn is_resolvable(self) -> bool {
         matches!(
             self,
@@ -60,8 +61,12 @@ impl Reason {
             Self::VolumeBinding(..) => Plugin::VolumeBinding,
             Self::VolumeZone => Plugin::VolumeZone,
             Self::MissingTopologyKey | Self::Skew => Plugin::PodTopologySpread,
-            Self::PodAffinity | Self::PodAntiAffinity | Self::ExistingAntiAffinity => Plugin::InterPodAffinity,
-            Self::NoVictims | Self::VictimsTooLarge | Self::PreemptionNotHelpful => Plugin::DefaultPreemption,
+            Self::PodAffinity | Self::PodAntiAffinity | Self::ExistingAntiAffinity => {
+                Plugin::InterPodAffinity
+            }
+            Self::NoVictims | Self::VictimsTooLarge | Self::PreemptionNotHelpful => {
+                Plugin::DefaultPreemption
+            }
         }
     }
 
@@ -82,19 +87,28 @@ impl Reason {
             Self::Ports => "node(s) didn't have free ports for the requested pod ports",
             Self::DiskInUse => "node(s) had no available disk",
             Self::ClaimInUse => {
-                "node(s) unavailable due to PersistentVolumeClaim with ReadWriteOncePod access mode \
+                "node(s) unavailable due to PersistentVolumeClaim with ReadWriteOncePod access \
+                 mode \
                 already in-use by another pod"
             }
             Self::VolumeLimit => "node(s) exceed max volume count",
-            Self::VolumeBinding(first, second) => return [first].into_iter().chain(second).map(Into::into).collect(),
+            Self::VolumeBinding(first, second) => {
+                return [first].into_iter().chain(second).map(Into::into).collect();
+            }
             Self::VolumeZone => api::volume_binding::WRONG_ZONE,
-            Self::MissingTopologyKey => "node(s) didn't match pod topology spread constraints (missing required label)",
+            Self::MissingTopologyKey => {
+                "node(s) didn't match pod topology spread constraints (missing required label)"
+            }
             Self::Skew => "node(s) didn't match pod topology spread constraints",
             Self::PodAffinity => "node(s) didn't match pod affinity rules",
             Self::PodAntiAffinity => "node(s) didn't match pod anti-affinity rules",
-            Self::ExistingAntiAffinity => "node(s) didn't satisfy existing pods anti-affinity rules",
+            Self::ExistingAntiAffinity => {
+                "node(s) didn't satisfy existing pods anti-affinity rules"
+            }
             Self::NoVictims => "No preemption victims found for incoming pod",
-            Self::VictimsTooLarge => "node(s) had victims that are too large for one atomic command",
+            Self::VictimsTooLarge => {
+                "node(s) had victims that are too large for one atomic command"
+            }
             Self::PreemptionNotHelpful => "Preemption is not helpful for scheduling",
         };
         vec![message.into()]
@@ -102,8 +116,14 @@ impl Reason {
 }
 
 /// Returns the requests that the bits of `Reason::Insufficient` stand for.
-pub(crate) fn selected_requests(class: &Class, bits: u64) -> impl Iterator<Item = &(Resource, i128)> {
-    (0..u64::BITS).zip(&class.requests).filter(move |(bit, _)| bits >> bit & 1 == 1).map(|(_, request)| request)
+pub(crate) fn selected_requests(
+    class: &Class,
+    bits: u64,
+) -> impl Iterator<Item = &(Resource, i128)> {
+    (0..u64::BITS)
+        .zip(&class.requests)
+        .filter(move |(bit, _)| bits >> bit & 1 == 1)
+        .map(|(_, request)| request)
 }
 
 /// The number of refused nodes for each reason.
@@ -124,7 +144,9 @@ impl Refusals {
     }
 
     pub(crate) fn any_by_topology(&self) -> bool {
-        self.0.keys().any(|reason| matches!(reason.plugin(), Plugin::PodTopologySpread | Plugin::InterPodAffinity))
+        self.0.keys().any(|reason| {
+            matches!(reason.plugin(), Plugin::PodTopologySpread | Plugin::InterPodAffinity)
+        })
     }
 
     pub(crate) fn resolvable(&self) -> usize {
@@ -135,9 +157,13 @@ impl Refusals {
     pub(crate) fn message(&self, class: &Class) -> String {
         let mut counts: BTreeMap<String, usize> = BTreeMap::new();
         for (reason, nodes) in &self.0 {
-            reason.messages(class).into_iter().for_each(|message| *counts.entry(message).or_default() += nodes);
+            reason
+                .messages(class)
+                .into_iter()
+                .for_each(|message| *counts.entry(message).or_default() += nodes);
         }
-        let mut parts: Vec<String> = counts.iter().map(|(message, nodes)| format!("{nodes} {message}")).collect();
+        let mut parts: Vec<String> =
+            counts.iter().map(|(message, nodes)| format!("{nodes} {message}")).collect();
         parts.sort();
         none_available(self.0.values().sum(), &parts.join(", "))
     }

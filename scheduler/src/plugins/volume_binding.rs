@@ -1,5 +1,6 @@
-//! Filters nodes by a pod's PersistentVolumeClaims (upstream: `VolumeRestrictions`, `NodeVolumeLimits`, `VolumeBinding`,
-//! `VolumeZone`). `api::volume_binding` matches claims with volumes. This module adds the checks that involve other pods.
+//! Filters nodes by a pod's PersistentVolumeClaims (upstream: `VolumeRestrictions`,
+//! `NodeVolumeLimits`, `VolumeBinding`, `VolumeZone`). `api::volume_binding` matches claims with
+//! volumes. This module adds the checks that involve other pods.
 use super::reason::Reason;
 use crate::cluster::node::NodeRef;
 use crate::cluster::{Cluster, add_count};
@@ -46,7 +47,9 @@ impl<'a> Volumes<'a> {
             if profile.runs(Plugin::VolumeRestrictions)
                 && claim.value_at(&["spec", "accessModes"])[0] == "ReadWriteOncePod"
             {
-                volumes.exclusive.push((key, cluster.summary.claim_users.get(key).copied().unwrap_or(0)));
+                volumes
+                    .exclusive
+                    .push((key, cluster.summary.claim_users.get(key).copied().unwrap_or(0)));
             }
             if profile.runs(Plugin::NodeVolumeLimits) && view.count(CSI_NODES, None) > 0 {
                 volumes.drivers.extend(driver(view, key).map(|driver| (key, driver)));
@@ -57,7 +60,10 @@ impl<'a> Volumes<'a> {
 
     /// Identifies what the filter knows about these claims.
     pub(crate) fn fingerprint(&self) -> Id {
-        Id::of([&self.binding.fingerprint(), format!("{:?}", (&self.exclusive, &self.drivers)).as_bytes()])
+        Id::of([
+            &self.binding.fingerprint(),
+            format!("{:?}", (&self.exclusive, &self.drivers)).as_bytes(),
+        ])
     }
 
     /// Whether the filter also reads CSINodes and the claims of other pods.
@@ -72,7 +78,11 @@ impl<'a> Volumes<'a> {
         node: NodeRef<'_>,
         more_users: &BTreeMap<Key, i64>,
     ) -> Result<(), Reason> {
-        if self.exclusive.iter().any(|(claim, users)| users + more_users.get(claim).unwrap_or(&0) > 0) {
+        if self
+            .exclusive
+            .iter()
+            .any(|(claim, users)| users + more_users.get(claim).unwrap_or(&0) > 0)
+        {
             return Err(Reason::ClaimInUse);
         }
         if self.checks_limits() && self.exceeds_limit(node, more_users) {
@@ -82,7 +92,10 @@ impl<'a> Volumes<'a> {
             Err(WRONG_ZONE) if profile.runs(Plugin::VolumeZone) => Err(Reason::VolumeZone),
             Ok(()) | Err(WRONG_ZONE) => Ok(()),
             Err(first) => {
-                let second = self.binding.unbound_refusal(&node.info.object).filter(|second| *second != first);
+                let second = self
+                    .binding
+                    .unbound_refusal(&node.info.object)
+                    .filter(|second| *second != first);
                 Err(Reason::VolumeBinding(first, second))
             }
         }
@@ -96,12 +109,21 @@ impl<'a> Volumes<'a> {
         }
         list(&csi_node.value_at(&["spec"]), "/drivers").iter().any(|entry| {
             let name = text(entry, "/name");
-            let new =
-                self.drivers.iter().filter(|(claim, driver)| *driver == name && !attached.contains_key(claim)).count();
-            let old = || attached.keys().filter(|claim| driver(self.view, claim).as_deref() == Some(name)).count();
+            let new = self
+                .drivers
+                .iter()
+                .filter(|(claim, driver)| *driver == name && !attached.contains_key(claim))
+                .count();
+            let old = || {
+                attached
+                    .keys()
+                    .filter(|claim| driver(self.view, claim).as_deref() == Some(name))
+                    .count()
+            };
             // Counting all attached claims first usually saves decoding them.
             let exceeds = |limit: usize| new + attached.len() > limit && new + old() > limit;
-            new > 0 && number(entry, "/allocatable/count").is_some_and(|limit| exceeds(limit as usize))
+            new > 0
+                && number(entry, "/allocatable/count").is_some_and(|limit| exceeds(limit as usize))
         })
     }
 }

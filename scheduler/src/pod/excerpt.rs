@@ -1,6 +1,7 @@
 //! Copies the scheduling fields out of a pod's canonical JSON without decoding it.
 //!
-//! A template is decoded from this copy alone, so it cannot depend on a field in which its pods differ.
+//! A template is decoded from this copy alone, so it cannot depend on a field in which its pods
+//! differ.
 use super::resize::Allocation;
 use model::object::{Object, raw};
 use serde_json::Value;
@@ -24,7 +25,9 @@ impl<'a> Excerpt<'a> {
         excerpt.open(b"spec", b"{");
         for (name, value) in raw::fields(&pod.bytes) {
             match name {
-                b"spec" => raw::fields(value).for_each(|(name, value)| excerpt.spec_field(name, value)),
+                b"spec" => {
+                    raw::fields(value).for_each(|(name, value)| excerpt.spec_field(name, value))
+                }
                 b"status" => excerpt.status = value,
                 _ => {}
             }
@@ -32,7 +35,9 @@ impl<'a> Excerpt<'a> {
         excerpt.close(b'}');
         excerpt.metadata(pod);
         excerpt.close(b'}');
-        if let Some(resized) = Allocation::of(pod).and_then(|allocation| allocation.apply(pod, &excerpt.template)) {
+        if let Some(resized) =
+            Allocation::of(pod).and_then(|allocation| allocation.apply(pod, &excerpt.template))
+        {
             excerpt.template = resized;
         }
         excerpt
@@ -52,7 +57,11 @@ impl<'a> Excerpt<'a> {
             b"affinity" => {
                 self.open(name, b"{");
                 for (name, value) in raw::fields(value) {
-                    if name == b"nodeAffinity" { self.node_affinity = value } else { self.open(name, value) }
+                    if name == b"nodeAffinity" {
+                        self.node_affinity = value
+                    } else {
+                        self.open(name, value)
+                    }
                 }
                 self.close(b'}');
             }
@@ -62,7 +71,9 @@ impl<'a> Excerpt<'a> {
                 self.close(b']');
             }
             b"schedulingGates" => self.gated = raw::items(value).next().is_some(),
-            b"schedulingGroup" => self.group = raw::get(value, &["podGroupName"]).unwrap_or_default(),
+            b"schedulingGroup" => {
+                self.group = raw::get(value, &["podGroupName"]).unwrap_or_default()
+            }
             _ => {}
         }
     }
@@ -72,7 +83,9 @@ impl<'a> Excerpt<'a> {
         for (name, value) in raw::fields(item) {
             match name {
                 b"image" | b"ports" | b"resources" | b"restartPolicy" => self.open(name, value),
-                b"awsElasticBlockStore" | b"gcePersistentDisk" | b"iscsi" | b"rbd" => self.open(name, value),
+                b"awsElasticBlockStore" | b"gcePersistentDisk" | b"iscsi" | b"rbd" => {
+                    self.open(name, value)
+                }
                 b"ephemeral" | b"persistentVolumeClaim" => self.has_claims = true,
                 _ => {}
             }
@@ -82,7 +95,8 @@ impl<'a> Excerpt<'a> {
 
     /// Copies the namespace, and the labels that `matchLabelKeys` or `mismatchLabelKeys` may name.
     fn metadata(&mut self, pod: &Object) {
-        let spec = std::str::from_utf8(&self.template).ok().filter(|spec| spec.contains("matchLabelKeys"));
+        let spec =
+            std::str::from_utf8(&self.template).ok().filter(|spec| spec.contains("matchLabelKeys"));
         let labels = spec.map(|spec| {
             let named = pod.facet.labels.iter().filter(|(key, _)| spec.contains(&**key));
             named.map(|(key, value)| (&**key, &**value)).collect::<Value>().to_string()
@@ -95,7 +109,8 @@ impl<'a> Excerpt<'a> {
         self.close(b'}');
     }
 
-    /// Starts a field, or a list item if `name` is empty. `json` is its whole value or its opening bracket.
+    /// Starts a field, or a list item if `name` is empty. `json` is its whole value or its opening
+    /// bracket.
     fn open(&mut self, name: &[u8], json: &[u8]) {
         if !matches!(self.template.last(), None | Some(b'{' | b'[')) {
             self.template.push(b',');

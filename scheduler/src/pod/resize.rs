@@ -1,5 +1,6 @@
-//! The requests of a pod that is resized in place (KEP-1287). A container counts with the larger of the requests in its
-//! spec and in its status, or with the status alone if the node has found the resize infeasible.
+//! The requests of a pod that is resized in place (KEP-1287). A container counts with the larger of
+//! the requests in its spec and in its status, or with the status alone if the node has found the
+//! resize infeasible.
 use api::kinds::core::pod::conditions::POD_RESIZE_PENDING;
 use api::kinds::core::pod::resources::{amounts, container_requests};
 use api::quantity::Amounts;
@@ -24,17 +25,21 @@ impl<'a> Allocation<'a> {
             return None;
         }
         let status = raw::get(&pod.bytes, &["status"])?;
-        let lists =
-            ["containerStatuses", "initContainerStatuses"].into_iter().filter_map(|list| raw::get(status, &[list]));
+        let lists = ["containerStatuses", "initContainerStatuses"]
+            .into_iter()
+            .filter_map(|list| raw::get(status, &[list]));
         let read = |container| {
             let applied = raw::get(raw::get(container, &["resources"])?, &["requests"]);
-            Some((raw::get(container, &["name"])?, [raw::get(container, &["allocatedResources"]), applied]))
+            Some((
+                raw::get(container, &["name"])?,
+                [raw::get(container, &["allocatedResources"]), applied],
+            ))
         };
         let containers: BTreeMap<_, _> = lists.flat_map(raw::items).filter_map(read).collect();
         let conditions = pod.value_at(&["status", "conditions"]);
-        let infeasible = list(&conditions, "")
-            .iter()
-            .any(|condition| condition["type"] == POD_RESIZE_PENDING && condition["reason"] == "Infeasible");
+        let infeasible = list(&conditions, "").iter().any(|condition| {
+            condition["type"] == POD_RESIZE_PENDING && condition["reason"] == "Infeasible"
+        });
         (!containers.is_empty()).then_some(Self { infeasible, containers })
     }
 
@@ -43,12 +48,20 @@ impl<'a> Allocation<'a> {
         let mut template = model::json::value(template)?;
         for list in ["containers", "initContainers"] {
             let originals = raw::items(raw::get(&pod.bytes, &["spec", list]).unwrap_or_default());
-            for (container, original) in template["spec"][list].as_array_mut().into_iter().flatten().zip(originals) {
-                let Some(held) = raw::get(original, &["name"]).and_then(|name| self.containers.get(name)) else {
+            for (container, original) in
+                template["spec"][list].as_array_mut().into_iter().flatten().zip(originals)
+            {
+                let Some(held) =
+                    raw::get(original, &["name"]).and_then(|name| self.containers.get(name))
+                else {
                     continue;
                 };
-                let held = held.iter().filter_map(|json| model::json::value((*json)?)).map(|list| amounts(&list));
-                let requests = largest(held.chain((!self.infeasible).then(|| container_requests(container))));
+                let held = held
+                    .iter()
+                    .filter_map(|json| model::json::value((*json)?))
+                    .map(|list| amounts(&list));
+                let requests =
+                    largest(held.chain((!self.infeasible).then(|| container_requests(container))));
                 set(container, &["resources"], Value::from_iter([("requests", requests)]));
             }
         }

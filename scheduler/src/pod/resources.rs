@@ -12,7 +12,8 @@ pub(crate) enum Resource {
 
 impl Resource {
     pub(crate) fn named(name: &str) -> Self {
-        let known = [Self::Pods, Self::Cpu, Self::Memory].into_iter().find(|known| known.name() == name);
+        let known =
+            [Self::Pods, Self::Cpu, Self::Memory].into_iter().find(|known| known.name() == name);
         known.unwrap_or_else(|| Self::Other(name.into()))
     }
 
@@ -75,8 +76,13 @@ impl Resources {
     }
 
     pub(crate) fn non_zero(&self) -> impl Iterator<Item = (Resource, i128)> {
-        let other = self.other.iter().map(|(name, amount)| (Resource::Other(name.clone()), *amount));
-        let frequent = [(Resource::Pods, self.pods), (Resource::Cpu, self.cpu), (Resource::Memory, self.memory)];
+        let other =
+            self.other.iter().map(|(name, amount)| (Resource::Other(name.clone()), *amount));
+        let frequent = [
+            (Resource::Pods, self.pods),
+            (Resource::Cpu, self.cpu),
+            (Resource::Memory, self.memory),
+        ];
         frequent.into_iter().filter(|(_, amount)| *amount != 0).chain(other)
     }
 }

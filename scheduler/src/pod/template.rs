@@ -1,4 +1,5 @@
-//! The scheduling fields that the pods of one workload share. They are decoded once for all those pods.
+//! The scheduling fields that the pods of one workload share. They are decoded once for all those
+//! pods.
 use super::resources::Resources;
 use super::terms::{AffinityTerm, PodSelector, RULES_READ_MAX, SpreadConstraint, affinity_terms};
 use crate::id::Id;
@@ -26,7 +27,8 @@ pub(crate) struct Template {
     pub(crate) requests: Resources,
     /// Like `requests`, with defaults for containers that request no CPU or no memory.
     pub(crate) scored_requests: Resources,
-    /// Like `scored_requests`, for the pod that is being scheduled. Kubernetes 1.36 ignores its pod-level requests there.
+    /// Like `scored_requests`, for the pod that is being scheduled. Kubernetes 1.36 ignores its
+    /// pod-level requests there.
     pub(crate) incoming_requests: Resources,
     pub(crate) ports: Vec<HostPort>,
     pub(crate) disks: Vec<InlineDisk>,
@@ -40,7 +42,8 @@ pub(crate) struct Template {
     pub(crate) spread: Vec<(SpreadConstraint, Arc<PodSelector>)>,
 }
 
-/// A network disk that a pod names without a claim. Pods on one node can share it only if all of them only read.
+/// A network disk that a pod names without a claim. Pods on one node can share it only if all of
+/// them only read.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct InlineDisk {
     name: String,
@@ -53,7 +56,8 @@ impl Template {
     }
 
     pub(crate) fn shares_disk(&self, other: &Self) -> bool {
-        let clash = |a: &InlineDisk, b: &InlineDisk| a.name == b.name && !(a.read_only && b.read_only);
+        let clash =
+            |a: &InlineDisk, b: &InlineDisk| a.name == b.name && !(a.read_only && b.read_only);
         self.disks.iter().any(|disk| other.disks.iter().any(|taken| clash(disk, taken)))
     }
 
@@ -63,11 +67,13 @@ impl Template {
         let volumes = list(spec, "/volumes");
         let images = containers().map(|container| &container["image"]);
         let images = images.chain(volumes.iter().map(|volume| &volume["image"]["reference"]));
-        let spread = |entry| (SpreadConstraint::read(entry), PodSelector::read(entry, &pod["metadata"]));
+        let spread =
+            |entry| (SpreadConstraint::read(entry), PodSelector::read(entry, &pod["metadata"]));
         let mut scored = resources::aggregate_containers(spec, scored_container_requests);
         let incoming_requests = with_overhead(scored.clone(), spec);
         if !resources::amounts(&spec["resources"]["requests"]).is_empty() {
-            // With pod-level requests, only a resource that nothing in the pod requests gets the defaults.
+            // With pod-level requests, only a resource that nothing in the pod requests gets the
+            // defaults.
             scored.extend(resources::requests(spec));
         }
         Self {
@@ -88,10 +94,16 @@ impl Template {
             images: images.filter_map(Value::as_str).map(image_id).collect(),
             containers: containers().count(),
             reads_labels: !pod["metadata"]["labels"].is_null(),
-            node_selector: spec["nodeSelector"].is_object().then(|| LabelSelector::of_map(&spec["nodeSelector"])),
+            node_selector: spec["nodeSelector"]
+                .is_object()
+                .then(|| LabelSelector::of_map(&spec["nodeSelector"])),
             tolerations: list(spec, "/tolerations").to_vec(),
             terms: affinity_terms(pod),
-            spread: list(spec, "/topologySpreadConstraints").iter().take(RULES_READ_MAX).map(spread).collect(),
+            spread: list(spec, "/topologySpreadConstraints")
+                .iter()
+                .take(RULES_READ_MAX)
+                .map(spread)
+                .collect(),
         }
     }
 }
@@ -99,14 +111,21 @@ impl Template {
 fn scored_container_requests(container: &Value) -> Amounts {
     let mut requests = resources::container_requests(container);
     for (name, default) in SCORED_REQUESTS {
-        requests.entry(name.into()).or_insert_with(|| Quantity::parse(default).unwrap_or(Quantity::ZERO));
+        requests
+            .entry(name.into())
+            .or_insert_with(|| Quantity::parse(default).unwrap_or(Quantity::ZERO));
     }
     requests
 }
 
 fn with_overhead(mut requests: Amounts, spec: &Value) -> Resources {
     resources::add(&mut requests, &resources::amounts(&spec["overhead"]));
-    Resources::of(requests.iter().map(|(name, amount)| (name.as_str(), amount.thousandths())).chain([("pods", 1_000)]))
+    Resources::of(
+        requests
+            .iter()
+            .map(|(name, amount)| (name.as_str(), amount.thousandths()))
+            .chain([("pods", 1_000)]),
+    )
 }
 
 fn image_id(image: &str) -> Id {
@@ -118,7 +137,8 @@ fn inline_disks(volume: &Value) -> Vec<InlineDisk> {
     let mut disks = Vec::new();
     for (kind, source) in volume.as_object().into_iter().flatten() {
         let read_only = source["readOnly"] == true && kind != "awsElasticBlockStore";
-        let mut add = |name: &str| disks.push(InlineDisk { name: format!("{kind} {name}"), read_only });
+        let mut add =
+            |name: &str| disks.push(InlineDisk { name: format!("{kind} {name}"), read_only });
         match kind.as_str() {
             "awsElasticBlockStore" => add(text(source, "/volumeID")),
             "gcePersistentDisk" => add(text(source, "/pdName")),
@@ -151,7 +171,10 @@ impl Templates {
             self.by_json.retain(|_, template| Arc::strong_count(template) > 1);
             self.used = self.by_json.len();
         }
-        let template = Arc::new(Template::read(Id::of_text(json), &model::json::value(json).unwrap_or_default()));
+        let template = Arc::new(Template::read(
+            Id::of_text(json),
+            &model::json::value(json).unwrap_or_default(),
+        ));
         self.by_json.insert(json.into(), template.clone());
         template
     }

@@ -1,4 +1,5 @@
-//! The parts of a pod that select other pods or nodes: affinity terms and topology spread constraints.
+//! The parts of a pod that select other pods or nodes: affinity terms and topology spread
+//! constraints.
 use crate::id::Id;
 use api::scheduling::term_matches;
 use api::selector::{LabelSelector, Operator, Requirement};
@@ -12,7 +13,8 @@ use std::sync::Arc;
 const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
 const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
 pub(crate) const HOSTNAME: &str = "kubernetes.io/hostname";
-/// The terms or constraints that are read from a pod. One more than the limit shows that the pod exceeds it.
+/// The terms or constraints that are read from a pod. One more than the limit shows that the pod
+/// exceeds it.
 pub(super) const RULES_READ_MAX: usize = model::limits::POD_TOPOLOGY_RULES_MAX + 1;
 
 /// The Namespace objects by name.
@@ -28,7 +30,11 @@ pub(crate) struct PodSelector {
 }
 
 impl PodSelector {
-    fn new(labels: LabelSelector, namespaces: Vec<String>, namespace_labels: Option<LabelSelector>) -> Arc<Self> {
+    fn new(
+        labels: LabelSelector,
+        namespaces: Vec<String>,
+        namespace_labels: Option<LabelSelector>,
+    ) -> Arc<Self> {
         let id = Id::of_text(format!("{labels:?}{namespaces:?}{namespace_labels:?}"));
         Arc::new(Self { id, labels, namespaces, namespace_labels })
     }
@@ -37,19 +43,29 @@ impl PodSelector {
         Self::new(labels, vec![namespace.into()], None)
     }
 
-    /// Reads the selectors of an affinity term or a spread constraint of the pod with this `metadata`.
+    /// Reads the selectors of an affinity term or a spread constraint of the pod with this
+    /// `metadata`.
     pub(crate) fn read(term: &Value, metadata: &Value) -> Arc<Self> {
         let mut labels = label_selector(&term["labelSelector"]);
-        for (field, operator) in [("/matchLabelKeys", Operator::In), ("/mismatchLabelKeys", Operator::NotIn)] {
+        for (field, operator) in
+            [("/matchLabelKeys", Operator::In), ("/mismatchLabelKeys", Operator::NotIn)]
+        {
             for key in list(term, field).iter().filter_map(Value::as_str) {
                 if let Some(value) = metadata["labels"][key].as_str() {
-                    labels.requirements.push(Requirement { key: key.into(), operator, values: vec![value.into()] });
+                    labels.requirements.push(Requirement {
+                        key: key.into(),
+                        operator,
+                        values: vec![value.into()],
+                    });
                 }
             }
         }
-        let named: Vec<String> = list(term, "/namespaces").iter().filter_map(Value::as_str).map(Into::into).collect();
+        let named: Vec<String> =
+            list(term, "/namespaces").iter().filter_map(Value::as_str).map(Into::into).collect();
         match &term["namespaceSelector"] {
-            Value::Null if named.is_empty() => Self::in_namespace(labels, text(metadata, "/namespace")),
+            Value::Null if named.is_empty() => {
+                Self::in_namespace(labels, text(metadata, "/namespace"))
+            }
             Value::Null => Self::new(labels, named, None),
             selector => Self::new(labels, named, Some(label_selector(selector))),
         }
@@ -61,7 +77,8 @@ impl PodSelector {
             None => selector.matches(&Facet::default()),
         };
         let named = self.namespaces.iter().any(|name| **name == *pod.key.namespace);
-        (named || self.namespace_labels.as_ref().is_some_and(selected)) && self.labels.matches(&pod.facet)
+        (named || self.namespace_labels.as_ref().is_some_and(selected))
+            && self.labels.matches(&pod.facet)
     }
 }
 
@@ -105,18 +122,31 @@ pub(crate) struct AffinityTerm {
 pub(crate) fn affinity_terms(pod: &Value) -> Vec<AffinityTerm> {
     let read = |kind: TermKind, term: &Value| {
         let (key, selector) = (TopologyKey::read(term), PodSelector::read(term, &pod["metadata"]));
-        AffinityTerm { id: Id::of_text(format!("{:?}", (kind, key.id, selector.id))), kind, key, selector }
+        AffinityTerm {
+            id: Id::of_text(format!("{:?}", (kind, key.id, selector.id))),
+            kind,
+            key,
+            selector,
+        }
     };
     let mut terms = Vec::new();
-    for (field, required, sign) in
-        [("podAffinity", TermKind::RequiredAffinity, 1), ("podAntiAffinity", TermKind::RequiredAntiAffinity, -1)]
-    {
+    for (field, required, sign) in [
+        ("podAffinity", TermKind::RequiredAffinity, 1),
+        ("podAntiAffinity", TermKind::RequiredAntiAffinity, -1),
+    ] {
         let affinity = &pod["spec"]["affinity"][field];
         terms.extend(
-            list(&affinity[REQUIRED], "").iter().take(RULES_READ_MAX - terms.len()).map(|term| read(required, term)),
+            list(&affinity[REQUIRED], "")
+                .iter()
+                .take(RULES_READ_MAX - terms.len())
+                .map(|term| read(required, term)),
         );
         let preferred = list(&affinity[PREFERRED], "").iter().take(RULES_READ_MAX - terms.len());
-        terms.extend(preferred.map(|term| read(TermKind::Preferred(sign * weight(term)), &term["podAffinityTerm"])));
+        terms.extend(
+            preferred.map(|term| {
+                read(TermKind::Preferred(sign * weight(term)), &term["podAffinityTerm"])
+            }),
+        );
     }
     terms
 }
@@ -159,8 +189,9 @@ pub(crate) struct NodeAffinity {
 
 impl NodeAffinity {
     pub(crate) fn read(mut affinity: Value) -> Self {
-        let take =
-            |list: Option<&mut Value>| list.and_then(Value::as_array_mut).map(std::mem::take).unwrap_or_default();
+        let take = |list: Option<&mut Value>| {
+            list.and_then(Value::as_array_mut).map(std::mem::take).unwrap_or_default()
+        };
         let required = affinity.get_mut(REQUIRED).filter(|required| !required.is_null());
         let required = required.map(|required| take(required.get_mut("nodeSelectorTerms")));
         Self { required, preferred: take(affinity.get_mut(PREFERRED)) }
@@ -177,17 +208,24 @@ impl NodeAffinity {
 
     /// Sums the weights of the preferred terms that match.
     pub(crate) fn preference(&self, node: &Object) -> i64 {
-        let matches = |term: &&Value| term_matches(&term["preference"], &node.key.name, &node.facet.labels);
+        let matches =
+            |term: &&Value| term_matches(&term["preference"], &node.key.name, &node.facet.labels);
         self.preferred.iter().filter(matches).map(weight).sum()
     }
 
-    /// Returns the sorted ids of the only possible nodes, if each required term names nodes, as in a DaemonSet's pod.
+    /// Returns the sorted ids of the only possible nodes, if each required term names nodes, as in
+    /// a DaemonSet's pod.
     pub(crate) fn named_nodes(&self) -> Option<Vec<Id>> {
         let mut nodes = Vec::new();
         for term in self.required.as_ref().filter(|terms| !terms.is_empty())? {
-            let names = |field: &&Value| field["key"] == api::scheduling::NAME && field["operator"] == "In";
-            let mut lists = list(&term["matchFields"], "").iter().filter(names).map(|field| list(&field["values"], ""));
-            let in_all = lists.next()?.iter().filter(|name| lists.clone().all(|other| other.contains(name)));
+            let names =
+                |field: &&Value| field["key"] == api::scheduling::NAME && field["operator"] == "In";
+            let mut lists = list(&term["matchFields"], "")
+                .iter()
+                .filter(names)
+                .map(|field| list(&field["values"], ""));
+            let in_all =
+                lists.next()?.iter().filter(|name| lists.clone().all(|other| other.contains(name)));
             nodes.extend(in_all.filter_map(Value::as_str).map(Id::of_text));
         }
         nodes.sort_unstable();

@@ -1,5 +1,5 @@
-//! Reads the KubeSchedulerConfiguration in the ConfigMap `kube-system/kube-scheduler`. It is an object and not a file,
-//! because a decision may depend only on the view.
+//! Reads the KubeSchedulerConfiguration in the ConfigMap `kube-system/kube-scheduler`. It is an
+//! object and not a file, because a decision may depend only on the view.
 use super::{PLUGINS, Plugin, Profile, ScoringStrategy};
 use crate::pod::resources::Resource;
 use crate::pod::template::DEFAULT_SCHEDULER;
@@ -20,15 +20,17 @@ const KIND: &str = "KubeSchedulerConfiguration";
 const INT32_MAX: i64 = i32::MAX as i64;
 
 /// Only `profiles` has an effect. The other settings tune a separate process.
-const FIELDS: &str = "apiVersion kind profiles extenders parallelism percentageOfNodesToScore leaderElection \
-    clientConnection podInitialBackoffSeconds podMaxBackoffSeconds enableProfiling enableContentionProfiling \
+const FIELDS: &str = "apiVersion kind profiles extenders parallelism percentageOfNodesToScore \
+    leaderElection \
+    clientConnection podInitialBackoffSeconds podMaxBackoffSeconds enableProfiling \
+    enableContentionProfiling \
     delayCacheUntilActive";
 /// `multiPoint` comes first, because the other points override it.
-const EXTENSION_POINTS: &str =
-    "multiPoint filter postFilter score preEnqueue queueSort preFilter preScore reserve permit preBind bind postBind";
+const EXTENSION_POINTS: &str = "multiPoint filter postFilter score preEnqueue queueSort preFilter \
+    preScore reserve permit preBind bind postBind";
 /// Plug-ins of Kubernetes that a profile may name, but cannot change.
-const FIXED_PLUGINS: &str =
-    "SchedulingGates PrioritySort NodeName DefaultBinder GangScheduling DynamicResources NodeDeclaredFeatures";
+const FIXED_PLUGINS: &str = "SchedulingGates PrioritySort NodeName DefaultBinder GangScheduling \
+    DynamicResources NodeDeclaredFeatures";
 
 pub(crate) fn is_config_map(key: &Key) -> bool {
     (&*key.resource, &*key.namespace, &*key.name) == CONFIG_MAP
@@ -47,7 +49,11 @@ pub(crate) struct Configuration {
 
 impl Default for Configuration {
     fn default() -> Self {
-        Self { source: None, profiles: [(DEFAULT_SCHEDULER.into(), Arc::default())].into(), error: None }
+        Self {
+            source: None,
+            profiles: [(DEFAULT_SCHEDULER.into(), Arc::default())].into(),
+            error: None,
+        }
     }
 }
 
@@ -66,7 +72,8 @@ impl Configuration {
 
 fn profiles(config_map: &Value) -> Result<Profiles, String> {
     let file = config_map["data"][FILE].as_str().ok_or(format!("the key {FILE} is missing"))?;
-    let file = api::codec::yaml::parse(file.as_bytes()).map_err(|status| status.message.clone())?.value;
+    let file =
+        api::codec::yaml::parse(file.as_bytes()).map_err(|status| status.message.clone())?.value;
     if file["apiVersion"] != API_VERSION || file["kind"] != KIND {
         return Err(format!("{FILE} must have the apiVersion {API_VERSION} and the kind {KIND}"));
     }
@@ -103,9 +110,17 @@ fn profile(entry: &Value) -> Result<Profile, String> {
             only_fields(enabled, "name weight")?;
             if let Some(plugin) = plugin(enabled)? {
                 if !extends(plugin, point) {
-                    return Err(format!("the plugin {} cannot be enabled at {point}", plugin.name()));
+                    return Err(format!(
+                        "the plugin {} cannot be enabled at {point}",
+                        plugin.name()
+                    ));
                 }
-                set_weight(&mut profile, point, plugin, number(enabled, "weight", 0..=INT32_MAX, 1)?.max(1));
+                set_weight(
+                    &mut profile,
+                    point,
+                    plugin,
+                    number(enabled, "weight", 0..=INT32_MAX, 1)?.max(1),
+                );
             }
         }
     }
@@ -129,11 +144,16 @@ fn plugin(entry: &Value) -> Result<Option<Plugin>, String> {
     Ok(known)
 }
 
-/// Whether the plug-in exists at this extension point. The points that have no effect accept every plug-in.
+/// Whether the plug-in exists at this extension point. The points that have no effect accept every
+/// plug-in.
 fn extends(plugin: Plugin, point: &str) -> bool {
-    use Plugin::{DefaultPreemption, ImageLocality, NodeResourcesBalancedAllocation, VolumeBinding};
+    use Plugin::{
+        DefaultPreemption, ImageLocality, NodeResourcesBalancedAllocation, VolumeBinding,
+    };
     match point {
-        "filter" => !matches!(plugin, NodeResourcesBalancedAllocation | ImageLocality | DefaultPreemption),
+        "filter" => {
+            !matches!(plugin, NodeResourcesBalancedAllocation | ImageLocality | DefaultPreemption)
+        }
         "postFilter" => plugin == DefaultPreemption,
         "score" => plugin == VolumeBinding || PLUGINS[plugin as usize].1 > 0,
         _ => true,
@@ -156,7 +176,9 @@ fn set_arguments(profile: &mut Profile, plugin: Plugin, args: &Value) -> Result<
         Plugin::NodeResourcesFit => {
             profile.strategy = strategy(&args["scoringStrategy"])?;
             set_resources(&mut profile.scored_resources, &args["scoringStrategy"])?;
-            let ignored = items(args, "ignoredResources")?.iter().chain(items(args, "ignoredResourceGroups")?);
+            let ignored = items(args, "ignoredResources")?
+                .iter()
+                .chain(items(args, "ignoredResourceGroups")?);
             profile.ignored_resources = ignored.filter_map(Value::as_str).map(Into::into).collect();
             "scoringStrategy ignoredResources ignoredResourceGroups"
         }
@@ -165,8 +187,8 @@ fn set_arguments(profile: &mut Profile, plugin: Plugin, args: &Value) -> Result<
             "resources"
         }
         Plugin::NodeAffinity => {
-            let fields =
-                "requiredDuringSchedulingIgnoredDuringExecution preferredDuringSchedulingIgnoredDuringExecution";
+            let fields = "requiredDuringSchedulingIgnoredDuringExecution \
+                preferredDuringSchedulingIgnoredDuringExecution";
             only_fields(&args["addedAffinity"], fields)?;
             profile.added_affinity = NodeAffinity::read(args["addedAffinity"].clone());
             "addedAffinity"
@@ -177,12 +199,15 @@ fn set_arguments(profile: &mut Profile, plugin: Plugin, args: &Value) -> Result<
         }
         Plugin::InterPodAffinity => {
             profile.hard_pod_affinity_weight = number(args, "hardPodAffinityWeight", 0..=100, 1)?;
-            profile.ignores_existing_preferences = args["ignorePreferredTermsOfExistingPods"] == true;
+            profile.ignores_existing_preferences =
+                args["ignorePreferredTermsOfExistingPods"] == true;
             "hardPodAffinityWeight ignorePreferredTermsOfExistingPods"
         }
         Plugin::DefaultPreemption => {
-            profile.candidates_percent = number(args, "minCandidateNodesPercentage", 0..=100, 10)? as usize;
-            profile.candidates_min = number(args, "minCandidateNodesAbsolute", 0..=INT32_MAX, 100)? as usize;
+            profile.candidates_percent =
+                number(args, "minCandidateNodesPercentage", 0..=100, 10)? as usize;
+            profile.candidates_min =
+                number(args, "minCandidateNodesAbsolute", 0..=INT32_MAX, 100)? as usize;
             "minCandidateNodesPercentage minCandidateNodesAbsolute"
         }
         Plugin::VolumeBinding => "bindTimeoutSeconds",
@@ -199,19 +224,26 @@ fn strategy(strategy: &Value) -> Result<ScoringStrategy, String> {
         "RequestedToCapacityRatio" => {
             let mut shape = Vec::new();
             for point in items(&strategy["requestedToCapacityRatio"], "shape")? {
-                shape.push((number(point, "utilization", 0..=100, 0)?, 10 * number(point, "score", 0..=10, 0)?));
+                shape.push((
+                    number(point, "utilization", 0..=100, 0)?,
+                    10 * number(point, "score", 0..=10, 0)?,
+                ));
             }
             if shape.is_empty() || !shape.is_sorted_by(|a, b| a.0 < b.0) {
                 return Err("shape must have points of increasing utilization".into());
             }
             Ok(ScoringStrategy::RequestedToCapacityRatio(shape))
         }
-        other => Err(format!("the type {other:?} is not LeastAllocated, MostAllocated or RequestedToCapacityRatio")),
+        other => Err(format!(
+            "the type {other:?} is not LeastAllocated, MostAllocated or RequestedToCapacityRatio"
+        )),
     }
 }
 
 fn set_resources(resources: &mut Vec<(Resource, i64)>, parent: &Value) -> Result<(), String> {
-    let read = |entry| Ok((Resource::named(text(entry, "/name")), number(entry, "weight", 0..=100, 1)?.max(1)));
+    let read = |entry| {
+        Ok((Resource::named(text(entry, "/name")), number(entry, "weight", 0..=100, 1)?.max(1)))
+    };
     let listed = items(parent, "resources")?;
     if !listed.is_empty() {
         *resources = listed.iter().map(read).collect::<Result<_, String>>()?;
@@ -233,9 +265,13 @@ fn set_default_constraints(profile: &mut Profile, args: &Value) -> Result<(), St
         )?;
         number(constraint, "maxSkew", 1..=INT32_MAX, 0)?;
         let action = text(constraint, "/whenUnsatisfiable");
-        if text(constraint, "/topologyKey").is_empty() || !matches!(action, "DoNotSchedule" | "ScheduleAnyway") {
+        if text(constraint, "/topologyKey").is_empty()
+            || !matches!(action, "DoNotSchedule" | "ScheduleAnyway")
+        {
             return Err(
-                "a constraint needs a topologyKey, and whenUnsatisfiable DoNotSchedule or ScheduleAnyway".into()
+                "a constraint needs a topologyKey, and whenUnsatisfiable DoNotSchedule or \
+                 ScheduleAnyway"
+                    .into(),
             );
         }
     }
@@ -262,8 +298,14 @@ fn items<'a>(parent: &'a Value, field: &str) -> Result<&'a [Value], String> {
     }
 }
 
-fn number(parent: &Value, field: &str, range: RangeInclusive<i64>, default: i64) -> Result<i64, String> {
+fn number(
+    parent: &Value,
+    field: &str,
+    range: RangeInclusive<i64>,
+    default: i64,
+) -> Result<i64, String> {
     let number = if parent[field].is_null() { Some(default) } else { parent[field].as_i64() };
-    let error = || format!("{field} must be a whole number from {} to {}", range.start(), range.end());
+    let error =
+        || format!("{field} must be a whole number from {} to {}", range.start(), range.end());
     number.filter(|number| range.contains(number)).ok_or_else(error)
 }

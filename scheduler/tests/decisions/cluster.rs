@@ -31,7 +31,10 @@ pub struct TestCluster {
 impl TestCluster {
     pub fn new() -> Self {
         let mut world = Self { now: 1_800_000_000_000, ..Self::default() };
-        world.put("namespaces", json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "default"}}));
+        world.put(
+            "namespaces",
+            json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "default"}}),
+        );
         world
     }
 
@@ -63,7 +66,8 @@ impl TestCluster {
     pub fn put(&mut self, resource: &str, value: Value) {
         let text = |member: &str| value["metadata"][member].as_str().unwrap_or("").to_owned();
         let key = Key::new(resource, &text("namespace"), &text("name"));
-        let condition = if self.view().get_key(&key).is_some() { Condition::Exists } else { Condition::Absent };
+        let condition =
+            if self.view().get_key(&key).is_some() { Condition::Exists } else { Condition::Absent };
         let body = api::kinds::body(resource, &value).expect("an object");
         let outcome = self.submit(vec![Write { key, condition, change: Change::Put(body) }]);
         assert!(matches!(outcome, Outcome::Done { .. }), "{outcome:?}");
@@ -96,7 +100,10 @@ impl TestCluster {
             let decision = self.decide();
             assert_eq!(self.cache.verify(&self.view()), Ok(()));
             if decision.commands.is_empty() {
-                return assert!(decision.wake_at.is_none_or(|at| at.0 > self.now), "an idle scheduler wakes itself");
+                return assert!(
+                    decision.wake_at.is_none_or(|at| at.0 > self.now),
+                    "an idle scheduler wakes itself"
+                );
             }
             self.apply(decision);
         }
@@ -111,7 +118,10 @@ impl TestCluster {
 
     pub fn terminating(&self) -> Vec<String> {
         let view = self.view();
-        view.list("pods", None).filter(|pod| pod.facet.deleting.is_some()).map(|pod| pod.key.name.to_string()).collect()
+        view.list("pods", None)
+            .filter(|pod| pod.facet.deleting.is_some())
+            .map(|pod| pod.key.name.to_string())
+            .collect()
     }
 
     pub fn finish_terminations(&mut self) {
@@ -120,13 +130,17 @@ impl TestCluster {
     }
 
     pub fn explain(&self, name: &str) -> Explanation {
-        scheduler::explain(Context::of(&self.view()), &Key::new("pods", "default", name)).expect("the pod")
+        scheduler::explain(Context::of(&self.view()), &Key::new("pods", "default", name))
+            .expect("the pod")
     }
 
     /// Returns the messages of the Events with this reason.
     pub fn events(&self, reason: &str) -> Vec<String> {
         let view = self.view();
-        let events = view.list("events", None).map(|event| event.value()).filter(|event| event["reason"] == reason);
+        let events = view
+            .list("events", None)
+            .map(|event| event.value())
+            .filter(|event| event["reason"] == reason);
         events.map(|event| event["message"].as_str().expect("a message").to_owned()).collect()
     }
 
@@ -153,15 +167,24 @@ impl TestCluster {
     pub fn message(&self, name: &str) -> String {
         let pod = self.pod(name);
         let condition = pod["status"]["conditions"].as_array().into_iter().flatten();
-        let mut condition =
-            condition.filter(|condition| condition["type"] == "PodScheduled" && condition["status"] == "False");
-        condition.next().and_then(|condition| condition["message"].as_str()).unwrap_or("").to_owned()
+        let mut condition = condition.filter(|condition| {
+            condition["type"] == "PodScheduled" && condition["status"] == "False"
+        });
+        condition
+            .next()
+            .and_then(|condition| condition["message"].as_str())
+            .unwrap_or("")
+            .to_owned()
     }
 }
 
 pub fn node(name: &str, cpu: &str) -> Value {
-    json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": name, "labels": {"kubernetes.io/hostname": name}}, "spec": {},
-        "status": {"allocatable": {"cpu": cpu, "memory": "8Gi", "pods": "10"}}})
+    json!({
+        "apiVersion": "v1", "kind": "Node",
+        "metadata": {"name": name, "labels": {"kubernetes.io/hostname": name}},
+        "spec": {},
+        "status": {"allocatable": {"cpu": cpu, "memory": "8Gi", "pods": "10"}},
+    })
 }
 
 pub fn zoned(name: &str, zone: &str) -> Value {
@@ -171,15 +194,26 @@ pub fn zoned(name: &str, zone: &str) -> Value {
 }
 
 pub fn pod(name: &str, cpu: &str) -> Value {
-    json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "namespace": "default", "labels": {"app": "web"}},
-        "spec": {"schedulerName": "default-scheduler", "containers": [{"name": "c", "image": "i",
-            "resources": {"requests": {"cpu": cpu, "memory": "64Mi"}}}]},
-        "status": {"phase": "Pending"}})
+    json!({
+        "apiVersion": "v1", "kind": "Pod",
+        "metadata": {"name": name, "namespace": "default", "labels": {"app": "web"}},
+        "spec": {
+            "schedulerName": "default-scheduler",
+            "containers": [{
+                "name": "c", "image": "i",
+                "resources": {"requests": {"cpu": cpu, "memory": "64Mi"}},
+            }],
+        },
+        "status": {"phase": "Pending"},
+    })
 }
 
 /// Gives the pod the largest memory request that can be represented.
 pub fn large(pod: Value) -> Value {
-    let container = json!([{"name": "c", "image": "i", "resources": {"requests": {"cpu": "1m", "memory": "10Pi"}}}]);
+    let container = json!([{
+        "name": "c", "image": "i",
+        "resources": {"requests": {"cpu": "1m", "memory": "10Pi"}},
+    }]);
     with(pod, &["spec", "containers"], container)
 }
 
@@ -209,7 +243,11 @@ pub fn running(name: &str, cpu: &str, priority: i64, node: &str) -> Value {
 }
 
 pub fn object(kind: &str, namespace: &str, name: &str, spec: Value) -> Value {
-    json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": name, "namespace": namespace}, "spec": spec})
+    json!({
+        "apiVersion": "v1", "kind": kind,
+        "metadata": {"name": name, "namespace": namespace},
+        "spec": spec,
+    })
 }
 
 pub fn term(key: &str, app: &str) -> Value {
@@ -229,17 +267,28 @@ pub fn spread(key: &str, app: &str, action: &str) -> Value {
 }
 
 pub fn named_node(name: &str) -> Value {
-    let term = json!({"matchFields": [{"key": "metadata.name", "operator": "In", "values": [name]}]});
+    let term =
+        json!({"matchFields": [{"key": "metadata.name", "operator": "In", "values": [name]}]});
     json!({"nodeAffinity": {REQUIRED: {"nodeSelectorTerms": [term]}}})
 }
 
 pub fn budget(app: &str, allowed: usize) -> Value {
-    let budget = object("PodDisruptionBudget", "default", app, json!({"selector": {"matchLabels": {"app": app}}}));
+    let budget = object(
+        "PodDisruptionBudget",
+        "default",
+        app,
+        json!({"selector": {"matchLabels": {"app": app}}}),
+    );
     with(budget, &["status", "disruptionsAllowed"], allowed.into())
 }
 
 pub fn gang(min_count: usize) -> Value {
-    object("PodGroup", "default", "g", json!({"schedulingPolicy": {"gang": {"minCount": min_count}}}))
+    object(
+        "PodGroup",
+        "default",
+        "g",
+        json!({"schedulingPolicy": {"gang": {"minCount": min_count}}}),
+    )
 }
 
 pub fn member(pod: Value) -> Value {
@@ -248,6 +297,12 @@ pub fn member(pod: Value) -> Value {
 
 /// Returns the scheduler's ConfigMap with these lines of YAML.
 pub fn configuration(yaml: &str) -> Value {
-    let file = format!("apiVersion: kubescheduler.config.k8s.io/v1\nkind: KubeSchedulerConfiguration\n{yaml}");
-    with(object("ConfigMap", "kube-system", "kube-scheduler", Value::Null), &["data", "config.yaml"], file.into())
+    let file = format!(
+        "apiVersion: kubescheduler.config.k8s.io/v1\nkind: KubeSchedulerConfiguration\n{yaml}"
+    );
+    with(
+        object("ConfigMap", "kube-system", "kube-scheduler", Value::Null),
+        &["data", "config.yaml"],
+        file.into(),
+    )
 }

@@ -41,9 +41,11 @@ impl Choices {
         }
         match self.below(12) {
             0 => spec(node, "unschedulable", true),
-            1 | 2 => {
-                spec(node, "taints", json!([{"key": "k", "effect": self.of(&["NoSchedule", "PreferNoSchedule"])}]))
-            }
+            1 | 2 => spec(
+                node,
+                "taints",
+                json!([{"key": "k", "effect": self.of(&["NoSchedule", "PreferNoSchedule"])}]),
+            ),
             3 | 4 => with(
                 node,
                 &["status", "images"],
@@ -80,12 +82,18 @@ impl Choices {
             3 | 4 => spec(pod, "affinity", preferred(kind, self.term())),
             5..=7 => {
                 let keys = self.of::<&[&str]>(&[&[HOST], &[ZONE], &["rack"], &[HOST, ZONE]]);
-                spec(pod, "topologySpreadConstraints", keys.iter().map(|key| self.spread(key)).collect::<Value>())
+                spec(
+                    pod,
+                    "topologySpreadConstraints",
+                    keys.iter().map(|key| self.spread(key)).collect::<Value>(),
+                )
             }
             8 => spec(pod, "nodeSelector", json!({ZONE: "0"})),
             9 => spec(pod, "affinity", named_node(&self.node_name())),
             10 => {
-                let preference = json!({"matchExpressions": [{"key": "rack", "operator": "Gt", "values": ["2"]}]});
+                let preference = json!({
+                    "matchExpressions": [{"key": "rack", "operator": "Gt", "values": ["2"]}]
+                });
                 with(
                     pod,
                     &["spec", "affinity", "nodeAffinity", PREFERRED],
@@ -93,10 +101,18 @@ impl Choices {
                 )
             }
             11 => spec(pod, "tolerations", json!([{"operator": "Exists"}])),
-            12 => spec(pod, "initContainers", json!([{"restartPolicy": "Always", "ports": [{"hostPort": 80}]}])),
+            12 => spec(
+                pod,
+                "initContainers",
+                json!([{"restartPolicy": "Always", "ports": [{"hostPort": 80}]}]),
+            ),
             13 => spec(pod, "preemptionPolicy", "Never"),
             14 | 15 => member(pod),
-            16 | 17 => spec(pod, "volumes", json!([{"persistentVolumeClaim": {"claimName": self.of(&["x", "y"])}}])),
+            16 | 17 => spec(
+                pod,
+                "volumes",
+                json!([{"persistentVolumeClaim": {"claimName": self.of(&["x", "y"])}}]),
+            ),
             _ => pod,
         }
     }
@@ -117,19 +133,33 @@ impl Choices {
         let namespace = self.of(&["default", "default", "default", "other"]);
         let pod = with(pod, &["metadata", "namespace"], namespace.into());
         for _ in 0..self.of(&[1, 1, 3]) {
-            world.put("pods", with(pod.clone(), &["metadata", "name"], format!("p{}", self.below(99)).into()));
+            world.put(
+                "pods",
+                with(pod.clone(), &["metadata", "name"], format!("p{}", self.below(99)).into()),
+            );
         }
     }
 
     fn change_pod(&mut self, world: &mut TestCluster) {
         let view = world.view();
-        let Some(pod) = view.list("pods", None).nth(self.below(view.count("pods", None).max(1))) else { return };
+        let Some(pod) = view.list("pods", None).nth(self.below(view.count("pods", None).max(1)))
+        else {
+            return;
+        };
         match self.below(5) {
             0 => world.put("pods", app(pod.value(), self.app())),
-            1 => world.put("pods", with(pod.value(), &["status", "phase"], self.of(&["Running", "Failed"]).into())),
-            2 => {
-                world.put("pods", with(pod.value(), &["metadata", "deletionTimestamp"], json!("2030-01-01T00:00:00Z")))
-            }
+            1 => world.put(
+                "pods",
+                with(pod.value(), &["status", "phase"], self.of(&["Running", "Failed"]).into()),
+            ),
+            2 => world.put(
+                "pods",
+                with(
+                    pod.value(),
+                    &["metadata", "deletionTimestamp"],
+                    json!("2030-01-01T00:00:00Z"),
+                ),
+            ),
             _ => world.delete("pods", &pod.key.namespace, &pod.key.name),
         }
     }
@@ -139,7 +169,8 @@ impl Choices {
         let drivers = json!({"drivers": [{"name": "d", "allocatable": {"count": self.below(2)}}]});
         match self.below(5) {
             0 => put_class(world, self.of(&["d", "kubernetes.io/no-provisioner"])),
-            1 => world.put("csinodes.storage.k8s.io", object("CSINode", "", &self.node_name(), drivers)),
+            1 => world
+                .put("csinodes.storage.k8s.io", object("CSINode", "", &self.node_name(), drivers)),
             2 => world.put(CLAIMS, claim(name, mode)),
             _ => world.put(VOLUMES, spec(volume(name, mode), "nodeAffinity", Value::Null)),
         }
@@ -151,12 +182,20 @@ impl Choices {
             0 | 1 => world.put("nodes", self.node(&node)),
             2 => world.delete("nodes", "", &node),
             3..=5 => self.change_pod(world),
-            6 => world
-                .put("namespaces", app(object("Namespace", "", self.of(&["default", "other"]), json!({})), self.app())),
-            7 | 8 => world.put("services", object("Service", "default", "s", json!({"selector": {"app": self.app()}}))),
+            6 => world.put(
+                "namespaces",
+                app(object("Namespace", "", self.of(&["default", "other"]), json!({})), self.app()),
+            ),
+            7 | 8 => world.put(
+                "services",
+                object("Service", "default", "s", json!({"selector": {"app": self.app()}})),
+            ),
             9 => world.put(BUDGETS, budget(self.app(), self.below(2))),
             10 => world.put(GROUPS, gang(1 + self.below(3))),
-            11 => world.put("configmaps", configuration(&format!("profiles: [{{{}}}]", self.of(&PROFILES)))),
+            11 => world.put(
+                "configmaps",
+                configuration(&format!("profiles: [{{{}}}]", self.of(&PROFILES))),
+            ),
             12..=14 => self.change_storage(world),
             _ => self.add_pods(world, templates),
         }
@@ -185,7 +224,8 @@ fn cluster(seed: u64) -> (TestCluster, Vec<Value>) {
 }
 
 proptest! {
-    /// `TestCluster::decide` compares the two ways, byte for byte. Some commands are lost, as after a conflict.
+    /// `TestCluster::decide` compares the two ways, byte for byte. Some commands are lost, as after
+    /// a conflict.
     #[test]
     fn fast_equals_plain_and_the_cache_equals_its_rebuild(seed: u64, steps in vec(vec(any::<u64>(), 1..6), 2..6)) {
         let (mut world, templates) = cluster(seed);
@@ -226,7 +266,10 @@ proptest! {
         for event in events {
             world.wakes = 0;
             Choices(event).event(&mut world, &templates);
-            prop_assert!(world.wakes > 0 || world.decide().commands.is_empty(), "the event did not wake the scheduler");
+            prop_assert!(
+                world.wakes > 0 || world.decide().commands.is_empty(),
+                "the event did not wake the scheduler"
+            );
             world.settle();
         }
         for pod in world.view().list("pods", Some("default")).filter(|pod| world.node_of(&pod.key.name).is_empty()) {

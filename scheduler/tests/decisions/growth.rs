@@ -31,7 +31,8 @@ fn schedule(world: &mut TestCluster, template: &Value, pods: usize) -> usize {
 #[test]
 fn visits_for_equal_pods_do_not_grow_with_the_nodes() {
     const PODS: usize = BINDS_MAX + 8;
-    let template = |name: &str, field: &str, value: Value| spec(app(pod("", "100m"), name), field, value);
+    let template =
+        |name: &str, field: &str, value: Value| spec(app(pod("", "100m"), name), field, value);
     let templates = [
         pod("", "100m"),
         template("apart", "affinity", required("podAntiAffinity", term(HOST, "apart"))),
@@ -47,11 +48,24 @@ fn visits_for_equal_pods_do_not_grow_with_the_nodes() {
     for nodes in [1_000, 10_000, 100_000] {
         grow(&mut world, nodes);
         for template in &templates {
-            assert!(schedule(&mut world, template, 1) >= nodes / 2, "the first pod looks at the new nodes");
+            assert!(
+                schedule(&mut world, template, 1) >= nodes / 2,
+                "the first pod looks at the new nodes"
+            );
             let visits = schedule(&mut world, template, PODS);
-            assert!((PODS..10 * PODS).contains(&visits), "{visits} visits on {nodes} nodes for {template}");
+            assert!(
+                (PODS..10 * PODS).contains(&visits),
+                "{visits} visits on {nodes} nodes for {template}"
+            );
         }
-        assert_eq!(schedule(&mut world, &template("daemon", "affinity", named_node(&format!("n{}", nodes - 1))), 1), 1);
+        assert_eq!(
+            schedule(
+                &mut world,
+                &template("daemon", "affinity", named_node(&format!("n{}", nodes - 1))),
+                1
+            ),
+            1
+        );
     }
     assert!(world.events("FailedScheduling").is_empty());
 }
@@ -77,7 +91,10 @@ fn a_decision_with_many_classes_stops_without_overtaking_a_priority() {
     world.put("pods", ranked("same-as-first", "0m", 1));
     world.put("pods", pod("low", "1"));
     let decision = world.decide();
-    assert_eq!((decision.commands.len(), decision.wake_at.map(|at| at.0)), (classes + 1, Some(world.now)));
+    assert_eq!(
+        (decision.commands.len(), decision.wake_at.map(|at| at.0)),
+        (classes + 1, Some(world.now))
+    );
     world.apply(decision);
     assert!(world.node_of("low").is_empty() && !world.node_of("same-as-first").is_empty());
     assert_eq!(world.decide().commands.len(), 2);
@@ -89,7 +106,11 @@ fn many_unschedulable_classes_look_only_at_changed_nodes() {
     let mut world = TestCluster::new();
     grow(&mut world, 500);
     for number in 0..CLASSES {
-        schedule(&mut world, &spec(pod("", "1"), "nodeSelector", json!({"pool": number.to_string()})), 1);
+        schedule(
+            &mut world,
+            &spec(pod("", "1"), "nodeSelector", json!({"pool": number.to_string()})),
+            1,
+        );
     }
     schedule(&mut world, &pod("", "1"), 1);
     assert!(schedule(&mut world, &pod("", "1"), 1) < 10);

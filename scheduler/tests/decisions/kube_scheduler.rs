@@ -1,5 +1,5 @@
-//! Compares the scheduler with the recorded answers of kube-scheduler 1.36. `tools/scripts/kube-scheduler/` draws the clusters
-//! and holds the recording.
+//! Compares the scheduler with the recorded answers of kube-scheduler 1.36.
+//! `tools/scripts/kube-scheduler/` draws the clusters and holds the recording.
 use crate::cluster::TestCluster;
 use model::object::key::Key;
 use model::revision::Millis;
@@ -10,7 +10,8 @@ use std::io::{BufRead as _, BufReader};
 use std::process::Stdio;
 use store::context::Context;
 
-const CASES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../tools/scripts/kube-scheduler/cases.py");
+const CASES: &str =
+    concat!(env!("CARGO_MANIFEST_DIR"), "/../tools/scripts/kube-scheduler/cases.py");
 const CLUSTERS: usize = 500;
 /// Each filter, score and outcome must matter for at least this many pods.
 const MIN_PODS: usize = 50;
@@ -57,12 +58,15 @@ fn load(cluster: &Value) -> TestCluster {
     world
 }
 
-/// Explains the pod, checks that the indexed scheduler decides like the plain one, and removes the pod again.
+/// Explains the pod, checks that the indexed scheduler decides like the plain one, and removes the
+/// pod again.
 fn explain(world: &mut TestCluster, pod: &Value) -> Explanation {
-    let [namespace, name] = ["namespace", "name"].map(|field| pod["metadata"][field].as_str().expect("a name"));
+    let [namespace, name] =
+        ["namespace", "name"].map(|field| pod["metadata"][field].as_str().expect("a name"));
     world.put("pods", pod.clone());
     let context = Context { view: &world.view(), now: Millis(world.now) };
-    let explanation = scheduler::explain(context, &Key::new("pods", namespace, name)).expect("the pod exists");
+    let explanation =
+        scheduler::explain(context, &Key::new("pods", namespace, name)).expect("the pod exists");
     world.decide();
     world.delete("pods", namespace, name);
     explanation
@@ -89,18 +93,26 @@ impl Comparison {
 
     fn check(&mut self, what: &str, ours: &Value, theirs: &Value) -> bool {
         if ours != theirs {
-            self.differences.push(format!("{}: {what}\n  Rutter: {ours}\n  recorded: {theirs}", self.subject));
+            self.differences
+                .push(format!("{}: {what}\n  Rutter: {ours}\n  recorded: {theirs}", self.subject));
         }
         ours == theirs
     }
 
     fn pod(&mut self, ours: &Explanation, theirs: &Value) {
-        let mut feasible: Vec<_> = ours.nodes.iter().filter(|node| node.refused_by.is_none()).collect();
+        let mut feasible: Vec<_> =
+            ours.nodes.iter().filter(|node| node.refused_by.is_none()).collect();
         feasible.sort_by_key(|node| &node.name);
-        if !self.check("feasible", &feasible.iter().map(|node| node.name.as_str()).collect(), &theirs["feasible"]) {
+        if !self.check(
+            "feasible",
+            &feasible.iter().map(|node| node.name.as_str()).collect(),
+            &theirs["feasible"],
+        ) {
             return;
         }
-        for filter in ours.nodes.iter().filter_map(|node| node.refused_by.as_ref()).collect::<BTreeSet<_>>() {
+        for filter in
+            ours.nodes.iter().filter_map(|node| node.refused_by.as_ref()).collect::<BTreeSet<_>>()
+        {
             self.count(format!("filter {filter}"));
         }
         match feasible[..] {
@@ -114,28 +126,40 @@ impl Comparison {
     fn unschedulable(&mut self, ours: &Explanation, theirs: &Value) {
         self.count("message".into());
         let recorded = theirs["message"].as_str().expect("a message");
-        // After a refusal in PreFilter, an internal error of DynamicResources replaces the part about preemption.
+        // After a refusal in PreFilter, an internal error of DynamicResources replaces the part
+        // about preemption.
         match recorded.strip_suffix(" not found") {
-            Some(start) => self.check("message", &json!(ours.message.split(" preemption: ").next()), &json!(start)),
+            Some(start) => self.check(
+                "message",
+                &json!(ours.message.split(" preemption: ").next()),
+                &json!(start),
+            ),
             None => self.check("message", &json!(ours.message), &json!(recorded)),
         };
         // The recording has no preemption where kube-scheduler's choice is random.
         if let Some(preemption) = theirs.get("preemption") {
             let victims: BTreeSet<_> = ours.victims.iter().collect();
-            self.check("preemption", &json!({"node": ours.nominated_node, "victims": victims}), preemption);
+            self.check(
+                "preemption",
+                &json!({"node": ours.nominated_node, "victims": victims}),
+                preemption,
+            );
             if !victims.is_empty() {
                 self.count("victims".into());
             }
         }
     }
 
-    /// Compares each plugin's scores, and checks that Rutter chose a node with the highest recorded total.
+    /// Compares each plugin's scores, and checks that Rutter chose a node with the highest recorded
+    /// total.
     fn scores(&mut self, ours: &Explanation, feasible: &[&NodeExplanation], theirs: &Value) {
         // A plugin that skips a pod gives no points.
         let recorded = |scores: &Value, index: usize| scores[index].as_i64().unwrap_or(0);
         for plugin in SCORES {
-            let scores: Vec<_> = feasible.iter().map(|node| node.scores.get(plugin).copied().unwrap_or(0)).collect();
-            let expected = (0..feasible.len()).map(|index| recorded(&theirs[plugin], index)).collect();
+            let scores: Vec<_> =
+                feasible.iter().map(|node| node.scores.get(plugin).copied().unwrap_or(0)).collect();
+            let expected =
+                (0..feasible.len()).map(|index| recorded(&theirs[plugin], index)).collect();
             self.check(plugin, &json!(scores), &expected);
             if scores.iter().min() != scores.iter().max() {
                 self.count(format!("score {plugin}"));
@@ -144,20 +168,28 @@ impl Comparison {
         let plugins = theirs.as_object().expect("scores by plugin");
         let total = |index| plugins.values().map(|scores| recorded(scores, index)).sum::<i64>();
         let chosen = feasible.iter().position(|node| Some(&node.name) == chosen_node(ours));
-        self.check("total", &json!(chosen.map(total)), &json!((0..feasible.len()).map(total).max()));
+        self.check(
+            "total",
+            &json!(chosen.map(total)),
+            &json!((0..feasible.len()).map(total).max()),
+        );
     }
 }
 
 #[test]
 fn answers_equal_those_of_kube_scheduler() {
     let mut python = std::process::Command::new("python3");
-    let mut script = python.args(["-B", CASES]).stdout(Stdio::piped()).spawn().expect("python3 is installed");
+    let mut script =
+        python.args(["-B", CASES]).stdout(Stdio::piped()).spawn().expect("python3 is installed");
     let (mut comparison, mut clusters) = (Comparison::default(), 0);
     for line in BufReader::new(script.stdout.take().expect("a pipe")).lines() {
         let case: Value = serde_json::from_str(&line.expect("a line")).expect("JSON");
         let mut world = load(&case["cluster"]);
-        for (pod, answer) in items(&case["cluster"]["pending"]).iter().zip(items(&case["recorded"]["answers"])) {
-            comparison.subject = format!("seed {}, pod {}", case["recorded"]["seed"], pod["metadata"]["name"]);
+        for (pod, answer) in
+            items(&case["cluster"]["pending"]).iter().zip(items(&case["recorded"]["answers"]))
+        {
+            comparison.subject =
+                format!("seed {}, pod {}", case["recorded"]["seed"], pod["metadata"]["name"]);
             comparison.pod(&explain(&mut world, pod), answer);
         }
         clusters += 1;
@@ -167,7 +199,8 @@ fn answers_equal_those_of_kube_scheduler() {
     let Comparison { differences, coverage, .. } = comparison;
     println!("{coverage:#?}");
     assert!(differences.is_empty(), "{}\n`cases.py SEED` prints a cluster", differences.join("\n"));
-    let (filters, scores) = (FILTERS.map(|name| format!("filter {name}")), SCORES.map(|name| format!("score {name}")));
+    let (filters, scores) =
+        (FILTERS.map(|name| format!("filter {name}")), SCORES.map(|name| format!("score {name}")));
     for what in filters.iter().chain(&scores).map(String::as_str).chain(["message", "victims"]) {
         assert!(coverage.get(what) >= Some(&MIN_PODS), "too few pods cover {what}");
     }

@@ -13,7 +13,8 @@ fn a_pod_is_bound_to_the_emptiest_node_with_an_event() {
     world.put("nodes", node("small", "1"));
     world.put("nodes", node("large", "8"));
     world.put("pods", with(pod("a", "500m"), &["metadata", "generation"], json!(2)));
-    let note: Value = serde_json::from_str(&world.decide().commands[0].note).expect("a note is JSON");
+    let note: Value =
+        serde_json::from_str(&world.decide().commands[0].note).expect("a note is JSON");
     assert_eq!(note, json!({"node": "large", "rules": scheduler::RULES_VERSION}));
     world.settle();
     assert_eq!(world.node_of("a"), "large");
@@ -22,13 +23,17 @@ fn a_pod_is_bound_to_the_emptiest_node_with_an_event() {
     assert_eq!(events[0]["message"], "Successfully assigned default/a to large");
 }
 
-/// Both clusters use the same names at the same revisions, so a cache cannot tell their objects apart by those.
+/// Both clusters use the same names at the same revisions, so a cache cannot tell their objects
+/// apart by those.
 #[test]
 fn warm_empty_and_foreign_caches_give_the_same_decision() {
     let build = |large: &str, occupied: &str| {
         let mut world = TestCluster::new();
         for name in ["a", "b", "c"] {
-            world.put("nodes", node(name, if name == large || name == occupied { "4" } else { "1" }));
+            world.put(
+                "nodes",
+                node(name, if name == large || name == occupied { "4" } else { "1" }),
+            );
         }
         world.put("pods", with(pod("bound", "3"), &["spec", "nodeName"], json!(occupied)));
         world.put("pods", pod("first", "2"));
@@ -36,7 +41,9 @@ fn warm_empty_and_foreign_caches_give_the_same_decision() {
     };
     let (mut ours, mut other) = (build("a", "b"), build("c", "a"));
     let (mut warm, mut foreign) = (Cache::default(), Cache::default());
-    let decide = |world: &TestCluster, cache: &mut Cache| scheduler::decide(Context::of(&world.view()), cache);
+    let decide = |world: &TestCluster, cache: &mut Cache| {
+        scheduler::decide(Context::of(&world.view()), cache)
+    };
     other.put("nodes", node("extra", "1"));
     // These bindings are never applied, so the caches must not keep their assumed pods.
     assert_ne!(decide(&ours, &mut warm), decide(&other, &mut foreign));
@@ -85,7 +92,11 @@ fn refusals_are_reported_in_kubernetes_words() {
     assert_eq!(world.refusal("early"), "no nodes available to schedule pods");
     world.put(
         "nodes",
-        with(node("tainted", "4"), &["spec", "taints"], json!([{"key": "k", "value": "v", "effect": "NoSchedule"}])),
+        with(
+            node("tainted", "4"),
+            &["spec", "taints"],
+            json!([{"key": "k", "value": "v", "effect": "NoSchedule"}]),
+        ),
     );
     world.put("nodes", with(node("cordoned", "4"), &["spec", "unschedulable"], json!(true)));
     world.put("nodes", node("small", "100m"));
@@ -93,7 +104,8 @@ fn refusals_are_reported_in_kubernetes_words() {
     world.settle();
     assert_eq!(
         world.refusal("early"),
-        "0/3 nodes are available: 1 Insufficient cpu, 1 node(s) had untolerated taint(s), 1 node(s) were unschedulable."
+        "0/3 nodes are available: 1 Insufficient cpu, 1 node(s) had untolerated taint(s), 1 \
+         node(s) were unschedulable."
     );
     assert!(
         world.refusal("picky").contains("1 node(s) didn't match Pod's node affinity/selector"),
@@ -101,7 +113,11 @@ fn refusals_are_reported_in_kubernetes_words() {
         world.refusal("picky")
     );
     let events: Vec<Value> = world.view().list("events", None).map(|event| event.value()).collect();
-    assert!(events.iter().all(|event| event["reason"] == "FailedScheduling" && event["type"] == "Warning"));
+    assert!(
+        events
+            .iter()
+            .all(|event| event["reason"] == "FailedScheduling" && event["type"] == "Warning")
+    );
     // The message is not written again until something changes.
     assert!(world.decide().commands.is_empty());
 }
@@ -125,7 +141,8 @@ fn pods_of_others_are_left_alone() {
     let mut world = TestCluster::new();
     world.put("nodes", node("n1", "4"));
     world.put("pods", with(pod("theirs", "1"), &["spec", "schedulerName"], json!("another")));
-    world.put("pods", with(pod("gated", "1"), &["spec", "schedulingGates"], json!([{"name": "g"}])));
+    world
+        .put("pods", with(pod("gated", "1"), &["spec", "schedulingGates"], json!([{"name": "g"}])));
     let mut going = pod("going", "1");
     going["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z".into();
     world.put("pods", going);
@@ -171,12 +188,19 @@ fn a_spread_constraint_keeps_the_zones_even() {
     for (name, zone) in [("a1", "a"), ("a2", "a"), ("b1", "b")] {
         world.put("nodes", zoned(name, zone));
     }
-    let constraint = json!([{"maxSkew": 1, "topologyKey": "topology.kubernetes.io/zone", "whenUnsatisfiable": "DoNotSchedule",
-        "labelSelector": {"matchLabels": {"app": "web"}}}]);
+    let constraint = json!([{
+        "maxSkew": 1, "topologyKey": "topology.kubernetes.io/zone",
+        "whenUnsatisfiable": "DoNotSchedule",
+        "labelSelector": {"matchLabels": {"app": "web"}},
+    }]);
     for number in 0..6 {
         world.put(
             "pods",
-            with(pod(&format!("p{number}"), "10m"), &["spec", "topologySpreadConstraints"], constraint.clone()),
+            with(
+                pod(&format!("p{number}"), "10m"),
+                &["spec", "topologySpreadConstraints"],
+                constraint.clone(),
+            ),
         );
     }
     world.settle();
@@ -185,12 +209,16 @@ fn a_spread_constraint_keeps_the_zones_even() {
     // Zone b is cordoned. After one more pod in zone a, no node satisfies the constraint.
     world.put("nodes", with(zoned("b1", "b"), &["spec", "unschedulable"], json!(true)));
     for name in ["x", "y"] {
-        world.put("pods", with(pod(name, "10m"), &["spec", "topologySpreadConstraints"], constraint.clone()));
+        world.put(
+            "pods",
+            with(pod(name, "10m"), &["spec", "topologySpreadConstraints"], constraint.clone()),
+        );
     }
     world.settle();
     assert_eq!(
         world.refusal("y"),
-        "0/3 nodes are available: 1 node(s) were unschedulable, 2 node(s) didn't match pod topology spread constraints."
+        "0/3 nodes are available: 1 node(s) were unschedulable, 2 node(s) didn't match pod \
+         topology spread constraints."
     );
 }
 
@@ -207,12 +235,19 @@ fn anti_affinity_separates_pods() {
     for name in ["a", "b", "c"] {
         world.put(
             "pods",
-            with(pod(name, "1"), &["spec", "affinity"], required_term("podAntiAffinity", "kubernetes.io/hostname")),
+            with(
+                pod(name, "1"),
+                &["spec", "affinity"],
+                required_term("podAntiAffinity", "kubernetes.io/hostname"),
+            ),
         );
     }
     world.settle();
     assert_ne!(world.node_of("a"), world.node_of("b"));
-    assert_eq!(world.refusal("c"), "0/2 nodes are available: 2 node(s) didn't match pod anti-affinity rules.");
+    assert_eq!(
+        world.refusal("c"),
+        "0/2 nodes are available: 2 node(s) didn't match pod anti-affinity rules."
+    );
     world.put("pods", pod("plain", "1"));
     world.settle();
     assert_eq!(
@@ -235,14 +270,21 @@ fn affinity_keeps_pods_together() {
     let zone = |world: &TestCluster, name: &str| world.node_of(name).chars().next();
     let zones: Vec<_> = (0..4).map(|number| zone(&world, &format!("p{number}"))).collect();
     assert!(zones[0].is_some() && zones.iter().all(|zone| *zone == zones[0]), "{zones:?}");
-    // The term matches no pod, not even this one, so the exception for the first pod does not apply.
-    let mut lonely =
-        with(pod("lonely", "1"), &["spec", "affinity"], required_term("podAffinity", "topology.kubernetes.io/zone"));
-    lonely["spec"]["affinity"]["podAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"][0]["labelSelector"] =
-        json!({"matchLabels": {"app": "nobody"}});
+    // The term matches no pod, not even this one, so the exception for the first pod does not
+    // apply.
+    let mut lonely = with(
+        pod("lonely", "1"),
+        &["spec", "affinity"],
+        required_term("podAffinity", "topology.kubernetes.io/zone"),
+    );
+    lonely["spec"]["affinity"]["podAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]
+        [0]["labelSelector"] = json!({"matchLabels": {"app": "nobody"}});
     world.put("pods", lonely);
     world.settle();
-    assert_eq!(world.refusal("lonely"), "0/3 nodes are available: 3 node(s) didn't match pod affinity rules.");
+    assert_eq!(
+        world.refusal("lonely"),
+        "0/3 nodes are available: 3 node(s) didn't match pod affinity rules."
+    );
 }
 
 #[test]
@@ -251,12 +293,29 @@ fn node_affinity_is_kept_and_preferred() {
     for (name, zone) in [("a1", "a"), ("b1", "b"), ("c1", "c")] {
         world.put("nodes", zoned(name, zone));
     }
-    let expression = |operator: &str, zone: &str| json!({"matchExpressions": [{"key": "topology.kubernetes.io/zone", "operator": operator, "values": [zone]}]});
-    let affinity = json!({"nodeAffinity": {
-        "requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [expression("NotIn", "a")]},
-        "preferredDuringSchedulingIgnoredDuringExecution": [{"weight": 50, "preference": expression("In", "c")}]}});
+    let expression = |operator: &str, zone: &str| {
+        json!({
+            "matchExpressions": [{
+                "key": "topology.kubernetes.io/zone", "operator": operator,
+                "values": [zone],
+            }]
+        })
+    };
+    let affinity = json!({
+        "nodeAffinity": {
+            "requiredDuringSchedulingIgnoredDuringExecution": {
+                "nodeSelectorTerms": [expression("NotIn", "a")]
+            },
+            "preferredDuringSchedulingIgnoredDuringExecution": [{
+                "weight": 50, "preference": expression("In", "c"),
+            }],
+        }
+    });
     for number in 0..4 {
-        world.put("pods", with(pod(&format!("p{number}"), "10m"), &["spec", "affinity"], affinity.clone()));
+        world.put(
+            "pods",
+            with(pod(&format!("p{number}"), "10m"), &["spec", "affinity"], affinity.clone()),
+        );
     }
     world.settle();
     assert!((0..4).all(|number| world.node_of(&format!("p{number}")) == "c1"));
@@ -268,10 +327,14 @@ fn a_pod_goes_to_the_node_it_names_though_it_is_cordoned() {
     let mut world = TestCluster::new();
     world.put("nodes", node("n1", "4"));
     world.put("nodes", with(node("n2", "4"), &["spec", "unschedulable"], json!(true)));
-    let term = json!({"matchFields": [{"key": "metadata.name", "operator": "In", "values": ["n2"]}]});
-    let required = json!({"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [term]}});
+    let term =
+        json!({"matchFields": [{"key": "metadata.name", "operator": "In", "values": ["n2"]}]});
+    let required =
+        json!({"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [term]}});
     let meant = with(pod("meant", "1"), &["spec", "affinity"], json!({"nodeAffinity": required}));
-    let toleration = json!([{"key": "node.kubernetes.io/unschedulable", "operator": "Exists", "effect": "NoSchedule"}]);
+    let toleration = json!([{
+        "key": "node.kubernetes.io/unschedulable", "operator": "Exists", "effect": "NoSchedule",
+    }]);
     world.put("pods", with(meant.clone(), &["spec", "tolerations"], toleration));
     world.put("pods", with(meant, &["metadata", "name"], json!("shy")));
     world.settle();
@@ -290,12 +353,22 @@ fn pods_of_one_owner_spread() {
         world.put("nodes", node(name, cpu));
     }
     for number in 0..6 {
-        let owner = json!([{"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "r", "controller": true, "uid": "00000000-0000-0000-0000-000000000007"}]);
-        world.put("pods", with(pod(&format!("p{number}"), "10m"), &["metadata", "ownerReferences"], owner));
+        let owner = json!([{
+            "apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "r", "controller": true,
+            "uid": "00000000-0000-0000-0000-000000000007",
+        }]);
+        world.put(
+            "pods",
+            with(pod(&format!("p{number}"), "10m"), &["metadata", "ownerReferences"], owner),
+        );
     }
     world.settle();
     for name in ["n1", "n2", "n3"] {
-        assert_eq!((0..6).filter(|number| world.node_of(&format!("p{number}")) == name).count(), 2, "{name}");
+        assert_eq!(
+            (0..6).filter(|number| world.node_of(&format!("p{number}")) == name).count(),
+            2,
+            "{name}"
+        );
     }
 }
 
@@ -308,8 +381,11 @@ fn a_pod_written_meanwhile_is_refused_alone() {
     let decision = world.decide();
     let changed = with(world.pod("a"), &["metadata", "labels"], json!({"app": "other"}));
     world.put("pods", changed);
-    let outcomes: Vec<bool> =
-        decision.commands.into_iter().map(|draft| matches!(world.submit(draft.writes), Outcome::Done { .. })).collect();
+    let outcomes: Vec<bool> = decision
+        .commands
+        .into_iter()
+        .map(|draft| matches!(world.submit(draft.writes), Outcome::Done { .. }))
+        .collect();
     assert_eq!(outcomes, [false, true]);
     world.settle();
     assert_eq!((world.node_of("a").as_str(), world.node_of("b").as_str()), ("n1", "n1"));
@@ -322,11 +398,16 @@ fn events_that_matter_wake_the_scheduler() {
     world.put("pods", pod("a", "1"));
     world.settle();
     let bound = world.pod("a");
-    // Each change is made several times, because an occasional irrelevant change also wakes the scheduler.
+    // Each change is made several times, because an occasional irrelevant change also wakes the
+    // scheduler.
     let mut wakes = |resource: &str, value: &Value, path: &[&str], values: [Value; 2]| {
         world.put(resource, with(value.clone(), path, values[1].clone()));
         world.wakes = 0;
-        values.iter().cycle().take(20).for_each(|new| world.put(resource, with(value.clone(), path, new.clone())));
+        values
+            .iter()
+            .cycle()
+            .take(20)
+            .for_each(|new| world.put(resource, with(value.clone(), path, new.clone())));
         world.wakes
     };
     let (n1, texts) = (node("n1", "4"), || [json!("1"), json!("2")]);
@@ -334,13 +415,34 @@ fn events_that_matter_wake_the_scheduler() {
     assert!(wakes("pods", &bound, &["status", "phase"], [json!("Running"), json!("Pending")]) < 3);
     assert!(wakes("pods", &gated, &["metadata", "labels", "a"], texts()) < 3);
     assert!(
-        wakes("nodes", &n1, &["status", "conditions"], texts().map(|time| json!([{"lastHeartbeatTime": time}]))) < 3
+        wakes(
+            "nodes",
+            &n1,
+            &["status", "conditions"],
+            texts().map(|time| json!([{"lastHeartbeatTime": time}]))
+        ) < 3
     );
-    assert_eq!(wakes("configmaps", &object("ConfigMap", "default", "c", json!({})), &["data", "a"], texts()), 0);
-    assert_eq!(wakes("pods", &bound, &["status", "phase"], [json!("Running"), json!("Failed")]), 20);
+    assert_eq!(
+        wakes(
+            "configmaps",
+            &object("ConfigMap", "default", "c", json!({})),
+            &["data", "a"],
+            texts()
+        ),
+        0
+    );
+    assert_eq!(
+        wakes("pods", &bound, &["status", "phase"], [json!("Running"), json!("Failed")]),
+        20
+    );
     assert_eq!(wakes("nodes", &n1, &["status", "allocatable", "example.com/gpu"], texts()), 20);
     assert_eq!(
-        wakes("namespaces", &object("Namespace", "", "a", json!({})), &["metadata", "labels", "a"], texts()),
+        wakes(
+            "namespaces",
+            &object("Namespace", "", "a", json!({})),
+            &["metadata", "labels", "a"],
+            texts()
+        ),
         20
     );
 }
@@ -352,8 +454,14 @@ fn a_pod_is_scheduled_when_its_last_gate_is_removed() {
     world.put("serviceaccounts", object("ServiceAccount", "default", "default", Value::Null));
     let mut gated = spec(pod("a", "1"), "schedulingGates", json!([{"name": "quota"}]));
     let kind = api::kinds::builtin().iter().find(|kind| &*kind.resource == "pods").expect("a kind");
-    api::admission::admit_controller_object(kind, &world.view(), world.view().time(), "a", &mut gated)
-        .expect("a valid pod");
+    api::admission::admit_controller_object(
+        kind,
+        &world.view(),
+        world.view().time(),
+        "a",
+        &mut gated,
+    )
+    .expect("a valid pod");
     world.add("pods", [gated]);
     assert_eq!(world.pod("a")["status"]["conditions"][0]["reason"], "SchedulingGated");
     assert_eq!(world.explain("a").remedies, ["remove quota from spec.schedulingGates"]);
@@ -365,9 +473,16 @@ fn a_pod_is_scheduled_when_its_last_gate_is_removed() {
 fn label_keys_narrow_an_affinity_term() {
     let mut world = TestCluster::new();
     world.put("nodes", node("n", "8"));
-    let affinity = required("podAntiAffinity", with(term(HOST, "web"), &["matchLabelKeys"], json!(["release"])));
+    let affinity = required(
+        "podAntiAffinity",
+        with(term(HOST, "web"), &["matchLabelKeys"], json!(["release"])),
+    );
     let released = |(name, release): (&str, &str)| {
-        with(spec(pod(name, "1"), "affinity", affinity.clone()), &["metadata", "labels", "release"], release.into())
+        with(
+            spec(pod(name, "1"), "affinity", affinity.clone()),
+            &["metadata", "labels", "release"],
+            release.into(),
+        )
     };
     world.add("pods", [("a", "1"), ("b", "2"), ("c", "2")].map(released));
     assert_eq!(["a", "b", "c"].map(|name| world.node_of(name)), ["n", "n", ""]);
@@ -376,7 +491,10 @@ fn label_keys_narrow_an_affinity_term() {
 #[test]
 fn an_explanation_repeats_the_decision_and_says_what_to_change() {
     let mut world = TestCluster::new();
-    world.add("nodes", [node("n1", "1"), node("n2", "1200m"), spec(node("n3", "8"), "unschedulable", true)]);
+    world.add(
+        "nodes",
+        [node("n1", "1"), node("n2", "1200m"), spec(node("n3", "8"), "unschedulable", true)],
+    );
     let names = ["a", "b", "c"];
     names.iter().for_each(|name| world.put("pods", pod(name, "800m")));
     let [a, b, c] = names.map(|name| world.explain(name));
@@ -385,7 +503,10 @@ fn an_explanation_repeats_the_decision_and_says_what_to_change() {
     assert!(a.nodes[0].scores["NodeResourcesFit"] > a.nodes[1].scores["NodeResourcesFit"]);
     assert_eq!(b.nodes[1].reasons, ["Insufficient cpu"], "the first pod of the decision counts");
     assert_eq!(c.message, world.message("c"));
-    assert_eq!(c.remedies, ["lower the pod's requests or remove pods from the node: n2 lacks 400m cpu", "uncordon n3"]);
+    assert_eq!(
+        c.remedies,
+        ["lower the pod's requests or remove pods from the node: n2 lacks 400m cpu", "uncordon n3"]
+    );
 }
 
 #[test]
@@ -450,7 +571,8 @@ proptest! {
         let mut world = TestCluster::new();
         for step in steps {
             match step {
-                // Nodes never shrink here, because the scheduler could not prevent that overcommitment.
+                // Nodes never shrink here, because the scheduler could not prevent that
+                // overcommitment.
                 Step::Node(name, cpu) => {
                     let name = format!("n{name}");
                     if world.view().get("nodes", "", &name).is_none() && world.view().list_by_field("pods", "spec.nodeName", &name).next().is_none() {
@@ -496,7 +618,10 @@ proptest! {
                 }
                 for resource in ["cpu", "memory"] {
                     let used: i128 = live.iter().map(|pod| i128::from(pod.facet.amount(resource))).sum();
-                    prop_assert!(used <= i128::from(node.facet.amount(resource)), "{} has {used} {resource}", node.key);
+                    prop_assert!(
+                        used <= i128::from(node.facet.amount(resource)), "{} has {used} {resource}",
+                        node.key
+                    );
                 }
                 prop_assert!(live.len() <= 10);
             }
@@ -509,13 +634,18 @@ fn an_unschedulable_pod_does_not_hide_a_pod_with_another_index() {
     const INDEX: &str = "apps.kubernetes.io/pod-index";
     let mut world = TestCluster::new();
     let repel = |indexes: &[&str]| {
-        let selector = json!({"matchExpressions": [{"key": INDEX, "operator": "In", "values": indexes}]});
-        let affinity = required("podAntiAffinity", json!({"topologyKey": HOST, "labelSelector": selector}));
+        let selector =
+            json!({"matchExpressions": [{"key": INDEX, "operator": "In", "values": indexes}]});
+        let affinity =
+            required("podAntiAffinity", json!({"topologyKey": HOST, "labelSelector": selector}));
         spec(running(&format!("against{}", indexes.len()), "1", 0, "n"), "affinity", affinity)
     };
     world.put("nodes", node("n", "8"));
     world.add("pods", [repel(&["0"]), repel(&["0", "1"])]);
-    world.add("pods", ["0", "1"].map(|index| with(pod(index, "1"), &["metadata", "labels", INDEX], index.into())));
+    world.add(
+        "pods",
+        ["0", "1"].map(|index| with(pod(index, "1"), &["metadata", "labels", INDEX], index.into())),
+    );
     world.delete("pods", "default", "against2");
     world.settle();
     assert_eq!([world.node_of("0"), world.node_of("1")], ["", "n"]);
@@ -525,28 +655,45 @@ fn an_unschedulable_pod_does_not_hide_a_pod_with_another_index() {
 fn each_injected_bug_changes_the_decision() {
     use model::injected_bugs::{Bug, ENABLED, inject};
     if !ENABLED {
-        return eprintln!("SKIPPED each_injected_bug_changes_the_decision: it needs the feature model/injected-bugs");
+        return eprintln!(
+            "SKIPPED each_injected_bug_changes_the_decision: it needs the feature \
+             model/injected-bugs"
+        );
     }
     let mut world = TestCluster::new();
     let taints = json!([{"key": api::scheduling::UNSCHEDULABLE, "effect": "NoSchedule"}]);
-    world.add("nodes", [node("n", "1"), spec(spec(node("cordoned", "1"), "unschedulable", true), "taints", taints)]);
+    world.add(
+        "nodes",
+        [
+            node("n", "1"),
+            spec(spec(node("cordoned", "1"), "unschedulable", true), "taints", taints),
+        ],
+    );
     ["a", "b"].iter().for_each(|name| world.put("pods", pod(name, "1")));
     let decide = |bug| {
         inject(bug);
-        let commands = scheduler::decide(Context::of(&world.view()), &mut Cache::default()).commands;
+        let commands =
+            scheduler::decide(Context::of(&world.view()), &mut Cache::default()).commands;
         let binds = commands.iter().filter(|command| !command.note.contains("null")).count();
         (binds, commands[0].writes[0].condition == model::command::Condition::Exists)
     };
-    let bugs = [Some(Bug::ForgetsAssumed), Some(Bug::SchedulesOnCordoned), Some(Bug::BindsBlindly), None];
+    let bugs =
+        [Some(Bug::ForgetsAssumed), Some(Bug::SchedulesOnCordoned), Some(Bug::BindsBlindly), None];
     assert_eq!(bugs.map(decide), [(2, false), (2, false), (1, true), (1, false)]);
 }
 
 #[test]
 fn a_resized_pod_counts_with_what_its_node_may_give_it() {
     let resized = |wanted, allocated: &str, reason: &str| {
-        let status = json!({"conditions": [{"type": "PodResizePending", "status": "True", "reason": reason}],
-            "containerStatuses": [{"name": "c", "resources": {"requests": {"cpu": allocated}}}]});
-        with(with(running("r", wanted, 0, "n"), &["status"], status), &["metadata", "generation"], json!(2))
+        let status = json!({
+            "conditions": [{"type": "PodResizePending", "status": "True", "reason": reason}],
+            "containerStatuses": [{"name": "c", "resources": {"requests": {"cpu": allocated}}}],
+        });
+        with(
+            with(running("r", wanted, 0, "n"), &["status"], status),
+            &["metadata", "generation"],
+            json!(2),
+        )
     };
     for (before, after) in [
         (resized("10000", "1", "Deferred"), resized("10000", "1", "Infeasible")),
@@ -576,7 +723,10 @@ fn label_keys_select_pods_by_the_labels_of_the_new_pod() {
         world.add("nodes", ["a", "b"].map(|name| node(name, "4")));
         world.add("pods", ["a", "b"].map(|name| app(running(name, "1", 0, name), name)));
         let term = json!({"topologyKey": HOST, "labelSelector": {}, field: ["app"]});
-        world.add("pods", [spec(app(pod("p", "1"), own), "affinity", required("podAffinity", term))]);
+        world.add(
+            "pods",
+            [spec(app(pod("p", "1"), own), "affinity", required("podAffinity", term))],
+        );
         assert_eq!(world.node_of("p"), wanted, "{field}");
     }
 }

@@ -1,4 +1,5 @@
-//! Tests of preemption: the command, the choice of victims and node, disruption budgets and nominations.
+//! Tests of preemption: the command, the choice of victims and node, disruption budgets and
+//! nominations.
 use crate::cluster::*;
 use model::command::Outcome;
 use serde_json::{Value, json};
@@ -30,10 +31,15 @@ fn one_command_deletes_the_victim_and_nominates_the_pod() {
     assert_eq!(world.nomination("high"), "n");
     world.settle();
     assert!(
-        world.message("high").ends_with("preemption: not eligible due to a terminating pod on the nominated node.")
+        world
+            .message("high")
+            .ends_with("preemption: not eligible due to a terminating pod on the nominated node.")
     );
     world.add("pods", [ranked("late", "1", -2_000)]);
-    assert!(world.explain("late").remedies[0].ends_with("it also reserves space for 1 nominated pod(s)"));
+    assert!(
+        world.explain("late").remedies[0]
+            .ends_with("it also reserves space for 1 nominated pod(s)")
+    );
     world.finish_terminations();
     assert_eq!([world.node_of("high"), world.nomination("high")], ["n", ""]);
 }
@@ -66,12 +72,21 @@ fn extended_resources_are_taken_from_the_lowest_priority_in_any_namespace() {
     let mut world = TestCluster::new();
     world.add(
         "nodes",
-        ["a", "b"].map(|name| with(node(name, "4"), &["status", "allocatable", "example.com/beer"], json!("5"))),
+        ["a", "b"].map(|name| {
+            with(node(name, "4"), &["status", "allocatable", "example.com/beer"], json!("5"))
+        }),
     );
-    let critical = with(ranked("critical", "1", 2_000_000_000), &["metadata", "namespace"], json!("kube-system"));
+    let critical = with(
+        ranked("critical", "1", 2_000_000_000),
+        &["metadata", "namespace"],
+        json!("kube-system"),
+    );
     let pods = [("low", 1, "a"), ("m1", 5, "a"), ("m2", 5, "b"), ("m3", 5, "b")];
     let pods = pods.map(|(name, priority, node)| running(name, "1", priority, node));
-    world.add("pods", pods.into_iter().chain([critical]).map(|pod| spec(pod, "containers", resources.clone())));
+    world.add(
+        "pods",
+        pods.into_iter().chain([critical]).map(|pod| spec(pod, "containers", resources.clone())),
+    );
     assert_eq!(world.terminating(), ["low"]);
 }
 
@@ -89,7 +104,14 @@ fn the_node_with_the_cheapest_victims_is_chosen() {
         for (victims, node) in case.iter().zip(nodes) {
             for (number, (priority, year)) in victims.iter().enumerate() {
                 let victim = running(&format!("{node}{number}"), "1", *priority, node);
-                world.put("pods", with(victim, &["status", "startTime"], format!("{year}-01-01T00:00:00Z").into()));
+                world.put(
+                    "pods",
+                    with(
+                        victim,
+                        &["status", "startTime"],
+                        format!("{year}-01-01T00:00:00Z").into(),
+                    ),
+                );
             }
         }
         world.add("pods", [ranked("high", "4", 9)]);
@@ -105,7 +127,10 @@ fn a_budget_is_used_once_and_violated_only_without_alternative() {
     world.add("pods", [ranked("high", "2", 9)]);
     assert_eq!(world.terminating(), ["free"]);
 
-    let mut world = cluster(&["a", "b", "c"], [guarded("db1", "a"), guarded("db2", "b"), running("free", "2", 2, "c")]);
+    let mut world = cluster(
+        &["a", "b", "c"],
+        [guarded("db1", "a"), guarded("db2", "b"), running("free", "2", 2, "c")],
+    );
     world.put(BUDGETS, budget("db", 1));
     world.add("pods", [ranked("h1", "4", 9), ranked("h2", "4", 9)]);
     assert_eq!((world.terminating().len(), world.nomination("h2").as_str()), (2, "c"));
@@ -116,14 +141,26 @@ fn a_budget_is_used_once_and_violated_only_without_alternative() {
 #[test]
 fn the_message_says_why_preemption_does_not_help() {
     for (pod, outcome) in [
-        (spec(ranked("p", "2", 9), "preemptionPolicy", "Never"), "not eligible due to preemptionPolicy=Never."),
-        (ranked("p", "2", 1), "0/1 nodes are available: 1 No preemption victims found for incoming pod."),
+        (
+            spec(ranked("p", "2", 9), "preemptionPolicy", "Never"),
+            "not eligible due to preemptionPolicy=Never.",
+        ),
+        (
+            ranked("p", "2", 1),
+            "0/1 nodes are available: 1 No preemption victims found for incoming pod.",
+        ),
         (ranked("p", "3", 2), "0/1 nodes are available: 1 Insufficient cpu."),
-        (ranked("p", "5", 9), "0/1 nodes are available: 1 Preemption is not helpful for scheduling."),
+        (
+            ranked("p", "5", 9),
+            "0/1 nodes are available: 1 Preemption is not helpful for scheduling.",
+        ),
     ] {
         let world = cluster(&["n"], [running("a", "2", 1, "n"), running("b", "2", 5, "n"), pod]);
         let filters = "0/1 nodes are available: 1 Insufficient cpu.";
-        assert_eq!(world.message("p"), format!("{filters} no new claims to deallocate, preemption: {outcome}"));
+        assert_eq!(
+            world.message("p"),
+            format!("{filters} no new claims to deallocate, preemption: {outcome}")
+        );
         assert!(world.terminating().is_empty());
     }
 }
@@ -143,7 +180,10 @@ fn a_nomination_reserves_space_except_against_higher_priorities() {
 
 #[test]
 fn a_nominated_pod_preempts_again_only_if_its_node_becomes_unusable() {
-    let mut world = cluster(&["a", "b"], [running("x", "4", 1, "a"), running("y", "4", 2, "b"), ranked("p", "4", 9)]);
+    let mut world = cluster(
+        &["a", "b"],
+        [running("x", "4", 1, "a"), running("y", "4", 2, "b"), ranked("p", "4", 9)],
+    );
     assert_eq!(world.terminating(), ["x"]);
     world.add("nodes", [spec(node("a", "4"), "unschedulable", true)]);
     assert_eq!(world.nomination("p"), "b");
@@ -154,7 +194,10 @@ fn a_nominated_pod_preempts_again_only_if_its_node_becomes_unusable() {
 #[test]
 fn the_nominated_node_is_tried_first() {
     let nominated = with(pod("p", "1"), &["status", "nominatedNodeName"], json!("busy"));
-    assert_eq!(cluster(&["busy", "empty"], [running("x", "3", 0, "busy"), nominated]).node_of("p"), "busy");
+    assert_eq!(
+        cluster(&["busy", "empty"], [running("x", "3", 0, "busy"), nominated]).node_of("p"),
+        "busy"
+    );
 }
 
 #[test]
@@ -165,12 +208,14 @@ fn ports_anti_affinity_and_spreading_have_victims() {
         ("affinity", required("podAntiAffinity", term(HOST, "web"))),
         ("topologySpreadConstraints", json!([spread(HOST, "web", "DoNotSchedule")])),
     ] {
-        let others = [running("full", "4", 99, "b"), running("lowest", "1", 0, "a")].map(|pod| app(pod, "other"));
+        let others = [running("full", "4", 99, "b"), running("lowest", "1", 0, "a")]
+            .map(|pod| app(pod, "other"));
         let mut world = cluster(&["a", "b"], others);
         world.put("nodes", spec(node("b", "4"), "unschedulable", true));
         world.add(
             "pods",
-            [running("low", "1", 1, "a"), ranked("high", "1", 9)].map(|pod| spec(pod, field, value.clone())),
+            [running("low", "1", 1, "a"), ranked("high", "1", 9)]
+                .map(|pod| spec(pod, field, value.clone())),
         );
         assert_eq!(world.terminating(), ["low"], "{field}");
         world.finish_terminations();
@@ -180,7 +225,8 @@ fn ports_anti_affinity_and_spreading_have_victims() {
 
 #[test]
 fn the_anti_affinity_of_a_nominated_pod_keeps_out_the_replacement_of_its_victim() {
-    let high = spec(ranked("high", "1", 9), "affinity", required("podAntiAffinity", term(HOST, "web")));
+    let high =
+        spec(ranked("high", "1", 9), "affinity", required("podAntiAffinity", term(HOST, "web")));
     let mut world = cluster(&["n"], [running("low", "1", 0, "n"), high]);
     world.add("pods", [pod("replacement", "1")]);
     world.finish_terminations();

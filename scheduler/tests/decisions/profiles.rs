@@ -5,7 +5,8 @@ use serde_json::json;
 fn cluster() -> TestCluster {
     let mut world = TestCluster::new();
     world.put("namespaces", object("Namespace", "", "kube-system", json!({})));
-    let tainted = spec(node("tainted", "64"), "taints", json!([{"key": "k", "effect": "NoSchedule"}]));
+    let tainted =
+        spec(node("tainted", "64"), "taints", json!([{"key": "k", "effect": "NoSchedule"}]));
     world.add("nodes", [node("small", "2"), node("large", "8"), tainted]);
     world
 }
@@ -13,24 +14,38 @@ fn cluster() -> TestCluster {
 #[test]
 fn a_new_profile_schedules_the_pods_that_name_it() {
     let fit = |strategy: &str| {
-        format!("pluginConfig: [{{name: NodeResourcesFit, args: {{scoringStrategy: {{{strategy}}}}}}}]")
+        format!(
+            "pluginConfig: [{{name: NodeResourcesFit, args: {{scoringStrategy: {{{strategy}}}}}}}]"
+        )
     };
-    let shape = "requestedToCapacityRatio: {shape: [{utilization: 0, score: 0}, {utilization: 100, score: 10}]}";
+    let shape = "requestedToCapacityRatio: {shape: [{utilization: 0, score: 0}, {utilization: 100, \
+        score: 10}]}";
     let added = &named_node("small")["nodeAffinity"];
-    let balanced = "plugins: {score: {enabled: [{name: NodeResourcesBalancedAllocation, weight: 9}]}}";
+    let balanced =
+        "plugins: {score: {enabled: [{name: NodeResourcesBalancedAllocation, weight: 9}]}}";
     for (settings, expected) in [
         ("percentageOfNodesToScore: 5".into(), "large"),
         (fit("type: MostAllocated"), "small"),
         (format!("{}, {balanced}", fit("type: MostAllocated")), "large"),
         (fit(&format!("type: RequestedToCapacityRatio, {shape}")), "small"),
-        (format!("pluginConfig: [{{name: NodeAffinity, args: {{addedAffinity: {added}}}}}]"), "small"),
+        (
+            format!("pluginConfig: [{{name: NodeAffinity, args: {{addedAffinity: {added}}}}}]"),
+            "small",
+        ),
         ("plugins: {filter: {disabled: [{name: TaintToleration}]}}".into(), "tainted"),
-        ("plugins: {multiPoint: {disabled: [{name: '*'}], enabled: [{name: NodeResourcesFit}]}}".into(), "tainted"),
+        (
+            "plugins: {multiPoint: {disabled: [{name: '*'}], enabled: [{name: NodeResourcesFit}]}}"
+                .into(),
+            "tainted",
+        ),
     ] {
         let mut world = cluster();
         world.add("pods", [spec(pod("p", "1"), "schedulerName", "other")]);
         assert_eq!(world.explain("p").message, "the pod waits for the scheduler \"other\"");
-        world.add("configmaps", [configuration(&format!("profiles: [{{schedulerName: other, {settings}}}]"))]);
+        world.add(
+            "configmaps",
+            [configuration(&format!("profiles: [{{schedulerName: other, {settings}}}]"))],
+        );
         world.add("pods", [pod("unlisted", "1")]);
         assert_eq!([world.node_of("p"), world.node_of("unlisted")], [expected, ""], "{settings}");
     }
@@ -39,7 +54,10 @@ fn a_new_profile_schedules_the_pods_that_name_it() {
 #[test]
 fn preemption_can_be_disabled() {
     let mut world = cluster();
-    world.put("configmaps", configuration("profiles: [{plugins: {postFilter: {disabled: [{name: '*'}]}}}]"));
+    world.put(
+        "configmaps",
+        configuration("profiles: [{plugins: {postFilter: {disabled: [{name: '*'}]}}}]"),
+    );
     world.add("pods", [running("low", "8", 0, "large"), ranked("high", "8", 9)]);
     assert!(world.terminating().is_empty());
     world.add("configmaps", [configuration("")]);
@@ -53,9 +71,19 @@ fn an_invalid_configuration_is_reported_and_the_default_profile_runs() {
         ("profile: []", "unknown field \"profile\""),
         ("profiles: 3", "profiles must be a list"),
         ("profiles: [{}, {}]", "two profiles have the schedulerName default-scheduler"),
-        ("profiles: [{plugins: {score: {enabled: [{name: Luck}]}}}]", "the plugin \"Luck\" does not exist"),
-        ("profiles: [{plugins: {score: {enabled: [{name: NodePorts}]}}}]", "NodePorts cannot be enabled at score"),
-        ("profiles: [{pluginConfig: [{name: InterPodAffinity, args: {hardPodAffinityWeight: -1}}]}]", "from 0 to 100"),
+        (
+            "profiles: [{plugins: {score: {enabled: [{name: Luck}]}}}]",
+            "the plugin \"Luck\" does not exist",
+        ),
+        (
+            "profiles: [{plugins: {score: {enabled: [{name: NodePorts}]}}}]",
+            "NodePorts cannot be enabled at score",
+        ),
+        (
+            "profiles: [{pluginConfig: [{name: InterPodAffinity, args: {hardPodAffinityWeight: \
+             -1}}]}]",
+            "from 0 to 100",
+        ),
     ] {
         let mut world = cluster();
         world.put("configmaps", configuration(yaml));

@@ -14,34 +14,62 @@ fn cluster(provisioner: &str) -> TestCluster {
 }
 
 pub fn put_class(world: &mut TestCluster, provisioner: &str) {
-    let class = json!({"apiVersion": "storage.k8s.io/v1", "kind": "StorageClass", "metadata": {"name": "late"},
-        "provisioner": provisioner, "volumeBindingMode": "WaitForFirstConsumer"});
+    let class = json!({
+        "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass",
+        "metadata": {"name": "late"},
+        "provisioner": provisioner, "volumeBindingMode": "WaitForFirstConsumer",
+    });
     world.put("storageclasses.storage.k8s.io", class);
 }
 
 pub fn claim(name: &str, mode: &str) -> Value {
-    let spec =
-        json!({"storageClassName": "late", "accessModes": [mode], "resources": {"requests": {"storage": "1Gi"}}});
-    with(object("PersistentVolumeClaim", "default", name, spec), &["status", "phase"], json!("Pending"))
+    let spec = json!({
+        "storageClassName": "late",
+        "accessModes": [mode],
+        "resources": {"requests": {"storage": "1Gi"}},
+    });
+    with(
+        object("PersistentVolumeClaim", "default", name, spec),
+        &["status", "phase"],
+        json!("Pending"),
+    )
 }
 
 /// Returns a volume on the node `small`.
 pub fn volume(name: &str, mode: &str) -> Value {
     let term = json!({"matchExpressions": [{"key": HOST, "operator": "In", "values": ["small"]}]});
-    let spec = json!({"storageClassName": "late", "accessModes": [mode], "capacity": {"storage": "1Gi"},
-        "csi": {"driver": "d", "volumeHandle": name}, "nodeAffinity": {"required": {"nodeSelectorTerms": [term]}}});
+    let spec = json!({
+        "storageClassName": "late",
+        "accessModes": [mode],
+        "capacity": {"storage": "1Gi"},
+        "csi": {"driver": "d", "volumeHandle": name},
+        "nodeAffinity": {"required": {"nodeSelectorTerms": [term]}},
+    });
     with(object("PersistentVolume", "", name, spec), &["status", "phase"], json!("Available"))
 }
 
 fn user(name: &str, claim: &str) -> Value {
-    spec(pod(name, "1"), "volumes", json!([{"name": "v", "persistentVolumeClaim": {"claimName": claim}}]))
+    spec(
+        pod(name, "1"),
+        "volumes",
+        json!([{"name": "v", "persistentVolumeClaim": {"claimName": claim}}]),
+    )
 }
 
 #[test]
 fn a_pod_waits_for_its_claims() {
     let mut world = cluster(NO_PROVISIONER);
-    world.add("pods", [user("a", "data"), spec(pod("b", "1"), "volumes", json!([{"name": "v", "ephemeral": {}}]))]);
-    assert_eq!(world.refusal("a"), "0/2 nodes are available: persistentvolumeclaim \"data\" not found.");
+    world.add(
+        "pods",
+        [
+            user("a", "data"),
+            spec(pod("b", "1"), "volumes", json!([{"name": "v", "ephemeral": {}}])),
+        ],
+    );
+    assert_eq!(
+        world.refusal("a"),
+        "0/2 nodes are available: persistentvolumeclaim \"data\" not found."
+    );
     assert!(world.refusal("b").contains("create the persistentvolumeclaim \"b-v\""));
     world.wakes = 0;
     world.put(CLAIMS, spec(claim("data", "ReadWriteOnce"), "storageClassName", ""));
@@ -73,11 +101,20 @@ fn pods_keep_their_space_while_an_external_provisioner_works() {
         world.add(CLAIMS, ["x", "y"].map(|name| claim(name, "ReadWriteOnce")));
         world.add("pods", pods.into_iter().chain([pod("later", "3")]));
         for name in ["x", "y"] {
-            assert!(world.message("b").contains("to be provisioned") && world.nomination("b") == "small");
+            assert!(
+                world.message("b").contains("to be provisioned")
+                    && world.nomination("b") == "small"
+            );
             let asked = world.view().get(CLAIMS, "default", name).expect("the claim").value();
-            assert_eq!(asked["metadata"]["annotations"]["volume.kubernetes.io/selected-node"], "small");
+            assert_eq!(
+                asked["metadata"]["annotations"]["volume.kubernetes.io/selected-node"],
+                "small"
+            );
             world.put(VOLUMES, volume(name, "ReadWriteOnce"));
-            world.add(CLAIMS, [with(spec(asked, "volumeName", name), &["status", "phase"], json!("Bound"))]);
+            world.add(
+                CLAIMS,
+                [with(spec(asked, "volumeName", name), &["status", "phase"], json!("Bound"))],
+            );
         }
         assert_eq!(["a", "b", "later"].map(|name| world.node_of(name)), ["small", "small", ""]);
     }
@@ -85,7 +122,9 @@ fn pods_keep_their_space_while_an_external_provisioner_works() {
 
 #[test]
 fn exclusive_claims_and_volume_limits_yield_to_preemption() {
-    for (second, reason) in [("x", "ReadWriteOncePod access mode already in-use"), ("y", "exceed max volume count")] {
+    for (second, reason) in
+        [("x", "ReadWriteOncePod access mode already in-use"), ("y", "exceed max volume count")]
+    {
         let mut world = cluster("d");
         world.delete("nodes", "", "large");
         let drivers = json!({"drivers": [{"name": "d", "allocatable": {"count": 1}}]});
@@ -127,7 +166,11 @@ fn a_gang_with_a_shared_claim_preempts_when_all_of_it_fits_and_the_volume_exists
     world.put(VOLUMES, volume("v", "ReadWriteOnce"));
     world.add(
         CLAIMS,
-        [with(spec(claim("x", "ReadWriteOnce"), "volumeName", "v"), &["status", "phase"], json!("Bound"))],
+        [with(
+            spec(claim("x", "ReadWriteOnce"), "volumeName", "v"),
+            &["status", "phase"],
+            json!("Bound"),
+        )],
     );
     world.finish_terminations();
     assert_eq!(["a", "b", "c"].map(|name| world.node_of(name)), ["small"; 3]);
@@ -143,7 +186,12 @@ fn each_command_of_a_basic_group_depends_on_the_shared_claim() {
     for binds in [1, 2] {
         let decision = world.decide();
         assert_eq!(decision.commands.len(), binds);
-        assert!(decision.commands.iter().all(|command| command.writes.iter().any(|write| &*write.key.name == "x")));
+        assert!(
+            decision
+                .commands
+                .iter()
+                .all(|command| command.writes.iter().any(|write| &*write.key.name == "x"))
+        );
         world.apply(decision);
     }
 }

@@ -1,7 +1,8 @@
 //! The simulated `store::disk::Disk`: in-memory files that track which bytes are durable.
 //!
-//! A power loss keeps durable data and tears, reorders or loses the rest. Only injected faults damage durable data.
-//! Calls return at once and accumulate latency, for which the caller then sleeps.
+//! A power loss keeps durable data and tears, reorders or loses the rest. Only injected faults
+//! damage durable data. Calls return at once and accumulate latency, for which the caller then
+//! sleeps.
 use crate::world::World;
 use crate::world::clock::Nanos;
 use crate::world::random::RandomStream;
@@ -63,7 +64,8 @@ enum DirectoryChange {
 #[derive(Default)]
 struct File {
     bytes: Vec<u8>,
-    /// Pending syncs as (time, length), sorted by time. At that time the first `length` bytes become durable.
+    /// Pending syncs as (time, length), sorted by time. At that time the first `length` bytes
+    /// become durable.
     pending_syncs: Vec<(Nanos, usize)>,
     kept: usize,
 }
@@ -105,7 +107,10 @@ impl Device {
         for (name, bytes) in files {
             let id = state.files_made;
             state.files_made += 1;
-            state.files.insert(id, File { bytes: bytes.clone(), pending_syncs: Vec::new(), kept: bytes.len() });
+            state.files.insert(
+                id,
+                File { bytes: bytes.clone(), pending_syncs: Vec::new(), kept: bytes.len() },
+            );
             state.names.insert(name.clone(), id);
             state.durable_names.insert(name.clone(), id);
         }
@@ -119,7 +124,8 @@ impl Device {
         Arc::new(SimulatedDisk { device: self.clone(), incarnation: state.incarnation })
     }
 
-    /// Simulates a process exit: the handle becomes invalid, but unsynced data remains in the page cache.
+    /// Simulates a process exit: the handle becomes invalid, but unsynced data remains in the page
+    /// cache.
     pub fn stop(&self) {
         let mut state = self.lock();
         state.incarnation += 1;
@@ -147,8 +153,8 @@ impl Device {
         self.lock().read_only = read_only;
     }
 
-    /// Schedules a power loss that kills the node during a write or sync, after `writes` more of them. `None` cancels
-    /// it.
+    /// Schedules a power loss that kills the node during a write or sync, after `writes` more of
+    /// them. `None` cancels it.
     pub fn lose_power_after(&self, writes: Option<u32>) {
         self.lock().writes_until_power_loss = writes;
     }
@@ -158,7 +164,8 @@ impl Device {
         self.lock().lying = lying;
     }
 
-    /// If true, the next append overwrites a random position on the device and leaves zeros at its intended position.
+    /// If true, the next append overwrites a random position on the device and leaves zeros at its
+    /// intended position.
     pub fn set_misdirect(&self, misdirect: bool) {
         self.lock().misdirect = misdirect;
     }
@@ -178,7 +185,8 @@ impl Device {
     pub fn flip_bit(&self) -> bool {
         let mut state = self.lock();
         let state = &mut *state;
-        let full: Vec<u64> = state.names.values().copied().filter(|id| !state.files[id].bytes.is_empty()).collect();
+        let full: Vec<u64> =
+            state.names.values().copied().filter(|id| !state.files[id].bytes.is_empty()).collect();
         if full.is_empty() {
             return false;
         }
@@ -236,7 +244,9 @@ impl DiskState {
         self.writes_until_power_loss = None;
         let kept = self.random.below(self.changes.len() as u64 + 1);
         let mut names = std::mem::take(&mut self.durable_names);
-        for (_, change) in std::mem::take(&mut self.changes).into_iter().take(usize::try_from(kept).unwrap_or(0)) {
+        for (_, change) in
+            std::mem::take(&mut self.changes).into_iter().take(usize::try_from(kept).unwrap_or(0))
+        {
             change.apply(&mut names);
         }
         let ids: BTreeSet<u64> = names.values().copied().collect();
@@ -261,11 +271,13 @@ impl DiskState {
         let stalled = self.stalled_until.saturating_sub(now).saturating_sub(self.latency);
         self.latency += self.random.around(self.mean) + size as u64 / 2 + stalled;
         self.world.note(what, hash(name.as_bytes()), size as u64);
-        // Use half the latency, because the caller's clock may run slightly faster than virtual time.
+        // Use half the latency, because the caller's clock may run slightly faster than virtual
+        // time.
         Ok(now + self.latency / 2)
     }
 
-    /// Counts down to the scheduled power loss. It happens after a write is done but before it is durable.
+    /// Counts down to the scheduled power loss. It happens after a write is done but before it is
+    /// durable.
     fn count_down(&mut self) -> Result<(), DiskError> {
         let Some(left) = self.writes_until_power_loss else { return Ok(()) };
         self.writes_until_power_loss = left.checked_sub(1);
@@ -280,11 +292,13 @@ impl DiskState {
     /// Performs a misdirected append: the file grows by zeros, and the bytes overwrite other data.
     fn misdirected_append(&mut self, name: &str, bytes: &[u8]) -> Result<(), DiskError> {
         self.misdirect = false;
-        let id = self.names.get(name).copied().ok_or_else(|| DiskError::Missing(name.to_owned()))?;
+        let id =
+            self.names.get(name).copied().ok_or_else(|| DiskError::Missing(name.to_owned()))?;
         let file = self.files.get_mut(&id).expect("every directory entry has a file");
         self.missed.push((id, file.bytes.len()));
         file.bytes.resize(file.bytes.len() + bytes.len(), 0);
-        let hosts: Vec<u64> = self.names.values().copied().filter(|id| !self.files[id].bytes.is_empty()).collect();
+        let hosts: Vec<u64> =
+            self.names.values().copied().filter(|id| !self.files[id].bytes.is_empty()).collect();
         let host = *self.random.pick(&hosts);
         let Some(file) = self.files.get_mut(&host) else { return Ok(()) };
         let blocks = file.bytes.len().div_ceil(BLOCK_BYTES) as u64;
@@ -300,7 +314,12 @@ impl DiskState {
         Ok(self.files.get_mut(id).expect("every directory entry has a file"))
     }
 
-    fn change(&mut self, what: &'static str, name: &str, change: DirectoryChange) -> Result<(), DiskError> {
+    fn change(
+        &mut self,
+        what: &'static str,
+        name: &str,
+        change: DirectoryChange,
+    ) -> Result<(), DiskError> {
         let durable_at = self.write(what, name, 0)?;
         change.apply(&mut self.names);
         self.changes.push((durable_at, change));
@@ -313,14 +332,17 @@ impl DirectoryChange {
     fn apply(&self, names: &mut BTreeMap<String, u64>) -> Option<u64> {
         match self {
             Self::Create(name, id) => names.insert(name.clone(), *id),
-            Self::Rename(from, to) => names.remove(from).and_then(|id| names.insert(to.clone(), id)),
+            Self::Rename(from, to) => {
+                names.remove(from).and_then(|id| names.insert(to.clone(), id))
+            }
             Self::Remove(name) => names.remove(name),
         }
     }
 }
 
 impl File {
-    /// Applies a power loss to the unsynced bytes: keeps all, none or a prefix, or zeroes random blocks.
+    /// Applies a power loss to the unsynced bytes: keeps all, none or a prefix, or zeroes random
+    /// blocks.
     fn tear(&mut self, random: &mut RandomStream) {
         self.pending_syncs.clear();
         let open = self.bytes.len() - self.kept;
@@ -420,9 +442,11 @@ impl Disk for SimulatedDisk {
         state.file(name)?;
         state.write("disk truncate", name, 0)?;
         let id = state.names.get(name).copied().unwrap_or_default();
-        state.silent_loss |= state.missed.iter().any(|(file, at)| *file == id && *at as u64 >= length);
+        state.silent_loss |=
+            state.missed.iter().any(|(file, at)| *file == id && *at as u64 >= length);
         let file = state.file(name)?;
-        // Truncation is durable at once. Undoing it would require keeping the removed bytes and their sync state.
+        // Truncation is durable at once. Undoing it would require keeping the removed bytes and
+        // their sync state.
         file.bytes.truncate(usize::try_from(length).unwrap_or(usize::MAX));
         file.pending_syncs.clear();
         file.kept = file.bytes.len();

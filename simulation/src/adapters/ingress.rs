@@ -1,5 +1,5 @@
-//! The simulated ingress proxy and the volume of its pod. Reloads and writes are as slow and fail as often as the other
-//! operations of their machine.
+//! The simulated ingress proxy and the volume of its pod. Reloads and writes are as slow and fail
+//! as often as the other operations of their machine.
 use super::machine::Machine;
 use api::kinds::networking::ingress::route_table::for_host;
 use futures::future::BoxFuture;
@@ -41,7 +41,12 @@ impl SimulatedIngress {
         let mut state = self.lock();
         state.requests += 1;
         let config = state.serving.as_ref().ok_or(0_u16)?;
-        let backend = route(&config.routes, &config.backends, host, target.split('?').next().unwrap_or(target))?;
+        let backend = route(
+            &config.routes,
+            &config.backends,
+            host,
+            target.split('?').next().unwrap_or(target),
+        )?;
         Ok(backend.endpoints[state.requests % backend.endpoints.len()])
     }
 
@@ -75,12 +80,18 @@ impl SimulatedIngress {
 impl IngressProxy for SimulatedIngress {
     fn apply<'a>(&'a self, config: &'a ProxyConfig) -> BoxFuture<'a, Result<(), String>> {
         Box::pin(async {
-            config.certificates.values().try_for_each(|certificate| certificate.parse().map(drop))?;
+            config
+                .certificates
+                .values()
+                .try_for_each(|certificate| certificate.parse().map(drop))?;
             self.work("reloading").await.map(|()| self.lock().serving = Some(config.clone()))
         })
     }
 
-    fn rejection<'a>(&'a self, _certificate: &'a TlsCertificate) -> BoxFuture<'a, Result<Option<String>, String>> {
+    fn rejection<'a>(
+        &'a self,
+        _certificate: &'a TlsCertificate,
+    ) -> BoxFuture<'a, Result<Option<String>, String>> {
         Box::pin(async { self.work("checking a certificate").await.map(|()| None) })
     }
 
@@ -95,6 +106,8 @@ impl ConfigStore for SimulatedIngress {
     }
 
     fn save<'a>(&'a self, config: &'a ProxyConfig) -> BoxFuture<'a, Result<(), String>> {
-        Box::pin(async { self.work("saving").await.map(|()| self.lock().saved = Some(config.clone())) })
+        Box::pin(async {
+            self.work("saving").await.map(|()| self.lock().saved = Some(config.clone()))
+        })
     }
 }

@@ -1,5 +1,6 @@
-//! The CPU and memory usage of simulated containers. All containers of a namespace with the command `serve MILLICORES` share that load
-//! equally, on whichever machines they run. Other containers are idle.
+//! The CPU and memory usage of simulated containers. All containers of a namespace with the command
+//! `serve MILLICORES` share that load equally, on whichever machines they run. Other containers are
+//! idle.
 use crate::world::clock::Nanos;
 use crate::world::trace::Node;
 use node::runtime::Counters;
@@ -17,7 +18,8 @@ pub struct Load(Arc<Mutex<LoadState>>);
 struct LoadState {
     /// The counters include the CPU time up to this moment.
     until: Nanos,
-    /// The CPU time of the containers, by machine and id, that share each load of (namespace, millicores).
+    /// The CPU time of the containers, by machine and id, that share each load of (namespace,
+    /// millicores).
     servers: BTreeMap<(String, u64), BTreeMap<(Node, String), u64>>,
     machines: BTreeMap<Node, u64>,
 }
@@ -38,7 +40,14 @@ impl Load {
         state
     }
 
-    pub(crate) fn start(&self, now: Nanos, machine: Node, id: &str, namespace: &str, command: &[String]) {
+    pub(crate) fn start(
+        &self,
+        now: Nanos,
+        machine: Node,
+        id: &str,
+        namespace: &str,
+        command: &[String],
+    ) {
         if let [program, millicores] = command
             && let ("serve", Ok(millicores)) = (program.as_str(), millicores.parse::<u16>())
         {
@@ -59,7 +68,8 @@ impl Load {
 
     pub(crate) fn of_container(&self, now: Nanos, machine: Node, id: &str) -> Counters {
         let state = self.at(now);
-        let nanos = state.servers.values().find_map(|containers| containers.get(&(machine, id.into())));
+        let nanos =
+            state.servers.values().find_map(|containers| containers.get(&(machine, id.into())));
         nanos.map_or(IDLE, |&cpu_nanos| Counters { cpu_nanos, memory_bytes: SERVER_MEMORY_BYTES })
     }
 

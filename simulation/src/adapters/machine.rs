@@ -1,5 +1,5 @@
-//! A simulated worker machine with images, sandboxes and containers. The seed decides when operations fail and
-//! containers crash.
+//! A simulated worker machine with images, sandboxes and containers. The seed decides when
+//! operations fail and containers crash.
 //!
 //! Containers survive a restart of the agent, as they do under real shims, but not a reboot.
 use super::host_faults::HostFaults;
@@ -11,7 +11,8 @@ use crate::world::trace::{Node, hash};
 use node::agent::pressure::{FreeResources, ResourceMeter};
 use node::pod::resources::Limits;
 use node::runtime::{
-    ContainerExit, ContainerSpec, ContainerStats, ContainerView, Counters, RuntimeError, SandboxSpec, SandboxView,
+    ContainerExit, ContainerSpec, ContainerStats, ContainerView, Counters, RuntimeError,
+    SandboxSpec, SandboxView,
 };
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -120,8 +121,12 @@ impl Machine {
     /// Returns the counters of the running containers.
     pub(crate) fn stats(&self) -> Vec<ContainerStats> {
         let state = self.lock();
-        let all = state.sandboxes.values().flat_map(|sandbox| sandbox.containers.iter().map(move |one| (sandbox, one)));
-        let running = all.filter(|(_, (_, container))| container.started.is_some() && container.end.is_none());
+        let all = state
+            .sandboxes
+            .values()
+            .flat_map(|sandbox| sandbox.containers.iter().map(move |one| (sandbox, one)));
+        let running = all
+            .filter(|(_, (_, container))| container.started.is_some() && container.end.is_none());
         let stats = running.map(|(sandbox, (id, container))| ContainerStats {
             id: id.clone(),
             pod_uid: sandbox.spec.uid.clone(),
@@ -188,7 +193,10 @@ impl Machine {
     #[must_use]
     pub fn views(&self, uid: Option<&str>) -> Vec<SandboxView> {
         let state = self.lock();
-        let wanted = state.sandboxes.iter().filter(|(_, sandbox)| uid.is_none_or(|uid| sandbox.spec.uid == uid));
+        let wanted = state
+            .sandboxes
+            .iter()
+            .filter(|(_, sandbox)| uid.is_none_or(|uid| sandbox.spec.uid == uid));
         let mut views: Vec<SandboxView> = wanted.map(|(id, sandbox)| sandbox.view(id)).collect();
         views.sort_by_key(|view| view.attempt);
         views
@@ -211,7 +219,10 @@ impl Machine {
     }
 
     /// Draws the duration of the next operation, and whether it fails.
-    pub(crate) fn draw_operation(&self, mean: impl FnOnce(&FailureRates) -> u64) -> (Duration, bool) {
+    pub(crate) fn draw_operation(
+        &self,
+        mean: impl FnOnce(&FailureRates) -> u64,
+    ) -> (Duration, bool) {
         let mut state = self.lock();
         let rates = state.rates;
         let micros = state.random.around(mean(&rates) * 1_000);
@@ -228,7 +239,8 @@ impl Machine {
     pub(crate) fn add_sandbox(&self, id: &str, spec: SandboxSpec, ips: Vec<String>) {
         let uid = spec.uid.clone();
         let mut state = self.lock();
-        let sandbox = Sandbox { spec, ready: true, ips, created: rt::wall(), containers: BTreeMap::new() };
+        let sandbox =
+            Sandbox { spec, ready: true, ips, created: rt::wall(), containers: BTreeMap::new() };
         state.sandboxes.insert(id.to_owned(), sandbox);
         state.notify(&uid);
     }
@@ -279,8 +291,19 @@ impl Machine {
         let (machine, name) = (state.host, container.spec.name.clone());
         state.load.start(now, machine, id, &sandbox.spec.namespace, &container.spec.command);
         let program = Program::read(&container.spec, &mut state.random, state.rates.crashing);
-        state.lives.push(ContainerRun { machine, uid: uid.clone(), container: name, from: now, to: None });
-        state.world.note_at(machine, "started", hash(uid.as_bytes()), u64::from(container.spec.attempt));
+        state.lives.push(ContainerRun {
+            machine,
+            uid: uid.clone(),
+            container: name,
+            from: now,
+            to: None,
+        });
+        state.world.note_at(
+            machine,
+            "started",
+            hash(uid.as_bytes()),
+            u64::from(container.spec.attempt),
+        );
         if let Some((after, code)) = program.ends {
             let (here, id) = (self.clone(), id.to_owned());
             state.world.spawn_on(machine, "program", async move {
@@ -302,7 +325,9 @@ impl Machine {
         let mut state = self.lock();
         let Some(sandbox) = state.sandboxes.get_mut(sandbox_of(id)) else { return };
         let uid = sandbox.spec.uid.clone();
-        if let Some(container) = sandbox.containers.get_mut(id).filter(|container| container.started.is_none()) {
+        if let Some(container) =
+            sandbox.containers.get_mut(id).filter(|container| container.started.is_none())
+        {
             let finished = rt::wall();
             container.end = Some(ContainerExit {
                 code: 128,
@@ -332,14 +357,18 @@ impl Machine {
 
     /// Fails with `NotFound` unless the container exists.
     pub(crate) fn require(&self, id: &str) -> Result<(), RuntimeError> {
-        let exists =
-            self.lock().sandboxes.get(sandbox_of(id)).is_some_and(|sandbox| sandbox.containers.contains_key(id));
+        let exists = self
+            .lock()
+            .sandboxes
+            .get(sandbox_of(id))
+            .is_some_and(|sandbox| sandbox.containers.contains_key(id));
         if exists { Ok(()) } else { Err(container_not_found(id)) }
     }
 
     pub(crate) fn running(&self, id: &str) -> bool {
         let state = self.lock();
-        let container = state.sandboxes.get(sandbox_of(id)).and_then(|sandbox| sandbox.containers.get(id));
+        let container =
+            state.sandboxes.get(sandbox_of(id)).and_then(|sandbox| sandbox.containers.get(id));
         container.is_some_and(|container| container.started.is_some() && container.end.is_none())
     }
 
@@ -375,9 +404,13 @@ impl ResourceMeter for Machine {
     }
 
     fn counters(&self) -> Option<Counters> {
-        let memory_bytes = self.stats().iter().map(|container| container.counters.memory_bytes).sum();
+        let memory_bytes =
+            self.stats().iter().map(|container| container.counters.memory_bytes).sum();
         let state = self.lock();
-        Some(Counters { cpu_nanos: state.load.machine_cpu_nanos(state.world.time(), state.host), memory_bytes })
+        Some(Counters {
+            cpu_nanos: state.load.machine_cpu_nanos(state.world.time(), state.host),
+            memory_bytes,
+        })
     }
 }
 
@@ -408,12 +441,22 @@ impl MachineState {
         }
         self.load.stop(now, self.host, id);
         let signal = if code > 128 && code < 255 { code - 128 } else { 0 };
-        container.end =
-            Some(ContainerExit { code, signal, reason: reason.into(), message: String::new(), finished: rt::wall() });
+        container.end = Some(ContainerExit {
+            code,
+            signal,
+            reason: reason.into(),
+            message: String::new(),
+            finished: rt::wall(),
+        });
         if let Some(life) = self.lives.get_mut(container.life) {
             life.to = Some(now);
         }
-        self.world.note_at(self.host, "ended", hash(uid.as_bytes()), u64::from(code.unsigned_abs()));
+        self.world.note_at(
+            self.host,
+            "ended",
+            hash(uid.as_bytes()),
+            u64::from(code.unsigned_abs()),
+        );
         self.notify(&uid);
     }
 
@@ -486,7 +529,9 @@ impl Program {
                 Some((after(millis), i32::from(!succeeds)))
             }
             _ => {
-                let ends = random.chance(crashing).then(|| (Duration::from_millis(random.between(5, 20_000)), 1));
+                let ends = random
+                    .chance(crashing)
+                    .then(|| (Duration::from_millis(random.between(5, 20_000)), 1));
                 return Self { is_crash: true, ends };
             }
         };

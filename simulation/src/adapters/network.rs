@@ -1,7 +1,7 @@
 //! The simulated network, with delay, loss and one-way partitions.
 //!
-//! A message in flight still arrives if its sender dies. A request is never delivered twice, as `consensus::Transport`
-//! requires.
+//! A message in flight still arrives if its sender dies. A request is never delivered twice, as
+//! `consensus::Transport` requires.
 use crate::world::World;
 use crate::world::clock::Nanos;
 use crate::world::random::RandomStream;
@@ -119,8 +119,10 @@ impl Network {
         let mut state = self.lock();
         let (loss, mean, world) = (state.loss, state.mean, state.world.clone());
         let cut = state.cuts.get(&(from, to)).is_some_and(|cuts| *cuts > 0);
-        let stream =
-            state.streams.entry((from, to)).or_insert_with(|| world.stream(&format!("link {} {}", from.0, to.0)));
+        let stream = state
+            .streams
+            .entry((from, to))
+            .or_insert_with(|| world.stream(&format!("link {} {}", from.0, to.0)));
         let delay = Duration::from_nanos(stream.around(mean));
         let delivery = match (cut, stream.chance(if cut { 500 } else { loss })) {
             (true, true) => Delivery::Refused(delay),
@@ -147,8 +149,8 @@ impl Network {
         !cut
     }
 
-    /// Delivers a request to the inbox that `to` has on arrival, and returns the response. Delivery continues if the
-    /// caller dies. `fingerprint` identifies the request in the trace.
+    /// Delivers a request to the inbox that `to` has on arrival, and returns the response. Delivery
+    /// continues if the caller dies. `fingerprint` identifies the request in the trace.
     pub fn exchange<Q: Send + 'static, A: Send + 'static>(
         &self,
         (from, to): (Node, Node),

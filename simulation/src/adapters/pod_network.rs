@@ -1,5 +1,5 @@
-//! The simulated `PodNetwork`. It allocates addresses from the node's pod CIDR and keeps them across agent restarts. It
-//! carries no traffic.
+//! The simulated `PodNetwork`. It allocates addresses from the node's pod CIDR and keeps them
+//! across agent restarts. It carries no traffic.
 use node::network::address::Cidr;
 use node::network::{Attachment, NetworkFuture, PodNetwork};
 use node::runtime::SandboxSpec;
@@ -48,8 +48,13 @@ impl SimulatedPodNetwork {
         }
         let range = allocations.range.ok_or("the node has no podCIDR yet")?;
         let used = allocations.addresses.values().copied().collect();
-        let known = allocations.addresses.get(id).copied().or(wanted.filter(|ip| range.is_free(*ip, &used)));
-        let ip = known.or_else(|| range.next(&used, allocations.last)).ok_or("no address is free")?;
+        let known = allocations
+            .addresses
+            .get(id)
+            .copied()
+            .or(wanted.filter(|ip| range.is_free(*ip, &used)));
+        let ip =
+            known.or_else(|| range.next(&used, allocations.last)).ok_or("no address is free")?;
         allocations.addresses.insert(id.to_owned(), ip);
         if known.is_none() {
             allocations.last = Some(ip);
@@ -64,7 +69,11 @@ impl PodNetwork for SimulatedPodNetwork {
         Ok(())
     }
 
-    fn attach<'a>(&'a self, id: &'a str, spec: &'a SandboxSpec) -> NetworkFuture<'a, Result<Attachment, String>> {
+    fn attach<'a>(
+        &'a self,
+        id: &'a str,
+        spec: &'a SandboxSpec,
+    ) -> NetworkFuture<'a, Result<Attachment, String>> {
         Box::pin(async move { self.allocate(id, spec.address) })
     }
 

@@ -1,5 +1,5 @@
-//! The production QUIC endpoint over the simulated network. Only the UDP sockets, the random numbers and the key
-//! exchange are replaced.
+//! The production QUIC endpoint over the simulated network. Only the UDP sockets, the random
+//! numbers and the key exchange are replaced.
 mod crypto;
 mod identities;
 mod sockets;
@@ -13,20 +13,25 @@ pub use sockets::Sockets;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-/// The sockets and certificates of all QUIC endpoints in a run. The endpoints pass the same contract test as simulated
-/// sessions.
+/// The sockets and certificates of all QUIC endpoints in a run. The endpoints pass the same
+/// contract test as simulated sessions.
 pub struct Quic {
     pub sockets: Sockets,
     pub identities: Identities,
 }
 
 impl Quic {
-    /// Creates the endpoint of the current process on `node`, authenticated as `peer`. A member's endpoint also accepts
-    /// sessions. Call this inside the world.
+    /// Creates the endpoint of the current process on `node`, authenticated as `peer`. A member's
+    /// endpoint also accepts sessions. Call this inside the world.
     ///
     /// # Errors
     /// The peer cannot have a certificate.
-    pub fn endpoint(&self, node: Node, peer: &Peer, address: SocketAddr) -> Result<Endpoint, LinkError> {
+    pub fn endpoint(
+        &self,
+        node: Node,
+        peer: &Peer,
+        address: SocketAddr,
+    ) -> Result<Endpoint, LinkError> {
         let (identity, secret) = self.identities.of(peer)?;
         let socket = Arc::new(self.sockets.bind(node, address));
         Endpoint::over(socket, &crypto::provider(), &identity, secret)

@@ -1,13 +1,13 @@
-//! The simulated container runtime, which one agent process uses to control a `Machine`. If the agent dies, its running
-//! operations may remain half done, as with a real runtime.
+//! The simulated container runtime, which one agent process uses to control a `Machine`. If the
+//! agent dies, its running operations may remain half done, as with a real runtime.
 use super::host_faults::HostCall;
 use crate::adapters::machine::Machine;
 use node::image::reference::Reference;
 use node::network::PodNetwork;
 use node::pod::resources::Limits;
 use node::runtime::{
-    BoxDuplex, ContainerSpec, ContainerStats, Credentials, ExecSpec, ImageInfo, Runtime, RuntimeError, RuntimeFuture,
-    RuntimeInfo, SandboxSpec, SandboxView,
+    BoxDuplex, ContainerSpec, ContainerStats, Credentials, ExecSpec, ImageInfo, Runtime,
+    RuntimeError, RuntimeFuture, RuntimeInfo, SandboxSpec, SandboxView,
 };
 use std::sync::Arc;
 use std::time::Duration;
@@ -179,8 +179,14 @@ impl Runtime for SimulatedRuntime {
     }
 
     /// Simulated programs listen on every port.
-    fn probe_tcp<'a>(&'a self, _host: &'a str, _port: u16) -> futures::future::BoxFuture<'a, std::io::Result<()>> {
-        Box::pin(async { self.work("connecting").await.map_err(|error| std::io::Error::other(error.to_string())) })
+    fn probe_tcp<'a>(
+        &'a self,
+        _host: &'a str,
+        _port: u16,
+    ) -> futures::future::BoxFuture<'a, std::io::Result<()>> {
+        Box::pin(async {
+            self.work("connecting").await.map_err(|error| std::io::Error::other(error.to_string()))
+        })
     }
 
     fn resize<'a>(&'a self, container: &'a str, limits: Limits) -> RuntimeFuture<'a, ()> {

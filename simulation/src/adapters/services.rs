@@ -1,5 +1,5 @@
-//! The simulated Service proxy, routes and DNS server of a node. Each keeps the last configuration that the agent applied,
-//! and can refuse updates. The proxy also answers connections.
+//! The simulated Service proxy, routes and DNS server of a node. Each keeps the last configuration
+//! that the agent applied, and can refuse updates. The proxy also answers connections.
 use node::dns::config::Upstreams;
 use node::dns::{ClusterDns, DnsInputs};
 use node::network::NetworkFuture;
@@ -52,7 +52,12 @@ impl SimulatedServices {
     ///
     /// # Errors
     /// The reason why the connection fails.
-    pub fn connect(&self, source: Source, ip: Ipv4Addr, port: u16) -> Result<Vec<Endpoint>, &'static str> {
+    pub fn connect(
+        &self,
+        source: Source,
+        ip: Ipv4Addr,
+        port: u16,
+    ) -> Result<Vec<Endpoint>, &'static str> {
         let (Source::Node(client) | Source::Outside(client)) = source;
         let state = self.rules.lock();
         for rule in state.last.iter().flatten().filter(|rule| rule.protocol == Protocol::Tcp) {
@@ -66,7 +71,11 @@ impl SimulatedServices {
                 _ => continue,
             };
             let endpoints = rule.endpoints_for(policy);
-            return if endpoints.is_empty() { Err("the Service has no endpoint") } else { Ok(endpoints.to_vec()) };
+            return if endpoints.is_empty() {
+                Err("the Service has no endpoint")
+            } else {
+                Ok(endpoints.to_vec())
+            };
         }
         Err("no rule matches")
     }
@@ -84,7 +93,8 @@ impl ServiceProxy for SimulatedServices {
         Box::pin(async move {
             let held = *self.held_port.lock().unwrap_or_else(PoisonError::into_inner);
             let mut table = table.to_vec();
-            let unserved = remove_taken_ports(&mut table, |_, address| Some(address.port()) == held);
+            let unserved =
+                remove_taken_ports(&mut table, |_, address| Some(address.port()) == held);
             self.rules.set(Some(table.clone()))?;
             self.remembered.set(Some(table)).map(|()| unserved)
         })
@@ -92,7 +102,9 @@ impl ServiceProxy for SimulatedServices {
 
     fn restore(&self) -> ProxyFuture<'_> {
         let deleted = self.rules.lock().last.is_none();
-        Box::pin(async move { if deleted { self.rules.set(self.remembered.last()) } else { Ok(()) } })
+        Box::pin(
+            async move { if deleted { self.rules.set(self.remembered.last()) } else { Ok(()) } },
+        )
     }
 
     fn remove<'a>(&'a self) -> ProxyFuture<'a> {
@@ -142,7 +154,8 @@ impl<T: Clone> Applied<T> {
         self.lock().failed
     }
 
-    /// Accepts an update without a change, as the real routes and DNS server do while the node has no pod range.
+    /// Accepts an update without a change, as the real routes and DNS server do while the node has
+    /// no pod range.
     fn skip(&self) -> Result<Option<String>, String> {
         self.lock().failed = false;
         Ok(None)
@@ -160,13 +173,19 @@ impl<T: Clone> Applied<T> {
 }
 
 impl Routes for Applied<DesiredRoutes> {
-    fn apply<'a>(&'a self, routes: &'a DesiredRoutes) -> NetworkFuture<'a, Result<Option<String>, String>> {
+    fn apply<'a>(
+        &'a self,
+        routes: &'a DesiredRoutes,
+    ) -> NetworkFuture<'a, Result<Option<String>, String>> {
         Box::pin(async move {
             let Some(own) = routes.own else { return self.skip() };
             // Most updates repeat the routes in effect, which are valid.
             let repeated = self.lock().last.as_ref() == Some(routes);
-            let (others, warning) =
-                if repeated { (routes.others.clone(), None) } else { valid_routes(own, &routes.others) };
+            let (others, warning) = if repeated {
+                (routes.others.clone(), None)
+            } else {
+                valid_routes(own, &routes.others)
+            };
             self.set(Some(DesiredRoutes { own: routes.own, others })).map(|()| warning)
         })
     }
@@ -177,7 +196,10 @@ impl Routes for Applied<DesiredRoutes> {
 }
 
 impl ClusterDns for Applied<DnsInputs> {
-    fn apply<'a>(&'a self, inputs: &'a DnsInputs) -> NetworkFuture<'a, Result<Option<String>, String>> {
+    fn apply<'a>(
+        &'a self,
+        inputs: &'a DnsInputs,
+    ) -> NetworkFuture<'a, Result<Option<String>, String>> {
         Box::pin(async move {
             if inputs.range.is_none() {
                 return self.skip();

@@ -1,8 +1,8 @@
-//! Simulated sessions (`Sessions` and `SessionTransport`): endpoints, handshakes and reliable, ordered byte streams,
-//! without QUIC.
+//! Simulated sessions (`Sessions` and `SessionTransport`): endpoints, handshakes and reliable,
+//! ordered byte streams, without QUIC.
 //!
-//! Packets cross the simulated network and are retransmitted when lost. A session ends by idle timeout, or by a reset
-//! from a restarted peer.
+//! Packets cross the simulated network and are retransmitted when lost. A session ends by idle
+//! timeout, or by a reset from a restarted peer.
 mod connection;
 mod endpoint_state;
 mod ordering;
@@ -31,8 +31,8 @@ pub struct Endpoint {
 }
 
 impl Endpoint {
-    /// Creates the endpoint of the current process on `node`, authenticated as `peer`. With an `address`, it also
-    /// listens.
+    /// Creates the endpoint of the current process on `node`, authenticated as `peer`. With an
+    /// `address`, it also listens.
     #[must_use]
     pub fn new(addresses: &Addresses, node: Node, peer: Peer, address: Option<&str>) -> Self {
         let process = ProcessEndpoint { node, incarnation: addresses.world.incarnation(node) };
@@ -40,7 +40,12 @@ impl Endpoint {
         if let Some(address) = address {
             addresses.open(address, Listener { process, peer: peer.clone(), accept_queue });
         }
-        Self { addresses: addresses.clone(), process, peer, accept_queue: AsyncMutex::new(receiver) }
+        Self {
+            addresses: addresses.clone(),
+            process,
+            peer,
+            accept_queue: AsyncMutex::new(receiver),
+        }
     }
 
     async fn dial(&self, address: &str) -> Result<Session, LinkError> {
@@ -60,17 +65,26 @@ impl Endpoint {
                 continue;
             };
             let (sender, response) = oneshot::channel();
-            let (addresses, own, address) = (self.addresses.clone(), self.peer.clone(), address.to_owned());
+            let (addresses, own, address) =
+                (self.addresses.clone(), self.peer.clone(), address.to_owned());
             self.addresses.send(here, async move {
                 if !addresses.deliver(here, to, 0, || !sender.is_closed()).await {
                     return;
                 }
                 let listener = addresses.at(&address);
-                let Some(listener) = listener.filter(|listener| addresses.is_alive(listener.process)) else { return };
+                let Some(listener) =
+                    listener.filter(|listener| addresses.is_alive(listener.process))
+                else {
+                    return;
+                };
                 let (dialled, incoming) = session_pair(&addresses, (here, own), &listener);
                 // This fails if the listening process is exiting.
                 let accepted = listener.accept_queue.send(incoming).is_ok();
-                if accepted && addresses.deliver(listener.process, here.node, 1, || !sender.is_closed()).await {
+                if accepted
+                    && addresses
+                        .deliver(listener.process, here.node, 1, || !sender.is_closed())
+                        .await
+                {
                     let _ = sender.send(dialled);
                 }
             });
@@ -89,8 +103,8 @@ impl Endpoint {
     }
 }
 
-/// Creates both ends of a session: the client's session with a channel to confirm the handshake, and the server's
-/// incoming session.
+/// Creates both ends of a session: the client's session with a channel to confirm the handshake,
+/// and the server's incoming session.
 fn session_pair(
     addresses: &Addresses,
     (dialler, own): (ProcessEndpoint, Peer),

@@ -1,5 +1,6 @@
-//! The simulated `StateFile`. A change takes time before and after it reaches the disk, so an agent that dies meanwhile
-//! may lose it. The disk can be full, read-only or stalled, and the file can be damaged.
+//! The simulated `StateFile`. A change takes time before and after it reaches the disk, so an agent
+//! that dies meanwhile may lose it. The disk can be full, read-only or stalled, and the file can be
+//! damaged.
 use futures::future::BoxFuture;
 use node::state_file::StateFile;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -50,7 +51,9 @@ impl SimulatedStateFile {
             rt::sleep(SYNC_TAKES).await;
         }
         match &mut *self.lock() {
-            disk if disk.read_only => return Err("cannot change the state file: Read-only file system".into()),
+            disk if disk.read_only => {
+                return Err("cannot change the state file: Read-only file system".into());
+            }
             disk if disk.full && content.is_some() => {
                 return Err("cannot write the state file: No space left on device".into());
             }

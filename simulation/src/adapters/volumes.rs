@@ -1,7 +1,8 @@
-//! The simulated `Volumes` and `VolumeDriver` of one machine. They survive agent restarts and reboots.
+//! The simulated `Volumes` and `VolumeDriver` of one machine. They survive agent restarts and
+//! reboots.
 //!
-//! Only PersistentVolumes have content: a list of file names. Each pod reads the list when it gets the volume, and adds
-//! its uid. The invariant `kept` checks what the pods have found.
+//! Only PersistentVolumes have content: a list of file names. Each pod reads the list when it gets
+//! the volume, and adds its uid. The invariant `kept` checks what the pods have found.
 use super::host_faults::{HostCall, HostFaults, POLL_EVERY};
 use api::kinds::core::persistent_volume::source_name;
 use api::unstructured::text;
@@ -83,7 +84,11 @@ impl SimulatedVolumes {
     }
 
     /// Reads or changes the files of a volume. Returns `None` if the directory does not exist.
-    pub fn with_files<T>(&self, directory: &Path, body: impl FnOnce(&mut Vec<String>) -> T) -> Option<T> {
+    pub fn with_files<T>(
+        &self,
+        directory: &Path,
+        body: impl FnOnce(&mut Vec<String>) -> T,
+    ) -> Option<T> {
         self.lock().directories.get_mut(directory).map(body)
     }
 
@@ -133,14 +138,20 @@ impl VolumeDriver for SimulatedVolumes {
         matches!(source_name(volume), "hostPath" | "local")
     }
 
-    fn publish<'a>(&'a self, volume: &'a Value, pod: &'a Pod, _: bool) -> DriverFuture<'a, PathBuf> {
+    fn publish<'a>(
+        &'a self,
+        volume: &'a Value,
+        pod: &'a Pod,
+        _: bool,
+    ) -> DriverFuture<'a, PathBuf> {
         Box::pin(async move {
             let (path, pod) = (directory(volume), pod.metadata.uid.clone());
             let known = self.lock().published.get(&pod).is_some_and(|paths| paths.contains(&path));
             self.access(!known).await?;
             let state = &mut *self.lock();
             let files = state.directories.entry(path.clone()).or_default();
-            let (claim, local) = (text(volume, "/spec/claimRef/uid").into(), source_name(volume) == "local");
+            let (claim, local) =
+                (text(volume, "/spec/claimRef/uid").into(), source_name(volume) == "local");
             state.uses.push(VolumeUse {
                 installs: state.installs,
                 claim,
@@ -187,7 +198,11 @@ impl VolumeDriver for SimulatedVolumes {
 }
 
 impl Volumes for SimulatedVolumes {
-    fn set_up<'a>(&'a self, pod: &'a Pod, sources: &'a Sources) -> BoxFuture<'a, Result<(), String>> {
+    fn set_up<'a>(
+        &'a self,
+        pod: &'a Pod,
+        sources: &'a Sources,
+    ) -> BoxFuture<'a, Result<(), String>> {
         Box::pin(async move {
             self.1.wait(HostCall::Mount(pod.metadata.name.clone())).await;
             for volume in &pod.spec.volumes {
@@ -202,7 +217,12 @@ impl Volumes for SimulatedVolumes {
         })
     }
 
-    fn mounts(&self, pod: &Pod, container: &Container, _: &[(String, String)]) -> Result<Vec<Mount>, String> {
+    fn mounts(
+        &self,
+        pod: &Pod,
+        container: &Container,
+        _: &[(String, String)],
+    ) -> Result<Vec<Mount>, String> {
         let home = PathBuf::from("volumes").join(&pod.metadata.uid);
         let mounts = container.volume_mounts.iter().map(|asked| Mount {
             source: home.join(&asked.name),

@@ -1,5 +1,5 @@
-//! Records API requests and responses with their times: the history that is checked for linearizability. Simulated and
-//! real clients both use it.
+//! Records API requests and responses with their times: the history that is checked for
+//! linearizability. Simulated and real clients both use it.
 use crate::world::clock::Nanos;
 use model::object::key::Key;
 use serde_json::Value;
@@ -25,11 +25,14 @@ impl ApiCall {
     #[must_use]
     pub fn parameter(&self, name: &str) -> Option<&str> {
         let parts = self.path.split(['?', '&']).skip(1);
-        parts.filter_map(|part| part.split_once('=')).find_map(|(known, value)| (known == name).then_some(value))
+        parts
+            .filter_map(|part| part.split_once('='))
+            .find_map(|(known, value)| (known == name).then_some(value))
     }
 }
 
-/// The calls of all clients. Unanswered calls are left out, because they may or may not have taken effect.
+/// The calls of all clients. Unanswered calls are left out, because they may or may not have taken
+/// effect.
 #[derive(Clone, Default)]
 pub struct ApiCalls(Arc<Mutex<Vec<ApiCall>>>);
 
@@ -70,13 +73,17 @@ pub fn parse_path(path: &str) -> PathTarget {
         ["apis", group, _, rest @ ..] => (*group, rest),
         _ => return PathTarget::Other,
     };
-    let full = |resource: &str| if group.is_empty() { resource.to_owned() } else { format!("{resource}.{group}") };
+    let full = |resource: &str| {
+        if group.is_empty() { resource.to_owned() } else { format!("{resource}.{group}") }
+    };
     match rest {
         ["namespaces", name] => PathTarget::One(Key::new("namespaces", "", name)),
         ["namespaces", namespace, resource] => {
             PathTarget::All { resource: full(resource), namespace: Some((*namespace).to_owned()) }
         }
-        ["namespaces", namespace, resource, name] => PathTarget::One(Key::new(&full(resource), namespace, name)),
+        ["namespaces", namespace, resource, name] => {
+            PathTarget::One(Key::new(&full(resource), namespace, name))
+        }
         [resource] => PathTarget::All { resource: full(resource), namespace: None },
         ["namespaces", ..] => PathTarget::Other,
         [resource, name] => PathTarget::One(Key::new(&full(resource), "", name)),
@@ -90,14 +97,24 @@ mod tests {
 
     #[test]
     fn paths_name_what_they_name() {
-        let one = |resource: &str, namespace: &str, name: &str| PathTarget::One(Key::new(resource, namespace, name));
+        let one = |resource: &str, namespace: &str, name: &str| {
+            PathTarget::One(Key::new(resource, namespace, name))
+        };
         assert_eq!(parse_path("/api/v1/nodes/n1"), one("nodes", "", "n1"));
         assert_eq!(parse_path("/api/v1/namespaces/a"), one("namespaces", "", "a"));
-        assert_eq!(parse_path("/apis/apps/v1/namespaces/a/deployments/w?x=1"), one("deployments.apps", "a", "w"));
-        assert_eq!(parse_path("/api/v1/pods?limit=2"), PathTarget::All { resource: "pods".into(), namespace: None });
+        assert_eq!(
+            parse_path("/apis/apps/v1/namespaces/a/deployments/w?x=1"),
+            one("deployments.apps", "a", "w")
+        );
+        assert_eq!(
+            parse_path("/api/v1/pods?limit=2"),
+            PathTarget::All { resource: "pods".into(), namespace: None }
+        );
         let pods = PathTarget::All { resource: "pods".into(), namespace: Some("a".into()) };
         assert_eq!(parse_path("/api/v1/namespaces/a/pods"), pods);
-        for other in ["/asof/7/api/v1/pods", "/api/v1/namespaces/a/pods/p/eviction", "/version", "/"] {
+        for other in
+            ["/asof/7/api/v1/pods", "/api/v1/namespaces/a/pods/p/eviction", "/version", "/"]
+        {
             assert_eq!(parse_path(other), PathTarget::Other, "{other}");
         }
     }

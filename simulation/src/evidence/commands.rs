@@ -1,4 +1,5 @@
-//! Derives from the log, for each command, its actor, the view that it read and the changes that it made.
+//! Derives from the log, for each command, its actor, the view that it read and the changes that it
+//! made.
 use crate::evidence::log::{LogEvidence, Reference};
 use model::command::Outcome;
 use model::revision::Revision;
@@ -31,7 +32,9 @@ fn at(reference: &Reference, revision: Revision) -> View {
 /// Returns the commands of the longest log that changed something, in order.
 #[must_use]
 pub fn read(evidence: &LogEvidence) -> Vec<AppliedCommand> {
-    let Some(log) = evidence.logs.iter().max_by_key(|log| log.records.len()) else { return Vec::new() };
+    let Some(log) = evidence.logs.iter().max_by_key(|log| log.records.len()) else {
+        return Vec::new();
+    };
     let reference = &evidence.reference;
     let mut commands = Vec::new();
     let mut through = 0;
@@ -39,7 +42,8 @@ pub fn read(evidence: &LogEvidence) -> Vec<AppliedCommand> {
         let Some(entry) = &record.entry else { continue };
         for command in &entry.commands {
             let mut outcomes = reference.commands.get(&command.id).into_iter().flatten();
-            let here = outcomes.find(|(index, _)| *index == record.index).map(|(_, outcome)| outcome);
+            let here =
+                outcomes.find(|(index, _)| *index == record.index).map(|(_, outcome)| outcome);
             let Some(Outcome::Done { first, last, .. }) = here else { continue };
             // A retried command repeats its first outcome, which was already handled.
             if last < first || first.0 <= through {
@@ -51,7 +55,8 @@ pub fn read(evidence: &LogEvidence) -> Vec<AppliedCommand> {
             if command.read.0 < begun {
                 continue;
             }
-            let skipped = usize::try_from(first.0 - 1 - begun).unwrap_or(usize::MAX).saturating_add(found);
+            let skipped =
+                usize::try_from(first.0 - 1 - begun).unwrap_or(usize::MAX).saturating_add(found);
             let count = usize::try_from(last.0 + 1 - first.0).unwrap_or(0);
             commands.push(AppliedCommand {
                 actor: command.actor.clone(),

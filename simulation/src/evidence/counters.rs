@@ -1,4 +1,5 @@
-//! Coverage counters: how often each kind of event occurred in a run. An event that never occurs is not tested.
+//! Coverage counters: how often each kind of event occurred in a run. An event that never occurs is
+//! not tested.
 use super::api_calls::ApiCall;
 use super::log::LogEvidence;
 use super::log_calls::LogResult;
@@ -11,35 +12,48 @@ use std::collections::BTreeMap;
 
 const SECOND: Nanos = 1_000_000_000;
 
-/// Counts events under their names in `expectations::COUNTED`, and faults under the names of their kinds.
-pub(crate) fn count(scenario: &Scenario, evidence: &Evidence, time: Nanos) -> BTreeMap<&'static str, u64> {
+/// Counts events under their names in `expectations::COUNTED`, and faults under the names of their
+/// kinds.
+pub(crate) fn count(
+    scenario: &Scenario,
+    evidence: &Evidence,
+    time: Nanos,
+) -> BTreeMap<&'static str, u64> {
     let mut counts = BTreeMap::new();
     for step in &scenario.plan {
         *counts.entry(step.fault.name).or_insert(0) += 1;
     }
     let events = &evidence.members.reference.events;
     let of = |resource: &str, act: EventType| {
-        events.iter().filter(|event| event.event_type == act && &*event.object.key.resource == resource).count() as u64
+        events
+            .iter()
+            .filter(|event| event.event_type == act && &*event.object.key.resource == resource)
+            .count() as u64
     };
     let job_events = |reasons: &[&str]| {
-        let made = events
-            .iter()
-            .filter(|event| event.event_type == EventType::Added && &*event.object.key.resource == "events");
+        let made = events.iter().filter(|event| {
+            event.event_type == EventType::Added && &*event.object.key.resource == "events"
+        });
         let reason = |event: &&std::sync::Arc<model::watch_event::WatchEvent>| {
             let field = |path: &str| event.object.facet.field(path).unwrap_or_default();
             field("involvedObject.kind") == "Job" && reasons.contains(&field("reason"))
         };
         made.filter(reason).count() as u64
     };
-    let connections: u32 = evidence.watches.iter().map(|watched| watched.connections.saturating_sub(1)).sum();
+    let connections: u32 =
+        evidence.watches.iter().map(|watched| watched.connections.saturating_sub(1)).sum();
     let ended = |life: &&crate::adapters::machine::ContainerRun| life.to.is_some();
     let done = |method: &str, end: &str, good: u16| {
-        let is = |call: &&ApiCall| call.method == method && call.path.ends_with(end) && call.code == good;
+        let is = |call: &&ApiCall| {
+            call.method == method && call.path.ends_with(end) && call.code == good
+        };
         evidence.api_calls.iter().filter(is).count() as u64
     };
-    let calls = |is: fn(&ApiCall) -> bool| evidence.api_calls.iter().filter(|call| is(call)).count() as u64;
-    let process_events =
-        |is: fn(&ProcessEvent) -> bool| evidence.process_events.iter().filter(|mark| is(mark)).count() as u64;
+    let calls =
+        |is: fn(&ApiCall) -> bool| evidence.api_calls.iter().filter(|call| is(call)).count() as u64;
+    let process_events = |is: fn(&ProcessEvent) -> bool| {
+        evidence.process_events.iter().filter(|mark| is(mark)).count() as u64
+    };
     counts.extend([
         ("revisions", events.len() as u64),
         ("pods made", of("pods", EventType::Added)),
@@ -58,7 +72,10 @@ pub(crate) fn count(scenario: &Scenario, evidence: &Evidence, time: Nanos) -> BT
         ("watches resumed", u64::from(connections)),
         ("answered", evidence.answered),
         ("unanswered", evidence.unanswered),
-        ("starts", process_events(|mark| mark.what == Transition::Up && mark.process != FAULT_PHASE)),
+        (
+            "starts",
+            process_events(|mark| mark.what == Transition::Up && mark.process != FAULT_PHASE),
+        ),
         ("terms led", process_events(|mark| matches!(mark.what, Transition::Leads(_)))),
         ("faults begun", scenario.plan.len() as u64),
         ("virtual seconds", time / SECOND),
@@ -75,13 +92,20 @@ pub(crate) fn count(scenario: &Scenario, evidence: &Evidence, time: Nanos) -> BT
 }
 
 fn count_log(log: &LogEvidence) -> [(&'static str, u64); 7] {
-    let calls = |is: fn(&LogResult) -> bool| log.history.calls.iter().filter(|call| is(&call.result)).count() as u64;
-    let shortened = log.logs.iter().filter(|log| log.records.first().is_some_and(|first| first.index > 1));
+    let calls = |is: fn(&LogResult) -> bool| {
+        log.history.calls.iter().filter(|call| is(&call.result)).count() as u64
+    };
+    let shortened =
+        log.logs.iter().filter(|log| log.records.first().is_some_and(|first| first.index > 1));
     let retried = log.reference.commands.values().filter(|occurrences| occurrences.len() > 1);
-    let resumed = log.history.watches.iter().map(|watch| u64::from(watch.connections.saturating_sub(1)));
+    let resumed =
+        log.history.watches.iter().map(|watch| u64::from(watch.connections.saturating_sub(1)));
     [
         ("log calls", calls(|_| true)),
-        ("refused by a condition", calls(|result| matches!(result, LogResult::Outcome(Outcome::Refused { .. })))),
+        (
+            "refused by a condition",
+            calls(|result| matches!(result, LogResult::Outcome(Outcome::Refused { .. }))),
+        ),
         ("surely not done", calls(|result| matches!(result, LogResult::NotDone))),
         ("unknown", calls(|result| matches!(result, LogResult::Unknown))),
         ("log watches resumed", resumed.sum()),
@@ -92,26 +116,39 @@ fn count_log(log: &LogEvidence) -> [(&'static str, u64); 7] {
 
 /// How often a pod found earlier data in its volume.
 fn reused_volumes(evidence: &Evidence) -> u64 {
-    evidence.volume_uses.iter().flat_map(|(_, uses)| uses).filter(|used| !used.found.is_empty()).count() as u64
+    evidence
+        .volume_uses
+        .iter()
+        .flat_map(|(_, uses)| uses)
+        .filter(|used| !used.found.is_empty())
+        .count() as u64
 }
 
 fn applies(call: &ApiCall) -> bool {
-    call.method == "PATCH" && call.parameter("force").is_some() && call.parameter("dryRun").is_none()
+    call.method == "PATCH"
+        && call.parameter("force").is_some()
+        && call.parameter("dryRun").is_none()
 }
 
-/// Seconds from the end of the fault phase to convergence, or to the end of the run if the cluster did not converge.
+/// Seconds from the end of the fault phase to convergence, or to the end of the run if the cluster
+/// did not converge.
 fn seconds_to_converge(scenario: &Scenario, evidence: &Evidence, time: Nanos) -> u64 {
-    let over =
-        evidence.process_events.iter().rev().find(|mark| mark.process == FAULT_PHASE && mark.what == Transition::Down);
-    let silence = if evidence.convergence_error.is_none() { idle_period(scenario.size).as_secs() } else { 0 };
+    let over = evidence
+        .process_events
+        .iter()
+        .rev()
+        .find(|mark| mark.process == FAULT_PHASE && mark.what == Transition::Down);
+    let silence =
+        if evidence.convergence_error.is_none() { idle_period(scenario.size).as_secs() } else { 0 };
     over.map_or(0, |mark| ((time - mark.time) / SECOND).saturating_sub(silence))
 }
 
 fn lease_changes(evidence: &Evidence) -> u64 {
     let (resource, namespace, name) = crate::workloads::LEASE;
     let holder = |object: &model::object::Object| object.value()["spec"]["holderIdentity"].clone();
-    let ours =
-        |key: &model::object::key::Key| (&*key.resource, &*key.namespace, &*key.name) == (resource, namespace, name);
+    let ours = |key: &model::object::key::Key| {
+        (&*key.resource, &*key.namespace, &*key.name) == (resource, namespace, name)
+    };
     let events = evidence.members.reference.events.iter().filter(|event| ours(&event.object.key));
     let changed = |event: &&std::sync::Arc<model::watch_event::WatchEvent>| {
         event.before.as_ref().is_some_and(|before| holder(before) != holder(&event.object))

@@ -1,5 +1,5 @@
-//! Evidence about the replicated log: the clients' history, the members' logs, and a reference fold of the committed
-//! log that the invariants compare them with.
+//! Evidence about the replicated log: the clients' history, the members' logs, and a reference fold
+//! of the committed log that the invariants compare them with.
 use crate::evidence::log_calls::LogHistory;
 use crate::world::Panicked;
 use crate::world::trace::Node;
@@ -92,10 +92,12 @@ pub struct Reference {
     /// The view after each index that holds an entry.
     pub views: BTreeMap<u64, View>,
     pub events: Vec<Arc<WatchEvent>>,
-    /// The index and outcome of each occurrence of a command. A retried command may occur more than once.
+    /// The index and outcome of each occurrence of a command. A retried command may occur more than
+    /// once.
     pub commands: BTreeMap<CommandId, Vec<(u64, Outcome)>>,
     pub last: u64,
-    /// The number of leading events that represent the initial state, and the revision of that state.
+    /// The number of leading events that represent the initial state, and the revision of that
+    /// state.
     pub begun: (usize, u64),
 }
 
@@ -103,7 +105,13 @@ pub struct Reference {
 fn initial_events(begun: &View) -> Vec<Arc<WatchEvent>> {
     let added = |object: &Arc<Object>| {
         let (revision, time) = (object.revision, begun.time());
-        Arc::new(WatchEvent { event_type: EventType::Added, revision, time, object: object.clone(), before: None })
+        Arc::new(WatchEvent {
+            event_type: EventType::Added,
+            revision,
+            time,
+            object: object.clone(),
+            before: None,
+        })
     };
     let mut events: Vec<Arc<WatchEvent>> = begun.all().map(added).collect();
     events.sort_by_key(|event| event.revision);

@@ -53,7 +53,9 @@ pub fn kept(log: &Log) -> Result<Vec<Record>, String> {
         next = last.index + 1;
         for (frame, _) in frames {
             let entry = match frame.kind {
-                Kind::Normal => Some(model::record::decode(&frame.payload).map_err(|error| error.to_string())?),
+                Kind::Normal => {
+                    Some(model::record::decode(&frame.payload).map_err(|error| error.to_string())?)
+                }
                 _ => None,
             };
             records.push(Record { index: frame.index, term: frame.term, entry });

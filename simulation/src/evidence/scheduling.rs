@@ -1,4 +1,5 @@
-//! Reads from a command what the scheduler did: the pods that it bound and the pods that it preempted.
+//! Reads from a command what the scheduler did: the pods that it bound and the pods that it
+//! preempted.
 use super::commands::AppliedCommand;
 use model::object::Object;
 use model::watch_event::{EventType, WatchEvent};
@@ -25,13 +26,20 @@ pub(crate) fn pod_changes(command: &AppliedCommand) -> impl Iterator<Item = &Wat
 
 /// Returns the pods that the command binds.
 pub(crate) fn bound_pods(command: &AppliedCommand) -> impl Iterator<Item = &Object> {
-    let was_pending = |event: &&WatchEvent| event.before.as_ref().is_some_and(|before| node_of(before).is_empty());
-    pod_changes(command).filter(was_pending).map(|event| &*event.object).filter(|pod| !node_of(pod).is_empty())
+    let was_pending = |event: &&WatchEvent| {
+        event.before.as_ref().is_some_and(|before| node_of(before).is_empty())
+    };
+    pod_changes(command)
+        .filter(was_pending)
+        .map(|event| &*event.object)
+        .filter(|pod| !node_of(pod).is_empty())
 }
 
 /// Returns the changes that delete a pod or begin its deletion.
 pub(crate) fn victims(command: &AppliedCommand) -> impl Iterator<Item = &WatchEvent> {
-    pod_changes(command).filter(|event| event.event_type == EventType::Deleted || event.object.facet.deleting.is_some())
+    pod_changes(command).filter(|event| {
+        event.event_type == EventType::Deleted || event.object.facet.deleting.is_some()
+    })
 }
 
 /// Returns the coverage counters of the scheduler.

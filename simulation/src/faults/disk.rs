@@ -1,5 +1,7 @@
 //! Faults of a member's disk: it stalls, fills up, or corrupts data.
-use super::fault::{Fault, FaultTarget, MEMBERS_MIN, PlannedFault, Process, draw_member, draw_number};
+use super::fault::{
+    Fault, FaultTarget, MEMBERS_MIN, PlannedFault, Process, draw_member, draw_number,
+};
 use crate::world::trace::Node;
 
 const FREE_BYTES_MAX: u64 = 100_000;
@@ -29,11 +31,16 @@ pub(super) const FILL: Fault = Fault {
     amount_max: FREE_BYTES_MAX,
     sets_state: true,
     draw: |random, size| {
-        Some((vec![Process::Member(draw_number(random, size.members))], random.between(1, FREE_BYTES_MAX)))
+        Some((
+            vec![Process::Member(draw_number(random, size.members))],
+            random.between(1, FREE_BYTES_MAX),
+        ))
     },
     begin: |cluster, step| {
         let free_bytes = usize::try_from(step.amount).unwrap_or(usize::MAX);
-        step.nodes().filter_map(|node| cluster.device(node)).for_each(|device| device.set_free_bytes(Some(free_bytes)));
+        step.nodes()
+            .filter_map(|node| cluster.device(node))
+            .for_each(|device| device.set_free_bytes(Some(free_bytes)));
     },
     undo: |cluster, step| {
         for node in step.nodes() {
@@ -45,10 +52,12 @@ pub(super) const FILL: Fault = Fault {
     },
 };
 
-/// The restart at the end makes the member read its log. Damage that is never read stays on the disk.
+/// The restart at the end makes the member read its log. Damage that is never read stays on the
+/// disk.
 pub(super) const ROT: Fault = Fault {
     name: "rot",
-    description: "AMOUNT bits flip on a member's disk; the member restarts, and is replaced if it finds damage (one member per run)",
+    description: "AMOUNT bits flip on a member's disk; the member restarts, and is replaced if it \
+        finds damage (one member per run)",
     rate: 100,
     lasts: (50, 25_000),
     amount_max: BITS_MAX,
@@ -72,12 +81,13 @@ pub(super) const ROT: Fault = Fault {
     },
 };
 
-/// The write overwrites other data and leaves zeros at its own position. Later writes reveal the gap. But a misdirected
-/// last write looks like a torn write, and recovery truncates it. No log of this kind can detect that, so the harness
-/// replaces such a member.
+/// The write overwrites other data and leaves zeros at its own position. Later writes reveal the
+/// gap. But a misdirected last write looks like a torn write, and recovery truncates it. No log of
+/// this kind can detect that, so the harness replaces such a member.
 pub(super) const MISDIRECT: Fault = Fault {
     name: "misdirect",
-    description: "a disk write lands at a wrong position; the member restarts, and is replaced if it finds damage or truncates synced data (one member per run)",
+    description: "a disk write lands at a wrong position; the member restarts, and is replaced if \
+        it finds damage or truncates synced data (one member per run)",
     rate: 100,
     lasts: (50, 25_000),
     amount_max: 0,
@@ -85,7 +95,9 @@ pub(super) const MISDIRECT: Fault = Fault {
     draw: |random, size| if size.members < MEMBERS_MIN { None } else { draw_member(random, size) },
     begin: |cluster, step| {
         let corruptible = step.nodes().filter(|node| cluster.allow_corruption(*node));
-        corruptible.filter_map(|node| cluster.device(node)).for_each(|device| device.set_misdirect(true));
+        corruptible
+            .filter_map(|node| cluster.device(node))
+            .for_each(|device| device.set_misdirect(true));
     },
     undo: |cluster, step| {
         for node in step.nodes().filter(|node| cluster.allow_corruption(*node)) {
@@ -98,11 +110,12 @@ pub(super) const MISDIRECT: Fault = Fault {
     },
 };
 
-/// The member loses votes and entries that it acknowledged, possibly without noticing. Raft's guarantees do not hold
-/// for such a member, so an operator must replace it.
+/// The member loses votes and entries that it acknowledged, possibly without noticing. Raft's
+/// guarantees do not hold for such a member, so an operator must replace it.
 pub(super) const LIE: Fault = Fault {
     name: "lie",
-    description: "a member's disk ignores syncs; at the end it loses power and the member is replaced (one member per run)",
+    description: "a member's disk ignores syncs; at the end it loses power and the member is \
+        replaced (one member per run)",
     rate: 100,
     lasts: (50, 25_000),
     amount_max: 0,
@@ -117,8 +130,8 @@ pub(super) const LIE: Fault = Fault {
     },
 };
 
-/// Like `lie`, but the member restarts from the remaining data. No seed draws this fault, because it loses acknowledged
-/// writes. `tests/disks.rs` shows that the invariants detect the loss.
+/// Like `lie`, but the member restarts from the remaining data. No seed draws this fault, because
+/// it loses acknowledged writes. `tests/disks.rs` shows that the invariants detect the loss.
 pub const TRUSTED_LIE: Fault = Fault {
     name: "trusted-lie",
     description: "like `lie`, but the member restarts from the remaining data",

@@ -25,7 +25,8 @@ pub(crate) trait FaultTarget {
     fn members(&self) -> Vec<Node>;
     /// The disk of a member.
     fn device(&self, node: Node) -> Option<&Device>;
-    /// Kills the process, with a power loss if `power` is set. It stays down until each `down` is matched by an `up`.
+    /// Kills the process, with a power loss if `power` is set. It stays down until each `down` is
+    /// matched by an `up`.
     fn down(&self, node: Node, power: bool);
     fn up(&self, node: Node);
     /// Starts the process, unless it is running or a fault keeps it down.
@@ -36,8 +37,8 @@ pub(crate) trait FaultTarget {
     fn lose(&self, member: Node);
     /// Starts a replacement for the lost member.
     fn replace(&self, member: Node);
-    /// Selects this member as the only one whose disk may corrupt data. Returns false if another member was selected or
-    /// a member was lost.
+    /// Selects this member as the only one whose disk may corrupt data. Returns false if another
+    /// member was selected or a member was lost.
     fn allow_corruption(&self, member: Node) -> bool;
     /// Reboots an agent's machine, which stops all its containers.
     fn reboot(&self, agent: Node);
@@ -65,7 +66,8 @@ pub(crate) trait FaultTarget {
     fn state_file(&self, agent: Node) -> Option<&SimulatedStateFile>;
     /// The clients that watch.
     fn watchers(&self) -> Vec<Node>;
-    /// Applies `change` to each directed link that `between` selects, including those of future replacement members.
+    /// Applies `change` to each directed link that `between` selects, including those of future
+    /// replacement members.
     fn change_links(&self, between: &dyn Fn(Node, Node) -> bool, change: fn(&Network, Node, Node));
 }
 
@@ -83,20 +85,24 @@ pub struct Fault {
     pub description: &'static str,
     /// Seeds per thousand that use this kind.
     pub rate: u64,
-    /// Shortest and longest duration that is drawn for a cluster with nodes, in milliseconds of virtual time.
+    /// Shortest and longest duration that is drawn for a cluster with nodes, in milliseconds of
+    /// virtual time.
     pub lasts: (u64, u64),
     /// The largest amount, or 0 if the kind has no amount.
     pub amount_max: u64,
-    /// `begin` sets a state and `undo` resets it. When two such faults overlap, the end of one would also end the
-    /// other, so the other is applied again. Kinds that count their uses do not need this.
+    /// `begin` sets a state and `undo` resets it. When two such faults overlap, the end of one
+    /// would also end the other, so the other is applied again. Kinds that count their uses do not
+    /// need this.
     pub sets_state: bool,
-    /// Draws the targets and the amount. Returns `None` if the fault is impossible in a cluster of this size.
+    /// Draws the targets and the amount. Returns `None` if the fault is impossible in a cluster of
+    /// this size.
     pub(super) draw: fn(&mut RandomStream, Size) -> Option<(Vec<Process>, u64)>,
     pub(crate) begin: fn(&dyn FaultTarget, &PlannedFault),
     pub(crate) undo: fn(&dyn FaultTarget, &PlannedFault),
 }
 
-/// One fault of a plan. Times are virtual milliseconds, and `at` counts from the start of the fault phase.
+/// One fault of a plan. Times are virtual milliseconds, and `at` counts from the start of the fault
+/// phase.
 #[derive(Clone)]
 pub struct PlannedFault {
     pub at: u64,

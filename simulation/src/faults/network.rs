@@ -1,6 +1,7 @@
 //! Network faults: partitions, packet loss, latency, and address changes.
 use super::fault::{
-    AGENTS, Fault, FaultTarget, PlannedFault, Process, REPLACEMENT_OFFSET, draw_agent, draw_number, draw_process,
+    AGENTS, Fault, FaultTarget, PlannedFault, Process, REPLACEMENT_OFFSET, draw_agent, draw_number,
+    draw_process,
 };
 use crate::adapters::network::Network;
 use crate::scenario::size::{MEMBERS_MAX, Size};
@@ -15,17 +16,22 @@ const SLOWDOWN_WITH_NODES_MAX: u64 = 50;
 
 pub(super) const CUT: Fault = Fault {
     name: "cut",
-    description: "packets from the first process to the second are dropped; the other direction works",
+    description: "packets from the first process to the second are dropped; the other direction \
+        works",
     rate: 400,
     lasts: (50, 25_000),
     amount_max: 0,
     sets_state: false,
     draw: |random, size| Some((draw_pair(random, size)?, 0)),
     begin: |cluster, step| {
-        step.nodes().zip(step.nodes().skip(1)).for_each(|(from, to)| cluster.network().cut(from, to))
+        step.nodes()
+            .zip(step.nodes().skip(1))
+            .for_each(|(from, to)| cluster.network().cut(from, to))
     },
     undo: |cluster, step| {
-        step.nodes().zip(step.nodes().skip(1)).for_each(|(from, to)| cluster.network().restore(from, to))
+        step.nodes()
+            .zip(step.nodes().skip(1))
+            .for_each(|(from, to)| cluster.network().restore(from, to))
     },
 };
 
@@ -36,10 +42,13 @@ pub(super) const FLAP: Fault = Fault {
     lasts: (500, 25_000),
     amount_max: 60_000,
     sets_state: false,
-    draw: |random, size| Some((draw_pair(random, size)?, random.between(PHASE_MILLIS.0, PHASE_MILLIS.1))),
+    draw: |random, size| {
+        Some((draw_pair(random, size)?, random.between(PHASE_MILLIS.0, PHASE_MILLIS.1)))
+    },
     begin: |cluster, step| {
         // At least one cycle must fit.
-        let (network, phase) = (cluster.network().clone(), step.amount.clamp(1, (step.lasts / 2).max(1)));
+        let (network, phase) =
+            (cluster.network().clone(), step.amount.clamp(1, (step.lasts / 2).max(1)));
         let Some((one, other)) = step.nodes().zip(step.nodes().skip(1)).next() else { return };
         let (turns, phase) = (step.lasts / (2 * phase), Duration::from_millis(phase));
         cluster.world().spawn_on(Node::default(), "flap", async move {
@@ -72,7 +81,8 @@ pub(super) const ISOLATE: Fault = Fault {
 /// A minority of the members and half of the nodes are partitioned from the rest.
 pub(super) const SPLIT: Fault = Fault {
     name: "split",
-    description: "AMOUNT members, starting at the named one, and all odd nodes are partitioned from the rest",
+    description: "AMOUNT members, starting at the named one, and all odd nodes are partitioned \
+        from the rest",
     rate: 250,
     lasts: (50, 25_000),
     amount_max: MEMBERS_MAX as u64,
@@ -127,10 +137,12 @@ pub(super) const SLOW: Fault = Fault {
     undo: |cluster, _| cluster.delay(1),
 };
 
-/// QUIC migrates the connections. Simulated sessions have no client addresses, so they are not affected.
+/// QUIC migrates the connections. Simulated sessions have no client addresses, so they are not
+/// affected.
 pub(super) const MIGRATE: Fault = Fault {
     name: "migrate",
-    description: "a node's address changes at the start and at the end; packets to the old address are lost",
+    description: "a node's address changes at the start and at the end; packets to the old address \
+        are lost",
     rate: 250,
     lasts: (50, 20_000),
     amount_max: 0,
@@ -142,10 +154,14 @@ pub(super) const MIGRATE: Fault = Fault {
 
 /// Draws two processes that communicate, so at least one is a member.
 fn draw_pair(random: &mut RandomStream, size: Size) -> Option<Vec<Process>> {
-    let (member, mut other) = (Process::Member(draw_number(random, size.members)), draw_process(random, size));
+    let (member, mut other) =
+        (Process::Member(draw_number(random, size.members)), draw_process(random, size));
     if other == member {
-        other =
-            if size.nodes > 0 { Process::Agent(draw_number(random, size.nodes)) } else { next(member, size.members)? };
+        other = if size.nodes > 0 {
+            Process::Agent(draw_number(random, size.nodes))
+        } else {
+            next(member, size.members)?
+        };
     }
     Some(if random.chance(500) { vec![member, other] } else { vec![other, member] })
 }

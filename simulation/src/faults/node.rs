@@ -44,7 +44,9 @@ pub(super) const NO_VOLUMES: Fault = Fault {
     amount_max: 0,
     sets_state: true,
     draw: draw_agent,
-    begin: |cluster, step| step.nodes().for_each(|node| cluster.break_volumes(node, Some(VolumeFault::Broken))),
+    begin: |cluster, step| {
+        step.nodes().for_each(|node| cluster.break_volumes(node, Some(VolumeFault::Broken)))
+    },
     undo: |cluster, step| step.nodes().for_each(|node| cluster.break_volumes(node, None)),
 };
 
@@ -52,7 +54,9 @@ pub(super) const FULL_VOLUMES: Fault = Fault {
     name: "full-volumes",
     description: "the disk of a node's volumes is full",
     rate: 100,
-    begin: |cluster, step| step.nodes().for_each(|node| cluster.break_volumes(node, Some(VolumeFault::Full))),
+    begin: |cluster, step| {
+        step.nodes().for_each(|node| cluster.break_volumes(node, Some(VolumeFault::Full)))
+    },
     ..NO_VOLUMES
 };
 
@@ -60,7 +64,9 @@ pub(super) const HUNG_VOLUMES: Fault = Fault {
     name: "hung-volumes",
     description: "a node's calls to mount, check or reclaim a volume hang",
     rate: 100,
-    begin: |cluster, step| step.nodes().for_each(|node| cluster.break_volumes(node, Some(VolumeFault::Hung))),
+    begin: |cluster, step| {
+        step.nodes().for_each(|node| cluster.break_volumes(node, Some(VolumeFault::Hung)))
+    },
     ..NO_VOLUMES
 };
 

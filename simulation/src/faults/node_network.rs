@@ -18,7 +18,8 @@ pub(super) const NO_UPDATES: Fault = Fault {
 
 pub(super) const FLUSH_RULES: Fault = Fault {
     name: "flush-rules",
-    description: "another program deletes a node's Service rules and routes, when the fault begins and when it ends",
+    description: "another program deletes a node's Service rules and routes, when the fault begins \
+        and when it ends",
     rate: 100,
     lasts: (50, 2_000),
     amount_max: 0,

@@ -3,7 +3,8 @@ use super::fault::{Fault, draw_agent};
 use super::network::ISOLATE;
 use super::node::REBOOT;
 
-/// The fault lasts longer than an agent waits for a leader. The cluster meanwhile changes and deletes the node's pods.
+/// The fault lasts longer than an agent waits for a leader. The cluster meanwhile changes and
+/// deletes the node's pods.
 pub(super) const REBOOT_ALONE: Fault = Fault {
     name: "reboot-alone",
     description: "a node's machine restarts at once, and all its links are cut",
@@ -22,7 +23,8 @@ pub(super) const REBOOT_ALONE: Fault = Fault {
 
 pub(super) const BAD_STATE_FILE: Fault = Fault {
     name: "bad-state-file",
-    description: "the disk of a node's state file is read-only (AMOUNT 1), or full (2), or the file is damaged (3)",
+    description: "the disk of a node's state file is read-only (AMOUNT 1), or full (2), or the \
+        file is damaged (3)",
     rate: 250,
     lasts: (500, 25_000),
     amount_max: 3,
@@ -37,5 +39,7 @@ pub(super) const BAD_STATE_FILE: Fault = Fault {
             }
         }
     },
-    undo: |cluster, step| step.nodes().filter_map(|node| cluster.state_file(node)).for_each(|file| file.heal()),
+    undo: |cluster, step| {
+        step.nodes().filter_map(|node| cluster.state_file(node)).for_each(|file| file.heal())
+    },
 };

@@ -9,7 +9,8 @@ const JUMP_MAX: u64 = 120_000;
 /// The operating system keeps the process's unsynced writes.
 pub(super) const STOP: Fault = Fault {
     name: "stop",
-    description: "a process is killed (kill -9) and restarted at the end; its machine and containers keep running",
+    description: "a process is killed (kill -9) and restarted at the end; its machine and \
+        containers keep running",
     rate: 400,
     lasts: (50, 25_000),
     amount_max: 0,
@@ -29,7 +30,8 @@ pub(super) const CRASH_AT_AWAIT: Fault = Fault {
     sets_state: false,
     draw: |random, size| {
         let process = draw_process(random, size);
-        // Agents are polled less often than members. The choice of scales makes early awaits as likely as late ones.
+        // Agents are polled less often than members. The choice of scales makes early awaits as
+        // likely as late ones.
         let amount_max = if matches!(process, Process::Agent(_)) {
             *random.pick(&[10, 100])
         } else {
@@ -37,7 +39,9 @@ pub(super) const CRASH_AT_AWAIT: Fault = Fault {
         };
         Some((vec![process], random.between(1, amount_max)))
     },
-    begin: |cluster, step| step.nodes().for_each(|node| cluster.die_after(node, step.amount.max(1))),
+    begin: |cluster, step| {
+        step.nodes().for_each(|node| cluster.die_after(node, step.amount.max(1)))
+    },
     undo: |cluster, step| {
         for node in step.nodes() {
             cluster.world().cancel_after_polls(node);
@@ -67,11 +71,16 @@ pub(super) const CRASH_AT_WRITE: Fault = Fault {
     amount_max: WRITES_MAX,
     sets_state: false,
     draw: |random, size| {
-        Some((vec![Process::Member(draw_number(random, size.members))], random.between(1, WRITES_MAX)))
+        Some((
+            vec![Process::Member(draw_number(random, size.members))],
+            random.between(1, WRITES_MAX),
+        ))
     },
     begin: |cluster, step| {
         let writes = u32::try_from(step.amount.saturating_sub(1)).unwrap_or(u32::MAX);
-        step.nodes().filter_map(|node| cluster.device(node)).for_each(|device| device.lose_power_after(Some(writes)));
+        step.nodes()
+            .filter_map(|node| cluster.device(node))
+            .for_each(|device| device.lose_power_after(Some(writes)));
     },
     undo: |cluster, step| {
         for node in step.nodes() {
@@ -108,7 +117,8 @@ pub(super) const PAUSE: Fault = Fault {
     undo: |cluster, step| step.nodes().for_each(|node| cluster.world().resume(node)),
 };
 
-/// As in a suspended virtual machine, a lease that is measured with the monotonic clock seems valid for too long.
+/// As in a suspended virtual machine, a lease that is measured with the monotonic clock seems valid
+/// for too long.
 pub(super) const SUSPEND: Fault = Fault {
     name: "suspend",
     description: "a machine is suspended, and its monotonic clock stops",
@@ -137,7 +147,8 @@ pub(super) const DULL: Fault = Fault {
 /// Timestamps may be wrong during the jump. Nothing else may depend on the wall clock.
 pub(super) const JUMP: Fault = Fault {
     name: "jump",
-    description: "a machine's wall clock is wrong by AMOUNT ms: ahead if AMOUNT is even, else behind",
+    description: "a machine's wall clock is wrong by AMOUNT ms: ahead if AMOUNT is even, else \
+        behind",
     rate: 300,
     lasts: (50, 25_000),
     amount_max: JUMP_MAX,
@@ -147,11 +158,12 @@ pub(super) const JUMP: Fault = Fault {
     undo: |cluster, step| step.nodes().for_each(|node| cluster.jump(node, -millis(step.amount))),
 };
 
-/// The replacement gets a new id, as with `rutter member replace`. Only one disk is lost in a run, because two disks
-/// may hold the only copies of an acknowledged write.
+/// The replacement gets a new id, as with `rutter member replace`. Only one disk is lost in a run,
+/// because two disks may hold the only copies of an acknowledged write.
 pub(super) const REPLACE: Fault = Fault {
     name: "replace",
-    description: "a member's machine and disk are lost; at the end a new member replaces it (once per run)",
+    description: "a member's machine and disk are lost; at the end a new member replaces it (once \
+        per run)",
     rate: 300,
     lasts: (50, 25_000),
     amount_max: 0,

@@ -29,7 +29,12 @@ pub(crate) fn api(node: Node) -> SocketAddr {
 
 /// A member's entry in the Raft membership.
 pub(crate) fn info(node: Node) -> MemberInfo {
-    MemberInfo { id: u64::from(node.0), name: name(node), link: link(node), api: api(node).to_string() }
+    MemberInfo {
+        id: u64::from(node.0),
+        name: name(node),
+        link: link(node),
+        api: api(node).to_string(),
+    }
 }
 
 /// The name of a process or machine, such as `m1` or `n2`.

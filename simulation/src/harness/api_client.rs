@@ -1,5 +1,5 @@
-//! Carries API requests over simulated sessions to a member's `ApiServer`, in place of HTTP. The client sends one JSON
-//! frame. The server returns a frame with the status code, then the body.
+//! Carries API requests over simulated sessions to a member's `ApiServer`, in place of HTTP. The
+//! client sends one JSON frame. The server returns a frame with the status code, then the body.
 use crate::adapters::sessions::{Addresses, Endpoint};
 use crate::evidence::api_calls::{ApiCall, ApiCalls};
 use crate::world::trace::Node;
@@ -33,7 +33,8 @@ pub(crate) struct ApiRequest {
     pub(crate) body: Value,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(crate) accept: String,
-    /// The user of the client certificate. Without a user and a token, the client is in `system:masters`.
+    /// The user of the client certificate. Without a user and a token, the client is in
+    /// `system:masters`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub(crate) user: String,
     /// The `Impersonate-User` header.
@@ -111,7 +112,8 @@ async fn respond(api: &ApiServer, mut sender: Sender, mut receiver: Receiver) {
 fn build_request(request: ApiRequest) -> Option<Request> {
     let mut headers = HeaderMap::new();
     headers.insert(CONTENT_TYPE, HeaderValue::from_str(&request.content_type).ok()?);
-    let bearer = if request.token.is_empty() { String::new() } else { format!("Bearer {}", request.token) };
+    let bearer =
+        if request.token.is_empty() { String::new() } else { format!("Bearer {}", request.token) };
     let others = [
         ("accept", &request.accept),
         ("impersonate-user", &request.acts_as),
@@ -121,7 +123,8 @@ fn build_request(request: ApiRequest) -> Option<Request> {
     for (name, value) in others.into_iter().filter(|(_, value)| !value.is_empty()) {
         headers.insert(name, HeaderValue::from_str(value).ok()?);
     }
-    let body = if request.body.is_null() { Vec::new() } else { serde_json::to_vec(&request.body).ok()? };
+    let body =
+        if request.body.is_null() { Vec::new() } else { serde_json::to_vec(&request.body).ok()? };
     let user = match request.user.as_str() {
         "" if !request.token.is_empty() => None,
         "" => Some(UserInfo::new(DEFAULT_USER, &["system:masters"])),
@@ -155,8 +158,14 @@ pub(crate) struct ApiClient {
 }
 
 impl ApiClient {
-    pub(crate) fn new(addresses: &Addresses, node: Node, members: &[String], api_calls: &ApiCalls) -> Self {
-        let endpoint = Endpoint::new(addresses, node, Peer::Member(format!("client {}", node.0)), None);
+    pub(crate) fn new(
+        addresses: &Addresses,
+        node: Node,
+        members: &[String],
+        api_calls: &ApiCalls,
+    ) -> Self {
+        let endpoint =
+            Endpoint::new(addresses, node, Peer::Member(format!("client {}", node.0)), None);
         Self {
             endpoint,
             members: members.to_vec(),
@@ -174,7 +183,8 @@ impl ApiClient {
 
     /// Sends a JSON request as the default user, without retries.
     pub(crate) async fn ask(&mut self, method: &str, path: &str, body: Value) -> ApiResponse {
-        let content_type = if method == "PATCH" { "application/merge-patch+json" } else { "application/json" };
+        let content_type =
+            if method == "PATCH" { "application/merge-patch+json" } else { "application/json" };
         let (method, path, content_type) = (method.into(), path.into(), content_type.into());
         self.send(ApiRequest { method, path, content_type, body, ..ApiRequest::default() }).await
     }
@@ -187,8 +197,18 @@ impl ApiClient {
             self.turn();
             return ApiResponse::Unknown;
         };
-        let (answer, by, ApiRequest { method, path, .. }) = (decode_body(&body), request.by(), request);
-        let call = ApiCall { begin: begin.0, end: rt::now().0, method, path, name, by, code, answer: answer.clone() };
+        let (answer, by, ApiRequest { method, path, .. }) =
+            (decode_body(&body), request.by(), request);
+        let call = ApiCall {
+            begin: begin.0,
+            end: rt::now().0,
+            method,
+            path,
+            name,
+            by,
+            code,
+            answer: answer.clone(),
+        };
         self.api_calls.add(call);
         ApiResponse::Answer(code, answer)
     }
@@ -209,8 +229,12 @@ impl ApiClient {
     /// Starts a streaming GET. Returns the status code and the receiver of the body.
     pub(crate) async fn stream(&mut self, path: &str) -> Option<(u16, Receiver)> {
         let json = "application/json".to_owned();
-        let request =
-            ApiRequest { method: "GET".into(), path: path.into(), content_type: json, ..ApiRequest::default() };
+        let request = ApiRequest {
+            method: "GET".into(),
+            path: path.into(),
+            content_type: json,
+            ..ApiRequest::default()
+        };
         let opened = rt::timeout(RESPONSE_TIMEOUT, self.open(&request)).await.flatten();
         if opened.is_none() {
             self.turn();

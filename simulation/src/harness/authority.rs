@@ -1,6 +1,6 @@
-//! The certificate authority of all simulated clusters. It is fixed, because its certificate is written to the log,
-//! which must be equal in every run of a seed. Ed25519 signatures need no random numbers. The key protects nothing
-//! real.
+//! The certificate authority of all simulated clusters. It is fixed, because its certificate is
+//! written to the log, which must be equal in every run of a seed. Ed25519 signatures need no
+//! random numbers. The key protects nothing real.
 
 pub(crate) const CERTIFICATE: &str = "\
 -----BEGIN CERTIFICATE-----\n\

@@ -1,5 +1,5 @@
-//! The log of a real cluster as the initial state of simulated runs. The log is read once, shared between runs, and
-//! never modified.
+//! The log of a real cluster as the initial state of simulated runs. The log is read once, shared
+//! between runs, and never modified.
 use super::addresses::{FOUNDER, info};
 use super::convergence::workloads::unconverged;
 use crate::adapters::disk::Files;
@@ -30,8 +30,8 @@ struct BackupContents {
     unconverged: BTreeSet<Uid>,
 }
 
-/// A node of the real cluster. Its capacity is the real one plus that of a simulated node, so that the workloads' pods
-/// fit too.
+/// A node of the real cluster. Its capacity is the real one plus that of a simulated node, so that
+/// the workloads' pods fit too.
 pub(crate) struct BackupNode {
     pub(crate) name: String,
     pub(crate) cores: u64,
@@ -45,18 +45,25 @@ impl Backup {
     /// If the log cannot be read, or the cluster has no nodes or too many.
     pub fn read(log: &Log) -> Result<Self, String> {
         let disk = MemoryDisk::default();
-        consensus::import_log(log, &info(FOUNDER), Arc::new(disk.clone())).map_err(|error| error.to_string())?;
-        let copy =
-            Log::open(Arc::new(disk.clone()), store::log::Options::default()).map_err(|error| error.to_string())?;
+        consensus::import_log(log, &info(FOUNDER), Arc::new(disk.clone()))
+            .map_err(|error| error.to_string())?;
+        let copy = Log::open(Arc::new(disk.clone()), store::log::Options::default())
+            .map_err(|error| error.to_string())?;
         let base = History::open(copy.reader().clone()).and_then(|history| history.beginning());
         let base = base.map_err(|error| error.to_string())?;
         let begun = base.state.clone();
-        let replayed = store::replay::replay(&copy, Some(base), &mut |_| false).map_err(|error| error.to_string())?;
+        let replayed = store::replay::replay(&copy, Some(base), &mut |_| false)
+            .map_err(|error| error.to_string())?;
         let view = replayed.state.view();
-        let nodes: Vec<BackupNode> =
-            view.list("nodes", None).map(|node| backup_node(&node.key.name, &node.value())).collect();
+        let nodes: Vec<BackupNode> = view
+            .list("nodes", None)
+            .map(|node| backup_node(&node.key.name, &node.value()))
+            .collect();
         if nodes.is_empty() || nodes.len() > usize::from(NODES_MAX) {
-            return Err(format!("the cluster has {} nodes, but only 1 to {NODES_MAX} can be simulated", nodes.len()));
+            return Err(format!(
+                "the cluster has {} nodes, but only 1 to {NODES_MAX} can be simulated",
+                nodes.len()
+            ));
         }
         let unconverged = unconverged(&view);
         Ok(Self(Arc::new(BackupContents {
@@ -108,7 +115,11 @@ fn backup_node(name: &str, node: &Value) -> BackupNode {
         u64::try_from(thousandths / 1_000).unwrap_or(0)
     };
     let cores = amount("cpu").saturating_add(NODE_CORES);
-    BackupNode { name: name.to_owned(), cores, memory_bytes: amount("memory").saturating_add(NODE_MEMORY_BYTES) }
+    BackupNode {
+        name: name.to_owned(),
+        cores,
+        memory_bytes: amount("memory").saturating_add(NODE_MEMORY_BYTES),
+    }
 }
 
 impl PartialEq for Backup {
@@ -128,10 +139,12 @@ impl fmt::Debug for Backup {
 impl fmt::Display for Backup {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let BackupContents { view, nodes, unconverged, .. } = &*self.0;
-        let (revision, time, objects) = (view.revision().0, view.time().rfc3339(), view.all().count());
+        let (revision, time, objects) =
+            (view.revision().0, view.time().rfc3339(), view.all().count());
         write!(
             f,
-            "revision {revision} of {time}, {objects} objects, {} nodes; {} objects had not converged and are not waited for",
+            "revision {revision} of {time}, {objects} objects, {} nodes; {} objects had not \
+             converged and are not waited for",
             nodes.len(),
             unconverged.len()
         )

@@ -1,5 +1,5 @@
-//! Checks whether a cluster has converged: every object is in its desired state, and the status of each pod matches its
-//! machine.
+//! Checks whether a cluster has converged: every object is in its desired state, and the status of
+//! each pod matches its machine.
 mod dns;
 mod ingress;
 mod load_balancers;
@@ -10,7 +10,8 @@ pub(crate) mod workloads;
 
 use super::Harness;
 use super::convergence::workloads::{
-    check_deployment, check_job, check_replica_set, check_stateful_set, in_deleted_namespace, is_terminated, ready,
+    check_deployment, check_job, check_replica_set, check_stateful_set, in_deleted_namespace,
+    is_terminated, ready,
 };
 use crate::adapters::machine::Machine;
 use crate::faults::FaultTarget as _;
@@ -23,19 +24,27 @@ use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use store::view::View;
 
-/// Returns the first reason why the cluster has not converged. Ignores objects that had not converged in the backup.
+/// Returns the first reason why the cluster has not converged. Ignores objects that had not
+/// converged in the backup.
 pub(crate) fn check(harness: &Harness, nodes: usize) -> Result<(), String> {
     let exempt = harness.exempt();
     let Some(view) = harness.view() else { return Err("no member leads".into()) };
     check_members(harness)?;
     let machines = harness.machines();
     check_nodes(&view, nodes, exempt)?;
-    let of = |resource: &str| view.list(resource, None).filter(|object| !exempt.contains(&object.uid));
+    let of =
+        |resource: &str| view.list(resource, None).filter(|object| !exempt.contains(&object.uid));
     if let Some(ending) = of("namespaces").find(|namespace| namespace.facet.deleting.is_some()) {
-        return Err(format!("namespace {} is still terminating: {}", ending.key.name, ending.value()["status"]));
+        return Err(format!(
+            "namespace {} is still terminating: {}",
+            ending.key.name,
+            ending.value()["status"]
+        ));
     }
     // An object that was created while its namespace was deleted is removed after a delay.
-    if let Some(orphan) = view.all().find(|object| in_deleted_namespace(&view, object) && !exempt.contains(&object.uid))
+    if let Some(orphan) = view
+        .all()
+        .find(|object| in_deleted_namespace(&view, object) && !exempt.contains(&object.uid))
     {
         return Err(format!("{} is in a deleted namespace", orphan.key));
     }
@@ -44,7 +53,11 @@ pub(crate) fn check(harness: &Harness, nodes: usize) -> Result<(), String> {
     of("jobs.batch").try_for_each(|job| check_job(&job.value()))?;
     of("statefulsets.apps").try_for_each(|set| check_stateful_set(&view, set))?;
     of("pods").try_for_each(|pod| {
-        if is_terminated(pod) { check_terminated_pod(pod, &machines) } else { check_running_pod(pod, &machines) }
+        if is_terminated(pod) {
+            check_terminated_pod(pod, &machines)
+        } else {
+            check_running_pod(pod, &machines)
+        }
     })?;
     machines.iter().try_for_each(|(name, machine)| check_sandboxes(&view, name, machine))?;
     machines.iter().try_for_each(|(name, machine)| check_images(&view, name, machine))?;
@@ -53,34 +66,44 @@ pub(crate) fn check(harness: &Harness, nodes: usize) -> Result<(), String> {
     load_balancers::check_load_balancers(&view, &harness.services())?;
     check_network_updates(harness, &view)?;
     let members = harness.leader().map(|leader| leader.members()).unwrap_or_default();
-    services::check_api_endpoints(&view, members.iter().map(|membership_entry| membership_entry.info.api.as_str()))?;
+    services::check_api_endpoints(
+        &view,
+        members.iter().map(|membership_entry| membership_entry.info.api.as_str()),
+    )?;
     ingress::check_ingress(&view, &harness.ingress.running())?;
     routes::check_routes(&view, &harness.routes())?;
     dns::check_dns(&view, &harness.names())
 }
 
-/// Checks that all members are healthy and equal, and that the Raft membership consists of exactly these members.
+/// Checks that all members are healthy and equal, and that the Raft membership consists of exactly
+/// these members.
 pub(crate) fn check_members(harness: &Harness) -> Result<(), String> {
     if !harness.equal() {
         return Err(format!("the members differ: {:?}", harness.final_states()));
     }
     let members = harness.leader().ok_or("no member leads")?.members();
-    let entered: BTreeSet<u64> = members.iter().map(|membership_entry| membership_entry.info.id).collect();
-    let wanted: BTreeSet<u64> = harness.members().into_iter().map(|node| u64::from(node.0)).collect();
+    let entered: BTreeSet<u64> =
+        members.iter().map(|membership_entry| membership_entry.info.id).collect();
+    let wanted: BTreeSet<u64> =
+        harness.members().into_iter().map(|node| u64::from(node.0)).collect();
     if entered != wanted {
         return Err(format!("the members are {entered:?}, expected {wanted:?}"));
     }
     Ok(())
 }
 
-/// Checks that each agent has repeated its failed network updates, and that its Node no longer reports them.
+/// Checks that each agent has repeated its failed network updates, and that its Node no longer
+/// reports them.
 fn check_network_updates(harness: &Harness, view: &View) -> Result<(), String> {
     for (agent, host) in harness.hosts.iter() {
         let name = harness.node_name(*agent);
         let node = view.get("nodes", "", &name).map(|node| node.value()).unwrap_or_default();
-        let reported = ["NetworkUnavailable", "DNSUnavailable"].iter().any(|kind| conditions::is_true(&node, kind));
-        let tainted =
-            list(&node, "/spec/taints").iter().any(|taint| taint["key"] == "node.kubernetes.io/network-unavailable");
+        let reported = ["NetworkUnavailable", "DNSUnavailable"]
+            .iter()
+            .any(|kind| conditions::is_true(&node, kind));
+        let tainted = list(&node, "/spec/taints")
+            .iter()
+            .any(|taint| taint["key"] == "node.kubernetes.io/network-unavailable");
         if reported
             || tainted
             || host.services.rules.awaits_retry()
@@ -97,7 +120,11 @@ fn check_network_updates(harness: &Harness, view: &View) -> Result<(), String> {
 pub(crate) fn check_nodes(view: &View, count: usize, exempt: &BTreeSet<Uid>) -> Result<(), String> {
     let all = view.count("nodes", None);
     match view.list("nodes", None).find(|node| !ready(node) && !exempt.contains(&node.uid)) {
-        Some(node) => Err(format!("node {} is not ready: {}", node.key.name, node.value()["status"]["conditions"][0])),
+        Some(node) => Err(format!(
+            "node {} is not ready: {}",
+            node.key.name,
+            node.value()["status"]["conditions"][0]
+        )),
         None if all != count => Err(format!("{all} of {count} nodes are registered")),
         None => Ok(()),
     }
@@ -111,7 +138,9 @@ fn check_running_pod(pod: &Object, machines: &BTreeMap<String, Machine>) -> Resu
     if value["spec"]["containers"].as_array().into_iter().flatten().any(exits) {
         return Err(format!("{key} has not terminated: {status}"));
     }
-    let Some(machine) = machines.get(node) else { return Err(format!("{key} is on no node: {status}")) };
+    let Some(machine) = machines.get(node) else {
+        return Err(format!("{key} is on no node: {status}"));
+    };
     if pod.facet.deleting.is_some() || status["phase"] != "Running" {
         let now = machine.views(Some(&pod.uid.to_string()));
         return Err(format!("{key} does not run on {node}: {status}; the runtime has {now:?}"));
@@ -120,15 +149,24 @@ fn check_running_pod(pod: &Object, machines: &BTreeMap<String, Machine>) -> Resu
     let Some(sandbox) = views.iter().find(|view| view.ready) else {
         return Err(format!("{key} is Running but has no ready sandbox on {node}"));
     };
-    if Some(status["podIP"].as_str().unwrap_or_default()) != sandbox.ips.first().map(String::as_str) {
-        return Err(format!("{key} has podIP {}, but its sandbox has {:?}", status["podIP"], sandbox.ips));
+    if Some(status["podIP"].as_str().unwrap_or_default()) != sandbox.ips.first().map(String::as_str)
+    {
+        return Err(format!(
+            "{key} has podIP {}, but its sandbox has {:?}",
+            status["podIP"], sandbox.ips
+        ));
     }
     for reported in status["containerStatuses"].as_array().into_iter().flatten() {
         let running = |container: &&ContainerView| {
-            container.end.is_none() && container.started.is_some() && reported["name"] == container.name.as_str()
+            container.end.is_none()
+                && container.started.is_some()
+                && reported["name"] == container.name.as_str()
         };
         let Some(container) = sandbox.containers.iter().find(running) else {
-            return Err(format!("{key} reports {reported}, but {node} has {:?}", sandbox.containers));
+            return Err(format!(
+                "{key} reports {reported}, but {node} has {:?}",
+                sandbox.containers
+            ));
         };
         let id = reported["containerID"].as_str().unwrap_or_default();
         let same = id.ends_with(&container.id) && reported["restartCount"] == container.attempt;
@@ -136,7 +174,8 @@ fn check_running_pod(pod: &Object, machines: &BTreeMap<String, Machine>) -> Resu
             return Err(format!("{key} reports {reported}, but the runtime has {container:?}"));
         }
     }
-    let ready = status["conditions"].as_array().into_iter().flatten().find(|one| one["type"] == "Ready");
+    let ready =
+        status["conditions"].as_array().into_iter().flatten().find(|one| one["type"] == "Ready");
     match ready.is_some_and(|one| one["status"] == "True") {
         true => Ok(()),
         false => Err(format!("{key} is not ready: {status}")),
@@ -146,9 +185,13 @@ fn check_running_pod(pod: &Object, machines: &BTreeMap<String, Machine>) -> Resu
 /// Checks that a terminated pod has no ready sandbox on any machine.
 fn check_terminated_pod(pod: &Object, machines: &BTreeMap<String, Machine>) -> Result<(), String> {
     let uid = pod.uid.to_string();
-    let runs = |(_, machine): &(&String, &Machine)| machine.views(Some(&uid)).iter().any(|view| view.ready);
+    let runs = |(_, machine): &(&String, &Machine)| {
+        machine.views(Some(&uid)).iter().any(|view| view.ready)
+    };
     match machines.iter().find(runs) {
-        Some((node, _)) => Err(format!("{} has terminated but still has a sandbox on {node}", pod.key)),
+        Some((node, _)) => {
+            Err(format!("{} has terminated but still has a sandbox on {node}", pod.key))
+        }
         None => Ok(()),
     }
 }
@@ -174,18 +217,23 @@ fn check_images(view: &View, name: &str, machine: &Machine) -> Result<(), String
     }
 }
 
-/// Checks that a machine has only sandboxes of its own pods, and that stopped sandboxes have released their addresses.
+/// Checks that a machine has only sandboxes of its own pods, and that stopped sandboxes have
+/// released their addresses.
 fn check_sandboxes(view: &View, name: &str, machine: &Machine) -> Result<(), String> {
     let wanted: Vec<String> =
         view.list_by_field("pods", "spec.nodeName", name).map(|pod| pod.uid.to_string()).collect();
     let views = machine.views(None);
     if let Some(lost) = views.iter().find(|view| !view.ready && !view.ips.is_empty()) {
-        return Err(format!("on node {name} the stopped sandbox {} of {} still has an address", lost.id, lost.name));
+        return Err(format!(
+            "on node {name} the stopped sandbox {} of {} still has an address",
+            lost.id, lost.name
+        ));
     }
     match views.iter().find(|view| !wanted.contains(&view.uid)) {
-        Some(left) => {
-            Err(format!("node {name} still has a sandbox of {}/{} ({})", left.namespace, left.name, left.uid))
-        }
+        Some(left) => Err(format!(
+            "node {name} still has a sandbox of {}/{} ({})",
+            left.namespace, left.name, left.uid
+        )),
         None => Ok(()),
     }
 }

@@ -28,7 +28,9 @@ impl FaultTarget for Harness {
         {
             let mut inner = self.lock();
             // Only one member may lose data in a run.
-            if inner.lost.is_some() || inner.corruptible.is_some_and(|corruptible| corruptible != member) {
+            if inner.lost.is_some()
+                || inner.corruptible.is_some_and(|corruptible| corruptible != member)
+            {
                 return;
             }
             inner.lost = Some((member, false));
@@ -83,7 +85,11 @@ impl FaultTarget for Harness {
         self.record_event(node, Transition::Up);
         let harness = self.clone();
         if self.devices.contains_key(&node) {
-            self.world.spawn_on(node, "boot", async move { harness.start_member(node, life).await });
+            self.world.spawn_on(
+                node,
+                "boot",
+                async move { harness.start_member(node, life).await },
+            );
         } else {
             self.world.spawn_on(node, "agent", async move { harness.run_agent(node).await });
         }

@@ -1,5 +1,6 @@
-//! Runs the production code of `rutter ingress` while a container of the proxy runs on a simulated machine. It calls the
-//! API as the proxy's ServiceAccount, so it depends on the roles that the controller writes.
+//! Runs the production code of `rutter ingress` while a container of the proxy runs on a simulated
+//! machine. It calls the API as the proxy's ServiceAccount, so it depends on the roles that the
+//! controller writes.
 use super::api_client::{ApiClient, ApiRequest};
 use crate::adapters::ingress::SimulatedIngress;
 use crate::adapters::machine::Machine;
@@ -43,41 +44,69 @@ impl IngressPods {
 
     /// The proxies whose containers run.
     pub(crate) fn running(&self) -> Vec<SimulatedIngress> {
-        let runs = |pod: &&IngressPod| pod.process.as_ref().is_some_and(|(machine, id, _)| machine.running(id));
+        let runs = |pod: &&IngressPod| {
+            pod.process.as_ref().is_some_and(|(machine, id, _)| machine.running(id))
+        };
         self.lock().values().filter(runs).map(|pod| pod.proxy.clone()).collect()
     }
 
-    pub(super) fn supervise(&self, world: &World, machines: Vec<(Node, Machine)>, clients: ClientFactory) {
+    pub(super) fn supervise(
+        &self,
+        world: &World,
+        machines: Vec<(Node, Machine)>,
+        clients: ClientFactory,
+    ) {
         let (pods, shared) = (self.clone(), world.clone());
         world.spawn_on(Node::default(), "ingress pods", async move {
             loop {
                 rt::sleep(POLL_INTERVAL).await;
                 pods.end_programs();
-                machines.iter().for_each(|(node, machine)| pods.start_programs(&shared, *node, machine, &clients));
+                machines.iter().for_each(|(node, machine)| {
+                    pods.start_programs(&shared, *node, machine, &clients)
+                });
             }
         });
     }
 
     fn end_programs(&self) {
         for pod in self.lock().values_mut() {
-            if let Some((_, _, task)) = pod.process.take_if(|(machine, id, _)| !machine.running(id)) {
+            if let Some((_, _, task)) = pod.process.take_if(|(machine, id, _)| !machine.running(id))
+            {
                 task.abort();
                 pod.proxy.kill();
             }
         }
     }
 
-    fn start_programs(&self, world: &World, node: Node, machine: &Machine, clients: &ClientFactory) {
+    fn start_programs(
+        &self,
+        world: &World,
+        node: Node,
+        machine: &Machine,
+        clients: &ClientFactory,
+    ) {
         let mut pods = self.lock();
-        for sandbox in machine.views(None).into_iter().filter(|sandbox| sandbox.name.starts_with(PROXY_NAME)) {
-            let Some(container) = sandbox.containers.into_iter().find(|one| machine.running(&one.id)) else { continue };
-            let pod = pods
-                .entry(sandbox.uid)
-                .or_insert_with(|| IngressPod { proxy: SimulatedIngress::on(machine), process: None });
+        for sandbox in
+            machine.views(None).into_iter().filter(|sandbox| sandbox.name.starts_with(PROXY_NAME))
+        {
+            let Some(container) =
+                sandbox.containers.into_iter().find(|one| machine.running(&one.id))
+            else {
+                continue;
+            };
+            let pod = pods.entry(sandbox.uid).or_insert_with(|| IngressPod {
+                proxy: SimulatedIngress::on(machine),
+                process: None,
+            });
             if pod.process.is_none() {
-                let (api, proxy) = (ProxyApi { node, clients: clients.clone(), requests: 0.into() }, pod.proxy.clone());
+                let (api, proxy) = (
+                    ProxyApi { node, clients: clients.clone(), requests: 0.into() },
+                    pod.proxy.clone(),
+                );
                 let (program, task) =
-                    abortable(async move { node::ingress::sync::run(&api, &proxy, &proxy, true).await });
+                    abortable(
+                        async move { node::ingress::sync::run(&api, &proxy, &proxy, true).await },
+                    );
                 world.spawn_on(node, "ingress", async { _ = program.await });
                 pod.process = Some((machine.clone(), container.id, task));
             }
@@ -93,7 +122,11 @@ struct ProxyApi {
 }
 
 impl ClusterApi for ProxyApi {
-    fn request<'a>(&'a self, path: &'a str, body: Option<Value>) -> BoxFuture<'a, Result<ApiReply, String>> {
+    fn request<'a>(
+        &'a self,
+        path: &'a str,
+        body: Option<Value>,
+    ) -> BoxFuture<'a, Result<ApiReply, String>> {
         Box::pin(async move {
             let mut client = (self.clients)(self.node);
             (0..self.requests.fetch_add(1, Ordering::Relaxed)).for_each(|_| client.turn());
@@ -106,10 +139,15 @@ impl ClusterApi for ProxyApi {
                 ..ApiRequest::default()
             };
             let (code, receiver) = client.open(&request).await.ok_or("the connection failed")?;
-            let chunks = futures::stream::try_unfold((client, receiver), |(client, mut receiver)| async {
-                let frame = rt::timeout(SILENCE_TIMEOUT, receiver.frame()).await.ok_or("the member is silent")?;
-                Ok(frame.map_err(|error| error.to_string())?.map(|frame| (frame, (client, receiver))))
-            });
+            let chunks =
+                futures::stream::try_unfold((client, receiver), |(client, mut receiver)| async {
+                    let frame = rt::timeout(SILENCE_TIMEOUT, receiver.frame())
+                        .await
+                        .ok_or("the member is silent")?;
+                    Ok(frame
+                        .map_err(|error| error.to_string())?
+                        .map(|frame| (frame, (client, receiver))))
+                });
             Ok((code, chunks.boxed()))
         })
     }

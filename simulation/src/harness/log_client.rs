@@ -1,5 +1,6 @@
-//! A client that submits commands straight to the log and makes linearizable reads. It retries on any member with the
-//! same command id, and records whether each call took effect, had no effect, or has an unknown result.
+//! A client that submits commands straight to the log and makes linearizable reads. It retries on
+//! any member with the same command id, and records whether each call took effect, had no effect,
+//! or has an unknown result.
 use crate::evidence::log_calls::{LogCall, LogOperation, LogResult, Recorder};
 use crate::harness::log_endpoint::{LogEndpoints, LogRequest, LogResponse};
 use crate::world::World;
@@ -37,7 +38,8 @@ enum Attempt {
     Unknown,
 }
 
-/// Builds the object that a command writes. It contains the command's id, so that each write can be identified.
+/// Builds the object that a command writes. It contains the command's id, so that each write can be
+/// identified.
 #[must_use]
 pub(crate) fn body(key: &Key, id: CommandId) -> Body {
     let value = serde_json::json!({
@@ -50,7 +52,12 @@ pub(crate) fn body(key: &Key, id: CommandId) -> Body {
 
 impl LogClient {
     #[must_use]
-    pub(crate) fn new(node: Node, world: &World, endpoints: &LogEndpoints, recorder: &Recorder) -> Self {
+    pub(crate) fn new(
+        node: Node,
+        world: &World,
+        endpoints: &LogEndpoints,
+        recorder: &Recorder,
+    ) -> Self {
         let random = world.stream(&format!("log client {}", node.0));
         let (world, endpoints, recorder) = (world.clone(), endpoints.clone(), recorder.clone());
         Self { node, world, endpoints, recorder, random, known: BTreeMap::new() }
@@ -72,7 +79,13 @@ impl LogClient {
         let begin = self.world.time();
         let number = self.recorder.with(|history| {
             let operation = operation.clone();
-            history.calls.push(LogCall { client: self.node, begin, end: None, operation, result: LogResult::Unknown });
+            history.calls.push(LogCall {
+                client: self.node,
+                begin,
+                end: None,
+                operation,
+                result: LogResult::Unknown,
+            });
             history.calls.len() - 1
         });
         let mut uncertain = false;
@@ -89,7 +102,10 @@ impl LogClient {
             let pause = self.random.around(20_000 << attempt.min(6));
             rt::sleep(Duration::from_micros(pause)).await;
         }
-        if matches!(result, LogResult::Unknown) && !uncertain && matches!(operation, LogOperation::Write(_)) {
+        if matches!(result, LogResult::Unknown)
+            && !uncertain
+            && matches!(operation, LogOperation::Write(_))
+        {
             result = LogResult::NotDone;
         }
         self.remember(&operation, &result);
@@ -111,11 +127,13 @@ impl LogClient {
             LogOperation::Read(key) => LogRequest::Read(key.clone()),
         };
         match self.endpoints.send(self.node, to, request, timeout).await {
-            Some(Ok(LogResponse::Submitted(Ok(outcome)))) => Attempt::Answered(LogResult::Outcome(outcome)),
-            Some(Ok(LogResponse::Read(Some(found)))) => Attempt::Answered(LogResult::Read(found)),
-            Some(Ok(LogResponse::Submitted(Err(SubmitError::Unavailable(_) | SubmitError::TooLarge(_))))) => {
-                Attempt::NotDone
+            Some(Ok(LogResponse::Submitted(Ok(outcome)))) => {
+                Attempt::Answered(LogResult::Outcome(outcome))
             }
+            Some(Ok(LogResponse::Read(Some(found)))) => Attempt::Answered(LogResult::Read(found)),
+            Some(Ok(LogResponse::Submitted(Err(
+                SubmitError::Unavailable(_) | SubmitError::TooLarge(_),
+            )))) => Attempt::NotDone,
             Some(Err(TransportError::Unreachable(_))) => Attempt::NotDone,
             _ => Attempt::Unknown,
         }
@@ -129,7 +147,8 @@ impl LogClient {
             (LogOperation::Write(command), LogResult::Outcome(Outcome::Done { first, .. })) => {
                 for (write, revision) in command.writes.iter().zip(first.0..) {
                     let there = matches!(write.change, Change::Put(_));
-                    self.known.insert(write.key.clone(), Some(Revision(revision)).filter(|_| there));
+                    self.known
+                        .insert(write.key.clone(), Some(Revision(revision)).filter(|_| there));
                 }
             }
             // The known revisions may be stale.

@@ -1,5 +1,5 @@
-//! Gives simulated clients direct access to a member's log, without the API server. Requests and responses cross the
-//! simulated network, and an endpoint stops with its member.
+//! Gives simulated clients direct access to a member's log, without the API server. Requests and
+//! responses cross the simulated network, and an endpoint stops with its member.
 use crate::adapters::network::{Inbox, Message, Network};
 use crate::evidence::log_calls::ReadResult;
 use crate::world::World;
@@ -75,23 +75,29 @@ impl LogEndpoints {
     ) -> Option<Result<LogResponse, TransportError>> {
         let endpoints = self.clone();
         let fingerprint = match &request {
-            LogRequest::Submit(command) => u64::try_from(command.id.0 & u128::from(u64::MAX)).unwrap_or(0),
+            LogRequest::Submit(command) => {
+                u64::try_from(command.id.0 & u128::from(u64::MAX)).unwrap_or(0)
+            }
             LogRequest::Read(_) => 1,
             LogRequest::Watch { from, .. } => from.0,
         };
-        let call = self.network.exchange((from, to), fingerprint, request, move || endpoints.lock().get(&to).cloned());
+        let call = self
+            .network
+            .exchange((from, to), fingerprint, request, move || endpoints.lock().get(&to).cloned());
         rt::timeout(timeout, call).await
     }
 
     async fn serve(&self, node: Node, member: &Member, request: LogRequest) -> LogResponse {
         match request {
             LogRequest::Submit(command) => LogResponse::Submitted(member.submit(command).await),
-            LogRequest::Read(key) => LogResponse::Read(member.linearizable().await.ok().map(|view| ReadResult {
-                index: view.index(),
-                revision: view.revision(),
-                hash: view.hash(),
-                object: view.get_key(&key).cloned(),
-            })),
+            LogRequest::Read(key) => {
+                LogResponse::Read(member.linearizable().await.ok().map(|view| ReadResult {
+                    index: view.index(),
+                    revision: view.revision(),
+                    hash: view.hash(),
+                    object: view.get_key(&key).cloned(),
+                }))
+            }
             LogRequest::Watch { interest, from, feed } => {
                 LogResponse::Watching(self.watch(node, member, interest, from, feed))
             }
@@ -109,11 +115,13 @@ impl LogEndpoints {
         let mut watch = member.watch(interest, from).map_err(|behind| format!("{behind:?}"))?;
         let (out, mut stream) = mpsc::unbounded_channel::<Batch>();
         let network = self.network.clone();
-        // The stream is ordered, and a lost batch breaks it. It belongs to the network, and ends when either side
-        // closes.
+        // The stream is ordered, and a lost batch breaks it. It belongs to the network, and ends
+        // when either side closes.
         self.world.spawn_on(Node::default(), "stream", async move {
             while let Some(batch) = stream.recv().await {
-                if !network.transmit(node, Node::default(), batch.through.0).await || feed.send(batch).is_err() {
+                if !network.transmit(node, Node::default(), batch.through.0).await
+                    || feed.send(batch).is_err()
+                {
                     break;
                 }
             }

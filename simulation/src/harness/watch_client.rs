@@ -1,5 +1,5 @@
-//! An API client that lists and then watches, and resumes on any member after a disconnect. It records the events that
-//! it receives.
+//! An API client that lists and then watches, and resumes on any member after a disconnect. It
+//! records the events that it receives.
 use super::api_client::{ApiClient, ApiResponse};
 use crate::evidence::{ApiWatch, ApiWatches, ReceivedEvent};
 use serde_json::Value;
@@ -35,10 +35,17 @@ impl ApiWatcher {
                 continue;
             };
             let (resource, label) = (self.resource, self.label);
-            let number =
-                self.watches.begin(ApiWatch { resource, label, from, seen: Vec::new(), ..ApiWatch::default() });
+            let number = self.watches.begin(ApiWatch {
+                resource,
+                label,
+                from,
+                seen: Vec::new(),
+                ..ApiWatch::default()
+            });
             let mut at = from;
-            while follow(&mut self.client, &self.watches, (number, self.path, label), &mut at, None).await {
+            while follow(&mut self.client, &self.watches, (number, self.path, label), &mut at, None)
+                .await
+            {
                 rt::sleep(RETRY_DELAY).await;
             }
         }
@@ -46,13 +53,16 @@ impl ApiWatcher {
 
     async fn list(&mut self) -> Option<u64> {
         match self.client.ask("GET", self.path, Value::Null).await {
-            ApiResponse::Answer(200, list) => list["metadata"]["resourceVersion"].as_str()?.parse().ok(),
+            ApiResponse::Answer(200, list) => {
+                list["metadata"]["resourceVersion"].as_str()?.parse().ok()
+            }
             _ => None,
         }
     }
 }
 
-/// Watches over one connection, for `seconds` or until it breaks. Returns false if the revision has expired.
+/// Watches over one connection, for `seconds` or until it breaks. Returns false if the revision has
+/// expired.
 pub(crate) async fn follow(
     client: &mut ApiClient,
     watches: &ApiWatches,
@@ -60,9 +70,11 @@ pub(crate) async fn follow(
     at: &mut u64,
     seconds: Option<u64>,
 ) -> bool {
-    let selector = label.map(|(name, value)| format!("&labelSelector={name}%3D{value}")).unwrap_or_default();
+    let selector =
+        label.map(|(name, value)| format!("&labelSelector={name}%3D{value}")).unwrap_or_default();
     let seconds = seconds.map(|seconds| format!("&timeoutSeconds={seconds}")).unwrap_or_default();
-    let path = format!("{path}?watch=1&allowWatchBookmarks=true&resourceVersion={at}{selector}{seconds}");
+    let path =
+        format!("{path}?watch=1&allowWatchBookmarks=true&resourceVersion={at}{selector}{seconds}");
     let Some((200, mut receiver)) = client.stream(&path).await else { return true };
     watches.with(|all| all[number].connections += 1);
     let mut text = Vec::new();
@@ -82,7 +94,8 @@ pub(crate) async fn follow(
             let revision: u64 = word(&meta["resourceVersion"]).parse().unwrap_or(0);
             *at = revision.max(*at);
             if event["type"] != "BOOKMARK" {
-                let seen = ReceivedEvent { what: word(&event["type"]), uid: word(&meta["uid"]), revision };
+                let seen =
+                    ReceivedEvent { what: word(&event["type"]), uid: word(&meta["uid"]), revision };
                 watches.with(|all| all[number].seen.push(seen));
             }
         }

@@ -29,17 +29,28 @@ impl LogBuilder {
             let text = |member: &str| value["metadata"][member].as_str().unwrap_or_default();
             let key = Key::new(resource, text("namespace"), text("name"));
             let change = Change::Put(api::kinds::body(resource, &value).expect("a body"));
-            let condition = if self.there.insert(key.clone()) { Condition::Absent } else { Condition::Exists };
+            let condition =
+                if self.there.insert(key.clone()) { Condition::Absent } else { Condition::Exists };
             writes.push(Write { key, condition, change });
         }
         self.write(actor, behind, writes);
         self
     }
 
-    pub(super) fn delete(mut self, actor: &str, resource: &str, namespace: &str, name: &str) -> Self {
+    pub(super) fn delete(
+        mut self,
+        actor: &str,
+        resource: &str,
+        namespace: &str,
+        name: &str,
+    ) -> Self {
         let key = Key::new(resource, namespace, name);
         self.there.remove(&key);
-        self.write(actor, 0, vec![Write { key, condition: Condition::Exists, change: Change::Delete }]);
+        self.write(
+            actor,
+            0,
+            vec![Write { key, condition: Condition::Exists, change: Change::Delete }],
+        );
         self
     }
 
@@ -70,8 +81,12 @@ impl LogBuilder {
 /// Builds a pod that requests `millis` millicores. It is bound unless `node` is empty.
 pub(super) fn pod(name: &str, node: &str, millis: u64) -> Value {
     let requests = json!({"cpu": format!("{millis}m")});
-    let mut pod = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"namespace": "d", "name": name},
-        "spec": {"containers": [{"name": "c", "resources": {"requests": requests}}]}, "status": {"phase": "Pending"}});
+    let mut pod = json!({
+        "apiVersion": "v1", "kind": "Pod",
+        "metadata": {"namespace": "d", "name": name},
+        "spec": {"containers": [{"name": "c", "resources": {"requests": requests}}]},
+        "status": {"phase": "Pending"},
+    });
     if !node.is_empty() {
         pod["spec"]["nodeName"] = node.into();
     }

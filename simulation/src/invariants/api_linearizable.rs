@@ -1,5 +1,5 @@
-//! API responses are linearizable in the order of the log (Herlihy and Wing, 1990). Revisions give the order, so no
-//! search is needed.
+//! API responses are linearizable in the order of the log (Herlihy and Wing, 1990). Revisions give
+//! the order, so no search is needed.
 //!
 //! - After a response with some revision, no later request sees an older state.
 //! - Every returned object version exists in the log.
@@ -21,11 +21,15 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
     if sightings.is_empty() {
         return check_calls(api_calls, reference, bounds(api_calls, reference).into_iter());
     }
-    check_calls(api_calls, reference, sightings.iter().map(|sighting| (sighting.time, sighting.revision.0)))
+    check_calls(
+        api_calls,
+        reference,
+        sightings.iter().map(|sighting| (sighting.time, sighting.revision.0)),
+    )
 }
 
-/// Derives upper bounds for the revision over time, for runs in which members cannot be observed. Before a list began,
-/// the revision was at most the one that the list returned.
+/// Derives upper bounds for the revision over time, for runs in which members cannot be observed.
+/// Before a list began, the revision was at most the one that the list returned.
 fn bounds(api_calls: &[ApiCall], reference: &Reference) -> Vec<(Nanos, u64)> {
     let lists = api_calls.iter().filter(|one| {
         let first_page = one.code == 200 && one.method == "GET" && !one.path.contains("continue=");
@@ -43,7 +47,8 @@ fn bounds(api_calls: &[ApiCall], reference: &Reference) -> Vec<(Nanos, u64)> {
     bounds
 }
 
-/// Checks API calls against the fold of the log. `shown` gives the times at which revisions were visible, in any order.
+/// Checks API calls against the fold of the log. `shown` gives the times at which revisions were
+/// visible, in any order.
 ///
 /// # Errors
 /// Describes the first call that is not linearizable.
@@ -52,16 +57,19 @@ pub fn check_calls(
     reference: &Reference,
     shown: impl Iterator<Item = (Nanos, u64)>,
 ) -> Result<(), String> {
-    let returned = RevisionTimeline::new(api_calls.iter().map(|one| (one.end, revision(&one.answer))));
+    let returned =
+        RevisionTimeline::new(api_calls.iter().map(|one| (one.end, revision(&one.answer))));
     let there = RevisionTimeline::new(shown);
     let past = ObjectVersions::new(reference);
     let pages: BTreeMap<&str, u64> = api_calls.iter().filter_map(next_page).collect();
     let mut made = BTreeSet::new();
     for one in api_calls {
         let within = (returned.before(one.begin), there.before(one.end + 1));
-        let wrong = |reason: String| format!("{} {} returned {}: {reason}", one.method, one.path, one.code);
+        let wrong =
+            |reason: String| format!("{} {} returned {}: {reason}", one.method, one.path, one.code);
         past.check_call(one, within).map_err(wrong)?;
-        if let Some(first) = continued(&one.path).and_then(|token| pages.get(token)).filter(|_| one.code == 200)
+        if let Some(first) =
+            continued(&one.path).and_then(|token| pages.get(token)).filter(|_| one.code == 200)
             && *first != revision(&one.answer)
         {
             return Err(wrong(format!(
@@ -70,7 +78,11 @@ pub fn check_calls(
             )));
         }
         let uid = one.answer["metadata"]["uid"].as_str();
-        if one.method == "POST" && one.code == 201 && !dry(&one.path) && uid.is_some_and(|uid| !made.insert(uid)) {
+        if one.method == "POST"
+            && one.code == 201
+            && !dry(&one.path)
+            && uid.is_some_and(|uid| !made.insert(uid))
+        {
             return Err(wrong(format!("the uid {uid:?} was reported as created twice")));
         }
     }
@@ -100,7 +112,8 @@ fn dry(path: &str) -> bool {
 /// Returns the revision of a request with `resourceVersionMatch=Exact`.
 fn exactly(path: &str) -> Option<u64> {
     let mut parts = path.split(['?', '&']);
-    let then = parts.clone().find_map(|part| part.strip_prefix("resourceVersion="))?.parse().ok()?;
+    let then =
+        parts.clone().find_map(|part| part.strip_prefix("resourceVersion="))?.parse().ok()?;
     parts.any(|part| part == "resourceVersionMatch=Exact").then_some(then)
 }
 
@@ -147,7 +160,8 @@ impl<'a> ObjectVersions<'a> {
         Self { all, entries }
     }
 
-    /// Rounds `then` up to the last revision of its entry, because an entry becomes visible atomically.
+    /// Rounds `then` up to the last revision of its entry, because an entry becomes visible
+    /// atomically.
     fn end_of_entry(&self, then: u64) -> u64 {
         let at = self.entries.partition_point(|last| *last < then);
         self.entries.get(at).copied().unwrap_or(then)
@@ -163,7 +177,8 @@ impl<'a> ObjectVersions<'a> {
                 Ok(())
             };
         }
-        // A successful dry run returns an object that was never stored. Its errors are still checked.
+        // A successful dry run returns an object that was never stored. Its errors are still
+        // checked.
         if dry(&one.path) && one.code < 300 {
             return Ok(());
         }
@@ -179,7 +194,8 @@ impl<'a> ObjectVersions<'a> {
             {
                 Ok(())
             }
-            (PathTarget::One(key), "GET", 200) | (PathTarget::One(key), "PUT" | "PATCH", 200 | 201) => {
+            (PathTarget::One(key), "GET", 200)
+            | (PathTarget::One(key), "PUT" | "PATCH", 200 | 201) => {
                 self.version(&key, &one.answer, within)
             }
             (PathTarget::One(key), "GET", 404) => {
@@ -218,24 +234,37 @@ impl<'a> ObjectVersions<'a> {
         let versions = self.of(key);
         let first = versions.partition_point(|(from, _)| *from <= floor);
         let before = first.checked_sub(1).map(|at| &**versions[at].1);
-        let later = versions[first..].iter().take_while(|(from, _)| *from <= ceiling).map(|(_, event)| Some(&***event));
+        let later = versions[first..]
+            .iter()
+            .take_while(|(from, _)| *from <= ceiling)
+            .map(|(_, event)| Some(&***event));
         if std::iter::once(before).chain(later).any(predicate) {
             return Ok(());
         }
-        Err(format!("{key} was never {word} between revision {floor}, which a client had seen, and {ceiling}"))
+        Err(format!(
+            "{key} was never {word} between revision {floor}, which a client had seen, and \
+             {ceiling}"
+        ))
     }
 
     /// Whether this write removed the last finalizer of a terminating object. As in Kubernetes
-    /// (`deleteWithoutFinalizers`), the response then has the new content under the previous revision.
+    /// (`deleteWithoutFinalizers`), the response then has the new content under the previous
+    /// revision.
     fn removed_last_finalizer(&self, key: &Key, answer: &Value, ceiling: u64) -> bool {
         let meta = &answer["metadata"];
-        let last = meta["finalizers"].as_array().is_none_or(Vec::is_empty) && !meta["deletionTimestamp"].is_null();
+        let last = meta["finalizers"].as_array().is_none_or(Vec::is_empty)
+            && !meta["deletionTimestamp"].is_null();
         let next = self.of(key).iter().find(|(from, _)| *from > revision(answer));
         last && next.is_some_and(|(from, event)| deleted(event) && *from <= ceiling)
     }
 
     /// Checks that the returned version exists and was current at some revision in the range.
-    fn version(&self, key: &Key, answer: &Value, (floor, ceiling): (u64, u64)) -> Result<(), String> {
+    fn version(
+        &self,
+        key: &Key,
+        answer: &Value,
+        (floor, ceiling): (u64, u64),
+    ) -> Result<(), String> {
         let at = revision(answer);
         let versions = self.of(key);
         let Ok(found) = versions.binary_search_by_key(&at, |(from, _)| *from) else {
@@ -243,12 +272,15 @@ impl<'a> ObjectVersions<'a> {
         };
         check_object(answer, versions[found].1)?;
         if at > ceiling {
-            return Err(format!("revision {at} of {key} did not exist yet: {ceiling} was the newest"));
+            return Err(format!(
+                "revision {at} of {key} did not exist yet: {ceiling} was the newest"
+            ));
         }
         match versions.get(found + 1) {
-            Some((next, _)) if *next <= floor => {
-                Err(format!("revision {at} of {key} was replaced at {next}, and a client had already seen {floor}"))
-            }
+            Some((next, _)) if *next <= floor => Err(format!(
+                "revision {at} of {key} was replaced at {next}, and a client had already seen \
+                 {floor}"
+            )),
             _ => Ok(()),
         }
     }
@@ -283,8 +315,10 @@ impl<'a> ObjectVersions<'a> {
         if page || ["limit=", "Selector="].iter().any(|part| one.path.contains(part)) {
             return Ok(());
         }
-        let here =
-            |key: &&&Key| &*key.resource == resource && namespace.is_none_or(|namespace| &*key.namespace == namespace);
+        let here = |key: &&&Key| {
+            &*key.resource == resource
+                && namespace.is_none_or(|namespace| &*key.namespace == namespace)
+        };
         let wanted = self.all.keys().filter(here).filter(|key| self.at(key, at).is_some()).count();
         if wanted == items.len() {
             Ok(())
@@ -312,9 +346,10 @@ fn check_object(answer: &Value, event: &WatchEvent) -> Result<(), String> {
     let uid = answer["metadata"]["uid"] == event.object.uid.to_string().as_str();
     match differs {
         None if uid => Ok(()),
-        None => {
-            Err(format!("{} has uid {}, the log {}", event.object.key, answer["metadata"]["uid"], event.object.uid))
-        }
+        None => Err(format!(
+            "{} has uid {}, the log {}",
+            event.object.key, answer["metadata"]["uid"], event.object.uid
+        )),
         Some(part) => Err(format!(
             "{} of {} at {} is {}, in the log {}",
             part, event.object.key, event.revision.0, answer[part], truth[part]
@@ -332,12 +367,17 @@ mod tests {
     const ALL: &str = "/api/v1/namespaces/d/configmaps";
 
     fn map(value: &str) -> Value {
-        json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"namespace": "d", "name": "m"}, "data": {"k": value}})
+        json!({
+            "apiVersion": "v1", "kind": "ConfigMap",
+            "metadata": {"namespace": "d", "name": "m"},
+            "data": {"k": value},
+        })
     }
 
     /// A ConfigMap that is created at revision 1, updated at 2 and deleted at 3.
     fn reference() -> Reference {
-        let builder = LogBuilder::default().put("a", "configmaps", map("1")).put("a", "configmaps", map("2"));
+        let builder =
+            LogBuilder::default().put("a", "configmaps", map("1")).put("a", "configmaps", map("2"));
         builder.delete("a", "configmaps", "d", "m").build().members.reference
     }
 
@@ -377,7 +417,13 @@ mod tests {
         let mut tried = version(1);
         tried["metadata"]["resourceVersion"] = "".into();
         let dry = format!("{ALL}?dryRun=All");
-        assert_eq!(checked(&[call(1, "POST", &dry, 201, tried.clone()), call(2, "POST", &dry, 201, tried)]), Ok(()));
+        assert_eq!(
+            checked(&[
+                call(1, "POST", &dry, 201, tried.clone()),
+                call(2, "POST", &dry, 201, tried)
+            ]),
+            Ok(())
+        );
     }
 
     #[test]
@@ -388,21 +434,34 @@ mod tests {
         last["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z".into();
         assert_eq!(checked(&[call(1, "PUT", ONE, 200, last.clone())]), Ok(()));
         last["metadata"]["resourceVersion"] = "1".into();
-        assert!(checked(&[call(1, "PUT", ONE, 200, last)]).is_err(), "another update came before the deletion");
+        assert!(
+            checked(&[call(1, "PUT", ONE, 200, last)]).is_err(),
+            "another update came before the deletion"
+        );
     }
 
     #[test]
     fn without_a_look_into_the_members_a_later_list_bounds_what_was_there() {
-        let list = |revision: &str, items: Value| json!({"metadata": {"resourceVersion": revision}, "items": items});
+        let list = |revision: &str, items: Value| {
+            json!({
+                "metadata": {"resourceVersion": revision},
+                "items": items,
+            })
+        };
         let early = call(1, "GET", ALL, 200, list("1", json!([version(1)])));
-        let mut evidence =
-            Evidence { api_calls: vec![early, call(2, "GET", ONE, 200, version(2))], ..Evidence::default() };
+        let mut evidence = Evidence {
+            api_calls: vec![early, call(2, "GET", ONE, 200, version(2))],
+            ..Evidence::default()
+        };
         evidence.members.reference = reference();
         assert_eq!(check(&evidence), Ok(()));
         // The list now begins after the read of revision 2, but returns revision 1.
         evidence.api_calls[1].begin = 3;
         evidence.api_calls[1].end = 8;
-        assert!(check(&evidence).is_err_and(|found| found.contains("expected 2")), "the list is stale");
+        assert!(
+            check(&evidence).is_err_and(|found| found.contains("expected 2")),
+            "the list is stale"
+        );
         evidence.api_calls.truncate(1);
         evidence.api_calls.push(call(0, "GET", ONE, 404, json!({})));
         assert_eq!(check(&evidence), Ok(()), "the object was not created yet");
@@ -421,24 +480,39 @@ mod tests {
             assert!(found.contains(word), "{word}: {found}");
         };
         // One client sees revision 2, and a later one sees revision 1.
-        broken(&[call(1, "PUT", ONE, 200, version(2)), call(2, "GET", ONE, 200, version(1))], "replaced at 2");
+        broken(
+            &[call(1, "PUT", ONE, 200, version(2)), call(2, "GET", ONE, 200, version(1))],
+            "replaced at 2",
+        );
         let mut invented = version(2);
         invented["data"]["k"] = "3".into();
         broken(&[call(1, "GET", ONE, 200, invented)], "in the log");
         let mut unheard = version(2);
         unheard["metadata"]["resourceVersion"] = "9".into();
         broken(&[call(1, "GET", ONE, 200, unheard)], "never was a version 9");
-        let list = |revision: &str, items: Value| json!({"metadata": {"resourceVersion": revision}, "items": items});
+        let list = |revision: &str, items: Value| {
+            json!({
+                "metadata": {"resourceVersion": revision},
+                "items": items,
+            })
+        };
         broken(&[call(1, "GET", ALL, 200, list("2", json!([])))], "0 of 1");
         broken(&[call(1, "GET", ALL, 200, list("2", json!([version(1)])))], "at 2 there is");
         broken(
-            &[call(1, "PUT", ONE, 200, version(2)), call(2, "GET", ALL, 200, list("1", json!([version(1)])))],
+            &[
+                call(1, "PUT", ONE, 200, version(2)),
+                call(2, "GET", ALL, 200, list("1", json!([version(1)]))),
+            ],
             "expected 2",
         );
         let exists = json!({"reason": "AlreadyExists"});
         let later = json!({"metadata": {"resourceVersion": "3"}, "items": []});
-        broken(&[call(1, "GET", ALL, 200, later), call(2, "POST", ALL, 409, exists)], "never there");
-        let first = json!({"metadata": {"resourceVersion": "1", "continue": "T"}, "items": [version(1)]});
+        broken(
+            &[call(1, "GET", ALL, 200, later), call(2, "POST", ALL, 409, exists)],
+            "never there",
+        );
+        let first =
+            json!({"metadata": {"resourceVersion": "1", "continue": "T"}, "items": [version(1)]});
         let limited = format!("{ALL}?limit=1");
         broken(
             &[
@@ -452,6 +526,9 @@ mod tests {
         broken(&[call(1, "GET", &then, 200, list("1", json!([])))], "0 of 1");
         let exact = format!("{ALL}?resourceVersion=1&resourceVersionMatch=Exact");
         broken(&[call(1, "GET", &exact, 200, list("2", json!([version(2)])))], "expected 1 to 1");
-        broken(&[call(1, "POST", ALL, 201, version(1)), call(1, "POST", ALL, 201, version(1))], "created twice");
+        broken(
+            &[call(1, "POST", ALL, 201, version(1)), call(1, "POST", ALL, 201, version(1))],
+            "created twice",
+        );
     }
 }

@@ -1,5 +1,5 @@
-//! An API watch receives every matching event after its `resourceVersion` exactly once and in order. It may get 410
-//! Gone only if a member has short log retention.
+//! An API watch receives every matching event after its `resourceVersion` exactly once and in
+//! order. It may get 410 Gone only if a member has short log retention.
 use crate::evidence::{ApiWatch, Evidence, ReceivedEvent};
 use model::object::Object;
 use model::watch_event::{EventType, WatchEvent};
@@ -9,9 +9,15 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
 }
 
 fn check_watch(evidence: &Evidence, watched: &ApiWatch) -> Result<(), String> {
-    let subject = format!("the watch of {} {:?} after revision {}", watched.resource, watched.label, watched.from);
-    let events = evidence.members.reference.events.iter().filter(|event| event.revision.0 > watched.from);
-    let within = |event: &&std::sync::Arc<WatchEvent>| watched.left.is_none_or(|left| event.revision.0 <= left);
+    let subject = format!(
+        "the watch of {} {:?} after revision {}",
+        watched.resource, watched.label, watched.from
+    );
+    let events =
+        evidence.members.reference.events.iter().filter(|event| event.revision.0 > watched.from);
+    let within = |event: &&std::sync::Arc<WatchEvent>| {
+        watched.left.is_none_or(|left| event.revision.0 <= left)
+    };
     let mut wanted = events.filter(within).filter_map(|event| expected_event(event, watched));
     for seen in &watched.seen {
         match wanted.next() {
@@ -21,8 +27,13 @@ fn check_watch(evidence: &Evidence, watched: &ApiWatch) -> Result<(), String> {
     }
     match wanted.next() {
         _ if watched.expired && evidence.watches_may_expire => Ok(()),
-        _ if watched.expired => Err(format!("{subject} got status 410, although all members keep the whole log")),
-        Some(missed) => Err(format!("{subject} did not receive {missed:?}, after {} events", watched.seen.len())),
+        _ if watched.expired => {
+            Err(format!("{subject} got status 410, although all members keep the whole log"))
+        }
+        Some(missed) => Err(format!(
+            "{subject} did not receive {missed:?}, after {} events",
+            watched.seen.len()
+        )),
         None => Ok(()),
     }
 }
@@ -35,7 +46,9 @@ fn expected_event(event: &WatchEvent, watched: &ApiWatch) -> Option<ReceivedEven
     if watched.namespace.is_some_and(|namespace| *event.object.key.namespace != *namespace) {
         return None;
     }
-    let selects = |object: &Object| watched.label.is_none_or(|(name, value)| object.facet.label(name) == Some(value));
+    let selects = |object: &Object| {
+        watched.label.is_none_or(|(name, value)| object.facet.label(name) == Some(value))
+    };
     let (was, is) = (event.before.as_deref().is_some_and(selects), selects(&event.object));
     let what = match event.event_type {
         EventType::Added if is => "ADDED",
@@ -45,7 +58,11 @@ fn expected_event(event: &WatchEvent, watched: &ApiWatch) -> Option<ReceivedEven
         EventType::Deleted if is => "DELETED",
         _ => return None,
     };
-    Some(ReceivedEvent { what: what.into(), uid: event.object.uid.to_string(), revision: event.revision.0 })
+    Some(ReceivedEvent {
+        what: what.into(),
+        uid: event.object.uid.to_string(),
+        revision: event.revision.0,
+    })
 }
 
 #[cfg(test)]
@@ -55,8 +72,10 @@ mod tests {
 
     #[test]
     fn violations_are_found() {
-        let mut evidence =
-            LogBuilder::default().put("a", "pods", pod("p", "", 1)).put("s", "pods", pod("p", "n1", 1)).build();
+        let mut evidence = LogBuilder::default()
+            .put("a", "pods", pod("p", "", 1))
+            .put("s", "pods", pod("p", "n1", 1))
+            .build();
         let expected_event = |evidence: &Evidence, watched: &ApiWatch| {
             evidence
                 .members
@@ -68,7 +87,10 @@ mod tests {
         };
         let mut watched = ApiWatch { resource: "pods", connections: 1, ..ApiWatch::default() };
         watched.seen = expected_event(&evidence, &watched);
-        assert_eq!(watched.seen.iter().map(|seen| seen.what.as_str()).collect::<Vec<_>>(), ["ADDED", "MODIFIED"]);
+        assert_eq!(
+            watched.seen.iter().map(|seen| seen.what.as_str()).collect::<Vec<_>>(),
+            ["ADDED", "MODIFIED"]
+        );
         evidence.watches = vec![watched.clone()];
         assert_eq!(check(&evidence), Ok(()));
         evidence.watches[0].seen.swap(0, 1);

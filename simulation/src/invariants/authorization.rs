@@ -1,7 +1,8 @@
 //! Every successful read and write was allowed by RBAC.
 //!
-//! The note of a client's command names the rule that allowed it. A user outside `system:masters` needs a Role in the
-//! namespace. This check evaluates Roles independently of the production code, and trusts cluster-wide bindings.
+//! The note of a client's command names the rule that allowed it. A user outside `system:masters`
+//! needs a Role in the namespace. This check evaluates Roles independently of the production code,
+//! and trusts cluster-wide bindings.
 use crate::evidence::Evidence;
 use crate::evidence::api_calls::{ApiCall, PathTarget, parse_path};
 use crate::evidence::commands::AppliedCommand;
@@ -14,7 +15,8 @@ const MASTERS: &str = "a member of system:masters";
 const NODE: &str = "a node and what its pods need";
 const MAPS: &str = "configmaps";
 
-/// The union of all versions of Roles and RoleBindings, because a member may authorize on a stale view.
+/// The union of all versions of Roles and RoleBindings, because a member may authorize on a stale
+/// view.
 #[derive(Default)]
 struct Permissions {
     /// Resources by namespace and role.
@@ -40,7 +42,9 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
 fn check_call(one: &ApiCall) -> Result<(), String> {
     let own = match parse_path(&one.path) {
         PathTarget::One(key) => *key.resource == *MAPS && *key.namespace == *VERBS_NAMESPACE,
-        PathTarget::All { resource, namespace } => resource == MAPS && namespace.as_deref() == Some(VERBS_NAMESPACE),
+        PathTarget::All { resource, namespace } => {
+            resource == MAPS && namespace.as_deref() == Some(VERBS_NAMESPACE)
+        }
         PathTarget::Other => false,
     };
     // A restricted user may not impersonate, so every such request must fail.
@@ -59,33 +63,48 @@ impl Permissions {
             return Ok(());
         }
         let first = command.changes.first();
-        let (at, what) = first.map_or((0, String::new()), |event| (event.revision.0, event.object.key.to_string()));
-        let wrong = |reason: &str| Err(format!("{} wrote {what} at revision {at}: {reason}", command.actor));
+        let (at, what) = first
+            .map_or((0, String::new()), |event| (event.revision.0, event.object.key.to_string()));
+        let wrong = |reason: &str| {
+            Err(format!("{} wrote {what} at revision {at}: {reason}", command.actor))
+        };
         let rule = note["rule"].as_str().unwrap_or_default();
         let bound = self.bound.get(&*command.actor);
         if rule.is_empty() {
             return wrong("no rule allowed it");
         }
-        if rule == MASTERS && bound.is_none() || rule == NODE || rule.contains("ClusterRoleBinding") {
+        if rule == MASTERS && bound.is_none() || rule == NODE || rule.contains("ClusterRoleBinding")
+        {
             return Ok(());
         }
         let within = |(namespace, role): &(String, String)| {
             let resources = self.roles.get(&(namespace.clone(), role.clone()));
-            let has = |resource: &str| resources.is_some_and(|all| all.contains(resource) || all.contains("*"));
+            let has = |resource: &str| {
+                resources.is_some_and(|all| all.contains(resource) || all.contains("*"))
+            };
             command.changes.iter().all(|event| *event.object.key.namespace == **namespace)
                 && command.changes.iter().any(|event| has(plural(&event.object.key.resource)))
         };
         if command.changes.is_empty() || bound.is_some_and(|bound| bound.iter().any(within)) {
             return Ok(());
         }
-        wrong(&format!("their roles are {:?}, but the note names the rule {rule:?}", bound.unwrap_or(&BTreeSet::new())))
+        wrong(&format!(
+            "their roles are {:?}, but the note names the rule {rule:?}",
+            bound.unwrap_or(&BTreeSet::new())
+        ))
     }
 
     fn fold(&mut self, event: &WatchEvent) {
         let key = &event.object.key;
         let place = |name: &str| (key.namespace.to_string(), name.to_owned());
         let texts = |value: &Value| -> Vec<String> {
-            value.as_array().into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect()
+            value
+                .as_array()
+                .into_iter()
+                .flatten()
+                .filter_map(Value::as_str)
+                .map(str::to_owned)
+                .collect()
         };
         match &*key.resource {
             "roles.rbac.authorization.k8s.io" => {
@@ -104,7 +123,9 @@ impl Permissions {
                     let text = |member: &str| subject[member].as_str().unwrap_or_default();
                     let name = match text("kind") {
                         "User" => text("name").to_owned(),
-                        "ServiceAccount" => format!("system:serviceaccount:{}:{}", text("namespace"), text("name")),
+                        "ServiceAccount" => {
+                            format!("system:serviceaccount:{}:{}", text("namespace"), text("name"))
+                        }
                         _ => continue,
                     };
                     self.bound.entry(name).or_default().insert(role.clone());
@@ -126,15 +147,23 @@ mod tests {
     use serde_json::json;
 
     fn map(namespace: &str) -> Value {
-        json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"namespace": namespace, "name": "m"}})
+        json!({
+            "apiVersion": "v1", "kind": "ConfigMap",
+            "metadata": {"namespace": namespace, "name": "m"},
+        })
     }
 
     fn builder() -> LogBuilder {
         let meta = json!({"namespace": VERBS_NAMESPACE, "name": "r"});
-        let role = json!({"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "Role", "metadata": meta,
-            "rules": [{"apiGroups": [""], "resources": [MAPS], "verbs": ["*"]}]});
-        let binding = json!({"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "RoleBinding", "metadata": meta,
-            "roleRef": {"kind": "Role", "name": "r"}, "subjects": [{"kind": "User", "name": "bob"}]});
+        let role = json!({
+            "apiVersion": "rbac.authorization.k8s.io/v1", "kind": "Role", "metadata": meta,
+            "rules": [{"apiGroups": [""], "resources": [MAPS], "verbs": ["*"]}],
+        });
+        let binding = json!({
+            "apiVersion": "rbac.authorization.k8s.io/v1", "kind": "RoleBinding", "metadata": meta,
+            "roleRef": {"kind": "Role", "name": "r"},
+            "subjects": [{"kind": "User", "name": "bob"}],
+        });
         LogBuilder::default().put("simulated", "roles.rbac.authorization.k8s.io", role).put(
             "simulated",
             "rolebindings.rbac.authorization.k8s.io",
@@ -162,8 +191,10 @@ mod tests {
         broken(MAPS, map("beside"), "bob", RULE, "their roles");
         broken(MAPS, map("beside"), "bob", MASTERS, "their roles");
         broken(MAPS, map(VERBS_NAMESPACE), "eve", RULE, "their roles");
-        let secret =
-            json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"namespace": VERBS_NAMESPACE, "name": "s"}});
+        let secret = json!({
+            "apiVersion": "v1", "kind": "Secret",
+            "metadata": {"namespace": VERBS_NAMESPACE, "name": "s"},
+        });
         broken("secrets", secret, "bob", RULE, "their roles");
     }
 
@@ -171,14 +202,27 @@ mod tests {
     fn answers_that_nobody_may_have_are_found() {
         let returned = |by: &str, path: &str, code| {
             let (method, path, by) = ("GET".to_owned(), path.to_owned(), by.to_owned());
-            let api_calls = vec![ApiCall { begin: 0, end: 1, method, path, name: None, by, code, answer: Value::Null }];
+            let api_calls = vec![ApiCall {
+                begin: 0,
+                end: 1,
+                method,
+                path,
+                name: None,
+                by,
+                code,
+                answer: Value::Null,
+            }];
             check(&Evidence { api_calls, ..builder().build() })
         };
-        let (own, other) = ("/api/v1/namespaces/verbs/configmaps/m", "/api/v1/namespaces/beside/configmaps");
+        let (own, other) =
+            ("/api/v1/namespaces/verbs/configmaps/m", "/api/v1/namespaces/beside/configmaps");
         assert_eq!(returned("bob", own, 200), Ok(()));
         assert_eq!(returned("bob", other, 403), Ok(()));
         assert_eq!(returned("", other, 200), Ok(()));
-        assert!(returned("bob", other, 200).is_err() && returned("bob", "/api/v1/configmaps", 200).is_err());
+        assert!(
+            returned("bob", other, 200).is_err()
+                && returned("bob", "/api/v1/configmaps", 200).is_err()
+        );
         assert!(returned("bob as simulated", own, 200).is_err());
     }
 }

@@ -1,11 +1,14 @@
-//! Within a bounded time after the last fault, there is a leader, a write succeeds, and all members are healthy and
-//! have the same state (liveness: Raft, section 5.4, and section 3.9 of the dissertation).
+//! Within a bounded time after the last fault, there is a leader, a write succeeds, and all members
+//! are healthy and have the same state (liveness: Raft, section 5.4, and section 3.9 of the
+//! dissertation).
 use crate::evidence::log::LogEvidence;
 
 pub(crate) fn check(evidence: &LogEvidence) -> Result<(), String> {
     let recovery = &evidence.recovery;
-    if let Some(unhealthy) =
-        recovery.members.iter().find_map(|after| Some((after.member, after.unhealthy_reason.as_ref()?)))
+    if let Some(unhealthy) = recovery
+        .members
+        .iter()
+        .find_map(|after| Some((after.member, after.unhealthy_reason.as_ref()?)))
     {
         return Err(format!("member {} is unhealthy: {}", unhealthy.0.0, unhealthy.1));
     }
@@ -15,7 +18,8 @@ pub(crate) fn check(evidence: &LogEvidence) -> Result<(), String> {
     if !recovery.wrote {
         return Err("no write succeeds".into());
     }
-    let states: Vec<_> = recovery.members.iter().map(|after| (after.index, after.revision, after.hash)).collect();
+    let states: Vec<_> =
+        recovery.members.iter().map(|after| (after.index, after.revision, after.hash)).collect();
     if states.windows(2).any(|pair| pair[0] != pair[1]) {
         return Err(format!("the members differ: {:?}", recovery.members));
     }

@@ -1,6 +1,7 @@
 //! A command is applied at most once, because a retry with the same `id` returns the first outcome.
 //!
-//! Each written object contains its command's id, so the check does not depend on the store's deduplication.
+//! Each written object contains its command's id, so the check does not depend on the store's
+//! deduplication.
 use crate::evidence::log::LogEvidence;
 use crate::evidence::log_calls::LogOperation;
 use model::command::Outcome;
@@ -13,7 +14,8 @@ pub(crate) fn check(evidence: &LogEvidence) -> Result<(), String> {
         LogOperation::Write(command) => Some(command),
         LogOperation::Read(_) => None,
     });
-    let keys: BTreeSet<_> = commands.flat_map(|command| &command.writes).map(|write| &write.key).collect();
+    let keys: BTreeSet<_> =
+        commands.flat_map(|command| &command.writes).map(|write| &write.key).collect();
     let events = evidence.reference.events.iter().filter(|event| keys.contains(&event.object.key));
     let mut tokens = BTreeMap::new();
     for event in events.filter(|event| event.event_type != EventType::Deleted) {
@@ -62,7 +64,10 @@ mod tests {
         assert!(check(&twice).is_err_and(|found| found.contains("at revisions 1 and 99")));
         let mut other = good;
         let places = other.reference.commands.values_mut().next().expect("a command");
-        places.push((9, Outcome::Done { first: Revision(7), last: Revision(7), objects: Vec::new() }));
+        places.push((
+            9,
+            Outcome::Done { first: Revision(7), last: Revision(7), objects: Vec::new() },
+        ));
         assert!(check(&other).is_err_and(|found| found.contains("has outcome")));
     }
 }

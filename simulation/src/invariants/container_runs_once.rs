@@ -1,4 +1,5 @@
-//! A pod runs on only one machine, and at most one instance of each of its containers runs at any time.
+//! A pod runs on only one machine, and at most one instance of each of its containers runs at any
+//! time.
 use crate::evidence::Evidence;
 use std::collections::BTreeMap;
 
@@ -8,7 +9,10 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
     for life in &evidence.lives {
         let machine = machines.entry(&*life.uid).or_insert(life.machine);
         if *machine != life.machine {
-            return Err(format!("pod {} ran on machines {} and {}", life.uid, machine.0, life.machine.0));
+            return Err(format!(
+                "pod {} ran on machines {} and {}",
+                life.uid, machine.0, life.machine.0
+            ));
         }
         lives.entry((&life.uid, &life.container)).or_default().push((life.from, life.to));
     }
@@ -16,7 +20,9 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
         spans.sort_unstable();
         for pair in spans.windows(2) {
             if pair[0].1.is_none_or(|end| end > pair[1].0) {
-                return Err(format!("container {container} of pod {uid} ran twice at once: {pair:?}"));
+                return Err(format!(
+                    "container {container} of pod {uid} ran twice at once: {pair:?}"
+                ));
             }
         }
     }
@@ -38,7 +44,8 @@ mod tests {
             from,
             to,
         };
-        let mut evidence = Evidence { lives: vec![life(1, 5, Some(9)), life(1, 9, None)], ..Evidence::default() };
+        let mut evidence =
+            Evidence { lives: vec![life(1, 5, Some(9)), life(1, 9, None)], ..Evidence::default() };
         assert_eq!(check(&evidence), Ok(()));
         evidence.lives.push(life(1, 12, None));
         assert!(check(&evidence).is_err_and(|found| found.contains("twice at once")));

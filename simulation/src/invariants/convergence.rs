@@ -1,5 +1,6 @@
-//! Within a bounded time after the last fault, the cluster reaches its desired state and all statuses match the
-//! machines. After that nothing is written, which exposes controllers that trigger themselves.
+//! Within a bounded time after the last fault, the cluster reaches its desired state and all
+//! statuses match the machines. After that nothing is written, which exposes controllers that
+//! trigger themselves.
 use crate::evidence::Evidence;
 
 pub(super) fn check(evidence: &Evidence) -> Result<(), String> {

@@ -1,8 +1,8 @@
-//! Every decision in the log is reproducible: the same controller returns the same writes for the same key and view.
-//! Explanations and forecasts depend on this.
+//! Every decision in the log is reproducible: the same controller returns the same writes for the
+//! same key and view. Explanations and forecasts depend on this.
 //!
-//! A command records only the revision that it read. Entries without writes advance the time but not the revision, so
-//! the check tries each view of that revision.
+//! A command records only the revision that it read. Entries without writes advance the time but
+//! not the revision, so the check tries each view of that revision.
 use crate::evidence::Evidence;
 use control::controller_manager::reconciler::Reconciler;
 use model::command::{Command, Write};
@@ -17,7 +17,9 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
 }
 
 fn check_with(evidence: &Evidence, reconcilers: &mut [Reconciler]) -> Result<(), String> {
-    let Some(log) = evidence.members.logs.iter().max_by_key(|log| log.records.len()) else { return Ok(()) };
+    let Some(log) = evidence.members.logs.iter().max_by_key(|log| log.records.len()) else {
+        return Ok(());
+    };
     let views = &evidence.members.reference.views;
     let mut known: BTreeMap<(u64, String), Vec<Vec<Write>>> = BTreeMap::new();
     for record in &log.records {
@@ -29,11 +31,13 @@ fn check_with(evidence: &Evidence, reconcilers: &mut [Reconciler]) -> Result<(),
                 continue;
             }
             let asked = (command.read.0, command.agent.to_string());
-            let drafts =
-                known.entry(asked).or_insert_with(|| reproduce(reconciler, &key, views, command.read, record.index));
+            let drafts = known
+                .entry(asked)
+                .or_insert_with(|| reproduce(reconciler, &key, views, command.read, record.index));
             if !drafts.contains(&command.writes) {
                 return Err(format!(
-                    "the decision {} at index {}, on revision {}, is not reproducible: {} writes to {:?}",
+                    "the decision {} at index {}, on revision {}, is not reproducible: {} writes \
+                     to {:?}",
                     command.agent,
                     record.index,
                     command.read,
@@ -47,18 +51,25 @@ fn check_with(evidence: &Evidence, reconcilers: &mut [Reconciler]) -> Result<(),
 }
 
 /// Returns the controller and key of a command, or `None` if no controller issued it.
-fn origin<'a>(command: &Command, reconcilers: &'a mut [Reconciler]) -> Option<(&'a mut Reconciler, Key)> {
+fn origin<'a>(
+    command: &Command,
+    reconcilers: &'a mut [Reconciler],
+) -> Option<(&'a mut Reconciler, Key)> {
     let (name, key) = command.agent.split_once(' ')?;
     let reconciler = reconcilers.iter_mut().find(|reconciler| reconciler.name() == name)?;
     let mut parts = key.splitn(3, '/');
     let (resource, second) = (parts.next()?, parts.next()?);
     Some((
         reconciler,
-        parts.next().map_or_else(|| Key::new(resource, "", second), |name| Key::new(resource, second, name)),
+        parts.next().map_or_else(
+            || Key::new(resource, "", second),
+            |name| Key::new(resource, second, name),
+        ),
     ))
 }
 
-/// Repeats a decision on each view with the revision `read` below the index `before`, and returns all commands' writes.
+/// Repeats a decision on each view with the revision `read` below the index `before`, and returns
+/// all commands' writes.
 fn reproduce(
     reconciler: &mut Reconciler,
     key: &Key,
@@ -67,11 +78,14 @@ fn reproduce(
     before: u64,
 ) -> Vec<Vec<Write>> {
     let mut all = Vec::new();
-    for view in views.range(..before).rev().map(|(_, view)| view).skip_while(|view| view.revision() > read) {
+    for view in
+        views.range(..before).rev().map(|(_, view)| view).skip_while(|view| view.revision() > read)
+    {
         if view.revision() < read {
             break;
         }
-        // The leader used its long-lived cache, so this also compares the cache with the plain scheduler.
+        // The leader used its long-lived cache, so this also compares the cache with the plain
+        // scheduler.
         let decision = match reconciler.name() {
             scheduler::NAME => scheduler::decide_plainly(Context::of(view)),
             _ => reconciler.decide(Context::of(view), key),
@@ -94,8 +108,11 @@ mod tests {
 
     /// Reproduces the write of the test's second command.
     fn same(Context { view, .. }: Context<'_>, key: &Key) -> Decision {
-        let change = model::command::Change::Put(api::kinds::body("pods", &pod("p", "n1", 1)).expect("a body"));
-        let write = Write { key: key.clone(), condition: model::command::Condition::Exists, change };
+        let change = model::command::Change::Put(
+            api::kinds::body("pods", &pod("p", "n1", 1)).expect("a body"),
+        );
+        let write =
+            Write { key: key.clone(), condition: model::command::Condition::Exists, change };
         if view.get_key(key).is_some() { Decision::one(vec![write], "") } else { Decision::idle() }
     }
 
@@ -104,11 +121,17 @@ mod tests {
         let builder = LogBuilder::default().put("somebody", "pods", pod("p", "", 1));
         let evidence = builder.put("mover pods/d/p", "pods", pod("p", "n1", 1)).build();
         let reconciler = |decide| {
-            Reconciler::Controller(Controller { name: "mover", keys: |_, _| Vec::new(), all: |_| Vec::new(), decide })
+            Reconciler::Controller(Controller {
+                name: "mover",
+                keys: |_, _| Vec::new(),
+                all: |_| Vec::new(),
+                decide,
+            })
         };
         assert_eq!(check_with(&evidence, &mut [reconciler(same)]), Ok(()));
         assert!(
-            check_with(&evidence, &mut [reconciler(nothing)]).is_err_and(|found| found.contains("is not reproducible"))
+            check_with(&evidence, &mut [reconciler(nothing)])
+                .is_err_and(|found| found.contains("is not reproducible"))
         );
         assert_eq!(check_with(&evidence, &mut []), Ok(()), "no controller issued the command");
     }

@@ -1,7 +1,8 @@
 //! A granted eviction leaves as many healthy pods as the PodDisruptionBudget requires.
 //!
-//! The check counts the pods that were healthy in the eviction's view, minus all evicted pods; other failures since
-//! then are ignored. The command that consumes the budget must also delete the pod.
+//! The check counts the pods that were healthy in the eviction's view, minus all evicted pods;
+//! other failures since then are ignored. The command that consumes the budget must also delete the
+//! pod.
 use crate::evidence::Evidence;
 use crate::evidence::commands::AppliedCommand;
 use api::selector::LabelSelector;
@@ -19,13 +20,16 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
             for name in granted(event) {
                 let pod = command.changes.iter().find(|change| {
                     let key = &change.object.key;
-                    (&*key.resource, &key.namespace, &*key.name) == ("pods", &event.object.key.namespace, name.as_str())
+                    (&*key.resource, &key.namespace, &*key.name)
+                        == ("pods", &event.object.key.namespace, name.as_str())
                 });
-                let Some(pod) =
-                    pod.filter(|pod| pod.event_type == EventType::Deleted || pod.object.facet.deleting.is_some())
-                else {
+                let Some(pod) = pod.filter(|pod| {
+                    pod.event_type == EventType::Deleted || pod.object.facet.deleting.is_some()
+                }) else {
                     let (key, revision) = (&event.object.key, event.revision);
-                    return Err(format!("{key} is consumed at revision {revision} for {name}, which is not deleted"));
+                    return Err(format!(
+                        "{key} is consumed at revision {revision} for {name}, which is not deleted"
+                    ));
                 };
                 evicted.insert(pod.object.uid.0);
                 check_healthy_pods(command, event, &evicted)?;
@@ -50,12 +54,19 @@ fn granted(event: &WatchEvent) -> Vec<String> {
         .collect()
 }
 
-fn check_healthy_pods(command: &AppliedCommand, event: &WatchEvent, evicted: &BTreeSet<u128>) -> Result<(), String> {
+fn check_healthy_pods(
+    command: &AppliedCommand,
+    event: &WatchEvent,
+    evicted: &BTreeSet<u128>,
+) -> Result<(), String> {
     let budget = event.object.value();
     let Ok(labels) = LabelSelector::of(&budget["spec"]["selector"]) else { return Ok(()) };
     let namespace = &event.object.key.namespace;
     let healthy = |pod: &&std::sync::Arc<Object>| {
-        labels.matches(&pod.facet) && pod.facet.deleting.is_none() && ready(pod) && !evicted.contains(&pod.uid.0)
+        labels.matches(&pod.facet)
+            && pod.facet.deleting.is_none()
+            && ready(pod)
+            && !evicted.contains(&pod.uid.0)
     };
     let left = command.read.list("pods", Some(namespace)).filter(healthy).count();
     let wanted = wanted(&budget["spec"], budget["status"]["expectedPods"].as_u64().unwrap_or(0));
@@ -63,17 +74,25 @@ fn check_healthy_pods(command: &AppliedCommand, event: &WatchEvent, evicted: &BT
         return Ok(());
     }
     let (key, revision) = (&event.object.key, event.revision);
-    Err(format!("an eviction at revision {revision} leaves {left} healthy pods, but {key} requires {wanted}"))
+    Err(format!(
+        "an eviction at revision {revision} leaves {left} healthy pods, but {key} requires {wanted}"
+    ))
 }
 
 /// Returns how many of `expected` pods must stay healthy. Percentages are rounded up.
 fn wanted(spec: &Value, expected: u64) -> u64 {
     let of = |value: &Value| match value.as_str() {
-        Some(share) => (expected * share.trim_end_matches('%').parse::<u64>().unwrap_or(0)).div_ceil(100),
+        Some(share) => {
+            (expected * share.trim_end_matches('%').parse::<u64>().unwrap_or(0)).div_ceil(100)
+        }
         None => value.as_u64().unwrap_or(0),
     };
     let may_miss = |value: &Value| expected.saturating_sub(of(value));
-    if spec["maxUnavailable"].is_null() { of(&spec["minAvailable"]) } else { may_miss(&spec["maxUnavailable"]) }
+    if spec["maxUnavailable"].is_null() {
+        of(&spec["minAvailable"])
+    } else {
+        may_miss(&spec["maxUnavailable"])
+    }
 }
 
 fn ready(pod: &Object) -> bool {
@@ -91,7 +110,8 @@ mod tests {
     fn well(name: &str) -> Value {
         let mut pod = pod(name, "n1", 1);
         pod["metadata"]["labels"] = json!({"app": "a"});
-        pod["status"] = json!({"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]});
+        pod["status"] =
+            json!({"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]});
         pod
     }
 
@@ -104,9 +124,12 @@ mod tests {
     fn budget(noted: &[&str]) -> Value {
         let noted: serde_json::Map<String, Value> =
             noted.iter().map(|name| ((*name).to_owned(), "2026-01-01T00:00:00Z".into())).collect();
-        json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"namespace": "d", "name": "b"},
+        json!({
+            "apiVersion": "policy/v1", "kind": "PodDisruptionBudget",
+            "metadata": {"namespace": "d", "name": "b"},
             "spec": {"minAvailable": 2, "selector": {"matchLabels": {"app": "a"}}},
-            "status": {"desiredHealthy": 2, "disruptedPods": noted}})
+            "status": {"desiredHealthy": 2, "disruptedPods": noted},
+        })
     }
 
     #[test]
@@ -123,12 +146,25 @@ mod tests {
         let few = evict(pods(&["p", "q"]), 0, "p", &["p"]).build();
         assert!(check(&few).is_err_and(|found| found.contains("leaves 1 healthy pods")));
         let raced = evict(one(), 2, "q", &["p", "q"]).build();
-        assert!(check(&raced).is_err_and(|found| found.contains("leaves 1 healthy pods")), "the evictions raced");
-        let apart = pods(&["p", "q", "r"]).put("c", BUDGETS, budget(&["p"])).put("c", "pods", ending("p")).build();
+        assert!(
+            check(&raced).is_err_and(|found| found.contains("leaves 1 healthy pods")),
+            "the evictions raced"
+        );
+        let apart = pods(&["p", "q", "r"])
+            .put("c", BUDGETS, budget(&["p"]))
+            .put("c", "pods", ending("p"))
+            .build();
         assert!(check(&apart).is_err_and(|found| found.contains("is not deleted")));
         let lost = pods(&["p", "q", "r"]).delete("n", "pods", "d", "r");
-        assert_eq!(check(&evict(lost.clone(), 1, "p", &["p"]).build()), Ok(()), "the pod was deleted after the read");
-        assert!(check(&evict(lost, 0, "p", &["p"]).build()).is_err(), "the pod was deleted before the read");
+        assert_eq!(
+            check(&evict(lost.clone(), 1, "p", &["p"]).build()),
+            Ok(()),
+            "the pod was deleted after the read"
+        );
+        assert!(
+            check(&evict(lost, 0, "p", &["p"]).build()).is_err(),
+            "the pod was deleted before the read"
+        );
     }
 
     #[test]

@@ -1,5 +1,5 @@
-//! A request with `dryRun=All` writes nothing. The workload marks the audit ids and values of dry runs, and neither may
-//! appear in the log.
+//! A request with `dryRun=All` writes nothing. The workload marks the audit ids and values of dry
+//! runs, and neither may appear in the log.
 use crate::evidence::Evidence;
 use crate::workloads::{DRY, VERBS_NAMESPACE};
 use serde_json::Value;
@@ -10,12 +10,19 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
         let name = note["audit"].as_str().unwrap_or_default();
         let Some(first) = command.changes.first() else { continue };
         if name.split('-').next() == Some(DRY) {
-            return Err(format!("the dry run {name} wrote {} at revision {}", first.object.key, first.revision));
+            return Err(format!(
+                "the dry run {name} wrote {} at revision {}",
+                first.object.key, first.revision
+            ));
         }
-        for event in command.changes.iter().filter(|event| *event.object.key.namespace == *VERBS_NAMESPACE) {
+        for event in
+            command.changes.iter().filter(|event| *event.object.key.namespace == *VERBS_NAMESPACE)
+        {
             let value = event.object.value();
             let mut values = value["data"].as_object().into_iter().flatten();
-            let left = values.any(|(_, value)| value.as_str().is_some_and(|text| text.split(':').next() == Some(DRY)));
+            let left = values.any(|(_, value)| {
+                value.as_str().is_some_and(|text| text.split(':').next() == Some(DRY))
+            });
             if left {
                 return Err(format!(
                     "{} holds a value from a dry run at revision {}",
@@ -36,16 +43,22 @@ mod tests {
     #[test]
     fn violations_are_found() {
         let evidence = |value: &str, note: Value| {
-            let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"namespace": VERBS_NAMESPACE, "name": "m"},
-                "data": {"k": value}});
+            let map = json!({
+                "apiVersion": "v1", "kind": "ConfigMap",
+                "metadata": {"namespace": VERBS_NAMESPACE, "name": "m"},
+                "data": {"k": value},
+            });
             let mut evidence = LogBuilder::default().put("a", "configmaps", map).build();
             evidence.commands[0].note = note.to_string().into();
             check(&evidence)
         };
         assert_eq!(evidence("ann:1", json!({"audit": "1"})), Ok(()));
-        assert!(evidence("dry:1", json!({"audit": "1"})).is_err_and(|found| found.contains("holds")));
         assert!(
-            evidence("ann:1", json!({"audit": "dry-1-2"})).is_err_and(|found| found.contains("the dry run dry-1-2"))
+            evidence("dry:1", json!({"audit": "1"})).is_err_and(|found| found.contains("holds"))
+        );
+        assert!(
+            evidence("ann:1", json!({"audit": "dry-1-2"}))
+                .is_err_and(|found| found.contains("the dry run dry-1-2"))
         );
     }
 }

@@ -1,5 +1,5 @@
-//! An acknowledged command stays in the log with the returned outcome, and a command reported as not applied is not in
-//! the log (Raft's leader completeness).
+//! An acknowledged command stays in the log with the returned outcome, and a command reported as
+//! not applied is not in the log (Raft's leader completeness).
 use crate::evidence::log::LogEvidence;
 use crate::evidence::log_calls::{LogOperation, LogResult};
 use model::command::Outcome;
@@ -14,10 +14,14 @@ pub(crate) fn check(evidence: &LogEvidence) -> Result<(), String> {
                 return Err(format!("{subject} returned {returned:?} but is not in the log"));
             }
             (LogResult::Outcome(returned), Some((index, outcome))) if !same(returned, outcome) => {
-                return Err(format!("{subject} returned {returned:?}, but the log at index {index} has {outcome:?}"));
+                return Err(format!(
+                    "{subject} returned {returned:?}, but the log at index {index} has {outcome:?}"
+                ));
             }
             (LogResult::NotDone, Some((index, _))) => {
-                return Err(format!("{subject} was reported as not applied, but is in the log at index {index}"));
+                return Err(format!(
+                    "{subject} was reported as not applied, but is in the log at index {index}"
+                ));
             }
             _ => {}
         }
@@ -28,9 +32,10 @@ pub(crate) fn check(evidence: &LogEvidence) -> Result<(), String> {
 /// The outcome of a retry has the same revisions, but may omit the objects.
 fn same(returned: &Outcome, logged: &Outcome) -> bool {
     match (returned, logged) {
-        (Outcome::Done { first, last, objects }, Outcome::Done { first: f, last: l, objects: o }) => {
-            (first, last) == (f, l) && (objects.is_empty() || objects == o)
-        }
+        (
+            Outcome::Done { first, last, objects },
+            Outcome::Done { first: f, last: l, objects: o },
+        ) => (first, last) == (f, l) && (objects.is_empty() || objects == o),
         _ => returned == logged,
     }
 }
@@ -51,8 +56,11 @@ mod tests {
         lost.reference.commands.clear();
         assert!(check(&lost).is_err_and(|found| found.contains("not in the log")));
         let mut other = good.clone();
-        other.history.calls[0].result =
-            LogResult::Outcome(Outcome::Done { first: Revision(9), last: Revision(9), objects: Vec::new() });
+        other.history.calls[0].result = LogResult::Outcome(Outcome::Done {
+            first: Revision(9),
+            last: Revision(9),
+            objects: Vec::new(),
+        });
         assert!(check(&other).is_err_and(|found| found.contains("the log at index")));
         let mut denied = good;
         denied.history.calls[0].result = LogResult::NotDone;

@@ -1,8 +1,8 @@
 //! Managed fields are correct (server-side apply, KEP-555).
 //!
-//! Each value of the workload `verbs` names its writer, which must be its only manager. Every managed field exists, and
-//! an apply changes another manager's field only with `force`. This check parses `managedFields` independently of the
-//! production code.
+//! Each value of the workload `verbs` names its writer, which must be its only manager. Every
+//! managed field exists, and an apply changes another manager's field only with `force`. This check
+//! parses `managedFields` independently of the production code.
 use crate::evidence::Evidence;
 use crate::evidence::api_calls::{ApiCall, PathTarget, parse_path};
 use crate::workloads::{MANAGERS, VERBS_NAMESPACE};
@@ -17,7 +17,9 @@ const MAPS: &str = "configmaps";
 pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
     let ours = |event: &&Arc<WatchEvent>| {
         let key = &event.object.key;
-        event.event_type != EventType::Deleted && *key.resource == *MAPS && *key.namespace == *VERBS_NAMESPACE
+        event.event_type != EventType::Deleted
+            && *key.resource == *MAPS
+            && *key.namespace == *VERBS_NAMESPACE
     };
     let mut brought = BTreeMap::new();
     for event in evidence.members.reference.events.iter().filter(ours) {
@@ -42,7 +44,8 @@ fn owners<'a>(value: &'a Value, member: &str) -> BTreeSet<&'a str> {
 
 fn check_managers(object: &Object) -> Result<(), String> {
     let value = object.value();
-    let wrong = |reason: String| Err(format!("{} at revision {}: {reason}", object.key, object.revision));
+    let wrong =
+        |reason: String| Err(format!("{} at revision {}: {reason}", object.key, object.revision));
     for (member, content) in value["data"].as_object().into_iter().flatten() {
         let Some(writer) = writer(content) else { continue };
         let owners = owners(&value, member);
@@ -51,7 +54,9 @@ fn check_managers(object: &Object) -> Result<(), String> {
         }
     }
     for entry in value["metadata"]["managedFields"].as_array().into_iter().flatten() {
-        for member in entry["fieldsV1"]["f:data"].as_object().into_iter().flat_map(|members| members.keys()) {
+        for member in
+            entry["fieldsV1"]["f:data"].as_object().into_iter().flat_map(|members| members.keys())
+        {
             let Some(member) = member.strip_prefix("f:") else { continue };
             if value["data"][member].is_null() {
                 return wrong(format!("{} owns {member}, which does not exist", entry["manager"]));
@@ -62,16 +67,24 @@ fn check_managers(object: &Object) -> Result<(), String> {
 }
 
 /// Checks that an apply without `force` changed no field of another manager.
-fn check_unforced_apply(one: &ApiCall, brought: &BTreeMap<u64, &Arc<WatchEvent>>) -> Result<(), String> {
+fn check_unforced_apply(
+    one: &ApiCall,
+    brought: &BTreeMap<u64, &Arc<WatchEvent>>,
+) -> Result<(), String> {
     let applies = one.method == "PATCH" && one.code == 200 && one.path.contains("force=false");
     let (true, PathTarget::One(key)) = (applies, parse_path(&one.path)) else { return Ok(()) };
     let at = one.answer["metadata"]["resourceVersion"].as_str().and_then(|word| word.parse().ok());
     let event = at.and_then(|at: u64| brought.get(&at)).filter(|event| event.object.key == key);
-    let Some((event, before)) = event.and_then(|event| Some((event, event.before.as_ref()?))) else { return Ok(()) };
+    let Some((event, before)) = event.and_then(|event| Some((event, event.before.as_ref()?)))
+    else {
+        return Ok(());
+    };
     let (old, new) = (before.value(), event.object.value());
     for (member, content) in old["data"].as_object().into_iter().flatten() {
         let changed = &new["data"][member] != content;
-        let others = owners(&old, member).into_iter().any(|owner| Some(owner) != one.parameter("fieldManager"));
+        let others = owners(&old, member)
+            .into_iter()
+            .any(|owner| Some(owner) != one.parameter("fieldManager"));
         if changed && others {
             return Err(format!(
                 "{key} at revision {}: {member} was {content}, and {} took it without force",
@@ -92,8 +105,10 @@ mod tests {
     fn map(value: &str, owners: &[(&str, &str)]) -> Value {
         let owner = |(name, member): &(&str, &str)| {
             let member = format!("f:{member}");
-            json!({"manager": name, "operation": "Apply", "apiVersion": "v1", "fieldsType": "FieldsV1",
-                "fieldsV1": {"f:data": {member: {}}}})
+            json!({
+                "manager": name, "operation": "Apply", "apiVersion": "v1", "fieldsType": "FieldsV1",
+                "fieldsV1": {"f:data": {member: {}}},
+            })
         };
         let managed: Vec<Value> = owners.iter().map(owner).collect();
         json!({"apiVersion": "v1", "kind": "ConfigMap", "data": {"k": value},
@@ -103,7 +118,9 @@ mod tests {
     #[test]
     fn violations_are_found() {
         let checked = |value: &str, owners: &[(&str, &str)]| {
-            check(&LogBuilder::default().put("a", MAPS, map(value, owners)).build()).err().unwrap_or_default()
+            check(&LogBuilder::default().put("a", MAPS, map(value, owners)).build())
+                .err()
+                .unwrap_or_default()
         };
         assert_eq!(checked("ann:1", &[("ann", "k")]), "");
         assert_eq!(checked("somebody's", &[]), "");
@@ -127,7 +144,8 @@ mod tests {
             let path = format!("/api/v1/namespaces/{VERBS_NAMESPACE}/configmaps/m{by}");
             let answer = json!({"metadata": {"resourceVersion": "2"}});
             let (name, by) = (None, String::new());
-            evidence.api_calls = vec![ApiCall { begin: 0, end: 1, method, path, name, by, code: 200, answer }];
+            evidence.api_calls =
+                vec![ApiCall { begin: 0, end: 1, method, path, name, by, code: 200, answer }];
             check(&evidence)
         };
         assert_eq!(taken("ben", true), Ok(()));

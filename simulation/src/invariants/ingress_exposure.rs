@@ -1,5 +1,5 @@
-//! The Ingress controller exposes a Service, and lets the proxy read a Secret, only if an Ingress in the same namespace
-//! names it in the view of the decision.
+//! The Ingress controller exposes a Service, and lets the proxy read a Secret, only if an Ingress
+//! in the same namespace names it in the view of the decision.
 use crate::evidence::Evidence;
 use api::kinds::networking::ingress::route_table::{RouteTable, TABLE_KEY};
 use api::unstructured::{list, text};
@@ -14,8 +14,13 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
     for command in evidence.commands.iter().filter(|command| &*command.actor == ACTOR) {
         let named = named_by_ingresses(&command.read);
         for event in command.changes.iter().filter(|event| event.event_type != EventType::Deleted) {
-            if let Some(exposed) = exposed_by(&event.object).iter().find(|exposed| !named.contains(*exposed)) {
-                return Err(format!("{} at revision {} exposes {exposed}", event.object.key, event.revision));
+            if let Some(exposed) =
+                exposed_by(&event.object).iter().find(|exposed| !named.contains(*exposed))
+            {
+                return Err(format!(
+                    "{} at revision {} exposes {exposed}",
+                    event.object.key, event.revision
+                ));
             }
         }
     }
@@ -28,21 +33,35 @@ fn named_by_ingresses(view: &View) -> BTreeSet<String> {
         let (namespace, spec) = (&ingress.key.namespace, &ingress.value()["spec"]);
         let paths = list(spec, "/rules").iter().flat_map(|rule| list(rule, "/http/paths"));
         let backends = paths.map(|path| &path["backend"]).chain([&spec["defaultBackend"]]);
-        named.extend(backends.map(|backend| format!("Service {namespace}/{}", text(backend, "/service/name"))));
-        named.extend(list(spec, "/tls").iter().map(|tls| format!("Secret {namespace}/{}", text(tls, "/secretName"))));
+        named.extend(
+            backends
+                .map(|backend| format!("Service {namespace}/{}", text(backend, "/service/name"))),
+        );
+        named.extend(
+            list(spec, "/tls")
+                .iter()
+                .map(|tls| format!("Secret {namespace}/{}", text(tls, "/secretName"))),
+        );
     }
     named
 }
 
 fn exposed_by(object: &Object) -> Vec<String> {
     let value = object.value();
-    let table: RouteTable = serde_json::from_str(value["data"][TABLE_KEY].as_str().unwrap_or("")).unwrap_or_default();
-    let mut exposed: Vec<_> = table.backends.values().map(|backend| format!("Service {}", backend.service)).collect();
+    let table: RouteTable =
+        serde_json::from_str(value["data"][TABLE_KEY].as_str().unwrap_or("")).unwrap_or_default();
+    let mut exposed: Vec<_> =
+        table.backends.values().map(|backend| format!("Service {}", backend.service)).collect();
     exposed.extend(table.tls.values().map(|secret| format!("Secret {secret}")));
-    for rule in list(&value, "/rules").iter().filter(|rule| list(rule, "/resources").contains(&"secrets".into())) {
+    for rule in list(&value, "/rules")
+        .iter()
+        .filter(|rule| list(rule, "/resources").contains(&"secrets".into()))
+    {
         let names = list(rule, "/resourceNames");
         exposed.extend(names.is_empty().then(|| "all Secrets".to_owned()));
-        exposed.extend(names.iter().map(|name| format!("Secret {}/{}", object.key.namespace, text(name, ""))));
+        exposed.extend(
+            names.iter().map(|name| format!("Secret {}/{}", object.key.namespace, text(name, ""))),
+        );
     }
     exposed
 }
@@ -56,11 +75,20 @@ mod tests {
     #[test]
     fn violations_are_found() {
         let check = |service: &str, secrets: Value| {
-            let table = json!({"backends": {"b": {"service": service, "port": "", "http2": false}}});
-            let object = json!({"apiVersion": "v1", "kind": "Any", "metadata": {"namespace": "a", "name": "x"},
-                "spec": {"defaultBackend": {"service": {"name": "web"}}, "tls": [{"secretName": "tls"}]},
-                "data": {TABLE_KEY: table.to_string()}, "rules": [{"resources": ["secrets"], "resourceNames": secrets}]});
-            let log = LogBuilder::default().put("user", "ingresses.networking.k8s.io", object.clone());
+            let table =
+                json!({"backends": {"b": {"service": service, "port": "", "http2": false}}});
+            let object = json!({
+                "apiVersion": "v1", "kind": "Any",
+                "metadata": {"namespace": "a", "name": "x"},
+                "spec": {
+                    "defaultBackend": {"service": {"name": "web"}},
+                    "tls": [{"secretName": "tls"}],
+                },
+                "data": {TABLE_KEY: table.to_string()},
+                "rules": [{"resources": ["secrets"], "resourceNames": secrets}],
+            });
+            let log =
+                LogBuilder::default().put("user", "ingresses.networking.k8s.io", object.clone());
             check(&log.put(ACTOR, "configmaps", object).build()).err().unwrap_or_default()
         };
         assert_eq!(check("a/web", json!(["tls"])), "");

@@ -1,5 +1,6 @@
-//! A Job counts each succeeded pod exactly once, at the latest when it removes the pod's finalizer. It creates no pod
-//! beyond `parallelism` and `completions`, and its result never changes after it has finished.
+//! A Job counts each succeeded pod exactly once, at the latest when it removes the pod's finalizer.
+//! It creates no pod beyond `parallelism` and `completions`, and its result never changes after it
+//! has finished.
 use crate::evidence::Evidence;
 use crate::evidence::commands::AppliedCommand;
 use model::object::Object;
@@ -18,8 +19,8 @@ struct JobState {
     job: Option<Arc<Object>>,
     /// The uids of the active pods.
     active: BTreeSet<u128>,
-    /// Successes seen with the tracking finalizer, by pod uid or by index. The next field has those whose finalizer was
-    /// then removed.
+    /// Successes seen with the tracking finalizer, by pod uid or by index. The next field has those
+    /// whose finalizer was then removed.
     won: BTreeSet<u128>,
     released: BTreeSet<u128>,
     index: BTreeMap<u128, u128>,
@@ -28,14 +29,17 @@ struct JobState {
 pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
     let mut all: BTreeMap<u128, JobState> = BTreeMap::new();
     for command in &evidence.commands {
-        let touched: BTreeSet<u128> = command.changes.iter().filter_map(|event| fold(&mut all, event)).collect();
+        let touched: BTreeSet<u128> =
+            command.changes.iter().filter_map(|event| fold(&mut all, event)).collect();
         // A command is atomic, so only its final state is checked.
         for event in &command.changes {
             check_created_pod(&all, command, event)?;
             check_result_is_final(event)?;
         }
         for known in touched.iter().filter_map(|uid| all.get(uid)) {
-            known.counts().map_err(|reason| format!("{reason} at revision {}", command.changes[0].revision))?;
+            known.counts().map_err(|reason| {
+                format!("{reason} at revision {}", command.changes[0].revision)
+            })?;
         }
     }
     let rests = evidence.convergence_error.is_none();
@@ -59,8 +63,9 @@ fn fold(all: &mut BTreeMap<u128, JobState>, event: &WatchEvent) -> Option<u128> 
     if &*object.key.resource != "pods" {
         return None;
     }
-    let owner =
-        |object: &Object| object.facet.controller().filter(|owner| &*owner.kind == "Job").map(|owner| owner.uid);
+    let owner = |object: &Object| {
+        object.facet.controller().filter(|owner| &*owner.kind == "Job").map(|owner| owner.uid)
+    };
     let job = owner(object).or_else(|| owner(event.before.as_deref()?))?;
     all.get_mut(&job)?.pod(object, deleted);
     Some(job)
@@ -71,9 +76,14 @@ impl JobState {
         let uid = pod.uid.0;
         let phase = pod.facet.field("status.phase");
         let held = !deleted
-            && pod.value()["metadata"]["finalizers"].as_array().is_some_and(|all| all.contains(&TRACKING.into()));
+            && pod.value()["metadata"]["finalizers"]
+                .as_array()
+                .is_some_and(|all| all.contains(&TRACKING.into()));
         self.active.remove(&uid);
-        if !deleted && pod.facet.deleting.is_none() && !matches!(phase, Some("Succeeded" | "Failed")) {
+        if !deleted
+            && pod.facet.deleting.is_none()
+            && !matches!(phase, Some("Succeeded" | "Failed"))
+        {
             self.active.insert(uid);
         }
         let index = pod.facet.label(INDEX).and_then(|index| index.parse().ok());
@@ -99,12 +109,15 @@ impl JobState {
     fn counts(&self) -> Result<(), String> {
         let Some(job) = &self.job else { return Ok(()) };
         let (key, value) = (&job.key, self.value());
-        let (counted, won, released) = (succeeded(&value), self.won.len() as u64, self.released.len() as u64);
+        let (counted, won, released) =
+            (succeeded(&value), self.won.len() as u64, self.released.len() as u64);
         if counted > won {
             return Err(format!("{key} counts {counted} successes, there were {won}"));
         }
         if counted < released {
-            return Err(format!("{key} counts {counted} successes, {released} lost their finalizer"));
+            return Err(format!(
+                "{key} counts {counted} successes, {released} lost their finalizer"
+            ));
         }
         match value["spec"]["completions"].as_u64().filter(|completions| counted > *completions) {
             Some(completions) => Err(format!("{key} counts {counted} successes of {completions}")),
@@ -115,7 +128,11 @@ impl JobState {
     fn forgets_none(&self) -> Result<(), String> {
         let Some(job) = &self.job else { return Ok(()) };
         let (counted, won) = (succeeded(&self.value()), self.won.len() as u64);
-        if counted == won { Ok(()) } else { Err(format!("{} counts {counted} successes of {won} in the end", job.key)) }
+        if counted == won {
+            Ok(())
+        } else {
+            Err(format!("{} counts {counted} successes of {won} in the end", job.key))
+        }
     }
 }
 
@@ -132,11 +149,15 @@ fn ended(job: &Value, kinds: &[&str]) -> bool {
 fn max_active_pods(job: &Object) -> u64 {
     let value = job.value();
     let spec = &value["spec"];
-    if spec["suspend"] == true || ended(&value, &["SuccessCriteriaMet", "FailureTarget", "Complete", "Failed"]) {
+    if spec["suspend"] == true
+        || ended(&value, &["SuccessCriteriaMet", "FailureTarget", "Complete", "Failed"])
+    {
         return 0;
     }
     let parallelism = spec["parallelism"].as_u64().unwrap_or(1);
-    spec["completions"].as_u64().map_or(parallelism, |all| all.saturating_sub(succeeded(&value)).min(parallelism))
+    spec["completions"]
+        .as_u64()
+        .map_or(parallelism, |all| all.saturating_sub(succeeded(&value)).min(parallelism))
 }
 
 /// Checks a created pod against its Job's limit, in the decision's view or in the current state.
@@ -146,24 +167,39 @@ fn check_created_pod(
     event: &WatchEvent,
 ) -> Result<(), String> {
     let (pod, key) = (&event.object, &event.object.key);
-    let owner = pod.facet.controller().filter(|_| event.event_type == EventType::Added && &*key.resource == "pods");
-    let Some((owner, known)) = owner.and_then(|owner| Some((owner, all.get(&owner.uid)?))) else { return Ok(()) };
-    let then = command.read.get(JOBS, &key.namespace, &owner.name).filter(|job| job.uid.0 == owner.uid);
-    let most = then.into_iter().chain(&known.job).map(|job| max_active_pods(job)).max().unwrap_or(0);
+    let owner = pod
+        .facet
+        .controller()
+        .filter(|_| event.event_type == EventType::Added && &*key.resource == "pods");
+    let Some((owner, known)) = owner.and_then(|owner| Some((owner, all.get(&owner.uid)?))) else {
+        return Ok(());
+    };
+    let then =
+        command.read.get(JOBS, &key.namespace, &owner.name).filter(|job| job.uid.0 == owner.uid);
+    let most =
+        then.into_iter().chain(&known.job).map(|job| max_active_pods(job)).max().unwrap_or(0);
     let have = known.active.len() as u64;
     if have <= most {
         return Ok(());
     }
-    Err(format!("{key} at revision {} is one of {have} active pods, the limit is {most}", event.revision))
+    Err(format!(
+        "{key} at revision {} is one of {have} active pods, the limit is {most}",
+        event.revision
+    ))
 }
 
 /// Checks that a finished Job keeps its result and its success count.
 fn check_result_is_final(event: &WatchEvent) -> Result<(), String> {
-    let before =
-        event.before.as_ref().filter(|_| &*event.object.key.resource == JOBS && event.event_type != EventType::Deleted);
-    let Some((was, is)) = before.map(|before| (before.value(), event.object.value())) else { return Ok(()) };
+    let before = event
+        .before
+        .as_ref()
+        .filter(|_| &*event.object.key.resource == JOBS && event.event_type != EventType::Deleted);
+    let Some((was, is)) = before.map(|before| (before.value(), event.object.value())) else {
+        return Ok(());
+    };
     let all = ["Complete", "Failed"];
-    let same = all.iter().all(|kind| ended(&was, &[kind]) == ended(&is, &[kind])) && succeeded(&was) == succeeded(&is);
+    let same = all.iter().all(|kind| ended(&was, &[kind]) == ended(&is, &[kind]))
+        && succeeded(&was) == succeeded(&is);
     if same || !ended(&was, &all) {
         return Ok(());
     }
@@ -180,12 +216,20 @@ mod tests {
     use serde_json::json;
 
     fn job(spec: Value, status: Value) -> Value {
-        json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"namespace": "d", "name": "w"}, "spec": spec, "status": status})
+        json!({
+            "apiVersion": "batch/v1", "kind": "Job",
+            "metadata": {"namespace": "d", "name": "w"},
+            "spec": spec, "status": status,
+        })
     }
 
     /// Returns a log with a Job of 3 completions and parallelism 2, and a builder for its pods.
     fn builder() -> (LogBuilder, impl Fn(&str, &str, bool) -> Value) {
-        let builder = LogBuilder::default().put("a", JOBS, job(json!({"completions": 3, "parallelism": 2}), json!({})));
+        let builder = LogBuilder::default().put(
+            "a",
+            JOBS,
+            job(json!({"completions": 3, "parallelism": 2}), json!({})),
+        );
         let uid = uid(&builder.clone().build(), JOBS, "d", "w");
         let own = move |name: &str, phase: &str, held: bool| {
             let mut pod = pod(name, "n1", 1);
@@ -206,34 +250,64 @@ mod tests {
     #[test]
     fn breaks_of_the_count_are_found() {
         let (builder, own) = builder();
-        let won = builder.put("j", "pods", own("p", "Running", true)).put("n", "pods", own("p", "Succeeded", true));
-        let once = won.clone().put("j", JOBS, counted(1)).put("j", "pods", own("p", "Succeeded", false));
+        let won = builder.put("j", "pods", own("p", "Running", true)).put(
+            "n",
+            "pods",
+            own("p", "Succeeded", true),
+        );
+        let once =
+            won.clone().put("j", JOBS, counted(1)).put("j", "pods", own("p", "Succeeded", false));
         assert_eq!(check(&once.clone().build()), Ok(()));
         assert_eq!(check(&once.clone().delete("a", "pods", "d", "p").build()), Ok(()));
         let twice = once.put("j", JOBS, counted(2)).build();
-        assert!(check(&twice).is_err_and(|found| found.contains("counts 2 successes, there were 1")));
+        assert!(
+            check(&twice).is_err_and(|found| found.contains("counts 2 successes, there were 1"))
+        );
         let forgotten = won.clone().put("j", "pods", own("p", "Succeeded", false)).build();
-        assert!(check(&forgotten).is_err_and(|found| found.contains("counts 0 successes, 1 lost their finalizer")));
+        assert!(
+            check(&forgotten)
+                .is_err_and(|found| found.contains("counts 0 successes, 1 lost their finalizer"))
+        );
         let lost = won.clone().delete("a", "pods", "d", "p").build();
         assert!(check(&lost).is_err_and(|found| found.contains("1 lost their finalizer")));
-        assert!(check(&won.build()).is_err_and(|found| found.contains("0 successes of 1 in the end")));
+        assert!(
+            check(&won.build()).is_err_and(|found| found.contains("0 successes of 1 in the end"))
+        );
     }
 
     #[test]
     fn breaks_of_its_bounds_are_found() {
         let (builder, own) = builder();
-        let two = builder.put("j", "pods", own("p", "Running", true)).put("j", "pods", own("q", "Pending", true));
+        let two = builder.put("j", "pods", own("p", "Running", true)).put(
+            "j",
+            "pods",
+            own("q", "Pending", true),
+        );
         assert_eq!(check(&two.clone().build()), Ok(()));
         let three = two.put("j", "pods", own("r", "Pending", true)).build();
-        assert!(check(&three).is_err_and(|found| found.contains("one of 3 active pods, the limit is 2")));
+        assert!(
+            check(&three)
+                .is_err_and(|found| found.contains("one of 3 active pods, the limit is 2"))
+        );
         let (builder, own) = self::builder();
-        let suspended = builder.put("a", JOBS, job(json!({"parallelism": 2, "suspend": true}), json!({})));
-        let suspended = suspended.put("a", JOBS, job(json!({"parallelism": 2, "suspend": true}), json!({"ready": 0})));
+        let suspended =
+            builder.put("a", JOBS, job(json!({"parallelism": 2, "suspend": true}), json!({})));
+        let suspended = suspended.put(
+            "a",
+            JOBS,
+            job(json!({"parallelism": 2, "suspend": true}), json!({"ready": 0})),
+        );
         let pods = suspended.put("j", "pods", own("p", "Pending", true)).build();
-        assert!(check(&pods).is_err_and(|found| found.contains("one of 1 active pods, the limit is 0")));
+        assert!(
+            check(&pods).is_err_and(|found| found.contains("one of 1 active pods, the limit is 0"))
+        );
         let many = (0..4).fold(self::builder().0, |builder, number| {
             let name = format!("p{number}");
-            let builder = builder.put("j", "pods", own(&name, "Succeeded", true)).put("j", JOBS, counted(number + 1));
+            let builder = builder.put("j", "pods", own(&name, "Succeeded", true)).put(
+                "j",
+                JOBS,
+                counted(number + 1),
+            );
             builder.put("j", "pods", own(&name, "Succeeded", false))
         });
         assert!(check(&many.build()).is_err_and(|found| found.contains("counts 4 successes of 3")));
@@ -252,14 +326,24 @@ mod tests {
             pod["status"]["phase"] = "Succeeded".into();
             pod
         };
-        let both = ["p", "q"].into_iter().fold(builder, |builder, name| builder.put("j", "pods", own(name, true)));
-        let one = both.put("j", JOBS, job(spec(), json!({"succeeded": 1}))).put("j", "pods", own("p", false));
+        let both = ["p", "q"]
+            .into_iter()
+            .fold(builder, |builder, name| builder.put("j", "pods", own(name, true)));
+        let one = both.put("j", JOBS, job(spec(), json!({"succeeded": 1}))).put(
+            "j",
+            "pods",
+            own("p", false),
+        );
         let one = one.put("j", "pods", own("q", false));
         assert_eq!(check(&one.clone().build()), Ok(()));
         let two = one.clone().put("j", JOBS, job(spec(), json!({"succeeded": 2}))).build();
         assert!(check(&two).is_err_and(|found| found.contains("counts 2 successes, there were 1")));
         let failed = json!({"succeeded": 1, "conditions": [{"type": "Failed", "status": "True"}]});
-        let again = one.put("j", JOBS, job(spec(), failed)).put("j", JOBS, job(spec(), json!({"succeeded": 1})));
+        let again = one.put("j", JOBS, job(spec(), failed)).put(
+            "j",
+            JOBS,
+            job(spec(), json!({"succeeded": 1})),
+        );
         assert!(check(&again.build()).is_err_and(|found| found.contains("had finished")));
     }
 }

@@ -1,6 +1,9 @@
-//! Evidence of a small, correct run. The tests of each log invariant modify it to cause a violation.
+//! Evidence of a small, correct run. The tests of each log invariant modify it to cause a
+//! violation.
 use crate::evidence::log::{FinalState, LogEvidence, MemberLog, Record, Recovery};
-use crate::evidence::log_calls::{LogCall, LogHistory, LogOperation, LogResult, LogWatch, ObservedState, ReadResult};
+use crate::evidence::log_calls::{
+    LogCall, LogHistory, LogOperation, LogResult, LogWatch, ObservedState, ReadResult,
+};
 use crate::harness::log_client::{RESOURCE, body, command};
 use crate::world::trace::Node;
 use model::command::{Change, CommandId, Condition, Entry, Write};
@@ -19,7 +22,9 @@ pub(crate) fn evidence() -> LogEvidence {
         let entry = Entry { time: Millis(1_000 + number), epoch: 1, commands };
         records.push(Record { index: number, term: 1, entry: Some(entry) });
     }
-    let logs = (1..=3).map(|member| MemberLog { member: Node(member), records: records.clone() }).collect();
+    let logs = (1..=3)
+        .map(|member| MemberLog { member: Node(member), records: records.clone() })
+        .collect();
     let mut evidence = LogEvidence { logs, ..LogEvidence::default() };
     evidence.fold();
     evidence.history = history(&evidence, &records, &key);
@@ -64,7 +69,14 @@ fn history(evidence: &LogEvidence, records: &[Record], key: &Key) -> LogHistory 
     for (member, index) in [(1, 3), (2, 3), (1, 4)] {
         let view = evidence.reference.at(index);
         let (revision, hash) = (view.revision(), view.hash());
-        history.observe(ObservedState { time: 1, member: Node(member), life: 0, index, revision, hash });
+        history.observe(ObservedState {
+            time: 1,
+            member: Node(member),
+            life: 0,
+            index,
+            revision,
+            hash,
+        });
     }
     let batch = Batch { events: evidence.reference.events.clone(), through: Revision(3) };
     history.watches.push(LogWatch {

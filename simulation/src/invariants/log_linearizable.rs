@@ -1,7 +1,7 @@
 //! Log calls are linearizable in the order of the log (Herlihy and Wing, "Linearizability").
 //!
-//! The index gives the order, so no search is needed. A call must not have a higher index than a call that began after
-//! it ended, and a read must return exactly the state at its index.
+//! The index gives the order, so no search is needed. A call must not have a higher index than a
+//! call that began after it ended, and a read must return exactly the state at its index.
 use crate::evidence::log::LogEvidence;
 use crate::evidence::log_calls::{LogCall, LogOperation, LogResult};
 use crate::world::clock::Nanos;
@@ -19,8 +19,13 @@ pub(crate) fn check(evidence: &LogEvidence) -> Result<(), String> {
         match (&call.operation, &call.result) {
             (LogOperation::Write(command), _) => {
                 // A command with an unknown outcome is checked too if it is in the log.
-                let place = evidence.reference.commands.get(&command.id).and_then(|places| places.first());
-                placed.extend(place.map(|(index, _)| IndexedCall { call, index: *index, write: true }));
+                let place =
+                    evidence.reference.commands.get(&command.id).and_then(|places| places.first());
+                placed.extend(place.map(|(index, _)| IndexedCall {
+                    call,
+                    index: *index,
+                    write: true,
+                }));
             }
             (LogOperation::Read(_), LogResult::Read(found)) => {
                 placed.push(IndexedCall { call, index: found.index, write: false });
@@ -33,9 +38,13 @@ pub(crate) fn check(evidence: &LogEvidence) -> Result<(), String> {
 }
 
 fn check_read(evidence: &LogEvidence, call: &LogCall) -> Result<(), String> {
-    let (LogOperation::Read(key), LogResult::Read(found)) = (&call.operation, &call.result) else { return Ok(()) };
+    let (LogOperation::Read(key), LogResult::Read(found)) = (&call.operation, &call.result) else {
+        return Ok(());
+    };
     let view = evidence.reference.at(found.index);
-    if (view.revision(), view.hash(), view.get_key(key)) == (found.revision, found.hash, found.object.as_ref()) {
+    if (view.revision(), view.hash(), view.get_key(key))
+        == (found.revision, found.hash, found.object.as_ref())
+    {
         return Ok(());
     }
     Err(format!(
@@ -66,8 +75,14 @@ fn check_order(placed: Vec<IndexedCall<'_>>) -> Result<(), String> {
         let Some(before) = highest else { continue };
         if place.index < before.index || (place.write && place.index == before.index) {
             return Err(format!(
-                "client {} began at {} ns and took effect at index {}, but client {} had ended at {:?} ns with index {}",
-                place.call.client.0, place.call.begin, place.index, before.call.client.0, before.call.end, before.index
+                "client {} began at {} ns and took effect at index {}, but client {} had ended at \
+                 {:?} ns with index {}",
+                place.call.client.0,
+                place.call.begin,
+                place.index,
+                before.call.client.0,
+                before.call.end,
+                before.index
             ));
         }
     }

@@ -1,12 +1,14 @@
-//! All members have the same record at each index (Raft, figure 3: log matching). A log has no holes, and its terms and
-//! timestamps never decrease.
+//! All members have the same record at each index (Raft, figure 3: log matching). A log has no
+//! holes, and its terms and timestamps never decrease.
 use crate::evidence::log::{LogEvidence, MemberLog};
 
 pub(crate) fn check(evidence: &LogEvidence) -> Result<(), String> {
     for log in &evidence.logs {
         check_log(log)?;
     }
-    let Some(longest) = evidence.logs.iter().max_by_key(|log| log.records.len()) else { return Ok(()) };
+    let Some(longest) = evidence.logs.iter().max_by_key(|log| log.records.len()) else {
+        return Ok(());
+    };
     for log in &evidence.logs {
         // A log with short retention starts at a later index.
         let first = log
@@ -18,7 +20,10 @@ pub(crate) fn check(evidence: &LogEvidence) -> Result<(), String> {
         for (one, two) in log.records.iter().zip(beside) {
             if one != two {
                 let (a, b) = (log.member.0, longest.member.0);
-                return Err(format!("index {} differs: member {a} has {one:?}, member {b} has {two:?}", one.index));
+                return Err(format!(
+                    "index {} differs: member {a} has {one:?}, member {b} has {two:?}",
+                    one.index
+                ));
             }
         }
     }
@@ -34,7 +39,10 @@ fn check_log(log: &MemberLog) -> Result<(), String> {
         }
         let stamp = record.entry.as_ref().map_or(time, |entry| entry.time);
         if record.term < term || stamp < time {
-            return Err(format!("member {member}: the term or timestamp decreases at index {}", record.index));
+            return Err(format!(
+                "member {member}: the term or timestamp decreases at index {}",
+                record.index
+            ));
         }
         (term, time) = (record.term, stamp);
     }
@@ -51,7 +59,8 @@ mod tests {
         let good = log_example::evidence();
         assert_eq!(check(&good), Ok(()));
         let mut other = good.clone();
-        other.logs[1].records[2].entry.as_mut().expect("an entry").commands[0].actor = "someone else".into();
+        other.logs[1].records[2].entry.as_mut().expect("an entry").commands[0].actor =
+            "someone else".into();
         assert!(check(&other).is_err_and(|found| found.contains("index 3 differs")));
         let mut hole = good.clone();
         hole.logs[0].records.remove(1);

@@ -1,8 +1,8 @@
-//! A log watch receives every matching event after its start revision exactly once and in order, across reconnects to
-//! any member.
+//! A log watch receives every matching event after its start revision exactly once and in order,
+//! across reconnects to any member.
 //!
-//! These are etcd's watch guarantees, on which KEP-365 and KEP-956 depend. The recovery phase is long enough to deliver
-//! the last event.
+//! These are etcd's watch guarantees, on which KEP-365 and KEP-956 depend. The recovery phase is
+//! long enough to deliver the last event.
 use crate::evidence::log::LogEvidence;
 use crate::evidence::log_calls::LogWatch;
 
@@ -11,7 +11,8 @@ pub(crate) fn check(evidence: &LogEvidence) -> Result<(), String> {
 }
 
 fn check_watch(evidence: &LogEvidence, watched: &LogWatch) -> Result<(), String> {
-    let subject = format!("watcher {} ({:?} after {})", watched.client.0, watched.interest, watched.from);
+    let subject =
+        format!("watcher {} ({:?} after {})", watched.client.0, watched.interest, watched.from);
     let through = watched.batches.iter().map(|batch| batch.through).max().unwrap_or(watched.from);
     let mut wanted = evidence
         .reference
@@ -20,9 +21,13 @@ fn check_watch(evidence: &LogEvidence, watched: &LogWatch) -> Result<(), String>
         .filter(|event| event.revision > watched.from && watched.interest.matches(event));
     for given in watched.batches.iter().flat_map(|batch| &batch.events) {
         let Some(event) = wanted.next() else {
-            return Err(format!("{subject} received {:?}, but the log has no further event", given.object));
+            return Err(format!(
+                "{subject} received {:?}, but the log has no further event",
+                given.object
+            ));
         };
-        let whole = (given.event_type, given.revision, given.time) == (event.event_type, event.revision, event.time);
+        let whole = (given.event_type, given.revision, given.time)
+            == (event.event_type, event.revision, event.time);
         if !whole || given.object != event.object {
             return Err(format!(
                 "{subject} received {:?} {:?}, not {:?} {:?}",
@@ -31,7 +36,9 @@ fn check_watch(evidence: &LogEvidence, watched: &LogWatch) -> Result<(), String>
         }
     }
     match wanted.next() {
-        Some(missed) => Err(format!("{subject} reached {through} but did not receive {:?}", missed.object)),
+        Some(missed) => {
+            Err(format!("{subject} reached {through} but did not receive {:?}", missed.object))
+        }
         None => Ok(()),
     }
 }

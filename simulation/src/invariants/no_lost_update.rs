@@ -1,7 +1,8 @@
-//! No update is lost or applied twice: a write with a `resourceVersion` replaces exactly that version.
+//! No update is lost or applied twice: a write with a `resourceVersion` replaces exactly that
+//! version.
 //!
-//! See the Kubernetes API conventions, "Concurrency Control and Consistency". client-go's leader election depends on
-//! this.
+//! See the Kubernetes API conventions, "Concurrency Control and Consistency". client-go's leader
+//! election depends on this.
 use crate::evidence::Evidence;
 use crate::workloads::{COUNTER, LEASE};
 use model::object::Object;
@@ -14,15 +15,21 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
             (&*key.resource, &*key.namespace, &*key.name) == (resource, namespace, name)
         };
         // A recreated object starts a new count.
-        if before.uid != event.object.uid || event.event_type == model::watch_event::EventType::Deleted {
+        if before.uid != event.object.uid
+            || event.event_type == model::watch_event::EventType::Deleted
+        {
             continue;
         }
         let (old, new) = (before.value(), event.object.value());
         if is(COUNTER) {
-            counter(&old, &new).map_err(|reason| format!("{key} at revision {}: {reason}", revision(&event.object)))?;
+            counter(&old, &new).map_err(|reason| {
+                format!("{key} at revision {}: {reason}", revision(&event.object))
+            })?;
         }
         if is(LEASE) {
-            lease(&old, &new).map_err(|reason| format!("{key} at revision {}: {reason}", revision(&event.object)))?;
+            lease(&old, &new).map_err(|reason| {
+                format!("{key} at revision {}: {reason}", revision(&event.object))
+            })?;
         }
     }
     Ok(())
@@ -33,7 +40,8 @@ fn revision(object: &Object) -> u64 {
 }
 
 fn counter(old: &Value, new: &Value) -> Result<(), String> {
-    let count = |value: &Value| value["data"]["count"].as_str().and_then(|count| count.parse::<u64>().ok());
+    let count =
+        |value: &Value| value["data"]["count"].as_str().and_then(|count| count.parse::<u64>().ok());
     match (count(old), count(new)) {
         (Some(before), Some(after)) if after == before + 1 => Ok(()),
         // Only other fields changed.
@@ -64,14 +72,25 @@ mod tests {
     #[test]
     fn violations_are_found() {
         let count = |count: u64| {
-            json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"namespace": COUNTER.1, "name": COUNTER.2},
-                "data": {"count": count.to_string()}})
+            json!({
+                "apiVersion": "v1", "kind": "ConfigMap",
+                "metadata": {"namespace": COUNTER.1, "name": COUNTER.2},
+                "data": {"count": count.to_string()},
+            })
         };
         let counted = |counts: &[u64]| {
-            counts.iter().fold(LogBuilder::default(), |builder, at| builder.put("a", "configmaps", count(*at))).build()
+            counts
+                .iter()
+                .fold(LogBuilder::default(), |builder, at| {
+                    builder.put("a", "configmaps", count(*at))
+                })
+                .build()
         };
         assert_eq!(check(&counted(&[0, 1, 2])), Ok(()));
-        assert!(check(&counted(&[0, 1, 3])).is_err_and(|found| found.contains("from Some(1) to Some(3)")));
+        assert!(
+            check(&counted(&[0, 1, 3]))
+                .is_err_and(|found| found.contains("from Some(1) to Some(3)"))
+        );
         assert!(check(&counted(&[5, 5])).is_ok() && check(&counted(&[5, 4])).is_err());
         let lease = |holder: &str, transitions: u64| {
             let spec = json!({"holderIdentity": holder, "leaseTransitions": transitions});
@@ -79,7 +98,9 @@ mod tests {
                 "metadata": {"namespace": LEASE.1, "name": LEASE.2}})
         };
         let led = |spans: &[(&str, u64)]| {
-            let put = |builder: LogBuilder, at: &(&str, u64)| builder.put("a", LEASE.0, lease(at.0, at.1));
+            let put = |builder: LogBuilder, at: &(&str, u64)| {
+                builder.put("a", LEASE.0, lease(at.0, at.1))
+            };
             spans.iter().fold(LogBuilder::default(), put).build()
         };
         assert_eq!(check(&led(&[("a", 0), ("a", 0), ("b", 1)])), Ok(()));

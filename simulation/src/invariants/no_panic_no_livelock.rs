@@ -1,9 +1,13 @@
-//! No task panics, there is no livelock, and no member detects that its state hash differs from the others'.
+//! No task panics, there is no livelock, and no member detects that its state hash differs from the
+//! others'.
 use crate::evidence::log::LogEvidence;
 
 pub(crate) fn check(evidence: &LogEvidence) -> Result<(), String> {
     if let Some(panic) = evidence.panics.first() {
-        return Err(format!("task {:?} of node {} panicked: {}", panic.task, panic.node.0, panic.message));
+        return Err(format!(
+            "task {:?} of node {} panicked: {}",
+            panic.task, panic.node.0, panic.message
+        ));
     }
     if let Some(task) = &evidence.livelock {
         return Err(format!("livelock: tasks keep waking each other; the last was {task:?}"));

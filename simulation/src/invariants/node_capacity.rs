@@ -1,5 +1,5 @@
-//! A pod is bound only to an uncordoned node that has enough free resources and no untolerated taint (upstream:
-//! NodeResourcesFit, TaintToleration, NodeUnschedulable).
+//! A pod is bound only to an uncordoned node that has enough free resources and no untolerated
+//! taint (upstream: NodeResourcesFit, TaintToleration, NodeUnschedulable).
 //!
 //! The node is taken from the decision's view. Its pods are counted at the revision of the binding.
 use crate::evidence::Evidence;
@@ -22,7 +22,8 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
     let mut used = NodeUsage::default();
     for command in &evidence.commands {
         for event in command.changes.iter().filter(|event| &*event.object.key.resource == "pods") {
-            let node = |pod: &Object| pod.facet.field("spec.nodeName").unwrap_or_default().to_owned();
+            let node =
+                |pod: &Object| pod.facet.field("spec.nodeName").unwrap_or_default().to_owned();
             let before = event.before.as_deref().map(node).unwrap_or_default();
             let (pod, name) = (&event.object, node(&event.object));
             let finished = matches!(pod.facet.field("status.phase"), Some("Succeeded" | "Failed"));
@@ -42,20 +43,34 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
 
 fn requested(pod: &Object) -> Vec<i64> {
     // Each pod uses one unit of the resource `pods`.
-    AMOUNTS.iter().map(|amount| if *amount == "pods" { 1_000 } else { pod.facet.amount(amount) }).collect()
+    AMOUNTS
+        .iter()
+        .map(|amount| if *amount == "pods" { 1_000 } else { pod.facet.amount(amount) })
+        .collect()
 }
 
 impl NodeUsage {
-    fn check_capacity(&self, command: &AppliedCommand, pod: &Object, name: &str) -> Result<(), String> {
+    fn check_capacity(
+        &self,
+        command: &AppliedCommand,
+        pod: &Object,
+        name: &str,
+    ) -> Result<(), String> {
         let Some(node) = command.read.get("nodes", "", name) else {
             return Err(format!("{} is bound to node {name}, which did not exist", pod.key));
         };
         for (at, amount) in AMOUNTS.iter().enumerate() {
-            let taken: i64 = self.pods.values().filter(|(on, _)| on == name).map(|(_, requested)| requested[at]).sum();
+            let taken: i64 = self
+                .pods
+                .values()
+                .filter(|(on, _)| on == name)
+                .map(|(_, requested)| requested[at])
+                .sum();
             let allocatable = node.facet.amount(amount);
             if taken > allocatable {
                 return Err(format!(
-                    "after binding {} at revision {}, pods request {taken} of {allocatable} thousandths of {amount} on node {name}",
+                    "after binding {} at revision {}, pods request {taken} of {allocatable} \
+                     thousandths of {amount} on node {name}",
                     pod.key, pod.revision
                 ));
             }
@@ -86,7 +101,9 @@ fn tolerates(toleration: &Value, taint: &Value) -> bool {
     let exists = toleration["operator"] == "Exists";
     (any("effect") || toleration["effect"] == taint["effect"])
         && (toleration["key"] == taint["key"] || any("key") && exists)
-        && (exists || toleration["value"].as_str().unwrap_or_default() == taint["value"].as_str().unwrap_or_default())
+        && (exists
+            || toleration["value"].as_str().unwrap_or_default()
+                == taint["value"].as_str().unwrap_or_default())
 }
 
 #[cfg(test)]
@@ -101,17 +118,22 @@ mod tests {
 
     #[test]
     fn violations_are_found() {
-        let builder = || bind(LogBuilder::default().put("k", "nodes", node("n1", json!({}))), "p", 600);
+        let builder =
+            || bind(LogBuilder::default().put("k", "nodes", node("n1", json!({}))), "p", 600);
         assert_eq!(check(&bind(builder(), "q", 400).build()), Ok(()));
         let full = bind(builder(), "q", 401).build();
         assert!(check(&full).is_err_and(|found| found.contains("1001 of 1000")));
         let freed = bind(builder().delete("a", "pods", "d", "p"), "q", 900).build();
         assert_eq!(check(&freed), Ok(()));
         let taint = json!({"taints": [{"key": "k", "effect": "NoSchedule"}]});
-        let kept_away = bind(LogBuilder::default().put("k", "nodes", node("n1", taint)), "p", 1).build();
+        let kept_away =
+            bind(LogBuilder::default().put("k", "nodes", node("n1", taint)), "p", 1).build();
         assert!(check(&kept_away).is_err_and(|found| found.contains("in spite of")));
-        let cordoned =
-            bind(LogBuilder::default().put("k", "nodes", node("n1", json!({"unschedulable": true}))), "p", 1);
+        let cordoned = bind(
+            LogBuilder::default().put("k", "nodes", node("n1", json!({"unschedulable": true}))),
+            "p",
+            1,
+        );
         assert!(check(&cordoned.build()).is_err_and(|found| found.contains("cordoned")));
     }
 }

@@ -2,13 +2,23 @@
 use crate::evidence::Evidence;
 
 pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
-    let pods = evidence.members.reference.events.iter().filter(|event| &*event.object.key.resource == "pods");
+    let pods = evidence
+        .members
+        .reference
+        .events
+        .iter()
+        .filter(|event| &*event.object.key.resource == "pods");
     for event in pods {
-        let node = |pod: &model::object::Object| pod.facet.field("spec.nodeName").unwrap_or_default().to_owned();
+        let node = |pod: &model::object::Object| {
+            pod.facet.field("spec.nodeName").unwrap_or_default().to_owned()
+        };
         let Some(before) = event.before.as_ref() else { continue };
         let (was, is) = (node(before), node(&event.object));
         if !was.is_empty() && was != is {
-            return Err(format!("{} moves from node {was} to {is:?} at revision {}", event.object.key, event.revision));
+            return Err(format!(
+                "{} moves from node {was} to {is:?} at revision {}",
+                event.object.key, event.revision
+            ));
         }
     }
     Ok(())
@@ -21,7 +31,13 @@ mod tests {
 
     #[test]
     fn violations_are_found() {
-        let builder = || LogBuilder::default().put("a", "pods", pod("p", "", 1)).put("s", "pods", pod("p", "n1", 1));
+        let builder = || {
+            LogBuilder::default().put("a", "pods", pod("p", "", 1)).put(
+                "s",
+                "pods",
+                pod("p", "n1", 1),
+            )
+        };
         assert_eq!(check(&builder().build()), Ok(()));
         let moved = builder().put("s", "pods", pod("p", "n2", 1)).build();
         assert!(check(&moved).is_err_and(|found| found.contains("moves from node n1")));

@@ -1,19 +1,26 @@
-//! No container of a pod starts after its node has reported the pod's end, whatever the node's state file holds. The
-//! cluster reuses the pod's resources and name from then on. A forced deletion promises nothing: the node may not know of it.
+//! No container of a pod starts after its node has reported the pod's end, whatever the node's
+//! state file holds. The cluster reuses the pod's resources and name from then on. A forced
+//! deletion promises nothing: the node may not know of it.
 use crate::evidence::Evidence;
 use model::watch_event::EventType;
 use std::collections::BTreeMap;
 
 pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
-    let reports = evidence.commands.iter().filter(|command| command.actor.starts_with("system:node:"));
-    let changes = reports.flat_map(|command| &command.changes).filter(|change| &*change.object.key.resource == "pods");
+    let reports =
+        evidence.commands.iter().filter(|command| command.actor.starts_with("system:node:"));
+    let changes = reports
+        .flat_map(|command| &command.changes)
+        .filter(|change| &*change.object.key.resource == "pods");
     // The observed states are ordered by time, and the changes by revision.
     let mut states = evidence.members.history.observed_states.iter().peekable();
     let mut ends = BTreeMap::new();
     for change in changes {
-        let ended = matches!(change.object.facet.field("status.phase"), Some("Succeeded" | "Failed"));
+        let ended =
+            matches!(change.object.facet.field("status.phase"), Some("Succeeded" | "Failed"));
         while states.next_if(|state| state.revision < change.revision).is_some() {}
-        if let Some(state) = states.peek().filter(|_| ended || change.event_type == EventType::Deleted) {
+        if let Some(state) =
+            states.peek().filter(|_| ended || change.event_type == EventType::Deleted)
+        {
             ends.entry(change.object.uid.to_string()).or_insert((state.time, &change.object.key));
         }
     }
@@ -60,11 +67,19 @@ mod tests {
                     hash,
                 });
             }
-            evidence.lives =
-                vec![ContainerRun { machine: Node(1), uid: uid.clone(), container: "c".into(), from: 15, to: None }];
+            evidence.lives = vec![ContainerRun {
+                machine: Node(1),
+                uid: uid.clone(),
+                container: "c".into(),
+                from: 15,
+                to: None,
+            }];
             assert_eq!(check(&evidence), Ok(()));
             evidence.lives[0].from = 21;
-            assert_eq!(check(&evidence).is_err_and(|found| found.contains("had ended at 20")), reported);
+            assert_eq!(
+                check(&evidence).is_err_and(|found| found.contains("had ended at 20")),
+                reported
+            );
         }
     }
 }

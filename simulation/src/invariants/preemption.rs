@@ -1,6 +1,6 @@
-//! The scheduler deletes a pod only for a pending pod of higher priority that may preempt and is nominated to the same
-//! node. It spares a pod whose disruption budget is used up if an equally large pod without a budget can go instead
-//! (upstream: DefaultPreemption).
+//! The scheduler deletes a pod only for a pending pod of higher priority that may preempt and is
+//! nominated to the same node. It spares a pod whose disruption budget is used up if an equally
+//! large pod without a budget can go instead (upstream: DefaultPreemption).
 use crate::evidence::Evidence;
 use crate::evidence::commands::AppliedCommand;
 use crate::evidence::scheduling::{node_of, pod_changes, victims};
@@ -13,7 +13,9 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
     for command in &evidence.commands {
         for event in victims(command) {
             let victim = &*event.object;
-            let violation = |what: String| format!("{} is preempted at revision {} {what}", victim.key, event.revision);
+            let violation = |what: String| {
+                format!("{} is preempted at revision {} {what}", victim.key, event.revision)
+            };
             if !pending_pods(command).any(|pod| may_preempt(pod, victim)) {
                 return Err(violation("without a nominated pod that may preempt it".into()));
             }
@@ -21,7 +23,10 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
                 return Err(violation("without the condition DisruptionTarget".into()));
             }
             if let Some(spared) = better_victim(command, victim) {
-                return Err(violation(format!("against its budget, although {} has no budget", spared.key)));
+                return Err(violation(format!(
+                    "against its budget, although {} has no budget",
+                    spared.key
+                )));
             }
         }
     }
@@ -31,7 +36,9 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
 /// Returns the pending pods of the decision's view, as the command leaves them.
 fn pending_pods(command: &AppliedCommand) -> impl Iterator<Item = &Object> {
     command.read.list("pods", None).filter(|pod| node_of(pod).is_empty()).map(|pod| {
-        pod_changes(command).find(|event| event.object.uid == pod.uid).map_or(&**pod, |event| &*event.object)
+        pod_changes(command)
+            .find(|event| event.object.uid == pod.uid)
+            .map_or(&**pod, |event| &*event.object)
     })
 }
 
@@ -49,14 +56,18 @@ fn may_preempt(pod: &Object, victim: &Object) -> bool {
 fn is_disruption_target(pod: &Object) -> bool {
     let value = pod.value();
     let mut conditions = value["status"]["conditions"].as_array().into_iter().flatten();
-    conditions.any(|one| one["type"] == "DisruptionTarget" && one["reason"] == "PreemptionByScheduler")
+    conditions
+        .any(|one| one["type"] == "DisruptionTarget" && one["reason"] == "PreemptionByScheduler")
 }
 
 /// Returns how many disruptions the pod's budgets allow, or `None` if no budget selects it.
 fn disruptions_allowed(view: &View, pod: &Object) -> Option<u64> {
     view.list("poddisruptionbudgets.policy", Some(&pod.key.namespace))
         .map(|budget| budget.value())
-        .filter(|budget| LabelSelector::of(&budget["spec"]["selector"]).is_ok_and(|labels| labels.matches(&pod.facet)))
+        .filter(|budget| {
+            LabelSelector::of(&budget["spec"]["selector"])
+                .is_ok_and(|labels| labels.matches(&pod.facet))
+        })
         .map(|budget| budget["status"]["disruptionsAllowed"].as_u64().unwrap_or(0))
         .min()
 }
@@ -70,7 +81,9 @@ fn better_victim<'a>(command: &'a AppliedCommand, victim: &Object) -> Option<&'a
         node_of(pod) == node_of(victim)
             && pod.facet.field("status.phase") == Some("Running")
             && pod.facet.deleting.is_none()
-            && ["cpu", "memory"].iter().all(|name| pod.facet.amount(name) >= victim.facet.amount(name))
+            && ["cpu", "memory"]
+                .iter()
+                .all(|name| pod.facet.amount(name) >= victim.facet.amount(name))
             && disruptions_allowed(&command.read, pod).is_none()
             && victims(command).all(|event| event.object.uid != pod.uid)
             && pending_pods(command)
@@ -85,7 +98,8 @@ mod tests {
     use crate::invariants::api_example::{LogBuilder, pod};
     use serde_json::{Value, json};
 
-    /// Checks a preemption of `victim`, after `change` has edited the preemptor and the victim that it writes.
+    /// Checks a preemption of `victim`, after `change` has edited the preemptor and the victim that
+    /// it writes.
     fn preempt(builder: LogBuilder, change: fn(&mut Value, &mut Value)) -> Result<(), String> {
         let (mut strong, mut victim) = (pod("strong", "", 500), pod("victim", "n1", 500));
         strong["spec"]["priority"] = 5.into();
@@ -93,29 +107,45 @@ mod tests {
         let builder = builder.put("a", "pods", strong.clone()).put("a", "pods", victim.clone());
         strong["status"]["nominatedNodeName"] = "n1".into();
         victim["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z".into();
-        victim["status"]["conditions"] = json!([{"type": "DisruptionTarget", "reason": "PreemptionByScheduler"}]);
+        victim["status"]["conditions"] =
+            json!([{"type": "DisruptionTarget", "reason": "PreemptionByScheduler"}]);
         change(&mut strong, &mut victim);
-        check(&builder.put_all(scheduler::NAME, 0, vec![("pods", strong), ("pods", victim)]).build())
+        check(
+            &builder.put_all(scheduler::NAME, 0, vec![("pods", strong), ("pods", victim)]).build(),
+        )
     }
 
     #[test]
     fn violations_are_found() {
-        let fails = |change, text| preempt(LogBuilder::default(), change).is_err_and(|found| found.contains(text));
+        let fails = |change, text| {
+            preempt(LogBuilder::default(), change).is_err_and(|found| found.contains(text))
+        };
         assert_eq!(preempt(LogBuilder::default(), |_, _| ()), Ok(()));
         assert!(fails(|_, victim| victim["spec"]["priority"] = 5.into(), "nominated"));
-        assert!(fails(|strong, _| strong["spec"]["preemptionPolicy"] = "Never".into(), "nominated"));
-        assert!(fails(|strong, _| strong["status"]["nominatedNodeName"] = "n2".into(), "nominated"));
+        assert!(fails(
+            |strong, _| strong["spec"]["preemptionPolicy"] = "Never".into(),
+            "nominated"
+        ));
+        assert!(fails(
+            |strong, _| strong["status"]["nominatedNodeName"] = "n2".into(),
+            "nominated"
+        ));
         assert!(fails(|_, victim| victim["status"]["conditions"] = json!([]), "DisruptionTarget"));
     }
 
     #[test]
     fn a_budget_is_broken_only_without_another_victim() {
         let beside = |millis| {
-            let budget = json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget",
-                "metadata": {"namespace": "d", "name": "b"}, "spec": {"selector": {"matchLabels": {"app": "a"}}}});
+            let budget = json!({
+                "apiVersion": "policy/v1", "kind": "PodDisruptionBudget",
+                "metadata": {"namespace": "d", "name": "b"},
+                "spec": {"selector": {"matchLabels": {"app": "a"}}},
+            });
             let mut other = pod("other", "n1", millis);
             other["status"]["phase"] = "Running".into();
-            let builder = LogBuilder::default().put("a", "poddisruptionbudgets.policy", budget).put("a", "pods", other);
+            let builder = LogBuilder::default()
+                .put("a", "poddisruptionbudgets.policy", budget)
+                .put("a", "pods", other);
             preempt(builder, |_, _| ())
         };
         assert_eq!(beside(100), Ok(()));

@@ -1,7 +1,8 @@
-//! No write raises the usage of a ResourceQuota above its current `spec.hard`. This is stricter than Kubernetes.
+//! No write raises the usage of a ResourceQuota above its current `spec.hard`. This is stricter
+//! than Kubernetes.
 //!
-//! Lowering a limit deletes nothing, and a write based on a view from before the limit existed is exempt. This check
-//! sums the usage independently of the production code.
+//! Lowering a limit deletes nothing, and a write based on a view from before the limit existed is
+//! exempt. This check sums the usage independently of the production code.
 use crate::evidence::Evidence;
 use model::object::Object;
 use model::object::key::Key;
@@ -39,7 +40,8 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
     Ok(())
 }
 
-/// Returns an object's usage of the quota resource `name` in thousandths, or 0 if the check does not know the name.
+/// Returns an object's usage of the quota resource `name` in thousandths, or 0 if the check does
+/// not know the name.
 fn usage(name: &str, object: &Object) -> i64 {
     let resource = &*object.key.resource;
     let finished = matches!(object.facet.field("status.phase"), Some("Succeeded" | "Failed"));
@@ -70,7 +72,9 @@ impl QuotaState {
         there.insert(key.clone(), object.clone());
         let value = object.value();
         // Quota scopes have their own unit tests.
-        if &*key.resource != QUOTAS || value["spec"]["scopes"].is_array() || value["spec"]["scopeSelector"].is_object()
+        if &*key.resource != QUOTAS
+            || value["spec"]["scopes"].is_array()
+            || value["spec"]["scopeSelector"].is_object()
         {
             return;
         }
@@ -86,7 +90,9 @@ impl QuotaState {
     fn check_write(&mut self, event: &WatchEvent, read: Revision) -> Result<(), String> {
         let object = &event.object;
         let Some(there) = self.objects.get(&object.key.namespace) else { return Ok(()) };
-        for (key, limits) in self.quotas.iter_mut().filter(|(key, _)| key.namespace == object.key.namespace) {
+        for (key, limits) in
+            self.quotas.iter_mut().filter(|(key, _)| key.namespace == object.key.namespace)
+        {
             for (name, (hard, since)) in &limits.hard {
                 let before = event.before.as_deref().map_or(0, |before| usage(name, before));
                 if usage(name, object) <= before {
@@ -101,7 +107,8 @@ impl QuotaState {
                 if sum > *hard {
                     let revision = event.revision;
                     return Err(format!(
-                        "with {} at revision {revision}, {key} has {sum} of {hard} thousandths of {name}",
+                        "with {} at revision {revision}, {key} has {sum} of {hard} thousandths of \
+                         {name}",
                         object.key
                     ));
                 }
@@ -118,13 +125,18 @@ mod tests {
     use serde_json::{Value, json};
 
     fn quota(pods: &str) -> Value {
-        json!({"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"namespace": "d", "name": "q"},
-            "spec": {"hard": {"pods": pods, "requests.cpu": "500m"}}})
+        json!({
+            "apiVersion": "v1", "kind": "ResourceQuota",
+            "metadata": {"namespace": "d", "name": "q"},
+            "spec": {"hard": {"pods": pods, "requests.cpu": "500m"}},
+        })
     }
 
     #[test]
     fn violations_are_found() {
-        let one = || LogBuilder::default().put("a", QUOTAS, quota("1")).put("a", "pods", pod("p", "", 100));
+        let one = || {
+            LogBuilder::default().put("a", QUOTAS, quota("1")).put("a", "pods", pod("p", "", 100))
+        };
         assert_eq!(check(&one().build()), Ok(()));
         let two = one().put("a", "pods", pod("q", "", 100)).build();
         assert!(check(&two).is_err_and(|found| found.contains("2000 of 1000 thousandths of pods")));
@@ -132,14 +144,23 @@ mod tests {
         assert_eq!(check(&after), Ok(()));
         let raised = one().put("a", QUOTAS, quota("2")).put("a", "pods", pod("q", "", 100));
         assert_eq!(check(&raised.clone().build()), Ok(()));
-        assert_eq!(check(&raised.put("a", QUOTAS, quota("1")).build()), Ok(()), "lowering a limit is allowed");
-        let large = LogBuilder::default().put("a", QUOTAS, quota("9")).put("a", "pods", pod("p", "", 501)).build();
+        assert_eq!(
+            check(&raised.put("a", QUOTAS, quota("1")).build()),
+            Ok(()),
+            "lowering a limit is allowed"
+        );
+        let large = LogBuilder::default()
+            .put("a", QUOTAS, quota("9"))
+            .put("a", "pods", pod("p", "", 501))
+            .build();
         assert!(check(&large).is_err_and(|found| found.contains("requests.cpu")));
     }
 
     #[test]
     fn what_was_under_way_when_the_quota_came_was_there_before() {
-        let late = |builder: LogBuilder, behind| builder.put_all("a", behind, vec![("pods", pod("late", "", 100))]);
+        let late = |builder: LogBuilder, behind| {
+            builder.put_all("a", behind, vec![("pods", pod("late", "", 100))])
+        };
         let builder = || LogBuilder::default().put("a", QUOTAS, quota("0"));
         assert_eq!(check(&late(builder(), 1).build()), Ok(()));
         assert!(check(&late(builder(), 0).build()).is_err());

@@ -1,4 +1,5 @@
-//! Revisions in the log have no gaps. The revisions of a member's process and of a watch never decrease.
+//! Revisions in the log have no gaps. The revisions of a member's process and of a watch never
+//! decrease.
 use crate::evidence::log::LogEvidence;
 use std::collections::BTreeMap;
 

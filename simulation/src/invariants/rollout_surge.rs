@@ -65,7 +65,11 @@ impl ReplicaState {
         }
         let finished = matches!(object.facet.field("status.phase"), Some("Succeeded" | "Failed"));
         let counts = !deleted && object.facet.deleting.is_none() && !finished;
-        let before = event.before.as_deref().and_then(|before| before.facet.controller()).map(|owner| owner.uid);
+        let before = event
+            .before
+            .as_deref()
+            .and_then(|before| before.facet.controller())
+            .map(|owner| owner.uid);
         let owner = object.facet.controller().map(|owner| owner.uid);
         for uid in before.into_iter().chain(owner) {
             if resource == "pods" {
@@ -86,11 +90,15 @@ impl ReplicaState {
     fn pod(&self, command: &AppliedCommand, event: &WatchEvent) -> Result<(), String> {
         let owner = event.object.facet.controller().filter(|owner| &*owner.kind == "ReplicaSet");
         let Some(owner) = owner else { return Ok(()) };
-        let wanted = self.most(command, SETS, &event.object.key.namespace, owner, |set, _| replicas(set));
+        let wanted =
+            self.most(command, SETS, &event.object.key.namespace, owner, |set, _| replicas(set));
         let have = self.pods.get(&owner.uid).map_or(0, BTreeMap::len);
         if i64::try_from(have).unwrap_or(i64::MAX) > wanted {
             let key = &event.object.key;
-            return Err(format!("{key} at revision {} is one of {have}, {wanted} are wanted", event.revision));
+            return Err(format!(
+                "{key} at revision {} is one of {have}, {wanted} are wanted",
+                event.revision
+            ));
         }
         Ok(())
     }
@@ -105,15 +113,19 @@ impl ReplicaState {
         {
             return Ok(());
         }
-        let wanted = self.most(command, DEPLOYMENTS, &event.object.key.namespace, owner, |object, _| {
-            let value = object.value();
-            let desired = replicas(object);
-            desired + surge(&value, desired)
-        });
+        let wanted =
+            self.most(command, DEPLOYMENTS, &event.object.key.namespace, owner, |object, _| {
+                let value = object.value();
+                let desired = replicas(object);
+                desired + surge(&value, desired)
+            });
         let have: i64 = self.sets.get(&owner.uid).map_or(0, |sets| sets.values().sum());
         if have > wanted {
             let key = &event.object.key;
-            return Err(format!("with {key} at revision {} replicas are {have}, at most {wanted}", event.revision));
+            return Err(format!(
+                "with {key} at revision {} replicas are {have}, at most {wanted}",
+                event.revision
+            ));
         }
         Ok(())
     }
@@ -127,26 +139,37 @@ impl ReplicaState {
         owner: &model::object::facet::Owner,
         allows: impl Fn(&Object, &View) -> i64,
     ) -> i64 {
-        let then = command.read.get(resource, namespace, &owner.name).filter(|object| object.uid.0 == owner.uid);
+        let then = command
+            .read
+            .get(resource, namespace, &owner.name)
+            .filter(|object| object.uid.0 == owner.uid);
         let now = self.objects.get(&owner.uid);
         then.into_iter().chain(now).map(|object| allows(object, &command.read)).max().unwrap_or(0)
     }
 }
 
-/// Checks that scaling a ReplicaSet down leaves enough available pods in the decision's view. Scaling the Deployment
-/// itself is exempt.
+/// Checks that scaling a ReplicaSet down leaves enough available pods in the decision's view.
+/// Scaling the Deployment itself is exempt.
 fn check_scale_down(command: &AppliedCommand, event: &WatchEvent) -> Result<(), String> {
-    let Some(before) = event.before.as_deref().filter(|_| event.event_type != EventType::Deleted) else {
+    let Some(before) = event.before.as_deref().filter(|_| event.event_type != EventType::Deleted)
+    else {
         return Ok(());
     };
-    let (Some(owner), namespace) = (event.object.facet.controller(), &event.object.key.namespace) else {
+    let (Some(owner), namespace) = (event.object.facet.controller(), &event.object.key.namespace)
+    else {
         return Ok(());
     };
-    let deployment = command.read.get(DEPLOYMENTS, namespace, &owner.name).filter(|object| object.uid.0 == owner.uid);
-    let Some(deployment) = deployment.filter(|_| replicas(&event.object) < replicas(before)) else { return Ok(()) };
+    let deployment = command
+        .read
+        .get(DEPLOYMENTS, namespace, &owner.name)
+        .filter(|object| object.uid.0 == owner.uid);
+    let Some(deployment) = deployment.filter(|_| replicas(&event.object) < replicas(before)) else {
+        return Ok(());
+    };
     let (desired, spec) = (replicas(deployment), deployment.value());
     let sets = command.read.list(SETS, Some(namespace));
-    let ours = |set: &&Arc<Object>| set.facet.controller().is_some_and(|other| other.uid == owner.uid);
+    let ours =
+        |set: &&Arc<Object>| set.facet.controller().is_some_and(|other| other.uid == owner.uid);
     let (mut had, mut has) = (0, 0);
     for set in sets.filter(ours) {
         let value = set.value();
@@ -165,7 +188,8 @@ fn check_scale_down(command: &AppliedCommand, event: &WatchEvent) -> Result<(), 
     if has < least {
         let (key, at) = (&event.object.key, event.revision);
         return Err(format!(
-            "scaling down {key} at revision {at} leaves {has} pods available of {had}, {least} must be kept"
+            "scaling down {key} at revision {at} leaves {has} pods available of {had}, {least} \
+             must be kept"
         ));
     }
     Ok(())
@@ -174,20 +198,28 @@ fn check_scale_down(command: &AppliedCommand, event: &WatchEvent) -> Result<(), 
 /// Resolves `maxSurge`.
 fn surge(deployment: &Value, desired: i64) -> i64 {
     let strategy = &deployment["spec"]["strategy"];
-    if strategy["type"] == "Recreate" { 0 } else { share(&strategy["rollingUpdate"]["maxSurge"], desired, 99) }
+    if strategy["type"] == "Recreate" {
+        0
+    } else {
+        share(&strategy["rollingUpdate"]["maxSurge"], desired, 99)
+    }
 }
 
 /// Resolves `maxUnavailable`. It is at least 1 if there is no surge.
 fn unavailable(deployment: &Value, desired: i64) -> i64 {
-    let missing = share(&deployment["spec"]["strategy"]["rollingUpdate"]["maxUnavailable"], desired, 0);
+    let missing =
+        share(&deployment["spec"]["strategy"]["rollingUpdate"]["maxUnavailable"], desired, 0);
     if missing == 0 && surge(deployment, desired) == 0 { 1 } else { missing }
 }
 
-/// Resolves a number or a percentage of `desired`; the default is 25%. `up` is 99 to round up and 0 to round down.
+/// Resolves a number or a percentage of `desired`; the default is 25%. `up` is 99 to round up and 0
+/// to round down.
 fn share(value: &Value, desired: i64, up: i64) -> i64 {
     match value {
         Value::Number(number) => number.as_i64().unwrap_or(0),
-        Value::String(text) => (desired * text.trim_end_matches('%').parse::<i64>().unwrap_or(25) + up) / 100,
+        Value::String(text) => {
+            (desired * text.trim_end_matches('%').parse::<i64>().unwrap_or(25) + up) / 100
+        }
         _ => (desired * 25 + up) / 100,
     }
 }
@@ -199,8 +231,11 @@ mod tests {
     use serde_json::json;
 
     fn set(replicas: u64, owner: Value) -> Value {
-        json!({"apiVersion": "apps/v1", "kind": "ReplicaSet", "metadata": {"namespace": "d", "name": "s",
-            "ownerReferences": owner}, "spec": {"replicas": replicas}})
+        json!({
+            "apiVersion": "apps/v1", "kind": "ReplicaSet",
+            "metadata": {"namespace": "d", "name": "s", "ownerReferences": owner},
+            "spec": {"replicas": replicas},
+        })
     }
 
     fn owned(name: &str, uid: &str) -> Value {
@@ -223,8 +258,11 @@ mod tests {
 
     #[test]
     fn what_a_deployment_may_have_in_addition_bounds_its_sets() {
-        let deployment = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"namespace": "d", "name": "w"},
-            "spec": {"replicas": 3, "strategy": {"rollingUpdate": {"maxSurge": "25%"}}}});
+        let deployment = json!({
+            "apiVersion": "apps/v1", "kind": "Deployment",
+            "metadata": {"namespace": "d", "name": "w"},
+            "spec": {"replicas": 3, "strategy": {"rollingUpdate": {"maxSurge": "25%"}}},
+        });
         let builder = || LogBuilder::default().put("a", DEPLOYMENTS, deployment.clone());
         let uid = uid(&builder().build(), DEPLOYMENTS, "d", "w");
         let owner = || owner("Deployment", "w", &uid);
@@ -236,24 +274,35 @@ mod tests {
     #[test]
     fn what_a_deployment_must_keep_bounds_its_rollout() {
         let deployment = |replicas: u64| {
-            json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"namespace": "d", "name": "w"},
-                "spec": {"replicas": replicas, "strategy": {"rollingUpdate": {"maxSurge": 1, "maxUnavailable": "25%"}}}})
+            json!({
+                "apiVersion": "apps/v1", "kind": "Deployment",
+                "metadata": {"namespace": "d", "name": "w"},
+                "spec": {
+                    "replicas": replicas,
+                    "strategy": {"rollingUpdate": {"maxSurge": 1, "maxUnavailable": "25%"}},
+                },
+            })
         };
         let start = || LogBuilder::default().put("a", DEPLOYMENTS, deployment(4));
         let uid = uid(&start().build(), DEPLOYMENTS, "d", "w");
         let sized = |replicas: u64, available: u64| {
             let mut set = set(replicas, owner("Deployment", "w", &uid));
-            set["metadata"]["annotations"] = json!({"deployment.kubernetes.io/desired-replicas": "4"});
+            set["metadata"]["annotations"] =
+                json!({"deployment.kubernetes.io/desired-replicas": "4"});
             set["status"]["availableReplicas"] = available.into();
             set
         };
         let builder = |available| start().put("d", SETS, sized(4, available));
         assert_eq!(check(&builder(4).put("d", SETS, sized(3, 4)).build()), Ok(()));
         let fewer = builder(4).put("d", SETS, sized(2, 4)).build();
-        assert!(check(&fewer).is_err_and(|found| found.contains("leaves 2 pods available of 4, 3 must be kept")));
+        assert!(
+            check(&fewer)
+                .is_err_and(|found| found.contains("leaves 2 pods available of 4, 3 must be kept"))
+        );
         // Unavailable pods may be deleted.
         assert_eq!(check(&builder(2).put("d", SETS, sized(2, 2)).build()), Ok(()));
-        let scaled = builder(4).put("a", DEPLOYMENTS, deployment(2)).put("d", SETS, sized(2, 4)).build();
+        let scaled =
+            builder(4).put("a", DEPLOYMENTS, deployment(2)).put("d", SETS, sized(2, 4)).build();
         assert_eq!(check(&scaled), Ok(()));
     }
 }

@@ -1,5 +1,5 @@
-//! Every observed state of a member equals the fold of the committed log up to its index, also after restarts (Raft's
-//! state machine safety).
+//! Every observed state of a member equals the fold of the committed log up to its index, also
+//! after restarts (Raft's state machine safety).
 use crate::evidence::log::LogEvidence;
 use std::collections::BTreeMap;
 
@@ -7,7 +7,8 @@ pub(crate) fn check(evidence: &LogEvidence) -> Result<(), String> {
     let mut seen = BTreeMap::new();
     for sight in &evidence.history.observed_states {
         let state = (sight.revision, sight.hash);
-        let subject = format!("member {} in incarnation {} at {} ns", sight.member.0, sight.life, sight.time);
+        let subject =
+            format!("member {} in incarnation {} at {} ns", sight.member.0, sight.life, sight.time);
         let before = seen.entry(sight.index).or_insert_with(|| (state, subject.clone()));
         if before.0 != state {
             return Err(format!(

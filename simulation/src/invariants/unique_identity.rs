@@ -1,5 +1,6 @@
-//! A uid is never reused or changed. At any time, each cluster IP (KEP-1880), node port, load balancer port, pod CIDR
-//! and host port of a node belongs to at most one object. No Service gets the port of SSH.
+//! A uid is never reused or changed. At any time, each cluster IP (KEP-1880), node port, load
+//! balancer port, pod CIDR and host port of a node belongs to at most one object. No Service gets
+//! the port of SSH.
 use crate::evidence::Evidence;
 use model::object::Object;
 use model::object::key::Key;
@@ -24,7 +25,8 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
 
 /// Checks that an address or port is released before another object gets it.
 fn check_addresses(evidence: &Evidence) -> Result<(), String> {
-    let mut held = BTreeMap::from([("port 22/TCP of all nodes".to_owned(), Key::new("machines", "", "sshd"))]);
+    let mut held =
+        BTreeMap::from([("port 22/TCP of all nodes".to_owned(), Key::new("machines", "", "sshd"))]);
     for event in &evidence.members.reference.events {
         for before in event.before.as_deref().map(allocations).unwrap_or_default() {
             held.remove(&before);
@@ -34,8 +36,12 @@ fn check_addresses(evidence: &Evidence) -> Result<(), String> {
         }
         let key = event.object.key.clone();
         for now in allocations(&event.object) {
-            if let Some(other) = held.insert(now.clone(), key.clone()).filter(|other| *other != key) {
-                return Err(format!("{key} has {now} at revision {}, which {other} still has", event.revision));
+            if let Some(other) = held.insert(now.clone(), key.clone()).filter(|other| *other != key)
+            {
+                return Err(format!(
+                    "{key} has {now} at revision {}, which {other} still has",
+                    event.revision
+                ));
             }
         }
     }
@@ -57,7 +63,9 @@ fn allocations(object: &Object) -> Vec<String> {
             let mut all = address("/spec/clusterIP");
             let mut on_nodes = ports(&value["spec"], "nodePort");
             on_nodes.extend(ports(&value["status"]["loadBalancer"]["ingress"][0], "port"));
-            on_nodes.extend(value["spec"]["healthCheckNodePort"].as_u64().map(|port| format!("{port}/TCP")));
+            on_nodes.extend(
+                value["spec"]["healthCheckNodePort"].as_u64().map(|port| format!("{port}/TCP")),
+            );
             all.extend(on_nodes.into_iter().map(|port| format!("port {port} of all nodes")));
             all
         }
@@ -81,7 +89,9 @@ fn ports(of: &Value, member: &str) -> Vec<String> {
     let word = |port: &Value, member: &str| port[member].as_str().unwrap_or_default().to_owned();
     let one = |port: &Value| {
         let number = port[member].as_u64().filter(|number| *number > 0)?;
-        let protocol = Some(word(port, "protocol")).filter(|said| !said.is_empty()).unwrap_or_else(|| "TCP".into());
+        let protocol = Some(word(port, "protocol"))
+            .filter(|said| !said.is_empty())
+            .unwrap_or_else(|| "TCP".into());
         Some(format!("{}{number}/{protocol}", word(port, "hostIP")))
     };
     all.filter(|port| port["error"].is_null()).filter_map(one).collect()
@@ -95,7 +105,11 @@ mod tests {
 
     #[test]
     fn violations_are_found() {
-        let builder = LogBuilder::default().put("a", "pods", pod("p", "", 1)).put("a", "pods", pod("q", "", 1));
+        let builder = LogBuilder::default().put("a", "pods", pod("p", "", 1)).put(
+            "a",
+            "pods",
+            pod("q", "", 1),
+        );
         let mut evidence = builder.build();
         assert_eq!(check(&evidence), Ok(()));
         let mut again = (*evidence.members.reference.events[0]).clone();
@@ -107,11 +121,15 @@ mod tests {
     #[test]
     fn one_address_for_two_is_found() {
         let service = |name: &str| {
-            json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": name, "namespace": "a"},
-            "spec": {"clusterIP": "10.96.0.9"}})
+            json!({
+                "apiVersion": "v1", "kind": "Service",
+                "metadata": {"name": name, "namespace": "a"},
+                "spec": {"clusterIP": "10.96.0.9"},
+            })
         };
         let one = LogBuilder::default().put("a", "services", service("s"));
-        let after = one.clone().delete("a", "services", "a", "s").put("a", "services", service("t"));
+        let after =
+            one.clone().delete("a", "services", "a", "s").put("a", "services", service("t"));
         assert_eq!(check(&after.build()), Ok(()));
         let twice = one.put("a", "services", service("t")).build();
         assert!(check(&twice).is_err_and(|found| found.contains("10.96.0.9")));
@@ -120,21 +138,29 @@ mod tests {
     #[test]
     fn a_shared_or_reserved_load_balancer_port_is_found() {
         let service = |name: &str, port: Value| {
-            json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": name, "namespace": "a"},
-                "status": {"loadBalancer": {"ingress": [{"ip": "192.0.2.1", "ports": [port]}]}}})
+            json!({
+                "apiVersion": "v1", "kind": "Service",
+                "metadata": {"name": name, "namespace": "a"},
+                "status": {"loadBalancer": {"ingress": [{"ip": "192.0.2.1", "ports": [port]}]}},
+            })
         };
         let one = LogBuilder::default().put("a", "services", service("s", json!({"port": 80})));
         let with = |port| check(&one.clone().put("a", "services", service("t", port)).build());
         assert_eq!(with(json!({"port": 80, "error": "rutter.dev/PortUnavailable"})), Ok(()));
-        assert!(with(json!({"port": 80})).is_err_and(|found| found.contains("services/a/s still has")));
+        assert!(
+            with(json!({"port": 80})).is_err_and(|found| found.contains("services/a/s still has"))
+        );
         assert!(with(json!({"port": 22})).is_err_and(|found| found.contains("sshd")));
     }
 
     #[test]
     fn one_port_for_two_is_found() {
         let service = |name: &str, protocol: &str| {
-            json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": name, "namespace": "a"},
-            "spec": {"ports": [{"port": 80, "nodePort": 30_080, "protocol": protocol}]}})
+            json!({
+                "apiVersion": "v1", "kind": "Service",
+                "metadata": {"name": name, "namespace": "a"},
+                "spec": {"ports": [{"port": 80, "nodePort": 30_080, "protocol": protocol}]},
+            })
         };
         let one = LogBuilder::default().put("a", "services", service("s", "TCP"));
         assert_eq!(check(&one.clone().put("a", "services", service("t", "UDP")).build()), Ok(()));
@@ -142,7 +168,8 @@ mod tests {
         assert!(check(&twice).is_err_and(|found| found.contains("port 30080/TCP of all nodes")));
         let pod = |name: &str, node: &str| {
             let mut pod = pod(name, node, 1);
-            pod["spec"]["containers"][0]["ports"] = json!([{"containerPort": 80, "hostPort": 8_080}]);
+            pod["spec"]["containers"][0]["ports"] =
+                json!([{"containerPort": 80, "hostPort": 8_080}]);
             pod
         };
         let one = LogBuilder::default().put("a", "pods", pod("p", "n1"));

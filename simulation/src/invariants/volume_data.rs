@@ -1,5 +1,6 @@
-//! A pod finds exactly the files that earlier pods of its claim have written: none are lost in a restart, a reboot or a
-//! rescheduling, and none are left from another claim. Only a reinstalled machine has lost its data.
+//! A pod finds exactly the files that earlier pods of its claim have written: none are lost in a
+//! restart, a reboot or a rescheduling, and none are left from another claim. Only a reinstalled
+//! machine has lost its data.
 use crate::adapters::volumes::VolumeUse;
 use crate::evidence::Evidence;
 use std::collections::BTreeMap;
@@ -14,7 +15,9 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
             }
             let expected = written.entry((claim, installs)).or_default();
             if found != expected {
-                return Err(format!("pod {pod} found {found:?} for claim {claim} on {node}, expected {expected:?}"));
+                return Err(format!(
+                    "pod {pod} found {found:?} for claim {claim} on {node}, expected {expected:?}"
+                ));
             }
             expected.push(pod.clone());
         }
@@ -36,12 +39,18 @@ mod tests {
             local: true,
         };
         let run = |second, elsewhere| {
-            let volume_uses = vec![("n1".into(), vec![used("c", 0), second]), ("n2".into(), elsewhere)];
+            let volume_uses =
+                vec![("n1".into(), vec![used("c", 0), second]), ("n2".into(), elsewhere)];
             check(&Evidence { volume_uses, ..Evidence::default() })
         };
         assert_eq!(run(used("c", 1), vec![used("other", 0)]), Ok(()));
         assert!(run(used("c", 0), Vec::new()).is_err_and(|found| found.contains("found []")));
-        assert!(run(used("other", 1), Vec::new()).is_err_and(|found| found.contains("expected []")));
-        assert!(run(used("c", 1), vec![used("c", 0)]).is_err_and(|found| found.contains("on n1 and n2")));
+        assert!(
+            run(used("other", 1), Vec::new()).is_err_and(|found| found.contains("expected []"))
+        );
+        assert!(
+            run(used("c", 1), vec![used("c", 0)])
+                .is_err_and(|found| found.contains("on n1 and n2"))
+        );
     }
 }

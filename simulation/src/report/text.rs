@@ -1,5 +1,5 @@
-//! The text report of a failed run: the violations, the last entries of each member, the last log lines of each
-//! process, and the command that reproduces the run.
+//! The text report of a failed run: the violations, the last entries of each member, the last log
+//! lines of each process, and the command that reproduces the run.
 use crate::evidence::log::{Record, Violation};
 use crate::invariants::describe;
 use crate::run::Run;
@@ -14,10 +14,16 @@ const ENTRIES: usize = 8;
 const TRACE_EVENTS: usize = 5;
 
 /// Formats the report. `rerun` is a second run of the scenario, with log lines captured.
-pub(crate) fn format_failure(scenario: &Scenario, violations: &[Violation], rerun: &Run, command: &str) -> String {
+pub(crate) fn format_failure(
+    scenario: &Scenario,
+    violations: &[Violation],
+    rerun: &Run,
+    command: &str,
+) -> String {
     let mut text = format!("seed {} failed\n", scenario.seed);
     for Violation { invariant, found } in violations {
-        let _ = writeln!(text, "  invariant: {invariant}: {}\n  found: {found}", describe(invariant));
+        let _ =
+            writeln!(text, "  invariant: {invariant}: {}\n  found: {found}", describe(invariant));
     }
     for log in rerun.evidence.members.logs.iter().filter(|log| log.member != Node::default()) {
         let _ = writeln!(text, "  member {}, last entries:", log.member.0);

@@ -1,4 +1,5 @@
-//! Renders a run as a self-contained HTML page: members, nodes, containers, faults and revisions over virtual time.
+//! Renders a run as a self-contained HTML page: members, nodes, containers, faults and revisions
+//! over virtual time.
 use crate::evidence::{FAULT_PHASE, ProcessEvent, Transition};
 use crate::harness::addresses::name;
 use crate::run::Run;
@@ -27,26 +28,42 @@ fn seconds(time: Nanos) -> f64 {
 fn to_json(scenario: &Scenario, run: &Run) -> Value {
     let process_events = &run.evidence.process_events;
     let phase_change = |what: Transition| {
-        process_events.iter().find(|mark| mark.process == FAULT_PHASE && mark.what == what).map(|mark| mark.time)
+        process_events
+            .iter()
+            .find(|mark| mark.process == FAULT_PHASE && mark.what == what)
+            .map(|mark| mark.time)
     };
-    let (begin, end) = (phase_change(Transition::Up).unwrap_or(0), phase_change(Transition::Down).unwrap_or(run.time));
+    let (begin, end) = (
+        phase_change(Transition::Up).unwrap_or(0),
+        phase_change(Transition::Down).unwrap_or(run.time),
+    );
     let faults: Vec<Value> = scenario
         .plan
         .iter()
         .map(|step| {
             let from = seconds(begin) + step.at as f64 / 1_000.0;
             let process: Vec<String> = step.targets.iter().map(ToString::to_string).collect();
-            json!({"what": step.to_string(), "who": process, "from": from, "to": from + step.lasts as f64 / 1_000.0})
+            json!({
+                "what": step.to_string(), "who": process, "from": from,
+                "to": from + step.lasts as f64 / 1_000.0,
+            })
         })
         .collect();
-    let names = |letter: &str, count: u16| (1..=count).map(|number| format!("{letter}{number}")).collect::<Vec<_>>();
+    let names = |letter: &str, count: u16| {
+        (1..=count).map(|number| format!("{letter}{number}")).collect::<Vec<_>>()
+    };
     let (members, nodes) = (names("m", scenario.size.members), names("n", scenario.size.nodes));
-    let violations: Vec<Value> =
-        run.violations.iter().map(|one| json!({"invariant": one.invariant, "found": one.found})).collect();
+    let violations: Vec<Value> = run
+        .violations
+        .iter()
+        .map(|one| json!({"invariant": one.invariant, "found": one.found}))
+        .collect();
     json!({
-        "seed": scenario.seed, "scenario": scenario.to_string(), "steps": run.steps, "time": seconds(run.time),
-        "faultPhase": [seconds(begin), seconds(end)], "violations": violations, "faults": faults,
-        "members": members, "nodes": nodes, "spans": spans(process_events, run.time), "containers": containers(run),
+        "seed": scenario.seed, "scenario": scenario.to_string(), "steps": run.steps,
+        "time": seconds(run.time),
+        "faultPhase": [seconds(begin), seconds(end)],
+        "violations": violations, "faults": faults, "members": members, "nodes": nodes,
+        "spans": spans(process_events, run.time), "containers": containers(run),
         "revisions": revisions(run),
     })
 }
@@ -62,8 +79,10 @@ impl<'a> Bars<'a> {
     fn close(&mut self, process: &'a str, leads: bool, to: Nanos) {
         if let Some((from, what)) = self.open.remove(&(process, leads)) {
             let kind = if leads { "leads" } else { "up" };
-            self.done
-                .push(json!({"who": process, "kind": kind, "what": what, "from": seconds(from), "to": seconds(to)}));
+            self.done.push(json!({
+                "who": process, "kind": kind, "what": what, "from": seconds(from),
+                "to": seconds(to),
+            }));
         }
     }
 
@@ -76,10 +95,14 @@ impl<'a> Bars<'a> {
 /// Converts process events into bars for uptime and leadership.
 fn spans(process_events: &[ProcessEvent], over: Nanos) -> Vec<Value> {
     let mut bars = Bars::default();
-    for ProcessEvent { time, process, what } in process_events.iter().filter(|mark| mark.process != FAULT_PHASE) {
+    for ProcessEvent { time, process, what } in
+        process_events.iter().filter(|mark| mark.process != FAULT_PHASE)
+    {
         match what {
             Transition::Up => bars.begin(process, false, *time, "runs".into()),
-            Transition::Leads(term) => bars.begin(process, true, *time, format!("leads in term {term}")),
+            Transition::Leads(term) => {
+                bars.begin(process, true, *time, format!("leads in term {term}"))
+            }
             Transition::Follows => bars.close(process, true, *time),
             Transition::Down => {
                 bars.close(process, true, *time);
@@ -103,7 +126,10 @@ fn containers(run: &Run) -> Vec<Value> {
     let bar = |life: &crate::adapters::machine::ContainerRun| {
         let pod = pods.get(&life.uid).map_or(life.uid.as_str(), String::as_str);
         let to = life.to.unwrap_or(run.time);
-        json!({"who": name(life.machine), "what": format!("{pod} {}", life.container), "from": seconds(life.from), "to": seconds(to)})
+        json!({
+            "who": name(life.machine), "what": format!("{pod} {}", life.container),
+            "from": seconds(life.from), "to": seconds(to),
+        })
     };
     run.evidence.lives.iter().take(CONTAINERS_MAX).map(bar).collect()
 }
@@ -139,15 +165,24 @@ mod tests {
             record_event(5, "m1", Transition::Up),
         ];
         let bars = spans(&process_events, 9_000_000_000);
-        let actual: Vec<String> =
-            bars.iter().map(|bar| format!("{} {} {}-{}", bar["who"], bar["what"], bar["from"], bar["to"])).collect();
-        let wanted = [r#""m1" "leads in term 3" 2.0-4.0"#, r#""m1" "runs" 1.0-4.0"#, r#""m1" "runs" 5.0-9.0"#];
+        let actual: Vec<String> = bars
+            .iter()
+            .map(|bar| format!("{} {} {}-{}", bar["who"], bar["what"], bar["from"], bar["to"]))
+            .collect();
+        let wanted = [
+            r#""m1" "leads in term 3" 2.0-4.0"#,
+            r#""m1" "runs" 1.0-4.0"#,
+            r#""m1" "runs" 5.0-9.0"#,
+        ];
         assert_eq!(actual, wanted);
     }
 
     #[test]
     fn the_page_has_one_placeholder_and_needs_no_network() {
         assert_eq!(PAGE.matches(PLACEHOLDER).count(), 1);
-        assert!(!PAGE.contains("http://") && !PAGE.contains("https://"), "it works without a network");
+        assert!(
+            !PAGE.contains("http://") && !PAGE.contains("https://"),
+            "it works without a network"
+        );
     }
 }

@@ -1,5 +1,5 @@
-//! Draws from the seed all settings that the scenario file leaves open. A new setting must use its own random stream or
-//! be drawn last, so that existing seeds keep their scenarios.
+//! Draws from the seed all settings that the scenario file leaves open. A new setting must use its
+//! own random stream or be drawn last, so that existing seeds keep their scenarios.
 use super::file::ScenarioFile;
 use super::size::{NODE_CORES, Size};
 use super::{ClientGroup, LOG_WORKLOAD, Scenario, SessionKind};
@@ -39,12 +39,15 @@ impl Scenario {
             network_micros: *random.pick(&[200, 1_000, 5_000]),
             disk_micros: *random.pick(&[100, 1_000]),
             pause: *random.pick(&[100, 500, 2_000]),
-            // All pods that clients can create must fit on the nodes, or the cluster cannot converge.
-            pod_millis: (u64::from(size.nodes) * *random.pick(&[4, 40, 60])).min(NODE_CORES * 1_000 / 2),
+            // All pods that clients can create must fit on the nodes, or the cluster cannot
+            // converge.
+            pod_millis: (u64::from(size.nodes) * *random.pick(&[4, 40, 60]))
+                .min(NODE_CORES * 1_000 / 2),
             segment_bytes: *random.pick(&[16 << 10, 256 << 10]),
             keep_bytes: *random.pick(&[None, None, Some(64 << 10)]),
             ring_events: *random.pick(&[store::limits::RING_EVENTS_MAX, 64]),
-            checkpoint_entries: *RandomStream::new(seed, "whole checkpoints").pick(&[100, 1_000, 20_000]),
+            checkpoint_entries: *RandomStream::new(seed, "whole checkpoints")
+                .pick(&[100, 1_000, 20_000]),
             client_groups: draw_client_groups(&mut RandomStream::new(seed, "whole crews")),
             from: None,
             expected: Vec::new(),
@@ -54,11 +57,15 @@ impl Scenario {
     }
 }
 
-/// Selects the workload `log`, with wider ranges of latency and clock error and with smaller segments.
+/// Selects the workload `log`, with wider ranges of latency and clock error and with smaller
+/// segments.
 fn for_members_only(scenario: Scenario) -> Scenario {
     let mut random = RandomStream::new(scenario.seed, "members only");
     Scenario {
-        client_groups: vec![ClientGroup { workload: LOG_WORKLOAD.into(), count: *random.pick(&[2, 3, 4, 5]) }],
+        client_groups: vec![ClientGroup {
+            workload: LOG_WORKLOAD.into(),
+            count: *random.pick(&[2, 3, 4, 5]),
+        }],
         pause: *random.pick(&[100, 300, 1_000]),
         network_micros: *random.pick(&[100, 500, 2_000, 10_000]),
         disk_micros: *random.pick(&[50, 500, 5_000]),
@@ -97,7 +104,11 @@ fn draw_client_groups(random: &mut RandomStream) -> Vec<ClientGroup> {
         (work.name == workloads::ALWAYS || random.chance(250))
             .then(|| ClientGroup { workload: work.name.to_owned(), count })
     };
-    workloads::ALL.iter().filter(|work| work.name != LOG_WORKLOAD).filter_map(|work| one(random, work)).collect()
+    workloads::ALL
+        .iter()
+        .filter(|work| work.name != LOG_WORKLOAD)
+        .filter_map(|work| one(random, work))
+        .collect()
 }
 
 #[cfg(test)]
@@ -108,9 +119,13 @@ mod tests {
     fn a_scenario_is_read_as_it_is_printed() {
         for (seed, nodes) in (0..50).flat_map(|seed| [(seed, 3), (seed, 0)]) {
             let scenario = Scenario::draw(seed, Size { nodes, ..Size::default() });
-            let settings = ScenarioFile::read(&scenario.to_string()).expect("a printed scenario can be read");
+            let settings =
+                ScenarioFile::read(&scenario.to_string()).expect("a printed scenario can be read");
             assert_eq!(Scenario::drawn(seed, &settings), scenario, "{scenario}");
-            assert_eq!(Scenario::drawn(seed + 1, &settings), Scenario { seed: seed + 1, ..scenario });
+            assert_eq!(
+                Scenario::drawn(seed + 1, &settings),
+                Scenario { seed: seed + 1, ..scenario }
+            );
         }
     }
 }

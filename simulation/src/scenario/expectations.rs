@@ -1,5 +1,5 @@
-//! The `expect` lines of a scenario file: bounds on the coverage counters. For example, a scenario about drains tests
-//! nothing unless evictions occur.
+//! The `expect` lines of a scenario file: bounds on the coverage counters. For example, a scenario
+//! about drains tests nothing unless evictions occur.
 use crate::evidence::log::Violation;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -58,8 +58,11 @@ impl Expectation {
     /// # Errors
     /// If the syntax is wrong or the counter is unknown.
     pub(crate) fn read(words: &[&str]) -> Result<Self, String> {
-        let form = || format!("say `expect at least|at most NUMBER WHAT`, of {}", COUNTED.join(", "));
-        let ["at", bound @ ("least" | "most"), count, what @ ..] = words else { return Err(form()) };
+        let form =
+            || format!("say `expect at least|at most NUMBER WHAT`, of {}", COUNTED.join(", "));
+        let ["at", bound @ ("least" | "most"), count, what @ ..] = words else {
+            return Err(form());
+        };
         let what = what.join(" ");
         if !COUNTED.contains(&what.as_str()) {
             return Err(format!("`{what}` is not counted: {}", form()));
@@ -80,10 +83,14 @@ impl fmt::Display for Expectation {
 }
 
 /// Returns one violation that lists all unmet expectations.
-pub(crate) fn check(expected: &[Expectation], counted: &BTreeMap<&'static str, u64>) -> Option<Violation> {
+pub(crate) fn check(
+    expected: &[Expectation],
+    counted: &BTreeMap<&'static str, u64>,
+) -> Option<Violation> {
     let number = |what: &str| counted.get(what).copied().unwrap_or(0);
     let missed = expected.iter().filter(|one| !one.met(number(&one.what)));
-    let messages: Vec<String> = missed.map(|one| format!("`{one}`: {} were counted", number(&one.what))).collect();
+    let messages: Vec<String> =
+        missed.map(|one| format!("`{one}`: {} were counted", number(&one.what))).collect();
     (!messages.is_empty()).then(|| Violation::new(EXPECTED, messages.join("; ")))
 }
 
@@ -102,14 +109,20 @@ mod tests {
         );
         let both = [least, most];
         assert!(check(&both, &BTreeMap::from([("pods made", 3), ("terms led", 2)])).is_none());
-        let missed = check(&both, &BTreeMap::from([("pods made", 2), ("terms led", 3)])).expect("both are missed");
+        let missed = check(&both, &BTreeMap::from([("pods made", 2), ("terms led", 3)]))
+            .expect("both are missed");
         assert_eq!(
             (missed.invariant.as_str(), missed.found.matches("were counted").count()),
             (EXPECTED, 2),
             "{missed:?}"
         );
-        for bad in ["at least many pods made", "at least 3 wonders", "3 pods made", "at best 3 pods made", "at least 3"]
-        {
+        for bad in [
+            "at least many pods made",
+            "at least 3 wonders",
+            "3 pods made",
+            "at best 3 pods made",
+            "at least 3",
+        ] {
             assert!(read(bad).is_err(), "{bad}");
         }
     }

@@ -1,4 +1,5 @@
-//! Parses scenario files. Each line fixes one setting, and `#` starts a comment. The seed chooses the other settings.
+//! Parses scenario files. Each line fixes one setting, and `#` starts a comment. The seed chooses
+//! the other settings.
 use super::expectations::Expectation;
 use super::size::{MEMBERS_MAX, NODES_MAX, Size};
 use super::units::millis;
@@ -88,8 +89,10 @@ impl ScenarioFile {
     /// Names the first invalid line, or the settings that conflict.
     pub fn read(text: &str) -> Result<Self, String> {
         let mut settings = Self::default();
-        let lines =
-            text.lines().enumerate().map(|(at, line)| (at + 1, line.split('#').next().unwrap_or_default().trim()));
+        let lines = text
+            .lines()
+            .enumerate()
+            .map(|(at, line)| (at + 1, line.split('#').next().unwrap_or_default().trim()));
         for (number, line) in lines.filter(|(_, line)| !line.is_empty()) {
             settings.line(line).map_err(|error| format!("line {number}: {error}"))?;
         }
@@ -116,14 +119,19 @@ impl ScenarioFile {
     pub fn draw_from(&mut self, names: &str) -> Result<(), String> {
         let one = |name: &str| {
             let all = || faults::ALL.map(|fault| fault.name).join(", ");
-            faults::find(name)
-                .ok_or_else(|| format!("there is no fault `{name}`: use all or none alone, or some of {}", all()))
+            faults::find(name).ok_or_else(|| {
+                format!("there is no fault `{name}`: use all or none alone, or some of {}", all())
+            })
         };
         self.faults_restricted = true;
         self.faults = match names {
             "all" => faults::ALL.to_vec(),
             "none" => Vec::new(),
-            names => names.split([',', ' ']).filter(|name| !name.is_empty()).map(one).collect::<Result<_, _>>()?,
+            names => names
+                .split([',', ' '])
+                .filter(|name| !name.is_empty())
+                .map(one)
+                .collect::<Result<_, _>>()?,
         };
         if self.faults.is_empty() && names != "none" {
             return Err("no fault is named: say all, none, or some by name".into());
@@ -144,26 +152,37 @@ impl ScenarioFile {
             ["network", time] => self.network_micros = Some(micros(time, NETWORK_MICROS_MAX)?),
             ["disk", time] => self.disk_micros = Some(micros(time, DISK_MICROS_MAX)?),
             ["pause", time] => self.pause = Some(millis(time)?),
-            ["pod", amount] => self.pod_millis = Some(number(amount.trim_end_matches('m'), 0, 4_000)?),
+            ["pod", amount] => {
+                self.pod_millis = Some(number(amount.trim_end_matches('m'), 0, 4_000)?)
+            }
             ["segment", bytes] => self.segment_bytes = Some(number(bytes, 1 << 10, 1 << 30)?),
             ["keep", "all"] => self.keep_bytes = Some(None),
             ["keep", bytes] => self.keep_bytes = Some(Some(number(bytes, 1 << 10, 1 << 40)?)),
             ["ring", events] => self.ring_events = Some(number(events, 16, 1 << 20)?),
-            ["checkpoint", entries] => self.checkpoint_entries = Some(number(entries, 10, 1 << 40)?),
+            ["checkpoint", entries] => {
+                self.checkpoint_entries = Some(number(entries, 10, 1 << 40)?)
+            }
             ["machine", "pull", pull, "work", work, "failing", failing, "crashing", crashing] => {
                 let (pull_millis, work_millis) = (millis(pull)?, millis(work)?);
                 let (failing, crashing) = (number(failing, 0, 900)?, number(crashing, 0, 900)?);
-                self.failure_rates = Some(FailureRates { pull_millis, work_millis, failing, crashing });
+                self.failure_rates =
+                    Some(FailureRates { pull_millis, work_millis, failing, crashing });
             }
             ["clocks", "right"] => self.clocks_right = true,
             ["clock", process, "drift", drift, "off", off] => {
                 let at = self.clock(process)?;
-                self.clocks.push((at, number(drift, -2_000, 2_000)?, number(off, -1_000_000_000, 1_000_000_000)?));
+                self.clocks.push((
+                    at,
+                    number(drift, -2_000, 2_000)?,
+                    number(off, -1_000_000_000, 1_000_000_000)?,
+                ));
             }
             ["clients", count, work] => {
                 workloads::find(work)?;
-                self.client_groups
-                    .push(ClientGroup { workload: (*work).to_owned(), count: number(count, 1, CLIENTS_MAX)? });
+                self.client_groups.push(ClientGroup {
+                    workload: (*work).to_owned(),
+                    count: number(count, 1, CLIENTS_MAX)?,
+                });
             }
             ["faults", "none"] => {
                 self.plan = Some(Plan::new());
@@ -182,14 +201,18 @@ impl ScenarioFile {
         let number = |rest: &str| rest.parse::<usize>().ok().filter(|number| *number > 0);
         let members = usize::from(self.size.members);
         let at = match process.split_at_checked(1) {
-            Some(("m", rest)) => number(rest).filter(|number| *number <= members).map(|number| number - 1),
+            Some(("m", rest)) => {
+                number(rest).filter(|number| *number <= members).map(|number| number - 1)
+            }
             Some(("n", rest)) => {
                 let within = |number: &usize| *number <= usize::from(self.size.nodes);
                 number(rest).filter(within).map(|number| members + number - 1)
             }
             _ => None,
         };
-        at.ok_or_else(|| format!("there is no `{process}`: say m1 or n1, after the lines `members` and `nodes`"))
+        at.ok_or_else(|| {
+            format!("there is no `{process}`: say m1 or n1, after the lines `members` and `nodes`")
+        })
     }
 
     /// Sorts the plan and checks that the settings are consistent.
@@ -200,41 +223,61 @@ impl ScenarioFile {
         if let Some(plan) = &mut self.plan {
             plan.sort_by_key(|step| step.at);
             if plan.len() > STEPS_MAX {
-                return Err(format!("{} faults are planned, but the limit is {STEPS_MAX}", plan.len()));
+                return Err(format!(
+                    "{} faults are planned, but the limit is {STEPS_MAX}",
+                    plan.len()
+                ));
             }
             if self.faults_restricted {
                 return Err(
-                    "faults are both fixed (`at` lines or `faults none`) and drawn from a list: remove one of the two"
+                    "faults are both fixed (`at` lines or `faults none`) and drawn from a list: \
+                     remove one of the two"
                         .into(),
                 );
             }
-            if let Some(step) = plan.iter().find(|step| step.fault.target_count(self.size).is_none()) {
+            if let Some(step) =
+                plan.iter().find(|step| step.fault.target_count(self.size).is_none())
+            {
                 return Err(format!("`{step}` has no target in a cluster of this size"));
             }
             let end = self.size.span + LATE_MAX;
             if let Some(step) = plan.iter().find(|step| step.at + step.lasts > end) {
-                return Err(format!("`{step}` ends more than {} s after the fault phase", LATE_MAX / 1_000));
+                return Err(format!(
+                    "`{step}` ends more than {} s after the fault phase",
+                    LATE_MAX / 1_000
+                ));
             }
-            let missing = |step: &&PlannedFault| step.targets.iter().any(|process| !process.within(self.size));
+            let missing = |step: &&PlannedFault| {
+                step.targets.iter().any(|process| !process.within(self.size))
+            };
             if let Some(step) = plan.iter().find(missing) {
-                return Err(format!("`{step}` names a process that a cluster of this size does not have"));
+                return Err(format!(
+                    "`{step}` names a process that a cluster of this size does not have"
+                ));
             }
         }
         if self.size.members_only()
-            && let Some(group) = self.client_groups.iter().find(|group| group.workload != LOG_WORKLOAD)
+            && let Some(group) =
+                self.client_groups.iter().find(|group| group.workload != LOG_WORKLOAD)
         {
-            return Err(format!("the workload `{}` needs nodes: add nodes, or use `{LOG_WORKLOAD}`", group.workload));
+            return Err(format!(
+                "the workload `{}` needs nodes: add nodes, or use `{LOG_WORKLOAD}`",
+                group.workload
+            ));
         }
         let clients: u16 = self.client_groups.iter().map(|group| group.count).sum();
         if clients > CLIENTS_MAX {
-            return Err(format!("the scenario has {clients} clients, but the limit is {CLIENTS_MAX}"));
+            return Err(format!(
+                "the scenario has {clients} clients, but the limit is {CLIENTS_MAX}"
+            ));
         }
         Ok(self)
     }
 
     /// Overrides the drawn settings with the fixed ones.
     pub(crate) fn apply_to(&self, drawn: Scenario) -> Scenario {
-        let mut clocks = if self.clocks_right { vec![(0, 0); drawn.clocks.len()] } else { drawn.clocks };
+        let mut clocks =
+            if self.clocks_right { vec![(0, 0); drawn.clocks.len()] } else { drawn.clocks };
         for (at, drift, off) in &self.clocks {
             if let Some(clock) = clocks.get_mut(*at) {
                 *clock = (*drift, *off);
@@ -253,7 +296,11 @@ impl ScenarioFile {
             keep_bytes: self.keep_bytes.unwrap_or(drawn.keep_bytes),
             ring_events: self.ring_events.unwrap_or(drawn.ring_events),
             checkpoint_entries: self.checkpoint_entries.unwrap_or(drawn.checkpoint_entries),
-            client_groups: if self.client_groups.is_empty() { drawn.client_groups } else { self.client_groups.clone() },
+            client_groups: if self.client_groups.is_empty() {
+                drawn.client_groups
+            } else {
+                self.client_groups.clone()
+            },
             plan: self.plan.clone().unwrap_or(drawn.plan),
             from: self.from.clone(),
             expected: self.expected.clone(),
@@ -262,10 +309,16 @@ impl ScenarioFile {
     }
 }
 
-const SYNTAX: &str = "lines are members N, nodes N, for TIME, clients N WORK, faults NAME,…, at TIME for TIME FAULT …, expect at least|most NUMBER WHAT, order fifo|random, \
-    sessions twin|quic, network TIME, disk TIME, pause TIME, pod Nm, segment BYTES, keep BYTES|all, ring EVENTS, checkpoint ENTRIES, machine …, clock …";
+const SYNTAX: &str = "lines are members N, nodes N, for TIME, clients N WORK, faults NAME,…, at \
+    TIME for TIME FAULT …, expect at least|most NUMBER WHAT, order fifo|random, \
+    sessions twin|quic, network TIME, disk TIME, pause TIME, pod Nm, segment BYTES, keep \
+    BYTES|all, ring EVENTS, checkpoint ENTRIES, machine …, clock …";
 
-fn number<T: std::str::FromStr + PartialOrd + std::fmt::Display>(word: &str, least: T, most: T) -> Result<T, String> {
+fn number<T: std::str::FromStr + PartialOrd + std::fmt::Display>(
+    word: &str,
+    least: T,
+    most: T,
+) -> Result<T, String> {
     let found = word.parse().ok().filter(|number| *number >= least && *number <= most);
     found.ok_or_else(|| format!("`{word}` is not a number from {least} to {most}"))
 }
@@ -275,7 +328,11 @@ fn micros(word: &str, most: u64) -> Result<u64, String> {
         Some(digits) => number(digits, 1, u64::MAX / 1_000)?,
         None => millis(word)? * 1_000,
     };
-    if (1..=most).contains(&found) { Ok(found) } else { Err(format!("`{word}` is not from 1us to {most}us")) }
+    if (1..=most).contains(&found) {
+        Ok(found)
+    } else {
+        Err(format!("`{word}` is not from 1us to {most}us"))
+    }
 }
 
 #[cfg(test)]
@@ -284,13 +341,17 @@ mod tests {
 
     #[test]
     fn what_is_fixed_is_fixed_and_the_rest_is_drawn() {
-        let settings =
-            ScenarioFile::read("# a remark\nmembers 5\nnodes 2 # two\nfor 1m\nclients 2 rollouts\nfaults stop,cut\n");
+        let settings = ScenarioFile::read(
+            "# a remark\nmembers 5\nnodes 2 # two\nfor 1m\nclients 2 rollouts\nfaults stop,cut\n",
+        );
         let settings = settings.expect("the input is valid");
         let faults = |seed| Scenario::drawn(seed, &settings).plan;
         assert!((0..40).flat_map(faults).all(|step| ["stop", "cut"].contains(&step.fault.name)));
         let (one, two) = (Scenario::drawn(1, &settings), Scenario::drawn(2, &settings));
-        assert_eq!((one.size.members, one.size.nodes, one.size.span, one.client_groups.len()), (5, 2, 60_000, 1));
+        assert_eq!(
+            (one.size.members, one.size.nodes, one.size.span, one.client_groups.len()),
+            (5, 2, 60_000, 1)
+        );
         assert_ne!(one.clocks, two.clocks);
     }
 

@@ -19,7 +19,8 @@ pub struct Size {
 }
 
 impl Size {
-    /// Whether the cluster has no nodes. Its members then run without API, controllers and scheduler.
+    /// Whether the cluster has no nodes. Its members then run without API, controllers and
+    /// scheduler.
     #[must_use]
     pub fn members_only(self) -> bool {
         self.nodes == 0

@@ -12,8 +12,9 @@ const UNITS: [(&str, u64); 4] = [("ms", 1), ("h", 3_600_000), ("m", 60_000), ("s
 pub fn millis(word: &str) -> Result<u64, String> {
     let wrong = || format!("`{word}` is not a duration: use a value such as 500ms, 30s, 2m or 1h");
     let found = UNITS.iter().find_map(|(unit, size)| Some((word.strip_suffix(unit)?, size)));
-    let (digits, size) =
-        found.filter(|(digits, _)| digits.bytes().all(|byte| byte.is_ascii_digit())).ok_or_else(wrong)?;
+    let (digits, size) = found
+        .filter(|(digits, _)| digits.bytes().all(|byte| byte.is_ascii_digit()))
+        .ok_or_else(wrong)?;
     let millis = digits.parse::<u64>().ok().and_then(|number| number.checked_mul(*size));
     millis.filter(|millis| *millis <= SPAN_MAX).ok_or_else(wrong)
 }
@@ -21,7 +22,11 @@ pub fn millis(word: &str) -> Result<u64, String> {
 /// Formats milliseconds, as whole seconds if possible.
 #[must_use]
 pub fn span(millis: u64) -> String {
-    if millis > 0 && millis % 1_000 == 0 { format!("{}s", millis / 1_000) } else { format!("{millis}ms") }
+    if millis > 0 && millis % 1_000 == 0 {
+        format!("{}s", millis / 1_000)
+    } else {
+        format!("{millis}ms")
+    }
 }
 
 #[cfg(test)]

@@ -1,12 +1,13 @@
-//! Clients that act as external autoscalers, like KEDA. Each reads a Deployment's scale and ready pods, then updates
-//! the scale for a random load, conditional on the `resourceVersion`.
+//! Clients that act as external autoscalers, like KEDA. Each reads a Deployment's scale and ready
+//! pods, then updates the scale for a random load, conditional on the `resourceVersion`.
 use super::rollouts::DEPLOYMENTS;
 use super::worker::{NAMESPACES, Workload, WorkloadClient, items};
 use serde_json::Value;
 
 pub(super) const WORKLOAD: Workload = Workload {
     name: "autoscaling",
-    description: "read a Deployment's scale and ready pods, then scale it up or down for a random load",
+    description: "read a Deployment's scale and ready pods, then scale it up or down for a random \
+        load",
     clients_max: 2,
     act: |worker| Box::pin(act(worker)),
 };
@@ -26,10 +27,14 @@ async fn act(worker: &mut WorkloadClient) {
         let mut conditions = pod["status"]["conditions"].as_array().into_iter().flatten();
         conditions.any(|one| one["type"] == "Ready" && one["status"] == "True")
     };
-    let (now, ready) = (scale["spec"]["replicas"].as_u64().unwrap_or(0), items(&pods).filter(ready).count() as u64);
+    let (now, ready) = (
+        scale["spec"]["replicas"].as_u64().unwrap_or(0),
+        items(&pods).filter(ready).count() as u64,
+    );
     // The load is the number of replicas needed, at least one.
     let load = worker.random.between(1, REPLICAS_MAX);
-    let wanted = if ready < now { now } else { load.clamp(now.saturating_sub(STEP).max(1), now + STEP) };
+    let wanted =
+        if ready < now { now } else { load.clamp(now.saturating_sub(STEP).max(1), now + STEP) };
     if wanted != now {
         scale["spec"]["replicas"] = wanted.into();
         worker.ask("PUT", &path, scale).await;

@@ -1,5 +1,5 @@
-//! Clients whose Services of type LoadBalancer compete for a few ports, and who switch the load balancer and DNS off and
-//! on. The Services select the pods of the workload `rollouts`.
+//! Clients whose Services of type LoadBalancer compete for a few ports, and who switch the load
+//! balancer and DNS off and on. The Services select the pods of the workload `rollouts`.
 use super::rollouts::DEPLOYMENTS;
 use super::worker::{NAMESPACES, Workload, WorkloadClient};
 use crate::faults::TAKEN_PORT;
@@ -10,7 +10,8 @@ use std::time::Duration;
 
 pub(super) const WORKLOAD: Workload = Workload {
     name: "balancers",
-    description: "create, change and delete load balancers that compete for ports; switch the load balancer and DNS off and on",
+    description: "create, change and delete load balancers that compete for ports; switch the load \
+        balancer and DNS off and on",
     clients_max: 2,
     act: |worker| Box::pin(act(worker)),
 };
@@ -24,14 +25,23 @@ async fn act(worker: &mut WorkloadClient) {
     let (all, name) = (format!("/api/v1/namespaces/{namespace}/services"), format!("public-{app}"));
     let one = format!("{all}/{name}");
     let ports: BTreeSet<u16> = (0..2).map(|_| *worker.random.pick(&PORTS)).collect();
-    let ports: Value =
-        ports.iter().map(|port| json!({"name": format!("p{port}"), "port": port, "targetPort": 8_080})).collect();
+    let ports: Value = ports
+        .iter()
+        .map(|port| json!({"name": format!("p{port}"), "port": port, "targetPort": 8_080}))
+        .collect();
     let policy = *worker.random.pick(&["Cluster", "Local"]);
-    let spec =
-        json!({"type": "LoadBalancer", "selector": {"app": app}, "ports": ports, "externalTrafficPolicy": policy});
+    let spec = json!({
+        "type": "LoadBalancer",
+        "selector": {"app": app},
+        "ports": ports, "externalTrafficPolicy": policy,
+    });
     match worker.random.below(100) {
         0..=69 => {
-            let service = json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": spec});
+            let service = json!({
+                "apiVersion": "v1", "kind": "Service",
+                "metadata": {"name": name},
+                "spec": spec,
+            });
             match worker.ask("POST", &all, service).await {
                 Some((404, _)) => _ = worker.namespace(namespace).await,
                 Some((409, _)) => _ = worker.ask("PATCH", &one, json!({"spec": spec})).await,
@@ -44,7 +54,11 @@ async fn act(worker: &mut WorkloadClient) {
             let part = worker.random.pick(&[Part::LoadBalancer, Part::Dns]).name();
             let choice = *worker.random.pick(&["builtin", "builtin", "off"]);
             worker
-                .ask("PATCH", "/api/v1/namespaces/kube-system/configmaps/parts", json!({"data": {part: choice}}))
+                .ask(
+                    "PATCH",
+                    "/api/v1/namespaces/kube-system/configmaps/parts",
+                    json!({"data": {part: choice}}),
+                )
                 .await;
         }
     }

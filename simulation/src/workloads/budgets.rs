@@ -1,10 +1,12 @@
-//! Clients that concurrently evict the pods of one Deployment, scale it, and change its PodDisruptionBudget.
+//! Clients that concurrently evict the pods of one Deployment, scale it, and change its
+//! PodDisruptionBudget.
 use super::worker::{Workload, WorkloadClient, items, name};
 use serde_json::{Value, json};
 
 pub(super) const WORKLOAD: Workload = Workload {
     name: "budgets",
-    description: "evict the pods of one Deployment under a PodDisruptionBudget, scale it and change the budget",
+    description: "evict the pods of one Deployment under a PodDisruptionBudget, scale it and \
+        change the budget",
     clients_max: 3,
     act: |worker| Box::pin(act(worker)),
 };
@@ -18,7 +20,9 @@ async fn act(worker: &mut WorkloadClient) {
         0..=13 => evict(worker).await,
         14..=15 => {
             let replicas = worker.random.between(2, 5);
-            worker.ask("PATCH", &format!("{SETS}/crew"), json!({"spec": {"replicas": replicas}})).await;
+            worker
+                .ask("PATCH", &format!("{SETS}/crew"), json!({"spec": {"replicas": replicas}}))
+                .await;
         }
         16..=17 => {
             let spec = match worker.random.below(4) {
@@ -32,7 +36,9 @@ async fn act(worker: &mut WorkloadClient) {
         18 => {
             let path = format!("{BUDGETS}/crew");
             let policy = *worker.random.pick(&["IfHealthyBudget", "AlwaysAllow"]);
-            worker.ask("PATCH", &path, json!({"spec": {"unhealthyPodEvictionPolicy": policy}})).await;
+            worker
+                .ask("PATCH", &path, json!({"spec": {"unhealthyPodEvictionPolicy": policy}}))
+                .await;
         }
         _ => _ = worker.ask("GET", &format!("{BUDGETS}/crew"), Value::Null).await,
     }
@@ -56,13 +62,25 @@ async fn set_up(worker: &mut WorkloadClient) {
     let container = json!({"name": "c", "image": "registry.example/web:1", "command": ["run"],
         "resources": {"requests": {"cpu": format!("{}m", worker.pod_millis)}}});
     let labels = json!({"app": "crew"});
-    let template = json!({"metadata": {"labels": labels},
-        "spec": {"terminationGracePeriodSeconds": worker.random.below(5), "containers": [container]}});
+    let template = json!({
+        "metadata": {"labels": labels},
+        "spec": {
+            "terminationGracePeriodSeconds": worker.random.below(5),
+            "containers": [container],
+        },
+    });
     let spec = json!({"replicas": 4, "selector": {"matchLabels": labels}, "template": template});
-    let body = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "crew"}, "spec": spec});
+    let body = json!({
+        "apiVersion": "apps/v1", "kind": "Deployment",
+        "metadata": {"name": "crew"},
+        "spec": spec,
+    });
     worker.ask("POST", SETS, body).await;
     let spec = json!({"maxUnavailable": 1, "selector": {"matchLabels": labels}});
-    let body =
-        json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"name": "crew"}, "spec": spec});
+    let body = json!({
+        "apiVersion": "policy/v1", "kind": "PodDisruptionBudget",
+        "metadata": {"name": "crew"},
+        "spec": spec,
+    });
     worker.ask("POST", BUDGETS, body).await;
 }

@@ -1,5 +1,5 @@
-//! Clients that increment a counter in a ConfigMap by read-modify-write with a `resourceVersion`. The count exposes
-//! lost and duplicated updates.
+//! Clients that increment a counter in a ConfigMap by read-modify-write with a `resourceVersion`.
+//! The count exposes lost and duplicated updates.
 use super::worker::{COUNTER, Workload, WorkloadClient};
 use serde_json::{Value, json};
 
@@ -19,11 +19,13 @@ async fn act(worker: &mut WorkloadClient) {
             worker.namespace(namespace).await;
             let meta = json!({"name": name});
             let data = json!({"count": "0"});
-            let body = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": meta, "data": data});
+            let body =
+                json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": meta, "data": data});
             worker.ask("POST", &all, body).await;
         }
         Some((200, mut object)) => {
-            let count: u64 = object["data"]["count"].as_str().and_then(|count| count.parse().ok()).unwrap_or(0);
+            let count: u64 =
+                object["data"]["count"].as_str().and_then(|count| count.parse().ok()).unwrap_or(0);
             object["data"]["count"] = (count + 1).to_string().into();
             // Record the writer, so that two writes of the same count differ.
             object["data"]["by"] = worker.number.to_string().into();

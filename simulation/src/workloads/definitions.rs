@@ -4,7 +4,8 @@ use serde_json::{Value, json};
 
 pub(super) const WORKLOAD: Workload = Workload {
     name: "definitions",
-    description: "create, change and delete a CustomResourceDefinition and its objects concurrently",
+    description: "create, change and delete a CustomResourceDefinition and its objects \
+        concurrently",
     clients_max: 2,
     act: |worker| Box::pin(act(worker)),
 };
@@ -31,7 +32,9 @@ async fn act(worker: &mut WorkloadClient) {
         7..=13 => {
             let meta = json!({"name": one.rsplit('/').next()});
             let spec = json!({"area": worker.random.below(10)});
-            let body = json!({"apiVersion": "sim.rutter.dev/v1", "kind": "Sail", "metadata": meta, "spec": spec});
+            let body = json!({
+                "apiVersion": "sim.rutter.dev/v1", "kind": "Sail", "metadata": meta, "spec": spec,
+            });
             worker.ask("POST", &sails, body).await;
         }
         14..=16 => {
@@ -52,7 +55,13 @@ fn version(most: u64) -> Value {
 
 fn definition(most: u64) -> Value {
     let names = json!({"plural": "sails", "singular": "sail", "kind": "Sail"});
-    let spec = json!({"group": "sim.rutter.dev", "scope": "Namespaced", "names": names, "versions": [version(most)]});
+    let spec = json!({
+        "group": "sim.rutter.dev", "scope": "Namespaced", "names": names,
+        "versions": [version(most)],
+    });
     let meta = json!({"name": NAME});
-    json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", "metadata": meta, "spec": spec})
+    json!({
+        "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+        "metadata": meta, "spec": spec,
+    })
 }

@@ -1,5 +1,5 @@
-//! Clients that drain a node as kubectl does: cordon it and evict its pods. Then they uncordon it, or delete it so that
-//! its machine joins again under the same name.
+//! Clients that drain a node as kubectl does: cordon it and evict its pods. Then they uncordon it,
+//! or delete it so that its machine joins again under the same name.
 use super::worker::{Workload, WorkloadClient, items, name};
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -23,12 +23,18 @@ async fn act(worker: &mut WorkloadClient) {
     worker.cordon(node, true).await;
     let path = format!("/api/v1/pods?fieldSelector=spec.nodeName%3Dn{node}");
     if let Some((200, list)) = worker.ask("GET", &path, Value::Null).await {
-        let place =
-            |pod: &Value| (pod["metadata"]["namespace"].as_str().unwrap_or_default().to_owned(), name(pod).to_owned());
+        let place = |pod: &Value| {
+            (
+                pod["metadata"]["namespace"].as_str().unwrap_or_default().to_owned(),
+                name(pod).to_owned(),
+            )
+        };
         for (namespace, name) in items(&list).map(place).collect::<Vec<_>>() {
             let meta = json!({"name": name, "namespace": namespace});
             let body = json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": meta});
-            worker.ask("POST", &format!("/api/v1/namespaces/{namespace}/pods/{name}/eviction"), body).await;
+            worker
+                .ask("POST", &format!("/api/v1/namespaces/{namespace}/pods/{name}/eviction"), body)
+                .await;
         }
     }
     if worker.random.chance(300) && wait_until_empty(worker, &path).await {
@@ -38,7 +44,8 @@ async fn act(worker: &mut WorkloadClient) {
     }
 }
 
-/// Waits a limited time for the node to become empty. Deleting a Node is safe only if nothing runs on it.
+/// Waits a limited time for the node to become empty. Deleting a Node is safe only if nothing runs
+/// on it.
 async fn wait_until_empty(worker: &mut WorkloadClient, path: &str) -> bool {
     for _ in 0..CHECKS_MAX {
         match worker.ask("GET", path, Value::Null).await {

@@ -1,4 +1,5 @@
-//! A client that changes a few Ingresses, which compete for hosts and paths, and their certificates and pods.
+//! A client that changes a few Ingresses, which compete for hosts and paths, and their certificates
+//! and pods.
 use super::worker::{Workload, WorkloadClient};
 use crate::harness::authority::{CERTIFICATE, KEY};
 use crate::harness::ingress::{BROKEN_KEY, NAMESPACE};
@@ -8,7 +9,8 @@ use std::time::Duration;
 
 pub(crate) const WORKLOAD: Workload = Workload {
     name: "ingress",
-    description: "create, change and delete Ingresses and their pods; renew, break and delete their certificates",
+    description: "create, change and delete Ingresses and their pods; renew, break and delete \
+        their certificates",
     clients_max: 1,
     act: |worker| Box::pin(act(worker)),
 };
@@ -22,39 +24,65 @@ async fn act(worker: &mut WorkloadClient) {
     match worker.random.below(10) {
         0..=3 => {
             let backend = json!({"service": {"name": app, "port": {"number": 80}}});
-            let path = json!({"path": worker.random.pick(&["/", "/api"]), "pathType": "Prefix", "backend": backend});
-            let rule = json!({"host": worker.random.pick(&["one.test", "two.test"]), "http": {"paths": [path]}});
+            let path = json!({
+                "path": worker.random.pick(&["/", "/api"]), "pathType": "Prefix",
+                "backend": backend,
+            });
+            let rule = json!({
+                "host": worker.random.pick(&["one.test", "two.test"]),
+                "http": {"paths": [path]},
+            });
             let ingress = json!({"spec": {"rules": [rule], "tls": [{"secretName": name}]}});
             change(worker, ("/apis/networking.k8s.io/v1", "ingresses", name), ingress).await;
         }
         4..=5 => {
             // PEM allows text before a certificate, which distinguishes the renewals.
             let chain = encode(format!("{}\n{CERTIFICATE}", worker.random.bits()).as_bytes());
-            let key = if worker.random.chance(300) { BROKEN_KEY.into() } else { encode(KEY.as_bytes()) };
-            change(worker, ("/api/v1", "secrets", name), json!({"data": {"tls.crt": chain, "tls.key": key}})).await;
+            let key =
+                if worker.random.chance(300) { BROKEN_KEY.into() } else { encode(KEY.as_bytes()) };
+            change(
+                worker,
+                ("/api/v1", "secrets", name),
+                json!({"data": {"tls.crt": chain, "tls.key": key}}),
+            )
+            .await;
         }
         6..=7 => {
-            let spec = json!({"selector": {"app": app}, "ports": [{"name": name, "port": 80, "targetPort": 8080}]});
+            let spec = json!({
+                "selector": {"app": app},
+                "ports": [{"name": name, "port": 80, "targetPort": 8080}],
+            });
             change(worker, ("/api/v1", "services", app), json!({"spec": spec})).await;
         }
         _ => {
-            let container = json!({"name": "c", "image": "registry.example/web:1", "command": ["run"]});
+            let container =
+                json!({"name": "c", "image": "registry.example/web:1", "command": ["run"]});
             let spec = json!({"terminationGracePeriodSeconds": 2, "containers": [container]});
-            change(worker, ("/api/v1", "pods", name), json!({"metadata": {"labels": {"app": app}}, "spec": spec}))
-                .await;
+            change(
+                worker,
+                ("/api/v1", "pods", name),
+                json!({"metadata": {"labels": {"app": app}}, "spec": spec}),
+            )
+            .await;
         }
     }
     rt::sleep(PAUSE).await;
 }
 
 /// Deletes the object, or patches or creates it.
-async fn change(worker: &mut WorkloadClient, (api, plural, name): (&str, &str, &str), mut object: Value) {
+async fn change(
+    worker: &mut WorkloadClient,
+    (api, plural, name): (&str, &str, &str),
+    mut object: Value,
+) {
     let all = format!("{api}/namespaces/{NAMESPACE}/{plural}");
     object["metadata"]["name"] = name.into();
     if worker.random.chance(250) {
         worker.ask("DELETE", &format!("{all}/{name}"), Value::Null).await;
-    } else if matches!(worker.ask("PATCH", &format!("{all}/{name}"), object.clone()).await, Some((404, _)))
-        && matches!(worker.ask("POST", &all, object).await, Some((404, _)))
+    } else if matches!(
+        worker.ask("PATCH", &format!("{all}/{name}"), object.clone()).await,
+        Some((404, _))
+    ) && matches!(worker.ask("POST", &all, object).await, Some((404, _)))
     {
         worker.namespace(NAMESPACE).await;
     }

@@ -37,8 +37,11 @@ async fn act(worker: &mut WorkloadClient) {
         80..=91 => {
             // Orphaned pods that never finish would accumulate.
             let orphans = job != SERVES && worker.random.chance(200);
-            let policy = if orphans { "Orphan" } else { *worker.random.pick(&["Background", "Foreground"]) };
-            worker.ask("DELETE", &one, json!({"kind": "DeleteOptions", "propagationPolicy": policy})).await;
+            let policy =
+                if orphans { "Orphan" } else { *worker.random.pick(&["Background", "Foreground"]) };
+            worker
+                .ask("DELETE", &one, json!({"kind": "DeleteOptions", "propagationPolicy": policy}))
+                .await;
         }
         _ => _ = worker.ask("GET", &all, Value::Null).await,
     }
@@ -62,7 +65,9 @@ fn body(worker: &mut WorkloadClient, name: &str) -> Value {
     if indexed {
         spec["completionMode"] = "Indexed".into();
     }
-    for (member, chance, most) in [("activeDeadlineSeconds", 200, 20), ("ttlSecondsAfterFinished", 300, 10)] {
+    for (member, chance, most) in
+        [("activeDeadlineSeconds", 200, 20), ("ttlSecondsAfterFinished", 300, 10)]
+    {
         if random.chance(chance) {
             spec[member] = (1 + random.below(most)).into();
         }
@@ -79,14 +84,19 @@ fn body(worker: &mut WorkloadClient, name: &str) -> Value {
     let container = json!({"name": "c", "image": "registry.example/work:1", "command": command,
         "resources": {"requests": {"cpu": cpu}}});
     let policy = if never { "Never" } else { "OnFailure" };
-    spec["template"] = json!({"spec": {"restartPolicy": policy, "terminationGracePeriodSeconds": grace,
-        "containers": [container]}});
+    spec["template"] = json!({
+        "spec": {
+            "restartPolicy": policy, "terminationGracePeriodSeconds": grace,
+            "containers": [container],
+        }
+    });
     json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": name}, "spec": spec})
 }
 
 async fn delete_pod(worker: &mut WorkloadClient, namespace: &str, job: &str) {
     let path = format!("/api/v1/namespaces/{namespace}/pods");
-    let Some((200, list)) = worker.ask("GET", &format!("{path}?labelSelector=job-name%3D{job}"), Value::Null).await
+    let Some((200, list)) =
+        worker.ask("GET", &format!("{path}?labelSelector=job-name%3D{job}"), Value::Null).await
     else {
         return;
     };

@@ -1,5 +1,5 @@
-//! Clients that elect a leader with a Lease, as client-go does. The holder renews it, and the others sometimes take it
-//! over.
+//! Clients that elect a leader with a Lease, as client-go does. The holder renews it, and the
+//! others sometimes take it over.
 use super::worker::{LEASE, Workload, WorkloadClient};
 use serde_json::{Value, json};
 
@@ -18,9 +18,13 @@ async fn act(worker: &mut WorkloadClient) {
     match worker.ask("GET", &one, Value::Null).await {
         Some((404, _)) => {
             worker.namespace(namespace).await;
-            let spec = json!({"holderIdentity": me, "leaseDurationSeconds": 2, "leaseTransitions": 0});
+            let spec =
+                json!({"holderIdentity": me, "leaseDurationSeconds": 2, "leaseTransitions": 0});
             let meta = json!({"name": name});
-            let body = json!({"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": meta, "spec": spec});
+            let body = json!({
+                "apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": meta,
+                "spec": spec,
+            });
             worker.ask("POST", &all, body).await;
         }
         Some((200, mut lease)) => {

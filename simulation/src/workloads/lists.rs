@@ -1,4 +1,5 @@
-//! Clients that list repeatedly, with and without pagination, as many clients do after a server restart.
+//! Clients that list repeatedly, with and without pagination, as many clients do after a server
+//! restart.
 use super::worker::{Workload, WorkloadClient};
 use serde_json::Value;
 
@@ -9,7 +10,8 @@ pub(super) const WORKLOAD: Workload = Workload {
     act: |worker| Box::pin(act(worker)),
 };
 
-const PATHS: [&str; 4] = ["/api/v1/pods", "/apis/apps/v1/deployments", "/api/v1/configmaps", "/api/v1/nodes"];
+const PATHS: [&str; 4] =
+    ["/api/v1/pods", "/apis/apps/v1/deployments", "/api/v1/configmaps", "/api/v1/nodes"];
 const PAGES_MAX: u32 = 20;
 
 async fn act(worker: &mut WorkloadClient) {
@@ -24,7 +26,10 @@ async fn act(worker: &mut WorkloadClient) {
             let more = if token.is_empty() { String::new() } else { format!("&continue={token}") };
             let answer = worker.ask("GET", &format!("{path}?limit=2{more}"), Value::Null).await;
             let Some((200, list)) = answer else { break };
-            next = list["metadata"]["continue"].as_str().filter(|token| !token.is_empty()).map(str::to_owned);
+            next = list["metadata"]["continue"]
+                .as_str()
+                .filter(|token| !token.is_empty())
+                .map(str::to_owned);
         }
     }
 }

@@ -1,5 +1,6 @@
-//! Clients that bypass the API. They create, update, delete and read a few shared keys straight in the log, with and
-//! without revision conditions. Unconditional writes reveal consensus bugs that the API's conditions hide.
+//! Clients that bypass the API. They create, update, delete and read a few shared keys straight in
+//! the log, with and without revision conditions. Unconditional writes reveal consensus bugs that
+//! the API's conditions hide.
 use super::worker::{Workload, WorkloadClient};
 use crate::evidence::log_calls::LogOperation;
 use crate::harness::log_client::{LogClient, RESOURCE, body};
@@ -11,7 +12,8 @@ use serde_json::json;
 
 pub(super) const WORKLOAD: Workload = Workload {
     name: LOG_WORKLOAD,
-    description: "write, read and watch a few keys straight in the log, without the API; drawn only for clusters without nodes",
+    description: "write, read and watch a few keys straight in the log, without the API; drawn \
+        only for clusters without nodes",
     clients_max: 5,
     act: |worker| Box::pin(call_once_or_burst(worker)),
 };
@@ -23,9 +25,15 @@ const KEYS: u64 = 10;
 /// Creates the namespaces in a cluster that runs no bootstrap. Returns whether that succeeded.
 pub(crate) async fn create_namespaces(client: &mut LogClient) -> bool {
     let create = |name: &str| {
-        let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}});
-        let body = api::kinds::body("namespaces", &namespace).expect("the value is a complete object");
-        Write { key: Key::new("namespaces", "", name), condition: Condition::Absent, change: Change::Put(body) }
+        let namespace =
+            json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}});
+        let body =
+            api::kinds::body("namespaces", &namespace).expect("the value is a complete object");
+        Write {
+            key: Key::new("namespaces", "", name),
+            condition: Condition::Absent,
+            change: Change::Put(body),
+        }
     };
     client.submit(CommandId(u128::MAX - 1), NAMESPACES.map(create).into()).await
 }
@@ -33,7 +41,12 @@ pub(crate) async fn create_namespaces(client: &mut LogClient) -> bool {
 /// Makes one write to a new key. Returns whether it succeeded.
 pub(crate) async fn probe(client: &mut LogClient) -> bool {
     let (id, key) = (CommandId(u128::MAX), Key::new(RESOURCE, NAMESPACES[0], "probe"));
-    client.submit(id, vec![Write { change: Change::Put(body(&key, id)), key, condition: Condition::Absent }]).await
+    client
+        .submit(
+            id,
+            vec![Write { change: Change::Put(body(&key, id)), key, condition: Condition::Absent }],
+        )
+        .await
 }
 
 async fn call_once_or_burst(worker: &mut WorkloadClient) {
@@ -50,7 +63,8 @@ async fn call(client: &mut LogClient, random: &mut RandomStream) {
         return;
     }
     let id = CommandId(u128::from(random.bits()) << 64 | u128::from(random.bits()));
-    let (known, put, blind) = (client.known_revision(&key), Change::Put(body(&key, id)), random.chance(300));
+    let (known, put, blind) =
+        (client.known_revision(&key), Change::Put(body(&key, id)), random.chance(300));
     let (condition, change) = match (random.below(7), known.flatten()) {
         (0, Some(revision)) if !blind => (Condition::Revision(revision), Change::Delete),
         (0, _) => (Condition::Exists, Change::Delete),
@@ -62,7 +76,8 @@ async fn call(client: &mut LogClient, random: &mut RandomStream) {
     let other = draw_key(random);
     if random.chance(150) && other != key {
         // An atomic write of two objects.
-        let condition = client.known_revision(&other).flatten().map_or(Condition::Absent, Condition::Revision);
+        let condition =
+            client.known_revision(&other).flatten().map_or(Condition::Absent, Condition::Revision);
         writes.push(Write { change: Change::Put(body(&other, id)), key: other, condition });
     }
     client.submit(id, writes).await;

@@ -1,5 +1,5 @@
-//! The watchers of the `log` workload. Each follows a random filter, resumes on any member after a disconnect, and
-//! records the batches that it receives.
+//! The watchers of the `log` workload. Each follows a random filter, resumes on any member after a
+//! disconnect, and records the batches that it receives.
 use super::log::NAMESPACES;
 use crate::evidence::log_calls::{LogWatch, Recorder};
 use crate::harness::log_client::RESOURCE;
@@ -22,7 +22,12 @@ pub(crate) struct LogWatcher {
 
 impl LogWatcher {
     #[must_use]
-    pub(crate) fn new(node: Node, world: &World, endpoints: &LogEndpoints, recorder: &Recorder) -> Self {
+    pub(crate) fn new(
+        node: Node,
+        world: &World,
+        endpoints: &LogEndpoints,
+        recorder: &Recorder,
+    ) -> Self {
         let random = world.stream(&format!("watcher {}", node.0));
         Self { node, endpoints: endpoints.clone(), recorder: recorder.clone(), random }
     }
@@ -32,7 +37,13 @@ impl LogWatcher {
         let interest = self.interest();
         let number = self.recorder.with(|history| {
             let interest = interest.clone();
-            history.watches.push(LogWatch { client: self.node, interest, from, batches: Vec::new(), connections: 0 });
+            history.watches.push(LogWatch {
+                client: self.node,
+                interest,
+                from,
+                batches: Vec::new(),
+                connections: 0,
+            });
             history.watches.len() - 1
         });
         let mut cursor = from;
@@ -47,7 +58,9 @@ impl LogWatcher {
                 // Disconnect from time to time, so that resuming is also tested without faults.
                 let stay = Duration::from_millis(self.random.between(200, 20_000));
                 let until = rt::now().after(stay);
-                while let Some(Some(batch)) = rt::timeout(until.since(rt::now()), batches.recv()).await {
+                while let Some(Some(batch)) =
+                    rt::timeout(until.since(rt::now()), batches.recv()).await
+                {
                     cursor = self.resume(&batch);
                     self.recorder.with(|history| history.watches[number].batches.push(batch));
                 }
@@ -69,7 +82,11 @@ impl LogWatcher {
         match self.random.below(4) {
             0 => WatchFilter::default(),
             1 => WatchFilter { resource, ..WatchFilter::default() },
-            2 => WatchFilter { resource, namespace: Some(NAMESPACES[0].into()), ..WatchFilter::default() },
+            2 => WatchFilter {
+                resource,
+                namespace: Some(NAMESPACES[0].into()),
+                ..WatchFilter::default()
+            },
             _ => WatchFilter {
                 resource,
                 namespace: Some(NAMESPACES[1].into()),

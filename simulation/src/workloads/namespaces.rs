@@ -1,10 +1,12 @@
-//! Clients that create, fill and delete namespaces. Some objects have a finalizer, which the clients remove later.
+//! Clients that create, fill and delete namespaces. Some objects have a finalizer, which the
+//! clients remove later.
 use super::worker::{Workload, WorkloadClient, items, name};
 use serde_json::{Value, json};
 
 pub(super) const WORKLOAD: Workload = Workload {
     name: "namespaces",
-    description: "create namespaces, fill them with small objects, and delete them while finalizers block some objects",
+    description: "create namespaces, fill them with small objects, and delete them while \
+        finalizers block some objects",
     clients_max: 2,
     act: |worker| Box::pin(act(worker)),
 };
@@ -21,7 +23,10 @@ async fn act(worker: &mut WorkloadClient) {
             let held = worker.random.chance(300);
             let finalizers = if held { json!(["rutter.dev/held"]) } else { json!([]) };
             let meta = json!({"name": name, "finalizers": finalizers});
-            let body = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": meta, "data": {"k": "v"}});
+            let body = json!({
+                "apiVersion": "v1", "kind": "ConfigMap", "metadata": meta,
+                "data": {"k": "v"},
+            });
             if matches!(worker.ask("POST", &maps, body).await, Some((404, _))) {
                 worker.namespace(place).await;
             }
@@ -36,11 +41,14 @@ async fn remove_finalizers(worker: &mut WorkloadClient, maps: &str) {
     let Some((200, list)) = worker.ask("GET", maps, Value::Null).await else { return };
     let held = items(&list).filter(|object| object["metadata"]["finalizers"].is_array());
     for name in held.map(name).map(str::to_owned).collect::<Vec<_>>() {
-        worker.ask("PATCH", &format!("{maps}/{name}"), json!({"metadata": {"finalizers": null}})).await;
+        worker
+            .ask("PATCH", &format!("{maps}/{name}"), json!({"metadata": {"finalizers": null}}))
+            .await;
     }
 }
 
-/// Removes all finalizers in the recovery phase, so that the cluster can converge. Returns true when none is left.
+/// Removes all finalizers in the recovery phase, so that the cluster can converge. Returns true
+/// when none is left.
 pub(super) async fn clean_up(worker: &mut WorkloadClient) -> bool {
     for place in NAMESPACES {
         let maps = format!("/api/v1/namespaces/{place}/configmaps");

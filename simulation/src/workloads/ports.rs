@@ -1,11 +1,12 @@
-//! Clients that create and delete pods with host ports. Each port has at most as many pods as there are nodes, so all
-//! can be scheduled.
+//! Clients that create and delete pods with host ports. Each port has at most as many pods as there
+//! are nodes, so all can be scheduled.
 use super::worker::{Workload, WorkloadClient};
 use serde_json::{Value, json};
 
 pub(super) const WORKLOAD: Workload = Workload {
     name: "ports",
-    description: "create and delete pods with host ports, at most as many for each port as there are nodes",
+    description: "create and delete pods with host ports, at most as many for each port as there \
+        are nodes",
     clients_max: 2,
     act: |worker| Box::pin(act(worker)),
 };
@@ -22,7 +23,8 @@ async fn act(worker: &mut WorkloadClient) {
     }
     let container = json!({"name": "c", "image": "registry.example/web:1", "command": ["run"],
         "ports": [{"containerPort": port, "hostPort": port}]});
-    let spec = json!({"terminationGracePeriodSeconds": worker.random.below(5), "containers": [container]});
+    let spec =
+        json!({"terminationGracePeriodSeconds": worker.random.below(5), "containers": [container]});
     let body = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec});
     if matches!(worker.ask("POST", &format!("{NAMESPACE_PATH}/pods"), body).await, Some((404, _))) {
         worker.namespace("ports").await;

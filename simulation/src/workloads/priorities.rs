@@ -1,4 +1,5 @@
-//! Clients whose pods compete for the nodes' memory, so that the scheduler must preempt pods and hold groups back.
+//! Clients whose pods compete for the nodes' memory, so that the scheduler must preempt pods and
+//! hold groups back.
 //!
 //! Other workloads request little or no memory, so their pods still find nodes.
 use super::worker::{Workload, WorkloadClient, items};
@@ -7,7 +8,8 @@ use serde_json::{Value, json};
 
 pub(super) const WORKLOAD: Workload = Workload {
     name: "priorities",
-    description: "create large pods of several priorities, alone and in groups, under a disruption budget",
+    description: "create large pods of several priorities, alone and in groups, under a disruption \
+        budget",
     clients_max: 2,
     act: |worker| Box::pin(act(worker)),
 };
@@ -40,11 +42,16 @@ async fn act(worker: &mut WorkloadClient) {
             create(worker, pod).await;
         }
         10..=11 => create_group(worker).await,
-        // This write races with the scheduler's commands for the pod. It also removes the pod's gate.
+        // This write races with the scheduler's commands for the pod. It also removes the pod's
+        // gate.
         12..=15 => {
             let labels = json!({"guarded": worker.random.chance(500).to_string()});
             worker
-                .ask("PATCH", &path, json!({"metadata": {"labels": labels}, "spec": {"schedulingGates": null}}))
+                .ask(
+                    "PATCH",
+                    &path,
+                    json!({"metadata": {"labels": labels}, "spec": {"schedulingGates": null}}),
+                )
                 .await;
         }
         16..=18 => _ = worker.ask("DELETE", &path, Value::Null).await,
@@ -56,10 +63,14 @@ async fn act(worker: &mut WorkloadClient) {
 fn pod(worker: &mut WorkloadClient, name: &str, class: &str, percent: u64) -> Value {
     let container = json!({"name": "c", "image": "registry.example/web:1", "command": ["run"],
         "resources": {"requests": {"memory": (NODE_MEMORY_BYTES / 100 * percent).to_string()}}});
-    json!({"apiVersion": "v1", "kind": "Pod",
+    json!({
+        "apiVersion": "v1", "kind": "Pod",
         "metadata": {"name": name, "labels": {"guarded": worker.random.chance(400).to_string()}},
-        "spec": {"priorityClassName": class, "terminationGracePeriodSeconds": worker.random.below(3),
-            "containers": [container]}})
+        "spec": {
+            "priorityClassName": class, "terminationGracePeriodSeconds": worker.random.below(3),
+            "containers": [container],
+        },
+    })
 }
 
 /// Creates a pod, or the namespace and the classes if they are missing.
@@ -68,19 +79,28 @@ async fn create(worker: &mut WorkloadClient, pod: Value) {
         return;
     }
     worker.namespace("priorities").await;
-    let budget = json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget", "metadata": {"name": "guarded"},
-        "spec": {"minAvailable": 2, "selector": {"matchLabels": {"guarded": "true"}}}});
+    let budget = json!({
+        "apiVersion": "policy/v1", "kind": "PodDisruptionBudget",
+        "metadata": {"name": "guarded"},
+        "spec": {"minAvailable": 2, "selector": {"matchLabels": {"guarded": "true"}}},
+    });
     worker.ask("POST", BUDGETS, budget).await;
     for (name, value, policy) in CLASSES {
-        let class = json!({"apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass", "metadata": {"name": name},
-            "value": value, "preemptionPolicy": policy});
+        let class = json!({
+            "apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass",
+            "metadata": {"name": name},
+            "value": value, "preemptionPolicy": policy,
+        });
         worker.ask("POST", "/apis/scheduling.k8s.io/v1/priorityclasses", class).await;
     }
 }
 
 async fn create_group(worker: &mut WorkloadClient) {
-    let group = json!({"apiVersion": "scheduling.k8s.io/v1alpha2", "kind": "PodGroup", "metadata": {"name": "team"},
-        "spec": {"schedulingPolicy": {"gang": {"minCount": GROUP_SIZE}}}});
+    let group = json!({
+        "apiVersion": "scheduling.k8s.io/v1alpha2", "kind": "PodGroup",
+        "metadata": {"name": "team"},
+        "spec": {"schedulingPolicy": {"gang": {"minCount": GROUP_SIZE}}},
+    });
     worker.ask("POST", GROUPS, group).await;
     for number in 0..GROUP_SIZE {
         let percent = *worker.random.pick(&[2, 2, 45]);

@@ -1,11 +1,12 @@
-//! Clients that race to create and delete pods and ConfigMaps under a ResourceQuota, and change the quota. Their
-//! namespace is never deleted.
+//! Clients that race to create and delete pods and ConfigMaps under a ResourceQuota, and change the
+//! quota. Their namespace is never deleted.
 use super::worker::{Workload, WorkloadClient, items, name};
 use serde_json::{Value, json};
 
 pub(super) const WORKLOAD: Workload = Workload {
     name: "quotas",
-    description: "create and delete pods and ConfigMaps under a tight ResourceQuota, and change the quota",
+    description: "create and delete pods and ConfigMaps under a tight ResourceQuota, and change \
+        the quota",
     clients_max: 3,
     act: |worker| Box::pin(act(worker)),
 };
@@ -18,7 +19,10 @@ async fn act(worker: &mut WorkloadClient) {
         0..=6 => {
             let name = format!("p{}", worker.random.below(6));
             let body = pod(worker, &name);
-            if matches!(worker.ask("POST", &format!("{NAMESPACE_PATH}/pods"), body).await, Some((404, _))) {
+            if matches!(
+                worker.ask("POST", &format!("{NAMESPACE_PATH}/pods"), body).await,
+                Some((404, _))
+            ) {
                 set_up(worker).await;
             }
         }
@@ -33,7 +37,10 @@ async fn act(worker: &mut WorkloadClient) {
             let hard = json!({"pods": worker.random.between(2, 5).to_string(),
                 "configmaps": worker.random.between(2, 5).to_string()});
             let path = format!("{NAMESPACE_PATH}/resourcequotas/limit");
-            if matches!(worker.ask("PATCH", &path, json!({"spec": {"hard": hard}})).await, Some((404, _))) {
+            if matches!(
+                worker.ask("PATCH", &path, json!({"spec": {"hard": hard}})).await,
+                Some((404, _))
+            ) {
                 set_up(worker).await;
             }
         }
@@ -42,7 +49,11 @@ async fn act(worker: &mut WorkloadClient) {
             let path = format!("{SETS}/web");
             worker.ask("PATCH", &path, json!({"spec": {"replicas": replicas}})).await;
         }
-        _ => _ = worker.ask("GET", &format!("{NAMESPACE_PATH}/resourcequotas/limit"), Value::Null).await,
+        _ => {
+            _ = worker
+                .ask("GET", &format!("{NAMESPACE_PATH}/resourcequotas/limit"), Value::Null)
+                .await
+        }
     }
 }
 
@@ -50,23 +61,37 @@ async fn act(worker: &mut WorkloadClient) {
 async fn set_up(worker: &mut WorkloadClient) {
     worker.namespace("quotas").await;
     let cpu = format!("{}m", worker.pod_millis * 4);
-    let hard = json!({"pods": "4", "configmaps": "4", "requests.cpu": cpu, "count/replicasets.apps": "2"});
-    let body =
-        json!({"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "limit"}, "spec": {"hard": hard}});
+    let hard =
+        json!({"pods": "4", "configmaps": "4", "requests.cpu": cpu, "count/replicasets.apps": "2"});
+    let body = json!({
+        "apiVersion": "v1", "kind": "ResourceQuota",
+        "metadata": {"name": "limit"},
+        "spec": {"hard": hard},
+    });
     worker.ask("POST", &format!("{NAMESPACE_PATH}/resourcequotas"), body).await;
     let mut template = pod(worker, "");
     template["metadata"] = json!({"labels": {"app": "web"}});
     let spec = json!({"replicas": 1, "selector": {"matchLabels": {"app": "web"}},
         "template": {"metadata": template["metadata"], "spec": template["spec"]}});
-    let body = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"}, "spec": spec});
+    let body = json!({
+        "apiVersion": "apps/v1", "kind": "Deployment",
+        "metadata": {"name": "web"},
+        "spec": spec,
+    });
     worker.ask("POST", SETS, body).await;
 }
 
 fn pod(worker: &mut WorkloadClient, name: &str) -> Value {
     let container = json!({"name": "c", "image": "registry.example/web:1", "command": ["run"],
         "resources": {"requests": {"cpu": format!("{}m", worker.pod_millis)}}});
-    json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name},
-        "spec": {"terminationGracePeriodSeconds": worker.random.below(5), "containers": [container]}})
+    json!({
+        "apiVersion": "v1", "kind": "Pod",
+        "metadata": {"name": name},
+        "spec": {
+            "terminationGracePeriodSeconds": worker.random.below(5),
+            "containers": [container],
+        },
+    })
 }
 
 async fn delete_one(worker: &mut WorkloadClient, plural: &str) {
@@ -79,20 +104,31 @@ async fn delete_one(worker: &mut WorkloadClient, plural: &str) {
     }
 }
 
-/// Raises the quota and deletes pods without an owner in the recovery phase. Returns true when this is complete.
+/// Raises the quota and deletes pods without an owner in the recovery phase. Returns true when this
+/// is complete.
 pub(super) async fn clean_up(worker: &mut WorkloadClient) -> bool {
-    let hard = json!({"pods": "100", "configmaps": "100", "requests.cpu": "100", "count/replicasets.apps": "100"});
-    let quota =
-        worker.ask("PATCH", &format!("{NAMESPACE_PATH}/resourcequotas/limit"), json!({"spec": {"hard": hard}})).await;
+    let hard = json!({
+        "pods": "100", "configmaps": "100", "requests.cpu": "100", "count/replicasets.apps": "100",
+    });
+    let quota = worker
+        .ask(
+            "PATCH",
+            &format!("{NAMESPACE_PATH}/resourcequotas/limit"),
+            json!({"spec": {"hard": hard}}),
+        )
+        .await;
     if !matches!(quota, Some((200 | 404, _))) {
         return false;
     }
     // The quota may have rejected this ConfigMap. Wait until its controller has retried.
-    let given = worker.ask("GET", &format!("{NAMESPACE_PATH}/configmaps/kube-root-ca.crt"), Value::Null).await;
+    let given = worker
+        .ask("GET", &format!("{NAMESPACE_PATH}/configmaps/kube-root-ca.crt"), Value::Null)
+        .await;
     if !matches!((quota, given), (Some((404, _)), Some(_)) | (_, Some((200, _)))) {
         return false;
     }
-    let Some((200, list)) = worker.ask("GET", &format!("{NAMESPACE_PATH}/pods"), Value::Null).await else {
+    let Some((200, list)) = worker.ask("GET", &format!("{NAMESPACE_PATH}/pods"), Value::Null).await
+    else {
         return false;
     };
     let bare = items(&list).filter(|pod| pod["metadata"]["ownerReferences"].is_null());

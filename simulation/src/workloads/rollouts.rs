@@ -1,11 +1,12 @@
-//! Clients that create, scale, roll out and delete Deployments, create and delete Services and namespaces, delete pods,
-//! and cordon nodes.
+//! Clients that create, scale, roll out and delete Deployments, create and delete Services and
+//! namespaces, delete pods, and cordon nodes.
 use super::worker::{NAMESPACES, Workload, WorkloadClient, items, name};
 use serde_json::{Value, json};
 
 pub(super) const WORKLOAD: Workload = Workload {
     name: "rollouts",
-    description: "create, scale, roll out and delete Deployments, Services and namespaces; delete pods; cordon nodes",
+    description: "create, scale, roll out and delete Deployments, Services and namespaces; delete \
+        pods; cordon nodes",
     clients_max: 3,
     act: |worker| Box::pin(act(worker)),
 };
@@ -21,7 +22,9 @@ async fn act(worker: &mut WorkloadClient) {
     let one = format!("{all}/{name}");
     match worker.random.below(100) {
         0..=9 => _ = worker.namespace(namespace).await,
-        10..=12 => _ = worker.ask("DELETE", &format!("/api/v1/namespaces/{namespace}"), Value::Null).await,
+        10..=12 => {
+            _ = worker.ask("DELETE", &format!("/api/v1/namespaces/{namespace}"), Value::Null).await
+        }
         13..=39 => {
             let replicas = worker.random.below(REPLICAS_MAX + 1);
             if create(worker, namespace, name, replicas).await == Some(404) {
@@ -39,12 +42,15 @@ async fn act(worker: &mut WorkloadClient) {
         }
         75..=79 => {
             let policy = *worker.random.pick(&POLICIES);
-            worker.ask("DELETE", &one, json!({"kind": "DeleteOptions", "propagationPolicy": policy})).await;
+            worker
+                .ask("DELETE", &one, json!({"kind": "DeleteOptions", "propagationPolicy": policy}))
+                .await;
         }
         80..=87 => delete_pod(worker, namespace).await,
         88..=92 => service(worker, namespace, name).await,
         93..=96 => {
-            let (node, closed) = (worker.random.between(1, worker.nodes), worker.random.chance(500));
+            let (node, closed) =
+                (worker.random.between(1, worker.nodes), worker.random.chance(500));
             worker.cordon(node, closed).await;
         }
         _ => _ = worker.ask("GET", &one, Value::Null).await,
@@ -56,7 +62,12 @@ pub(super) async fn create_final_deployment(worker: &mut WorkloadClient) -> Opti
     create(worker, NAMESPACES[0], DEPLOYMENTS[0], 3).await
 }
 
-async fn create(worker: &mut WorkloadClient, namespace: &str, name: &str, replicas: u64) -> Option<u16> {
+async fn create(
+    worker: &mut WorkloadClient,
+    namespace: &str,
+    name: &str,
+    replicas: u64,
+) -> Option<u16> {
     let surge = *worker.random.pick(&["0", "25%", "100%"]);
     let strategy = match worker.random.below(10) {
         0 => json!({"type": "Recreate"}),
@@ -66,12 +77,24 @@ async fn create(worker: &mut WorkloadClient, namespace: &str, name: &str, replic
     let container = json!({"name": "c", "image": "registry.example/web:1", "command": ["run"],
         "resources": {"requests": {"cpu": format!("{}m", worker.pod_millis)}},
         "volumeMounts": [{"name": "scratch", "mountPath": "/scratch"}]});
-    let template = json!({"metadata": {"labels": {"app": name}},
-        "spec": {"terminationGracePeriodSeconds": worker.random.below(10), "containers": [container],
-            "volumes": [{"name": "scratch", "emptyDir": {}}]}});
-    let spec = json!({"replicas": replicas, "selector": {"matchLabels": {"app": name}}, "strategy": strategy,
-        "template": template});
-    let body = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name}, "spec": spec});
+    let template = json!({
+        "metadata": {"labels": {"app": name}},
+        "spec": {
+            "terminationGracePeriodSeconds": worker.random.below(10),
+            "containers": [container],
+            "volumes": [{"name": "scratch", "emptyDir": {}}],
+        },
+    });
+    let spec = json!({
+        "replicas": replicas,
+        "selector": {"matchLabels": {"app": name}},
+        "strategy": strategy, "template": template,
+    });
+    let body = json!({
+        "apiVersion": "apps/v1", "kind": "Deployment",
+        "metadata": {"name": name},
+        "spec": spec,
+    });
     let path = format!("/apis/apps/v1/namespaces/{namespace}/deployments");
     Some(worker.ask("POST", &path, body).await?.0)
 }
@@ -84,8 +107,13 @@ async fn service(worker: &mut WorkloadClient, namespace: &str, name: &str) {
         return;
     }
     let kind = if worker.random.chance(300) { "NodePort" } else { "ClusterIP" };
-    let spec = json!({"type": kind, "selector": {"app": name}, "ports": [{"port": 80, "targetPort": 8_080}]});
-    let body = json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": spec});
+    let spec = json!({
+        "type": kind,
+        "selector": {"app": name},
+        "ports": [{"port": 80, "targetPort": 8_080}],
+    });
+    let body =
+        json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": name}, "spec": spec});
     worker.ask("POST", &all, body).await;
 }
 

@@ -1,5 +1,5 @@
-//! Clients that create, scale, roll out, roll back and delete StatefulSets, and delete their pods, so that pod names
-//! are often reused. The workload `volumes` has the StatefulSet with claims.
+//! Clients that create, scale, roll out, roll back and delete StatefulSets, and delete their pods,
+//! so that pod names are often reused. The workload `volumes` has the StatefulSet with claims.
 use super::worker::{NAMESPACES, Workload, WorkloadClient, items};
 use serde_json::{Value, json};
 
@@ -22,7 +22,9 @@ async fn act(worker: &mut WorkloadClient) {
     let all = format!("/apis/apps/v1/namespaces/{namespace}/statefulsets");
     let one = format!("{all}/{name}");
     match worker.random.below(100) {
-        0..=1 => _ = worker.ask("DELETE", &format!("/api/v1/namespaces/{namespace}"), Value::Null).await,
+        0..=1 => {
+            _ = worker.ask("DELETE", &format!("/api/v1/namespaces/{namespace}"), Value::Null).await
+        }
         2..=26 => {
             if create(worker, &all, name).await == Some(404) {
                 worker.namespace(namespace).await;
@@ -48,7 +50,9 @@ async fn act(worker: &mut WorkloadClient) {
         }
         75..=79 => {
             let policy = *worker.random.pick(&POLICIES);
-            worker.ask("DELETE", &one, json!({"kind": "DeleteOptions", "propagationPolicy": policy})).await;
+            worker
+                .ask("DELETE", &one, json!({"kind": "DeleteOptions", "propagationPolicy": policy}))
+                .await;
         }
         80..=95 => {
             let ordinal = worker.random.below(REPLICAS_MAX + START_MAX);
@@ -70,25 +74,43 @@ fn strategy(worker: &mut WorkloadClient) -> Value {
 async fn create(worker: &mut WorkloadClient, all: &str, name: &str) -> Option<u16> {
     // The headless Service that gives the pods their DNS names.
     let services = all.replace("/apis/apps/v1/", "/api/v1/").replace("/statefulsets", "/services");
-    let spec = json!({"clusterIP": "None", "selector": {"app": name}, "ports": [{"name": "db", "port": 5432}]});
+    let spec = json!({
+        "clusterIP": "None",
+        "selector": {"app": name},
+        "ports": [{"name": "db", "port": 5432}],
+    });
     worker.ask("POST", &services, json!({"metadata": {"name": name}, "spec": spec})).await;
     let policy = *worker.random.pick(&["OrderedReady", "OrderedReady", "Parallel"]);
     let container = json!({"name": "c", "image": "registry.example/db:1", "command": ["run"],
         "resources": {"requests": {"cpu": format!("{}m", worker.pod_millis / 2)}}});
-    let template = json!({"metadata": {"labels": {"app": name}},
-        "spec": {"terminationGracePeriodSeconds": 1 + worker.random.below(10), "containers": [container]}});
-    let spec = json!({"replicas": worker.random.below(REPLICAS_MAX + 1), "serviceName": name,
-        "selector": {"matchLabels": {"app": name}}, "podManagementPolicy": policy,
-        "minReadySeconds": *worker.random.pick(&[0, 0, 0, 2]), "revisionHistoryLimit": worker.random.below(4),
-        "ordinals": {"start": worker.random.below(START_MAX + 1)}, "updateStrategy": strategy(worker),
-        "template": template});
-    let body = json!({"apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": {"name": name}, "spec": spec});
+    let template = json!({
+        "metadata": {"labels": {"app": name}},
+        "spec": {
+            "terminationGracePeriodSeconds": 1 + worker.random.below(10),
+            "containers": [container],
+        },
+    });
+    let spec = json!({
+        "replicas": worker.random.below(REPLICAS_MAX + 1), "serviceName": name,
+        "selector": {"matchLabels": {"app": name}},
+        "podManagementPolicy": policy, "minReadySeconds": *worker.random.pick(&[0, 0, 0, 2]),
+        "revisionHistoryLimit": worker.random.below(4),
+        "ordinals": {"start": worker.random.below(START_MAX + 1)},
+        "updateStrategy": strategy(worker), "template": template,
+    });
+    let body = json!({
+        "apiVersion": "apps/v1", "kind": "StatefulSet",
+        "metadata": {"name": name},
+        "spec": spec,
+    });
     Some(worker.ask("POST", all, body).await?.0)
 }
 
 /// Puts the template of some revision back, as `kubectl rollout undo` does.
 async fn roll_back(worker: &mut WorkloadClient, namespace: &str, name: &str, one: &str) {
-    let path = format!("/apis/apps/v1/namespaces/{namespace}/controllerrevisions?labelSelector=app%3D{name}");
+    let path = format!(
+        "/apis/apps/v1/namespaces/{namespace}/controllerrevisions?labelSelector=app%3D{name}"
+    );
     let Some((200, list)) = worker.ask("GET", &path, Value::Null).await else { return };
     let revisions: Vec<&Value> = items(&list).collect();
     if revisions.is_empty() {

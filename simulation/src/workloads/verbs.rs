@@ -1,5 +1,5 @@
-//! Clients that use every API verb on a few shared objects, through any member: reads, writes, applies, dry runs, token
-//! requests, and requests of restricted users.
+//! Clients that use every API verb on a few shared objects, through any member: reads, writes,
+//! applies, dry runs, token requests, and requests of restricted users.
 mod fixtures;
 mod reads;
 mod restricted_users;
@@ -10,7 +10,8 @@ pub(crate) use fixtures::{DRY, MANAGERS, VERBS_NAMESPACE};
 
 pub(super) const WORKLOAD: Workload = Workload {
     name: "verbs",
-    description: "use every API verb: reads, writes, applies, dry runs, tokens; some clients are restricted to one namespace",
+    description: "use every API verb: reads, writes, applies, dry runs, tokens; some clients are \
+        restricted to one namespace",
     clients_max: 3,
     act: |worker| Box::pin(act(worker)),
 };

@@ -1,12 +1,14 @@
-//! A client that uses provisioned volumes through a StatefulSet, and a static volume through an ephemeral claim. The
-//! pods request no CPU, because they must always fit on the node that has their data.
+//! A client that uses provisioned volumes through a StatefulSet, and a static volume through an
+//! ephemeral claim. The pods request no CPU, because they must always fit on the node that has
+//! their data.
 use super::worker::{Workload, WorkloadClient, items, name};
 use serde_json::{Value, json};
 use std::time::Duration;
 
 pub(super) const WORKLOAD: Workload = Workload {
     name: "volumes",
-    description: "scale a StatefulSet with claims, delete its pods, expand and delete claims, recycle a static volume",
+    description: "scale a StatefulSet with claims, delete its pods, expand and delete claims, \
+        recycle a static volume",
     clients_max: 1,
     act: |worker| Box::pin(act(worker)),
 };
@@ -21,12 +23,19 @@ const PAUSE: Duration = Duration::from_millis(700);
 
 async fn act(worker: &mut WorkloadClient) {
     let ordinal = worker.random.below(REPLICAS_MAX);
-    let (pod, claim) = (format!("{PODS}/store-{ordinal}"), format!("{CLAIMS}/data-store-{ordinal}"));
+    let (pod, claim) =
+        (format!("{PODS}/store-{ordinal}"), format!("{CLAIMS}/data-store-{ordinal}"));
     let response = match worker.random.below(10) {
-        0 => worker.ask("PATCH", &format!("{SETS}/store"), json!({"spec": {"replicas": ordinal + 1}})).await,
+        0 => {
+            worker
+                .ask("PATCH", &format!("{SETS}/store"), json!({"spec": {"replicas": ordinal + 1}}))
+                .await
+        }
         1 => {
             let requests = json!({"storage": format!("{}Gi", worker.random.between(2, 9))});
-            worker.ask("PATCH", &claim, json!({"spec": {"resources": {"requests": requests}}})).await
+            worker
+                .ask("PATCH", &claim, json!({"spec": {"resources": {"requests": requests}}}))
+                .await
         }
         2..=3 => {
             worker.ask("DELETE", &claim, Value::Null).await;
@@ -42,34 +51,65 @@ async fn act(worker: &mut WorkloadClient) {
 }
 
 fn pod_spec() -> Value {
-    json!({"terminationGracePeriodSeconds": 1, "containers": [{"name": "c", "image": "registry.example/db:1",
-        "command": ["run"], "volumeMounts": [{"name": "data", "mountPath": "/data"}]}]})
+    json!({
+        "terminationGracePeriodSeconds": 1,
+        "containers": [{
+            "name": "c", "image": "registry.example/db:1",
+            "command": ["run"],
+            "volumeMounts": [{"name": "data", "mountPath": "/data"}],
+        }],
+    })
 }
 
 fn claim_spec(class: &str, mode: &str) -> Value {
-    json!({"storageClassName": class, "accessModes": [mode], "resources": {"requests": {"storage": "1Gi"}}})
+    json!({
+        "storageClassName": class,
+        "accessModes": [mode],
+        "resources": {"requests": {"storage": "1Gi"}},
+    })
 }
 
 async fn create_set(worker: &mut WorkloadClient) {
-    let (labels, mode) = (json!({"app": "store"}), *worker.random.pick(&["ReadWriteOnce", "ReadWriteOncePod"]));
-    let spec = json!({"replicas": REPLICAS_MAX, "podManagementPolicy": "Parallel", "selector": {"matchLabels": labels},
-        "persistentVolumeClaimRetentionPolicy": {"whenScaled": *worker.random.pick(&["Retain", "Delete"])},
+    let (labels, mode) =
+        (json!({"app": "store"}), *worker.random.pick(&["ReadWriteOnce", "ReadWriteOncePod"]));
+    let spec = json!({
+        "replicas": REPLICAS_MAX, "podManagementPolicy": "Parallel",
+        "selector": {"matchLabels": labels},
+        "persistentVolumeClaimRetentionPolicy": {
+            "whenScaled": *worker.random.pick(&["Retain", "Delete"])
+        },
         "template": {"metadata": {"labels": labels}, "spec": pod_spec()},
-        "volumeClaimTemplates": [{"metadata": {"name": "data"}, "spec": claim_spec("local-path", mode)}]});
+        "volumeClaimTemplates": [{
+            "metadata": {"name": "data"},
+            "spec": claim_spec("local-path", mode),
+        }],
+    });
     worker.ask("POST", SETS, json!({"metadata": {"name": "store"}, "spec": spec})).await;
 }
 
-/// Creates or deletes the only pod of the static volume. The pod is created only when the volume is known to exist.
+/// Creates or deletes the only pod of the static volume. The pod is created only when the volume is
+/// known to exist.
 async fn toggle_scratch_pod(worker: &mut WorkloadClient) -> Option<(u16, Value)> {
     if worker.ask("GET", &format!("{VOLUMES}/scratch"), Value::Null).await?.0 != 200 {
         let (_, nodes) = worker.ask("GET", "/api/v1/nodes", Value::Null).await?;
-        let node = json!({"key": "metadata.name", "operator": "In", "values": [name(items(&nodes).next()?)]});
-        let spec = json!({"storageClassName": "scratch", "accessModes": ["ReadWriteOnce"], "capacity": {"storage": "1Gi"},
-            "persistentVolumeReclaimPolicy": "Recycle", "local": {"path": "/mnt/scratch"},
-            "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchFields": [node]}]}}});
-        return worker.ask("POST", VOLUMES, json!({"metadata": {"name": "scratch"}, "spec": spec})).await;
+        let node = json!({
+            "key": "metadata.name", "operator": "In",
+            "values": [name(items(&nodes).next()?)],
+        });
+        let spec = json!({
+            "storageClassName": "scratch",
+            "accessModes": ["ReadWriteOnce"],
+            "capacity": {"storage": "1Gi"},
+            "persistentVolumeReclaimPolicy": "Recycle",
+            "local": {"path": "/mnt/scratch"},
+            "nodeAffinity": {"required": {"nodeSelectorTerms": [{"matchFields": [node]}]}},
+        });
+        return worker
+            .ask("POST", VOLUMES, json!({"metadata": {"name": "scratch"}, "spec": spec}))
+            .await;
     }
-    let (mut spec, template) = (pod_spec(), json!({"spec": claim_spec("scratch", "ReadWriteOnce")}));
+    let (mut spec, template) =
+        (pod_spec(), json!({"spec": claim_spec("scratch", "ReadWriteOnce")}));
     spec["volumes"] = json!([{"name": "data", "ephemeral": {"volumeClaimTemplate": template}}]);
     match worker.ask("POST", PODS, json!({"metadata": {"name": "scratch"}, "spec": spec})).await? {
         (409, _) => worker.ask("DELETE", &format!("{PODS}/scratch"), Value::Null).await,

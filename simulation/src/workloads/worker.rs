@@ -29,7 +29,8 @@ pub struct Workload {
     pub(super) act: for<'a> fn(&'a mut WorkloadClient) -> Act<'a>,
 }
 
-/// The resource, namespace and name of the counter and of the Lease. Their namespace is never deleted.
+/// The resource, namespace and name of the counter and of the Lease. Their namespace is never
+/// deleted.
 pub const COUNTER: (&str, &str, &str) = ("configmaps", "counters", "counter");
 pub(crate) const LEASE: (&str, &str, &str) = ("leases.coordination.k8s.io", "counters", "leader");
 
@@ -80,7 +81,12 @@ impl WorkloadClient {
         }
     }
 
-    pub(super) async fn ask(&mut self, method: &str, path: &str, body: Value) -> Option<(u16, Value)> {
+    pub(super) async fn ask(
+        &mut self,
+        method: &str,
+        path: &str,
+        body: Value,
+    ) -> Option<(u16, Value)> {
         let response = self.client.ask(method, path, body).await;
         self.counted(response)
     }
@@ -112,11 +118,24 @@ impl WorkloadClient {
         from: u64,
         seconds: u64,
     ) {
-        let watched =
-            ApiWatch { resource, label, namespace: Some(namespace), from, left: Some(from), ..ApiWatch::default() };
+        let watched = ApiWatch {
+            resource,
+            label,
+            namespace: Some(namespace),
+            from,
+            left: Some(from),
+            ..ApiWatch::default()
+        };
         let number = self.watches.begin(watched);
         let mut at = from;
-        watch_client::follow(&mut self.client, &self.watches, (number, path, label), &mut at, Some(seconds)).await;
+        watch_client::follow(
+            &mut self.client,
+            &self.watches,
+            (number, path, label),
+            &mut at,
+            Some(seconds),
+        )
+        .await;
         self.watches.with(|all| all[number].left = Some(at));
     }
 

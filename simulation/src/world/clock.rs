@@ -1,5 +1,5 @@
-//! The clocks of a simulated node: a monotonic clock with offset, drift and suspension, and a wall clock that can jump.
-//! A timer never fires early by its node's clock.
+//! The clocks of a simulated node: a monotonic clock with offset, drift and suspension, and a wall
+//! clock that can jump. A timer never fires early by its node's clock.
 
 /// Nanoseconds of virtual time since the simulation began.
 pub type Nanos = u64;
@@ -31,17 +31,20 @@ impl Clock {
         self.offset + self.drifted(awake)
     }
 
-    /// The wall clock at virtual time `now`, in milliseconds since the Unix epoch. Suspension does not stop it.
+    /// The wall clock at virtual time `now`, in milliseconds since the Unix epoch. Suspension does
+    /// not stop it.
     #[must_use]
     pub fn wall(&self, now: Nanos) -> u64 {
         let millis = i64::try_from(self.drifted(now) / 1_000_000).unwrap_or(i64::MAX);
         u64::try_from(WALL_START_MILLIS + millis + self.wall_offset_millis).unwrap_or(0)
     }
 
-    /// The first virtual time at which the monotonic clock shows at least `local`, if it is not suspended again.
+    /// The first virtual time at which the monotonic clock shows at least `local`, if it is not
+    /// suspended again.
     #[must_use]
     pub fn when(&self, local: Nanos) -> Nanos {
-        let awake = i128::from(local.saturating_sub(self.offset)) * MILLION / (MILLION + i128::from(self.drift_ppm));
+        let awake = i128::from(local.saturating_sub(self.offset)) * MILLION
+            / (MILLION + i128::from(self.drift_ppm));
         let mut awake = u64::try_from(awake).unwrap_or(u64::MAX / 2).min(u64::MAX / 2);
         while self.offset + self.drifted(awake) < local && awake < u64::MAX / 2 {
             awake += 1;
@@ -95,10 +98,15 @@ mod tests {
             clock.suspend(start);
             prop_assert_eq!(clock.monotonic(start + nap), before, "the clock is stopped");
             clock.resume(start + nap);
-            prop_assert_eq!(clock.monotonic(start + nap), before, "the clock resumes at the same value");
+            prop_assert_eq!(
+                clock.monotonic(start + nap), before, "the clock resumes at the same value"
+            );
             let when = clock.when(before + wait);
             prop_assert!(clock.monotonic(when) >= before + wait);
-            prop_assert!(wait < 2 || when == 0 || clock.monotonic(when - 1) < before + wait, "the timer is not late");
+            prop_assert!(
+                wait < 2 || when == 0 || clock.monotonic(when - 1) < before + wait,
+                "the timer is not late"
+            );
         }
     }
 }

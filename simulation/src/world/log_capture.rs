@@ -1,4 +1,5 @@
-//! Captures the `tracing` output of the simulated processes for a failure report. Normal runs skip this cost.
+//! Captures the `tracing` output of the simulated processes for a failure report. Normal runs skip
+//! this cost.
 use crate::world::World;
 use crate::world::trace::Node;
 use std::collections::{BTreeMap, VecDeque};
@@ -31,12 +32,17 @@ struct LogCapture {
 }
 
 /// Runs `body` and returns the captured lines of each node.
-pub(crate) fn capture<T>(world: &World, mode: CaptureMode, body: impl FnOnce() -> T) -> (T, Vec<(Node, Vec<String>)>) {
+pub(crate) fn capture<T>(
+    world: &World,
+    mode: CaptureMode,
+    body: impl FnOnce() -> T,
+) -> (T, Vec<(Node, Vec<String>)>) {
     if mode == CaptureMode::Off {
         return (body(), Vec::new());
     }
     let lines = Lines::default();
-    let subscriber = LogCapture { world: world.clone(), mode, lines: lines.clone(), spans: AtomicU64::new(1) };
+    let subscriber =
+        LogCapture { world: world.clone(), mode, lines: lines.clone(), spans: AtomicU64::new(1) };
     let result = tracing::subscriber::with_default(subscriber, body);
     let lines = std::mem::take(&mut *lines.lock().unwrap_or_else(PoisonError::into_inner));
     (result, lines.into_iter().map(|(node, lines)| (node, lines.into())).collect())

@@ -1,4 +1,5 @@
-//! Captures the messages of panicking tasks. The panic hook stays silent only for panics that are caught here.
+//! Captures the messages of panicking tasks. The panic hook stays silent only for panics that are
+//! caught here.
 use std::cell::Cell;
 use std::panic::AssertUnwindSafe;
 use std::sync::Once;

@@ -1,8 +1,11 @@
-//! Seeded random numbers. Each purpose has its own named stream, so an extra draw in one does not affect the others.
+//! Seeded random numbers. Each purpose has its own named stream, so an extra draw in one does not
+//! affect the others.
 //!
-//! The generator is implemented here, so that upgrading a dependency cannot change the meaning of a seed.
+//! The generator is implemented here, so that upgrading a dependency cannot change the meaning of a
+//! seed.
 
-/// xoshiro256** (Blackman and Vigna, "Scrambled linear pseudorandom number generators"), seeded by BLAKE3 of (seed, name).
+/// xoshiro256** (Blackman and Vigna, "Scrambled linear pseudorandom number generators"), seeded by
+/// BLAKE3 of (seed, name).
 #[derive(Clone, Debug)]
 pub struct RandomStream([u64; 4]);
 
@@ -36,7 +39,8 @@ impl RandomStream {
 
     /// A number below `end`; 0 if `end` is 0.
     pub fn below(&mut self, end: u64) -> u64 {
-        u64::try_from((u128::from(self.bits()) * u128::from(end)) >> 64).expect("the product's upper half fits")
+        u64::try_from((u128::from(self.bits()) * u128::from(end)) >> 64)
+            .expect("the product's upper half fits")
     }
 
     /// A number in `low ..= high`.
@@ -55,7 +59,8 @@ impl RandomStream {
         &choices[usize::try_from(self.below(choices.len() as u64)).expect("an index fits")]
     }
 
-    /// A waiting time around `mean`, with a long tail: most are below it, one in fifty is up to eight times as long.
+    /// A waiting time around `mean`, with a long tail: most are below it, one in fifty is up to
+    /// eight times as long.
     pub fn around(&mut self, mean: u64) -> u64 {
         let usual = self.between(mean / 4, mean + mean / 4);
         if self.chance(20) { usual * self.between(2, 8) } else { usual }

@@ -74,7 +74,8 @@ fn a_node_that_kills_itself_ends_when_it_yields() {
     assert_eq!((after.load(Ordering::Relaxed), world.dying(Node(1))), (0, false));
 }
 
-/// Returns the virtual time at which a sleep of 100 ms ends if its node is stopped from 50 ms to 250 ms.
+/// Returns the virtual time at which a sleep of 100 ms ends if its node is stopped from 50 ms to
+/// 250 ms.
 fn stopped(stop: fn(&World, Node)) -> Nanos {
     let world = World::new(1, Order::Fifo);
     let (inner, woke) = (world.clone(), Arc::new(AtomicU64::new(0)));
@@ -114,13 +115,17 @@ fn a_livelock_and_a_panic_are_seen() {
     );
     assert_eq!(world.run(LONG, |_| false), Step::Livelock("circle"));
     let panics = world.panics();
-    assert!(panics.len() == 1 && panics[0].task == "panicking" && panics[0].message.contains("lost 7"), "{panics:?}");
+    assert!(
+        panics.len() == 1 && panics[0].task == "panicking" && panics[0].message.contains("lost 7"),
+        "{panics:?}"
+    );
 }
 
 /// Returns the trace of three nodes that pass a token around at random.
 fn ring(seed: u64, order: Order) -> Trace {
     let world = World::new(seed, order);
-    let (senders, receivers): (Vec<_>, Vec<_>) = (0..3).map(|_| mpsc::unbounded_channel::<u64>()).unzip();
+    let (senders, receivers): (Vec<_>, Vec<_>) =
+        (0..3).map(|_| mpsc::unbounded_channel::<u64>()).unzip();
     for (number, mut inbox) in (1..).zip(receivers) {
         let (inner, senders) = (world.clone(), senders.clone());
         world.spawn_on(Node(number), "passer", async move {

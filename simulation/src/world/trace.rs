@@ -1,6 +1,7 @@
 //! The trace of a run: a rolling digest of all events, periodic checkpoints, and the last events.
 //!
-//! Equal seeds must give equal digests. If they do not, the checkpoints locate the first difference.
+//! Equal seeds must give equal digests. If they do not, the checkpoints locate the first
+//! difference.
 use crate::world::clock::Nanos;
 use std::collections::VecDeque;
 use std::fmt;
@@ -28,7 +29,11 @@ pub struct TraceEvent {
 impl fmt::Display for TraceEvent {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (seconds, nanos) = (self.time / 1_000_000_000, self.time % 1_000_000_000);
-        write!(f, "#{} {seconds}.{nanos:09} node {} {} {:x} {:x}", self.number, self.node.0, self.what, self.a, self.b)
+        write!(
+            f,
+            "#{} {seconds}.{nanos:09} node {} {} {:x} {:x}",
+            self.number, self.node.0, self.what, self.a, self.b
+        )
     }
 }
 
@@ -39,7 +44,8 @@ pub struct Trace {
     count: u64,
     checkpoints: Vec<u64>,
     last: VecDeque<TraceEvent>,
-    /// Keeps up to `CHECKPOINT_EVENTS` events after this event number, to examine a difference in a second run.
+    /// Keeps up to `CHECKPOINT_EVENTS` events after this event number, to examine a difference in a
+    /// second run.
     pub window: Option<u64>,
     windowed: Vec<TraceEvent>,
 }
@@ -60,7 +66,9 @@ impl Trace {
             self.last.pop_front();
         }
         self.last.push_back(line);
-        if self.window.is_some_and(|start| self.count > start) && (self.windowed.len() as u64) < CHECKPOINT_EVENTS {
+        if self.window.is_some_and(|start| self.count > start)
+            && (self.windowed.len() as u64) < CHECKPOINT_EVENTS
+        {
             self.windowed.push(line);
         }
     }
@@ -94,7 +102,8 @@ impl Trace {
         if self.digest == other.digest && self.count == other.count {
             return None;
         }
-        let equal = self.checkpoints.iter().zip(&other.checkpoints).take_while(|(a, b)| a == b).count();
+        let equal =
+            self.checkpoints.iter().zip(&other.checkpoints).take_while(|(a, b)| a == b).count();
         Some(equal as u64 * CHECKPOINT_EVENTS)
     }
 }
@@ -102,7 +111,9 @@ impl Trace {
 /// FNV-1a, sixty-four bits: for short texts and message bytes in the trace.
 #[must_use]
 pub fn hash(bytes: &[u8]) -> u64 {
-    bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3))
+    bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
+        (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3)
+    })
 }
 
 fn mix(word: u64) -> u64 {
@@ -128,7 +139,8 @@ mod tests {
         assert_eq!(run(9_999).last_common_checkpoint(&run(9_999)), None);
         let (one, two) = (run(9_999), run(2_345));
         assert_eq!(one.last_common_checkpoint(&two), Some(2_000));
-        let first = one.windowed().iter().zip(two.windowed()).find(|(a, b)| a != b).map(|(a, _)| a.number);
+        let first =
+            one.windowed().iter().zip(two.windowed()).find(|(a, b)| a != b).map(|(a, _)| a.number);
         assert_eq!(first, Some(2_346));
         assert_eq!(one.last_of(Node(1)).count(), LINES_KEPT);
     }

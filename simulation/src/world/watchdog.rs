@@ -1,7 +1,7 @@
 //! Runs a simulation in its own thread and detects a poll that never returns.
 //!
-//! The single-threaded run cannot detect this itself. A stuck thread cannot be killed and continues until the process
-//! exits.
+//! The single-threaded run cannot detect this itself. A stuck thread cannot be killed and continues
+//! until the process exits.
 use crate::world::clock::Nanos;
 use crate::world::trace::Node;
 use std::cell::RefCell;
@@ -12,8 +12,8 @@ use std::time::Duration;
 
 /// The stack size of a run's thread, which executes the whole cluster.
 const STACK_BYTES: usize = 64 * 1024 * 1024;
-/// The check interval, and how many consecutive checks may find the same poll. The limit is generous because blocking
-/// work, such as replaying a large log, runs inside one poll.
+/// The check interval, and how many consecutive checks may find the same poll. The limit is
+/// generous because blocking work, such as replaying a large log, runs inside one poll.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const CHECKS_MAX: u32 = 24;
 
@@ -32,7 +32,8 @@ impl fmt::Display for Stuck {
         let (after, seconds) = (after.as_secs(), time / 1_000_000_000);
         write!(
             f,
-            "task {task:?} of node {} is stuck: at {seconds} virtual s, one poll has not returned for {after} s",
+            "task {task:?} of node {} is stuck: at {seconds} virtual s, one poll has not returned \
+             for {after} s",
             node.0
         )
     }
@@ -59,7 +60,10 @@ pub(crate) fn register(probe: Probe) {
 ///
 /// # Errors
 /// A poll did not return.
-pub(crate) fn run_watched<T: Send + 'static>(seed: u64, body: impl FnOnce() -> T + Send + 'static) -> Result<T, Stuck> {
+pub(crate) fn run_watched<T: Send + 'static>(
+    seed: u64,
+    body: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Stuck> {
     wait(seed, body, CHECK_INTERVAL, CHECKS_MAX, &|_| ())
 }
 
@@ -102,7 +106,11 @@ fn wait<T: Send + 'static>(
         let now = slot.lock().unwrap_or_else(PoisonError::into_inner).as_ref().map(|probe| probe());
         let (time, polled) = now.unwrap_or_default();
         progress(time);
-        seen = if polled.is_some() && seen.0 == Some(time) { (seen.0, seen.1 + 1) } else { (Some(time), 0) };
+        seen = if polled.is_some() && seen.0 == Some(time) {
+            (seen.0, seen.1 + 1)
+        } else {
+            (Some(time), 0)
+        };
         if let Some((node, task)) = polled.filter(|_| seen.1 >= checks_max) {
             return Err(Stuck { node, task, time, after: every * checks_max });
         }
@@ -144,7 +152,8 @@ mod tests {
         };
         assert_eq!(wait(1, slow, Duration::from_millis(20), 3, &|_| ()), Ok(true));
         drop(sender);
-        let panicked = std::panic::catch_unwind(|| run_watched(1, || -> u64 { panic!("on purpose") }));
+        let panicked =
+            std::panic::catch_unwind(|| run_watched(1, || -> u64 { panic!("on purpose") }));
         assert!(panicked.is_err(), "the panic is propagated");
     }
 }

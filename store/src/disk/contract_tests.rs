@@ -2,8 +2,8 @@
 use crate::disk::{Disk, DiskError};
 use std::sync::Arc;
 
-/// Tests a disk, and panics at the first violation. The first call of `open` must open an empty directory. Later calls
-/// must open the same directory again, as a restarted process does.
+/// Tests a disk, and panics at the first violation. The first call of `open` must open an empty
+/// directory. Later calls must open the same directory again, as a restarted process does.
 pub fn run(open: &mut dyn FnMut() -> Arc<dyn Disk>) {
     names(&*open());
     bytes(&*open());
@@ -119,7 +119,8 @@ fn readers_beside_a_writer(disk: &Arc<dyn Disk>) {
                 let length = ok(disk.len("shared"));
                 assert!(length >= most, "a file that is appended to does not shrink");
                 most = length;
-                let read = ok(disk.read_at("shared", 0, usize::try_from(length).unwrap_or(usize::MAX)));
+                let read =
+                    ok(disk.read_at("shared", 0, usize::try_from(length).unwrap_or(usize::MAX)));
                 assert!(
                     read.iter().enumerate().all(|(at, byte)| *byte == (at % 251) as u8),
                     "a reader sees what was written"

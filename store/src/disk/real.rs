@@ -49,7 +49,13 @@ impl RealDisk {
         lock.set_len(0).and_then(|()| writeln!(lock, "{}", std::process::id())).map_err(from)?;
         let directory = File::open(path).map_err(from)?;
         directory.sync_all().map_err(from)?;
-        Ok(Self { path: path.to_owned(), directory, open: Mutex::default(), _lock: Some(lock), read_only: false })
+        Ok(Self {
+            path: path.to_owned(),
+            directory,
+            open: Mutex::default(),
+            _lock: Some(lock),
+            read_only: false,
+        })
     }
 
     /// Opens a directory without changing it. It may be a copy, or on a read-only file system.
@@ -66,7 +72,13 @@ impl RealDisk {
             // A copy may lack the lock file.
             Err(_) => None,
         };
-        Ok(Self { path: path.to_owned(), directory, open: Mutex::default(), _lock: lock, read_only: true })
+        Ok(Self {
+            path: path.to_owned(),
+            directory,
+            open: Mutex::default(),
+            _lock: lock,
+            read_only: true,
+        })
     }
 
     fn writable(&self) -> Result<(), DiskError> {
@@ -78,14 +90,20 @@ impl RealDisk {
     }
 
     fn file(&self, name: &str) -> Result<Arc<File>, DiskError> {
-        // Opened under the lock, so that a name removed and created again meanwhile cannot keep its old file.
+        // Opened under the lock, so that a name removed and created again meanwhile cannot keep its
+        // old file.
         let mut handles = self.handles();
         if let Some(file) = handles.get(name) {
             return Ok(file.clone());
         }
         let file = OpenOptions::new().read(true).append(!self.read_only).open(self.path.join(name));
         let file = match file {
-            Err(error) if matches!(error.kind(), ErrorKind::ReadOnlyFilesystem | ErrorKind::PermissionDenied) => {
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    ErrorKind::ReadOnlyFilesystem | ErrorKind::PermissionDenied
+                ) =>
+            {
                 File::open(self.path.join(name))
             }
             other => other,
@@ -120,7 +138,8 @@ impl Disk for RealDisk {
     fn create(&self, name: &str) -> Result<(), DiskError> {
         self.writable()?;
         let mut handles = self.handles();
-        let file = OpenOptions::new().read(true).append(true).create_new(true).open(self.path.join(name));
+        let file =
+            OpenOptions::new().read(true).append(true).create_new(true).open(self.path.join(name));
         let file = file.map_err(|error| disk_error(name, &error))?;
         file.sync_all().map_err(|error| disk_error(name, &error))?;
         handles.insert(name.to_owned(), Arc::new(file));
@@ -139,7 +158,8 @@ impl Disk for RealDisk {
 
     fn read_at(&self, name: &str, offset: u64, length: usize) -> Result<Vec<u8>, DiskError> {
         let file = self.file(name)?;
-        let left = file.metadata().map_err(|error| disk_error(name, &error))?.len().saturating_sub(offset);
+        let left =
+            file.metadata().map_err(|error| disk_error(name, &error))?.len().saturating_sub(offset);
         let mut bytes = vec![0; length.min(usize::try_from(left).unwrap_or(usize::MAX))];
         let mut have = 0;
         while have < bytes.len() {
@@ -161,13 +181,16 @@ impl Disk for RealDisk {
     fn truncate(&self, name: &str, length: u64) -> Result<(), DiskError> {
         self.writable()?;
         let file = self.file(name)?;
-        file.set_len(length).and_then(|()| file.sync_all()).map_err(|error| disk_error(name, &error))
+        file.set_len(length)
+            .and_then(|()| file.sync_all())
+            .map_err(|error| disk_error(name, &error))
     }
 
     fn rename(&self, from: &str, to: &str) -> Result<(), DiskError> {
         self.writable()?;
         let mut handles = self.handles();
-        std::fs::rename(self.path.join(from), self.path.join(to)).map_err(|error| disk_error(from, &error))?;
+        std::fs::rename(self.path.join(from), self.path.join(to))
+            .map_err(|error| disk_error(from, &error))?;
         handles.remove(to);
         if let Some(file) = handles.remove(from) {
             handles.insert(to.to_owned(), file);
@@ -195,7 +218,14 @@ fn locked(path: &Path, lock: &mut File) -> DiskError {
 /// Sets a directory's mode to 0700. Does nothing if this process may not change it.
 pub fn restrict(path: &Path) -> std::io::Result<()> {
     match std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o700)) {
-        Err(error) if matches!(error.kind(), ErrorKind::ReadOnlyFilesystem | ErrorKind::PermissionDenied) => Ok(()),
+        Err(error)
+            if matches!(
+                error.kind(),
+                ErrorKind::ReadOnlyFilesystem | ErrorKind::PermissionDenied
+            ) =>
+        {
+            Ok(())
+        }
         other => other,
     }
 }
@@ -215,7 +245,9 @@ fn disk_error(name: &str, error: &std::io::Error) -> DiskError {
     /// `EIO` of errno(3): an I/O error of the device.
     const EIO: i32 = 5;
     match error.kind() {
-        ErrorKind::StorageFull | ErrorKind::QuotaExceeded | ErrorKind::FileTooLarge => DiskError::Full,
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded | ErrorKind::FileTooLarge => {
+            DiskError::Full
+        }
         ErrorKind::ReadOnlyFilesystem => DiskError::ReadOnly,
         ErrorKind::NotFound => DiskError::Missing(name.to_owned()),
         ErrorKind::AlreadyExists => DiskError::Exists(name.to_owned()),
@@ -231,7 +263,9 @@ mod tests {
     #[test]
     fn real_disk_passes_the_contract_test() {
         let directory = tempfile::tempdir().expect("a directory");
-        crate::disk::contract_tests::run(&mut || Arc::new(RealDisk::open(directory.path()).expect("opens")));
+        crate::disk::contract_tests::run(&mut || {
+            Arc::new(RealDisk::open(directory.path()).expect("opens"))
+        });
     }
 
     #[test]
@@ -246,13 +280,23 @@ mod tests {
             }
             let look = RealDisk::open_read_only(directory.path()).expect("opens");
             let second = RealDisk::open_read_only(directory.path()).expect("two may look");
-            assert_eq!((look.list(), second.read_at("a", 0, 9)), (Ok(vec!["a".into()]), Ok(b"x".to_vec())));
+            assert_eq!(
+                (look.list(), second.read_at("a", 0, 9)),
+                (Ok(vec!["a".into()]), Ok(b"x".to_vec()))
+            );
             assert_eq!(look.append("a", b"y"), Err(DiskError::ReadOnly));
             assert_eq!(look.create("b").and(look.remove("a")), Err(DiskError::ReadOnly));
             assert_eq!(look.truncate("a", 0).and(look.rename("a", "b")), Err(DiskError::ReadOnly));
         }
-        assert_eq!(std::fs::read_dir(directory.path()).expect("reads").count(), 1, "no lock was left either");
-        assert!(matches!(RealDisk::open_read_only(&directory.path().join("none")), Err(DiskError::Missing(_))));
+        assert_eq!(
+            std::fs::read_dir(directory.path()).expect("reads").count(),
+            1,
+            "no lock was left either"
+        );
+        assert!(matches!(
+            RealDisk::open_read_only(&directory.path().join("none")),
+            Err(DiskError::Missing(_))
+        ));
     }
 
     #[test]
@@ -261,7 +305,10 @@ mod tests {
         let first = RealDisk::open(directory.path()).expect("opens");
         let second = RealDisk::open(directory.path()).err();
         assert!(
-            matches!(&second, Some(DiskError::Locked(who)) if who.contains(&std::process::id().to_string())),
+            matches!(
+                &second,
+                Some(DiskError::Locked(who)) if who.contains(&std::process::id().to_string())
+            ),
             "{second:?}"
         );
         let look = RealDisk::open_read_only(directory.path()).err();

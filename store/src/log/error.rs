@@ -1,4 +1,5 @@
-//! Errors of the log. The caller adds the advice for damage, because that depends on why it reads the log.
+//! Errors of the log. The caller adds the advice for damage, because that depends on why it reads
+//! the log.
 use crate::disk::DiskError;
 
 /// A failed operation on the log.
@@ -43,13 +44,14 @@ pub enum LogError {
 }
 
 impl LogError {
-    /// Whether durable data is lost. A member must then not continue from this log, nor from an older copy of it.
+    /// Whether durable data is lost. A member must then not continue from this log, nor from an
+    /// older copy of it.
     #[must_use]
     pub fn lost(&self) -> bool {
         match self {
-            Self::Damaged { .. } | Self::Hole { .. } | Self::Disk(DiskError::Damaged(_) | DiskError::Missing(_)) => {
-                true
-            }
+            Self::Damaged { .. }
+            | Self::Hole { .. }
+            | Self::Disk(DiskError::Damaged(_) | DiskError::Missing(_)) => true,
             Self::Failed(error) => error.lost(),
             _ => false,
         }
@@ -85,20 +87,30 @@ impl std::fmt::Display for LogError {
             Self::Version { segment, found } => {
                 write!(
                     f,
-                    "log segment {segment} has format version {found}, this binary reads version 1: use a later Rutter"
+                    "log segment {segment} has format version {found}, this binary reads version \
+                     1: use a later Rutter"
                 )
             }
             Self::Cluster { wanted, found } => write!(
                 f,
-                "the log belongs to cluster {found:032x}, not {wanted:032x}: give the member its own directory, or an empty one"
+                "the log belongs to cluster {found:032x}, not {wanted:032x}: give the member its \
+                 own directory, or an empty one"
             ),
-            Self::Order { wanted, given } => write!(f, "the next index of the log is {wanted}, not {given}"),
+            Self::Order { wanted, given } => {
+                write!(f, "the next index of the log is {wanted}, not {given}")
+            }
             Self::TooLarge { bytes } => {
                 write!(f, "{bytes} bytes exceed the size limit of a log entry: split the change")
             }
-            Self::NotRetained { index } => write!(f, "entry {index} is no longer retained: ask for a later revision"),
+            Self::NotRetained { index } => {
+                write!(f, "entry {index} is no longer retained: ask for a later revision")
+            }
             Self::Failed(error) => {
-                write!(f, "the log refuses writes after an error ({error}): fix its cause and restart the member")
+                write!(
+                    f,
+                    "the log refuses writes after an error ({error}): fix its cause and restart \
+                     the member"
+                )
             }
         }
     }

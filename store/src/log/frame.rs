@@ -1,8 +1,10 @@
-//! The bytes of one frame. A change here is a change of the log's format: a recorded log must replay for ever.
+//! The bytes of one frame. A change here is a change of the log's format: a recorded log must
+//! replay for ever.
 //!
 //! Little endian, padded with zeros to 16 bytes:
-//! `0 payload length u32 | 4 crc32c u32 | 8 batch u48 | 14 kind u8 | 15 flags u8 | 16 index u64 | 24 term u64 | 32 leader u64 |
-//! 40 time u64 | 48 chain [16] | 64 payload`. The checksum is over everything but itself, the padding included.
+//! `0 payload length u32 | 4 crc32c u32 | 8 batch u48 | 14 kind u8 | 15 flags u8 | 16 index u64 |
+//! 24 term u64 | 32 leader u64 | 40 time u64 | 48 chain [16] | 64 payload`. The checksum is over
+//! everything but itself, the padding included.
 use crate::limits::FRAME_BYTES_MAX;
 use bytes::Bytes;
 use model::revision::Millis;
@@ -57,8 +59,8 @@ impl Kind {
     }
 }
 
-/// The hash of the log up to an entry: the first 128 bits of BLAKE3 over the previous hash, the entry's header and its
-/// payload.
+/// The hash of the log up to an entry: the first 128 bits of BLAKE3 over the previous hash, the
+/// entry's header and its payload.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ChainHash(pub [u8; 16]);
 
@@ -140,12 +142,13 @@ impl FrameHeader {
         (HEAD + self.length as usize).next_multiple_of(ALIGN)
     }
 
-    /// Returns the size that the header at the start of `bytes` states, if it is plausible. Does not verify the
-    /// checksum.
+    /// Returns the size that the header at the start of `bytes` states, if it is plausible. Does
+    /// not verify the checksum.
     pub(crate) fn claimed(bytes: &[u8]) -> Option<usize> {
         let raw = bytes.get(..HEAD)?;
         let length = u32_at(raw, 0) as usize;
-        (Kind::of(raw[14]).is_some() && length <= FRAME_BYTES_MAX).then(|| (HEAD + length).next_multiple_of(ALIGN))
+        (Kind::of(raw[14]).is_some() && length <= FRAME_BYTES_MAX)
+            .then(|| (HEAD + length).next_multiple_of(ALIGN))
     }
 
     pub(crate) fn frame(&self, payload: &[u8]) -> Frame {

@@ -1,5 +1,5 @@
-//! The log's state in memory: its segments, last entry, vote, recent entries and unwritten batches. This module does no
-//! I/O.
+//! The log's state in memory: its segments, last entry, vote, recent entries and unwritten batches.
+//! This module does no I/O.
 use crate::limits::{SEGMENT_INDEXES_MAX, SPARE_BYTES_MAX};
 use crate::log::error::LogError;
 use crate::log::frame::{self, ALIGN, ChainHash, Frame, FrameHeader, Kind, Position};
@@ -74,7 +74,8 @@ pub(crate) struct LogIndex {
     pub(crate) segments: Vec<Segment>,
     /// First entry that can be read.
     pub(crate) start: u64,
-    /// The log's state after all appends, including unflushed ones. `batch` is the number of the next batch.
+    /// The log's state after all appends, including unflushed ones. `batch` is the number of the
+    /// next batch.
     pub(crate) now: SegmentHeader,
     /// The last batch on disk.
     pub(crate) flushed: u64,
@@ -159,7 +160,14 @@ impl LogIndex {
     }
 
     pub(crate) fn committed(&mut self, committed: Option<Position>) {
-        self.put(self.mark(Kind::Committed, u8::from(committed.is_some()), committed.unwrap_or_default()), &[]);
+        self.put(
+            self.mark(
+                Kind::Committed,
+                u8::from(committed.is_some()),
+                committed.unwrap_or_default(),
+            ),
+            &[],
+        );
         self.now.committed = committed;
     }
 
@@ -169,11 +177,15 @@ impl LogIndex {
         let Position { term, leader, .. } = last.unwrap_or_default();
         self.now = SegmentHeader { next, term, leader, time, chain, ..self.now.clone() };
         self.batch(true).operations.push(Operation::Truncate(next));
-        self.put(self.mark(Kind::Truncate, u8::from(last.is_some()), last.unwrap_or_default()), &[]);
+        self.put(
+            self.mark(Kind::Truncate, u8::from(last.is_some()), last.unwrap_or_default()),
+            &[],
+        );
         self.forget(next..);
     }
 
-    /// Records a purge. If `upto` is ahead of the log, the log continues after it with the hash `chain`.
+    /// Records a purge. If `upto` is ahead of the log, the log continues after it with the hash
+    /// `chain`.
     pub(crate) fn purge(&mut self, upto: Position, chain: ChainHash) {
         self.now.purged = self.now.purged.max(Some(upto));
         if upto.index >= self.now.next {
@@ -226,7 +238,8 @@ impl LogIndex {
     fn forget(&mut self, range: impl std::ops::RangeBounds<u64>) {
         let indexes: Vec<u64> = self.recent.range(range).map(|(index, _)| *index).collect();
         for index in indexes {
-            self.recent_bytes -= self.recent.remove(&index).map_or(0, |recent| recent.frame.payload.len());
+            self.recent_bytes -=
+                self.recent.remove(&index).map_or(0, |recent| recent.frame.payload.len());
         }
     }
 
@@ -243,7 +256,9 @@ impl LogIndex {
         self.clock += 1;
         let clock = self.clock;
         let active = self.segments.len().saturating_sub(1);
-        if let Some(segment) = self.segments[..active].iter_mut().find(|segment| segment.header.sequence == sequence) {
+        if let Some(segment) =
+            self.segments[..active].iter_mut().find(|segment| segment.header.sequence == sequence)
+        {
             (segment.offsets, segment.used) = (Some(offsets), clock);
         }
         let known = self.segments[..active].iter_mut().filter(|segment| segment.offsets.is_some());

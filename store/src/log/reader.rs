@@ -1,5 +1,5 @@
-//! Reads entries from any thread while the writer appends: recent entries from memory, and older ones from the
-//! segments. It verifies every checksum and never waits for a flush.
+//! Reads entries from any thread while the writer appends: recent entries from memory, and older
+//! ones from the segments. It verifies every checksum and never waits for a flush.
 use crate::disk::{Disk, DiskError};
 use crate::limits::{FRAME_BYTES_MAX, READ_BYTES};
 use crate::log::error::LogError;
@@ -71,8 +71,11 @@ impl Reader {
             if log_index.now.next.checked_sub(1) == Some(index) {
                 return Ok(Some(log_index.now.chain));
             }
-            let floor =
-                log_index.segments.iter().rev().find(|segment| segment.header.gap && segment.header.next == index + 1);
+            let floor = log_index
+                .segments
+                .iter()
+                .rev()
+                .find(|segment| segment.header.gap && segment.header.next == index + 1);
             if let Some(segment) = floor {
                 return Ok(Some(segment.header.chain));
             }
@@ -88,16 +91,23 @@ impl Reader {
         Ok(match self.locate(index)? {
             None => None,
             Some(EntryLocation::Memory(found)) => Some(*found),
-            Some(EntryLocation::Disk { segment, offset }) => Some(self.read(&segment, offset, index)?),
+            Some(EntryLocation::Disk { segment, offset }) => {
+                Some(self.read(&segment, offset, index)?)
+            }
         })
     }
 
-    /// Returns the existing entries in `from..to`. Their payloads total at most `bytes_max`, unless the first alone is
-    /// larger.
+    /// Returns the existing entries in `from..to`. Their payloads total at most `bytes_max`, unless
+    /// the first alone is larger.
     ///
     /// # Errors
     /// The same as `entry`.
-    pub fn entries(&self, from: u64, to: u64, bytes_max: usize) -> Result<Vec<(Frame, ChainHash)>, LogError> {
+    pub fn entries(
+        &self,
+        from: u64,
+        to: u64,
+        bytes_max: usize,
+    ) -> Result<Vec<(Frame, ChainHash)>, LogError> {
         let mut found: Vec<(Frame, ChainHash)> = Vec::new();
         let mut bytes = 0;
         let mut window = Window::default();
@@ -105,10 +115,12 @@ impl Reader {
             let entry = match self.locate(index)? {
                 None => break,
                 Some(EntryLocation::Memory(entry)) => *entry,
-                Some(EntryLocation::Disk { segment, offset }) => match window.get(self, &segment, offset, index)? {
-                    Some(entry) => entry,
-                    None => self.read(&segment, offset, index)?,
-                },
+                Some(EntryLocation::Disk { segment, offset }) => {
+                    match window.get(self, &segment, offset, index)? {
+                        Some(entry) => entry,
+                        None => self.read(&segment, offset, index)?,
+                    }
+                }
             };
             bytes += entry.0.payload.len();
             if bytes > bytes_max && !found.is_empty() {
@@ -124,7 +136,10 @@ impl Reader {
             let (sequence, name, bytes, header) = {
                 let mut log_index = self.log_index();
                 if let Some(recent) = log_index.recent.get(&index) {
-                    return Ok(Some(EntryLocation::Memory(Box::new((recent.frame.clone(), recent.chain)))));
+                    return Ok(Some(EntryLocation::Memory(Box::new((
+                        recent.frame.clone(),
+                        recent.chain,
+                    )))));
                 }
                 if index < log_index.start {
                     return Err(LogError::NotRetained { index });
@@ -134,25 +149,40 @@ impl Reader {
                 let segment = &log_index.segments[segment_of];
                 match &segment.offsets {
                     Some(offsets) => {
-                        let place = |offset| EntryLocation::Disk { segment: segment.name.clone(), offset };
+                        let place =
+                            |offset| EntryLocation::Disk { segment: segment.name.clone(), offset };
                         return Ok(offsets.get(index).map(place));
                     }
-                    None => (segment.header.sequence, segment.name.clone(), segment.bytes, segment.header.clone()),
+                    None => (
+                        segment.header.sequence,
+                        segment.name.clone(),
+                        segment.bytes,
+                        segment.header.clone(),
+                    ),
                 }
             };
-            let offsets =
-                self.index_segment(&name, bytes, &header).map_err(|error| missing_as_not_retained(error, index))?;
+            let offsets = self
+                .index_segment(&name, bytes, &header)
+                .map_err(|error| missing_as_not_retained(error, index))?;
             self.log_index().learn(sequence, offsets);
         }
     }
 
     /// Reads a whole sealed segment to learn where its entries are.
-    fn index_segment(&self, name: &str, bytes: u64, header: &SegmentHeader) -> Result<Offsets, LogError> {
+    fn index_segment(
+        &self,
+        name: &str,
+        bytes: u64,
+        header: &SegmentHeader,
+    ) -> Result<Offsets, LogError> {
         let bytes = self.disk.read_at(name, 0, usize::try_from(bytes).unwrap_or(usize::MAX))?;
-        let damaged =
-            |offset, what: &str| LogError::Damaged { segment: name.to_owned(), offset, what: what.to_owned() };
-        let (found, start) =
-            SegmentHeader::read(name, &bytes)?.ok_or_else(|| damaged(0, "the segment header is damaged"))?;
+        let damaged = |offset, what: &str| LogError::Damaged {
+            segment: name.to_owned(),
+            offset,
+            what: what.to_owned(),
+        };
+        let (found, start) = SegmentHeader::read(name, &bytes)?
+            .ok_or_else(|| damaged(0, "the segment header is damaged"))?;
         if found != *header {
             return Err(damaged(0, "the segment header has changed"));
         }
@@ -179,7 +209,9 @@ impl Reader {
                 .read_at(segment, offset, length)
                 .map_err(|error| missing_as_not_retained(error.into(), index))?;
             match frame::read(&bytes) {
-                Err(FrameError::Short(needed)) if needed > length && needed <= FRAME_BYTES_MAX + 2 * GUESS_BYTES => {
+                Err(FrameError::Short(needed))
+                    if needed > length && needed <= FRAME_BYTES_MAX + 2 * GUESS_BYTES =>
+                {
                     length = needed
                 }
                 other => return checked(segment, offset, index, &bytes, other),
@@ -218,7 +250,9 @@ impl Window {
                     .map_err(|error| missing_as_not_retained(error.into(), index))?;
                 *self = Self { segment: segment.to_owned(), offset, bytes };
             }
-            let within = offset.checked_sub(self.offset).and_then(|at| self.bytes.get(usize::try_from(at).ok()?..));
+            let within = offset
+                .checked_sub(self.offset)
+                .and_then(|at| self.bytes.get(usize::try_from(at).ok()?..));
             let Some(bytes) = within.filter(|_| self.segment == segment) else { continue };
             match frame::read(bytes) {
                 Err(FrameError::Short(_)) => {}
@@ -236,7 +270,11 @@ fn checked(
     bytes: &[u8],
     read: Result<frame::FrameHeader, FrameError>,
 ) -> Result<(Frame, ChainHash), LogError> {
-    let damaged = |what: &str| LogError::Damaged { segment: segment.to_owned(), offset, what: what.to_owned() };
+    let damaged = |what: &str| LogError::Damaged {
+        segment: segment.to_owned(),
+        offset,
+        what: what.to_owned(),
+    };
     match read {
         Ok(head) if head.kind.is_entry() && head.index == index => {
             Ok((head.frame(frame::payload(&head, bytes)), head.chain))

@@ -1,4 +1,5 @@
-//! Recovers an existing log: finds the last complete batch, removes a torn write after it, and refuses a damaged log.
+//! Recovers an existing log: finds the last complete batch, removes a torn write after it, and
+//! refuses a damaged log.
 use crate::disk::Disk;
 use crate::log::error::LogError;
 use crate::log::frame::{self, Kind, Position};
@@ -7,7 +8,11 @@ use crate::log::reader::truncated_to;
 use crate::log::segment::{ScanEnd, SegmentHeader, later_batch, name, scan, sequence};
 
 /// Reads the log on `disk`. With `repair`, removes a torn write and syncs the rest.
-pub(crate) fn recover(disk: &dyn Disk, cluster: Option<u128>, repair: bool) -> Result<LogIndex, LogError> {
+pub(crate) fn recover(
+    disk: &dyn Disk,
+    cluster: Option<u128>,
+    repair: bool,
+) -> Result<LogIndex, LogError> {
     let mut sequences: Vec<u64> = disk.list()?.iter().filter_map(|name| sequence(name)).collect();
     sequences.sort_unstable();
     for pair in sequences.windows(2) {
@@ -44,11 +49,13 @@ pub(crate) fn recover(disk: &dyn Disk, cluster: Option<u128>, repair: bool) -> R
                             segment = name(last),
                             at = end.whole,
                             of = bytes.len(),
-                            "the log ends with an unfinished write from a crash; truncating it and continuing"
+                            "the log ends with an unfinished write from a crash; truncating it and \
+                             continuing"
                         );
                         disk.truncate(&name(last), end.whole as u64)?;
                     }
-                    // After a crash of the process, its last writes may still be only in the page cache.
+                    // After a crash of the process, its last writes may still be only in the page
+                    // cache.
                     disk.sync(&name(last))?;
                 }
                 return Ok(log_index);
@@ -111,21 +118,34 @@ fn read_headers(disk: &dyn Disk, sequences: &[u64]) -> Result<LogIndex, LogError
         let name = name(sequence);
         let bytes = disk.read_at(&name, 0, 4096)?;
         let Some((header, _)) = SegmentHeader::read(&name, &bytes)? else {
-            return Err(LogError::Damaged { segment: name, offset: 0, what: "the segment header is damaged".into() });
+            return Err(LogError::Damaged {
+                segment: name,
+                offset: 0,
+                what: "the segment header is damaged".into(),
+            });
         };
         let length = disk.len(&name)?;
-        push(&mut log_index, sequence, Segment { name, header, bytes: length, offsets: None, used: 0 })?;
+        push(
+            &mut log_index,
+            sequence,
+            Segment { name, header, bytes: length, offsets: None, used: 0 },
+        )?;
     }
     Ok(log_index)
 }
 
 fn push(log_index: &mut LogIndex, sequence: u64, segment: Segment) -> Result<(), LogError> {
-    let damaged = |what: &str| LogError::Damaged { segment: segment.name.clone(), offset: 0, what: what.to_owned() };
+    let damaged = |what: &str| LogError::Damaged {
+        segment: segment.name.clone(),
+        offset: 0,
+        what: what.to_owned(),
+    };
     if segment.header.sequence != sequence {
         return Err(damaged("its header has the number of another segment"));
     }
     if let Some(before) = log_index.segments.last()
-        && (before.header.cluster != segment.header.cluster || before.header.batch > segment.header.batch)
+        && (before.header.cluster != segment.header.cluster
+            || before.header.batch > segment.header.batch)
     {
         return Err(damaged("it does not follow the segment before it"));
     }
@@ -146,8 +166,11 @@ fn read_last(
     // After a truncation, appends continue from the last remaining entry.
     let mut last_heads: Vec<frame::FrameHeader> = Vec::new();
     let end = scan(&segment, bytes, start, header.batch, &mut |head, offset| {
-        let damaged =
-            |what: &str| LogError::Damaged { segment: segment.clone(), offset: offset as u64, what: what.to_owned() };
+        let damaged = |what: &str| LogError::Damaged {
+            segment: segment.clone(),
+            offset: offset as u64,
+            what: what.to_owned(),
+        };
         let position = Position { index: head.index, term: head.term, leader: head.leader };
         match head.kind {
             Kind::Normal | Kind::Blank | Kind::Membership => {
@@ -171,7 +194,8 @@ fn read_last(
                 last_heads.truncate(offsets.at.len());
                 // The frame carries the term, time and hash of the last remaining entry.
                 now.next = next;
-                (now.term, now.leader, now.time, now.chain) = (head.term, head.leader, head.time, head.chain);
+                (now.term, now.leader, now.time, now.chain) =
+                    (head.term, head.leader, head.time, head.chain);
             }
             Kind::Purge => now.purged = now.purged.max(Some(position)),
             Kind::Footer | Kind::Segment => {}
@@ -180,12 +204,19 @@ fn read_last(
     })?;
     now.batch = end.batch;
     let whole = end.whole as u64;
-    let last = Segment { name: segment, header: header.clone(), bytes: whole, offsets: Some(offsets), used: 0 };
+    let last = Segment {
+        name: segment,
+        header: header.clone(),
+        bytes: whole,
+        offsets: Some(offsets),
+        used: 0,
+    };
     push(log_index, sequence, last)?;
     log_index.start = LogIndex::first_readable(&log_index.segments);
     log_index.flushed = end.batch - 1;
     // Deleted segments had been purged, even if the purge frame did not reach the disk.
-    let first = log_index.segments.iter().rev().find(|segment| segment.header.next == log_index.start);
+    let first =
+        log_index.segments.iter().rev().find(|segment| segment.header.next == log_index.start);
     now.purged = now.purged.max(first.and_then(|segment| segment.header.last()));
     now.sequence = sequence;
     log_index.now = now;

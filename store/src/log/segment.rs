@@ -1,9 +1,9 @@
-//! The format of a segment file, and a scan that distinguishes complete batches, a torn write and damage. This module
-//! does no I/O.
+//! The format of a segment file, and a scan that distinguishes complete batches, a torn write and
+//! damage. This module does no I/O.
 //!
-//! A segment has 16 bytes (magic, format version, zeros), a `Segment` frame as its header, then batches: frames closed
-//! by a `Footer`. Each batch is written and synced before the next. So a bad frame is a torn write only if no later
-//! batch follows it, and if `torn_write` recognises it.
+//! A segment has 16 bytes (magic, format version, zeros), a `Segment` frame as its header, then
+//! batches: frames closed by a `Footer`. Each batch is written and synced before the next. So a bad
+//! frame is a torn write only if no later batch follows it, and if `torn_write` recognises it.
 use crate::encoding::is_confirmed_version;
 use crate::limits::VOTE_BYTES_MAX;
 use crate::log::error::LogError;
@@ -15,14 +15,16 @@ const VERSION: u32 = 1;
 /// Bytes before the header frame.
 const PREAMBLE: usize = 16;
 
-/// The log's state at the start of a segment. With it, the log can be opened from its last segment alone.
+/// The log's state at the start of a segment. With it, the log can be opened from its last segment
+/// alone.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct SegmentHeader {
     pub(crate) cluster: u128,
     pub(crate) sequence: u64,
     /// Number of its first batch.
     pub(crate) batch: u64,
-    /// The index of the next entry, 0 in a new log. Entries of earlier segments are invalid from this index on.
+    /// The index of the next entry, 0 in a new log. Entries of earlier segments are invalid from
+    /// this index on.
     pub(crate) next: u64,
     /// Entries are missing before this segment, because a snapshot replaced them.
     pub(crate) gap: bool,
@@ -47,7 +49,9 @@ pub(crate) fn name(sequence: u64) -> String {
 /// Parses the sequence number from a file name. Returns `None` if the file is not a segment.
 pub(crate) fn sequence(name: &str) -> Option<u64> {
     let digits = name.strip_prefix("segment-")?.strip_suffix(".log")?;
-    (digits.len() == 16 && digits.bytes().all(|b| b.is_ascii_digit())).then(|| digits.parse().ok()).flatten()
+    (digits.len() == 16 && digits.bytes().all(|b| b.is_ascii_digit()))
+        .then(|| digits.parse().ok())
+        .flatten()
 }
 
 impl SegmentHeader {
@@ -83,8 +87,8 @@ impl SegmentHeader {
         bytes
     }
 
-    /// Reads the header from the start of a file. Returns it with the offset of the first batch, or `None` if it is
-    /// incomplete, as after a crash during the file's creation.
+    /// Reads the header from the start of a file. Returns it with the offset of the first batch, or
+    /// `None` if it is incomplete, as after a crash during the file's creation.
     pub(crate) fn read(segment: &str, bytes: &[u8]) -> Result<Option<(Self, usize)>, LogError> {
         if bytes.len() < PREAMBLE || bytes[..8] != MAGIC {
             return Ok(None);
@@ -109,7 +113,11 @@ impl SegmentHeader {
     /// Whether a file without a complete header can result from a crash during its creation.
     pub(crate) fn unfinished(bytes: &[u8]) -> bool {
         let magic = &bytes[..MAGIC.len().min(bytes.len())];
-        if MAGIC.starts_with(magic) { unfinished(bytes, 0, PREAMBLE) } else { bytes.iter().take(HEAD).all(|b| *b == 0) }
+        if MAGIC.starts_with(magic) {
+            unfinished(bytes, 0, PREAMBLE)
+        } else {
+            bytes.iter().take(HEAD).all(|b| *b == 0)
+        }
     }
 
     fn parse(head: &FrameHeader, payload: &[u8]) -> Option<Self> {
@@ -140,7 +148,11 @@ impl SegmentHeader {
 
     /// The entry before `next`; `None` at the start of the log.
     pub(crate) fn last(&self) -> Option<Position> {
-        self.next.checked_sub(1).map(|index| Position { index, term: self.term, leader: self.leader })
+        self.next.checked_sub(1).map(|index| Position {
+            index,
+            term: self.term,
+            leader: self.leader,
+        })
     }
 }
 
@@ -158,7 +170,8 @@ pub(crate) struct ScanEnd {
 /// Calls `visit` with each frame and its offset, for all complete batches from `start` on.
 ///
 /// # Errors
-/// `Damaged` if a bad frame was once durable: a later batch follows it, or none of its bytes are missing.
+/// `Damaged` if a bad frame was once durable: a later batch follows it, or none of its bytes are
+/// missing.
 pub(crate) fn scan(
     segment: &str,
     bytes: &[u8],
@@ -180,11 +193,21 @@ pub(crate) fn scan(
             Err((offset, what)) => {
                 if let Some(later) = later_batch(bytes, offset, end.batch) {
                     let what = format!("{what}, and a later write follows at byte {later}");
-                    return Err(LogError::Damaged { segment: segment.to_owned(), offset: offset as u64, what });
+                    return Err(LogError::Damaged {
+                        segment: segment.to_owned(),
+                        offset: offset as u64,
+                        what,
+                    });
                 }
                 if !unfinished(bytes, end.whole, offset) {
-                    let what = format!("{what}, and it is not an unfinished write: none of its bytes are missing");
-                    return Err(LogError::Damaged { segment: segment.to_owned(), offset: offset as u64, what });
+                    let what = format!(
+                        "{what}, and it is not an unfinished write: none of its bytes are missing"
+                    );
+                    return Err(LogError::Damaged {
+                        segment: segment.to_owned(),
+                        offset: offset as u64,
+                        what,
+                    });
                 }
                 end.torn = true;
                 break;
@@ -194,8 +217,8 @@ pub(crate) fn scan(
     Ok(end)
 }
 
-/// Reads the batch at `start` into `frames` and returns its end. The error has the offset of the first bad frame and
-/// the reason.
+/// Reads the batch at `start` into `frames` and returns its end. The error has the offset of the
+/// first bad frame and the reason.
 fn read_batch(
     bytes: &[u8],
     start: usize,
@@ -217,7 +240,11 @@ fn read_batch(
             let fits = payload.len() == 12
                 && frame::u32_at(payload, 0) as usize == frames.len()
                 && frame::u64_at(payload, 4) == (at - start) as u64;
-            return if fits { Ok(at + head.size()) } else { Err((at, "the footer does not match its batch")) };
+            return if fits {
+                Ok(at + head.size())
+            } else {
+                Err((at, "the footer does not match its batch"))
+            };
         }
         if head.kind == Kind::Segment {
             return Err((at, "a segment header in the middle of a segment"));

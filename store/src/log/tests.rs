@@ -4,15 +4,27 @@ use crate::disk::memory::MemoryDisk;
 use crate::log::frame::Kind;
 use bytes::Bytes;
 
-const SMALL: Options = Options { cluster: Some(7), segment_bytes: 2_048, cache_bytes: 0, read_only: false };
+const SMALL: Options =
+    Options { cluster: Some(7), segment_bytes: 2_048, cache_bytes: 0, read_only: false };
 
 fn open(disk: &MemoryDisk) -> Result<Log, LogError> {
     Log::open(Arc::new(disk.clone()), SMALL)
 }
 
 fn entry(index: u64, term: u64) -> Frame {
-    let payload = Bytes::from(format!("entry {index} of term {term} {}", "x".repeat((index % 7) as usize * 13)));
-    Frame { index, term, leader: 1, time: Millis(1_000 + index), kind: Kind::Normal, flags: 0, payload }
+    let payload = Bytes::from(format!(
+        "entry {index} of term {term} {}",
+        "x".repeat((index % 7) as usize * 13)
+    ));
+    Frame {
+        index,
+        term,
+        leader: 1,
+        time: Millis(1_000 + index),
+        kind: Kind::Normal,
+        flags: 0,
+        payload,
+    }
 }
 
 fn entries(range: std::ops::Range<u64>, term: u64) -> Vec<Frame> {
@@ -47,7 +59,11 @@ fn what_is_appended_reads_back_before_and_after_a_restart() {
     let chain = log.reader().chain_at(60).expect("reads");
     drop(log);
     let log = open(&disk).expect("opens");
-    assert_eq!(all(&log).expect("reads"), entries(0..100, 1), "what was not flushed is gone, what was is there");
+    assert_eq!(
+        all(&log).expect("reads"),
+        entries(0..100, 1),
+        "what was not flushed is gone, what was is there"
+    );
     assert_eq!(log.reader().chain_at(60), Ok(chain));
     assert_eq!(log.reader().last(), Some(Position { index: 99, term: 1, leader: 1 }));
     assert_eq!(log.time(), Millis(1_099));
@@ -160,8 +176,16 @@ fn retention_takes_the_oldest_segments_and_no_more_than_asked() {
     assert_eq!(log.delete_old_segments(&half), Ok(0), "Raft may need all of it");
     log.purge(Position { index: 99, term: 1, leader: 1 }, None).expect("purges");
     log.flush().expect("flushes");
-    assert_eq!(log.delete_old_segments(&Retention { needed_from: 0, ..half }), Ok(0), "a checkpoint needs all of it");
-    assert_eq!(log.delete_old_segments(&Retention { bytes_max: None, ..half }), Ok(0), "nothing asks for it");
+    assert_eq!(
+        log.delete_old_segments(&Retention { needed_from: 0, ..half }),
+        Ok(0),
+        "a checkpoint needs all of it"
+    );
+    assert_eq!(
+        log.delete_old_segments(&Retention { bytes_max: None, ..half }),
+        Ok(0),
+        "nothing asks for it"
+    );
     assert!(log.delete_old_segments(&half).expect("retires") > 0);
     assert!(log.bytes() <= bytes_max);
     let start = log.reader().start();
@@ -206,7 +230,8 @@ fn disorder_and_strangers_are_refused() {
     assert_eq!(hole, Some(LogError::Hole { before: "segment-0000000000000003.log".into() }));
 }
 
-/// After a cut at any byte of the last segment, the log has only complete batches and accepts new ones.
+/// After a cut at any byte of the last segment, the log has only complete batches and accepts new
+/// ones.
 #[test]
 fn a_cut_at_every_byte_leaves_whole_batches() {
     let disk = MemoryDisk::default();
@@ -217,8 +242,8 @@ fn a_cut_at_every_byte_leaves_whole_batches() {
         let mut files = files.clone();
         files.insert(last.clone(), bytes[..cut].to_vec());
         let disk = MemoryDisk::from(files);
-        let look =
-            Log::open(Arc::new(disk.clone()), Options { read_only: true, ..SMALL }).expect("a torn end is no error");
+        let look = Log::open(Arc::new(disk.clone()), Options { read_only: true, ..SMALL })
+            .expect("a torn end is no error");
         let log = open(&disk).expect("a torn end is no error");
         assert_eq!(all(&look), all(&log));
         let next = log.reader().next();
@@ -238,7 +263,9 @@ fn a_later_version_is_not_taken_for_damage() {
     let disk = MemoryDisk::default();
     filled(&disk, 1);
     let mut files = disk.contents();
-    files.values_mut().for_each(|bytes| bytes[8..16].copy_from_slice(&[2u32, !2].map(u32::to_le_bytes).concat()));
+    files
+        .values_mut()
+        .for_each(|bytes| bytes[8..16].copy_from_slice(&[2u32, !2].map(u32::to_le_bytes).concat()));
     let opened = Log::open(Arc::new(MemoryDisk::from(files)), SMALL);
     assert!(matches!(opened, Err(LogError::Version { found: 2, .. })));
 }
@@ -254,7 +281,8 @@ fn a_flipped_bit_anywhere_is_seen() {
             for (at, bit) in (0..bytes.len()).flat_map(|at| [(at, at % 8), (at, (at + 5) % 8)]) {
                 let mut files = files.clone();
                 files.get_mut(name).expect("it is there")[at] ^= 1 << bit;
-                match Log::open(Arc::new(MemoryDisk::from(files)), SMALL).and_then(|log| all(&log)) {
+                match Log::open(Arc::new(MemoryDisk::from(files)), SMALL).and_then(|log| all(&log))
+                {
                     Err(error) if error.lost() => {}
                     other => panic!("bit {bit} of byte {at} of {name}: {other:?}"),
                 }
@@ -263,7 +291,8 @@ fn a_flipped_bit_anywhere_is_seen() {
     }
 }
 
-/// Any part of an unfinished batch may reach the disk. The test zeroes each possible range of sectors.
+/// Any part of an unfinished batch may reach the disk. The test zeroes each possible range of
+/// sectors.
 #[test]
 fn a_batch_torn_in_the_middle_is_cut() {
     let disk = MemoryDisk::default();
@@ -277,13 +306,19 @@ fn a_batch_torn_in_the_middle_is_cut() {
     let after = disk.contents();
     let (last, bytes) = after.last_key_value().expect("segments");
     let start = before.get(last).map_or(0, Vec::len);
-    let sectors: Vec<usize> = (start / 512..=bytes.len().div_ceil(512)).map(|sector| sector * 512).collect();
-    assert!(sectors.len() > 6 && start % 512 != 0, "the batch begins within a sector and has several");
+    let sectors: Vec<usize> =
+        (start / 512..=bytes.len().div_ceil(512)).map(|sector| sector * 512).collect();
+    assert!(
+        sectors.len() > 6 && start % 512 != 0,
+        "the batch begins within a sector and has several"
+    );
     for (place, from) in sectors.iter().enumerate() {
         for to in &sectors[place + 1..] {
             let mut files = after.clone();
-            files.get_mut(last).expect("it is there")[(*from).max(start)..(*to).min(bytes.len())].fill(0);
-            let log = Log::open(Arc::new(MemoryDisk::from(files)), options).expect("a torn batch is no error");
+            files.get_mut(last).expect("it is there")[(*from).max(start)..(*to).min(bytes.len())]
+                .fill(0);
+            let log = Log::open(Arc::new(MemoryDisk::from(files)), options)
+                .expect("a torn batch is no error");
             assert_eq!(all(&log).expect("reads"), entries(0..30, 1), "lost {from}..{to}");
         }
     }

@@ -1,9 +1,10 @@
 //! Distinguishes a torn write from damage when the last batch of a log is incomplete.
 //!
-//! A device writes each sector atomically, in any order, and unwritten sectors of a file read as zeros. So a torn write
-//! leaves a file that ends too early, or sectors of zeros. A frame that has all its bytes but is wrong was once
-//! complete and perhaps acknowledged, so it must not be removed silently. One case cannot be detected: a last batch
-//! that lost whole sectors or its end after the sync looks like a torn write.
+//! A device writes each sector atomically, in any order, and unwritten sectors of a file read as
+//! zeros. So a torn write leaves a file that ends too early, or sectors of zeros. A frame that has
+//! all its bytes but is wrong was once complete and perhaps acknowledged, so it must not be removed
+//! silently. One case cannot be detected: a last batch that lost whole sectors or its end after the
+//! sync looks like a torn write.
 use crate::log::frame::{self, ALIGN, FrameError, FrameHeader, HEAD, Kind};
 
 /// The smallest unit that a device writes atomically.
@@ -20,7 +21,8 @@ pub(crate) fn unfinished(bytes: &[u8], start: usize, at: usize) -> bool {
     let extent = match frame::read(frame) {
         // The checksum is valid, so the frame was written completely.
         Ok(_) => return false,
-        // A footer's length is known; and if the write's own footer is there, the file does not end too early.
+        // A footer's length is known; and if the write's own footer is there, the file does not end
+        // too early.
         Err(FrameError::Short(_)) if is_footer(frame) => FOOTER_BYTES,
         Err(FrameError::Short(_)) if closed(bytes, at) => HEAD,
         Err(FrameError::Short(_)) => return true,

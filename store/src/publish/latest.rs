@@ -1,10 +1,11 @@
-//! A lock-free cell for the newest value. It has slots, each with a count of its readers. It uses only atomics, so that
-//! `tests/loom_publish.rs` can check every interleaving of this file.
+//! A lock-free cell for the newest value. It has slots, each with a count of its readers. It uses
+//! only atomics, so that `tests/loom_publish.rs` can check every interleaving of this file.
 //!
-//! A reader increments the count of the slot `newest`, checks that `newest` is unchanged, clones the value and
-//! decrements the count. The writer claims another slot without readers by compare-and-swap, writes it, and then
-//! updates `newest`. A reader that finds a claimed or unpublished slot starts again. Several writers would be safe, but
-//! the order of their values would be undefined.
+//! A reader increments the count of the slot `newest`, checks that `newest` is unchanged, clones
+//! the value and decrements the count. The writer claims another slot without readers by
+//! compare-and-swap, writes it, and then updates `newest`. A reader that finds a claimed or
+//! unpublished slot starts again. Several writers would be safe, but the order of their values
+//! would be undefined.
 #[cfg(feature = "loom")]
 use loom::{
     cell::UnsafeCell,
@@ -17,7 +18,8 @@ use std::{
     sync::atomic::{AtomicUsize, Ordering},
 };
 
-/// There are more slots than readers that are likely to clone at once. loom uses two, to bound its search.
+/// There are more slots than readers that are likely to clone at once. loom uses two, to bound its
+/// search.
 const SLOTS: usize = if cfg!(feature = "loom") { 2 } else { 32 };
 
 /// Set in `Slot::readers` while the writer has the slot.
@@ -56,13 +58,17 @@ impl<T> UnsafeCell<T> {
     }
 }
 
-// SAFETY: the values are reached through `get` and `set` alone. Both go through `readers`: any number of threads may clone a value at
-// once (hence `T: Sync`), or one may replace it and drop the old one (hence `T: Send`), never both.
+// SAFETY: the values are reached through `get` and `set` alone. Both go through `readers`: any
+// number of threads may clone a value at once (hence `T: Sync`), or one may replace it and drop the
+// old one (hence `T: Send`), never both.
 unsafe impl<T: Send + Sync> Sync for Latest<T> {}
 
 impl<T: Clone> Latest<T> {
     pub(crate) fn new(value: T) -> Self {
-        let slots = std::array::from_fn(|_| Slot { readers: AtomicUsize::new(0), value: UnsafeCell::new(None) });
+        let slots = std::array::from_fn(|_| Slot {
+            readers: AtomicUsize::new(0),
+            value: UnsafeCell::new(None),
+        });
         let latest = Self { newest: AtomicUsize::new(0), slots };
         latest.set(value);
         latest
@@ -71,10 +77,12 @@ impl<T: Clone> Latest<T> {
     /// Returns the newest value. A thread never gets an older value than it got before.
     pub(crate) fn get(&self) -> T {
         loop {
-            // Acquire: pairs with the release in `set`, so that the slot is seen as it was when it became the newest, or later.
+            // Acquire: pairs with the release in `set`, so that the slot is seen as it was when it
+            // became the newest, or later.
             let at = self.newest.load(Ordering::Acquire);
-            // If the writer has reused the slot, the increment acquires its release, so this thread also sees that
-            // `newest` changed. If `newest` still names the slot, its value is published.
+            // If the writer has reused the slot, the increment acquires its release, so this thread
+            // also sees that `newest` changed. If `newest` still names the slot, its value is
+            // published.
             if let Some(counted) = ReadGuard::into(&self.slots[at])
                 && self.newest.load(Ordering::Acquire) == at
                 && let Some(value) = counted.clone_value()
@@ -98,7 +106,8 @@ impl<T: Clone> Latest<T> {
         }
         let slot = &self.slots[at];
         let old = slot.value.with_mut(|place| {
-            // SAFETY: the slot is claimed, so readers do not access the value and no other writer can claim it.
+            // SAFETY: the slot is claimed, so readers do not access the value and no other writer
+            // can claim it.
             unsafe { (*place).replace(value) }
         });
         // Release: a reader that finds the slot unclaimed sees the complete value.
@@ -116,13 +125,15 @@ impl<T> Slot<T> {
     }
 }
 
-/// Registers a reader of an unclaimed slot. Dropping it decrements the count, even if a clone panics.
+/// Registers a reader of an unclaimed slot. Dropping it decrements the count, even if a clone
+/// panics.
 struct ReadGuard<'a, T>(&'a Slot<T>);
 
 impl<'a, T> ReadGuard<'a, T> {
     fn into(slot: &'a Slot<T>) -> Option<Self> {
         let counted = Self(slot);
-        // Acquire: pairs with the writer's release of its claim. If claimed, the drop of `counted` takes the count back.
+        // Acquire: pairs with the writer's release of its claim. If claimed, the drop of `counted`
+        // takes the count back.
         let before = slot.readers.fetch_add(1, Ordering::Acquire);
         (before & CLAIMED == 0).then_some(counted)
     }
@@ -131,8 +142,8 @@ impl<'a, T> ReadGuard<'a, T> {
 impl<T: Clone> ReadGuard<'_, T> {
     fn clone_value(&self) -> Option<T> {
         self.0.value.with(|place| {
-            // SAFETY: the slot was unclaimed when this guard was created, and cannot be claimed until the guard is
-            // dropped.
+            // SAFETY: the slot was unclaimed when this guard was created, and cannot be claimed
+            // until the guard is dropped.
             unsafe { (*place).clone() }
         })
     }
@@ -141,7 +152,10 @@ impl<T: Clone> ReadGuard<'_, T> {
 impl<T> Drop for ReadGuard<'_, T> {
     fn drop(&mut self) {
         // Release: pairs with the writer's claim.
-        self.0.readers.fetch_sub(1, if cfg!(feature = "weakened") { Ordering::Relaxed } else { Ordering::Release });
+        self.0.readers.fetch_sub(
+            1,
+            if cfg!(feature = "weakened") { Ordering::Relaxed } else { Ordering::Release },
+        );
     }
 }
 

@@ -1,5 +1,5 @@
-//! A watcher gets each matching event once and in order, is woken once for each batch, and costs nothing after it is
-//! dropped.
+//! A watcher gets each matching event once and in order, is woken once for each batch, and costs
+//! nothing after it is dropped.
 use super::*;
 use model::object::Uid;
 use model::object::facet::Facet;
@@ -34,7 +34,13 @@ fn object(resource: &str, namespace: &str, name: &str, node: &str, revision: u64
 
 fn event(revision: u64, object: Arc<Object>, before: Option<Arc<Object>>) -> Arc<WatchEvent> {
     let event_type = if before.is_some() { EventType::Modified } else { EventType::Added };
-    Arc::new(WatchEvent { event_type, revision: Revision(revision), time: Millis(0), object, before })
+    Arc::new(WatchEvent {
+        event_type,
+        revision: Revision(revision),
+        time: Millis(0),
+        object,
+        before,
+    })
 }
 
 fn pod(revision: u64, namespace: &str, name: &str, node: &str) -> Arc<WatchEvent> {
@@ -49,7 +55,9 @@ fn filter(resource: &str, namespace: &str, name: &str, node: &str) -> WatchFilte
 
 fn poll(watcher: &mut Watcher, max: usize) -> Poll<Result<(Vec<u64>, u64), RevisionTooOld>> {
     let polled = watcher.poll(&mut Context::from_waker(Waker::noop()), max);
-    polled.map_ok(|batch| (batch.events.iter().map(|event| event.revision.0).collect(), batch.through.0))
+    polled.map_ok(|batch| {
+        (batch.events.iter().map(|event| event.revision.0).collect(), batch.through.0)
+    })
 }
 
 fn ready(revisions: &[u64], through: u64) -> Poll<Result<(Vec<u64>, u64), RevisionTooOld>> {
@@ -85,9 +93,13 @@ fn each_is_told_what_it_wants() {
     hub.publish(&events[..2], Revision(12));
     hub.publish(&events[2..], Revision(15));
     for (mut early, filter, wanted) in watchers {
-        assert_eq!(events.iter().filter(|e| filter.matches(e)).map(|e| e.revision.0).collect::<Vec<_>>(), wanted);
+        assert_eq!(
+            events.iter().filter(|e| filter.matches(e)).map(|e| e.revision.0).collect::<Vec<_>>(),
+            wanted
+        );
         for from in 10..=16 {
-            let rest: Vec<u64> = wanted.iter().copied().filter(|revision| *revision > from).collect();
+            let rest: Vec<u64> =
+                wanted.iter().copied().filter(|revision| *revision > from).collect();
             let mut late = hub.watch(filter.clone(), Revision(from)).expect("in memory");
             let told = if rest.is_empty() { Poll::Pending } else { ready(&rest, 15) };
             assert_eq!(poll(&mut late, 99), told, "{filter:?} from {from}");
@@ -115,12 +127,21 @@ fn watcher_that_is_passed_is_behind_and_others_are_not() {
     assert_eq!(poll(&mut quiet, 9), Poll::Pending, "it missed nothing");
     assert_eq!(quiet.cursor(), Revision(total));
     assert_eq!(poll(&mut slow, 9), Poll::Ready(Err(RevisionTooOld { oldest: Revision(10) })));
-    assert_eq!(hub.watch(filter("pods", "", "", ""), Revision(9)).err(), Some(RevisionTooOld { oldest: Revision(10) }));
+    assert_eq!(
+        hub.watch(filter("pods", "", "", ""), Revision(9)).err(),
+        Some(RevisionTooOld { oldest: Revision(10) })
+    );
     let mut again = hub.watch(filter("pods", "", "", ""), Revision(10)).expect("in memory");
     assert_eq!(poll(&mut again, 1), ready(&[11], 11));
     hub.skip_to(Revision(total + 100));
-    assert_eq!(poll(&mut again, 1), Poll::Ready(Err(RevisionTooOld { oldest: Revision(total + 100) })));
-    assert_eq!(poll(&mut quiet, 1), Poll::Ready(Err(RevisionTooOld { oldest: Revision(total + 100) })));
+    assert_eq!(
+        poll(&mut again, 1),
+        Poll::Ready(Err(RevisionTooOld { oldest: Revision(total + 100) }))
+    );
+    assert_eq!(
+        poll(&mut quiet, 1),
+        Poll::Ready(Err(RevisionTooOld { oldest: Revision(total + 100) }))
+    );
 }
 
 #[test]
@@ -128,15 +149,20 @@ fn a_batch_wakes_each_waiting_watcher_once_and_only_those_it_matters_to() {
     let hub = Hub::default();
     let (matters, other) = (Arc::new(Count::default()), Arc::new(Count::default()));
     let (wake, wake_other) = (Waker::from(matters.clone()), Waker::from(other.clone()));
-    let pods = (0..1_000).map(|_| hub.watch(filter("pods", "", "", ""), Revision(0)).expect("in memory"));
+    let pods =
+        (0..1_000).map(|_| hub.watch(filter("pods", "", "", ""), Revision(0)).expect("in memory"));
     let mut pods: Vec<Watcher> = pods.collect();
-    let nodes =
-        (0..1_000).map(|n| hub.watch(filter("pods", "", "", &format!("n{n}")), Revision(0)).expect("in memory"));
+    let nodes = (0..1_000).map(|n| {
+        hub.watch(filter("pods", "", "", &format!("n{n}")), Revision(0)).expect("in memory")
+    });
     let mut nodes: Vec<Watcher> = nodes.collect();
     for _ in 0..2 {
         // Polled twice: it still waits once.
-        pods.iter_mut().for_each(|w| assert!(w.poll(&mut Context::from_waker(&wake), 9).is_pending()));
-        nodes.iter_mut().for_each(|w| assert!(w.poll(&mut Context::from_waker(&wake_other), 9).is_pending()));
+        pods.iter_mut()
+            .for_each(|w| assert!(w.poll(&mut Context::from_waker(&wake), 9).is_pending()));
+        nodes
+            .iter_mut()
+            .for_each(|w| assert!(w.poll(&mut Context::from_waker(&wake_other), 9).is_pending()));
     }
     let events: Vec<_> = (1..=100).map(|revision| pod(revision, "a", "x", "n7")).collect();
     hub.publish(&events, Revision(100));
@@ -166,7 +192,8 @@ fn quiet_topics_let_old_events_go() {
     let kept = hub.watch(filter("pods", "", "old", ""), Revision(0)).expect("in memory");
     let old = pod(1, "a", "old", "");
     hub.publish(std::slice::from_ref(&old), Revision(1));
-    let events: Vec<_> = (2..RING_EVENTS_MAX as u64 + 10).map(|revision| pod(revision, "a", "x", "")).collect();
+    let events: Vec<_> =
+        (2..RING_EVENTS_MAX as u64 + 10).map(|revision| pod(revision, "a", "x", "")).collect();
     hub.publish(&events, Revision(RING_EVENTS_MAX as u64 + 9));
     hub.publish(&[], Revision(RING_EVENTS_MAX as u64 + 9));
     assert_eq!(Arc::strong_count(&old), 1);
@@ -186,13 +213,14 @@ fn no_wake_is_lost_between_threads() {
         for _ in 0..4 {
             scope.spawn(|| {
                 let waker = Waker::from(Arc::new(Unpark(std::thread::current())));
-                let mut watcher = hub.watch(filter("pods", "", "", ""), Revision(0)).expect("in memory");
+                let mut watcher =
+                    hub.watch(filter("pods", "", "", ""), Revision(0)).expect("in memory");
                 let mut told = Vec::new();
                 while told.len() < 5_000 {
                     match watcher.poll(&mut Context::from_waker(&waker), 7) {
-                        Poll::Ready(batch) => {
-                            told.extend(batch.expect("never behind").events.iter().map(|e| e.revision.0))
-                        }
+                        Poll::Ready(batch) => told.extend(
+                            batch.expect("never behind").events.iter().map(|e| e.revision.0),
+                        ),
                         Poll::Pending => std::thread::park(),
                     }
                 }
@@ -218,7 +246,10 @@ fn large_objects_push_out_earlier_ones() {
     }
     // Four of these objects fill the ring. An older watcher must read from the log.
     assert!(hub.watch(WatchFilter::default(), Revision(5)).is_ok());
-    assert_eq!(hub.watch(WatchFilter::default(), Revision(4)).map(|_| ()), Err(RevisionTooOld { oldest: Revision(5) }));
+    assert_eq!(
+        hub.watch(WatchFilter::default(), Revision(4)).map(|_| ()),
+        Err(RevisionTooOld { oldest: Revision(5) })
+    );
 }
 
 /// A slow watcher holds few large objects at once, and misses none.
@@ -229,12 +260,18 @@ fn a_batch_has_an_end_in_bytes() {
     for revision in 1..=9 {
         let object = object("configmaps", "n", "x", "", revision);
         let bytes = bytes::Bytes::from(vec![0; crate::limits::WATCH_BATCH_BYTES / 2]);
-        hub.publish(&[event(revision, Arc::new(Object { bytes, ..(*object).clone() }), None)], Revision(revision));
+        hub.publish(
+            &[event(revision, Arc::new(Object { bytes, ..(*object).clone() }), None)],
+            Revision(revision),
+        );
     }
     let mut context = Context::from_waker(Waker::noop());
     let mut seen = Vec::new();
     while let Poll::Ready(Ok(batch)) = watcher.poll(&mut context, 100) {
-        assert!(batch.events.len() <= 2 && Some(batch.through) == batch.events.last().map(|event| event.revision));
+        assert!(
+            batch.events.len() <= 2
+                && Some(batch.through) == batch.events.last().map(|event| event.revision)
+        );
         seen.extend(batch.events.iter().map(|event| event.revision.0));
     }
     assert_eq!(seen, (1..=9).collect::<Vec<_>>());

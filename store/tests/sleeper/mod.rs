@@ -11,8 +11,8 @@ impl Wake for NotifyWaker {
     }
 }
 
-/// Polls until the result is ready, and sleeps between polls until it is woken. loom reports a lost wake-up as a
-/// deadlock.
+/// Polls until the result is ready, and sleeps between polls until it is woken. loom reports a lost
+/// wake-up as a deadlock.
 pub fn wait_for<T>(mut poll: impl FnMut(&mut Context<'_>) -> Poll<T>) -> T {
     let notify = Arc::new(NotifyWaker(Notify::new()));
     let waker = Waker::from(notify.clone());

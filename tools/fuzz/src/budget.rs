@@ -2,8 +2,8 @@
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
-/// Base time limit. It allows for an instrumented, unoptimized build on a busy machine, where the first OpenAPI request
-/// takes 150 ms.
+/// Base time limit. It allows for an instrumented, unoptimized build on a busy machine, where the
+/// first OpenAPI request takes 150 ms.
 const MILLIS: u64 = 1_000;
 /// Additional time per input byte.
 const MICROS_A_BYTE: u64 = 4;
@@ -55,7 +55,10 @@ pub fn within(run: fn(&[u8]), bytes: &[u8]) {
         eprintln!("{length} bytes: {took} us, peak memory {most} bytes");
     }
     assert!(took <= micros_max, "{length} bytes took {took} us; the limit is {micros_max}");
-    assert!(most <= memory_max, "{length} bytes needed {most} bytes of memory; the limit is {memory_max}");
+    assert!(
+        most <= memory_max,
+        "{length} bytes needed {most} bytes of memory; the limit is {memory_max}"
+    );
 }
 
 /// CPU time of all threads of this process, so that other processes do not affect it.

@@ -1,11 +1,12 @@
-//! Enlarges small inputs by repeating a part with incrementing numbers. This exposes superlinear costs while the
-//! mutated input stays short. The part is derived from the input, so failures are reproducible.
+//! Enlarges small inputs by repeating a part with incrementing numbers. This exposes superlinear
+//! costs while the mutated input stays short. The part is derived from the input, so failures are
+//! reproducible.
 
 /// The size of an enlarged input.
 pub const BYTES: usize = 64 * 1024;
 
-/// Returns `bytes` with a part repeated. Most inputs return `None`, because a large input costs as much as a hundred
-/// small ones.
+/// Returns `bytes` with a part repeated. Most inputs return `None`, because a large input costs as
+/// much as a hundred small ones.
 pub fn grown(bytes: &[u8]) -> Option<Vec<u8>> {
     let mut draw = hash(bytes);
     let mut next = |below: usize| {
@@ -15,8 +16,9 @@ pub fn grown(bytes: &[u8]) -> Option<Vec<u8>> {
     if bytes.len() < 2 || bytes.len() > 2_048 || next(16) != 0 {
         return None;
     }
-    let borders: Vec<usize> =
-        (0..bytes.len()).filter(|at| *at == 0 || border(bytes[*at - 1]) || border(bytes[*at])).collect();
+    let borders: Vec<usize> = (0..bytes.len())
+        .filter(|at| *at == 0 || border(bytes[*at - 1]) || border(bytes[*at]))
+        .collect();
     let (one, other) = (borders[next(borders.len())], borders[next(borders.len())]);
     let (start, end) = (one.min(other), one.max(other).max(one + 1).min(bytes.len()));
     let unit = &bytes[start..end];
@@ -53,5 +55,7 @@ fn counted(out: &mut Vec<u8>, unit: &[u8], count: usize) {
 
 /// FNV-1a.
 fn hash(bytes: &[u8]) -> u64 {
-    bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3))
+    bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
+        (hash ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3)
+    })
 }

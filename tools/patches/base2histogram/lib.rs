@@ -1,7 +1,9 @@
-//! Turns off openraft's runtime statistics: this crate replaces `base2histogram`, and records nothing.
+//! Turns off openraft's runtime statistics: this crate replaces `base2histogram`, and records
+//! nothing.
 //!
-//! openraft creates histograms even without its feature `runtime-stats`, when no function can read them. With the first histogram the
-//! published crate (0.2.3 and 0.2.4) computes 25 MB of tables. Remove this crate when one of the two has changed.
+//! openraft creates histograms even without its feature `runtime-stats`, when no function can read
+//! them. With the first histogram the published crate (0.2.3 and 0.2.4) computes 25 MB of tables.
+//! Remove this crate when one of the two has changed.
 use std::fmt;
 use std::marker::PhantomData;
 

@@ -7,7 +7,8 @@ use std::path::Path;
 /// Module path of a source file: `a/b.rs` is ["a", "b"], `lib.rs` is [].
 fn module_of(source: &Path, src: &Path) -> Vec<String> {
     let relative = source.strip_prefix(src).expect("the source lies in src").with_extension("");
-    let mut parts: Vec<String> = relative.components().map(|c| c.as_os_str().to_string_lossy().into_owned()).collect();
+    let mut parts: Vec<String> =
+        relative.components().map(|c| c.as_os_str().to_string_lossy().into_owned()).collect();
     if parts.last().is_some_and(|last| matches!(last.as_str(), "lib" | "main" | "mod")) {
         parts.pop();
     }
@@ -42,7 +43,8 @@ fn named(code: &str, module: &[String], modules: &BTreeSet<Vec<String>>) -> BTre
     for child in modules.iter().filter(|m| m.len() == module.len() + 1 && m.starts_with(module)) {
         let name = child.last().expect("a child has a name");
         let used = code.match_indices(&format!("{name}::")).any(|(at, _)| {
-            !code[..at].ends_with("::") && !code[..at].ends_with(|c: char| c.is_alphanumeric() || c == '_')
+            !code[..at].ends_with("::")
+                && !code[..at].ends_with(|c: char| c.is_alphanumeric() || c == '_')
         });
         if used && !module.is_empty() {
             found.insert(child.clone());
@@ -53,8 +55,10 @@ fn named(code: &str, module: &[String], modules: &BTreeSet<Vec<String>>) -> BTre
 
 /// `a::{b, c::d}` as paths; stops at what cannot be a path.
 fn braces(text: &str) -> Vec<Vec<String>> {
-    let end = text.find(|c: char| !(c.is_alphanumeric() || c == '_' || c == ':')).unwrap_or(text.len());
-    let head: Vec<String> = text[..end].split("::").filter(|part| !part.is_empty()).map(str::to_owned).collect();
+    let end =
+        text.find(|c: char| !(c.is_alphanumeric() || c == '_' || c == ':')).unwrap_or(text.len());
+    let head: Vec<String> =
+        text[..end].split("::").filter(|part| !part.is_empty()).map(str::to_owned).collect();
     if !(text[..end].ends_with("::") || end == 0) || !text[end..].starts_with('{') {
         return vec![head];
     }
@@ -88,12 +92,18 @@ fn no_cycle_of_files_inside_a_crate() {
     let mut cycles = Vec::new();
     for name in crate_folders() {
         let src = root().join(&name).join("src");
-        let files: Vec<_> = sources(&src).into_iter().filter(|path| !path.ends_with("tests.rs")).collect();
-        let modules: BTreeSet<Vec<String>> = files.iter().map(|path| module_of(path, &src)).collect();
+        let files: Vec<_> =
+            sources(&src).into_iter().filter(|path| !path.ends_with("tests.rs")).collect();
+        let modules: BTreeSet<Vec<String>> =
+            files.iter().map(|path| module_of(path, &src)).collect();
         let mut edges: BTreeMap<Vec<String>, BTreeSet<Vec<String>>> = BTreeMap::new();
         for path in &files {
             let module = module_of(path, &src);
-            edges.entry(module.clone()).or_default().extend(named(&code_of(&read(path)), &module, &modules));
+            edges.entry(module.clone()).or_default().extend(named(
+                &code_of(&read(path)),
+                &module,
+                &modules,
+            ));
         }
         cycles.extend(cycle(&edges).map(|cycle| {
             let names: Vec<String> = cycle.iter().map(|module| module.join("::")).collect();
@@ -118,7 +128,8 @@ fn cycle(edges: &BTreeMap<Vec<String>, BTreeSet<Vec<String>>>) -> Option<Vec<Vec
             return None;
         }
         path.push(at.clone());
-        let found = edges.get(at).into_iter().flatten().find_map(|next| walk(next, edges, path, done));
+        let found =
+            edges.get(at).into_iter().flatten().find_map(|next| walk(next, edges, path, done));
         path.pop();
         found
     }

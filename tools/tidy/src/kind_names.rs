@@ -1,14 +1,16 @@
-//! The rules of a built-in kind belong in `api/src/kinds/` and in the kind's controller. This test finds all other
-//! production code that compares something with a kind's name, plural or storage resource.
+//! The rules of a built-in kind belong in `api/src/kinds/` and in the kind's controller. This test
+//! finds all other production code that compares something with a kind's name, plural or storage
+//! resource.
 //!
-//! It reads tokens, not types: it does not follow a name into a function. A call counts as a comparison if all
-//! functions of that name return `bool`, or if it is listed in `COMPARING`.
+//! It reads tokens, not types: it does not follow a name into a function. A call counts as a
+//! comparison if all functions of that name return `bool`, or if it is listed in `COMPARING`.
 use crate::read;
 use crate::repository::{self, crate_folders, relative};
 use crate::tokens::{Token, tokens};
 use std::collections::{BTreeMap, BTreeSet};
 
-const PLUGIN: &str = "an admission plug-in selects the requests that it applies to, as in Kubernetes";
+const PLUGIN: &str =
+    "an admission plug-in selects the requests that it applies to, as in Kubernetes";
 const WATCHES: &str = "the controller watches these kinds and maps their changes to its keys";
 const WORKLOAD: &str = "the controller watches these kinds and manages its pods";
 
@@ -25,16 +27,22 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("api/src/admission/priority.rs", "Pod PriorityClass", PLUGIN),
     ("api/src/admission/runtime_class.rs", "Pod", PLUGIN),
     ("api/src/admission/service_account.rs", "Pod", PLUGIN),
-    ("api/src/admission/storage_object_in_use_protection.rs", "PersistentVolume PersistentVolumeClaim", PLUGIN),
+    ("api/src/admission/storage_object_in_use_protection.rs", "PersistentVolume \
+        PersistentVolumeClaim", PLUGIN),
     ("api/src/admission/taint_nodes_by_condition.rs", "Node", PLUGIN),
-    ("api/src/audit.rs", "Pod", "exec, attach and port-forward are audited regardless of the policy"),
+    ("api/src/audit.rs", "Pod", "exec, attach and port-forward are audited regardless of the \
+        policy"),
     ("api/src/flow_control.rs", "FlowSchema", "a keyword in data/flow.txt"),
-    ("api/src/flow_control/flow_schema.rs", "ServiceAccount", "the type of a subject, not of an object"),
+    ("api/src/flow_control/flow_schema.rs", "ServiceAccount", "the type of a subject, not of an \
+        object"),
     ("api/src/parts.rs", "ConfigMap", "recognises the one object that selects the parts"),
-    ("api/src/rbac/bootstrap_policy.rs", "ClusterRole ClusterRoleBinding Event Role RoleBinding ServiceAccount",
+    ("api/src/rbac/bootstrap_policy.rs", "ClusterRole ClusterRoleBinding Event Role RoleBinding \
+        ServiceAccount",
         "parses data/access.txt and aggregates its roles"),
-    ("api/src/unimplemented.rs", "Pod", "the warnings for pods also apply to the pod templates of other kinds"),
-    ("api/src/validation/metadata.rs", "Event", "no object of any kind may have an Event as its owner"),
+    ("api/src/unimplemented.rs", "Pod", "the warnings for pods also apply to the pod templates of \
+        other kinds"),
+    ("api/src/validation/metadata.rs", "Event", "no object of any kind may have an Event as its \
+        owner"),
     ("api/src/validation/resources.rs",
         "ConfigMap PersistentVolumeClaim Pod ReplicationController ResourceQuota Secret Service",
         "names in a ResourceList whose quantities must be integers"),
@@ -45,21 +53,26 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("apiserver/src/admission/node_restriction.rs",
         "CSINode CertificateSigningRequest Lease Node PersistentVolumeClaim Pod ResourceSlice",
         "all limits on a node's writes are one security policy"),
-    ("apiserver/src/admission/node_restriction/pods.rs", "ConfigMap Node PersistentVolumeClaim Secret",
+    ("apiserver/src/admission/node_restriction/pods.rs", "ConfigMap Node PersistentVolumeClaim \
+        Secret",
         "checks the owner of a mirror pod, and names its forbidden references"),
     ("apiserver/src/authentication/token_request.rs", "Node Pod Secret", "the objects that a token can be bound to"),
-    ("apiserver/src/authentication/token_secret.rs", "Secret", "needs the signing key, which strategies do not have"),
+    ("apiserver/src/authentication/token_secret.rs", "Secret", "needs the signing key, which \
+        strategies do not have"),
     ("apiserver/src/authorization/attributes.rs", "Namespace",
         "a request for a namespace is authorized within that namespace"),
-    ("apiserver/src/authorization/history.rs", "Secret", "the access policy for history hides old Secret values"),
+    ("apiserver/src/authorization/history.rs", "Secret", "the access policy for history hides old \
+        Secret values"),
     ("apiserver/src/authorization/node.rs",
-        "CSINode ClusterRole ConfigMap Lease Node PersistentVolume PersistentVolumeClaim Pod ResourceClaim \
+        "CSINode ClusterRole ConfigMap Lease Node PersistentVolume PersistentVolumeClaim Pod \
+         ResourceClaim \
         ResourceSlice Secret ServiceAccount VolumeAttachment",
         "all permissions of a node are one security policy"),
     ("apiserver/src/authorization/rbac/authorizer.rs",
         "ClusterRole ClusterRoleBinding Role RoleBinding ServiceAccount",
         "RBAC is configured by roles, bindings and their subjects"),
-    ("apiserver/src/authorization/rbac/escalation.rs", "ClusterRole ClusterRoleBinding Role RoleBinding",
+    ("apiserver/src/authorization/rbac/escalation.rs", "ClusterRole ClusterRoleBinding Role \
+        RoleBinding",
         "needs the user's effective rules, which strategies do not have"),
     ("apiserver/src/filters/priority_and_fairness.rs", "FlowSchema PriorityLevelConfiguration",
         "lists the resources that its cache depends on"),
@@ -93,14 +106,16 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("controllers/src/daemon_set.rs", "ControllerRevision Node Pod ResourceQuota", WORKLOAD),
     ("controllers/src/deployment.rs", "Pod ReplicaSet", WATCHES),
     ("controllers/src/disruption.rs", "Pod PodDisruptionBudget", WATCHES),
-    ("controllers/src/disruption/scale.rs", "Deployment ReplicaSet ReplicationController StatefulSet",
+    ("controllers/src/disruption/scale.rs", "Deployment ReplicaSet ReplicationController \
+        StatefulSet",
         "finds the workload whose replicas a disruption budget refers to"),
     ("controllers/src/endpoint_slice.rs", "Pod Service", WATCHES),
     ("controllers/src/endpoint_slice_mirroring.rs", "EndpointSlice Endpoints Service", WATCHES),
     ("controllers/src/endpoints.rs", "EndpointSlice Service", WATCHES),
     ("controllers/src/ephemeral_volume.rs", "PersistentVolumeClaim Pod", WATCHES),
     ("controllers/src/flow_schema.rs", "PriorityLevelConfiguration", WATCHES),
-    ("controllers/src/framework/retry_rejected.rs", "LimitRange Namespace PriorityClass RuntimeClass ServiceAccount",
+    ("controllers/src/framework/retry_rejected.rs", "LimitRange Namespace PriorityClass \
+        RuntimeClass ServiceAccount",
         "watches the objects that can make admission accept a rejected pod"),
     ("controllers/src/horizontal_pod_autoscaler.rs", "CustomResourceDefinition", WATCHES),
     ("controllers/src/ingress.rs", "Event IngressClass Namespace Pod Secret Service", WATCHES),
@@ -121,20 +136,26 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("controllers/src/storage_protection.rs", "PersistentVolume PersistentVolumeClaim Pod",
         "the controller for the finalizers of claims and volumes; it watches pods"),
     ("controllers/src/token_cleaner.rs", "Secret", WATCHES),
-    ("node/src/agent/sync_loop.rs", "ConfigMap EndpointSlice Node PersistentVolume Pod Secret Service",
+    ("node/src/agent/sync_loop.rs", "ConfigMap EndpointSlice Node PersistentVolume Pod Secret \
+        Service",
         "dispatches the objects that the node receives"),
     ("node/src/agent/sync_loop/save_and_restore.rs", "Pod Secret", "saves only running pods and their Secrets"),
     ("node/src/dns/supervisor.rs", "Pod", "`pods` is the name of an nftables chain"),
-    ("node/src/pod/env.rs", "Secret", "the values of a Secret are base64, unlike those of a ConfigMap"),
-    ("node/src/pod/volume_files.rs", "Secret", "the values of a Secret are base64, unlike those of a ConfigMap"),
+    ("node/src/pod/env.rs", "Secret", "the values of a Secret are base64, unlike those of a \
+        ConfigMap"),
+    ("node/src/pod/volume_files.rs", "Secret", "the values of a Secret are base64, unlike those of \
+        a ConfigMap"),
     ("scheduler/src/cache.rs", "Namespace Node Pod Service", "caches these kinds"),
 ("scheduler/src/pod/template.rs", "Pod", "`pods` is an allocatable resource of a node"),
-    ("scheduler/src/cache/events.rs", "ConfigMap Namespace Node Pod PodGroup ReplicaSet ReplicationController Service StatefulSet", "selects the changes that can make a pod schedulable"),
+    ("scheduler/src/cache/events.rs", "ConfigMap Namespace Node Pod PodGroup ReplicaSet \
+        ReplicationController Service StatefulSet", "selects the changes that can make a pod schedulable"),
     ("scheduler/src/class.rs", "ReplicaSet ReplicationController StatefulSet", "spreads the pods of these controllers"),
 ];
 
-/// Macros and functions that compare their arguments: those of the standard library, then Rutter's own.
-const COMPARING: &str = "matches assert_eq assert_ne eq ne cmp eq_ignore_ascii_case contains starts_with ends_with \
+/// Macros and functions that compare their arguments: those of the standard library, then Rutter's
+/// own.
+const COMPARING: &str = "matches assert_eq assert_ne eq ne cmp eq_ignore_ascii_case contains \
+    starts_with ends_with \
     strip_prefix strip_suffix is is_for controller_key";
 
 #[test]
@@ -177,7 +198,11 @@ fn every_form_of_comparison_is_found() {
         r##"let quote = '"'; resource == r#"pods"#"##,
         r#"#[cfg(test)] mod tests; fn f() { resource == "pods" }"#,
     ] {
-        assert_eq!(check_one("node/src/a.rs", code, &[]), ["node/src/a.rs:1 compares with Pod"], "{code}");
+        assert_eq!(
+            check_one("node/src/a.rs", code, &[]),
+            ["node/src/a.rs:1 compares with Pod"],
+            "{code}"
+        );
     }
 }
 
@@ -200,12 +225,17 @@ fn naming_a_resource_is_no_comparison() {
 #[test]
 fn only_own_files_and_current_exceptions_are_allowed() {
     let code = r#"resource == "cronjobs.batch""#;
-    for own in ["api/src/kinds/batch/cron_job.rs", "controllers/src/cron_job.rs", "controllers/src/cron_job/a.rs"] {
+    for own in [
+        "api/src/kinds/batch/cron_job.rs",
+        "controllers/src/cron_job.rs",
+        "controllers/src/cron_job/a.rs",
+    ] {
         assert_eq!(check_one(own, code, &[]), [""; 0]);
     }
     let file = "controllers/src/job.rs";
     assert_eq!(check_one(file, code, &[(file, "CronJob", "a reason")]), [""; 0]);
-    let expected = [format!("{file}:1 compares with CronJob"), format!("{file} no longer compares with Pod")];
+    let expected =
+        [format!("{file}:1 compares with CronJob"), format!("{file} no longer compares with Pod")];
     assert_eq!(check_one(file, code, &[(file, "Pod", "a reason")]), expected);
 }
 
@@ -216,16 +246,22 @@ fn check_one(path: &str, code: &str, exceptions: &[(&str, &str, &str)]) -> Vec<S
 
 /// Returns a message for each comparison without an exception, and for each unused exception.
 fn check(sources: &[Source], exceptions: &[(&str, &str, &str)]) -> Vec<String> {
-    let allowed = exceptions.iter().flat_map(|(file, kinds, _)| kinds.split(' ').map(move |kind| (*file, kind)));
+    let allowed = exceptions
+        .iter()
+        .flat_map(|(file, kinds, _)| kinds.split(' ').map(move |kind| (*file, kind)));
     let allowed: BTreeSet<(&str, &str)> = allowed.collect();
     let functions: BTreeSet<(&str, bool)> = sources.iter().flat_map(Source::functions).collect();
-    let predicates = functions.iter().map(|(name, _)| *name).filter(|name| !functions.contains(&(name, false)));
+    let predicates =
+        functions.iter().map(|(name, _)| *name).filter(|name| !functions.contains(&(name, false)));
     let comparing: BTreeSet<&str> = COMPARING.split(' ').chain(predicates).collect();
     let (kinds, mut unused, mut errors) = (kinds_by_literal(), allowed.clone(), Vec::new());
     for source in sources.iter().filter(|source| !source.path.starts_with("api/src/kinds")) {
         let path = source.path.as_str();
         for at in 0..source.tokens.len() {
-            let Some(kind) = source.literal(at, sources).and_then(|literal| kinds.get(literal)) else { continue };
+            let Some(kind) = source.literal(at, sources).and_then(|literal| kinds.get(literal))
+            else {
+                continue;
+            };
             if source.is_compared(at, &comparing) && !is_controller_of(path, kind) {
                 unused.remove(&(path, kind));
                 if !allowed.contains(&(path, kind)) {
@@ -234,18 +270,23 @@ fn check(sources: &[Source], exceptions: &[(&str, &str, &str)]) -> Vec<String> {
             }
         }
     }
-    errors.extend(unused.iter().map(|(path, kind)| format!("{path} no longer compares with {kind}")));
+    errors
+        .extend(unused.iter().map(|(path, kind)| format!("{path} no longer compares with {kind}")));
     errors
 }
 
 fn is_controller_of(path: &str, kind: &str) -> bool {
-    let module = path.strip_prefix("controllers/src/").and_then(|rest| rest.split(['/', '.']).next());
+    let module =
+        path.strip_prefix("controllers/src/").and_then(|rest| rest.split(['/', '.']).next());
     module.is_some_and(|module| module.replace('_', "").eq_ignore_ascii_case(kind))
 }
 
-/// Maps `"Job"`, `"jobs"` and `"jobs.batch"`, with their quotes, and the typed view `Job`, to `Job`.
+/// Maps `"Job"`, `"jobs"` and `"jobs.batch"`, with their quotes, and the typed view `Job`, to
+/// `Job`.
 fn kinds_by_literal() -> BTreeMap<String, &'static str> {
-    let rows = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../api/data/kinds.tsv")).lines().skip(1);
+    let rows = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/../../api/data/kinds.tsv"))
+        .lines()
+        .skip(1);
     let literals = rows.flat_map(|row| {
         let cells: Vec<&str> = row.split('\t').collect();
         let (group, kind, plural) = (cells[0], cells[2], cells[3]);
@@ -274,20 +315,25 @@ struct Source {
 
 impl Source {
     fn parse(path: &str, code: &str) -> Self {
-        let mut source = Self { path: path.to_owned(), tokens: tokens(code), definitions: BTreeMap::new() };
-        source.definitions = (0..source.tokens.len()).filter_map(|at| source.definition(at)).collect();
+        let mut source =
+            Self { path: path.to_owned(), tokens: tokens(code), definitions: BTreeMap::new() };
+        source.definitions =
+            (0..source.tokens.len()).filter_map(|at| source.definition(at)).collect();
         source
     }
 
     /// Returns the text of the token `offset` positions from `at`.
     fn text(&self, at: usize, offset: isize) -> &str {
-        at.checked_add_signed(offset).and_then(|at| self.tokens.get(at)).map_or("", |token| &token.text)
+        at.checked_add_signed(offset)
+            .and_then(|at| self.tokens.get(at))
+            .map_or("", |token| &token.text)
     }
 
     /// Finds the next of these tokens within the same brackets.
     fn next(&self, at: usize, texts: &[&str]) -> Option<usize> {
-        (at..self.tokens.len())
-            .find(|i| self.tokens[*i].parent == self.tokens[at].parent && texts.contains(&self.text(*i, 0)))
+        (at..self.tokens.len()).find(|i| {
+            self.tokens[*i].parent == self.tokens[at].parent && texts.contains(&self.text(*i, 0))
+        })
     }
 
     /// If the token at `at` introduces a name, returns the name and the index of its value.
@@ -306,7 +352,10 @@ impl Source {
 
     /// Returns the module in `module::NAME` or `module::{.., NAME}`.
     fn qualifier(&self, at: usize) -> Option<&str> {
-        let start = [Some(at), self.tokens[at].parent].into_iter().flatten().find(|at| self.text(*at, -1) == "::")?;
+        let start = [Some(at), self.tokens[at].parent]
+            .into_iter()
+            .flatten()
+            .find(|at| self.text(*at, -1) == "::")?;
         Some(self.text(start, -2))
     }
 
@@ -316,14 +365,18 @@ impl Source {
         if name.starts_with('"') {
             return Some(name);
         }
-        let view = self.qualifier(at).filter(|view| *view != "Self" && view.starts_with(char::is_uppercase));
+        let view = self
+            .qualifier(at)
+            .filter(|view| *view != "Self" && view.starts_with(char::is_uppercase));
         if view.is_some() && matches!(name, "RESOURCE" | "KIND") {
             return view;
         }
         if matches!(self.text(at, -1), "." | "let") {
             return None;
         }
-        if let Some(value) = self.definitions.get(name).filter(|_| matches!(self.qualifier(at), None | Some("Self"))) {
+        if let Some(value) =
+            self.definitions.get(name).filter(|_| matches!(self.qualifier(at), None | Some("Self")))
+        {
             return self.literal(*value, sources);
         }
         if !is_constant(name) {
@@ -336,19 +389,23 @@ impl Source {
             Some("crate") => "/lib.rs".to_owned(),
             Some(module) => format!("/{module}.rs"),
         };
-        let mut modules = sources.iter().filter(|other| other.path.ends_with(&file) && other.path != self.path);
+        let mut modules =
+            sources.iter().filter(|other| other.path.ends_with(&file) && other.path != self.path);
         modules.find_map(|module| module.literal(*module.definitions.get(name)?, sources))
     }
 
     /// Returns the name of each function, and whether it returns `bool`.
     fn functions(&self) -> impl Iterator<Item = (&str, bool)> {
-        let returns_bool = |at: usize| self.next(at, &["{", ";"]).is_some_and(|body| self.text(body, -1) == "bool");
+        let returns_bool = |at: usize| {
+            self.next(at, &["{", ";"]).is_some_and(|body| self.text(body, -1) == "bool")
+        };
         (0..self.tokens.len())
             .filter(|at| self.text(*at, 0) == "fn")
             .map(move |at| (self.text(at, 1), returns_bool(at)))
     }
 
-    /// Whether the token, or a tuple or struct around it, is an operand of a comparison, a pattern or a row of a table.
+    /// Whether the token, or a tuple or struct around it, is an operand of a comparison, a pattern
+    /// or a row of a table.
     fn is_compared(&self, at: usize, comparing: &BTreeSet<&str>) -> bool {
         let (mut start, mut end) = (at, at);
         loop {
@@ -370,8 +427,10 @@ impl Source {
             }
             let Some(open) = self.tokens[start].parent else { return false };
             let before = self.text(open, if self.text(open, -1) == "!" { -2 } else { -1 });
-            let keyword = matches!(before, "if" | "in" | "let" | "match" | "return" | "while" | "vec");
-            let applied = !keyword && before.ends_with(|c: char| c.is_alphanumeric() || ")]?".contains(c));
+            let keyword =
+                matches!(before, "if" | "in" | "let" | "match" | "return" | "while" | "vec");
+            let applied =
+                !keyword && before.ends_with(|c: char| c.is_alphanumeric() || ")]?".contains(c));
             start = match self.text(open, 0) {
                 "[" => return !applied && !self.is_in_json(open),
                 "(" if !applied => open,
@@ -387,7 +446,9 @@ impl Source {
     }
 
     fn is_in_json(&self, at: usize) -> bool {
-        self.tokens[at].parent.is_some_and(|open| self.text(open, -2) == "json" || self.is_in_json(open))
+        self.tokens[at]
+            .parent
+            .is_some_and(|open| self.text(open, -2) == "json" || self.is_in_json(open))
     }
 }
 

@@ -1,5 +1,7 @@
 //! Crates import only lower layers, pure crates stay pure, and each dependency has a reason.
-use crate::repository::{assert_none, code_lines, code_of, crate_folders, crate_sources, names, relative, sources};
+use crate::repository::{
+    assert_none, code_lines, code_of, crate_folders, crate_sources, names, relative, sources,
+};
 use crate::{read, root};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -17,21 +19,50 @@ const MAY_IMPORT: &[(&str, &str)] = &[
     ("node", "model api rt link"),
     ("apiserver", "model api rt store consensus"),
     ("control", "model api rt store link consensus apiserver scheduler controllers"),
-    ("simulation", "model api rt store link consensus apiserver control node scheduler controllers"),
+    (
+        "simulation",
+        "model api rt store link consensus apiserver control node scheduler controllers",
+    ),
     ("cli", "model api rt store link control node simulation"),
 ];
 
 /// Libraries without I/O that every pure crate may use.
 const PURE_LIBRARIES: [&str; 4] = ["base64", "ipnet", "percent-encoding", "thiserror"];
 
-/// The libraries that each pure crate may use. None of them reads a clock, a random number, a file or a socket.
+/// The libraries that each pure crate may use. None of them reads a clock, a random number, a file
+/// or a socket.
 const PURE_CRATES: [(&str, &[&str]); 5] = [
     ("lib/model", &["serde", "serde_json", "rkyv", "bytes", "blake3", "jiff"]),
     (
         "api",
-        &["serde", "serde_json", "serde-saphyr", "json-patch", "regex", "rkyv", "prost", "bytes", "blake3", "jiff"],
+        &[
+            "serde",
+            "serde_json",
+            "serde-saphyr",
+            "json-patch",
+            "regex",
+            "rkyv",
+            "prost",
+            "bytes",
+            "blake3",
+            "jiff",
+        ],
     ),
-    ("store", &["bytes", "blake3", "crc32c", "imbl", "rkyv", "serde", "serde_json", "tracing", "rocksdb", "loom"]),
+    (
+        "store",
+        &[
+            "bytes",
+            "blake3",
+            "crc32c",
+            "imbl",
+            "rkyv",
+            "serde",
+            "serde_json",
+            "tracing",
+            "rocksdb",
+            "loom",
+        ],
+    ),
     ("scheduler", &["serde", "serde_json", "blake3"]),
     ("controllers", &["serde", "serde_json", "blake3"]),
 ];
@@ -48,7 +79,8 @@ const LIBRARY_OWNERS: [(&str, &[&str]); 8] = [
     ("loom", &["store"]),
 ];
 
-/// The dependencies of a crate: `[dependencies]` and its target and optional forms; not `[dev-dependencies]`.
+/// The dependencies of a crate: `[dependencies]` and its target and optional forms; not
+/// `[dev-dependencies]`.
 fn dependencies(name: &str) -> BTreeSet<String> {
     let manifest = root().join(name).join("Cargo.toml");
     dependency_lines(&manifest, false).into_iter().map(|(name, _)| name).collect()
@@ -80,7 +112,8 @@ fn pure_crates_do_no_io() {
         for dependency in dependencies(name) {
             let ours = folder_of(&dependency).is_some();
             assert!(
-                ours || may.contains(&dependency.as_str()) || PURE_LIBRARIES.contains(&dependency.as_str()),
+                ours || may.contains(&dependency.as_str())
+                    || PURE_LIBRARIES.contains(&dependency.as_str()),
                 "{name} is pure: it must not depend on {dependency}"
             );
         }
@@ -92,7 +125,11 @@ fn pure_crates_do_no_io() {
                 || path.components().any(|c| c.as_os_str() == "checkpoint");
             for banned in ["std::fs", "std::net", "std::process", "std::env", "std::thread"] {
                 let code = code_of(&read(&path));
-                assert!(allowed || !code.contains(banned), "{}: a pure crate must not use {banned}", path.display());
+                assert!(
+                    allowed || !code.contains(banned),
+                    "{}: a pure crate must not use {banned}",
+                    path.display()
+                );
             }
         }
     }
@@ -135,8 +172,9 @@ fn each_io_library_has_one_crate() {
 
 #[test]
 fn pure_crates_have_no_global_mutable_state() {
-    let mutable =
-        |line: &str| ["Mutex", "RwLock", "Atomic", "Cell", "static mut "].iter().any(|word| line.contains(word));
+    let mutable = |line: &str| {
+        ["Mutex", "RwLock", "Atomic", "Cell", "static mut "].iter().any(|word| line.contains(word))
+    };
     let global = |line: &str| line.split_whitespace().take(2).any(|word| word == "static");
     let mut found = code_lines(&PURE_CRATES.map(|(name, _)| name), |line| {
         line.contains("thread_local!") || global(line) && mutable(line)
@@ -149,7 +187,9 @@ fn pure_crates_have_no_global_mutable_state() {
 #[test]
 fn shared_knowledge_has_one_implementation() {
     let references = code_lines(&["apiserver", "control", "controllers", "scheduler"], |line| {
-        ["imagePullSecrets", "secretKeyRef", "configMapKeyRef"].iter().any(|field| line.contains(field))
+        ["imagePullSecrets", "secretKeyRef", "configMapKeyRef"]
+            .iter()
+            .any(|field| line.contains(field))
     });
     assert_none(&references, "use api::kinds::core::pod::references");
     let mut folds = code_lines(&["store", "consensus", "control", "cli"], |line| {
@@ -160,9 +200,16 @@ fn shared_knowledge_has_one_implementation() {
     assert_none(&folds, "use store::apply::apply_entry");
 }
 
-/// The most modules that a crate's `lib.rs` may declare. Put a new module into the folder of its subject.
-const MODULES_MAX: [(&str, usize); 6] =
-    [("api", 40), ("apiserver", 20), ("consensus", 15), ("simulation", 16), ("control", 24), ("scheduler", 14)];
+/// The most modules that a crate's `lib.rs` may declare. Put a new module into the folder of its
+/// subject.
+const MODULES_MAX: [(&str, usize); 6] = [
+    ("api", 40),
+    ("apiserver", 20),
+    ("consensus", 15),
+    ("simulation", 16),
+    ("control", 24),
+    ("scheduler", 14),
+];
 
 #[test]
 fn crates_have_few_top_level_modules() {
@@ -180,8 +227,10 @@ fn no_two_types_of_a_crate_have_the_same_name() {
         let mut files: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
         for path in sources(&root().join(name).join("src")) {
             for line in code_of(&read(&path)).lines().filter(|line| !line.starts_with(' ')) {
-                let mut words = line.split([' ', '<', ';', ':']).skip_while(|word| word.starts_with("pub"));
-                if let (Some("struct" | "enum" | "trait"), Some(rest)) = (words.next(), words.next())
+                let mut words =
+                    line.split([' ', '<', ';', ':']).skip_while(|word| word.starts_with("pub"));
+                if let (Some("struct" | "enum" | "trait"), Some(rest)) =
+                    (words.next(), words.next())
                     && !relative(&path).contains("tests")
                 {
                     let type_name = rest.split('(').next().unwrap_or(rest);
@@ -190,7 +239,10 @@ fn no_two_types_of_a_crate_have_the_same_name() {
             }
         }
         found.extend(
-            files.iter().filter(|(_, files)| files.len() > 1).map(|(name, files)| format!("{name}: {files:?}")),
+            files
+                .iter()
+                .filter(|(_, files)| files.len() > 1)
+                .map(|(name, files)| format!("{name}: {files:?}")),
         );
     }
     assert_none(&found, "a search for a type's name must find one definition");
@@ -204,11 +256,15 @@ fn folder_of(dependency: &str) -> Option<&'static str> {
 
 #[test]
 fn crates_import_only_lower_layers() {
-    let listed: BTreeSet<String> = MAY_IMPORT.iter().map(|(folder, _)| (*folder).to_owned()).collect();
+    let listed: BTreeSet<String> =
+        MAY_IMPORT.iter().map(|(folder, _)| (*folder).to_owned()).collect();
     assert_eq!(BTreeSet::from_iter(crate_folders()), listed, "the crates and MAY_IMPORT differ");
     for (folder, allowed) in MAY_IMPORT {
         for dependency in dependencies(folder).iter().filter(|name| folder_of(name).is_some()) {
-            assert!(allowed.split(' ').any(|name| name == dependency), "{folder} must not import {dependency}");
+            assert!(
+                allowed.split(' ').any(|name| name == dependency),
+                "{folder} must not import {dependency}"
+            );
         }
     }
 }

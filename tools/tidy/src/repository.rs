@@ -5,13 +5,17 @@ use std::path::{Path, PathBuf};
 
 /// Lists the files below a folder, without Git's data, build output and the data of `make up`.
 pub fn files(below: &Path) -> Vec<PathBuf> {
-    const IGNORED: [&str; 6] = [".git", ".rutter", ".ruff_cache", "target", "node_modules", "__pycache__"];
+    const IGNORED: [&str; 6] =
+        [".git", ".rutter", ".ruff_cache", "target", "node_modules", "__pycache__"];
     let mut found = Vec::new();
     for entry in fs::read_dir(below).into_iter().flatten().flatten() {
         let path = entry.path();
         if !path.is_dir() {
             found.push(path);
-        } else if !IGNORED.iter().any(|name| path.ends_with(name) && !path.with_extension("rs").exists()) {
+        } else if !IGNORED
+            .iter()
+            .any(|name| path.ends_with(name) && !path.with_extension("rs").exists())
+        {
             found.extend(files(&path));
         }
     }
@@ -67,8 +71,9 @@ pub fn relative(path: &Path) -> String {
 /// Whether the code has this word.
 pub fn names(code: &str, word: &str) -> bool {
     let letter = |c: Option<char>| c.is_some_and(|c| c.is_alphanumeric() || c == '_');
-    code.match_indices(word)
-        .any(|(at, _)| !letter(code[..at].chars().next_back()) && !letter(code[at + word.len()..].chars().next()))
+    code.match_indices(word).any(|(at, _)| {
+        !letter(code[..at].chars().next_back()) && !letter(code[at + word.len()..].chars().next())
+    })
 }
 
 /// The text without comments and without its inline test module.

@@ -63,7 +63,8 @@ fn string_paths<'a>(tokens: &'a [Token], fields: &BTreeSet<String>) -> Vec<&'a T
     };
     let is_path = |at: &usize| {
         let at = *at;
-        let Some(literal) = text(at, 0).strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) else {
+        let Some(literal) = text(at, 0).strip_prefix('"').and_then(|rest| rest.strip_suffix('"'))
+        else {
             return false;
         };
         if let Some(pointer) = literal.strip_prefix('/') {
@@ -76,10 +77,13 @@ fn string_paths<'a>(tokens: &'a [Token], fields: &BTreeSet<String>) -> Vec<&'a T
                 && before.ends_with(|last: char| last.is_alphanumeric() || "_)]?".contains(last));
             return !continues_a_path && (follows_a_value || fields.contains(literal));
         }
-        // An argument of a function, such as `get("spec")`. The parentheses of a macro follow a `!`.
-        let function = tokens[at].parent.filter(|open| text(*open, 0) == "(").map(|open| text(open, -1));
+        // An argument of a function, such as `get("spec")`. The parentheses of a macro follow a
+        // `!`.
+        let function =
+            tokens[at].parent.filter(|open| text(*open, 0) == "(").map(|open| text(open, -1));
         let reads_a_field = |name| {
-            matches!(name, "get" | "get_mut" | "remove" | "entry" | "insert" | "contains_key") && text(at, -1) == "("
+            matches!(name, "get" | "get_mut" | "remove" | "entry" | "insert" | "contains_key")
+                && text(at, -1) == "("
                 || matches!(name, "text" | "number" | "flag" | "items" | "field")
                 || name.starts_with(char::is_alphabetic) && literal.contains(char::is_uppercase)
         };

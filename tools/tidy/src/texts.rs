@@ -1,5 +1,7 @@
 //! Sizes of files and lines, and the words of code and documents.
-use crate::repository::{all_sources, assert_none, documents, files, has_extension, relative, sources};
+use crate::repository::{
+    all_sources, assert_none, documents, files, has_extension, relative, sources,
+};
 use crate::typed_views::GENERATED;
 use crate::{read, root};
 
@@ -10,7 +12,11 @@ const VAGUE_NAMES: [&str; 6] = ["util", "utils", "common", "helper", "helpers", 
 fn every_file_says_what_it_is_for() {
     for path in all_sources() {
         let text = read(&path);
-        assert!(text.starts_with("//!"), "{}: the first line must say what the module does (//!)", path.display());
+        assert!(
+            text.starts_with("//!"),
+            "{}: the first line must say what the module does (//!)",
+            path.display()
+        );
         let lines = text.lines().count();
         assert!(
             lines <= FILE_LINES_MAX || text.contains(GENERATED),
@@ -18,7 +24,11 @@ fn every_file_says_what_it_is_for() {
             path.display()
         );
         let name = path.file_stem().expect("a source has a name").to_string_lossy();
-        assert!(!VAGUE_NAMES.contains(&&*name), "{}: the name must say what the file contains", path.display());
+        assert!(
+            !VAGUE_NAMES.contains(&&*name),
+            "{}: the name must say what the file contains",
+            path.display()
+        );
     }
 }
 
@@ -26,13 +36,16 @@ fn every_file_says_what_it_is_for() {
 fn the_project_speaks_only_of_itself() {
     let here = root().canonicalize().expect("the clone is there");
     let mut words = vec!["TODO".to_owned(), "FIXME".to_owned()];
-    // No text may name the clone's path. A short path such as `/src` could match by chance, so it is not checked.
+    // No text may name the clone's path. A short path such as `/src` could match by chance, so it
+    // is not checked.
     words.extend((here.components().count() > 2).then(|| format!("{}/", here.display())));
     let mut texts = all_sources();
     texts.extend(documents());
     texts.push(root().join("Makefile"));
     for folder in ["tools/scripts", "tools/bench", ".ci"] {
-        texts.extend(files(&root().join(folder)).into_iter().filter(|path| !has_extension(path, "gz")));
+        texts.extend(
+            files(&root().join(folder)).into_iter().filter(|path| !has_extension(path, "gz")),
+        );
     }
     for path in texts {
         for (number, line) in read(&path).lines().enumerate() {
@@ -43,7 +56,8 @@ fn the_project_speaks_only_of_itself() {
     }
 }
 
-/// Words that a reader who knows Kubernetes, Raft and QUIC would not understand, each with its replacement.
+/// Words that a reader who knows Kubernetes, Raft and QUIC would not understand, each with its
+/// replacement.
 const JARGON: [(&str, &str); 16] = [
     ("room", "crate, module, state or capacity"),
     ("desk", "pending commands"),
@@ -74,8 +88,11 @@ fn code_and_documents_use_standard_words() {
                 .fold(line.to_owned(), |line, kept| line.replace(kept, ""));
             for word in line.split(|c: char| !c.is_ascii_alphabetic()) {
                 let singular = word.strip_suffix('s').unwrap_or(word);
-                let jargon = JARGON.iter().find(|(jargon, _)| *jargon == word || *jargon == singular);
-                found.extend(jargon.map(|(_, better)| format!("{}:{number}: `{word}`, say {better}", relative(&path))));
+                let jargon =
+                    JARGON.iter().find(|(jargon, _)| *jargon == word || *jargon == singular);
+                found.extend(jargon.map(|(_, better)| {
+                    format!("{}:{number}: `{word}`, say {better}", relative(&path))
+                }));
             }
         }
     }
@@ -84,14 +101,19 @@ fn code_and_documents_use_standard_words() {
 
 #[test]
 fn every_source_file_that_a_text_names_exists() {
-    let files: Vec<String> = sources(&root()).iter().map(|path| format!("/{}", relative(path))).collect();
+    let files: Vec<String> =
+        sources(&root()).iter().map(|path| format!("/{}", relative(path))).collect();
     let mut found = Vec::new();
     for path in all_sources().into_iter().chain(documents()) {
         let text = read(&path);
-        let is_path =
-            |name: &&str| name.ends_with(".rs") && name.chars().all(|c| c.is_ascii_alphanumeric() || "_/.".contains(c));
+        let is_path = |name: &&str| {
+            name.ends_with(".rs")
+                && name.chars().all(|c| c.is_ascii_alphanumeric() || "_/.".contains(c))
+        };
         for name in text.split('`').filter(is_path) {
-            if !files.iter().any(|file| file.ends_with(&format!("/{name}"))) && !root().join(name).exists() {
+            if !files.iter().any(|file| file.ends_with(&format!("/{name}")))
+                && !root().join(name).exists()
+            {
                 found.push(format!("{}: {name}", relative(&path)));
             }
         }
@@ -109,7 +131,9 @@ fn lines_have_at_most_100_columns() {
     for path in files(&root()) {
         let name = relative(&path);
         let is_document = has_extension(&path, "md");
-        let is_code = ["rs", "py", "mjs", "sh", "toml"].iter().any(|extension| has_extension(&path, extension));
+        let is_code = ["rs", "py", "mjs", "sh", "toml"]
+            .iter()
+            .any(|extension| has_extension(&path, extension));
         let is_script = name.starts_with("tools/scripts/") && path.extension().is_none();
         if !(is_document || is_code || is_script || name == "Makefile") {
             continue;

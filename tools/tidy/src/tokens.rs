@@ -51,7 +51,10 @@ fn token_length(code: &str) -> usize {
         let quote = code.len() - after_hashes.len();
         let closing = format!("\"{}", &code[word..quote]);
         quote + 1 + after_hashes[1..].find(&closing).expect("the raw string ends") + closing.len()
-    } else if first == '"' || code.starts_with("'\\") || first == '\'' && code.chars().nth(2) == Some('\'') {
+    } else if first == '"'
+        || code.starts_with("'\\")
+        || first == '\'' && code.chars().nth(2) == Some('\'')
+    {
         let mut escaped = false;
         let closing = code[1..].find(|c| {
             let closes = c == first && !escaped;

@@ -1,4 +1,5 @@
-//! Generates the typed views in `api/src/typed/` from `api/data/fields.txt` and `api/data/kinds.tsv`.
+//! Generates the typed views in `api/src/typed/` from `api/data/fields.txt` and
+//! `api/data/kinds.tsv`.
 use crate::{read, root};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,7 +26,8 @@ const KINDS: &[(&str, &str)] = &[
 ];
 
 /// Messages with these prefixes get no view, because no code reads their fields.
-const UNUSED: &str = "AWS Azure CephFS Cinder FC Flocker GCE GitRepo Glusterfs ISCSI Photon Portworx \
+const UNUSED: &str = "AWS Azure CephFS Cinder FC Flocker GCE GitRepo Glusterfs ISCSI Photon \
+    Portworx \
     Quobyte RBD ScaleIO StorageOS Vsphere Windows NodeConfig ManagedFields RawExtension";
 
 /// The enums of `api/src/typed/enums.rs`, and the string fields that have each type. `*` stands for
@@ -81,7 +83,9 @@ pub fn generate() -> BTreeMap<String, String> {
     for (full, text) in views {
         let module = split(&full).0;
         let header = format!("//! Typed views of `{}`.\n{GENERATED}\n", module.replace('_', "/"));
-        *files.entry(format!("api/src/typed/{module}.rs")).or_insert(header + "use super::prelude::*;\n") += &text;
+        *files
+            .entry(format!("api/src/typed/{module}.rs"))
+            .or_insert(header + "use super::prelude::*;\n") += &text;
     }
     files
 }
@@ -91,7 +95,9 @@ fn parse(text: &str) -> Messages<'_> {
     let mut current = "";
     for line in text.lines() {
         match line.split('\t').collect::<Vec<_>>()[..] {
-            ["", _, name, field_type, ..] => messages.entry(current).or_default().push((name, field_type)),
+            ["", _, name, field_type, ..] => {
+                messages.entry(current).or_default().push((name, field_type))
+            }
             [name, ..] => {
                 current = name;
                 messages.insert(name, Vec::new());
@@ -130,7 +136,8 @@ fn view(messages: &Messages<'_>, full: &str, contained: &mut BTreeSet<String>) -
     let name = split(full).1;
     let mut text = format!("\nview! {{\n    {name};\n");
     for (field, field_type) in flattened(messages, full) {
-        let rust_type = enum_of(name, field).unwrap_or_else(|| rust_type(full, field_type, contained));
+        let rust_type =
+            enum_of(name, field).unwrap_or_else(|| rust_type(full, field_type, contained));
         let start = format!("    {} {field:?}:", method_name(field));
         let separator = if start.len() + rust_type.len() + 2 > 100 { "\n        " } else { " " };
         text += &format!("{start}{separator}{rust_type},\n");
@@ -140,7 +147,9 @@ fn view(messages: &Messages<'_>, full: &str, contained: &mut BTreeSet<String>) -
 
 fn enum_of(message: &str, field: &str) -> Option<String> {
     let path = format!("{message}.{field}");
-    let matches = |pattern: &str| pattern.strip_prefix('*').map_or(pattern == path, |end| path.ends_with(end));
+    let matches = |pattern: &str| {
+        pattern.strip_prefix('*').map_or(pattern == path, |end| path.ends_with(end))
+    };
     let (name, _) = ENUMS.iter().find(|(_, patterns)| patterns.split(' ').any(matches))?;
     Some((*name).to_owned())
 }
@@ -165,7 +174,11 @@ fn rust_type(owner: &str, field_type: &str, contained: &mut BTreeSet<String>) ->
         _ => {
             let full = resolve(owner, field_type);
             let (module, name) = split(&full);
-            let path = if module == split(owner).0 { format!("{name}<'a>") } else { format!("{module}::{name}<'a>") };
+            let path = if module == split(owner).0 {
+                format!("{name}<'a>")
+            } else {
+                format!("{module}::{name}<'a>")
+            };
             contained.insert(full);
             return path;
         }
@@ -179,8 +192,9 @@ fn method_name(field: &str) -> String {
     let mut name = String::new();
     for (at, letter) in letters.iter().enumerate() {
         let after_a_word = at > 0 && !letters[at - 1].is_uppercase();
-        let after_an_acronym =
-            at > 0 && letters.get(at + 1).is_some_and(|next| next.is_lowercase()) && letters[at + 1..] != ['s'];
+        let after_an_acronym = at > 0
+            && letters.get(at + 1).is_some_and(|next| next.is_lowercase())
+            && letters[at + 1..] != ['s'];
         if letter.is_uppercase() && (after_a_word || after_an_acronym) {
             name.push('_');
         }
@@ -208,12 +222,19 @@ fn the_committed_views_equal_the_generated_ones() {
     let committed = folder.iter().filter(|path| read(path).contains(GENERATED));
     assert_eq!(committed.count(), generated.len(), "delete the files of modules that have no view");
     for (path, text) in generated {
-        assert!(read(&root().join(&path)) == text, "{path} is stale: run `cargo run -p rutter-tidy`");
+        assert!(
+            read(&root().join(&path)) == text,
+            "{path} is stale: run `cargo run -p rutter-tidy`"
+        );
     }
 }
 
 #[test]
 fn method_names_keep_acronyms_together() {
-    let names = ["podCIDRs", "hostIPC", "setHostnameAsFQDN", "nonResourceURLs", "type"].map(method_name);
-    assert_eq!(names, ["pod_cidrs", "host_ipc", "set_hostname_as_fqdn", "non_resource_urls", "r#type"]);
+    let names =
+        ["podCIDRs", "hostIPC", "setHostnameAsFQDN", "nonResourceURLs", "type"].map(method_name);
+    assert_eq!(
+        names,
+        ["pod_cidrs", "host_ipc", "set_hostname_as_fqdn", "non_resource_urls", "r#type"]
+    );
 }

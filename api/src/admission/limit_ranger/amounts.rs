@@ -11,11 +11,17 @@ pub(super) struct ResourceRequirements {
 
 pub(super) fn of_container(container: &Value) -> ResourceRequirements {
     let resources = &container["resources"];
-    ResourceRequirements { requests: amounts(&resources["requests"]), limits: amounts(&resources["limits"]) }
+    ResourceRequirements {
+        requests: amounts(&resources["requests"]),
+        limits: amounts(&resources["limits"]),
+    }
 }
 
 pub(super) fn of_claim(claim: &Value) -> ResourceRequirements {
-    ResourceRequirements { requests: amounts(&claim["spec"]["resources"]["requests"]), limits: Amounts::new() }
+    ResourceRequirements {
+        requests: amounts(&claim["spec"]["resources"]["requests"]),
+        limits: Amounts::new(),
+    }
 }
 
 /// Returns the totals of a pod.

@@ -4,7 +4,8 @@ use crate::admission::fake_cluster::{FakeCluster, kind};
 use serde_json::{Value, json};
 
 fn cluster(item: Value) -> FakeCluster {
-    let mut range = json!({"metadata": {"name": "r", "namespace": "a"}, "spec": {"limits": [item]}});
+    let mut range =
+        json!({"metadata": {"name": "r", "namespace": "a"}, "spec": {"limits": [item]}});
     crate::kinds::default(kind("limitranges"), &mut range);
     FakeCluster::default().with("limitranges", &range)
 }
@@ -18,15 +19,20 @@ fn pod(resources: &Value) -> Value {
 
 #[test]
 fn defaults_are_given_and_told() {
-    let cluster = cluster(json!({"type": "Container", "max": {"cpu": "2"}, "default": {"memory": "1Gi"},
+    let cluster =
+        cluster(json!({"type": "Container", "max": {"cpu": "2"}, "default": {"memory": "1Gi"},
         "defaultRequest": {"cpu": "100m"}}));
     let mut pod = pod(&json!({"requests": {"memory": "10Mi"}}));
     pod["spec"]["initContainers"] =
         json!([{"name": "i", "resources": {"limits": {"cpu": "1"}, "requests": {"cpu": "1"}}}]);
     assert!(cluster.create(&[&PLUGIN], "pods", &mut pod).is_ok());
-    let want = json!({"requests": {"memory": "10Mi", "cpu": "100m"}, "limits": {"cpu": "2", "memory": "1Gi"}});
+    let want = json!({
+        "requests": {"memory": "10Mi", "cpu": "100m"},
+        "limits": {"cpu": "2", "memory": "1Gi"},
+    });
     assert_eq!(pod["spec"]["containers"][0]["resources"], want);
-    let messages = "LimitRanger plugin set: cpu request for container c; cpu, memory limit for container c; memory request for init container i; memory limit for init container i";
+    let messages = "LimitRanger plugin set: cpu request for container c; cpu, memory limit for \
+        container c; memory request for init container i; memory limit for init container i";
     assert_eq!(pod["metadata"]["annotations"]["kubernetes.io/limit-ranger"], messages);
 }
 
@@ -47,7 +53,8 @@ fn what_is_refused_is_told_in_kubernetes_words() {
         (
             json!({"type": "Container", "max": {"cpu": "1", "memory": "1Gi"}}),
             json!({"limits": {"cpu": "2", "memory": "2Gi"}}),
-            "[maximum cpu usage per Container is 1, but limit is 2, maximum memory usage per Container is 1Gi, but limit is 2Gi]",
+            "[maximum cpu usage per Container is 1, but limit is 2, maximum memory usage per \
+             Container is 1Gi, but limit is 2Gi]",
         ),
         (
             container(json!({"min": {"cpu": "200m"}})),
@@ -72,11 +79,13 @@ fn what_is_refused_is_told_in_kubernetes_words() {
         (
             container(json!({"maxLimitRequestRatio": {"cpu": "2"}})),
             json!({}),
-            "[cpu max limit to request ratio per Container is 2, but no request is specified or request is 0]",
+            "[cpu max limit to request ratio per Container is 2, but no request is specified or \
+             request is 0]",
         ),
     ];
     for (item, resources, want) in table {
-        let refused = cluster(item).create(&[&PLUGIN], "pods", &mut pod(&resources)).expect_err(want);
+        let refused =
+            cluster(item).create(&[&PLUGIN], "pods", &mut pod(&resources)).expect_err(want);
         let one = want.trim_matches(['[', ']']);
         let want = if refused.message.contains('[') { want } else { one };
         assert_eq!(
@@ -93,26 +102,52 @@ fn a_pod_is_its_containers_and_its_largest_step() {
     let mut two = pod(&limits("1500m"));
     two["spec"]["initContainers"] = json!([{"name": "step", "resources": limits("2")}]);
     assert!(cluster.create(&[&PLUGIN], "pods", &mut two.clone()).is_ok());
-    two["spec"]["initContainers"] = json!([{"name": "side", "restartPolicy": "Always", "resources": limits("1")}]);
+    two["spec"]["initContainers"] =
+        json!([{"name": "side", "restartPolicy": "Always", "resources": limits("1")}]);
     let refused = cluster.create(&[&PLUGIN], "pods", &mut two).expect_err("too much together");
-    assert!(refused.message.ends_with("maximum cpu usage per Pod is 2, but limit is 2500m"), "{refused}");
+    assert!(
+        refused.message.ends_with("maximum cpu usage per Pod is 2, but limit is 2500m"),
+        "{refused}"
+    );
 }
 
 #[test]
 fn claims_and_resizes_are_held_to_it_and_other_updates_are_not() {
-    let claim = |storage: &str| json!({"metadata": {"name": "c", "namespace": "a"}, "spec": {"resources": {"requests": {"storage": storage}}}});
-    let claims =
-        cluster(json!({"type": "PersistentVolumeClaim", "min": {"storage": "1Gi"}, "max": {"storage": "2Gi"}}));
-    let refused = claims.create(&[&PLUGIN], "persistentvolumeclaims", &mut claim("3Gi")).expect_err("too large");
-    let want = "persistentvolumeclaims \"c\" is forbidden: maximum storage usage per PersistentVolumeClaim is 2Gi, but request is 3Gi";
+    let claim = |storage: &str| {
+        json!({
+            "metadata": {"name": "c", "namespace": "a"},
+            "spec": {"resources": {"requests": {"storage": storage}}},
+        })
+    };
+    let claims = cluster(json!({
+        "type": "PersistentVolumeClaim",
+        "min": {"storage": "1Gi"},
+        "max": {"storage": "2Gi"},
+    }));
+    let refused = claims
+        .create(&[&PLUGIN], "persistentvolumeclaims", &mut claim("3Gi"))
+        .expect_err("too large");
+    let want = "persistentvolumeclaims \"c\" is forbidden: maximum storage usage per \
+        PersistentVolumeClaim is 2Gi, but request is 3Gi";
     assert_eq!(refused.message, want);
     assert!(claims.create(&[&PLUGIN], "persistentvolumeclaims", &mut claim("2Gi")).is_ok());
     let old = claim("1Gi");
     assert!(
-        claims.admit_and_validate(&[&PLUGIN], "persistentvolumeclaims", "", Some(&old), &mut claim("512Mi")).is_err()
+        claims
+            .admit_and_validate(
+                &[&PLUGIN],
+                "persistentvolumeclaims",
+                "",
+                Some(&old),
+                &mut claim("512Mi")
+            )
+            .is_err()
     );
     let pods = cluster(json!({"type": "Container", "max": {"cpu": "1"}}));
     let (old, big) = (pod(&json!({"limits": {"cpu": "1"}})), pod(&json!({"limits": {"cpu": "2"}})));
-    assert!(pods.admit_and_validate(&[&PLUGIN], "pods", "resize", Some(&old), &mut big.clone()).is_err());
+    assert!(
+        pods.admit_and_validate(&[&PLUGIN], "pods", "resize", Some(&old), &mut big.clone())
+            .is_err()
+    );
     assert!(pods.admit_and_validate(&[&PLUGIN], "pods", "", Some(&big), &mut big.clone()).is_ok());
 }

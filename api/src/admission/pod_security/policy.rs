@@ -45,7 +45,8 @@ pub struct NamespacePolicies {
 const PREFIX: &str = "pod-security.kubernetes.io/";
 
 impl NamespacePolicies {
-    /// Parses the labels and returns the policies with any errors. An invalid `enforce` level counts as `restricted`.
+    /// Parses the labels and returns the policies with any errors. An invalid `enforce` level
+    /// counts as `restricted`.
     #[must_use]
     pub fn of(labels: &Value) -> (Self, Vec<Cause>) {
         let mut causes = Vec::new();
@@ -56,7 +57,11 @@ impl NamespacePolicies {
                 Some("baseline") => SecurityLevel::Baseline,
                 Some("restricted") => SecurityLevel::Restricted,
                 Some(other) => {
-                    causes.push(invalid(&label, other, "must be one of privileged, baseline, restricted"));
+                    causes.push(invalid(
+                        &label,
+                        other,
+                        "must be one of privileged, baseline, restricted",
+                    ));
                     otherwise
                 }
             };
@@ -71,7 +76,8 @@ impl NamespacePolicies {
             LevelVersion { level, version }
         };
         let enforce = read("enforce", SecurityLevel::Restricted);
-        let (audit, warn) = (read("audit", SecurityLevel::Privileged), read("warn", SecurityLevel::Privileged));
+        let (audit, warn) =
+            (read("audit", SecurityLevel::Privileged), read("warn", SecurityLevel::Privileged));
         (Self { enforce, audit, warn }, causes)
     }
 }
@@ -79,12 +85,14 @@ impl NamespacePolicies {
 /// The x of `v1.x`.
 fn minor(text: &str) -> Option<u32> {
     let digits = text.strip_prefix("v1.")?;
-    let plain = digits.bytes().all(|byte| byte.is_ascii_digit()) && (digits == "0" || !digits.starts_with('0'));
+    let plain = digits.bytes().all(|byte| byte.is_ascii_digit())
+        && (digits == "0" || !digits.starts_with('0'));
     digits.parse().ok().filter(|_| plain)
 }
 
 fn invalid(label: &str, value: &str, detail: &str) -> Cause {
-    let (message, field) = (format!("Invalid value: {value:?}: {detail}"), format!("metadata.labels[{label}]"));
+    let (message, field) =
+        (format!("Invalid value: {value:?}: {detail}"), format!("metadata.labels[{label}]"));
     Cause { reason: "FieldValueInvalid", message, field }
 }
 
@@ -95,10 +103,12 @@ struct VersionedCheck(u32, u32, Check);
 
 const UNBOUNDED: u32 = u32::MAX;
 
-// Since 1.35, Kubernetes lets pods with `hostUsers: false` run as root and see all of `/proc`. Rutter does not: its
-// nodes give pods no user namespace, so root in the pod would be root on the host.
+// Since 1.35, Kubernetes lets pods with `hostUsers: false` run as root and see all of `/proc`.
+// Rutter does not: its nodes give pods no user namespace, so root in the pod would be root on the
+// host.
 
-/// The baseline checks in reporting order, each with the version from which a `restricted` check replaces it.
+/// The baseline checks in reporting order, each with the version from which a `restricted` check
+/// replaces it.
 const BASELINE: [(u32, &[VersionedCheck]); 12] = [
     (UNBOUNDED, &[VersionedCheck(0, UNBOUNDED, baseline::app_armor)]),
     (22, &[VersionedCheck(0, UNBOUNDED, baseline::capabilities)]),
@@ -108,8 +118,20 @@ const BASELINE: [(u32, &[VersionedCheck]); 12] = [
     (UNBOUNDED, &[VersionedCheck(34, UNBOUNDED, baseline::host_probes)]),
     (UNBOUNDED, &[VersionedCheck(0, UNBOUNDED, baseline::privileged)]),
     (UNBOUNDED, &[VersionedCheck(0, UNBOUNDED, baseline::proc_mount)]),
-    (UNBOUNDED, &[VersionedCheck(0, 31, baseline::se_linux), VersionedCheck(31, UNBOUNDED, baseline::se_linux_1_31)]),
-    (19, &[VersionedCheck(0, 19, baseline::seccomp_annotations), VersionedCheck(19, UNBOUNDED, baseline::seccomp)]),
+    (
+        UNBOUNDED,
+        &[
+            VersionedCheck(0, 31, baseline::se_linux),
+            VersionedCheck(31, UNBOUNDED, baseline::se_linux_1_31),
+        ],
+    ),
+    (
+        19,
+        &[
+            VersionedCheck(0, 19, baseline::seccomp_annotations),
+            VersionedCheck(19, UNBOUNDED, baseline::seccomp),
+        ],
+    ),
     (
         UNBOUNDED,
         &[
@@ -128,11 +150,17 @@ const RESTRICTED: [&[VersionedCheck]; 6] = [
         VersionedCheck(8, 25, restricted::privilege_escalation),
         VersionedCheck(25, UNBOUNDED, restricted::privilege_escalation_1_25),
     ],
-    &[VersionedCheck(22, 25, restricted::capabilities), VersionedCheck(25, UNBOUNDED, restricted::capabilities_1_25)],
+    &[
+        VersionedCheck(22, 25, restricted::capabilities),
+        VersionedCheck(25, UNBOUNDED, restricted::capabilities_1_25),
+    ],
     &[VersionedCheck(0, UNBOUNDED, restricted::volumes)],
     &[VersionedCheck(0, UNBOUNDED, restricted::non_root)],
     &[VersionedCheck(23, UNBOUNDED, restricted::root_user)],
-    &[VersionedCheck(19, 25, restricted::seccomp), VersionedCheck(25, UNBOUNDED, restricted::seccomp_1_25)],
+    &[
+        VersionedCheck(19, 25, restricted::seccomp),
+        VersionedCheck(25, UNBOUNDED, restricted::seccomp_1_25),
+    ],
 ];
 
 /// Returns all violations of `policy` by a pod.
@@ -140,9 +168,15 @@ const RESTRICTED: [&[VersionedCheck]; 6] = [
 pub fn violations(policy: LevelVersion, pod: PodParts<'_>) -> Vec<Violation> {
     let version = policy.version.unwrap_or(UNBOUNDED - 1);
     let restricted = policy.level == SecurityLevel::Restricted;
-    let base = BASELINE.iter().filter(|(replaced, _)| !(restricted && version >= *replaced)).map(|(_, rows)| *rows);
+    let base = BASELINE
+        .iter()
+        .filter(|(replaced, _)| !(restricted && version >= *replaced))
+        .map(|(_, rows)| *rows);
     let base = base.filter(|_| policy.level >= SecurityLevel::Baseline);
     let more = RESTRICTED.iter().copied().filter(|_| restricted);
-    let rows = base.chain(more).flatten().filter(|VersionedCheck(from, before, _)| (*from..*before).contains(&version));
+    let rows = base
+        .chain(more)
+        .flatten()
+        .filter(|VersionedCheck(from, before, _)| (*from..*before).contains(&version));
     rows.filter_map(|VersionedCheck(_, _, check)| check(pod)).collect()
 }

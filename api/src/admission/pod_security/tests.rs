@@ -5,7 +5,12 @@ use super::violation::PodParts;
 use crate::admission::fake_cluster::FakeCluster;
 use serde_json::{Value, json};
 
-fn messages(level: SecurityLevel, version: Option<u32>, annotations: &Value, spec: &Value) -> Vec<String> {
+fn messages(
+    level: SecurityLevel,
+    version: Option<u32>,
+    annotations: &Value,
+    spec: &Value,
+) -> Vec<String> {
     let found = violations(LevelVersion { level, version }, PodParts { annotations, spec });
     found.into_iter().map(|one| format!("{} ({})", one.reason, one.detail)).collect()
 }
@@ -30,15 +35,30 @@ fn the_baseline_tells_what_leads_out_of_a_container() {
             r#"non-default capabilities (container "a" must not include "BPF", "SYS_ADMIN" in securityContext.capabilities.add)"#,
         ),
         (
-            json!({"volumes": [{"name": "v", "hostPath": {"path": "/"}}, {"name": "w", "emptyDir": {}}]}),
+            json!({
+                "volumes": [
+                    {"name": "v", "hostPath": {"path": "/"}},
+                    {"name": "w", "emptyDir": {}},
+                ]
+            }),
             r#"hostPath volumes (volume "v")"#,
         ),
         (
-            json!({"containers": [{"name": "a", "ports": [{"hostPort": 80}, {"hostPort": 443}, {"containerPort": 1}]}]}),
+            json!({
+                "containers": [{
+                    "name": "a",
+                    "ports": [{"hostPort": 80}, {"hostPort": 443}, {"containerPort": 1}],
+                }]
+            }),
             r#"hostPort (container "a" uses hostPorts 443, 80)"#,
         ),
         (
-            json!({"initContainers": [{"name": "i", "livenessProbe": {"httpGet": {"host": "1.2.3.4"}}}]}),
+            json!({
+                "initContainers": [{
+                    "name": "i",
+                    "livenessProbe": {"httpGet": {"host": "1.2.3.4"}},
+                }]
+            }),
             r#"probe or lifecycle host (container "i" uses probe or lifecycle host "1.2.3.4")"#,
         ),
         (
@@ -50,8 +70,13 @@ fn the_baseline_tells_what_leads_out_of_a_container() {
             r#"seLinuxOptions (container "a" set forbidden securityContext.seLinuxOptions: type "x"; user may not be set)"#,
         ),
         (
-            json!({"securityContext": {"seccompProfile": {"type": "Unconfined"}}, "ephemeralContainers":
-            [{"name": "e", "securityContext": {"seccompProfile": {"type": "Unconfined"}}}]}),
+            json!({
+                "securityContext": {"seccompProfile": {"type": "Unconfined"}},
+                "ephemeralContainers": [{
+                    "name": "e",
+                    "securityContext": {"seccompProfile": {"type": "Unconfined"}},
+                }],
+            }),
             r#"seccompProfile (pod and container "e" must not set securityContext.seccompProfile.type to "Unconfined")"#,
         ),
         (
@@ -59,7 +84,11 @@ fn the_baseline_tells_what_leads_out_of_a_container() {
             r#"forbidden AppArmor profile (pod must not set AppArmor profile type to "Unconfined")"#,
         ),
         (
-            json!({"securityContext": {"sysctls": [{"name": "kernel.msgmax"}, {"name": "net.ipv4.tcp_wmem"}]}}),
+            json!({
+                "securityContext": {
+                    "sysctls": [{"name": "kernel.msgmax"}, {"name": "net.ipv4.tcp_wmem"}]
+                }
+            }),
             "forbidden sysctls (kernel.msgmax)",
         ),
         (
@@ -74,7 +103,9 @@ fn the_baseline_tells_what_leads_out_of_a_container() {
     let annotations = json!({"container.apparmor.security.beta.kubernetes.io/a": "unconfined"});
     let found = messages(SecurityLevel::Baseline, None, &annotations, &one(&Value::Null));
     assert!(
-        found[0].starts_with("forbidden AppArmor profile (annotation must not set AppArmor profile type to"),
+        found[0].starts_with(
+            "forbidden AppArmor profile (annotation must not set AppArmor profile type to"
+        ),
         "{found:?}"
     );
 }
@@ -89,11 +120,19 @@ fn restricted_demands_what_hardens() {
         r#"seccompProfile (pod or container "a" must set securityContext.seccompProfile.type to "RuntimeDefault" or "Localhost")"#,
     ];
     assert_eq!(messages(SecurityLevel::Restricted, None, &Value::Null, &bare), want);
-    let good = json!({"allowPrivilegeEscalation": false, "capabilities": {"drop": ["ALL"], "add": ["NET_BIND_SERVICE"]},
-        "runAsNonRoot": true, "seccompProfile": {"type": "RuntimeDefault"}});
+    let good = json!({
+        "allowPrivilegeEscalation": false,
+        "capabilities": {"drop": ["ALL"], "add": ["NET_BIND_SERVICE"]},
+        "runAsNonRoot": true,
+        "seccompProfile": {"type": "RuntimeDefault"},
+    });
     assert!(messages(SecurityLevel::Restricted, None, &Value::Null, &one(&good)).is_empty());
     let mut spec = one(&good);
-    spec["volumes"] = json!([{"name": "h", "hostPath": {}}, {"name": "n", "nfs": {}}, {"name": "c", "configMap": {}}]);
+    spec["volumes"] = json!([
+        {"name": "h", "hostPath": {}},
+        {"name": "n", "nfs": {}},
+        {"name": "c", "configMap": {}},
+    ]);
     spec["securityContext"] = json!({"runAsUser": 0, "runAsNonRoot": false});
     let want = [
         r#"restricted volume types (volumes "h", "n" use restricted volume types "hostPath", "nfs")"#,
@@ -113,10 +152,14 @@ fn restricted_demands_what_hardens() {
 fn a_policy_is_that_of_its_version() {
     let sysctl = json!({"securityContext": {"sysctls": [{"name": "net.ipv4.tcp_rmem"}]}});
     let engine = one(&json!({"seLinuxOptions": {"type": "container_engine_t"}}));
-    let unmasked =
-        json!({"hostUsers": false, "containers": [{"name": "a", "securityContext": {"procMount": "Unmasked"}}]});
-    let windows =
-        json!({"os": {"name": "windows"}, "containers": [{"name": "a", "securityContext": {"runAsNonRoot": true}}]});
+    let unmasked = json!({
+        "hostUsers": false,
+        "containers": [{"name": "a", "securityContext": {"procMount": "Unmasked"}}],
+    });
+    let windows = json!({
+        "os": {"name": "windows"},
+        "containers": [{"name": "a", "securityContext": {"runAsNonRoot": true}}],
+    });
     let table = [
         (SecurityLevel::Baseline, 31, &sysctl, 1),
         (SecurityLevel::Baseline, 32, &sysctl, 0),
@@ -135,24 +178,40 @@ fn a_policy_is_that_of_its_version() {
 }
 
 fn cluster(labels: &Value) -> FakeCluster {
-    let pod = json!({"metadata": {"name": "p", "namespace": "a"}, "spec": one(&json!({"privileged": true}))});
-    FakeCluster::default().with("namespaces", &json!({"metadata": {"name": "a", "labels": labels}})).with("pods", &pod)
+    let pod = json!({
+        "metadata": {"name": "p", "namespace": "a"},
+        "spec": one(&json!({"privileged": true})),
+    });
+    FakeCluster::default()
+        .with("namespaces", &json!({"metadata": {"name": "a", "labels": labels}}))
+        .with("pods", &pod)
 }
 
 #[test]
 fn what_is_enforced_is_refused_and_what_is_warned_of_is_told() {
-    let cluster = cluster(
-        &json!({"pod-security.kubernetes.io/enforce": "baseline", "pod-security.kubernetes.io/warn": "restricted",
-        "pod-security.kubernetes.io/warn-version": "v1.20", "pod-security.kubernetes.io/audit": "restricted"}),
-    );
-    let pod = |context: Value| json!({"metadata": {"name": "q", "namespace": "a"}, "spec": one(&context)});
-    let refused = cluster.create(&[&PLUGIN], "pods", &mut pod(json!({"privileged": true}))).expect_err("privileged");
-    let want = "pods \"q\" is forbidden: violates PodSecurity \"baseline:latest\": privileged (container \"a\" must not set securityContext.privileged=true)";
+    let cluster = cluster(&json!({
+        "pod-security.kubernetes.io/enforce": "baseline",
+        "pod-security.kubernetes.io/warn": "restricted",
+        "pod-security.kubernetes.io/warn-version": "v1.20",
+        "pod-security.kubernetes.io/audit": "restricted",
+    }));
+    let pod = |context: Value| {
+        json!({
+            "metadata": {"name": "q", "namespace": "a"},
+            "spec": one(&context),
+        })
+    };
+    let refused = cluster
+        .create(&[&PLUGIN], "pods", &mut pod(json!({"privileged": true})))
+        .expect_err("privileged");
+    let want = "pods \"q\" is forbidden: violates PodSecurity \"baseline:latest\": privileged \
+        (container \"a\" must not set securityContext.privileged=true)";
     assert_eq!((refused.code, refused.message.as_str()), (403, want));
     let response = cluster.create(&[&PLUGIN], "pods", &mut pod(json!({}))).expect("told only");
     assert!(
-        response.warnings[0]
-            .starts_with("would violate PodSecurity \"restricted:v1.20\": allowPrivilegeEscalation != false ("),
+        response.warnings[0].starts_with(
+            "would violate PodSecurity \"restricted:v1.20\": allowPrivilegeEscalation != false ("
+        ),
         "{response:?}"
     );
     assert_eq!(response.audit["pod-security.kubernetes.io/enforce-policy"], "baseline:latest");
@@ -161,8 +220,11 @@ fn what_is_enforced_is_refused_and_what_is_warned_of_is_told() {
             .starts_with("would violate PodSecurity \"restricted:latest\": ")
     );
     let template = json!({"spec": one(&json!({"privileged": true}))});
-    let mut deployment = json!({"metadata": {"name": "d", "namespace": "a"}, "spec": {"template": template}});
-    let response = cluster.create(&[&PLUGIN], "deployments.apps", &mut deployment).expect("templates are only told of");
+    let mut deployment =
+        json!({"metadata": {"name": "d", "namespace": "a"}, "spec": {"template": template}});
+    let response = cluster
+        .create(&[&PLUGIN], "deployments.apps", &mut deployment)
+        .expect("templates are only told of");
     assert_eq!(response.warnings.len(), 1);
     let old = pod(json!({"privileged": true}));
     assert!(
@@ -176,17 +238,24 @@ fn what_is_enforced_is_refused_and_what_is_warned_of_is_told() {
 
 #[test]
 fn labels_are_checked_and_a_stricter_policy_says_whom_it_would_refuse() {
-    let namespace =
-        |level: &str| json!({"metadata": {"name": "a", "labels": {"pod-security.kubernetes.io/enforce": level}}});
+    let namespace = |level: &str| {
+        json!({
+            "metadata": {"name": "a", "labels": {"pod-security.kubernetes.io/enforce": level}}
+        })
+    };
     let cluster = cluster(&json!({}));
-    let refused = cluster.create(&[&PLUGIN], "namespaces", &mut namespace("strict")).expect_err("no level");
-    let want = "Namespace \"a\" is invalid: metadata.labels[pod-security.kubernetes.io/enforce]: Invalid value: \"strict\": must be one of privileged, baseline, restricted";
+    let refused =
+        cluster.create(&[&PLUGIN], "namespaces", &mut namespace("strict")).expect_err("no level");
+    let want = "Namespace \"a\" is invalid: metadata.labels[pod-security.kubernetes.io/enforce]: \
+        Invalid value: \"strict\": must be one of privileged, baseline, restricted";
     assert_eq!((refused.code, refused.message.as_str()), (422, want));
     let old = namespace("privileged");
-    let response =
-        cluster.admit_and_validate(&[&PLUGIN], "namespaces", "", Some(&old), &mut namespace("baseline")).expect("told");
+    let response = cluster
+        .admit_and_validate(&[&PLUGIN], "namespaces", "", Some(&old), &mut namespace("baseline"))
+        .expect("told");
     let want = [
-        "existing pods in namespace \"a\" violate the new PodSecurity enforce level \"baseline:latest\"",
+        "existing pods in namespace \"a\" violate the new PodSecurity enforce level \
+         \"baseline:latest\"",
         "p: privileged",
     ];
     assert_eq!(response.warnings, want);

@@ -65,7 +65,8 @@ pub(super) fn describe_containers(containers: &[&str]) -> String {
     format!("{} {}", plural("container", "containers", containers.len()), quoted(containers))
 }
 
-/// Names the places that set a field, as in `pod and container "a"`. Returns `None` if there are none.
+/// Names the places that set a field, as in `pod and container "a"`. Returns `None` if there are
+/// none.
 pub(super) fn describe_setters(pod: bool, containers: &[&str]) -> Option<String> {
     let pod = pod.then(|| "pod".to_owned());
     let containers = (!containers.is_empty()).then(|| describe_containers(containers));
@@ -74,6 +75,9 @@ pub(super) fn describe_setters(pod: bool, containers: &[&str]) -> Option<String>
 }
 
 /// Returns the strings that are not in `allowed`.
-pub(super) fn disallowed<'a>(texts: impl Iterator<Item = &'a Value>, allowed: &[&str]) -> BTreeSet<&'a str> {
+pub(super) fn disallowed<'a>(
+    texts: impl Iterator<Item = &'a Value>,
+    allowed: &[&str],
+) -> BTreeSet<&'a str> {
     texts.filter_map(Value::as_str).filter(|text| !allowed.contains(text)).collect()
 }

@@ -37,7 +37,10 @@ fn replace_surrogates(mut rest: &[u8], out: &mut Vec<u8>) {
 /// Returns the UTF-16 code unit of a leading `\u1234` escape.
 fn unit(text: &[u8]) -> Option<u32> {
     let digits = std::str::from_utf8(text.strip_prefix(b"\\u")?.get(..4)?).ok()?;
-    digits.bytes().all(|digit| digit.is_ascii_hexdigit()).then(|| u32::from_str_radix(digits, 16).ok())?
+    digits
+        .bytes()
+        .all(|digit| digit.is_ascii_hexdigit())
+        .then(|| u32::from_str_radix(digits, 16).ok())?
 }
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! Describes a JSON syntax error with the message of Go's `encoding/json`. The scanner builds no values and does not
-//! recurse.
+//! Describes a JSON syntax error with the message of Go's `encoding/json`. The scanner builds no
+//! values and does not recurse.
 
 /// An array or object that is not yet closed.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -49,11 +49,17 @@ impl Scanner<'_> {
         loop {
             self.space();
             if next == Expected::After && open.is_empty() {
-                return if self.at == self.bytes.len() { Ok(()) } else { invalid_character("after top-level value") };
+                return if self.at == self.bytes.len() {
+                    Ok(())
+                } else {
+                    invalid_character("after top-level value")
+                };
             }
             let found = *self.bytes.get(self.at).ok_or(SyntaxError::End)?;
             next = match (next, found, open.last()) {
-                (Expected::ValueOrEnd, b']', _) | (Expected::KeyOrEnd, b'}', _) => self.close(&mut open),
+                (Expected::ValueOrEnd, b']', _) | (Expected::KeyOrEnd, b'}', _) => {
+                    self.close(&mut open)
+                }
                 (Expected::Value | Expected::ValueOrEnd, _, _) => self.value(found, &mut open)?,
                 (Expected::Key | Expected::KeyOrEnd, b'"', _) => {
                     self.string()?;
@@ -66,9 +72,8 @@ impl Scanner<'_> {
                 (Expected::Colon, _, _) => return invalid_character("after object key"),
                 (Expected::After, b',', Some(Container::Object)) => self.step(Expected::Key),
                 (Expected::After, b',', Some(Container::List)) => self.step(Expected::Value),
-                (Expected::After, b'}', Some(Container::Object)) | (Expected::After, b']', Some(Container::List)) => {
-                    self.close(&mut open)
-                }
+                (Expected::After, b'}', Some(Container::Object))
+                | (Expected::After, b']', Some(Container::List)) => self.close(&mut open),
                 (Expected::After, _, Some(Container::Object)) => {
                     return invalid_character("after object key:value pair");
                 }
@@ -108,7 +113,11 @@ impl Scanner<'_> {
     }
 
     fn space(&mut self) {
-        while self.bytes.get(self.at).is_some_and(|byte| matches!(byte, b' ' | b'\t' | b'\r' | b'\n')) {
+        while self
+            .bytes
+            .get(self.at)
+            .is_some_and(|byte| matches!(byte, b' ' | b'\t' | b'\r' | b'\n'))
+        {
             self.at += 1;
         }
     }
@@ -116,7 +125,10 @@ impl Scanner<'_> {
     fn literal(&mut self, word: &str) -> Result<(), SyntaxError> {
         for letter in word.bytes() {
             if *self.bytes.get(self.at).ok_or(SyntaxError::End)? != letter {
-                return invalid_character(&format!("in literal {word} (expecting {})", quote_byte(letter)));
+                return invalid_character(&format!(
+                    "in literal {word} (expecting {})",
+                    quote_byte(letter)
+                ));
             }
             self.at += 1;
         }

@@ -1,8 +1,8 @@
-//! Encodes JSON objects, lists and watch events as protobuf, like Kubernetes' generated code (proto2, fields sorted by
-//! number, maps by key). Fields missing from the JSON are not written.
+//! Encodes JSON objects, lists and watch events as protobuf, like Kubernetes' generated code
+//! (proto2, fields sorted by number, maps by key). Fields missing from the JSON are not written.
 //!
-//! A response is `k8s\0` and a `runtime.Unknown`. A watch frame is a length (4 bytes, big endian) and a bare `meta/v1`
-//! WatchEvent, whose object has its own envelope.
+//! A response is `k8s\0` and a `runtime.Unknown`. A watch frame is a length (4 bytes, big endian)
+//! and a bare `meta/v1` WatchEvent, whose object has its own envelope.
 use crate::codec::protobuf::envelope::{MAGIC, of_kind};
 use crate::codec::protobuf::plan::{FieldPlan, FieldType, Plans, plans};
 use crate::codec::protobuf::reverse_writer::ReverseWriter;
@@ -30,7 +30,8 @@ impl Encoder {
         Self::of(of_kind(api_version, kind)?.name)
     }
 
-    /// Returns the encoder of `PartialObjectMetadata`, which writes only the metadata of any object.
+    /// Returns the encoder of `PartialObjectMetadata`, which writes only the metadata of any
+    /// object.
     #[must_use]
     pub fn metadata() -> Self {
         Self { message: Plans::metadata() }
@@ -72,7 +73,11 @@ impl Encoder {
             out.close(2, mark);
         }
         let mark = out.written();
-        message(&mut out, plans().list_meta, &mut read(meta, plans().list_meta).map_err(encoding_error)?);
+        message(
+            &mut out,
+            plans().list_meta,
+            &mut read(meta, plans().list_meta).map_err(encoding_error)?,
+        );
         out.close(1, mark);
         out.close(2, start);
         envelope(&mut out, api_version, kind);
@@ -149,7 +154,9 @@ fn write_value(out: &mut ReverseWriter, number: u32, kind: FieldType, node: &mut
     let mark = out.written();
     match (kind, node) {
         (FieldType::Bool, FieldValue::Bool(flag)) => return out.number(number, u64::from(*flag)),
-        (FieldType::Int, FieldValue::Int(value)) => return out.number(number, value.cast_unsigned()),
+        (FieldType::Int, FieldValue::Int(value)) => {
+            return out.number(number, value.cast_unsigned());
+        }
         (FieldType::Double, FieldValue::Double(value)) => return out.double(number, *value),
         (FieldType::Text, FieldValue::Text(text)) => return out.text(number, text.as_bytes()),
         (FieldType::Bytes, FieldValue::Text(text)) => {
@@ -173,7 +180,10 @@ fn write_value(out: &mut ReverseWriter, number: u32, kind: FieldType, node: &mut
         }
         (FieldType::SchemaOrStrings, FieldValue::List(items)) => texts(out, 2, items),
         (FieldType::SchemaOrArray, FieldValue::List(items)) => {
-            items.iter_mut().rev().for_each(|item| write_value(out, 2, FieldType::Message(plans().schema), item));
+            items
+                .iter_mut()
+                .rev()
+                .for_each(|item| write_value(out, 2, FieldType::Message(plans().schema), item));
         }
         _ => return,
     }

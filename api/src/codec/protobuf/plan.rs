@@ -1,4 +1,5 @@
-//! Lookup tables for the protobuf encoder, built once from `schema::structure`: messages by number, fields by name.
+//! Lookup tables for the protobuf encoder, built once from `schema::structure`: messages by number,
+//! fields by name.
 use crate::codec::protobuf::envelope::{SCHEMA, is_marker};
 use crate::schema::structure::{Field, Message, Shape, Type, messages};
 use std::collections::BTreeMap;
@@ -26,7 +27,8 @@ pub(super) struct Plans {
 pub(super) struct MessagePlan {
     /// Sorted by field number.
     pub(super) steps: Vec<FieldPlan>,
-    /// Sorted by name. Each path has an index into `steps`, then one more index per inlined message.
+    /// Sorted by name. Each path has an index into `steps`, then one more index per inlined
+    /// message.
     by_name: Vec<(&'static str, Box<[u16]>)>,
 }
 
@@ -78,8 +80,13 @@ impl Plans {
         let by_message: BTreeMap<&'static str, u16> =
             messages().zip(METADATA + 1..).map(|(m, at)| (m.name, at)).collect();
         let number = |name: &str| by_message.get(name).copied().unwrap_or(EMPTY);
-        let meta = FieldPlan { number: 1, shape: Shape::One, kind: FieldType::Message(number(OBJECT_META)) };
-        let metadata = MessagePlan { steps: vec![meta], by_name: vec![("metadata", Box::new([0]))] };
+        let meta = FieldPlan {
+            number: 1,
+            shape: Shape::One,
+            kind: FieldType::Message(number(OBJECT_META)),
+        };
+        let metadata =
+            MessagePlan { steps: vec![meta], by_name: vec![("metadata", Box::new([0]))] };
         let mut plans = vec![MessagePlan::default(), metadata];
         plans.extend(messages().map(|message| plan(message, &number)));
         Self { list_meta: number(LIST_META), schema: number(SCHEMA), plans, by_message }
@@ -97,7 +104,11 @@ impl MessagePlan {
 fn plan(message: &Message, number: &impl Fn(&str) -> u16) -> MessagePlan {
     let mut fields: Vec<&Field> = message.fields.iter().collect();
     fields.sort_by_key(|field| field.number);
-    let step = |field: &&Field| FieldPlan { number: field.number, shape: field.shape, kind: kind(field, number) };
+    let step = |field: &&Field| FieldPlan {
+        number: field.number,
+        shape: field.shape,
+        kind: kind(field, number),
+    };
     let mut by_name = index_paths(&fields);
     by_name.sort();
     MessagePlan { steps: fields.iter().map(step).collect(), by_name }
@@ -111,7 +122,9 @@ fn index_paths(fields: &[&Field]) -> Vec<(&'static str, Box<[u16]>)> {
                 let mut inner: Vec<&Field> = inlined.fields.iter().collect();
                 inner.sort_by_key(|field| field.number);
                 let below = index_paths(&inner).into_iter();
-                found.extend(below.map(|(name, path)| (name, [&[at], &*path].concat().into_boxed_slice())));
+                found.extend(
+                    below.map(|(name, path)| (name, [&[at], &*path].concat().into_boxed_slice())),
+                );
             }
             _ => found.push((field.name, Box::new([at]))),
         }

@@ -1,4 +1,5 @@
-//! Writes protobuf from back to front, so that a field's length is known when its header is written.
+//! Writes protobuf from back to front, so that a field's length is known when its header is
+//! written.
 
 /// The output is `bytes[at..]`.
 pub(crate) struct ReverseWriter {
@@ -72,7 +73,8 @@ impl ReverseWriter {
         self.head(field, text.len());
     }
 
-    /// Writes the header of a field that holds all bytes since `mark`, an earlier result of `written()`.
+    /// Writes the header of a field that holds all bytes since `mark`, an earlier result of
+    /// `written()`.
     pub(crate) fn close(&mut self, field: u32, mark: usize) {
         self.head(field, self.written() - mark);
     }

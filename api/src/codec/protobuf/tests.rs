@@ -33,7 +33,11 @@ fn envelope(api_version: &str, kind: &str, raw: &[u8]) -> Vec<u8> {
 fn meta(name: &str) -> Vec<u8> {
     // As generated code writes it: every scalar, an empty creationTimestamp.
     let label = bytes(11, &[text(1, "app"), text(2, "x")].concat());
-    bytes(1, &[text(1, name), text(2, ""), text(3, "d"), text(5, ""), int(7, 0), bytes(8, b""), label].concat())
+    bytes(
+        1,
+        &[text(1, name), text(2, ""), text(3, "d"), text(5, ""), int(7, 0), bytes(8, b""), label]
+            .concat(),
+    )
 }
 
 #[test]
@@ -41,7 +45,14 @@ fn a_pod_as_client_go_writes_it() {
     let probe = bytes(
         11,
         &[
-            bytes(1, &bytes(2, &[text(1, "/"), bytes(2, &[int(1, 0), int(2, 80), text(3, "")].concat())].concat())),
+            bytes(
+                1,
+                &bytes(
+                    2,
+                    &[text(1, "/"), bytes(2, &[int(1, 0), int(2, 80), text(3, "")].concat())]
+                        .concat(),
+                ),
+            ),
             int(2, 0),
             int(4, 5),
         ]
@@ -52,18 +63,35 @@ fn a_pod_as_client_go_writes_it() {
     let volume = bytes(1, &[text(1, "v"), bytes(2, &bytes(2, &[text(1, "")].concat()))].concat());
     let spec = bytes(
         2,
-        &[volume, container, int(4, 0), int(11, 0), int(21, 0), bytes(22, &[text(1, "k"), int(5, -1)].concat())]
-            .concat(),
+        &[
+            volume,
+            container,
+            int(4, 0),
+            int(11, 0),
+            int(21, 0),
+            bytes(22, &[text(1, "k"), int(5, -1)].concat()),
+        ]
+        .concat(),
     );
-    let pod = parse(&envelope("v1", "Pod", &[meta("p"), spec, bytes(3, b"")].concat())).expect("a pod");
+    let pod =
+        parse(&envelope("v1", "Pod", &[meta("p"), spec, bytes(3, b"")].concat())).expect("a pod");
     assert_eq!(
         pod,
-        json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p", "namespace": "d", "labels": {"app": "x"}},
-            "spec": {"containers": [{"name": "c", "image": "i", "resources": {"limits": {"cpu": "500m"}},
-                    "readinessProbe": {"httpGet": {"path": "/", "port": 80}, "periodSeconds": 5}}],
-                "volumes": [{"name": "v", "emptyDir": {}}], "terminationGracePeriodSeconds": 0, "automountServiceAccountToken": false,
-                "tolerations": [{"key": "k", "tolerationSeconds": -1}]},
-            "status": {}})
+        json!({
+            "apiVersion": "v1", "kind": "Pod",
+            "metadata": {"name": "p", "namespace": "d", "labels": {"app": "x"}},
+            "spec": {
+                "containers": [{
+                    "name": "c", "image": "i",
+                    "resources": {"limits": {"cpu": "500m"}},
+                    "readinessProbe": {"httpGet": {"path": "/", "port": 80}, "periodSeconds": 5},
+                }],
+                "volumes": [{"name": "v", "emptyDir": {}}],
+                "terminationGracePeriodSeconds": 0, "automountServiceAccountToken": false,
+                "tolerations": [{"key": "k", "tolerationSeconds": -1}],
+            },
+            "status": {},
+        })
     );
 }
 
@@ -74,11 +102,16 @@ fn special_scalars() {
     assert_eq!(secret["data"], json!({"k": "AP8="}));
     let time = bytes(4, &[int(1, 1_000_000_000), int(2, 123_456_789)].concat());
     let spec = bytes(2, &[text(1, "holder"), int(2, 15), time].concat());
-    let lease = parse(&envelope("coordination.k8s.io/v1", "Lease", &[meta("l"), spec].concat())).expect("a lease");
+    let lease = parse(&envelope("coordination.k8s.io/v1", "Lease", &[meta("l"), spec].concat()))
+        .expect("a lease");
     assert_eq!(lease["spec"]["renewTime"], "2001-09-09T01:46:40.123456Z");
     let options =
-        parse(&envelope("v1", "DeleteOptions", &[int(1, 0), text(4, "Background")].concat())).expect("options");
-    assert_eq!((&options["gracePeriodSeconds"], &options["propagationPolicy"]), (&json!(0), &json!("Background")));
+        parse(&envelope("v1", "DeleteOptions", &[int(1, 0), text(4, "Background")].concat()))
+            .expect("options");
+    assert_eq!(
+        (&options["gracePeriodSeconds"], &options["propagationPolicy"]),
+        (&json!(0), &json!("Background"))
+    );
     let port = bytes(
         1,
         &[
@@ -90,11 +123,17 @@ fn special_scalars() {
         ]
         .concat(),
     );
-    let service = parse(&envelope("v1", "Service", &[meta("s"), bytes(2, &port)].concat())).expect("a service");
-    assert_eq!(service["spec"]["ports"], json!([{"protocol": "TCP", "port": 80, "targetPort": "http"}]));
-    let extra = bytes(5, &[text(1, "k"), bytes(2, &[text(1, "a"), text(1, "b")].concat())].concat());
+    let service = parse(&envelope("v1", "Service", &[meta("s"), bytes(2, &port)].concat()))
+        .expect("a service");
+    assert_eq!(
+        service["spec"]["ports"],
+        json!([{"protocol": "TCP", "port": 80, "targetPort": "http"}])
+    );
+    let extra =
+        bytes(5, &[text(1, "k"), bytes(2, &[text(1, "a"), text(1, "b")].concat())].concat());
     let review =
-        parse(&envelope("authorization.k8s.io/v1", "SubjectAccessReview", &bytes(2, &extra))).expect("a review");
+        parse(&envelope("authorization.k8s.io/v1", "SubjectAccessReview", &bytes(2, &extra)))
+            .expect("a review");
     assert_eq!(review["spec"]["extra"], json!({"k": ["a", "b"]}));
 }
 

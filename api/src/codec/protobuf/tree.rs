@@ -1,5 +1,6 @@
-//! Parses JSON into the tree that the protobuf encoder writes. Strings are borrowed where possible. Unknown fields and
-//! values of the wrong type are dropped, because stored objects were already validated.
+//! Parses JSON into the tree that the protobuf encoder writes. Strings are borrowed where possible.
+//! Unknown fields and values of the wrong type are dropped, because stored objects were already
+//! validated.
 use crate::codec::protobuf::plan::{FieldType, Plans, plans};
 use crate::schema::structure::Shape;
 use serde::Deserialize as _;
@@ -48,12 +49,20 @@ impl FieldSeed {
     fn text<'a>(self, text: Cow<'a, str>) -> Option<FieldValue<'a>> {
         let is = matches!(
             self.kind,
-            FieldType::Text | FieldType::Bytes | FieldType::Quantity | FieldType::IntOrString | FieldType::Time
+            FieldType::Text
+                | FieldType::Bytes
+                | FieldType::Quantity
+                | FieldType::IntOrString
+                | FieldType::Time
         );
         (is && self.shape == Shape::One).then_some(FieldValue::Text(text))
     }
 
-    fn members<'de, A: MapAccess<'de>>(self, message: u16, mut map: A) -> Result<MessageFields<'de>, A::Error> {
+    fn members<'de, A: MapAccess<'de>>(
+        self,
+        message: u16,
+        mut map: A,
+    ) -> Result<MessageFields<'de>, A::Error> {
         let plan = self.plans.get(message);
         let mut members = MessageFields::with_capacity(map.size_hint().unwrap_or(8));
         while let Some(FieldName(name)) = map.next_key()? {
@@ -100,7 +109,8 @@ impl<'de> DeserializeSeed<'de> for FieldSeed {
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Self::Value, D::Error> {
         if self.kind == FieldType::Any && self.shape == Shape::One {
-            return <&RawValue>::deserialize(deserializer).map(|raw| Some(FieldValue::Raw(raw.get())));
+            return <&RawValue>::deserialize(deserializer)
+                .map(|raw| Some(FieldValue::Raw(raw.get())));
         }
         deserializer.deserialize_any(self)
     }
@@ -118,7 +128,8 @@ impl<'de> Visitor<'de> for FieldSeed {
     }
 
     fn visit_bool<E: Error>(self, flag: bool) -> Result<Self::Value, E> {
-        let is = matches!(self.kind, FieldType::Bool | FieldType::SchemaOrBool) && self.shape == Shape::One;
+        let is = matches!(self.kind, FieldType::Bool | FieldType::SchemaOrBool)
+            && self.shape == Shape::One;
         Ok(is.then_some(FieldValue::Bool(flag)))
     }
 
@@ -140,7 +151,8 @@ impl<'de> Visitor<'de> for FieldSeed {
     }
 
     fn visit_f64<E: Error>(self, number: f64) -> Result<Self::Value, E> {
-        Ok((self.kind == FieldType::Double && self.shape == Shape::One).then_some(FieldValue::Double(number)))
+        Ok((self.kind == FieldType::Double && self.shape == Shape::One)
+            .then_some(FieldValue::Double(number)))
     }
 
     fn visit_borrowed_str<E: Error>(self, text: &'de str) -> Result<Self::Value, E> {
@@ -158,8 +170,12 @@ impl<'de> Visitor<'de> for FieldSeed {
     fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<Self::Value, A::Error> {
         let item = match (self.shape, self.kind) {
             (Shape::List, kind) => self.of(kind),
-            (Shape::One, FieldType::SchemaOrArray) => self.of(FieldType::Message(self.plans.schema)),
-            (Shape::One, FieldType::Strings | FieldType::SchemaOrStrings) => self.of(FieldType::Text),
+            (Shape::One, FieldType::SchemaOrArray) => {
+                self.of(FieldType::Message(self.plans.schema))
+            }
+            (Shape::One, FieldType::Strings | FieldType::SchemaOrStrings) => {
+                self.of(FieldType::Text)
+            }
             _ => {
                 while seq.next_element::<IgnoredAny>()?.is_some() {}
                 return Ok(None);
@@ -183,10 +199,13 @@ impl<'de> Visitor<'de> for FieldSeed {
                 }
                 Ok(Some(FieldValue::Map(entries)))
             }
-            (Shape::One, FieldType::Message(message)) => Ok(Some(FieldValue::Message(self.members(message, map)?))),
-            (Shape::One, FieldType::SchemaOrArray | FieldType::SchemaOrBool | FieldType::SchemaOrStrings) => {
-                Ok(Some(FieldValue::Message(self.members(self.plans.schema, map)?)))
+            (Shape::One, FieldType::Message(message)) => {
+                Ok(Some(FieldValue::Message(self.members(message, map)?)))
             }
+            (
+                Shape::One,
+                FieldType::SchemaOrArray | FieldType::SchemaOrBool | FieldType::SchemaOrStrings,
+            ) => Ok(Some(FieldValue::Message(self.members(self.plans.schema, map)?))),
             _ => {
                 while map.next_entry::<IgnoredAny, IgnoredAny>()?.is_some() {}
                 Ok(None)

@@ -74,7 +74,8 @@ pub(super) fn varints(mut bytes: &[u8]) -> impl Iterator<Item = Result<u64, Deco
 
 fn item<'a>(bytes: &mut &'a [u8]) -> Result<WireField<'a>, DecodeError> {
     let tag = varint(bytes)?;
-    let number = u32::try_from(tag >> 3).ok().filter(|number| *number > 0).ok_or(DecodeError::Tag)?;
+    let number =
+        u32::try_from(tag >> 3).ok().filter(|number| *number > 0).ok_or(DecodeError::Tag)?;
     let payload = match tag & 7 {
         0 => Payload::Number(varint(bytes)?),
         1 => Payload::Fixed(fixed(take(bytes, 8)?)),

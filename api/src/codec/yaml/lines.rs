@@ -1,5 +1,5 @@
-//! Finds the line numbers of duplicate keys in YAML. The result is exact for block style. For flow style it is the last
-//! line that contains the key.
+//! Finds the line numbers of duplicate keys in YAML. The result is exact for block style. For flow
+//! style it is the last line that contains the key.
 
 /// Returns the line (from 1) and the key of each path in `duplicates`.
 #[must_use]
@@ -18,7 +18,10 @@ pub fn duplicate_lines(document: &[u8], duplicates: &[String]) -> Vec<(usize, St
 
 fn last_line_with(text: &str, name: &str) -> usize {
     let lines = text.lines().enumerate();
-    lines.filter(|(_, line)| line.contains(name) && line.contains(':')).last().map_or(1, |(at, _)| at + 1)
+    lines
+        .filter(|(_, line)| line.contains(name) && line.contains(':'))
+        .last()
+        .map_or(1, |(at, _)| at + 1)
 }
 
 /// Returns the line and name of each repeated key in a block mapping.
@@ -53,7 +56,8 @@ fn block_duplicates(text: &str) -> Vec<(usize, String)> {
 fn key(text: &str) -> Option<String> {
     let (name, after) = text.split_once(':')?;
     let name = name.trim().trim_matches(['"', '\'']);
-    ((after.is_empty() || after.starts_with(' ')) && !name.starts_with(['{', '['])).then(|| name.to_owned())
+    ((after.is_empty() || after.starts_with(' ')) && !name.starts_with(['{', '[']))
+        .then(|| name.to_owned())
 }
 
 #[cfg(test)]
@@ -62,8 +66,10 @@ mod tests {
 
     #[test]
     fn the_second_is_named_by_its_line() {
-        let text = "\napiVersion: v1\nspec:\n  foo: a\n  ports:\n  - name: x\n    port: 1\n  - name: y\n    name: z\n  foo: b\n";
-        let messages = duplicate_lines(text.as_bytes(), &["spec.ports[1].name".into(), "spec.foo".into()]);
+        let text = "\napiVersion: v1\nspec:\n  foo: a\n  ports:\n  - name: x\n    port: 1\n  - \
+            name: y\n    name: z\n  foo: b\n";
+        let messages =
+            duplicate_lines(text.as_bytes(), &["spec.ports[1].name".into(), "spec.foo".into()]);
         assert_eq!(messages, [(9, "name".to_owned()), (10, "foo".to_owned())]);
         assert_eq!(duplicate_lines(b"{\"a\": 1,\n\"a\": 2}", &["a".into()]), [(2, "a".to_owned())]);
     }

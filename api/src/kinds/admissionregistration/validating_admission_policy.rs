@@ -4,7 +4,9 @@ use crate::kinds::admissionregistration::webhook_configuration::{
 };
 use crate::kinds::field_setters::{is_missing, items_mut, object_mut, set};
 use crate::kinds::strategy::{Strategy, SubresourceStrategy};
-use crate::validation::checks::{child_path, invalid_each, items, one_of, optional_one_of, require_text, text, texts};
+use crate::validation::checks::{
+    child_path, invalid_each, items, one_of, optional_one_of, require_text, text, texts,
+};
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
 use serde_json::{Value, json};
@@ -65,7 +67,11 @@ fn validate(value: &Value, errors: &mut FieldErrors) {
         if name.trim().is_empty() {
             errors.required(child_path(&path, "name"), "name is not specified");
         } else if !is_cel_identifier(name) {
-            errors.invalid_text(child_path(&path, "name"), name, "name is not a valid CEL identifier");
+            errors.invalid_text(
+                child_path(&path, "name"),
+                name,
+                "name is not a valid CEL identifier",
+            );
         }
         if text(variable, "expression").trim().is_empty() {
             errors.required(child_path(&path, "expression"), "expression is not specified");
@@ -74,7 +80,10 @@ fn validate(value: &Value, errors: &mut FieldErrors) {
     let (checks, notes) = (items(spec, "validations"), items(spec, "auditAnnotations"));
     if checks.is_empty() && notes.is_empty() {
         for member in ["validations", "auditAnnotations"] {
-            errors.required(child_path(path, member), "validations or auditAnnotations must contain at least one item");
+            errors.required(
+                child_path(path, member),
+                "validations or auditAnnotations must contain at least one item",
+            );
         }
         return;
     }
@@ -96,12 +105,24 @@ fn validate_validation(check: &Value, path: &str, errors: &mut FieldErrors) {
     }
     let (message, made) = (text(check, "message"), text(check, "messageExpression"));
     if !made.is_empty() && made.trim().is_empty() {
-        errors.invalid_text(child_path(path, "messageExpression"), made, "must be non-empty if specified");
+        errors.invalid_text(
+            child_path(path, "messageExpression"),
+            made,
+            "must be non-empty if specified",
+        );
     }
     if !message.is_empty() && message.trim().is_empty() {
-        errors.invalid_text(child_path(path, "message"), message, "message must be non-empty if specified");
+        errors.invalid_text(
+            child_path(path, "message"),
+            message,
+            "message must be non-empty if specified",
+        );
     } else if message.trim().contains(['\n', '\r']) {
-        errors.invalid_text(child_path(path, "message"), message, "message must not contain line breaks");
+        errors.invalid_text(
+            child_path(path, "message"),
+            message,
+            "message must not contain line breaks",
+        );
     }
     let reasons = ["Forbidden", "Invalid", "RequestEntityTooLarge", "Unauthorized"];
     optional_one_of(check, "reason", path, &reasons, errors);
@@ -119,7 +140,8 @@ fn validate_audit_annotations(value: &Value, errors: &mut FieldErrors) {
         let whole = format!("{}/{key}", text(&value["metadata"], "name"));
         invalid_each(&child_path(&path, "key"), &whole, names::qualified(&whole), errors);
         if text(note, "valueExpression").trim().is_empty() {
-            errors.required(child_path(&path, "valueExpression"), "valueExpression is not specified");
+            errors
+                .required(child_path(&path, "valueExpression"), "valueExpression is not specified");
         }
         if !seen.insert(key) {
             errors.duplicate(child_path(&path, "key"), &note["key"]);
@@ -138,7 +160,11 @@ fn validate_param_kind(kind: &Value, errors: &mut FieldErrors) {
             invalid_each(&field, group, names::subdomain(group), errors);
             invalid_each(&field, version, names::label_1035(version), errors);
         }
-        _ => errors.invalid_text(field, version, &format!("unexpected GroupVersion string: {version}")),
+        _ => errors.invalid_text(
+            field,
+            version,
+            &format!("unexpected GroupVersion string: {version}"),
+        ),
     }
     let name = require_text(kind, "kind", path, errors);
     if !name.is_empty() {

@@ -4,7 +4,9 @@ use crate::kinds::admissionregistration::validating_admission_policy::{
 };
 use crate::kinds::field_setters::{is_missing, object_mut, set};
 use crate::kinds::strategy::Strategy;
-use crate::validation::checks::{child_path, invalid_each, one_of, require_name, require_text, text, texts};
+use crate::validation::checks::{
+    child_path, invalid_each, one_of, require_name, require_text, text, texts,
+};
 use crate::validation::errors::FieldErrors;
 use crate::validation::{labels, names};
 use serde_json::{Value, json};
@@ -45,7 +47,8 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
         }
     }
     if seen.contains("Deny") && seen.contains("Warn") {
-        let detail = "must not contain both Deny and Warn (repeating the same validation failure information in the API \
+        let detail = "must not contain both Deny and Warn (repeating the same validation failure \
+            information in the API \
                    response and headers serves no purpose)";
         errors.invalid(field, &spec["validationActions"], detail);
     }

@@ -1,4 +1,5 @@
-//! MutatingWebhookConfiguration and ValidatingWebhookConfiguration: the admission webhooks of a cluster.
+//! MutatingWebhookConfiguration and ValidatingWebhookConfiguration: the admission webhooks of a
+//! cluster.
 use crate::kinds::field_setters::{items_mut, object_mut, set};
 use crate::kinds::strategy::Strategy;
 use crate::table::cells;
@@ -28,7 +29,9 @@ pub const VALIDATING_STRATEGY: Strategy = Strategy {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::integer("Webhooks", "The number of webhooks.", |object| cells::count(&object["webhooks"])),
+    Column::integer("Webhooks", "The number of webhooks.", |object| {
+        cells::count(&object["webhooks"])
+    }),
     Column::AGE,
 ];
 
@@ -81,8 +84,10 @@ fn validate_webhook(hook: &Value, mutating: bool, path: &str, errors: &mut Field
     optional_one_of(hook, "failurePolicy", path, &FAILURE_POLICIES, errors);
     optional_one_of(hook, "matchPolicy", path, &MATCH_POLICIES, errors);
     match text(hook, "sideEffects") {
-        "" => errors
-            .required(child_path(path, "sideEffects"), &format!("must specify one of {}", SIDE_EFFECTS.join(", "))),
+        "" => errors.required(
+            child_path(path, "sideEffects"),
+            &format!("must specify one of {}", SIDE_EFFECTS.join(", ")),
+        ),
         effects => one_of(&child_path(path, "sideEffects"), effects, &SIDE_EFFECTS, errors),
     }
     let seconds = &hook["timeoutSeconds"];
@@ -99,7 +104,10 @@ fn validate_webhook(hook: &Value, mutating: bool, path: &str, errors: &mut Field
 }
 
 pub(crate) fn validate_selectors(value: &Value, path: &str, errors: &mut FieldErrors) {
-    for member in ["namespaceSelector", "objectSelector"].into_iter().filter(|member| value[*member].is_object()) {
+    for member in ["namespaceSelector", "objectSelector"]
+        .into_iter()
+        .filter(|member| value[*member].is_object())
+    {
         labels::validate_selector(&value[member], &child_path(path, member), errors);
     }
 }
@@ -114,7 +122,11 @@ fn validate_fully_qualified_name(name: &str, path: &str, errors: &mut FieldError
     if !details.is_empty() {
         invalid_each(path, name, details, errors);
     } else if name.split('.').count() < 3 {
-        errors.invalid_text(path, name, "should be a domain with at least three segments separated by dots");
+        errors.invalid_text(
+            path,
+            name,
+            "should be a domain with at least three segments separated by dots",
+        );
     }
 }
 
@@ -139,7 +151,8 @@ fn validate_url(url: &str, path: &str, errors: &mut FieldErrors) {
     if scheme != "https" {
         errors.invalid_text(path, scheme, &format!("'https' is the only allowed URL scheme{FORM}"));
     }
-    let (rest, fragment) = rest.split_once('#').map_or((rest, ""), |(rest, fragment)| (rest, fragment));
+    let (rest, fragment) =
+        rest.split_once('#').map_or((rest, ""), |(rest, fragment)| (rest, fragment));
     let (rest, query) = rest.split_once('?').map_or((rest, ""), |(rest, query)| (rest, query));
     let host = rest.split('/').next().unwrap_or_default();
     let (user, host) = host.rsplit_once('@').map_or(("", host), |(user, host)| (user, host));
@@ -147,13 +160,25 @@ fn validate_url(url: &str, path: &str, errors: &mut FieldErrors) {
         errors.invalid_text(path, host, &format!("host must be specified{FORM}"));
     }
     if !user.is_empty() {
-        errors.invalid_text(path, user, &format!("user information is not permitted in the URL{FORM}"));
+        errors.invalid_text(
+            path,
+            user,
+            &format!("user information is not permitted in the URL{FORM}"),
+        );
     }
     if !fragment.is_empty() {
-        errors.invalid_text(path, fragment, &format!("fragments are not permitted in the URL{FORM}"));
+        errors.invalid_text(
+            path,
+            fragment,
+            &format!("fragments are not permitted in the URL{FORM}"),
+        );
     }
     if !query.is_empty() {
-        errors.invalid_text(path, query, &format!("query parameters are not permitted in the URL{FORM}"));
+        errors.invalid_text(
+            path,
+            query,
+            &format!("query parameters are not permitted in the URL{FORM}"),
+        );
     }
 }
 
@@ -183,7 +208,11 @@ fn validate_service(service: &Value, path: &str, errors: &mut FieldErrors) {
     let steps = entry[1..].strip_suffix('/').unwrap_or(&entry[1..]);
     for (index, step) in steps.split('/').enumerate() {
         if step.is_empty() {
-            errors.invalid_text(field.as_str(), entry, &format!("segment[{index}] may not be empty"));
+            errors.invalid_text(
+                field.as_str(),
+                entry,
+                &format!("segment[{index}] may not be empty"),
+            );
             continue;
         }
         for detail in names::subdomain(step) {
@@ -270,7 +299,11 @@ fn validate_resources(rule: &Value, path: &str, errors: &mut FieldErrors) {
             errors.invalid_text(field.as_str(), both, &detail);
         }
         if every.contains(part) {
-            errors.invalid_text(field, both, &format!("if '*/{part}' is present, must not specify {both}"));
+            errors.invalid_text(
+                field,
+                both,
+                &format!("if '*/{part}' is present, must not specify {both}"),
+            );
         }
         if part == "*" {
             whole.insert(resource);
@@ -280,7 +313,11 @@ fn validate_resources(rule: &Value, path: &str, errors: &mut FieldErrors) {
         }
     }
     if resources.len() > 1 && resources.contains(&"*/*") {
-        errors.invalid(path, &rule["resources"], "if '*/*' is present, must not specify other resources");
+        errors.invalid(
+            path,
+            &rule["resources"],
+            "if '*/*' is present, must not specify other resources",
+        );
     }
     if resources.contains(&"*") && plain {
         let detail = "if '*' is present, must not specify other resources without subresources";

@@ -1,4 +1,5 @@
-//! CustomResourceDefinition: adds a kind to the API. The kinds that it defines are built in `kinds/custom.rs`.
+//! CustomResourceDefinition: adds a kind to the API. The kinds that it defines are built in
+//! `kinds/custom.rs`.
 mod approval;
 mod conversion;
 pub mod names;
@@ -26,7 +27,8 @@ pub const STRATEGY: Strategy = Strategy {
     ..Strategy::NONE
 };
 
-/// Keeps a deleted definition until all its objects are deleted. The CustomResourceDefinition controller removes it.
+/// Keeps a deleted definition until all its objects are deleted. The CustomResourceDefinition
+/// controller removes it.
 pub const FINALIZER: &str = "customresourcecleanup.apiextensions.k8s.io";
 
 fn default(spec: &mut Value) {
@@ -39,7 +41,8 @@ fn default(spec: &mut Value) {
     }
 }
 
-/// Accepts the names and sets the Established condition in the same write, so the kind is served as soon as the write is applied.
+/// Accepts the names and sets the Established condition in the same write, so the kind is served as
+/// soon as the write is applied.
 fn establish(request: &AdmissionRequest<'_>, definition: &mut Value) -> Result<(), Status> {
     add_finalizer(definition);
     copy_field(request.old.unwrap_or(&Value::Null), definition, "status");
@@ -64,7 +67,8 @@ fn add_finalizer(value: &mut Value) {
 }
 
 fn warnings(definition: &Value) -> Vec<String> {
-    let warning = "x-kubernetes-validations: CEL rules are stored, but not evaluated by this server yet";
+    let warning =
+        "x-kubernetes-validations: CEL rules are stored, but not evaluated by this server yet";
     has_cel_rules(&definition["spec"]).then(|| warning.to_owned()).into_iter().collect()
 }
 
@@ -72,7 +76,8 @@ fn warnings(definition: &Value) -> Vec<String> {
 fn has_cel_rules(value: &Value) -> bool {
     match value {
         Value::Object(fields) => fields.iter().any(|(name, value)| {
-            name == "x-kubernetes-validations" && value.as_array().is_some_and(|rules| !rules.is_empty())
+            name == "x-kubernetes-validations"
+                && value.as_array().is_some_and(|rules| !rules.is_empty())
                 || has_cel_rules(value)
         }),
         Value::Array(items) => items.iter().any(has_cel_rules),

@@ -4,7 +4,9 @@ use crate::kinds::field_setters::{object_mut, set};
 use crate::kinds::strategy::{Strategy, SubresourceStrategy};
 use crate::table::cells;
 use crate::table::column::Column;
-use crate::validation::checks::{child_path, invalid_each, number, require_text, text, validate_port_number};
+use crate::validation::checks::{
+    child_path, invalid_each, number, require_text, text, validate_port_number,
+};
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
 use serde_json::{Value, json};
@@ -44,7 +46,8 @@ fn validate(value: &Value, errors: &mut FieldErrors) {
         errors.invalid_text("metadata.name", name, &detail);
     }
     if group.is_empty() && version != "v1" {
-        errors.required("spec.group", "only v1 may have an empty group and it better be legacy kube");
+        errors
+            .required("spec.group", "only v1 may have an empty group and it better be legacy kube");
     }
     if !group.is_empty() {
         invalid_each("spec.group", group, names::subdomain(group), errors);
@@ -61,7 +64,11 @@ fn validate(value: &Value, errors: &mut FieldErrors) {
     let service = &spec["service"];
     if !service.is_object() {
         if !bundle.is_empty() {
-            errors.invalid_text("spec.caBundle", bundle, "local APIServices may not have a caBundle");
+            errors.invalid_text(
+                "spec.caBundle",
+                bundle,
+                "local APIServices may not have a caBundle",
+            );
         }
         if spec["insecureSkipTLSVerify"] == true {
             let detail = "local APIServices may not have insecureSkipTLSVerify";
@@ -75,7 +82,11 @@ fn validate(value: &Value, errors: &mut FieldErrors) {
         validate_port_number(&service["port"], "spec.service.port", errors);
     }
     if spec["insecureSkipTLSVerify"] == true && !bundle.is_empty() {
-        errors.invalid("spec.insecureSkipTLSVerify", &true.into(), "may not be true if caBundle is present");
+        errors.invalid(
+            "spec.insecureSkipTLSVerify",
+            &true.into(),
+            "may not be true if caBundle is present",
+        );
     }
 }
 

@@ -29,10 +29,15 @@ fn validate_create(value: &Value, errors: &mut FieldErrors) {
 }
 
 fn controller_cell(value: &Value) -> String {
-    let owner = cells::list(&value["metadata"]["ownerReferences"]).iter().find(|owner| owner["controller"] == true);
+    let owner = cells::list(&value["metadata"]["ownerReferences"])
+        .iter()
+        .find(|owner| owner["controller"] == true);
     let Some(owner) = owner else { return "<none>".into() };
     let kind = cells::scalar(&owner["kind"]).unwrap_or_default().to_lowercase();
-    let group = owner["apiVersion"].as_str().and_then(|version| version.split_once('/')).map_or("", |(group, _)| group);
+    let group = owner["apiVersion"]
+        .as_str()
+        .and_then(|version| version.split_once('/'))
+        .map_or("", |(group, _)| group);
     let name = cells::scalar(&owner["name"]).unwrap_or_default();
     if group.is_empty() { format!("{kind}/{name}") } else { format!("{kind}.{group}/{name}") }
 }

@@ -17,9 +17,13 @@ pub const STRATEGY: Strategy = Strategy {
     default: |_, object| default(object_mut(object, "spec")),
     default_status: |_| default_status(),
     validate: |_, object, errors| validate(&object["spec"], errors),
-    validate_update: |_, old, new, errors| workload::validate_selector_unchanged(&old["spec"], &new["spec"], errors),
+    validate_update: |_, old, new, errors| {
+        workload::validate_selector_unchanged(&old["spec"], &new["spec"], errors)
+    },
     subresources: &[SubresourceStrategy {
-        validate_update: |_, old, new, errors| validate_status(&old["status"], &new["status"], errors),
+        validate_update: |_, old, new, errors| {
+            validate_status(&old["status"], &new["status"], errors)
+        },
         reset_fields: |old, new| template_generation::reset(Some(old), new),
         ..SubresourceStrategy::STATUS
     }],
@@ -39,13 +43,17 @@ const COLUMNS: &[Column] = &[
     Column::integer("Current", "The current number of pods.", |object| {
         number(&object["status"], "currentNumberScheduled")
     }),
-    Column::integer("Ready", "The number of ready pods.", |object| number(&object["status"], "numberReady")),
+    Column::integer("Ready", "The number of ready pods.", |object| {
+        number(&object["status"], "numberReady")
+    }),
     Column::integer("Up-to-date", "The number of pods with the newest template.", |object| {
         number(&object["status"], "updatedNumberScheduled")
     }),
-    Column::integer("Available", "The number of pods ready for at least minReadySeconds.", |object| {
-        number(&object["status"], "numberAvailable")
-    }),
+    Column::integer(
+        "Available",
+        "The number of pods ready for at least minReadySeconds.",
+        |object| number(&object["status"], "numberAvailable"),
+    ),
     Column::text("Node Selector", "The labels that a node needs to run the pod.", |object, _| {
         cells::pairs(&object["spec"]["template"]["spec"]["nodeSelector"])
     }),
@@ -68,7 +76,10 @@ fn default(spec: &mut Value) {
 }
 
 fn default_status() -> Value {
-    json!({"currentNumberScheduled": 0, "desiredNumberScheduled": 0, "numberMisscheduled": 0, "numberReady": 0})
+    json!({
+        "currentNumberScheduled": 0, "desiredNumberScheduled": 0, "numberMisscheduled": 0,
+        "numberReady": 0,
+    })
 }
 
 fn validate(spec: &Value, errors: &mut FieldErrors) {
@@ -76,9 +87,11 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
     workload::validate_template(spec, selector.as_ref(), "DaemonSet", errors);
     let strategy = &spec["updateStrategy"];
     match text(strategy, "type") {
-        "RollingUpdate" => {
-            validate_rolling_update(&strategy["rollingUpdate"], "spec.updateStrategy.rollingUpdate", errors)
-        }
+        "RollingUpdate" => validate_rolling_update(
+            &strategy["rollingUpdate"],
+            "spec.updateStrategy.rollingUpdate",
+            errors,
+        ),
         other => one_of("spec.updateStrategy.type", other, &["RollingUpdate", "OnDelete"], errors),
     }
     not_negative(spec, "spec", &["minReadySeconds", "revisionHistoryLimit"], errors);
@@ -88,10 +101,16 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
 fn validate_rolling_update(rolling: &Value, path: &str, errors: &mut FieldErrors) {
     let steps = workload::validate_rolling_limits(rolling, path, errors);
     for member in ["maxUnavailable", "maxSurge"] {
-        workload::validate_at_most_100_percent(&rolling[member], &format!("{path}.{member}"), errors);
+        workload::validate_at_most_100_percent(
+            &rolling[member],
+            &format!("{path}.{member}"),
+            errors,
+        );
     }
     match steps {
-        [true, true] => errors.required(format!("{path}.maxUnavailable"), "cannot be 0 when maxSurge is 0"),
+        [true, true] => {
+            errors.required(format!("{path}.maxUnavailable"), "cannot be 0 when maxSurge is 0")
+        }
         [false, false] => {
             let detail = "may not be set when maxUnavailable is non-zero";
             errors.invalid(format!("{path}.maxSurge"), &rolling["maxSurge"], detail);

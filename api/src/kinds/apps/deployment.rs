@@ -13,9 +13,13 @@ pub const STRATEGY: Strategy = Strategy {
     resource: "deployments.apps",
     default: |_, object| default(object_mut(object, "spec")),
     validate: |_, object, errors| validate(&object["spec"], errors),
-    validate_update: |_, old, new, errors| workload::validate_selector_unchanged(&old["spec"], &new["spec"], errors),
+    validate_update: |_, old, new, errors| {
+        workload::validate_selector_unchanged(&old["spec"], &new["spec"], errors)
+    },
     subresources: &[SubresourceStrategy {
-        validate_update: |_, old, new, errors| validate_status(&old["status"], &new["status"], errors),
+        validate_update: |_, old, new, errors| {
+            validate_status(&old["status"], &new["status"], errors)
+        },
         ..SubresourceStrategy::STATUS_WITHOUT_LABELS
     }],
     columns: COLUMNS,
@@ -30,9 +34,11 @@ const COLUMNS: &[Column] = &[
     Column::count("Up-to-date", "The number of pods with the newest template.", |object| {
         number(&object["status"], "updatedReplicas")
     }),
-    Column::count("Available", "The number of pods ready for at least minReadySeconds.", |object| {
-        number(&object["status"], "availableReplicas")
-    }),
+    Column::count(
+        "Available",
+        "The number of pods ready for at least minReadySeconds.",
+        |object| number(&object["status"], "availableReplicas"),
+    ),
     Column::AGE,
     workload::CONTAINERS_COLUMN,
     workload::IMAGES_COLUMN,
@@ -65,11 +71,23 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
                 errors.forbidden("spec.strategy.rollingUpdate", detail);
             }
         }
-        "RollingUpdate" => validate_rolling_update(&strategy["rollingUpdate"], "spec.strategy.rollingUpdate", errors),
+        "RollingUpdate" => validate_rolling_update(
+            &strategy["rollingUpdate"],
+            "spec.strategy.rollingUpdate",
+            errors,
+        ),
         other => one_of("spec.strategy", other, &["Recreate", "RollingUpdate"], errors),
     }
-    not_negative(spec, "spec", &["minReadySeconds", "revisionHistoryLimit", "progressDeadlineSeconds"], errors);
-    if spec["progressDeadlineSeconds"].as_i64().is_some_and(|seconds| seconds <= number(spec, "minReadySeconds")) {
+    not_negative(
+        spec,
+        "spec",
+        &["minReadySeconds", "revisionHistoryLimit", "progressDeadlineSeconds"],
+        errors,
+    );
+    if spec["progressDeadlineSeconds"]
+        .as_i64()
+        .is_some_and(|seconds| seconds <= number(spec, "minReadySeconds"))
+    {
         let detail = "must be greater than minReadySeconds";
         errors.invalid("spec.progressDeadlineSeconds", &spec["progressDeadlineSeconds"], detail);
     }
@@ -78,10 +96,22 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
 fn validate_rolling_update(rolling: &Value, path: &str, errors: &mut FieldErrors) {
     let [unavailable, surge] = workload::validate_rolling_limits(rolling, path, errors);
     if unavailable && surge {
-        let value = if rolling["maxUnavailable"].is_null() { 0.into() } else { rolling["maxUnavailable"].clone() };
-        errors.invalid(format!("{path}.maxUnavailable"), &value, "may not be 0 when `maxSurge` is 0");
+        let value = if rolling["maxUnavailable"].is_null() {
+            0.into()
+        } else {
+            rolling["maxUnavailable"].clone()
+        };
+        errors.invalid(
+            format!("{path}.maxUnavailable"),
+            &value,
+            "may not be 0 when `maxSurge` is 0",
+        );
     }
-    workload::validate_at_most_100_percent(&rolling["maxUnavailable"], &format!("{path}.maxUnavailable"), errors);
+    workload::validate_at_most_100_percent(
+        &rolling["maxUnavailable"],
+        &format!("{path}.maxUnavailable"),
+        errors,
+    );
 }
 
 fn validate_status(old: &Value, status: &Value, errors: &mut FieldErrors) {

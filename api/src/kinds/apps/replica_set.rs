@@ -14,9 +14,13 @@ pub const STRATEGY: Strategy = Strategy {
     default: |_, object| default(object_mut(object, "spec")),
     default_status: |_| json!({"replicas": 0}),
     validate: |_, object, errors| validate(&object["spec"], errors),
-    validate_update: |_, old, new, errors| workload::validate_selector_unchanged(&old["spec"], &new["spec"], errors),
+    validate_update: |_, old, new, errors| {
+        workload::validate_selector_unchanged(&old["spec"], &new["spec"], errors)
+    },
     subresources: &[SubresourceStrategy {
-        validate_update: |_, _, new, errors| workload::validate_replica_status(&new["status"], errors),
+        validate_update: |_, _, new, errors| {
+            workload::validate_replica_status(&new["status"], errors)
+        },
         ..SubresourceStrategy::STATUS
     }],
     selectable_fields: &[workload::REPLICAS_FIELD],
@@ -28,9 +32,15 @@ pub const STRATEGY: Strategy = Strategy {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::integer("Desired", "The desired number of pods.", |object| number(&object["spec"], "replicas")),
-    Column::integer("Current", "The current number of pods.", |object| number(&object["status"], "replicas")),
-    Column::integer("Ready", "The number of ready pods.", |object| number(&object["status"], "readyReplicas")),
+    Column::integer("Desired", "The desired number of pods.", |object| {
+        number(&object["spec"], "replicas")
+    }),
+    Column::integer("Current", "The current number of pods.", |object| {
+        number(&object["status"], "replicas")
+    }),
+    Column::integer("Ready", "The number of ready pods.", |object| {
+        number(&object["status"], "readyReplicas")
+    }),
     Column::AGE,
     workload::CONTAINERS_COLUMN,
     workload::IMAGES_COLUMN,

@@ -23,7 +23,9 @@ pub const STRATEGY: Strategy = Strategy {
     },
     validate_update: |_, old, new, errors| validate_update(&old["spec"], &new["spec"], errors),
     subresources: &[SubresourceStrategy {
-        validate_update: |_, old, new, errors| validate_status(&old["status"], &new["status"], errors),
+        validate_update: |_, old, new, errors| {
+            validate_status(&old["status"], &new["status"], errors)
+        },
         ..SubresourceStrategy::STATUS
     }],
     columns: COLUMNS,
@@ -74,7 +76,11 @@ fn default(spec: &mut Value) {
 fn validate(spec: &Value, errors: &mut FieldErrors) {
     let policy = text(spec, "podManagementPolicy");
     if !matches!(policy, "OrderedReady" | "Parallel") {
-        errors.invalid_text("spec.podManagementPolicy", policy, "must be 'OrderedReady' or 'Parallel'");
+        errors.invalid_text(
+            "spec.podManagementPolicy",
+            policy,
+            "must be 'OrderedReady' or 'Parallel'",
+        );
     }
     let strategy = &spec["updateStrategy"];
     match text(strategy, "type") {
@@ -92,10 +98,18 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
         "OnDelete" => {
             if !strategy["rollingUpdate"].is_null() {
                 let detail = "only allowed for updateStrategy 'RollingUpdate'";
-                errors.invalid("spec.updateStrategy.rollingUpdate", &strategy["rollingUpdate"], detail);
+                errors.invalid(
+                    "spec.updateStrategy.rollingUpdate",
+                    &strategy["rollingUpdate"],
+                    detail,
+                );
             }
         }
-        other => errors.invalid_text("spec.updateStrategy", other, "must be 'RollingUpdate' or 'OnDelete'"),
+        other => errors.invalid_text(
+            "spec.updateStrategy",
+            other,
+            "must be 'RollingUpdate' or 'OnDelete'",
+        ),
     }
     for member in ["whenDeleted", "whenScaled"] {
         let policy = text(&spec["persistentVolumeClaimRetentionPolicy"], member);
@@ -107,7 +121,8 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
     not_negative(spec, "spec", &["replicas", "minReadySeconds"], errors);
     not_negative(&spec["ordinals"], "spec.ordinals", &["start"], errors);
     let selector = labels::validate_workload_selector(spec, "statefulset", errors);
-    // Volume mounts may name claim templates instead of volumes, so Kubernetes does not validate the whole pod spec.
+    // Volume mounts may name claim templates instead of volumes, so Kubernetes does not validate
+    // the whole pod spec.
     workload::validate_template_labels(spec, selector.as_ref(), errors);
     let meta = &spec["template"]["metadata"];
     labels::validate(meta, "labels", "spec.template.labels", errors);
@@ -119,7 +134,8 @@ fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
     let kept = |spec: &Value| {
         let mut spec = spec.clone();
         if let Some(members) = spec.as_object_mut() {
-            members.retain(|name, value| !MUTABLE_FIELDS.contains(&name.as_str()) && !value.is_null());
+            members
+                .retain(|name, value| !MUTABLE_FIELDS.contains(&name.as_str()) && !value.is_null());
             let claims = members.get_mut("volumeClaimTemplates").and_then(Value::as_array_mut);
             for claim in claims.into_iter().flatten().filter_map(Value::as_object_mut) {
                 claim.remove("status");
@@ -130,8 +146,10 @@ fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
     if kept(old) != kept(new) {
         errors.forbidden(
             "spec",
-            "updates to statefulset spec for fields other than 'replicas', 'ordinals', 'template', 'updateStrategy', \
-             'revisionHistoryLimit', 'persistentVolumeClaimRetentionPolicy' and 'minReadySeconds' are forbidden",
+            "updates to statefulset spec for fields other than 'replicas', 'ordinals', 'template', \
+             'updateStrategy', \
+             'revisionHistoryLimit', 'persistentVolumeClaimRetentionPolicy' and 'minReadySeconds' \
+             are forbidden",
         );
     }
 }

@@ -1,46 +1,69 @@
-//! Validation and table columns that the workload kinds share: selector, pod template, rolling update and replica
-//! counts.
+//! Validation and table columns that the workload kinds share: selector, pod template, rolling
+//! update and replica counts.
 use crate::kinds::core::pod;
 use crate::kinds::selectable_fields::{SelectableField, scalar_or};
 use crate::selector::LabelSelector;
 use crate::table::cells;
 use crate::table::column::Column;
 use crate::validation::checks::{
-    IMMUTABLE, child_path, go_map, go_selector, invalid_formatted, not_negative, number, one_of, text,
+    IMMUTABLE, child_path, go_map, go_selector, invalid_formatted, not_negative, number, one_of,
+    text,
 };
 use crate::validation::errors::FieldErrors;
 use serde_json::Value;
 
-pub(crate) const CONTAINERS_COLUMN: Column = Column::text("Containers", "The container names.", |object, _| {
-    cells::join_field(&object["spec"]["template"]["spec"]["containers"], "name")
-})
-.wide();
+pub(crate) const CONTAINERS_COLUMN: Column =
+    Column::text("Containers", "The container names.", |object, _| {
+        cells::join_field(&object["spec"]["template"]["spec"]["containers"], "name")
+    })
+    .wide();
 
-pub(crate) const IMAGES_COLUMN: Column = Column::text("Images", "The container images.", |object, _| {
-    cells::join_field(&object["spec"]["template"]["spec"]["containers"], "image")
-})
-.wide();
+pub(crate) const IMAGES_COLUMN: Column =
+    Column::text("Images", "The container images.", |object, _| {
+        cells::join_field(&object["spec"]["template"]["spec"]["containers"], "image")
+    })
+    .wide();
 
 pub(crate) const SELECTOR_COLUMN: Column =
-    Column::text("Selector", "The label selector for pods.", |object, _| cells::selector(&object["spec"]["selector"]))
-        .wide();
+    Column::text("Selector", "The label selector for pods.", |object, _| {
+        cells::selector(&object["spec"]["selector"])
+    })
+    .wide();
 
 pub(crate) const TEMPLATE_PATH: &str = "spec.template";
 pub(crate) const ABOVE_REPLICAS: &str = "cannot be greater than status.replicas";
 pub(crate) const REPLICAS_FIELD: SelectableField =
-    SelectableField::computed("status.replicas", |object| scalar_or(&object["status"]["replicas"], "0"));
+    SelectableField::computed("status.replicas", |object| {
+        scalar_or(&object["status"]["replicas"], "0")
+    });
 
-pub(crate) fn validate_template(spec: &Value, selector: Option<&LabelSelector>, of: &str, errors: &mut FieldErrors) {
+pub(crate) fn validate_template(
+    spec: &Value,
+    selector: Option<&LabelSelector>,
+    of: &str,
+    errors: &mut FieldErrors,
+) {
     validate_template_labels(spec, selector, errors);
     pod::validation::validate_template(&spec["template"], TEMPLATE_PATH, errors);
     validate_long_running(spec, of, errors);
 }
 
-pub(crate) fn validate_template_labels(spec: &Value, selector: Option<&LabelSelector>, errors: &mut FieldErrors) {
+pub(crate) fn validate_template_labels(
+    spec: &Value,
+    selector: Option<&LabelSelector>,
+    errors: &mut FieldErrors,
+) {
     let template_labels = &spec["template"]["metadata"]["labels"];
-    if selector.is_some_and(|selector| !selector.is_empty() && !selector.matches_map(template_labels)) {
+    if selector
+        .is_some_and(|selector| !selector.is_empty() && !selector.matches_map(template_labels))
+    {
         let detail = "`selector` does not match template `labels`";
-        invalid_formatted("spec.template.metadata.labels", &go_map(template_labels), detail, errors);
+        invalid_formatted(
+            "spec.template.metadata.labels",
+            &go_map(template_labels),
+            detail,
+            errors,
+        );
     }
 }
 
@@ -55,7 +78,11 @@ pub(crate) fn validate_long_running(spec: &Value, of: &str, errors: &mut FieldEr
 }
 
 /// Validates `maxUnavailable` and `maxSurge`, and returns whether each is zero.
-pub(crate) fn validate_rolling_limits(rolling: &Value, path: &str, errors: &mut FieldErrors) -> [bool; 2] {
+pub(crate) fn validate_rolling_limits(
+    rolling: &Value,
+    path: &str,
+    errors: &mut FieldErrors,
+) -> [bool; 2] {
     ["maxUnavailable", "maxSurge"].map(|member| {
         let value = &rolling[member];
         validate_int_or_percent(value, &format!("{path}.{member}"), errors);
@@ -79,7 +106,9 @@ fn parse_percent(text: &str) -> Option<u64> {
 }
 
 pub(crate) fn validate_at_most_100_percent(value: &Value, path: &str, errors: &mut FieldErrors) {
-    if let Some(text) = value.as_str().filter(|text| parse_percent(text).is_some_and(|share| share > 100)) {
+    if let Some(text) =
+        value.as_str().filter(|text| parse_percent(text).is_some_and(|share| share > 100))
+    {
         errors.invalid_text(path, text, "must not be greater than 100%");
     }
 }
@@ -88,7 +117,8 @@ pub(crate) fn validate_at_most_100_percent(value: &Value, path: &str, errors: &m
 pub(crate) fn validate_int_or_percent(value: &Value, path: &str, errors: &mut FieldErrors) {
     if let Some(text) = value.as_str() {
         if parse_percent(text).is_none() {
-            let detail = "a valid percent string must be a numeric string followed by an ending '%' (e.g. '1%',  or '93%', \
+            let detail = "a valid percent string must be a numeric string followed by an ending \
+                '%' (e.g. '1%',  or '93%', \
                        regex used for validation is '[0-9]+%')";
             errors.invalid_text(path, text, detail);
         }
@@ -105,7 +135,13 @@ pub(crate) fn validate_selector_unchanged(old: &Value, new: &Value, errors: &mut
 }
 
 /// Reports an error if the count `part` exceeds the count `whole`.
-pub(crate) fn validate_not_above(status: &Value, part: &str, whole: &str, detail: &str, errors: &mut FieldErrors) {
+pub(crate) fn validate_not_above(
+    status: &Value,
+    part: &str,
+    whole: &str,
+    detail: &str,
+    errors: &mut FieldErrors,
+) {
     if number(status, part) > number(status, whole) {
         errors.invalid(child_path("status", part), &status[part], detail);
     }
@@ -120,14 +156,30 @@ pub(crate) fn validate_collision_count(old: &Value, new: &Value, errors: &mut Fi
 }
 
 pub(crate) fn validate_replica_status(status: &Value, errors: &mut FieldErrors) {
-    let counts = ["replicas", "fullyLabeledReplicas", "readyReplicas", "availableReplicas", "observedGeneration"];
+    let counts = [
+        "replicas",
+        "fullyLabeledReplicas",
+        "readyReplicas",
+        "availableReplicas",
+        "observedGeneration",
+    ];
     not_negative(status, "status", &counts, errors);
     for part in ["fullyLabeledReplicas", "readyReplicas", "availableReplicas"] {
         validate_not_above(status, part, "replicas", ABOVE_REPLICAS, errors);
     }
-    validate_not_above(status, "availableReplicas", "readyReplicas", "cannot be greater than readyReplicas", errors);
+    validate_not_above(
+        status,
+        "availableReplicas",
+        "readyReplicas",
+        "cannot be greater than readyReplicas",
+        errors,
+    );
 }
 
 pub(crate) fn ready_cell(object: &Value) -> String {
-    format!("{}/{}", number(&object["status"], "readyReplicas"), number(&object["spec"], "replicas"))
+    format!(
+        "{}/{}",
+        number(&object["status"], "readyReplicas"),
+        number(&object["spec"], "replicas")
+    )
 }

@@ -1,4 +1,5 @@
-//! HorizontalPodAutoscaler: scales a workload by metrics. It is stored as autoscaling/v2 and also served as v1.
+//! HorizontalPodAutoscaler: scales a workload by metrics. It is stored as autoscaling/v2 and also
+//! served as v1.
 mod v1;
 
 use crate::kind::Kind;
@@ -8,7 +9,9 @@ use crate::kinds::strategy::{Strategy, SubresourceStrategy};
 use crate::quantity::{Quantity, thousandths};
 use crate::table::cells;
 use crate::table::column::Column;
-use crate::validation::checks::{child_path, items, not_negative, number, one_of, optional_one_of, require_name, text};
+use crate::validation::checks::{
+    child_path, items, not_negative, number, one_of, optional_one_of, require_name, text,
+};
 use crate::validation::errors::FieldErrors;
 use crate::validation::{labels, names};
 use serde_json::{Value, json};
@@ -33,13 +36,21 @@ pub const STRATEGY: Strategy = Strategy {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::text("Reference", "The object to scale.", |object, _| cells::reference(&object["spec"]["scaleTargetRef"])),
-    Column::text("Targets", "The current and target metric values.", |object, _| targets_cell(object)),
+    Column::text("Reference", "The object to scale.", |object, _| {
+        cells::reference(&object["spec"]["scaleTargetRef"])
+    }),
+    Column::text("Targets", "The current and target metric values.", |object, _| {
+        targets_cell(object)
+    }),
     Column::text("MinPods", "The minimum number of replicas.", |object, _| {
         cells::text_or(&object["spec"]["minReplicas"], "<unset>")
     }),
-    Column::count("MaxPods", "The maximum number of replicas.", |object| number(&object["spec"], "maxReplicas")),
-    Column::count("Replicas", "The current number of replicas.", |object| number(&object["status"], "currentReplicas")),
+    Column::count("MaxPods", "The maximum number of replicas.", |object| {
+        number(&object["spec"], "maxReplicas")
+    }),
+    Column::count("Replicas", "The current number of replicas.", |object| {
+        number(&object["status"], "currentReplicas")
+    }),
     Column::AGE,
 ];
 
@@ -71,7 +82,10 @@ fn default(kind: &Kind, spec: &mut Value) {
     let up = object_mut(behavior, "scaleUp");
     set(up, "stabilizationWindowSeconds", json!(0));
     set(up, "selectPolicy", json!("Max"));
-    let fast = json!([{"type": "Pods", "value": 4, "periodSeconds": 15}, {"type": "Percent", "value": 100, "periodSeconds": 15}]);
+    let fast = json!([
+        {"type": "Pods", "value": 4, "periodSeconds": 15},
+        {"type": "Percent", "value": 100, "periodSeconds": 15},
+    ]);
     set(up, "policies", fast);
     let down = object_mut(behavior, "scaleDown");
     set(down, "selectPolicy", json!("Max"));
@@ -109,16 +123,22 @@ fn validate_spec(spec: &Value, min: i64, errors: &mut FieldErrors) {
         errors.invalid("spec.maxReplicas", &max.into(), "must be greater than 0");
     }
     if fewest.as_i64().is_some_and(|fewest| max < fewest) {
-        errors.invalid("spec.maxReplicas", &max.into(), "must be greater than or equal to `minReplicas`");
+        errors.invalid(
+            "spec.maxReplicas",
+            &max.into(),
+            "must be greater than or equal to `minReplicas`",
+        );
     }
     validate_reference(&spec["scaleTargetRef"], "spec.scaleTargetRef", errors);
     let metrics = items(spec, "metrics");
     for (index, metric) in metrics.iter().enumerate() {
         validate_metric(metric, &format!("spec.metrics[{index}]"), errors);
     }
-    let outside = metrics.iter().any(|metric| matches!(text(metric, "type"), "Object" | "External"));
+    let outside =
+        metrics.iter().any(|metric| matches!(text(metric, "type"), "Object" | "External"));
     if *fewest == 0 && !outside {
-        let detail = "must specify at least one Object or External metric to support scaling to zero replicas";
+        let detail = "must specify at least one Object or External metric to support scaling to \
+            zero replicas";
         errors.forbidden("spec.metrics", detail);
     }
     for entry in ["scaleUp", "scaleDown"] {
@@ -143,13 +163,21 @@ fn validate_scaling_rules(rules: &Value, path: &str, errors: &mut FieldErrors) {
             errors.invalid(field, window, "must be greater than or equal to zero");
         }
         Some(seconds) if seconds > WINDOW_SECONDS_MAX => {
-            errors.invalid(field, window, &format!("must be less than or equal to {WINDOW_SECONDS_MAX}"));
+            errors.invalid(
+                field,
+                window,
+                &format!("must be less than or equal to {WINDOW_SECONDS_MAX}"),
+            );
         }
         _ => {}
     }
     let tolerance = text(rules, "tolerance");
     if Quantity::parse(tolerance).is_ok_and(|tolerance| tolerance.is_negative()) {
-        errors.invalid_text(child_path(path, "tolerance"), tolerance, "must be greater than or equal to 0");
+        errors.invalid_text(
+            child_path(path, "tolerance"),
+            tolerance,
+            "must be greater than or equal to 0",
+        );
     }
     optional_one_of(rules, "selectPolicy", path, &["Disabled", "Max", "Min"], errors);
     let policies = items(rules, "policies");
@@ -164,7 +192,11 @@ fn validate_scaling_rules(rules: &Value, path: &str, errors: &mut FieldErrors) {
             errors.invalid(child_path(&path, "value"), &value.into(), "must be greater than zero");
         }
         if period <= 0 {
-            errors.invalid(child_path(&path, "periodSeconds"), &period.into(), "must be greater than zero");
+            errors.invalid(
+                child_path(&path, "periodSeconds"),
+                &period.into(),
+                "must be greater than zero",
+            );
         }
         if period > PERIOD_SECONDS_MAX {
             let detail = format!("must be less than or equal to {PERIOD_SECONDS_MAX}");
@@ -179,14 +211,20 @@ fn validate_metric(metric: &Value, path: &str, errors: &mut FieldErrors) {
         errors.required(child_path(path, "type"), "must specify a metric source type");
     }
     one_of(&child_path(path, "type"), kind, &METRIC_KINDS, errors);
-    let messages: Vec<&str> =
-        METRICS.iter().map(|(_, member)| *member).filter(|member| metric[*member].is_object()).collect();
+    let messages: Vec<&str> = METRICS
+        .iter()
+        .map(|(_, member)| *member)
+        .filter(|member| metric[*member].is_object())
+        .collect();
     if let Some(first) = messages.first() {
         validate_metric_source(first, &metric[*first], &child_path(path, first), errors);
     }
     let Some((_, expected)) = METRICS.iter().find(|(known, _)| *known == kind) else { return };
     if !metric[*expected].is_object() {
-        errors.required(child_path(path, expected), "must populate information for the given metric source");
+        errors.required(
+            child_path(path, expected),
+            "must populate information for the given metric source",
+        );
     }
     if messages.len() > 1 {
         for other in messages.iter().filter(|member| *member != expected) {
@@ -198,12 +236,26 @@ fn validate_metric(metric: &Value, path: &str, errors: &mut FieldErrors) {
 fn validate_metric_source(member: &str, source: &Value, path: &str, errors: &mut FieldErrors) {
     let (goal, field) = (&source["target"], child_path(path, "target"));
     if member == "object" {
-        validate_reference(&source["describedObject"], &child_path(path, "describedObject"), errors);
+        validate_reference(
+            &source["describedObject"],
+            &child_path(path, "describedObject"),
+            errors,
+        );
     }
     if matches!(member, "object" | "external" | "pods") {
-        require_name(&source["metric"], "name", &child_path(path, "metric"), names::path_segment, errors);
+        require_name(
+            &source["metric"],
+            "name",
+            &child_path(path, "metric"),
+            names::path_segment,
+            errors,
+        );
         if source["metric"]["selector"].is_object() {
-            labels::validate_selector(&source["metric"]["selector"], &format!("{path}.metric.selector"), errors);
+            labels::validate_selector(
+                &source["metric"]["selector"],
+                &format!("{path}.metric.selector"),
+                errors,
+            );
         }
     }
     if matches!(member, "resource" | "containerResource") && text(source, "name").is_empty() {
@@ -217,7 +269,10 @@ fn validate_metric_source(member: &str, source: &Value, path: &str, errors: &mut
     let share = !goal["averageUtilization"].is_null();
     match member {
         "object" if !value && !average => {
-            errors.required(child_path(&field, "averageValue"), "must set either a target value or averageValue");
+            errors.required(
+                child_path(&field, "averageValue"),
+                "must set either a target value or averageValue",
+            );
         }
         "external" if !value && !average => {
             let detail = "must set either a target value for metric or a per-pod target";
@@ -228,7 +283,10 @@ fn validate_metric_source(member: &str, source: &Value, path: &str, errors: &mut
             errors.forbidden(child_path(&field, "value"), detail);
         }
         "pods" if !average => {
-            errors.required(child_path(&field, "averageValue"), "must specify a positive target averageValue");
+            errors.required(
+                child_path(&field, "averageValue"),
+                "must specify a positive target averageValue",
+            );
         }
         "resource" | "containerResource" if !share && !average => {
             let detail = "must set either a target raw value or a target utilization";
@@ -253,7 +311,8 @@ fn validate_metric_target(target: &Value, path: &str, errors: &mut FieldErrors) 
     }
     for member in ["value", "averageValue"] {
         let amount = text(target, member);
-        let positive = thousandths(amount) > 0 && Quantity::parse(amount).is_ok_and(|amount| !amount.is_negative());
+        let positive = thousandths(amount) > 0
+            && Quantity::parse(amount).is_ok_and(|amount| !amount.is_negative());
         if !amount.is_empty() && !positive {
             errors.invalid_text(child_path(path, member), amount, "must be positive");
         }
@@ -268,7 +327,8 @@ fn validate_status(status: &Value, errors: &mut FieldErrors) {
     not_negative(status, "status", &["currentReplicas", "desiredReplicas"], errors);
 }
 
-/// Returns the field that holds the source of a metric, such as `containerResource`. It is empty for an unknown type.
+/// Returns the field that holds the source of a metric, such as `containerResource`. It is empty
+/// for an unknown type.
 #[must_use]
 pub fn source_field(metric: &Value) -> &'static str {
     METRICS.iter().find(|(kind, _)| metric["type"] == *kind).map_or("", |(_, field)| field)
@@ -277,11 +337,15 @@ pub fn source_field(metric: &Value) -> &'static str {
 fn targets_cell(value: &Value) -> String {
     let shown = cells::list(&value["spec"]["metrics"]).iter().enumerate().map(|(index, metric)| {
         let field = source_field(metric);
-        let (target, current) = (&metric[field]["target"], &value["status"]["currentMetrics"][index][field]["current"]);
+        let (target, current) =
+            (&metric[field]["target"], &value["status"]["currentMetrics"][index][field]["current"]);
         let mut forms = [("averageUtilization", "%"), ("averageValue", "")].into_iter();
         let (form, unit) = forms.find(|(form, _)| !target[form].is_null()).unwrap_or(("value", ""));
-        let amount = |of: &Value| cells::scalar(&of[form]).map_or_else(|| "<unknown>".into(), |amount| amount + unit);
-        let name = cells::scalar(&metric[field]["name"]).map(|name| name + ": ").unwrap_or_default();
+        let amount = |of: &Value| {
+            cells::scalar(&of[form]).map_or_else(|| "<unknown>".into(), |amount| amount + unit)
+        };
+        let name =
+            cells::scalar(&metric[field]["name"]).map(|name| name + ": ").unwrap_or_default();
         format!("{name}{}/{}", amount(current), amount(target))
     });
     cells::join(shown, "<none>").replace(',', ", ")

@@ -8,7 +8,9 @@ use crate::kinds::field_setters::{object_mut, set};
 use crate::kinds::strategy::Strategy;
 use crate::table::cells;
 use crate::table::column::Column;
-use crate::validation::checks::{go_selector, invalid_each, invalid_formatted, not_negative, one_of, text};
+use crate::validation::checks::{
+    go_selector, invalid_each, invalid_formatted, not_negative, one_of, text,
+};
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
 use model::revision::Millis;
@@ -34,18 +36,28 @@ const COLUMNS: &[Column] = &[
     Column::text("Timezone", "The time zone of the schedule.", |object, _| {
         cells::text_or(&object["spec"]["timeZone"], "<none>")
     }),
-    Column::text("Suspend", "Whether Job creation is suspended.", |object, _| cells::flag(&object["spec"]["suspend"])),
-    Column::integer("Active", "The number of active Jobs.", |object| cells::count(&object["status"]["active"])),
+    Column::text("Suspend", "Whether Job creation is suspended.", |object, _| {
+        cells::flag(&object["spec"]["suspend"])
+    }),
+    Column::integer("Active", "The number of active Jobs.", |object| {
+        cells::count(&object["status"]["active"])
+    }),
     Column::text("Last Schedule", "The time since a Job was last scheduled.", |object, now| {
         last_schedule_cell(object, now)
     }),
     Column::AGE,
     Column::text("Containers", "The container names.", |object, _| {
-        cells::join_field(&object["spec"]["jobTemplate"]["spec"]["template"]["spec"]["containers"], "name")
+        cells::join_field(
+            &object["spec"]["jobTemplate"]["spec"]["template"]["spec"]["containers"],
+            "name",
+        )
     })
     .wide(),
     Column::text("Images", "The container images.", |object, _| {
-        cells::join_field(&object["spec"]["jobTemplate"]["spec"]["template"]["spec"]["containers"], "image")
+        cells::join_field(
+            &object["spec"]["jobTemplate"]["spec"]["template"]["spec"]["containers"],
+            "image",
+        )
     })
     .wide(),
     Column::text("Selector", "The label selector for pods.", |object, _| {
@@ -76,10 +88,19 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
     job::validate_spec(inner, "spec.jobTemplate.spec", errors);
     if !inner["selector"].is_null() {
         let detail = "`selector` will be auto-generated";
-        invalid_formatted("spec.jobTemplate.spec.selector", &go_selector(&inner["selector"]), detail, errors);
+        invalid_formatted(
+            "spec.jobTemplate.spec.selector",
+            &go_selector(&inner["selector"]),
+            detail,
+            errors,
+        );
     }
     if inner["manualSelector"] == true {
-        errors.unsupported_unsorted("spec.jobTemplate.spec.manualSelector", &true.into(), &["nil", "false"]);
+        errors.unsupported_unsorted(
+            "spec.jobTemplate.spec.manualSelector",
+            &true.into(),
+            &["nil", "false"],
+        );
     }
     not_negative(spec, "spec", &["successfulJobsHistoryLimit", "failedJobsHistoryLimit"], errors);
 }
@@ -104,15 +125,20 @@ fn validate_schedule(spec: &Value, errors: &mut FieldErrors) {
 fn validate_time_zone(spec: &Value, errors: &mut FieldErrors) {
     let (Some(zone), field) = (spec["timeZone"].as_str(), "spec.timeZone") else { return };
     let file = |part: &str| {
-        let spelt = part.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_+".contains(&byte));
-        spelt && (1..=14).contains(&part.len()) && !matches!(part, "." | "..") && !part.starts_with('-')
+        let spelt =
+            part.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_+".contains(&byte));
+        spelt
+            && (1..=14).contains(&part.len())
+            && !matches!(part, "." | "..")
+            && !part.starts_with('-')
     };
     if zone.is_empty() {
         errors.invalid_text(field, zone, "timeZone must be nil or non-empty string");
         return;
     }
     if zone.split('/').all(file) && zone.eq_ignore_ascii_case("local") {
-        let detail = "timeZone must be an explicit time zone as defined in https://www.iana.org/time-zones";
+        let detail =
+            "timeZone must be an explicit time zone as defined in https://www.iana.org/time-zones";
         errors.invalid_text(field, zone, detail);
     }
     if zone != "Local" && schedule::zone(zone).is_none() {
@@ -160,13 +186,17 @@ mod tests {
             ),
             (
                 json!({"schedule": "* * * * 99"}),
-                "spec.schedule: Invalid value: \"* * * * 99\": end of range (99) above maximum (6): 99",
+                "spec.schedule: Invalid value: \"* * * * 99\": end of range (99) above maximum \
+                 (6): 99",
             ),
             (
                 json!({"schedule": "TZ=UTC * * * * *"}),
                 "cannot use TZ or CRON_TZ in schedule, use timeZone field instead",
             ),
-            (json!({"schedule": "* * * * *", "timeZone": "Local"}), "must be an explicit time zone"),
+            (
+                json!({"schedule": "* * * * *", "timeZone": "Local"}),
+                "must be an explicit time zone",
+            ),
             (
                 json!({"schedule": "* * * * *", "timeZone": "Foo/Bar"}),
                 "spec.timeZone: Invalid value: \"Foo/Bar\": unknown time zone Foo/Bar",
@@ -180,8 +210,11 @@ mod tests {
             let mut errors = FieldErrors::default();
             validate_schedule(&spec, &mut errors);
             validate_time_zone(&spec, &mut errors);
-            let messages: Vec<String> =
-                errors.causes.iter().map(|cause| format!("{}: {}", cause.field, cause.message)).collect();
+            let messages: Vec<String> = errors
+                .causes
+                .iter()
+                .map(|cause| format!("{}: {}", cause.field, cause.message))
+                .collect();
             assert_eq!(messages.len(), usize::from(!want.is_empty()), "{spec}: {messages:?}");
             assert!(messages.concat().contains(want), "{spec}: {messages:?}");
         }

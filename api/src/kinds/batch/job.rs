@@ -43,7 +43,8 @@ pub const STRATEGY: Strategy = Strategy {
     ..Strategy::NONE
 };
 
-const ORPHAN_WARNING: &str = "child pods are preserved by default when jobs are deleted; set propagationPolicy=Background to remove \
+const ORPHAN_WARNING: &str = "child pods are preserved by default when jobs are deleted; set \
+    propagationPolicy=Background to remove \
                          them or set propagationPolicy=Orphan to suppress this warning";
 
 const COLUMNS: &[Column] = &[
@@ -52,7 +53,9 @@ const COLUMNS: &[Column] = &[
     Column::text("Completions", "The succeeded pods and the required completions.", |object, _| {
         completions_cell(object)
     }),
-    Column::text("Duration", "The running time of the Job.", |object, now| duration_cell(&object["status"], now)),
+    Column::text("Duration", "The running time of the Job.", |object, now| {
+        duration_cell(&object["status"], now)
+    }),
     Column::AGE,
     workload::CONTAINERS_COLUMN,
     workload::IMAGES_COLUMN,
@@ -77,7 +80,8 @@ fn default(spec: &mut Value) {
     set(spec, "backoffLimit", json!(limit));
     set(spec, "completionMode", json!("NonIndexed"));
     set(spec, "suspend", json!(false));
-    let replaced = if is_missing(spec, "podFailurePolicy") { "TerminatingOrFailed" } else { "Failed" };
+    let replaced =
+        if is_missing(spec, "podFailurePolicy") { "TerminatingOrFailed" } else { "Failed" };
     set(spec, "podReplacementPolicy", json!(replaced));
     default_pod_failure_policy(spec);
     pod::defaults::default_template(object_mut(spec, "template"));
@@ -108,14 +112,17 @@ pub(crate) fn validate_spec(spec: &Value, path: &str, errors: &mut FieldErrors) 
     ];
     not_negative(spec, path, &counts, errors);
     if spec["maxFailedIndexes"].is_number() && spec["backoffLimitPerIndex"].is_null() {
-        errors.required(format!("{path}.backoffLimitPerIndex"), "when maxFailedIndexes is specified");
+        errors
+            .required(format!("{path}.backoffLimitPerIndex"), "when maxFailedIndexes is specified");
     }
     policies::validate_managed_by(spec, path, errors);
     validate_completion_mode(spec, path, errors);
     policies::validate(spec, path, errors);
     pod::validation::validate_template(&spec["template"], &format!("{path}.template"), errors);
-    let (field, policy) =
-        (format!("{path}.template.spec.restartPolicy"), text(&spec["template"]["spec"], "restartPolicy"));
+    let (field, policy) = (
+        format!("{path}.template.spec.restartPolicy"),
+        text(&spec["template"]["spec"], "restartPolicy"),
+    );
     if matches!(policy, "Always" | "") {
         errors.required(field, "valid values: \"OnFailure\", \"Never\"");
     } else if !matches!(policy, "OnFailure" | "Never") {
@@ -135,8 +142,15 @@ fn validate_completion_mode(spec: &Value, path: &str, errors: &mut FieldErrors) 
     match mode {
         "Indexed" => validate_indexed(spec, path, errors),
         "NonIndexed" | "" => {
-            for member in ["backoffLimitPerIndex", "maxFailedIndexes"].into_iter().filter(|m| spec[*m].is_number()) {
-                errors.invalid(format!("{path}.{member}"), &spec[member], "requires indexed completion mode");
+            for member in ["backoffLimitPerIndex", "maxFailedIndexes"]
+                .into_iter()
+                .filter(|m| spec[*m].is_number())
+            {
+                errors.invalid(
+                    format!("{path}.{member}"),
+                    &spec[member],
+                    "requires indexed completion mode",
+                );
             }
         }
         _ => {}
@@ -158,7 +172,9 @@ fn validate_indexed(spec: &Value, path: &str, errors: &mut FieldErrors) {
     at_most("maxFailedIndexes", INDEXED_MAX, "");
     let many = completions.is_some_and(|completions| completions > COMPLETIONS_MANY);
     if many && !spec["backoffLimitPerIndex"].is_null() {
-        let when = format!(" when completions are above {COMPLETIONS_MANY} and used with backoff limit per index");
+        let when = format!(
+            " when completions are above {COMPLETIONS_MANY} and used with backoff limit per index"
+        );
         at_most("parallelism", MANY_PARALLEL_MAX, &when);
         at_most("maxFailedIndexes", MANY_FAILED_MAX, &when);
         if spec["maxFailedIndexes"].is_null() {
@@ -172,7 +188,8 @@ fn validate_indexed(spec: &Value, path: &str, errors: &mut FieldErrors) {
     }
 }
 
-/// The pods' host names must be valid. The selector must be the generated one, unless `manualSelector` is set.
+/// The pods' host names must be valid. The selector must be the generated one, unless
+/// `manualSelector` is set.
 fn validate_create(value: &Value, errors: &mut FieldErrors) {
     let (spec, name) = (&value["spec"], text(&value["metadata"], "name"));
     let completions = number(spec, "completions");
@@ -186,7 +203,12 @@ fn validate_create(value: &Value, errors: &mut FieldErrors) {
     let selector = &spec["selector"];
     if spec["manualSelector"] != true {
         if !selector.is_null() {
-            invalid_formatted("spec.selector", &go_selector(selector), "`selector` not auto-generated", errors);
+            invalid_formatted(
+                "spec.selector",
+                &go_selector(selector),
+                "`selector` not auto-generated",
+                errors,
+            );
         }
         return;
     }
@@ -216,7 +238,9 @@ fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
     if old["suspend"] != true || without_mutable_fields(before) != without_mutable_fields(after) {
         immutable(before, after, "spec.template", errors);
     }
-    for member in ["completionMode", "podFailurePolicy", "backoffLimitPerIndex", "managedBy", "successPolicy"] {
+    for member in
+        ["completionMode", "podFailurePolicy", "backoffLimitPerIndex", "managedBy", "successPolicy"]
+    {
         immutable(&old[member], &new[member], &format!("spec.{member}"), errors);
     }
 }
@@ -246,8 +270,9 @@ fn without_mutable_fields(template: &Value) -> Value {
 }
 
 fn status_cell(job: &Value) -> String {
-    let ended =
-        [("Complete", "Complete"), ("Failed", "Failed")].into_iter().find(|(kind, _)| conditions::is_true(job, kind));
+    let ended = [("Complete", "Complete"), ("Failed", "Failed")]
+        .into_iter()
+        .find(|(kind, _)| conditions::is_true(job, kind));
     match ended {
         Some((_, word)) => word.into(),
         None if !job["metadata"]["deletionTimestamp"].is_null() => "Terminating".into(),
@@ -268,7 +293,9 @@ fn completions_cell(job: &Value) -> String {
 }
 
 fn duration_cell(status: &Value, now: Millis) -> String {
-    let Some(start) = status["startTime"].as_str().and_then(Millis::parse) else { return String::new() };
+    let Some(start) = status["startTime"].as_str().and_then(Millis::parse) else {
+        return String::new();
+    };
     let end = status["completionTime"].as_str().and_then(Millis::parse).unwrap_or(now);
     age::between(end.0.saturating_sub(start.0))
 }

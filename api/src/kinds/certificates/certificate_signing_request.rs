@@ -51,7 +51,9 @@ const COLUMNS: &[Column] = &[
     Column::text("RequestedDuration", "The requested lifetime of the certificate.", |object, _| {
         cells::text_or(&object["spec"]["expirationSeconds"], "<none>")
     }),
-    Column::text("Condition", "The approval and issuance status.", |object, _| condition_cell(object)),
+    Column::text("Condition", "The approval and issuance status.", |object, _| {
+        condition_cell(object)
+    }),
 ];
 
 const USAGES: [&str; 23] = [
@@ -90,7 +92,11 @@ fn validate(value: &Value, errors: &mut FieldErrors) {
     let asked = text(spec, "request");
     let pem = base64::decode(asked).unwrap_or_default();
     if !String::from_utf8_lossy(&pem).contains("-----BEGIN CERTIFICATE REQUEST-----") {
-        errors.invalid("spec.request", &spec["request"], "PEM block type must be CERTIFICATE REQUEST");
+        errors.invalid(
+            "spec.request",
+            &spec["request"],
+            "PEM block type must be CERTIFICATE REQUEST",
+        );
     }
     let usages = texts(spec, "usages");
     if usages.is_empty() {
@@ -126,23 +132,34 @@ fn validate_signer_name(name: &str, path: &str, errors: &mut FieldErrors) {
         return;
     }
     let [domain, rest] = name.split('/').collect::<Vec<_>>()[..] else {
-        let detail = "must be a fully qualified domain and path of the form 'example.com/signer-name'";
+        let detail =
+            "must be a fully qualified domain and path of the form 'example.com/signer-name'";
         errors.invalid_text(path, name, detail);
         return;
     };
-    if let Some((label, details)) =
-        domain.split('.').map(|label| (label, names::label(label))).find(|(_, details)| !details.is_empty())
+    if let Some((label, details)) = domain
+        .split('.')
+        .map(|label| (label, names::label(label)))
+        .find(|(_, details)| !details.is_empty())
     {
-        let details = details.into_iter().map(|detail| format!("validating label {label:?}: {detail}"));
+        let details =
+            details.into_iter().map(|detail| format!("validating label {label:?}: {detail}"));
         invalid_each(path, domain, details.collect(), errors);
     }
     if !domain.contains('.') {
-        errors.invalid_text(path, domain, "should be a domain with at least two segments separated by dots");
+        errors.invalid_text(
+            path,
+            domain,
+            "should be a domain with at least two segments separated by dots",
+        );
     }
-    if let Some((label, details)) =
-        rest.split('.').map(|label| (label, names::subdomain(label))).find(|(_, details)| !details.is_empty())
+    if let Some((label, details)) = rest
+        .split('.')
+        .map(|label| (label, names::subdomain(label)))
+        .find(|(_, details)| !details.is_empty())
     {
-        let details = details.into_iter().map(|detail| format!("validating label {label:?}: {detail}"));
+        let details =
+            details.into_iter().map(|detail| format!("validating label {label:?}: {detail}"));
         invalid_each(path, rest, details.collect(), errors);
     }
 }
@@ -154,7 +171,8 @@ fn validate_conditions(status: &Value, errors: &mut FieldErrors) {
         if kind.is_empty() {
             errors.required(child_path(&path, "type"), "");
         }
-        let allowed: &[&str] = if DECISIONS.contains(&kind) { &["True"] } else { &["False", "True", "Unknown"] };
+        let allowed: &[&str] =
+            if DECISIONS.contains(&kind) { &["True"] } else { &["False", "True", "Unknown"] };
         match text(condition, "status") {
             "" => errors.required(child_path(&path, "status"), ""),
             found => one_of(&child_path(&path, "status"), found, allowed, errors),
@@ -174,11 +192,16 @@ fn validate_conditions(status: &Value, errors: &mut FieldErrors) {
     }
 }
 
-/// Decisions cannot be removed. Only `/approval` may approve or deny, and only `/status` may set the certificate, once.
+/// Decisions cannot be removed. Only `/approval` may approve or deny, and only `/status` may set
+/// the certificate, once.
 fn validate_update(old: &Value, new: &Value, subresource: &str, errors: &mut FieldErrors) {
     let (before, after) = (&old["status"], &new["status"]);
     let of = |status: &Value, kind: &str| -> Vec<Value> {
-        items(status, "conditions").iter().filter(|condition| condition["type"] == kind).cloned().collect()
+        items(status, "conditions")
+            .iter()
+            .filter(|condition| condition["type"] == kind)
+            .cloned()
+            .collect()
     };
     for kind in DECISIONS {
         if of(after, kind).len() < of(before, kind).len() {
@@ -205,7 +228,10 @@ fn validate_update(old: &Value, new: &Value, subresource: &str, errors: &mut Fie
         if subresource != "status" {
             errors.forbidden("status.certificate", "updates may not set certificate content");
         } else if !text(before, "certificate").is_empty() {
-            errors.forbidden("status.certificate", "updates may not modify existing certificate content");
+            errors.forbidden(
+                "status.certificate",
+                "updates may not modify existing certificate content",
+            );
         } else {
             validate_certificate(text(after, "certificate"), errors);
         }
@@ -316,7 +342,9 @@ fn conditions_mut(value: &mut Value) -> Option<&mut Vec<Value>> {
 fn set_condition_times(request: &AdmissionRequest<'_>, new: &mut Value) {
     let now: Value = request.now.rfc3339().into();
     let known = &request.old.unwrap_or(&Value::Null)["status"]["conditions"];
-    for condition in conditions_mut(new).into_iter().flatten().filter(|condition| condition.is_object()) {
+    for condition in
+        conditions_mut(new).into_iter().flatten().filter(|condition| condition.is_object())
+    {
         if condition["lastUpdateTime"].is_null() {
             condition["lastUpdateTime"] = now.clone();
         }

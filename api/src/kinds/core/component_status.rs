@@ -1,9 +1,11 @@
-//! ComponentStatus: the health of a control plane component. The API server computes it for each request.
+//! ComponentStatus: the health of a control plane component. The API server computes it for each
+//! request.
 use crate::kinds::strategy::Strategy;
 use crate::table::cells;
 use crate::table::column::Column;
 
-pub const STRATEGY: Strategy = Strategy { resource: "componentstatuses", columns: COLUMNS, ..Strategy::NONE };
+pub const STRATEGY: Strategy =
+    Strategy { resource: "componentstatuses", columns: COLUMNS, ..Strategy::NONE };
 
 const COLUMNS: &[Column] = &[
     Column::NAME,

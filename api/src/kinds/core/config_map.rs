@@ -52,14 +52,20 @@ fn validate(value: &Value, errors: &mut FieldErrors) {
 /// Returns the decoded length of a base64 value.
 pub(crate) fn decoded_len(data: &Value) -> usize {
     let text = data.as_str().unwrap_or_default();
-    text.len() / 4 * 3 - text.bytes().rev().take_while(|byte| *byte == b'=').count().min(text.len() / 4 * 3)
+    text.len() / 4 * 3
+        - text.bytes().rev().take_while(|byte| *byte == b'=').count().min(text.len() / 4 * 3)
 }
 
 fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
     validate_immutable_data(old, new, &["data", "binaryData"], errors);
 }
 
-pub(crate) fn validate_immutable_data(old: &Value, new: &Value, members: &[&str], errors: &mut FieldErrors) {
+pub(crate) fn validate_immutable_data(
+    old: &Value,
+    new: &Value,
+    members: &[&str],
+    errors: &mut FieldErrors,
+) {
     if old["immutable"] != true {
         return;
     }

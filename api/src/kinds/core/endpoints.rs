@@ -3,7 +3,9 @@ use crate::kinds::field_setters::{items_mut, set};
 use crate::kinds::strategy::Strategy;
 use crate::table::cells;
 use crate::table::column::Column;
-use crate::validation::checks::{items, one_of, optional_name, require_text, text, validate_port_number};
+use crate::validation::checks::{
+    items, one_of, optional_name, require_text, text, validate_port_number,
+};
 use crate::validation::errors::FieldErrors;
 use crate::validation::{ip, names};
 use serde_json::{Value, json};
@@ -19,7 +21,9 @@ pub const STRATEGY: Strategy = Strategy {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::text("Endpoints", "The addresses of the endpoints.", |object, _| endpoints_cell(object)),
+    Column::text("Endpoints", "The addresses of the endpoints.", |object, _| {
+        endpoints_cell(object)
+    }),
     Column::AGE,
 ];
 
@@ -69,15 +73,17 @@ fn validate(value: &Value, errors: &mut FieldErrors) {
 fn endpoints_cell(value: &Value) -> String {
     let mut all = Vec::new();
     for subset in cells::list(&value["subsets"]) {
-        let addresses = cells::list(&subset["addresses"]).iter().filter_map(|address| cells::scalar(&address["ip"]));
+        let addresses = cells::list(&subset["addresses"])
+            .iter()
+            .filter_map(|address| cells::scalar(&address["ip"]));
         for address in addresses {
             let ports = cells::list(&subset["ports"]);
             if ports.is_empty() {
                 all.push(address.clone());
             }
-            all.extend(
-                ports.iter().map(|port| format!("{address}:{}", cells::scalar(&port["port"]).unwrap_or_default())),
-            );
+            all.extend(ports.iter().map(|port| {
+                format!("{address}:{}", cells::scalar(&port["port"]).unwrap_or_default())
+            }));
         }
     }
     cells::join_truncated(all.into_iter(), "<none>")

@@ -1,5 +1,5 @@
-//! Event: reports something that happened to an object. Events of `events.k8s.io` use this strategy too: they are
-//! stored as core Events, and validation errors name the core fields.
+//! Event: reports something that happened to an object. Events of `events.k8s.io` use this strategy
+//! too: they are stored as core Events, and validation errors name the core fields.
 use crate::kind::Kind;
 use crate::kinds::events::event::CONVERSION;
 use crate::kinds::selectable_fields::SelectableField;
@@ -39,18 +39,29 @@ pub const STRATEGY: Strategy = Strategy {
 };
 
 const COLUMNS: &[Column] = &[
-    Column::text("Last Seen", "The time since the last occurrence.", |object, now| time_cell(object, true, now)),
+    Column::text("Last Seen", "The time since the last occurrence.", |object, now| {
+        time_cell(object, true, now)
+    }),
     Column::text("Type", "The type of the event.", |object, _| cells::text_or(&object["type"], "")),
-    Column::text("Reason", "The reason for the event.", |object, _| cells::text_or(&object["reason"], "")),
+    Column::text("Reason", "The reason for the event.", |object, _| {
+        cells::text_or(&object["reason"], "")
+    }),
     Column::text("Object", "The object that the event is about.", |object, _| object_cell(object)),
     Column::text("Subobject", "The affected part of the object.", |object, _| {
         cells::text_or(&object["involvedObject"]["fieldPath"], "")
     })
     .wide(),
-    Column::text("Source", "The component that reported the event.", |object, _| source_cell(object)).wide(),
-    Column::text("Message", "The description of the event.", |object, _| cells::text_or(&object["message"], "")),
-    Column::text("First Seen", "The time since the first occurrence.", |object, now| time_cell(object, false, now))
-        .wide(),
+    Column::text("Source", "The component that reported the event.", |object, _| {
+        source_cell(object)
+    })
+    .wide(),
+    Column::text("Message", "The description of the event.", |object, _| {
+        cells::text_or(&object["message"], "")
+    }),
+    Column::text("First Seen", "The time since the first occurrence.", |object, now| {
+        time_cell(object, false, now)
+    })
+    .wide(),
     Column::text("Count", "The number of occurrences.", |object, _| count_cell(object)).wide(),
     Column::NAME.wide(),
 ];
@@ -76,12 +87,14 @@ const IMMUTABLE_FIELDS: [(&str, &str); 12] = [
 /// Validates an event in the format of `kind`.
 fn validate(kind: &Kind, value: &Value, errors: &mut FieldErrors) {
     let event = CONVERSION.storage_form(kind, value);
-    let (namespace, about) = (text(&event["metadata"], "namespace"), text(&event["involvedObject"], "namespace"));
+    let (namespace, about) =
+        (text(&event["metadata"], "namespace"), text(&event["involvedObject"], "namespace"));
     let mismatch = |errors: &mut FieldErrors| {
         errors.invalid_text("involvedObject.namespace", about, "does not match event.namespace");
     };
     if event["eventTime"].is_null() {
-        let fits = if about.is_empty() { matches!(namespace, "" | "default") } else { namespace == about };
+        let fits =
+            if about.is_empty() { matches!(namespace, "" | "default") } else { namespace == about };
         if !fits {
             mismatch(errors);
         }
@@ -178,8 +191,9 @@ fn source_field(event: &Value) -> String {
 fn time_cell(event: &Value, last: bool, now: Millis) -> String {
     let stamp = |name: &str| Some(&event[name]).filter(|stamp| stamp.is_string());
     let first = stamp("firstTimestamp").or_else(|| stamp("eventTime"));
-    let newest =
-        Some(&event["series"]["lastObservedTime"]).filter(|stamp| stamp.is_string()).or_else(|| stamp("lastTimestamp"));
+    let newest = Some(&event["series"]["lastObservedTime"])
+        .filter(|stamp| stamp.is_string())
+        .or_else(|| stamp("lastTimestamp"));
     let found = if last { newest.or(first) } else { first };
     cells::since(found.unwrap_or(&Value::Null), now)
 }
@@ -188,7 +202,8 @@ fn source_cell(event: &Value) -> String {
     let component = cells::scalar(&event["source"]["component"])
         .or_else(|| cells::scalar(&event["reportingComponent"]))
         .unwrap_or_default();
-    let host = cells::scalar(&event["source"]["host"]).or_else(|| cells::scalar(&event["reportingInstance"]));
+    let host = cells::scalar(&event["source"]["host"])
+        .or_else(|| cells::scalar(&event["reportingInstance"]));
     host.map_or_else(|| component.clone(), |host| format!("{component}, {host}"))
 }
 

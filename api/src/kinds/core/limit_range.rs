@@ -21,7 +21,9 @@ fn default(value: &mut Value) {
         if item["type"] != "Container" {
             continue;
         }
-        for (from, to) in [("max", "default"), ("default", "defaultRequest"), ("min", "defaultRequest")] {
+        for (from, to) in
+            [("max", "default"), ("default", "defaultRequest"), ("min", "defaultRequest")]
+        {
             let Some(amounts) = item[from].as_object().cloned() else { continue };
             let target = object_mut(item, to);
             for (name, amount) in amounts {
@@ -38,7 +40,10 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
         let details = names::qualified(kind);
         let valid = details.is_empty();
         invalid_each(&format!("{path}.type"), kind, details, errors);
-        if valid && !kind.contains('/') && !matches!(kind, "Pod" | "Container" | "PersistentVolumeClaim") {
+        if valid
+            && !kind.contains('/')
+            && !matches!(kind, "Pod" | "Container" | "PersistentVolumeClaim")
+        {
             let detail = "must be a standard limit type or fully qualified";
             errors.invalid_text(format!("{path}.type"), kind, detail);
         }
@@ -54,7 +59,10 @@ fn validate_resource_names(limit: &Value, kind: &str, path: &str, errors: &mut F
     for list in ["max", "min", "default", "defaultRequest", "maxLimitRequestRatio"] {
         if kind == "Pod" && matches!(list, "default" | "defaultRequest") {
             if members(limit, list).next().is_some() {
-                errors.forbidden(format!("{path}.{list}"), "may not be specified when `type` is 'Pod'");
+                errors.forbidden(
+                    format!("{path}.{list}"),
+                    "may not be specified when `type` is 'Pod'",
+                );
             }
             continue;
         }
@@ -67,8 +75,12 @@ fn validate_resource_names(limit: &Value, kind: &str, path: &str, errors: &mut F
             }
         }
     }
-    if kind == "PersistentVolumeClaim" && limit["min"]["storage"].is_null() && limit["max"]["storage"].is_null() {
-        let detail = "either minimum or maximum storage value is required, but neither was provided";
+    if kind == "PersistentVolumeClaim"
+        && limit["min"]["storage"].is_null()
+        && limit["max"]["storage"].is_null()
+    {
+        let detail =
+            "either minimum or maximum storage value is required, but neither was provided";
         errors.required(format!("{path}.limits"), detail);
     }
 }
@@ -84,7 +96,8 @@ fn validate_bounds(limit: &Value, path: &str, errors: &mut FieldErrors) {
             if let (Some(high), Some(low)) = (of(over), of(under))
                 && thousandths(high) > thousandths(low)
             {
-                let detail = format!("{} value {high} is greater than {} value {low}", words[0], words[1]);
+                let detail =
+                    format!("{} value {high} is greater than {} value {low}", words[0], words[1]);
                 let shown = of(field).unwrap_or_default();
                 errors.invalid_text(format!("{path}.{field}[{resource}]"), shown, &detail);
             }

@@ -27,7 +27,9 @@ pub const STRATEGY: Strategy = Strategy {
         },
         SubresourceStrategy {
             name: "finalize",
-            copy_fields: |_, requested, new| copy_field(&requested["spec"], object_mut(new, "spec"), "finalizers"),
+            copy_fields: |_, requested, new| {
+                copy_field(&requested["spec"], object_mut(new, "spec"), "finalizers")
+            },
             validate_update: |_, _, new, errors| validate_finalizers(&new["spec"], errors),
             ..SubresourceStrategy::NONE
         },
@@ -37,7 +39,9 @@ pub const STRATEGY: Strategy = Strategy {
     prepare,
     initial_objects,
     delete: DeleteStrategy {
-        is_blocked: |namespace| namespace["spec"]["finalizers"].as_array().is_some_and(|list| !list.is_empty()),
+        is_blocked: |namespace| {
+            namespace["spec"]["finalizers"].as_array().is_some_and(|list| !list.is_empty())
+        },
         mark_terminating: |namespace, _| mark_terminating(namespace),
         ..DeleteStrategy::NONE
     },
@@ -46,7 +50,9 @@ pub const STRATEGY: Strategy = Strategy {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::text("Status", "The phase of the namespace.", |object, _| cells::text_or(&object["status"]["phase"], "")),
+    Column::text("Status", "The phase of the namespace.", |object, _| {
+        cells::text_or(&object["status"]["phase"], "")
+    }),
     Column::AGE,
 ];
 
@@ -54,7 +60,8 @@ const COLUMNS: &[Column] = &[
 fn default(value: &mut Value) {
     let name = text(&value["metadata"], "name").to_owned();
     if !name.is_empty() {
-        object_mut(object_mut(value, "metadata"), "labels")["kubernetes.io/metadata.name"] = name.into();
+        object_mut(object_mut(value, "metadata"), "labels")["kubernetes.io/metadata.name"] =
+            name.into();
     }
 }
 
@@ -65,7 +72,10 @@ fn validate_finalizers(spec: &Value, errors: &mut FieldErrors) {
         let details = names::qualified(finalizer);
         let valid = details.is_empty();
         invalid_each(&field, finalizer, details, errors);
-        if valid && !finalizer.contains('/') && !matches!(finalizer, "kubernetes" | "orphan" | "foregroundDeletion") {
+        if valid
+            && !finalizer.contains('/')
+            && !matches!(finalizer, "kubernetes" | "orphan" | "foregroundDeletion")
+        {
             let detail = "name is neither a standard finalizer name nor is it fully qualified";
             errors.invalid_text(field, finalizer, detail);
         }
@@ -99,15 +109,21 @@ fn prepare(request: &AdmissionRequest<'_>, namespace: &mut Value) -> Result<(), 
     Ok(())
 }
 
-/// The default ServiceAccount and, if the cluster's CA is published, the root CA ConfigMap. The namespace's first pod needs both.
+/// The default ServiceAccount and, if the cluster's CA is published, the root CA ConfigMap. The
+/// namespace's first pod needs both.
 fn initial_objects(cluster: &dyn ObjectReader, namespace: &str) -> Vec<(Key, Value)> {
     let authority = cluster.get("configmaps", AUTHORITY.0, AUTHORITY.1).map(|map| map.value());
-    let pem = authority.as_ref().and_then(|map| map["data"]["ca.crt"].as_str()).filter(|pem| !pem.is_empty());
+    let pem = authority
+        .as_ref()
+        .and_then(|map| map["data"]["ca.crt"].as_str())
+        .filter(|pem| !pem.is_empty());
     let account = ("serviceaccounts", service_account::default_account(namespace));
     let root_ca = pem.map(|pem| ("configmaps", service_account::root_ca(namespace, pem)));
     std::iter::once(account)
         .chain(root_ca)
-        .map(|(resource, object)| (Key::new(resource, namespace, text(&object["metadata"], "name")), object))
+        .map(|(resource, object)| {
+            (Key::new(resource, namespace, text(&object["metadata"], "name")), object)
+        })
         .filter(|(key, _)| cluster.get(&key.resource, namespace, &key.name).is_none())
         .collect()
 }

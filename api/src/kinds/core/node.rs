@@ -43,8 +43,10 @@ const COLUMNS: &[Column] = &[
         address_cell(object, "InternalIP")
     })
     .wide(),
-    Column::text("External-IP", "The external address of the node.", |object, _| address_cell(object, "ExternalIP"))
-        .wide(),
+    Column::text("External-IP", "The external address of the node.", |object, _| {
+        address_cell(object, "ExternalIP")
+    })
+    .wide(),
     Column::text("OS-Image", "The operating system of the node.", |object, _| {
         cells::text_or(&object["status"]["nodeInfo"]["osImage"], "<unknown>")
     })
@@ -67,9 +69,14 @@ fn default(value: &mut Value) {
 }
 
 fn default_status() -> Value {
-    json!({"daemonEndpoints": {"kubeletEndpoint": {"Port": 0}}, "nodeInfo": {
-        "architecture": "", "bootID": "", "containerRuntimeVersion": "", "kernelVersion": "", "kubeProxyVersion": "",
-        "kubeletVersion": "", "machineID": "", "operatingSystem": "", "osImage": "", "systemUUID": ""}})
+    json!({
+        "daemonEndpoints": {"kubeletEndpoint": {"Port": 0}},
+        "nodeInfo": {
+            "architecture": "", "bootID": "", "containerRuntimeVersion": "", "kernelVersion": "",
+            "kubeProxyVersion": "", "kubeletVersion": "", "machineID": "", "operatingSystem": "",
+            "osImage": "", "systemUUID": "",
+        },
+    })
 }
 
 fn validate(spec: &Value, errors: &mut FieldErrors) {
@@ -86,7 +93,8 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
     let mut seen = BTreeSet::new();
     for (at, taint) in items(spec, "taints").iter().enumerate() {
         let path = format!("spec.taints[{at}]");
-        let (key, value, effect) = (text(taint, "key"), text(taint, "value"), text(taint, "effect"));
+        let (key, value, effect) =
+            (text(taint, "key"), text(taint, "value"), text(taint, "effect"));
         invalid_each(&format!("{path}.key"), key, names::qualified(key), errors);
         invalid_each(&format!("{path}.value"), value, names::label_value(value), errors);
         if effect.is_empty() {
@@ -107,10 +115,16 @@ fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
         before.is_null() || before == "" || *before == new[member]
     };
     if !kept("podCIDR") || !kept("podCIDRs") {
-        errors.forbidden("spec.podCIDRs", "node updates may not change podCIDR except from \"\" to valid");
+        errors.forbidden(
+            "spec.podCIDRs",
+            "node updates may not change podCIDR except from \"\" to valid",
+        );
     }
     if !kept("providerID") {
-        errors.forbidden("spec.providerID", "node updates may not change providerID except from \"\" to valid");
+        errors.forbidden(
+            "spec.providerID",
+            "node updates may not change providerID except from \"\" to valid",
+        );
     }
 }
 
@@ -145,17 +159,23 @@ fn parse_thousandths(amount: &Value) -> i64 {
 }
 
 fn status_cell(node: &Value) -> String {
-    let ready = match conditions::find(node, "Ready").map(|condition| condition["status"] == "True") {
+    let ready = match conditions::find(node, "Ready").map(|condition| condition["status"] == "True")
+    {
         Some(true) => "Ready",
         Some(false) => "NotReady",
         None => "Unknown",
     };
-    if node["spec"]["unschedulable"] == true { format!("{ready},SchedulingDisabled") } else { ready.into() }
+    if node["spec"]["unschedulable"] == true {
+        format!("{ready},SchedulingDisabled")
+    } else {
+        ready.into()
+    }
 }
 
 fn roles_cell(node: &Value) -> String {
     let labels = node["metadata"]["labels"].as_object().into_iter().flatten();
-    let role = |(key, value): (&String, &Value)| match key.strip_prefix("node-role.kubernetes.io/") {
+    let role = |(key, value): (&String, &Value)| match key.strip_prefix("node-role.kubernetes.io/")
+    {
         Some(role) => Some(role.to_owned()).filter(|role| !role.is_empty()),
         None if key == "kubernetes.io/role" => cells::scalar(value),
         None => None,
@@ -164,6 +184,9 @@ fn roles_cell(node: &Value) -> String {
 }
 
 fn address_cell(node: &Value, address_type: &str) -> String {
-    let address = items(&node["status"], "addresses").iter().find(|address| address["type"] == address_type);
-    address.and_then(|address| cells::scalar(&address["address"])).unwrap_or_else(|| "<none>".into())
+    let address =
+        items(&node["status"], "addresses").iter().find(|address| address["type"] == address_type);
+    address
+        .and_then(|address| cells::scalar(&address["address"]))
+        .unwrap_or_else(|| "<none>".into())
 }

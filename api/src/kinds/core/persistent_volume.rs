@@ -1,6 +1,7 @@
 //! PersistentVolume: a piece of storage that a claim can be bound to.
 use crate::kinds::core::persistent_volume_claim::{
-    access_modes_cell, phase_cell, validate_access_modes, validate_positive_quantity, validate_volume_mode,
+    access_modes_cell, phase_cell, validate_access_modes, validate_positive_quantity,
+    validate_volume_mode,
 };
 use crate::kinds::core::pod;
 use crate::kinds::field_setters::{object_mut, set};
@@ -8,7 +9,9 @@ use crate::kinds::selectable_fields::SelectableField;
 use crate::kinds::strategy::Strategy;
 use crate::table::cells;
 use crate::table::column::Column;
-use crate::validation::checks::{IMMUTABLE, immutable, members, optional_name, optional_one_of, text};
+use crate::validation::checks::{
+    IMMUTABLE, immutable, members, optional_name, optional_one_of, text,
+};
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
 use model::object::key::Key;
@@ -23,7 +26,9 @@ pub const STRATEGY: Strategy = Strategy {
     internal_fields: &[
         SelectableField::computed(CLAIM_FIELD, claim_cell),
         // The store indexes this path, so a node's session finds its volumes as it finds its pods.
-        SelectableField::computed("spec.nodeName", |volume| reclaim_node(volume).unwrap_or_default().into()),
+        SelectableField::computed("spec.nodeName", |volume| {
+            reclaim_node(volume).unwrap_or_default().into()
+        }),
     ],
     columns: COLUMNS,
     ..Strategy::NONE
@@ -44,9 +49,11 @@ const COLUMNS: &[Column] = &[
     Column::text("Access Modes", "The access modes of the volume.", |object, _| {
         access_modes_cell(&object["spec"]["accessModes"])
     }),
-    Column::text("Reclaim Policy", "The policy that applies when the claim is deleted.", |object, _| {
-        cells::text_or(&object["spec"]["persistentVolumeReclaimPolicy"], "")
-    }),
+    Column::text(
+        "Reclaim Policy",
+        "The policy that applies when the claim is deleted.",
+        |object, _| cells::text_or(&object["spec"]["persistentVolumeReclaimPolicy"], ""),
+    ),
     Column::text("Status", "The phase of the volume.", |object, _| phase_cell(object)),
     Column::text("Claim", "The bound PersistentVolumeClaim.", |object, _| claim_cell(object)),
     Column::text("StorageClass", "The name of the StorageClass.", |object, _| {
@@ -55,7 +62,9 @@ const COLUMNS: &[Column] = &[
     Column::text("VolumeAttributesClass", "The name of the VolumeAttributesClass.", |object, _| {
         cells::text_or(&object["spec"]["volumeAttributesClassName"], "<unset>")
     }),
-    Column::text("Reason", "The reason for the phase.", |object, _| cells::text_or(&object["status"]["reason"], "")),
+    Column::text("Reason", "The reason for the phase.", |object, _| {
+        cells::text_or(&object["status"]["reason"], "")
+    }),
     Column::AGE,
     Column::text("VolumeMode", "The volume mode: Filesystem or Block.", |object, _| {
         cells::text_or(&object["spec"]["volumeMode"], "<unset>")
@@ -70,8 +79,8 @@ pub fn bound_claim(volume: &Value) -> Option<Key> {
     Some(Key::new("persistentvolumeclaims", claim["namespace"].as_str()?, claim["name"].as_str()?))
 }
 
-/// Returns the node that must remove the volume's data now. A user's change of the policy or of `claimRef` cancels the
-/// request at once, without waiting for the controller.
+/// Returns the node that must remove the volume's data now. A user's change of the policy or of
+/// `claimRef` cancels the request at once, without waiting for the controller.
 #[must_use]
 pub fn reclaim_node(volume: &Value) -> Option<&str> {
     let (spec, status) = (&volume["spec"], &volume["status"]);
@@ -89,15 +98,19 @@ pub fn source_name(volume: &Value) -> &str {
     fields.find(|(name, _)| pod::volumes::is_source(name)).map_or("", |(name, _)| name)
 }
 
-/// Returns the Secrets that a node needs to mount the volume (Kubernetes: `VisitPVSecretNames`). The secrets of a
-/// CSI controller are not among them.
+/// Returns the Secrets that a node needs to mount the volume (Kubernetes: `VisitPVSecretNames`).
+/// The secrets of a CSI controller are not among them.
 pub fn node_secrets(volume: &Value) -> impl Iterator<Item = Key> {
     let spec = &volume["spec"];
-    let key = |namespace: Option<&str>, name: &Value| Some(Key::new("secrets", namespace?, name.as_str()?));
+    let key = |namespace: Option<&str>, name: &Value| {
+        Some(Key::new("secrets", namespace?, name.as_str()?))
+    };
     // Older sources default to the claim's namespace.
     let claim_namespace = spec["claimRef"]["namespace"].as_str();
-    let azure =
-        key(spec["azureFile"]["secretNamespace"].as_str().or(claim_namespace), &spec["azureFile"]["secretName"]);
+    let azure = key(
+        spec["azureFile"]["secretNamespace"].as_str().or(claim_namespace),
+        &spec["azureFile"]["secretName"],
+    );
     let references = [
         (&spec["cephfs"]["secretRef"], claim_namespace),
         (&spec["flexVolume"]["secretRef"], claim_namespace),
@@ -110,7 +123,8 @@ pub fn node_secrets(volume: &Value) -> impl Iterator<Item = Key> {
         (&spec["csi"]["nodeStageSecretRef"], None),
         (&spec["csi"]["nodeExpandSecretRef"], None),
     ];
-    let secrets = references.map(|(secret, default)| key(secret["namespace"].as_str().or(default), &secret["name"]));
+    let secrets = references
+        .map(|(secret, default)| key(secret["namespace"].as_str().or(default), &secret["name"]));
     secrets.into_iter().flatten().chain(azure)
 }
 
@@ -129,13 +143,27 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
         errors.unsupported(path, &spec["capacity"], &["storage"]);
     }
     for (name, amount) in members(spec, "capacity") {
-        validate_positive_quantity(amount.as_str().unwrap_or_default(), &format!("{path}[{name}]"), errors);
+        validate_positive_quantity(
+            amount.as_str().unwrap_or_default(),
+            &format!("{path}[{name}]"),
+            errors,
+        );
     }
-    optional_one_of(spec, "persistentVolumeReclaimPolicy", "spec", &["Delete", "Recycle", "Retain"], errors);
+    optional_one_of(
+        spec,
+        "persistentVolumeReclaimPolicy",
+        "spec",
+        &["Delete", "Recycle", "Retain"],
+        errors,
+    );
     let affinity = &spec["nodeAffinity"];
     if affinity.is_object() {
         if affinity["required"].is_object() {
-            pod::affinity::validate_node_selector(&affinity["required"], "spec.nodeAffinity.required", errors);
+            pod::affinity::validate_node_selector(
+                &affinity["required"],
+                "spec.nodeAffinity.required",
+                errors,
+            );
         } else {
             errors.required("spec.nodeAffinity.required", "must specify required node constraints");
         }
@@ -170,7 +198,8 @@ fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
 
 fn claim_cell(volume: &Value) -> String {
     let claim = &volume["spec"]["claimRef"];
-    cells::scalar(&claim["name"]).map_or_else(String::new, |name| format!("{}/{name}", text(claim, "namespace")))
+    cells::scalar(&claim["name"])
+        .map_or_else(String::new, |name| format!("{}/{name}", text(claim, "namespace")))
 }
 
 #[cfg(test)]
@@ -180,14 +209,21 @@ mod tests {
     #[test]
     fn a_node_needs_the_mount_secrets_but_not_those_of_the_controller() {
         let secrets = |source: &str, fields: Value| -> Vec<String> {
-            let volume = json!({"spec": {"claimRef": {"namespace": "ns", "name": "c"}, source: fields}});
+            let volume =
+                json!({"spec": {"claimRef": {"namespace": "ns", "name": "c"}, source: fields}});
             node_secrets(&volume).map(|key| key.to_string()).collect()
         };
         let secret = |name: &str| json!({"namespace": "system", "name": name});
-        let csi = json!({"nodeStageSecretRef": secret("node"), "controllerPublishSecretRef": secret("controller")});
+        let csi = json!({
+            "nodeStageSecretRef": secret("node"),
+            "controllerPublishSecretRef": secret("controller"),
+        });
         assert_eq!(secrets("csi", csi), ["secrets/system/node"]);
         assert_eq!(secrets("rbd", json!({"secretRef": {"name": "s"}})), ["secrets/ns/s"]);
-        assert_eq!(secrets("azureFile", json!({"secretName": "s", "secretNamespace": "other"})), ["secrets/other/s"]);
+        assert_eq!(
+            secrets("azureFile", json!({"secretName": "s", "secretNamespace": "other"})),
+            ["secrets/other/s"]
+        );
         assert!(secrets("csi", json!({"nodePublishSecretRef": {"name": "s"}})).is_empty());
     }
 }

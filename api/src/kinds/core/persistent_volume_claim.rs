@@ -6,7 +6,9 @@ use crate::kinds::strategy::{QuotaEvaluator, Strategy, SubresourceStrategy, Usag
 use crate::quantity::{Amounts, Quantity, thousandths};
 use crate::table::cells;
 use crate::table::column::Column;
-use crate::validation::checks::{child_path, immutable, items, one_of, optional_name, require_text, text};
+use crate::validation::checks::{
+    child_path, immutable, items, one_of, optional_name, require_text, text,
+};
 use crate::validation::errors::FieldErrors;
 use crate::validation::{labels, names, resources};
 use serde_json::{Value, json};
@@ -24,7 +26,9 @@ pub const STRATEGY: Strategy = Strategy {
     internal_fields: &[SelectableField::at("spec.volumeName"), SelectableField::at("status.phase")],
     columns: COLUMNS,
     quota: QuotaEvaluator::Usage(&UsageEvaluator {
-        tracks: |name| matches!(name, RESOURCE | "requests.storage") || name.contains(STORAGE_CLASS_SUFFIX),
+        tracks: |name| {
+            matches!(name, RESOURCE | "requests.storage") || name.contains(STORAGE_CLASS_SUFFIX)
+        },
         usage: quota_usage,
         ..UsageEvaluator::NONE
     }),
@@ -56,7 +60,8 @@ const COLUMNS: &[Column] = &[
     .wide(),
 ];
 
-const ACCESS_MODES: [&str; 4] = ["ReadOnlyMany", "ReadWriteMany", "ReadWriteOnce", "ReadWriteOncePod"];
+const ACCESS_MODES: [&str; 4] =
+    ["ReadOnlyMany", "ReadWriteMany", "ReadWriteOnce", "ReadWriteOncePod"];
 const RESOURCE: &str = "persistentvolumeclaims";
 /// Follows the name of a StorageClass in a quota's resource name.
 const STORAGE_CLASS_SUFFIX: &str = ".storageclass.storage.k8s.io/";
@@ -77,7 +82,9 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
     optional_name(spec, "storageClassName", "spec", names::subdomain, errors);
     optional_name(spec, "volumeAttributesClassName", "spec", names::subdomain, errors);
     validate_volume_mode(spec, errors);
-    for source in ["dataSource", "dataSourceRef"].into_iter().filter(|source| spec[*source].is_object()) {
+    for source in
+        ["dataSource", "dataSourceRef"].into_iter().filter(|source| spec[*source].is_object())
+    {
         let (reference, path) = (&spec[source], child_path("spec", source));
         require_text(reference, "name", &path, errors);
         require_text(reference, "kind", &path, errors);
@@ -107,7 +114,8 @@ pub(crate) fn validate_access_modes(spec: &Value, detail: &str, errors: &mut Fie
         one_of("spec.accessModes", mode.as_str().unwrap_or_default(), &ACCESS_MODES, errors);
     }
     if modes.len() > 1 && modes.iter().any(|mode| mode == "ReadWriteOncePod") {
-        errors.forbidden("spec.accessModes", "may not use ReadWriteOncePod with other access modes");
+        errors
+            .forbidden("spec.accessModes", "may not use ReadWriteOncePod with other access modes");
     }
 }
 
@@ -125,8 +133,8 @@ pub(crate) fn validate_volume_mode(spec: &Value, errors: &mut FieldErrors) {
     }
 }
 
-/// The spec is immutable, except for a bound claim's requests and attributes class. Volume name and storage class may
-/// be set once.
+/// The spec is immutable, except for a bound claim's requests and attributes class. Volume name and
+/// storage class may be set once.
 fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
     let (before, after) = (&old["spec"], &new["spec"]);
     let bound = text(&new["status"], "phase") == "Bound";
@@ -134,24 +142,30 @@ fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
         let mut spec = spec.clone();
         if let Some(members) = spec.as_object_mut() {
             members.retain(|name, value| {
-                let given =
-                    matches!(name.as_str(), "volumeName" | "storageClassName") && is_unset(&before[name.as_str()]);
-                !matches!(name.as_str(), "volumeAttributesClassName" | "dataSource" | "dataSourceRef")
-                    && !given
+                let given = matches!(name.as_str(), "volumeName" | "storageClassName")
+                    && is_unset(&before[name.as_str()]);
+                !matches!(
+                    name.as_str(),
+                    "volumeAttributesClassName" | "dataSource" | "dataSourceRef"
+                ) && !given
                     && !value.is_null()
             });
         }
-        if bound && let Some(requests) = spec.pointer_mut("/resources/requests").and_then(Value::as_object_mut) {
+        if bound
+            && let Some(requests) =
+                spec.pointer_mut("/resources/requests").and_then(Value::as_object_mut)
+        {
             requests.remove("storage");
         }
         spec
     };
     if kept(before) != kept(after) {
-        let detail =
-            "spec is immutable after creation except resources.requests and volumeAttributesClassName for bound claims";
+        let detail = "spec is immutable after creation except resources.requests and \
+            volumeAttributesClassName for bound claims";
         errors.forbidden("spec", detail);
     }
-    let asked = |spec: &Value| spec["resources"]["requests"]["storage"].as_str().map_or(0, thousandths);
+    let asked =
+        |spec: &Value| spec["resources"]["requests"]["storage"].as_str().map_or(0, thousandths);
     let held = old["status"]["capacity"]["storage"].as_str().map_or(0, thousandths);
     if asked(after) < asked(before) && asked(after) <= held {
         let field = "spec.resources.requests.storage";
@@ -169,7 +183,12 @@ fn validate_status(status: &Value, errors: &mut FieldErrors) {
         resources::validate_quantity(name, amount, &format!("status.capacity[{name}]"), errors);
     }
     for (name, amount) in status["allocatedResources"].as_object().into_iter().flatten() {
-        resources::validate_quantity(name, amount, &format!("status.allocatedResources[{name}]"), errors);
+        resources::validate_quantity(
+            name,
+            amount,
+            &format!("status.allocatedResources[{name}]"),
+            errors,
+        );
     }
 }
 
@@ -180,7 +199,10 @@ fn quota_usage(value: &Value, total: &mut Amounts) {
     total.extend(storage.map(|storage| ("requests.storage".to_owned(), storage)));
     if !class.is_empty() {
         total.insert(format!("{class}{STORAGE_CLASS_SUFFIX}{RESOURCE}"), Quantity::of(1));
-        total.extend(storage.map(|storage| (format!("{class}{STORAGE_CLASS_SUFFIX}requests.storage"), storage)));
+        total
+            .extend(storage.map(|storage| {
+                (format!("{class}{STORAGE_CLASS_SUFFIX}requests.storage"), storage)
+            }));
     }
 }
 

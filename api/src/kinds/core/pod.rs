@@ -1,4 +1,5 @@
-//! Pod: containers that run together on one node. The modules below also serve the pod templates of other kinds.
+//! Pod: containers that run together on one node. The modules below also serve the pod templates of
+//! other kinds.
 pub(crate) mod affinity;
 pub mod binding;
 mod columns;
@@ -22,7 +23,9 @@ pub(crate) mod volumes;
 use crate::admission::request::AdmissionRequest;
 use crate::kinds::field_setters::object_mut;
 use crate::kinds::selectable_fields::{SelectableField, scalar_or};
-use crate::kinds::strategy::{DeleteStrategy, QuotaEvaluator, Strategy, SubresourceStrategy, copy_field};
+use crate::kinds::strategy::{
+    DeleteStrategy, QuotaEvaluator, Strategy, SubresourceStrategy, copy_field,
+};
 use crate::status::Status;
 use crate::validation::errors::FieldErrors;
 use serde_json::Value;
@@ -55,7 +58,9 @@ pub const STRATEGY: Strategy = Strategy {
         },
         SubresourceStrategy {
             name: "resize",
-            copy_fields: |_, requested, new| resize::copy_resources(&requested["spec"], object_mut(new, "spec")),
+            copy_fields: |_, requested, new| {
+                resize::copy_resources(&requested["spec"], object_mut(new, "spec"))
+            },
             validate_update: |_, old, new, errors| {
                 validate(&new["spec"], errors);
                 update::validate_resize(old, new, errors);
@@ -64,7 +69,9 @@ pub const STRATEGY: Strategy = Strategy {
         },
     ],
     selectable_fields: &[
-        SelectableField::computed("spec.hostNetwork", |pod| scalar_or(&pod["spec"]["hostNetwork"], "false")),
+        SelectableField::computed("spec.hostNetwork", |pod| {
+            scalar_or(&pod["spec"]["hostNetwork"], "false")
+        }),
         SelectableField::at("spec.nodeName"),
         SelectableField::at("spec.restartPolicy"),
         SelectableField::at("spec.schedulerName"),
@@ -93,7 +100,9 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
 
 /// A negative grace period of a new pod becomes one second.
 fn reset_fields(request: &AdmissionRequest<'_>, pod: &mut Value) {
-    if request.old.is_none() && pod["spec"]["terminationGracePeriodSeconds"].as_i64().is_some_and(|grace| grace < 0) {
+    if request.old.is_none()
+        && pod["spec"]["terminationGracePeriodSeconds"].as_i64().is_some_and(|grace| grace < 0)
+    {
         pod["spec"]["terminationGracePeriodSeconds"] = 1.into();
     }
 }
@@ -112,9 +121,13 @@ fn grace_seconds(pod: &Value, requested: Option<u64>) -> u64 {
     if unbound || matches!(pod["status"]["phase"].as_str(), Some("Succeeded" | "Failed")) {
         return 0;
     }
-    // A StatefulSet reuses the name, so its pod stays until the node has stopped it, unless the client requests 0 seconds.
+    // A StatefulSet reuses the name, so its pod stays until the node has stopped it, unless the
+    // client requests 0 seconds.
     let mut owners = pod["metadata"]["ownerReferences"].as_array().into_iter().flatten();
-    let minimum = u64::from(owners.any(|owner| owner["kind"] == "StatefulSet" && owner["controller"] == true));
-    let name = pod["spec"]["terminationGracePeriodSeconds"].as_u64().map(|seconds| seconds.max(minimum));
+    let minimum = u64::from(
+        owners.any(|owner| owner["kind"] == "StatefulSet" && owner["controller"] == true),
+    );
+    let name =
+        pod["spec"]["terminationGracePeriodSeconds"].as_u64().map(|seconds| seconds.max(minimum));
     requested.or(name).unwrap_or(GRACE_SECONDS_DEFAULT).min(GRACE_SECONDS_MAX)
 }

@@ -8,7 +8,9 @@ use crate::table::column::Column;
 pub const STRATEGY: Strategy = Strategy {
     resource: "podtemplates",
     default: |_, object| pod::defaults::default_template(object_mut(object, "template")),
-    validate: |_, object, errors| pod::validation::validate_template(&object["template"], "template", errors),
+    validate: |_, object, errors| {
+        pod::validation::validate_template(&object["template"], "template", errors)
+    },
     columns: COLUMNS,
     pod_template: Some("template"),
     ..Strategy::NONE

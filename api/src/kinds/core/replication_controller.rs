@@ -16,7 +16,9 @@ pub const STRATEGY: Strategy = Strategy {
     default_status: |_| json!({"replicas": 0}),
     validate: |_, object, errors| validate(&object["spec"], errors),
     subresources: &[SubresourceStrategy {
-        validate_update: |_, _, new, errors| workload::validate_replica_status(&new["status"], errors),
+        validate_update: |_, _, new, errors| {
+            workload::validate_replica_status(&new["status"], errors)
+        },
         ..SubresourceStrategy::STATUS
     }],
     selectable_fields: &[workload::REPLICAS_FIELD],
@@ -30,14 +32,22 @@ pub const STRATEGY: Strategy = Strategy {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::integer("Desired", "The desired number of pods.", |object| number(&object["spec"], "replicas")),
-    Column::integer("Current", "The current number of pods.", |object| number(&object["status"], "replicas")),
-    Column::integer("Ready", "The number of ready pods.", |object| number(&object["status"], "readyReplicas")),
+    Column::integer("Desired", "The desired number of pods.", |object| {
+        number(&object["spec"], "replicas")
+    }),
+    Column::integer("Current", "The current number of pods.", |object| {
+        number(&object["status"], "replicas")
+    }),
+    Column::integer("Ready", "The number of ready pods.", |object| {
+        number(&object["status"], "readyReplicas")
+    }),
     Column::AGE,
     workload::CONTAINERS_COLUMN,
     workload::IMAGES_COLUMN,
-    Column::text("Selector", "The label selector for pods.", |object, _| cells::pairs(&object["spec"]["selector"]))
-        .wide(),
+    Column::text("Selector", "The label selector for pods.", |object, _| {
+        cells::pairs(&object["spec"]["selector"])
+    })
+    .wide(),
 ];
 
 fn default(value: &mut Value) {
@@ -61,5 +71,10 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
         return;
     }
     let selector = LabelSelector::of_map(&spec["selector"]);
-    workload::validate_template(spec, (!selector.is_empty()).then_some(&selector), "ReplicationController", errors);
+    workload::validate_template(
+        spec,
+        (!selector.is_empty()).then_some(&selector),
+        "ReplicationController",
+        errors,
+    );
 }

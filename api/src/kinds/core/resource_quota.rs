@@ -23,8 +23,12 @@ pub const STRATEGY: Strategy = Strategy {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::text("Request", "The usage and quota of requests.", |object, _| usage_cell(object, "requests")),
-    Column::text("Limit", "The usage and quota of limits.", |object, _| usage_cell(object, "limits")),
+    Column::text("Request", "The usage and quota of requests.", |object, _| {
+        usage_cell(object, "requests")
+    }),
+    Column::text("Limit", "The usage and quota of limits.", |object, _| {
+        usage_cell(object, "limits")
+    }),
     Column::AGE,
 ];
 
@@ -76,7 +80,9 @@ fn validate_resource_name(name: &str, path: &str, errors: &mut FieldErrors) {
     let known = name.contains('/')
         || QUOTA_NAMES.contains(&name)
         || name == "services.loadbalancers"
-        || ["hugepages-", "requests.hugepages-", "limits.hugepages-"].iter().any(|prefix| name.starts_with(prefix));
+        || ["hugepages-", "requests.hugepages-", "limits.hugepages-"]
+            .iter()
+            .any(|prefix| name.starts_with(prefix));
     let valid = details.is_empty();
     invalid_each(path, name, details, errors);
     if valid && !known {
@@ -123,14 +129,20 @@ fn validate_scope_selector(selector: &Value, errors: &mut FieldErrors) {
                 "must be no value when `operator` is 'Exist' or 'DoesNotExist' for scope selector",
             ),
             "In" | "NotIn" | "Exists" | "DoesNotExist" => {}
-            other => errors.invalid_text(format!("{path}.operator"), other, "not a valid selector operator"),
+            other => errors.invalid_text(
+                format!("{path}.operator"),
+                other,
+                "not a valid selector operator",
+            ),
         }
     }
 }
 
 /// The scopes are immutable.
 fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
-    let set = |spec: &Value| texts(spec, "scopes").into_iter().map(str::to_owned).collect::<BTreeSet<_>>();
+    let set = |spec: &Value| {
+        texts(spec, "scopes").into_iter().map(str::to_owned).collect::<BTreeSet<_>>()
+    };
     if set(old) != set(new) {
         errors.invalid("spec.scopes", &new["scopes"], IMMUTABLE);
     }
@@ -147,7 +159,8 @@ fn validate_status(status: &Value, errors: &mut FieldErrors) {
     }
 }
 
-/// Formats used and hard amounts as `cpu: 1/2`. The column `limits` shows limits; the other column shows the rest.
+/// Formats used and hard amounts as `cpu: 1/2`. The column `limits` shows limits; the other column
+/// shows the rest.
 fn usage_cell(value: &Value, column: &str) -> String {
     let hard = value["status"]["hard"].as_object().into_iter().flatten();
     let in_column = hard.filter(|(name, _)| name.starts_with("limits.") == (column == "limits"));

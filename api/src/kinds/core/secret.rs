@@ -33,7 +33,9 @@ pub const WITHHELD: &str = "history.rutter.dev/values-withheld";
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::text("Type", "The type of the Secret.", |object, _| cells::text_or(&object["type"], "")),
+    Column::text("Type", "The type of the Secret.", |object, _| {
+        cells::text_or(&object["type"], "")
+    }),
     Column::count("Data", "The number of keys.", |object| cells::count(&object["data"])),
     Column::AGE,
 ];
@@ -43,11 +45,9 @@ fn default(value: &mut Value) {
     let Some(object) = value.as_object_mut() else { return };
     if let Some(Value::Object(texts)) = object.remove("stringData") {
         if let Some(data) = object_mut(value, "data").as_object_mut() {
-            data.extend(
-                texts
-                    .into_iter()
-                    .map(|(key, text)| (key, Value::String(encode(text.as_str().unwrap_or_default().as_bytes())))),
-            );
+            data.extend(texts.into_iter().map(|(key, text)| {
+                (key, Value::String(encode(text.as_str().unwrap_or_default().as_bytes())))
+            }));
         }
     }
     set(value, "type", json!("Opaque"));
@@ -73,7 +73,9 @@ fn validate(value: &Value, errors: &mut FieldErrors) {
         }
         "kubernetes.io/dockercfg" => &[".dockercfg"],
         "kubernetes.io/dockerconfigjson" => &[".dockerconfigjson"],
-        "kubernetes.io/basic-auth" if !has("username") && !has("password") => &["username", "password"],
+        "kubernetes.io/basic-auth" if !has("username") && !has("password") => {
+            &["username", "password"]
+        }
         "kubernetes.io/ssh-auth" => &["ssh-privatekey"],
         "kubernetes.io/tls" => &["tls.crt", "tls.key"],
         _ => &[],
@@ -81,10 +83,17 @@ fn validate(value: &Value, errors: &mut FieldErrors) {
     for key in required.iter().filter(|key| !has(key)) {
         errors.required(format!("data[{key}]"), "");
     }
-    for key in [".dockercfg", ".dockerconfigjson"].into_iter().filter(|key| required.contains(key) && has(key)) {
+    for key in [".dockercfg", ".dockerconfigjson"]
+        .into_iter()
+        .filter(|key| required.contains(key) && has(key))
+    {
         let bytes = base64::decode(text(&value["data"], key)).unwrap_or_default();
         if serde_json::from_slice::<Value>(&bytes).is_err() {
-            errors.invalid_text(format!("data[{key}]"), "<secret contents redacted>", "invalid json");
+            errors.invalid_text(
+                format!("data[{key}]"),
+                "<secret contents redacted>",
+                "invalid json",
+            );
         }
     }
 }
@@ -94,11 +103,13 @@ fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
     config_map::validate_immutable_data(old, new, &["data"], errors);
 }
 
-/// Rejects a Secret whose values were withheld, because it would erase the stored values, and any change of a join token.
+/// Rejects a Secret whose values were withheld, because it would erase the stored values, and any
+/// change of a join token.
 fn check_writable(request: &AdmissionRequest<'_>, secret: &Value) -> Result<(), Status> {
     let mut errors = FieldErrors::default();
     if secret["metadata"]["annotations"].get(WITHHELD).is_some() {
-        let reason = "this Secret was read from the past, without its values; fill them in and remove the annotation";
+        let reason = "this Secret was read from the past, without its values; fill them in and \
+            remove the annotation";
         errors.forbidden(format!("metadata.annotations[{WITHHELD}]"), reason);
     } else if join_token::changes(request.old.unwrap_or(&Value::Null), secret) {
         errors.forbidden("data", "join tokens cannot be written directly; use `rutter token`");

@@ -20,9 +20,13 @@ pub const STRATEGY: Strategy = Strategy {
     validate_name: |_, name| names::label_1035(name),
     validate: |_, object, errors| validation::validate(&object["spec"], errors),
     validate_create: |_, object, errors| validation::validate_create(&object["spec"], errors),
-    validate_update: |_, old, new, errors| validation::validate_update(&old["spec"], &new["spec"], errors),
+    validate_update: |_, old, new, errors| {
+        validation::validate_update(&old["spec"], &new["spec"], errors)
+    },
     subresources: &[SubresourceStrategy {
-        validate_update: |_, _, new, errors| validation::validate_load_balancer_status(&new["status"], errors),
+        validate_update: |_, _, new, errors| {
+            validation::validate_load_balancer_status(&new["status"], errors)
+        },
         ..SubresourceStrategy::STATUS
     }],
     selectable_fields: &[SelectableField::at("spec.clusterIP"), SelectableField::at("spec.type")],
@@ -41,15 +45,21 @@ pub const STRATEGY: Strategy = Strategy {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::text("Type", "The type of the Service.", |object, _| cells::text_or(&object["spec"]["type"], "")),
+    Column::text("Type", "The type of the Service.", |object, _| {
+        cells::text_or(&object["spec"]["type"], "")
+    }),
     Column::text("Cluster-IP", "The address of the Service within the cluster.", |object, _| {
         cells::text_or(&object["spec"]["clusterIP"], "<none>")
     }),
-    Column::text("External-IP", "The external addresses of the Service.", |object, _| external_ip_cell(object)),
+    Column::text("External-IP", "The external addresses of the Service.", |object, _| {
+        external_ip_cell(object)
+    }),
     Column::text("Port(s)", "The ports of the Service.", |object, _| ports_cell(object)),
     Column::AGE,
-    Column::text("Selector", "The label selector for pods.", |object, _| cells::pairs(&object["spec"]["selector"]))
-        .wide(),
+    Column::text("Selector", "The label selector for pods.", |object, _| {
+        cells::pairs(&object["spec"]["selector"])
+    })
+    .wide(),
 ];
 
 fn default(value: &mut Value) {
@@ -57,7 +67,11 @@ fn default(value: &mut Value) {
     set(spec, "type", json!("ClusterIP"));
     set(spec, "sessionAffinity", json!("None"));
     if spec["sessionAffinity"] == "ClientIP" {
-        set(object_mut(object_mut(spec, "sessionAffinityConfig"), "clientIP"), "timeoutSeconds", json!(10_800));
+        set(
+            object_mut(object_mut(spec, "sessionAffinityConfig"), "clientIP"),
+            "timeoutSeconds",
+            json!(10_800),
+        );
     }
     let kind = spec["type"].as_str().unwrap_or_default().to_owned();
     if kind != "ExternalName" {
@@ -77,7 +91,8 @@ fn default(value: &mut Value) {
     }
     for port in items_mut(spec, "ports") {
         set(port, "protocol", json!("TCP"));
-        let unset = is_missing(port, "targetPort") || port["targetPort"] == 0 || port["targetPort"] == "";
+        let unset =
+            is_missing(port, "targetPort") || port["targetPort"] == 0 || port["targetPort"] == "";
         if unset && port["port"].is_number() {
             port["targetPort"] = port["port"].clone();
         }
@@ -92,7 +107,9 @@ fn default_ip_families(spec: &mut Value) {
     set(spec, "ipFamilyPolicy", json!(if of_others { "RequireDualStack" } else { "SingleStack" }));
     if of_others && spec["ipFamilyPolicy"] != "SingleStack" {
         let other = if spec["ipFamilies"] == json!(["IPv4"]) { "IPv6" } else { "IPv4" };
-        if let Some(families) = spec["ipFamilies"].as_array_mut().filter(|families| families.len() == 1) {
+        if let Some(families) =
+            spec["ipFamilies"].as_array_mut().filter(|families| families.len() == 1)
+        {
             families.push(json!(other));
         }
     }
@@ -115,13 +132,15 @@ fn quota_usage(spec: &Value, total: &mut Amounts) {
 
 fn external_ip_cell(service: &Value) -> String {
     let spec = &service["spec"];
-    let external: Vec<String> = cells::list(&spec["externalIPs"]).iter().filter_map(cells::scalar).collect();
+    let external: Vec<String> =
+        cells::list(&spec["externalIPs"]).iter().filter_map(cells::scalar).collect();
     match spec["type"].as_str() {
         Some("ExternalName") => cells::scalar(&spec["externalName"]).unwrap_or_default(),
         Some("LoadBalancer") => {
             let ingress = cells::list(&service["status"]["loadBalancer"]["ingress"]).iter();
-            let name =
-                ingress.filter_map(|point| cells::scalar(&point["ip"]).or_else(|| cells::scalar(&point["hostname"])));
+            let name = ingress.filter_map(|point| {
+                cells::scalar(&point["ip"]).or_else(|| cells::scalar(&point["hostname"]))
+            });
             cells::join(name.chain(external), "<pending>")
         }
         _ => cells::join(external.into_iter(), "<none>"),

@@ -1,15 +1,18 @@
-//! ServiceAccount: the identity of a pod. This module also builds the token volume of pods, and the default account and
-//! CA bundle of a namespace.
+//! ServiceAccount: the identity of a pod. This module also builds the token volume of pods, and the
+//! default account and CA bundle of a namespace.
 use crate::kinds::strategy::Strategy;
 use crate::table::cells;
 use crate::table::column::Column;
 use serde_json::{Value, json};
 
-pub const STRATEGY: Strategy = Strategy { resource: "serviceaccounts", columns: COLUMNS, ..Strategy::NONE };
+pub const STRATEGY: Strategy =
+    Strategy { resource: "serviceaccounts", columns: COLUMNS, ..Strategy::NONE };
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::count("Secrets", "The number of referenced Secrets.", |object| cells::count(&object["secrets"])),
+    Column::count("Secrets", "The number of referenced Secrets.", |object| {
+        cells::count(&object["secrets"])
+    }),
     Column::AGE,
 ];
 
@@ -34,15 +37,26 @@ const VOLUME: &str = "kube-api-access-";
 /// The ServiceAccount `default` of a namespace.
 #[must_use]
 pub fn default_account(namespace: &str) -> Value {
-    json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": DEFAULT, "namespace": namespace}})
+    json!({
+        "apiVersion": "v1", "kind": "ServiceAccount",
+        "metadata": {"name": DEFAULT, "namespace": namespace},
+    })
 }
 
 /// Builds the `kube-root-ca.crt` ConfigMap of a namespace.
 #[must_use]
 pub fn root_ca(namespace: &str, pem: &str) -> Value {
-    json!({"apiVersion": "v1", "kind": "ConfigMap", "data": {"ca.crt": pem},
-        "metadata": {"name": ROOT_CA, "namespace": namespace, "annotations": {"kubernetes.io/description":
-            "Contains a CA bundle that can be used to verify the cluster's API server."}}})
+    json!({
+        "apiVersion": "v1", "kind": "ConfigMap",
+        "data": {"ca.crt": pem},
+        "metadata": {
+            "name": ROOT_CA, "namespace": namespace,
+            "annotations": {
+                "kubernetes.io/description": "Contains a CA bundle that can be used to verify the \
+                    cluster's API server."
+            },
+        },
+    })
 }
 
 /// The account the pod names; `default` if it names none.
@@ -52,9 +66,9 @@ pub fn of_pod(pod: &Value) -> &str {
     named("serviceAccountName").or_else(|| named("serviceAccount")).unwrap_or(DEFAULT)
 }
 
-/// Sets a pod's account name and image pull secrets from `account`, and mounts a token in each container that has no
-/// mount at the token path. `automountServiceAccountToken` of the pod, or else of the account, can disable the mount.
-/// `suffix` is appended to the volume's name.
+/// Sets a pod's account name and image pull secrets from `account`, and mounts a token in each
+/// container that has no mount at the token path. `automountServiceAccountToken` of the pod, or
+/// else of the account, can disable the mount. `suffix` is appended to the volume's name.
 pub fn apply_to_pod(pod: &mut Value, account: &Value, suffix: &str) {
     let name = of_pod(pod).to_owned();
     let Some(spec) = pod.get_mut("spec").filter(|spec| spec.is_object()) else { return };
@@ -73,7 +87,8 @@ pub fn apply_to_pod(pod: &mut Value, account: &Value, suffix: &str) {
 
 fn mount_token(spec: &mut Value, suffix: &str) {
     let volumes = spec.get("volumes").and_then(Value::as_array).into_iter().flatten();
-    let known = volumes.filter_map(|volume| volume["name"].as_str()).find(|name| name.starts_with(VOLUME));
+    let known =
+        volumes.filter_map(|volume| volume["name"].as_str()).find(|name| name.starts_with(VOLUME));
     let (there, name) = match known {
         Some(name) => (true, name.to_owned()),
         None => (false, format!("{VOLUME}{suffix}")),
@@ -105,11 +120,24 @@ fn mount_token(spec: &mut Value, suffix: &str) {
 }
 
 fn token_volume(name: &str) -> Value {
-    json!({"name": name, "projected": {"defaultMode": 0o644, "sources": [
-        {"serviceAccountToken": {"expirationSeconds": TOKEN_SECONDS, "path": "token"}},
-        {"configMap": {"name": ROOT_CA, "items": [{"key": "ca.crt", "path": "ca.crt"}]}},
-        {"downwardAPI": {"items": [{"path": "namespace", "fieldRef": {"apiVersion": "v1", "fieldPath": "metadata.namespace"}}]}},
-    ]}})
+    json!({
+        "name": name,
+        "projected": {
+            "defaultMode": 0o644,
+            "sources": [
+                {"serviceAccountToken": {"expirationSeconds": TOKEN_SECONDS, "path": "token"}},
+                {"configMap": {"name": ROOT_CA, "items": [{"key": "ca.crt", "path": "ca.crt"}]}},
+                {
+                    "downwardAPI": {
+                        "items": [{
+                            "path": "namespace",
+                            "fieldRef": {"apiVersion": "v1", "fieldPath": "metadata.namespace"},
+                        }]
+                    }
+                },
+            ],
+        },
+    })
 }
 
 #[cfg(test)]
@@ -127,7 +155,8 @@ mod tests {
             let items = list.as_array().into_iter().flatten();
             items.map(|item| item[member].as_str().unwrap_or_default().to_owned()).collect()
         };
-        let containers = ["initContainers", "containers"].map(|member| once["spec"][member].as_array().cloned());
+        let containers =
+            ["initContainers", "containers"].map(|member| once["spec"][member].as_array().cloned());
         let mounts = containers.iter().flatten().flatten().map(|container| {
             let mounts = container["volumeMounts"].as_array().into_iter().flatten();
             mounts.map(|mount| mount["name"].as_str().unwrap_or_default().to_owned()).collect()
@@ -139,25 +168,41 @@ mod tests {
     fn a_token_is_mounted_where_nothing_is() {
         let plain = json!({});
         let name = "kube-api-access-abcde".to_owned();
-        let spec = json!({"containers": [{"name": "c"}], "initContainers": [{"name": "i"}], "ephemeralContainers": [{"name": "e"}]});
+        let spec = json!({
+            "containers": [{"name": "c"}],
+            "initContainers": [{"name": "i"}],
+            "ephemeralContainers": [{"name": "e"}],
+        });
         assert_eq!(given(spec, &plain), (vec![name.clone()], vec![vec![name.clone()]; 2]));
-        let taken = json!({"containers": [{"name": "c", "volumeMounts": [{"name": "v", "mountPath": TOKEN_PATH}]}]});
+        let taken = json!({
+            "containers": [{"name": "c", "volumeMounts": [{"name": "v", "mountPath": TOKEN_PATH}]}]
+        });
         assert_eq!(given(taken, &plain), (vec![], vec![vec!["v".to_owned()]]));
-        let brought = json!({"volumes": [{"name": "kube-api-access-x"}], "containers": [{"name": "c"}]});
+        let brought =
+            json!({"volumes": [{"name": "kube-api-access-x"}], "containers": [{"name": "c"}]});
         let brought_name = "kube-api-access-x".to_owned();
         assert_eq!(given(brought, &plain), (vec![brought_name.clone()], vec![vec![brought_name]]));
     }
 
     #[test]
     fn the_pod_decides_and_else_the_account() {
-        let refuses = json!({"automountServiceAccountToken": false, "imagePullSecrets": [{"name": "pull"}]});
-        let spec = |wants: Value| json!({"automountServiceAccountToken": wants, "containers": [{"name": "c"}]});
+        let refuses =
+            json!({"automountServiceAccountToken": false, "imagePullSecrets": [{"name": "pull"}]});
+        let spec = |wants: Value| {
+            json!({
+                "automountServiceAccountToken": wants,
+                "containers": [{"name": "c"}],
+            })
+        };
         assert_eq!(given(spec(json!(true)), &refuses).0.len(), 1);
         assert_eq!(given(spec(json!(null)), &refuses).0.len(), 0);
         assert_eq!(given(spec(json!(false)), &json!({})).0.len(), 0);
         let mut pod = json!({"spec": {"serviceAccount": "robot", "containers": []}});
         apply_to_pod(&mut pod, &refuses, "x");
-        let want = json!({"serviceAccount": "robot", "serviceAccountName": "robot", "containers": [], "imagePullSecrets": [{"name": "pull"}]});
+        let want = json!({
+            "serviceAccount": "robot", "serviceAccountName": "robot", "containers": [],
+            "imagePullSecrets": [{"name": "pull"}],
+        });
         assert_eq!(pod["spec"], want);
         let mut pod = json!({"spec": {"imagePullSecrets": [{"name": "own"}]}});
         apply_to_pod(&mut pod, &refuses, "x");

@@ -5,7 +5,8 @@ use crate::kinds::strategy::Strategy;
 use crate::table::cells;
 use crate::table::column::Column;
 use crate::validation::checks::{
-    immutable, invalid_each, items, number, one_of, optional_name, require_text, text, texts, validate_port_number,
+    immutable, invalid_each, items, number, one_of, optional_name, require_text, text, texts,
+    validate_port_number,
 };
 use crate::validation::errors::FieldErrors;
 use crate::validation::{ip, labels, names};
@@ -29,7 +30,9 @@ const COLUMNS: &[Column] = &[
         cells::text_or(&object["addressType"], "")
     }),
     Column::text("Ports", "The exposed ports.", |object, _| ports_cell(object)),
-    Column::text("Endpoints", "The addresses of the endpoints.", |object, _| endpoints_cell(object)),
+    Column::text("Endpoints", "The addresses of the endpoints.", |object, _| {
+        endpoints_cell(object)
+    }),
     Column::AGE,
 ];
 
@@ -97,7 +100,8 @@ fn validate_hints(hints: &Value, list: &str, path: &str, errors: &mut FieldError
         if !seen.insert(name) {
             errors.duplicate(path.as_str(), &name.into());
         }
-        let details = if list == "forZones" { names::label_value(name) } else { names::subdomain(name) };
+        let details =
+            if list == "forZones" { names::label_value(name) } else { names::subdomain(name) };
         invalid_each(&path, name, details, errors);
     }
 }
@@ -130,7 +134,11 @@ fn validate_domain(text: &str, path: &str, errors: &mut FieldErrors) {
     let valid = details.is_empty();
     invalid_each(path, text, details, errors);
     if valid && !text.contains('.') {
-        errors.invalid_text(path, text, "should be a domain with at least two segments separated by dots");
+        errors.invalid_text(
+            path,
+            text,
+            "should be a domain with at least two segments separated by dots",
+        );
     }
 }
 
@@ -163,10 +171,14 @@ fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
 }
 
 fn ports_cell(slice: &Value) -> String {
-    cells::join_truncated(items(slice, "ports").iter().map(|port| cells::text_or(&port["port"], "*")), "<unset>")
+    cells::join_truncated(
+        items(slice, "ports").iter().map(|port| cells::text_or(&port["port"], "*")),
+        "<unset>",
+    )
 }
 
 fn endpoints_cell(slice: &Value) -> String {
-    let addresses = items(slice, "endpoints").iter().flat_map(|endpoint| items(endpoint, "addresses"));
+    let addresses =
+        items(slice, "endpoints").iter().flat_map(|endpoint| items(endpoint, "addresses"));
     cells::join_truncated(addresses.filter_map(cells::scalar), "<unset>")
 }

@@ -6,7 +6,9 @@ use serde_json::Value;
 pub(crate) const CONVERSION: Conversion = Conversion {
     group: "events.k8s.io",
     version: "v1",
-    to_storage: |event| rename_fields(event, "v1", RENAMED_FIELDS.map(|(core, events)| (events, core))),
+    to_storage: |event| {
+        rename_fields(event, "v1", RENAMED_FIELDS.map(|(core, events)| (events, core)))
+    },
     from_storage: |event| rename_fields(event, "events.k8s.io/v1", RENAMED_FIELDS),
     field_labels: &[
         ("reason", "reason"),
@@ -56,11 +58,17 @@ mod tests {
     fn conversion_round_trips() {
         let kinds = KindRegistry::new([]);
         let kind = kinds.get("events.k8s.io", "v1", "events").expect("built in");
-        let new = json!({"apiVersion": "events.k8s.io/v1", "kind": "Event", "note": "n", "regarding": {"kind": "Pod"},
-            "reportingController": "c", "type": "Normal"});
+        let new = json!({
+            "apiVersion": "events.k8s.io/v1", "kind": "Event", "note": "n",
+            "regarding": {"kind": "Pod"},
+            "reportingController": "c", "type": "Normal",
+        });
         let stored = to_storage(kind, &new).into_owned();
         assert_eq!(stored["involvedObject"]["kind"], "Pod");
-        assert_eq!((stored["message"].as_str(), stored["apiVersion"].as_str()), (Some("n"), Some("v1")));
+        assert_eq!(
+            (stored["message"].as_str(), stored["apiVersion"].as_str()),
+            (Some("n"), Some("v1"))
+        );
         assert_eq!(from_storage(kind, stored), new);
     }
 }

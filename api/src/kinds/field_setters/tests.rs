@@ -18,18 +18,40 @@ fn a_pod() {
     let pod = filled(
         "v1",
         "Pod",
-        json!({"metadata": {"name": "p"}, "spec": {"containers": [{"name": "c", "image": "i",
-        "livenessProbe": {"httpGet": {"port": 80}}, "resources": {"limits": {"cpu": "1"}}}], "volumes": [{"name": "v"}, {"name": "s", "secret": {"secretName": "x"}}]}}),
+        json!({
+            "metadata": {"name": "p"},
+            "spec": {
+                "containers": [{
+                    "name": "c", "image": "i",
+                    "livenessProbe": {"httpGet": {"port": 80}},
+                    "resources": {"limits": {"cpu": "1"}},
+                }],
+                "volumes": [{"name": "v"}, {"name": "s", "secret": {"secretName": "x"}}],
+            },
+        }),
     );
     assert_eq!(
         pod["spec"],
-        json!({"containers": [{"name": "c", "image": "i", "resources": {"limits": {"cpu": "1"}, "requests": {"cpu": "1"}},
-                "terminationMessagePath": "/dev/termination-log", "terminationMessagePolicy": "File", "imagePullPolicy": "Always",
-                "livenessProbe": {"httpGet": {"port": 80, "path": "/", "scheme": "HTTP"}, "timeoutSeconds": 1, "periodSeconds": 10,
-                    "successThreshold": 1, "failureThreshold": 3}}],
-            "volumes": [{"name": "v", "emptyDir": {}}, {"name": "s", "secret": {"secretName": "x", "defaultMode": 420}}],
-            "restartPolicy": "Always", "terminationGracePeriodSeconds": 30, "dnsPolicy": "ClusterFirst", "securityContext": {},
-            "schedulerName": "default-scheduler", "enableServiceLinks": true})
+        json!({
+            "containers": [{
+                "name": "c", "image": "i",
+                "resources": {"limits": {"cpu": "1"}, "requests": {"cpu": "1"}},
+                "terminationMessagePath": "/dev/termination-log",
+                "terminationMessagePolicy": "File", "imagePullPolicy": "Always",
+                "livenessProbe": {
+                    "httpGet": {"port": 80, "path": "/", "scheme": "HTTP"},
+                    "timeoutSeconds": 1, "periodSeconds": 10, "successThreshold": 1,
+                    "failureThreshold": 3,
+                },
+            }],
+            "volumes": [
+                {"name": "v", "emptyDir": {}},
+                {"name": "s", "secret": {"secretName": "x", "defaultMode": 420}},
+            ],
+            "restartPolicy": "Always", "terminationGracePeriodSeconds": 30,
+            "dnsPolicy": "ClusterFirst", "securityContext": {},
+            "schedulerName": "default-scheduler", "enableServiceLinks": true,
+        })
     );
 }
 
@@ -61,18 +83,27 @@ fn images_that_may_move_are_pulled_always() {
 
 #[test]
 fn a_service() {
-    let service = filled("v1", "Service", json!({"spec": {"selector": {"a": "b"}, "ports": [{"port": 80}]}}));
+    let service =
+        filled("v1", "Service", json!({"spec": {"selector": {"a": "b"}, "ports": [{"port": 80}]}}));
     assert_eq!(
         service["spec"],
-        json!({"selector": {"a": "b"}, "ports": [{"port": 80, "protocol": "TCP", "targetPort": 80}], "type": "ClusterIP",
-            "sessionAffinity": "None", "internalTrafficPolicy": "Cluster", "ipFamilies": ["IPv4"], "ipFamilyPolicy": "SingleStack"})
+        json!({
+            "selector": {"a": "b"},
+            "ports": [{"port": 80, "protocol": "TCP", "targetPort": 80}],
+            "type": "ClusterIP", "sessionAffinity": "None", "internalTrafficPolicy": "Cluster",
+            "ipFamilies": ["IPv4"],
+            "ipFamilyPolicy": "SingleStack",
+        })
     );
 }
 
 #[test]
 fn a_deployment() {
-    let deployment =
-        filled("apps/v1", "Deployment", json!({"spec": {"template": {"metadata": {"creationTimestamp": null}}}}));
+    let deployment = filled(
+        "apps/v1",
+        "Deployment",
+        json!({"spec": {"template": {"metadata": {"creationTimestamp": null}}}}),
+    );
     let spec = &deployment["spec"];
     assert_eq!(
         (&spec["replicas"], &spec["revisionHistoryLimit"], &spec["progressDeadlineSeconds"]),
@@ -80,10 +111,17 @@ fn a_deployment() {
     );
     assert_eq!(
         spec["strategy"],
-        json!({"type": "RollingUpdate", "rollingUpdate": {"maxSurge": "25%", "maxUnavailable": "25%"}})
+        json!({
+            "type": "RollingUpdate",
+            "rollingUpdate": {"maxSurge": "25%", "maxUnavailable": "25%"},
+        })
     );
     assert_eq!(spec["template"]["spec"]["restartPolicy"], "Always");
-    let recreate = filled("apps/v1", "Deployment", json!({"spec": {"replicas": 0, "strategy": {"type": "Recreate"}}}));
+    let recreate = filled(
+        "apps/v1",
+        "Deployment",
+        json!({"spec": {"replicas": 0, "strategy": {"type": "Recreate"}}}),
+    );
     assert_eq!(
         (&recreate["spec"]["replicas"], &recreate["spec"]["strategy"]),
         (&json!(0), &json!({"type": "Recreate"}))
@@ -97,7 +135,8 @@ fn every_kind_with_a_status_has_one_from_the_first_moment() {
         kinds::default(kind, &mut value);
         let status = value["status"].clone();
         assert!(status.is_object(), "{}", kind.kind);
-        let complaints = crate::schema::check_fields(kind, &mut value).expect("the types are right");
+        let complaints =
+            crate::schema::check_fields(kind, &mut value).expect("the types are right");
         assert_eq!((complaints.len(), &value["status"]), (0, &status), "{}", kind.kind);
     }
     let set = filled("apps/v1", "StatefulSet", json!({"status": {"replicas": 3}}));

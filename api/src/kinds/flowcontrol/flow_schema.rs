@@ -3,7 +3,9 @@ use crate::kinds::field_setters::{object_mut, set};
 use crate::kinds::strategy::{Strategy, SubresourceStrategy};
 use crate::table::cells;
 use crate::table::column::Column;
-use crate::validation::checks::{child_path, invalid_each, items, number, one_of, require_text, text, texts};
+use crate::validation::checks::{
+    child_path, invalid_each, items, number, one_of, require_text, text, texts,
+};
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
 use serde_json::{Value, json};
@@ -32,9 +34,11 @@ const COLUMNS: &[Column] = &[
         "The order in which flow schemas are tried; the smallest is first.",
         |object| number(&object["spec"], "matchingPrecedence"),
     ),
-    Column::text("DistinguisherMethod", "The method that divides requests into flows.", |object, _| {
-        cells::text_or(&object["spec"]["distinguisherMethod"]["type"], "<none>")
-    }),
+    Column::text(
+        "DistinguisherMethod",
+        "The method that divides requests into flows.",
+        |object, _| cells::text_or(&object["spec"]["distinguisherMethod"]["type"], "<none>"),
+    ),
     Column::AGE,
     Column::text("MissingPL", "Whether the priority level is missing.", |object, _| {
         cells::text_or(&object["status"]["conditions"][0]["status"], "?")
@@ -42,7 +46,8 @@ const COLUMNS: &[Column] = &[
 ];
 
 const PRECEDENCE_MAX: i64 = 10_000;
-const VERBS: [&str; 9] = ["create", "delete", "deletecollection", "get", "list", "patch", "proxy", "update", "watch"];
+const VERBS: [&str; 9] =
+    ["create", "delete", "deletecollection", "get", "list", "patch", "proxy", "update", "watch"];
 
 fn default(spec: &mut Value) {
     set(spec, "matchingPrecedence", json!(1_000));
@@ -55,7 +60,11 @@ fn validate(value: &Value, errors: &mut FieldErrors) {
         errors.invalid(field, &precedence.into(), "must be a positive value");
     }
     if precedence > PRECEDENCE_MAX {
-        errors.invalid(field, &precedence.into(), &format!("must not be greater than {PRECEDENCE_MAX}"));
+        errors.invalid(
+            field,
+            &precedence.into(),
+            &format!("must not be greater than {PRECEDENCE_MAX}"),
+        );
     }
     if precedence == 1 && name != "exempt" {
         let detail = "only the schema named 'exempt' may have matchingPrecedence 1";
@@ -67,8 +76,14 @@ fn validate(value: &Value, errors: &mut FieldErrors) {
     }
     let level = &spec["priorityLevelConfiguration"];
     match text(level, "name") {
-        "" => errors.required("spec.priorityLevelConfiguration.name", "must reference a priority level"),
-        name => invalid_each("spec.priorityLevelConfiguration.name", name, names::subdomain(name), errors),
+        "" => errors
+            .required("spec.priorityLevelConfiguration.name", "must reference a priority level"),
+        name => invalid_each(
+            "spec.priorityLevelConfiguration.name",
+            name,
+            names::subdomain(name),
+            errors,
+        ),
     }
     for (index, rule) in items(spec, "rules").iter().enumerate() {
         validate_rule(rule, &format!("spec.rules[{index}]"), errors);
@@ -84,7 +99,10 @@ fn validate_rule(rule: &Value, path: &str, errors: &mut FieldErrors) {
     }
     let (resources, others) = (items(rule, "resourceRules"), items(rule, "nonResourceRules"));
     if resources.is_empty() && others.is_empty() {
-        errors.required(path, "at least one of resourceRules and nonResourceRules has to be non-empty");
+        errors.required(
+            path,
+            "at least one of resourceRules and nonResourceRules has to be non-empty",
+        );
     }
     for (index, rule) in resources.iter().enumerate() {
         let path = format!("{path}.resourceRules[{index}]");
@@ -121,11 +139,20 @@ fn validate_subject(subject: &Value, path: &str, errors: &mut FieldErrors) {
     };
     let path_of = |member: &str| child_path(path, member);
     if !subject[*subject_field].is_object() {
-        errors.required(path_of(subject_field), &format!("{subject_field} is required when subject kind is '{kind}'"));
+        errors.required(
+            path_of(subject_field),
+            &format!("{subject_field} is required when subject kind is '{kind}'"),
+        );
     } else if kind == "ServiceAccount" {
-        let account = require_text(&subject[*subject_field], "name", &path_of(subject_field), errors);
+        let account =
+            require_text(&subject[*subject_field], "name", &path_of(subject_field), errors);
         if !account.is_empty() && account != "*" {
-            invalid_each(&format!("{path}.{subject_field}.name"), account, names::subdomain(account), errors);
+            invalid_each(
+                &format!("{path}.{subject_field}.name"),
+                account,
+                names::subdomain(account),
+                errors,
+            );
         }
         match text(&subject[*subject_field], "namespace") {
             "" => {
@@ -134,7 +161,12 @@ fn validate_subject(subject: &Value, path: &str, errors: &mut FieldErrors) {
                     "must specify namespace for service account",
                 );
             }
-            space => invalid_each(&format!("{path}.{subject_field}.namespace"), space, names::label(space), errors),
+            space => invalid_each(
+                &format!("{path}.{subject_field}.namespace"),
+                space,
+                names::label(space),
+                errors,
+            ),
         }
     } else {
         require_text(&subject[*subject_field], "name", &path_of(subject_field), errors);
@@ -153,7 +185,11 @@ fn validate_verbs(rule: &Value, path: &str, errors: &mut FieldErrors) {
         errors.required(field, "verbs must contain at least one value");
     } else if verbs.contains(&"*") {
         if verbs.len() > 1 {
-            errors.invalid(field, &rule["verbs"], "if '*' is present, must not specify other verbs");
+            errors.invalid(
+                field,
+                &rule["verbs"],
+                "if '*' is present, must not specify other verbs",
+            );
         }
     } else if !verbs.iter().all(|verb| VERBS.contains(verb)) {
         errors.unsupported(field, &rule["verbs"], &VERBS);
@@ -179,7 +215,8 @@ fn validate_wildcard_list(
 fn validate_namespaces(rule: &Value, path: &str, errors: &mut FieldErrors) {
     let (field, list) = (child_path(path, "namespaces"), texts(rule, "namespaces"));
     if list.is_empty() && rule["clusterScope"] != true {
-        let detail = "resource rules that are not cluster scoped must supply at least one namespace";
+        let detail =
+            "resource rules that are not cluster scoped must supply at least one namespace";
         errors.required(field, detail);
     } else if list.contains(&"*") {
         if list.len() > 1 {
@@ -189,7 +226,8 @@ fn validate_namespaces(rule: &Value, path: &str, errors: &mut FieldErrors) {
     } else {
         for (index, name) in list.into_iter().enumerate() {
             for detail in names::label(name) {
-                let detail = format!("each member of this list must be '*' or a DNS-1123 label; {detail}");
+                let detail =
+                    format!("each member of this list must be '*' or a DNS-1123 label; {detail}");
                 errors.invalid_text(format!("{field}[{index}]"), name, &detail);
             }
         }
@@ -214,7 +252,9 @@ fn validate_urls(rule: &Value, path: &str, errors: &mut FieldErrors) {
                 _ if !url.starts_with('/') => "must start with slash",
                 _ if url.contains(' ') => "must not contain white-space",
                 _ if url.contains("//") => "must not contain double slash",
-                _ if stars > 1 || (stars == 1 && !url.ends_with("/*")) => "wildcard can only do suffix matching",
+                _ if stars > 1 || (stars == 1 && !url.ends_with("/*")) => {
+                    "wildcard can only do suffix matching"
+                }
                 _ => continue,
             };
             errors.invalid_text(format!("{field}[{index}]"), url, detail);

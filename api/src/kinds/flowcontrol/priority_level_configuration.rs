@@ -47,7 +47,11 @@ fn validate(value: &Value, errors: &mut FieldErrors) {
     let (spec, name) = (&value["spec"], text(&value["metadata"], "name"));
     let kind = text(spec, "type");
     if (name == "exempt") != (kind == "Exempt") {
-        errors.invalid_text("spec.type", kind, "type must be 'Exempt' if and only if name is 'exempt'");
+        errors.invalid_text(
+            "spec.type",
+            kind,
+            "type must be 'Exempt' if and only if name is 'exempt'",
+        );
     }
     let (limited, exempt) = (&spec["limited"], &spec["exempt"]);
     match kind {
@@ -74,11 +78,19 @@ fn validate(value: &Value, errors: &mut FieldErrors) {
 fn validate_shares(value: &Value, path: &str, errors: &mut FieldErrors) {
     let shares = number(value, "nominalConcurrencyShares");
     if shares < 0 {
-        errors.invalid(child_path(path, "nominalConcurrencyShares"), &shares.into(), "must be a non-negative integer");
+        errors.invalid(
+            child_path(path, "nominalConcurrencyShares"),
+            &shares.into(),
+            "must be a non-negative integer",
+        );
     }
     let lent = number(value, "lendablePercent");
     if !(0..=100).contains(&lent) {
-        errors.invalid(child_path(path, "lendablePercent"), &lent.into(), "must be between 0 and 100, inclusive");
+        errors.invalid(
+            child_path(path, "lendablePercent"),
+            &lent.into(),
+            "must be between 0 and 100, inclusive",
+        );
     }
 }
 
@@ -116,7 +128,11 @@ fn validate_queuing(queuing: &Value, path: &str, errors: &mut FieldErrors) {
     if queues <= 0 {
         errors.invalid(child_path(path, "queues"), &queues.into(), "must be positive");
     } else if queues > QUEUES_MAX {
-        errors.invalid(child_path(path, "queues"), &queues.into(), &format!("must not be greater than {QUEUES_MAX}"));
+        errors.invalid(
+            child_path(path, "queues"),
+            &queues.into(),
+            &format!("must not be greater than {QUEUES_MAX}"),
+        );
     }
     if hand <= 0 {
         errors.invalid(child_path(path, "handSize"), &hand.into(), "must be positive");
@@ -128,7 +144,8 @@ fn validate_queuing(queuing: &Value, path: &str, errors: &mut FieldErrors) {
         );
     } else if required_entropy_bits(queues, hand) > HASH_BITS_MAX {
         let detail = format!(
-            "required entropy bits of deckSize {queues} and handSize {hand} should not be greater than {HASH_BITS_MAX}"
+            "required entropy bits of deckSize {queues} and handSize {hand} should not be greater \
+             than {HASH_BITS_MAX}"
         );
         errors.invalid(child_path(path, "handSize"), &hand.into(), &detail);
     }

@@ -6,7 +6,8 @@ use crate::kinds::strategy::{Strategy, SubresourceStrategy};
 use crate::table::cells;
 use crate::table::column::Column;
 use crate::validation::checks::{
-    child_path, invalid_each, items, number, one_of, optional_name, require_name, text, texts, validate_port_number,
+    child_path, invalid_each, items, number, one_of, optional_name, require_name, text, texts,
+    validate_port_number,
 };
 use crate::validation::errors::FieldErrors;
 use crate::validation::{ip, names};
@@ -32,7 +33,9 @@ const COLUMNS: &[Column] = &[
         cells::text_or(&object["spec"]["ingressClassName"], "<none>")
     }),
     Column::text("Hosts", "The host names in the rules.", |object, _| hosts_cell(object)),
-    Column::text("Address", "The addresses of the load balancer.", |object, _| address_cell(object)),
+    Column::text("Address", "The addresses of the load balancer.", |object, _| {
+        address_cell(object)
+    }),
     Column::text("Ports", "The exposed ports.", |object, _| ports_cell(object)),
     Column::AGE,
 ];
@@ -44,7 +47,11 @@ const CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
 fn validate(spec: &Value, errors: &mut FieldErrors) {
     let rules = items(spec, "rules");
     if rules.is_empty() && spec["defaultBackend"].is_null() {
-        errors.invalid("spec", &spec["rules"], "either `defaultBackend` or `rules` must be specified");
+        errors.invalid(
+            "spec",
+            &spec["rules"],
+            "either `defaultBackend` or `rules` must be specified",
+        );
     }
     if spec["defaultBackend"].is_object() {
         validate_backend(&spec["defaultBackend"], "spec.defaultBackend", errors);
@@ -63,7 +70,8 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
     for (index, tls) in items(spec, "tls").iter().enumerate() {
         let path = format!("spec.tls[{index}]");
         for (index, host) in texts(tls, "hosts").into_iter().enumerate() {
-            let details = if host.contains('*') { names::wildcard(host) } else { names::subdomain(host) };
+            let details =
+                if host.contains('*') { names::wildcard(host) } else { names::subdomain(host) };
             invalid_each(&format!("{path}.hosts[{index}]"), host, details, errors);
         }
         optional_name(tls, "secretName", &path, names::subdomain, errors);
@@ -97,7 +105,11 @@ fn validate_http_path(entry: &Value, path: &str, errors: &mut FieldErrors) {
                 errors.invalid_text(field.as_str(), http_path, "must be an absolute path");
             }
             for bad in BAD_SEQUENCES.into_iter().filter(|bad| http_path.contains(bad)) {
-                errors.invalid_text(field.as_str(), http_path, &format!("must not contain '{bad}'"));
+                errors.invalid_text(
+                    field.as_str(),
+                    http_path,
+                    &format!("must not contain '{bad}'"),
+                );
             }
             for bad in BAD_ENDS.into_iter().filter(|bad| http_path.ends_with(bad)) {
                 errors.invalid_text(field.as_str(), http_path, &format!("cannot end with '{bad}'"));
@@ -109,7 +121,12 @@ fn validate_http_path(entry: &Value, path: &str, errors: &mut FieldErrors) {
             }
         }
         kind => {
-            one_of(&format!("{path}.pathType"), kind, &["Exact", "ImplementationSpecific", "Prefix"], errors);
+            one_of(
+                &format!("{path}.pathType"),
+                kind,
+                &["Exact", "ImplementationSpecific", "Prefix"],
+                errors,
+            );
         }
     }
     validate_backend(&entry["backend"], &format!("{path}.backend"), errors);
@@ -118,18 +135,25 @@ fn validate_http_path(entry: &Value, path: &str, errors: &mut FieldErrors) {
 fn validate_backend(backend: &Value, path: &str, errors: &mut FieldErrors) {
     let (service, resource) = (&backend["service"], &backend["resource"]);
     match (service.is_object(), resource.is_object()) {
-        (true, true) => errors.invalid_text(path, "", "cannot set both resource and service backends"),
+        (true, true) => {
+            errors.invalid_text(path, "", "cannot set both resource and service backends")
+        }
         (false, false) => errors.invalid_text(path, "", "resource or service backend is required"),
         (false, true) => validate_reference(resource, &format!("{path}.resource"), errors),
         (true, false) => {
             require_name(service, "name", &format!("{path}.service"), names::label_1035, errors);
-            let (name, number) = (text(&service["port"], "name"), number(&service["port"], "number"));
+            let (name, number) =
+                (text(&service["port"], "name"), number(&service["port"], "number"));
             if !name.is_empty() && number != 0 {
                 errors.invalid_text(path, "", "cannot set both port name & port number");
             } else if !name.is_empty() {
                 invalid_each(&format!("{path}.service.port.name"), name, names::port(name), errors);
             } else if number != 0 {
-                validate_port_number(&service["port"]["number"], format!("{path}.service.port.number"), errors);
+                validate_port_number(
+                    &service["port"]["number"],
+                    format!("{path}.service.port.number"),
+                    errors,
+                );
             } else {
                 errors.required(path, "port name or number is required");
             }
@@ -157,13 +181,18 @@ fn validate_create(value: &Value, errors: &mut FieldErrors) {
 }
 
 fn hosts_cell(ingress: &Value) -> String {
-    cells::join(items(&ingress["spec"], "rules").iter().filter_map(|rule| cells::scalar(&rule["host"])), "*")
+    cells::join(
+        items(&ingress["spec"], "rules").iter().filter_map(|rule| cells::scalar(&rule["host"])),
+        "*",
+    )
 }
 
 fn address_cell(ingress: &Value) -> String {
     let points = items(&ingress["status"]["loadBalancer"], "ingress").iter();
     cells::join(
-        points.filter_map(|point| cells::scalar(&point["ip"]).or_else(|| cells::scalar(&point["hostname"]))),
+        points.filter_map(|point| {
+            cells::scalar(&point["ip"]).or_else(|| cells::scalar(&point["hostname"]))
+        }),
         "",
     )
 }

@@ -4,7 +4,9 @@ use crate::kinds::networking::ingress;
 use crate::kinds::strategy::Strategy;
 use crate::table::cells;
 use crate::table::column::Column;
-use crate::validation::checks::{immutable, invalid_each, one_of, optional_name, require_text, text};
+use crate::validation::checks::{
+    immutable, invalid_each, one_of, optional_name, require_text, text,
+};
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
 use serde_json::{Value, json};
@@ -55,7 +57,8 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
     match text(parameters, "scope") {
         "" => errors.required("spec.parameters.scope", ""),
         "Namespace" if parameters["namespace"].is_null() => {
-            errors.required("spec.parameters.namespace", "`parameters.scope` is set to 'Namespace'");
+            errors
+                .required("spec.parameters.namespace", "`parameters.scope` is set to 'Namespace'");
         }
         "Namespace" => optional_name(parameters, "namespace", path, names::label, errors),
         "Cluster" if !parameters["namespace"].is_null() => {
@@ -67,7 +70,9 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
 
 /// Validates a domain-prefixed path such as `example.com/path`.
 fn validate_domain_path(name: &str, path: &str, errors: &mut FieldErrors) {
-    let Some((host, rest)) = name.split_once('/').filter(|(host, rest)| !host.is_empty() && !rest.is_empty()) else {
+    let Some((host, rest)) =
+        name.split_once('/').filter(|(host, rest)| !host.is_empty() && !rest.is_empty())
+    else {
         let detail = "must be a domain-prefixed path (such as \"acme.io/foo\")";
         errors.invalid_text(path, name, detail);
         return;
@@ -75,7 +80,8 @@ fn validate_domain_path(name: &str, path: &str, errors: &mut FieldErrors) {
     invalid_each(path, host, names::subdomain(host), errors);
     let allowed = |c: char| c.is_ascii_alphanumeric() || "/-._~%!$&'()*+,;=:".contains(c);
     if !rest.chars().all(allowed) {
-        let detail = "Invalid path (regex used for validation is '[A-Za-z0-9/\\-._~%!$&'()*+,;=:]+')";
+        let detail =
+            "Invalid path (regex used for validation is '[A-Za-z0-9/\\-._~%!$&'()*+,;=:]+')";
         errors.invalid_text(path, rest, detail);
     }
 }

@@ -13,7 +13,10 @@ pub const STRATEGY: Strategy = Strategy {
     validate_name: |_, name| ip::check_canonical(name),
     validate: |_, object, errors| validate(&object["spec"], errors),
     validate_update: |_, old, new, errors| validate_update(&old["spec"], &new["spec"], errors),
-    selectable_fields: &[SelectableField::at("spec.parentRef.name"), SelectableField::at("spec.parentRef.resource")],
+    selectable_fields: &[
+        SelectableField::at("spec.parentRef.name"),
+        SelectableField::at("spec.parentRef.resource"),
+    ],
     columns: COLUMNS,
     ..Strategy::NONE
 };

@@ -31,7 +31,8 @@ const PROTOCOLS: [&str; 3] = ["TCP", "UDP", "SCTP"];
 const DIRECTIONS: [&str; 2] = ["Ingress", "Egress"];
 
 fn default(spec: &mut Value) {
-    let kinds = if is_missing(spec, "egress") { json!(["Ingress"]) } else { json!(["Ingress", "Egress"]) };
+    let kinds =
+        if is_missing(spec, "egress") { json!(["Ingress"]) } else { json!(["Ingress", "Egress"]) };
     set(spec, "policyTypes", kinds);
     for direction in ["ingress", "egress"] {
         for rule in items_mut(spec, direction) {
@@ -57,7 +58,11 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
     }
     let kinds = texts(spec, "policyTypes");
     if kinds.len() > DIRECTIONS.len() {
-        errors.invalid("spec.policyTypes", &spec["policyTypes"], "may not specify more than two policyTypes");
+        errors.invalid(
+            "spec.policyTypes",
+            &spec["policyTypes"],
+            "may not specify more than two policyTypes",
+        );
         return;
     }
     for (index, kind) in kinds.into_iter().enumerate() {
@@ -70,7 +75,9 @@ fn validate_port(port: &Value, path: &str, errors: &mut FieldErrors) {
     let (start, end) = (&port["port"], &port["endPort"]);
     let field = format!("{path}.endPort");
     match (start, end.as_i64()) {
-        (Value::Null, Some(_)) => errors.invalid(field, end, "may not be specified when `port` is not specified"),
+        (Value::Null, Some(_)) => {
+            errors.invalid(field, end, "may not be specified when `port` is not specified")
+        }
         (Value::Null, None) => {}
         (Value::Number(_), last) => {
             validate_port_number(start, format!("{path}.port"), errors);
@@ -93,7 +100,9 @@ fn validate_port(port: &Value, path: &str, errors: &mut FieldErrors) {
 
 fn validate_peer(peer: &Value, path: &str, errors: &mut FieldErrors) {
     let mut others = 0;
-    for selector in ["podSelector", "namespaceSelector"].into_iter().filter(|member| peer[*member].is_object()) {
+    for selector in
+        ["podSelector", "namespaceSelector"].into_iter().filter(|member| peer[*member].is_object())
+    {
         others += 1;
         labels::validate_selector(&peer[selector], &format!("{path}.{selector}"), errors);
     }
@@ -123,8 +132,8 @@ fn validate_ip_block(block: &Value, path: &str, errors: &mut FieldErrors) {
             errors.invalid_text(field, except, ip::INVALID_CIDR);
             continue;
         };
-        let inside =
-            first.is_ipv4() == inner.is_ipv4() && ip::network_address(inner, bits) == ip::network_address(first, bits);
+        let inside = first.is_ipv4() == inner.is_ipv4()
+            && ip::network_address(inner, bits) == ip::network_address(first, bits);
         if !inside || bits >= narrower {
             errors.invalid_text(field, except, "must be a strict subset of `cidr`");
         }

@@ -20,7 +20,10 @@ pub const STRATEGY: Strategy = Strategy {
 const COLUMNS: &[Column] = &[
     Column::NAME,
     Column::text("CIDRs", "The ranges for cluster IPs.", |object, _| {
-        cells::join(cells::list(&object["spec"]["cidrs"]).iter().filter_map(cells::scalar), "<none>")
+        cells::join(
+            cells::list(&object["spec"]["cidrs"]).iter().filter_map(cells::scalar),
+            "<none>",
+        )
     }),
     Column::AGE,
 ];
@@ -38,10 +41,14 @@ fn validate_create(spec: &Value, errors: &mut FieldErrors) {
     for (index, range) in ranges.iter().enumerate() {
         invalid_each(&format!("{path}[{index}]"), range, ip::check_canonical_cidr(range), errors);
     }
-    let families: Vec<bool> =
-        ranges.iter().filter_map(|range| ip::parse_cidr(range)).map(|(first, _)| first.is_ipv4()).collect();
+    let families: Vec<bool> = ranges
+        .iter()
+        .filter_map(|range| ip::parse_cidr(range))
+        .map(|(first, _)| first.is_ipv4())
+        .collect();
     if families.len() == 2 && families[0] == families[1] {
-        let detail = "may specify no more than one IP for each IP family, i.e 192.168.0.0/24 and 2001:db8::/64";
+        let detail = "may specify no more than one IP for each IP family, i.e 192.168.0.0/24 and \
+            2001:db8::/64";
         errors.invalid(path, &spec["cidrs"], detail);
     }
 }

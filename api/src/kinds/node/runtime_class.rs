@@ -18,7 +18,9 @@ pub const STRATEGY: Strategy = Strategy {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::text("Handler", "The name of the runtime handler.", |object, _| cells::text_or(&object["handler"], "")),
+    Column::text("Handler", "The name of the runtime handler.", |object, _| {
+        cells::text_or(&object["handler"], "")
+    }),
     Column::AGE,
 ];
 
@@ -26,11 +28,20 @@ fn validate(value: &Value, errors: &mut FieldErrors) {
     let handler = text(value, "handler");
     invalid_each("handler", handler, names::label(handler), errors);
     for (resource, amount) in members(&value["overhead"], "podFixed") {
-        resources::validate_quantity(resource, amount, &format!("overhead.podFixed[{resource}]"), errors);
+        resources::validate_quantity(
+            resource,
+            amount,
+            &format!("overhead.podFixed[{resource}]"),
+            errors,
+        );
     }
     labels::validate(&value["scheduling"], "nodeSelector", "scheduling.nodeSelector", errors);
     for (index, toleration) in items(&value["scheduling"], "tolerations").iter().enumerate() {
-        pod::affinity::validate_toleration(toleration, &format!("scheduling.tolerations[{index}]"), errors);
+        pod::affinity::validate_toleration(
+            toleration,
+            &format!("scheduling.tolerations[{index}]"),
+            errors,
+        );
     }
 }
 

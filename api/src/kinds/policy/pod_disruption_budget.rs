@@ -11,7 +11,11 @@ use serde_json::{Value, json};
 pub const STRATEGY: Strategy = Strategy {
     resource: "poddisruptionbudgets.policy",
     default: |_, object| default(object_mut(object, "spec")),
-    default_status: |_| json!({"currentHealthy": 0, "desiredHealthy": 0, "disruptionsAllowed": 0, "expectedPods": 0}),
+    default_status: |_| {
+        json!({
+            "currentHealthy": 0, "desiredHealthy": 0, "disruptionsAllowed": 0, "expectedPods": 0,
+        })
+    },
     validate_name: |_, name| names::path_segment(name),
     validate: |_, object, errors| validate(&object["spec"], errors),
     subresources: &[SubresourceStrategy {
@@ -52,12 +56,12 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
         if count.as_i64().is_some_and(|pods| pods < 0) {
             errors.invalid(field, count, "must be greater than or equal to 0");
         } else if let Some(share) = count.as_str() {
-            match share
-                .strip_suffix('%')
-                .filter(|digits| !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit()))
-            {
+            match share.strip_suffix('%').filter(|digits| {
+                !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit())
+            }) {
                 None => {
-                    let detail = "a valid percent string must be a numeric string followed by an ending '%' (e.g. '1%',  or \
+                    let detail = "a valid percent string must be a numeric string followed by an \
+                        ending '%' (e.g. '1%',  or \
                                '93%', regex used for validation is '[0-9]+%')";
                     errors.invalid_text(field, share, detail);
                 }

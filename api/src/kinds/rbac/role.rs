@@ -33,18 +33,33 @@ fn validate_rules(value: &Value, namespaced: bool, errors: &mut FieldErrors) {
             let field = format!("{path}.nonResourceURLs");
             let urls = &rule["nonResourceURLs"];
             if namespaced {
-                errors.invalid(field.as_str(), urls, "namespaced rules cannot apply to non-resource URLs");
+                errors.invalid(
+                    field.as_str(),
+                    urls,
+                    "namespaced rules cannot apply to non-resource URLs",
+                );
             }
-            if ["apiGroups", "resources", "resourceNames"].into_iter().any(|member| !empty(member)) {
-                errors.invalid(field, urls, "rules cannot apply to both regular resources and non-resource URLs");
+            if ["apiGroups", "resources", "resourceNames"].into_iter().any(|member| !empty(member))
+            {
+                errors.invalid(
+                    field,
+                    urls,
+                    "rules cannot apply to both regular resources and non-resource URLs",
+                );
             }
             continue;
         }
         if empty("apiGroups") {
-            errors.required(format!("{path}.apiGroups"), "resource rules must supply at least one api group");
+            errors.required(
+                format!("{path}.apiGroups"),
+                "resource rules must supply at least one api group",
+            );
         }
         if empty("resources") {
-            errors.required(format!("{path}.resources"), "resource rules must supply at least one resource");
+            errors.required(
+                format!("{path}.resources"),
+                "resource rules must supply at least one resource",
+            );
         }
     }
 }
@@ -61,6 +76,10 @@ fn validate_aggregation_rule(value: &Value, errors: &mut FieldErrors) {
         errors.required("aggregationRule.clusterRoleSelectors", detail);
     }
     for (index, selector) in selectors.iter().enumerate() {
-        labels::validate_selector(selector, &format!("aggregationRule.clusterRoleSelectors[{index}]"), errors);
+        labels::validate_selector(
+            selector,
+            &format!("aggregationRule.clusterRoleSelectors[{index}]"),
+            errors,
+        );
     }
 }

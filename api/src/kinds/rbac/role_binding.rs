@@ -1,4 +1,5 @@
-//! RoleBinding: grants a role to subjects in one namespace. ClusterRoleBinding grants it in the whole cluster.
+//! RoleBinding: grants a role to subjects in one namespace. ClusterRoleBinding grants it in the
+//! whole cluster.
 use crate::kinds::field_setters::{items_mut, object_mut, set};
 use crate::kinds::strategy::Strategy;
 use crate::table::cells;
@@ -28,8 +29,12 @@ const COLUMNS: &[Column] = &[
     Column::NAME,
     Column::text("Role", "The granted role.", |object, _| cells::reference(&object["roleRef"])),
     Column::AGE,
-    Column::text("Users", "The users that are bound.", |object, _| subjects_cell(object, "User")).wide(),
-    Column::text("Groups", "The groups that are bound.", |object, _| subjects_cell(object, "Group")).wide(),
+    Column::text("Users", "The users that are bound.", |object, _| subjects_cell(object, "User"))
+        .wide(),
+    Column::text("Groups", "The groups that are bound.", |object, _| {
+        subjects_cell(object, "Group")
+    })
+    .wide(),
     Column::text("ServiceAccounts", "The service accounts that are bound.", |object, _| {
         subjects_cell(object, "ServiceAccount")
     })
@@ -67,7 +72,8 @@ fn validate(value: &Value, namespaced: bool, errors: &mut FieldErrors) {
 }
 
 fn validate_subject(subject: &Value, path: &str, namespaced: bool, errors: &mut FieldErrors) {
-    let (kind, name, group) = (text(subject, "kind"), text(subject, "name"), text(subject, "apiGroup"));
+    let (kind, name, group) =
+        (text(subject, "kind"), text(subject, "name"), text(subject, "apiGroup"));
     if name.is_empty() {
         errors.required(format!("{path}.name"), "");
     }
@@ -85,14 +91,21 @@ fn validate_subject(subject: &Value, path: &str, namespaced: bool, errors: &mut 
             }
         }
         "User" | "Group" => one_of(&format!("{path}.apiGroup"), group, &[GROUP], errors),
-        other => one_of(&format!("{path}.kind"), other, &["ServiceAccount", "User", "Group"], errors),
+        other => {
+            one_of(&format!("{path}.kind"), other, &["ServiceAccount", "User", "Group"], errors)
+        }
     }
 }
 
 /// `roleRef` is immutable.
 fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
     if old["roleRef"] != new["roleRef"] {
-        invalid_formatted("roleRef", &format_role_ref(&new["roleRef"]), "cannot change roleRef", errors);
+        invalid_formatted(
+            "roleRef",
+            &format_role_ref(&new["roleRef"]),
+            "cannot change roleRef",
+            errors,
+        );
     }
 }
 

@@ -3,8 +3,8 @@ use crate::kinds::field_setters::{items_mut, object_mut, set};
 use crate::kinds::resource::device_class;
 use crate::kinds::strategy::{Strategy, SubresourceStrategy};
 use crate::validation::checks::{
-    IMMUTABLE, child_path, immutable, invalid_each, invalid_formatted, items, number, one_of, optional_name,
-    require_name, require_text, text, texts,
+    IMMUTABLE, child_path, immutable, invalid_each, invalid_formatted, items, number, one_of,
+    optional_name, require_name, require_text, text, texts,
 };
 use crate::validation::errors::FieldErrors;
 use crate::validation::{labels, names};
@@ -68,7 +68,9 @@ fn validate_spec(spec: &Value, path: &str, errors: &mut FieldErrors) {
         }
     }
     let mut seen = BTreeSet::new();
-    for (index, request) in device_class::bounded_items(devices, "requests", &path, device_class::LIST_MAX, errors) {
+    for (index, request) in
+        device_class::bounded_items(devices, "requests", &path, device_class::LIST_MAX, errors)
+    {
         let path = format!("{path}.requests[{index}]");
         validate_request(request, &path, errors);
         if !seen.insert(text(request, "name")) {
@@ -84,7 +86,9 @@ fn validate_spec(spec: &Value, path: &str, errors: &mut FieldErrors) {
             errors.required(child_path(&path, "matchAttribute"), "");
         }
     }
-    for (index, config) in device_class::bounded_items(devices, "config", &path, device_class::LIST_MAX, errors) {
+    for (index, config) in
+        device_class::bounded_items(devices, "config", &path, device_class::LIST_MAX, errors)
+    {
         let path = format!("{path}.config[{index}]");
         validate_request_names(config, &names, &path, errors);
         device_class::validate_opaque_config(config, &path, errors);
@@ -92,12 +96,18 @@ fn validate_spec(spec: &Value, path: &str, errors: &mut FieldErrors) {
 }
 
 /// Validates a list of references to the claim's requests.
-fn validate_request_names(value: &Value, names: &BTreeSet<String>, path: &str, errors: &mut FieldErrors) {
+fn validate_request_names(
+    value: &Value,
+    names: &BTreeSet<String>,
+    path: &str,
+    errors: &mut FieldErrors,
+) {
     let mut seen = BTreeSet::new();
     for (index, name) in texts(value, "requests").into_iter().enumerate() {
         let path = format!("{path}.requests[{index}]");
         if !names.contains(name) {
-            let detail = "must be the name of a request in the claim or the name of a request and a subrequest separated \
+            let detail = "must be the name of a request in the claim or the name of a request and \
+                a subrequest separated \
                        by '/'";
             errors.invalid_text(path.as_str(), name, detail);
         }
@@ -116,8 +126,13 @@ fn validate_request(request: &Value, path: &str, errors: &mut FieldErrors) {
         (true, true) => validate_device_request(exact, &child_path(path, "exactly"), errors),
         (false, false) => {
             let mut seen = BTreeSet::new();
-            for (index, other) in device_class::bounded_items(request, "firstAvailable", path, ALTERNATIVES_MAX, errors)
-            {
+            for (index, other) in device_class::bounded_items(
+                request,
+                "firstAvailable",
+                path,
+                ALTERNATIVES_MAX,
+                errors,
+            ) {
                 let path = format!("{path}.firstAvailable[{index}]");
                 require_name(other, "name", &path, names::label, errors);
                 validate_device_request(other, &path, errors);
@@ -154,9 +169,15 @@ fn validate_toleration(toleration: &Value, path: &str, errors: &mut FieldErrors)
     let value = text(toleration, "value");
     match text(toleration, "operator") {
         "Exists" if !value.is_empty() => {
-            errors.invalid_text(child_path(path, "value"), value, "must be empty for operator `Exists`");
+            errors.invalid_text(
+                child_path(path, "value"),
+                value,
+                "must be empty for operator `Exists`",
+            );
         }
-        "Equal" => invalid_each(&child_path(path, "value"), value, names::label_value(value), errors),
+        "Equal" => {
+            invalid_each(&child_path(path, "value"), value, names::label_value(value), errors)
+        }
         "" => errors.required(child_path(path, "operator"), ""),
         other => one_of(&child_path(path, "operator"), other, &["Equal", "Exists"], errors),
     }
@@ -194,7 +215,8 @@ fn validate_status(old: &Value, new: &Value, errors: &mut FieldErrors) {
         } else if !old["metadata"]["deletionTimestamp"].is_null()
             && users.iter().any(|user| !items(before, "reservedFor").contains(user))
         {
-            let detail = "new entries may not be added while `deallocationRequested` or `deletionTimestamp` are set";
+            let detail = "new entries may not be added while `deallocationRequested` or \
+                `deletionTimestamp` are set";
             errors.forbidden(field, detail);
         }
     }

@@ -41,12 +41,15 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
             errors.invalid("spec.nodeSelector.nodeSelectorTerms", terms, detail);
         }
     }
-    for (member, shown) in [("allNodes", "`allNodes`"), ("perDeviceNodeSelection", "`perDeviceNodeSelection`")] {
+    for (member, shown) in
+        [("allNodes", "`allNodes`"), ("perDeviceNodeSelection", "`perDeviceNodeSelection`")]
+    {
         if spec[member] == true {
             set.push(shown);
         }
     }
-    let one = "exactly one of `nodeName`, `nodeSelector`, `allNodes`, `perDeviceNodeSelection` is required";
+    let one = "exactly one of `nodeName`, `nodeSelector`, `allNodes`, `perDeviceNodeSelection` is \
+        required";
     match set.len() {
         0 => errors.required(path, one),
         1 => {}
@@ -76,7 +79,11 @@ fn validate_pool(pool: &Value, errors: &mut FieldErrors) {
     }
     let (count, generation) = (number(pool, "resourceSliceCount"), number(pool, "generation"));
     if count <= 0 {
-        errors.invalid(child_path(path, "resourceSliceCount"), &count.into(), "must be greater than zero");
+        errors.invalid(
+            child_path(path, "resourceSliceCount"),
+            &count.into(),
+            "must be greater than zero",
+        );
     }
     if generation < 0 {
         let detail = "must be greater than or equal to zero";
@@ -95,7 +102,8 @@ fn validate_attributes(device: &Value, path: &str, errors: &mut FieldErrors) {
     }
     let count = members(device, "attributes").count() + members(device, "capacity").count();
     if count > device_class::LIST_MAX {
-        let detail = format!("the total number of attributes and capacities must not exceed {LIST_MAX}");
+        let detail =
+            format!("the total number of attributes and capacities must not exceed {LIST_MAX}");
         errors.invalid(path, &count.into(), &detail);
     }
 }

@@ -1,4 +1,5 @@
-//! PodGroup: pods that are scheduled as a unit (KEP-4671). A pod joins a group with `spec.schedulingGroup`.
+//! PodGroup: pods that are scheduled as a unit (KEP-4671). A pod joins a group with
+//! `spec.schedulingGroup`.
 use crate::admission::request::AdmissionRequest;
 use crate::kinds::conditions;
 use crate::kinds::scheduling::workload;
@@ -6,7 +7,9 @@ use crate::kinds::strategy::{Strategy, SubresourceStrategy};
 use crate::status::Status;
 use crate::table::cells;
 use crate::table::column::Column;
-use crate::validation::checks::{child_path, immutable, items, one_of, require_name, require_text, text};
+use crate::validation::checks::{
+    child_path, immutable, items, one_of, require_name, require_text, text,
+};
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
 use serde_json::Value;
@@ -31,9 +34,11 @@ pub const STRATEGY: Strategy = Strategy {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::text("Policy", "Whether the pods start together (Gang) or one by one (Basic).", |group, _| {
-        if min_count(group).is_some() { "Gang" } else { "Basic" }.into()
-    }),
+    Column::text(
+        "Policy",
+        "Whether the pods start together (Gang) or one by one (Basic).",
+        |group, _| if min_count(group).is_some() { "Gang" } else { "Basic" }.into(),
+    ),
     Column::text("Workload", "The Workload that has the group's template.", |group, _| {
         cells::text_or(&group["spec"]["podGroupTemplateRef"]["workload"]["workloadName"], "<none>")
     }),
@@ -41,14 +46,18 @@ const COLUMNS: &[Column] = &[
     Column::AGE,
 ];
 
-/// Returns how many pods must be able to run before any is bound, or `None` if the group is not a gang.
+/// Returns how many pods must be able to run before any is bound, or `None` if the group is not a
+/// gang.
 #[must_use]
 pub fn min_count(group: &Value) -> Option<u32> {
     group["spec"]["schedulingPolicy"]["gang"]["minCount"].as_u64()?.try_into().ok()
 }
 
 fn status(group: &Value) -> &str {
-    match (conditions::find(group, "DisruptionTarget"), conditions::find(group, POD_GROUP_SCHEDULED)) {
+    match (
+        conditions::find(group, "DisruptionTarget"),
+        conditions::find(group, POD_GROUP_SCHEDULED),
+    ) {
         (Some(disruption), _) => text(disruption, "reason"),
         (None, Some(scheduled)) if scheduled["status"] == "True" => "Scheduled",
         (None, Some(_)) => "Unschedulable",
@@ -56,17 +65,23 @@ fn status(group: &Value) -> &str {
     }
 }
 
-/// Rejects a new group that refers to a missing template (Kubernetes: the plug-in PodGroupWorkloadExists).
+/// Rejects a new group that refers to a missing template (Kubernetes: the plug-in
+/// PodGroupWorkloadExists).
 fn check_template_exists(request: &AdmissionRequest<'_>, group: &Value) -> Result<(), Status> {
     let reference = &group["spec"]["podGroupTemplateRef"]["workload"];
-    let (name, template) = (text(reference, "workloadName"), text(reference, "podGroupTemplateName"));
+    let (name, template) =
+        (text(reference, "workloadName"), text(reference, "podGroupTemplateName"));
     if request.old.is_some() || name.is_empty() || template.is_empty() {
         return Ok(());
     }
-    let has_template = |spec: &Value| items(spec, "podGroupTemplates").iter().any(|known| known["name"] == template);
+    let has_template = |spec: &Value| {
+        items(spec, "podGroupTemplates").iter().any(|known| known["name"] == template)
+    };
     let problem = match request.cluster.get(workload::RESOURCE, request.namespace, name) {
         None => format!("Workload {name:?} not found"),
-        Some(workload) if workload.facet.deleting.is_some() => format!("Workload {name:?} is being deleted"),
+        Some(workload) if workload.facet.deleting.is_some() => {
+            format!("Workload {name:?} is being deleted")
+        }
         Some(workload) if has_template(&workload.value()["spec"]) => return Ok(()),
         Some(_) => format!("PodGroupTemplate {template:?} not found in Workload {name:?}"),
     };
@@ -100,7 +115,12 @@ fn validate_status(status: &Value, errors: &mut FieldErrors) {
             errors.duplicate(child_path(&path, "type"), &condition["type"]);
         }
         require_name(condition, "type", &path, names::qualified, errors);
-        one_of(&child_path(&path, "status"), text(condition, "status"), &["False", "True", "Unknown"], errors);
+        one_of(
+            &child_path(&path, "status"),
+            text(condition, "status"),
+            &["False", "True", "Unknown"],
+            errors,
+        );
         require_text(condition, "lastTransitionTime", &path, errors);
         require_text(condition, "reason", &path, errors);
     }

@@ -20,7 +20,9 @@ pub const STRATEGY: Strategy = Strategy {
 
 const COLUMNS: &[Column] = &[
     Column::NAME,
-    Column::integer("Value", "The pod priority; higher is scheduled first.", |object| number(object, "value")),
+    Column::integer("Value", "The pod priority; higher is scheduled first.", |object| {
+        number(object, "value")
+    }),
     Column::text("Global-Default", "Whether this is the default class for pods.", |object, _| {
         cells::flag(&object["globalDefault"])
     }),
@@ -50,7 +52,8 @@ fn validate_create(value: &Value, errors: &mut FieldErrors) {
     let (name, priority) = (text(&value["metadata"], "name"), number(value, "value"));
     if name.starts_with("system-") {
         if !SYSTEM_CLASSES.contains(&(name, priority)) {
-            let detail = "priority class names with 'system-' prefix are reserved for system use only. error: ";
+            let detail = "priority class names with 'system-' prefix are reserved for system use \
+                only. error: ";
             let known = SYSTEM_CLASSES.iter().any(|(known, _)| *known == name);
             let error = if known {
                 format!("value of {name} PriorityClass must be {}", system_priority(name))

@@ -55,11 +55,21 @@ pub(super) fn validate_group(spec: &Value, path: &str, errors: &mut FieldErrors)
     optional_name(spec, "priorityClassName", path, names::subdomain, errors);
     let (policy, path) = (&spec["schedulingPolicy"], child_path(path, "schedulingPolicy"));
     let count_path = child_path(&path, "gang.minCount");
-    match (policy["basic"].is_object(), policy["gang"].is_object(), number(&policy["gang"], "minCount")) {
+    match (
+        policy["basic"].is_object(),
+        policy["gang"].is_object(),
+        number(&policy["gang"], "minCount"),
+    ) {
         (false, false, _) => errors.invalid_text(path, "", "must specify one of: `basic`, `gang`"),
-        (true, true, _) => errors.invalid_text(path, "{basic, gang}", "must specify exactly one of: `basic`, `gang`"),
+        (true, true, _) => errors.invalid_text(
+            path,
+            "{basic, gang}",
+            "must specify exactly one of: `basic`, `gang`",
+        ),
         (false, true, 0) => errors.required(count_path, ""),
-        (false, true, count @ ..0) => errors.invalid(count_path, &count.into(), "must be greater than or equal to 1"),
+        (false, true, count @ ..0) => {
+            errors.invalid(count_path, &count.into(), "must be greater than or equal to 1")
+        }
         _ => {}
     }
 }

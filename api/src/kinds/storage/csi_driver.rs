@@ -3,7 +3,9 @@ use crate::kinds::field_setters::{object_mut, set};
 use crate::kinds::strategy::Strategy;
 use crate::table::cells;
 use crate::table::column::Column;
-use crate::validation::checks::{child_path, immutable, items, one_of, optional_one_of, text, texts};
+use crate::validation::checks::{
+    child_path, immutable, items, one_of, optional_one_of, text, texts,
+};
 use crate::validation::errors::FieldErrors;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -24,12 +26,16 @@ const COLUMNS: &[Column] = &[
         "Whether its volumes are attached to a node before they are mounted.",
         |object, _| cells::flag(&object["spec"]["attachRequired"]),
     ),
-    Column::text("PodInfoOnMount", "Whether the driver receives pod information on mount.", |object, _| {
-        cells::flag(&object["spec"]["podInfoOnMount"])
-    }),
-    Column::text("StorageCapacity", "Whether scheduling considers storage capacity.", |object, _| {
-        cells::flag(&object["spec"]["storageCapacity"])
-    }),
+    Column::text(
+        "PodInfoOnMount",
+        "Whether the driver receives pod information on mount.",
+        |object, _| cells::flag(&object["spec"]["podInfoOnMount"]),
+    ),
+    Column::text(
+        "StorageCapacity",
+        "Whether scheduling considers storage capacity.",
+        |object, _| cells::flag(&object["spec"]["storageCapacity"]),
+    ),
     Column::AGE,
 ];
 
@@ -48,7 +54,13 @@ fn default(spec: &mut Value) {
 }
 
 fn validate(spec: &Value, errors: &mut FieldErrors) {
-    optional_one_of(spec, "fsGroupPolicy", "spec", &["File", "None", "ReadWriteOnceWithFSType"], errors);
+    optional_one_of(
+        spec,
+        "fsGroupPolicy",
+        "spec",
+        &["File", "None", "ReadWriteOnceWithFSType"],
+        errors,
+    );
     let mut seen = BTreeSet::new();
     for (index, request) in items(spec, "tokenRequests").iter().enumerate() {
         let path = format!("spec.tokenRequests[{index}]");
@@ -63,7 +75,11 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
                 errors.invalid(field, seconds, "may not specify a duration less than 10 minutes");
             }
             Some(long) if long > 1 << 32 => {
-                errors.invalid(field, seconds, "may not specify a duration larger than 2^32 seconds");
+                errors.invalid(
+                    field,
+                    seconds,
+                    "may not specify a duration larger than 2^32 seconds",
+                );
             }
             _ => {}
         }

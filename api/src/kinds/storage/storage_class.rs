@@ -23,7 +23,8 @@ pub const STRATEGY: Strategy = Strategy {
 
 const COLUMNS: &[Column] = &[
     Column::name(|class, _| {
-        [text(&class["metadata"], "name"), if is_default(class) { " (default)" } else { "" }].concat()
+        [text(&class["metadata"], "name"), if is_default(class) { " (default)" } else { "" }]
+            .concat()
     }),
     Column::text("Provisioner", "The driver that provisions volumes.", |object, _| {
         cells::text_or(&object["provisioner"], "")
@@ -31,9 +32,11 @@ const COLUMNS: &[Column] = &[
     Column::text("ReclaimPolicy", "The policy for volumes whose claim is deleted.", |object, _| {
         cells::text_or(&object["reclaimPolicy"], "Delete")
     }),
-    Column::text("VolumeBindingMode", "When a claim is bound: at once, or when a pod needs it.", |object, _| {
-        cells::text_or(&object["volumeBindingMode"], "Immediate")
-    }),
+    Column::text(
+        "VolumeBindingMode",
+        "When a claim is bound: at once, or when a pod needs it.",
+        |object, _| cells::text_or(&object["volumeBindingMode"], "Immediate"),
+    ),
     Column::text("AllowVolumeExpansion", "Whether volumes can be expanded.", |object, _| {
         cells::flag(&object["allowVolumeExpansion"])
     }),
@@ -53,13 +56,20 @@ const IS_DEFAULT_BETA: &str = "storageclass.beta.kubernetes.io/is-default-class"
 /// Whether claims without a class get this one.
 #[must_use]
 pub fn is_default(class: &Value) -> bool {
-    [IS_DEFAULT, IS_DEFAULT_BETA].into_iter().any(|name| class["metadata"]["annotations"][name] == "true")
+    [IS_DEFAULT, IS_DEFAULT_BETA]
+        .into_iter()
+        .any(|name| class["metadata"]["annotations"][name] == "true")
 }
 
 fn warnings(class: &Value) -> Vec<String> {
-    let ignored = |field: &&str| class["provisioner"] == LOCAL_PATH_PROVISIONER && !class[*field].is_null();
+    let ignored =
+        |field: &&str| class["provisioner"] == LOCAL_PATH_PROVISIONER && !class[*field].is_null();
     let fields = ["mountOptions", "parameters"].into_iter().filter(ignored);
-    fields.map(|field| format!("{field}: the provisioner {LOCAL_PATH_PROVISIONER} ignores this field")).collect()
+    fields
+        .map(|field| {
+            format!("{field}: the provisioner {LOCAL_PATH_PROVISIONER} ignores this field")
+        })
+        .collect()
 }
 
 fn default(value: &mut Value) {
@@ -111,8 +121,9 @@ pub(crate) fn validate_parameters(value: &Value, optional: bool, errors: &mut Fi
     if members(value, field).any(|(key, _)| key.is_empty()) {
         errors.invalid_text(field, "", "field can not be empty.");
     }
-    let bytes: usize =
-        members(value, field).map(|(key, value)| key.len() + value.as_str().unwrap_or_default().len()).sum();
+    let bytes: usize = members(value, field)
+        .map(|(key, value)| key.len() + value.as_str().unwrap_or_default().len())
+        .sum();
     if bytes > PARAMETERS_BYTES_MAX {
         errors.too_long(field, PARAMETERS_BYTES_MAX);
     }

@@ -5,7 +5,8 @@ use crate::kinds::strategy::{Strategy, SubresourceStrategy};
 use crate::table::cells;
 use crate::table::column::Column;
 use crate::validation::checks::{
-    IMMUTABLE, child_path, invalid_each, members, number, optional_name, require_text, text, validate_driver_name,
+    IMMUTABLE, child_path, invalid_each, members, number, optional_name, require_text, text,
+    validate_driver_name,
 };
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
@@ -36,7 +37,9 @@ const COLUMNS: &[Column] = &[
     Column::text("Node", "The node to attach the volume to.", |object, _| {
         cells::text_or(&object["spec"]["nodeName"], "")
     }),
-    Column::text("Attached", "Whether the volume is attached.", |object, _| cells::flag(&object["status"]["attached"])),
+    Column::text("Attached", "Whether the volume is attached.", |object, _| {
+        cells::flag(&object["status"]["attached"])
+    }),
     Column::AGE,
 ];
 
@@ -49,12 +52,17 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
         (true, true) => errors.required(path, exactly),
         (false, false) => errors.forbidden(path, exactly),
         (false, true) if volume == "" => {
-            errors.required(child_path(path, "persistentVolumeName"), "must specify non empty persistentVolumeName");
+            errors.required(
+                child_path(path, "persistentVolumeName"),
+                "must specify non empty persistentVolumeName",
+            );
         }
         (false, true) => {}
-        (true, false) => {
-            pod::volumes::validate_persistent_source(inline, &child_path(path, "inlineVolumeSpec"), errors)
-        }
+        (true, false) => pod::volumes::validate_persistent_source(
+            inline,
+            &child_path(path, "inlineVolumeSpec"),
+            errors,
+        ),
     }
     let node = text(spec, "nodeName");
     invalid_each("spec.nodeName", node, names::subdomain(node), errors);

@@ -1,4 +1,5 @@
-//! Tests of strategic merge patch: recordings of kube-apiserver, directives, invalid patches and properties.
+//! Tests of strategic merge patch: recordings of kube-apiserver, directives, invalid patches and
+//! properties.
 use super::apply;
 use crate::schema::structure::message;
 use proptest::prelude::*;
@@ -15,8 +16,11 @@ fn patched(old: &Value, patch: &Value) -> Value {
 /// Four patches recorded from kube-apiserver, applied in order to one Deployment.
 #[test]
 fn as_recorded() {
-    let mut live = deployment(json!({"containers": [{"name": "c", "image": "i", "ports": [{"containerPort": 80}]}]}));
-    live["spec"]["strategy"] = json!({"type": "RollingUpdate", "rollingUpdate": {"maxSurge": "25%"}});
+    let mut live = deployment(
+        json!({"containers": [{"name": "c", "image": "i", "ports": [{"containerPort": 80}]}]}),
+    );
+    live["spec"]["strategy"] =
+        json!({"type": "RollingUpdate", "rollingUpdate": {"maxSurge": "25%"}});
     live = patched(&live, &deployment(json!({"containers": [{"name": "c", "image": "j"}]})));
     assert_eq!(
         live["spec"]["template"]["spec"]["containers"],
@@ -24,23 +28,36 @@ fn as_recorded() {
     );
     live = patched(
         &live,
-        &deployment(json!({"containers": [{"name": "side", "image": "s"}, {"name": "c", "$patch": "delete"}]})),
+        &deployment(json!({
+            "containers": [{"name": "side", "image": "s"}, {"name": "c", "$patch": "delete"}]
+        })),
     );
-    assert_eq!(live["spec"]["template"]["spec"]["containers"], json!([{"name": "side", "image": "s"}]));
-    let order = json!({"$setElementOrder/containers": [{"name": "z"}, {"name": "side"}], "containers": [{"name": "z", "image": "zz"}]});
+    assert_eq!(
+        live["spec"]["template"]["spec"]["containers"],
+        json!([{"name": "side", "image": "s"}])
+    );
+    let order = json!({
+        "$setElementOrder/containers": [{"name": "z"}, {"name": "side"}],
+        "containers": [{"name": "z", "image": "zz"}],
+    });
     live = patched(&live, &deployment(order));
     assert_eq!(
         live["spec"]["template"]["spec"]["containers"],
         json!([{"name": "z", "image": "zz"}, {"name": "side", "image": "s"}])
     );
-    live = patched(&live, &json!({"spec": {"strategy": {"$retainKeys": ["type"], "type": "Recreate"}}}));
+    live = patched(
+        &live,
+        &json!({"spec": {"strategy": {"$retainKeys": ["type"], "type": "Recreate"}}}),
+    );
     assert_eq!(live["spec"]["strategy"], json!({"type": "Recreate"}));
 }
 
 /// Next to `$retainKeys`, `kubectl apply` sends a null for each field that it removed.
 #[test]
 fn a_null_beside_retain_keys_is_a_deletion() {
-    let live = json!({"spec": {"strategy": {"type": "RollingUpdate", "rollingUpdate": {"maxSurge": "25%"}}}});
+    let live = json!({
+        "spec": {"strategy": {"type": "RollingUpdate", "rollingUpdate": {"maxSurge": "25%"}}}
+    });
     let strategy = json!({"$retainKeys": ["type"], "type": "Recreate", "rollingUpdate": null});
     let new = patched(&live, &json!({"spec": {"strategy": strategy}}));
     assert_eq!(new["spec"]["strategy"], json!({"type": "Recreate"}));
@@ -48,10 +65,14 @@ fn a_null_beside_retain_keys_is_a_deletion() {
 
 #[test]
 fn directives() {
-    let live = deployment(
-        json!({"containers": [{"name": "a", "command": ["x"], "env": [{"name": "E", "value": "1"}]}, {"name": "b"}],
-        "volumes": [{"name": "v", "emptyDir": {}}], "nodeSelector": {"k": "v"}}),
-    );
+    let live = deployment(json!({
+        "containers": [
+            {"name": "a", "command": ["x"], "env": [{"name": "E", "value": "1"}]},
+            {"name": "b"},
+        ],
+        "volumes": [{"name": "v", "emptyDir": {}}],
+        "nodeSelector": {"k": "v"},
+    }));
     let table = [
         // A list without a merge key is replaced, and null deletes a field.
         (
@@ -59,20 +80,37 @@ fn directives() {
             "/containers/0",
             json!({"name": "a", "command": ["y", "z"]}),
         ),
-        (json!({"containers": [{"$patch": "replace"}, {"name": "n"}]}), "/containers", json!([{"name": "n"}])),
-        (json!({"nodeSelector": {"$patch": "replace", "q": "r"}}), "/nodeSelector", json!({"q": "r"})),
+        (
+            json!({"containers": [{"$patch": "replace"}, {"name": "n"}]}),
+            "/containers",
+            json!([{"name": "n"}]),
+        ),
+        (
+            json!({"nodeSelector": {"$patch": "replace", "q": "r"}}),
+            "/nodeSelector",
+            json!({"q": "r"}),
+        ),
         (json!({"nodeSelector": {"$patch": "delete"}}), "/nodeSelector", json!({})),
         (json!({"nodeSelector": {"k": null, "new": "x"}}), "/nodeSelector", json!({"new": "x"})),
         // A new volume source replaces the old one.
         (
-            json!({"volumes": [{"name": "v", "$retainKeys": ["name", "hostPath"], "hostPath": {"path": "/"}}]}),
+            json!({
+                "volumes": [{
+                    "name": "v",
+                    "$retainKeys": ["name", "hostPath"],
+                    "hostPath": {"path": "/"},
+                }]
+            }),
             "/volumes",
             json!([{"name": "v", "hostPath": {"path": "/"}}]),
         ),
-        (json!({"containers": [{"name": "c"}]}), "/containers/0/name", json!("c")), // a new item comes first, as in Kubernetes
+        // a new item comes first, as in Kubernetes
+        (json!({"containers": [{"name": "c"}]}), "/containers/0/name", json!("c")),
         (json!({"tolerations": [{"key": "k"}]}), "/tolerations", json!([{"key": "k"}])),
         (
-            json!({"containers": [{"name": "a", "env": [{"name": "E", "value": "2"}, {"name": "F"}]}]}),
+            json!({
+                "containers": [{"name": "a", "env": [{"name": "E", "value": "2"}, {"name": "F"}]}]
+            }),
             "/containers/0/env",
             json!([{"name": "E", "value": "2"}, {"name": "F"}]),
         ),
@@ -92,7 +130,8 @@ fn finalizers_are_a_set() {
         "$deleteFromPrimitiveList/finalizers": ["b"]}}),
     );
     assert_eq!(new["metadata"]["finalizers"], json!(["d", "a", "c"]));
-    let new = patched(&live, &json!({"metadata": {"$deleteFromPrimitiveList/finalizers": ["a", "c"]}}));
+    let new =
+        patched(&live, &json!({"metadata": {"$deleteFromPrimitiveList/finalizers": ["a", "c"]}}));
     assert_eq!(new["metadata"]["finalizers"], json!(["b"]));
     let new = patched(&live, &json!({"metadata": {"finalizers": null}}));
     assert_eq!(new["metadata"].get("finalizers"), None);
@@ -100,10 +139,13 @@ fn finalizers_are_a_set() {
 
 #[test]
 fn order_of_the_live_list_is_kept_for_what_the_patch_does_not_name() {
-    let live = deployment(json!({"containers": [{"name": "1"}, {"name": "2"}, {"name": "3"}, {"name": "4"}]}));
-    let patch = deployment(
-        json!({"$setElementOrder/containers": [{"name": "4"}, {"name": "2"}], "containers": [{"name": "2", "image": "x"}]}),
+    let live = deployment(
+        json!({"containers": [{"name": "1"}, {"name": "2"}, {"name": "3"}, {"name": "4"}]}),
     );
+    let patch = deployment(json!({
+        "$setElementOrder/containers": [{"name": "4"}, {"name": "2"}],
+        "containers": [{"name": "2", "image": "x"}],
+    }));
     let new = patched(&live, &patch);
     let names: Vec<&str> = new["spec"]["template"]["spec"]["containers"]
         .as_array()
@@ -118,15 +160,26 @@ fn order_of_the_live_list_is_kept_for_what_the_patch_does_not_name() {
 #[test]
 fn long_lists_are_merged_in_order() {
     let list = |numbers: &mut dyn Iterator<Item = u32>| -> Value {
-        numbers.map(|number| json!({"name": format!("c{number}"), "image": "i"})).collect::<Vec<_>>().into()
+        numbers
+            .map(|number| json!({"name": format!("c{number}"), "image": "i"}))
+            .collect::<Vec<_>>()
+            .into()
     };
     let live = deployment(json!({"containers": list(&mut (0..20_000))}));
-    let patch = json!({"containers": list(&mut (10_000..30_000)), "$setElementOrder/containers": list(&mut (10_000..30_000).rev())});
+    let patch = json!({
+        "containers": list(&mut (10_000..30_000)),
+        "$setElementOrder/containers": list(&mut (10_000..30_000).rev()),
+    });
     let merged = patched(&live, &deployment(patch));
-    let merged = merged["spec"]["template"]["spec"]["containers"].as_array().expect("a list").clone();
-    assert_eq!((merged.len(), &merged[0]["name"], &merged[10_000]["name"]), (30_000, &json!("c29999"), &json!("c0")));
-    let removed: Vec<Value> =
-        (0..20_000).map(|number| json!({"name": format!("c{number}"), "$patch": "delete"})).collect();
+    let merged =
+        merged["spec"]["template"]["spec"]["containers"].as_array().expect("a list").clone();
+    assert_eq!(
+        (merged.len(), &merged[0]["name"], &merged[10_000]["name"]),
+        (30_000, &json!("c29999"), &json!("c0"))
+    );
+    let removed: Vec<Value> = (0..20_000)
+        .map(|number| json!({"name": format!("c{number}"), "$patch": "delete"}))
+        .collect();
     let left = patched(&live, &deployment(json!({"containers": removed})));
     assert_eq!(left["spec"]["template"]["spec"]["containers"], json!([]));
 }
@@ -164,13 +217,20 @@ fn bad_patches_are_the_clients_fault() {
         (deployment(json!({"$patch": 7})), 422),
         (deployment(json!({"containers": ["a"]})), 422),
         (deployment(json!({"$setElementOrder/containers": "a"})), 400),
-        (deployment(json!({"$setElementOrder/containers": [{"name": "b"}], "containers": [{"name": "a"}]})), 400),
+        (
+            deployment(json!({
+                "$setElementOrder/containers": [{"name": "b"}],
+                "containers": [{"name": "a"}],
+            })),
+            400,
+        ),
         (deployment(json!({"$retainKeys": ["x"], "containers": []})), 400),
         (json!({"metadata": {"$deleteFromPrimitiveList/finalizers": 1}}), 400),
         (json!([]), 400),
     ];
     for (patch, code) in table {
-        let status = apply(message("api.apps.v1.Deployment").expect("known"), &live, &patch).expect_err("bad patch");
+        let status = apply(message("api.apps.v1.Deployment").expect("known"), &live, &patch)
+            .expect_err("bad patch");
         assert_eq!(status.code, code, "{patch}");
     }
 }
@@ -189,7 +249,10 @@ proptest! {
         let mut named: Vec<&str> = once["spec"]["template"]["spec"]["containers"].as_array().expect("a list").iter().filter_map(|c| c["name"].as_str()).collect();
         named.sort_unstable();
         named.dedup();
-        prop_assert_eq!(named.len(), once["spec"]["template"]["spec"]["containers"].as_array().map_or(0, Vec::len));
+        prop_assert_eq!(
+            named.len(),
+            once["spec"]["template"]["spec"]["containers"].as_array().map_or(0, Vec::len)
+        );
         prop_assert_eq!(patched(&once, &patch), once);
     }
 }

@@ -1,4 +1,5 @@
-//! Validates `allOf`, `anyOf`, `oneOf` and `not`, with the messages of Kubernetes' OpenAPI validator.
+//! Validates `allOf`, `anyOf`, `oneOf` and `not`, with the messages of Kubernetes' OpenAPI
+//! validator.
 use super::node::{Constraints, SchemaNode};
 use crate::validation::errors::FieldErrors;
 
@@ -26,10 +27,16 @@ pub(super) fn check_subschemas(
         let tries: Vec<FieldErrors> = limits.one_of.iter().map(|node| tried(node)).collect();
         match tries.iter().filter(|inner| inner.causes.is_empty()).count() {
             1 => {}
-            0 => whole(errors, "must validate one and only one schema (oneOf). Found none valid", best(tries)),
+            0 => whole(
+                errors,
+                "must validate one and only one schema (oneOf). Found none valid",
+                best(tries),
+            ),
             several => {
-                let detail =
-                    format!("must validate one and only one schema (oneOf). Found {several} valid alternatives");
+                let detail = format!(
+                    "must validate one and only one schema (oneOf). Found {several} valid \
+                     alternatives"
+                );
                 whole(errors, &detail, None);
             }
         }
@@ -40,7 +47,11 @@ pub(super) fn check_subschemas(
         if valid < tries.len() {
             let none = if valid == 0 { ". None validated" } else { "" };
             errors.causes.extend(tries.into_iter().flat_map(|inner| inner.causes));
-            errors.invalid_text(NO_FIELD, "", &format!("{path:?} must validate all the schemas (allOf){none}"));
+            errors.invalid_text(
+                NO_FIELD,
+                "",
+                &format!("{path:?} must validate all the schemas (allOf){none}"),
+            );
         }
     }
     if limits.not.as_deref().is_some_and(|node| tried(node).causes.is_empty()) {

@@ -1,4 +1,5 @@
-//! Validates an object against a structural schema, with the messages of Kubernetes' OpenAPI validator.
+//! Validates an object against a structural schema, with the messages of Kubernetes' OpenAPI
+//! validator.
 use super::all_of::check_subschemas;
 use super::format;
 use super::node::{AdditionalProperties, Constraints, SchemaNode, Unique};
@@ -9,7 +10,12 @@ use std::collections::BTreeMap;
 /// Validation stops after this many errors.
 const ERRORS_MAX: usize = 100;
 
-pub(super) fn root(node: &SchemaNode, value: &Value, old: Option<&Value>, errors: &mut FieldErrors) {
+pub(super) fn root(
+    node: &SchemaNode,
+    value: &Value,
+    old: Option<&Value>,
+    errors: &mut FieldErrors,
+) {
     check_value(node, value, old, "", errors);
 }
 
@@ -18,7 +24,13 @@ pub(super) fn at_path(node: &SchemaNode, value: &Value, path: &str, errors: &mut
     check_value(node, value, None, path, errors);
 }
 
-fn check_value(node: &SchemaNode, value: &Value, old: Option<&Value>, path: &str, errors: &mut FieldErrors) {
+fn check_value(
+    node: &SchemaNode,
+    value: &Value,
+    old: Option<&Value>,
+    path: &str,
+    errors: &mut FieldErrors,
+) {
     if errors.causes.len() >= ERRORS_MAX || old == Some(value) {
         return;
     }
@@ -42,7 +54,13 @@ fn check_value(node: &SchemaNode, value: &Value, old: Option<&Value>, path: &str
                     (None, AdditionalProperties::Of(inner)) => inner,
                     _ => continue,
                 };
-                check_value(inner, field, old.and_then(|old| old.get(name)), &below(path, name), errors);
+                check_value(
+                    inner,
+                    field,
+                    old.and_then(|old| old.get(name)),
+                    &below(path, name),
+                    errors,
+                );
             }
         }
         Value::Array(items) => {
@@ -50,7 +68,8 @@ fn check_value(node: &SchemaNode, value: &Value, old: Option<&Value>, path: &str
             if let Some(inner) = &node.items {
                 let before = by_key(node, old);
                 for (at, item) in items.iter().enumerate() {
-                    let old = identity(&node.unique, item).and_then(|key| before.get(&key.to_string()).copied());
+                    let old = identity(&node.unique, item)
+                        .and_then(|key| before.get(&key.to_string()).copied());
                     check_value(inner, item, old, &format!("{path}[{at}]"), errors);
                 }
             }
@@ -113,15 +132,25 @@ fn report_wrong_type(node: &SchemaNode, value: &Value, path: &str, errors: &mut 
 }
 
 fn check_constraints(limits: &Constraints, value: &Value, path: &str, errors: &mut FieldErrors) {
-    if !limits.one_of_values.is_empty() && !limits.one_of_values.iter().any(|known| same(known, value)) {
+    if !limits.one_of_values.is_empty()
+        && !limits.one_of_values.iter().any(|known| same(known, value))
+    {
         let known: Vec<String> = limits.one_of_values.iter().map(plain).collect();
-        errors.unsupported_unsorted(path, value, &known.iter().map(String::as_str).collect::<Vec<_>>());
+        errors.unsupported_unsorted(
+            path,
+            value,
+            &known.iter().map(String::as_str).collect::<Vec<_>>(),
+        );
     }
     match value {
         Value::Number(_) => check_number(limits, value, path, errors),
         Value::String(text) => check_string(limits, text, path, errors),
-        Value::Array(items) => check_size(items.len() as u64, limits.items, "items", value, path, errors),
-        Value::Object(members) => check_size(members.len() as u64, limits.members, "properties", value, path, errors),
+        Value::Array(items) => {
+            check_size(items.len() as u64, limits.items, "items", value, path, errors)
+        }
+        Value::Object(members) => {
+            check_size(members.len() as u64, limits.members, "properties", value, path, errors)
+        }
         _ => {}
     }
 }
@@ -133,22 +162,32 @@ fn same(a: &Value, b: &Value) -> bool {
 
 fn check_number(limits: &Constraints, value: &Value, path: &str, errors: &mut FieldErrors) {
     let Some(number) = value.as_f64() else { return };
-    let mut wrong = |detail: String| errors.invalid(path, value, &format!("{path} in body {detail}"));
+    let mut wrong =
+        |detail: String| errors.invalid(path, value, &format!("{path} in body {detail}"));
     // For an integer value, print the bounds as integers.
-    let float = |bound: f64| if value.is_f64() { float(bound) } else { format!("{:.0}", bound.trunc()) };
+    let float =
+        |bound: f64| if value.is_f64() { float(bound) } else { format!("{:.0}", bound.trunc()) };
     match limits.minimum {
-        Some((least, true)) if number <= least => wrong(format!("should be greater than {}", float(least))),
+        Some((least, true)) if number <= least => {
+            wrong(format!("should be greater than {}", float(least)))
+        }
         Some((least, false)) if number < least => {
             wrong(format!("should be greater than or equal to {}", float(least)));
         }
         _ => {}
     }
     match limits.maximum {
-        Some((most, true)) if number >= most => wrong(format!("should be less than {}", float(most))),
-        Some((most, false)) if number > most => wrong(format!("should be less than or equal to {}", float(most))),
+        Some((most, true)) if number >= most => {
+            wrong(format!("should be less than {}", float(most)))
+        }
+        Some((most, false)) if number > most => {
+            wrong(format!("should be less than or equal to {}", float(most)))
+        }
         _ => {}
     }
-    if let Some(step) = limits.multiple_of.filter(|step| *step > 0.0 && (number / step).fract() != 0.0) {
+    if let Some(step) =
+        limits.multiple_of.filter(|step| *step > 0.0 && (number / step).fract() != 0.0)
+    {
         wrong(format!("should be a multiple of {}", float(step)));
     }
 }
@@ -166,12 +205,15 @@ fn float(number: f64) -> String {
 }
 
 fn check_string(limits: &Constraints, text: &str, path: &str, errors: &mut FieldErrors) {
-    let mut wrong = |detail: String| errors.invalid_text(path, text, &format!("{path} in body {detail}"));
+    let mut wrong =
+        |detail: String| errors.invalid_text(path, text, &format!("{path} in body {detail}"));
     let length = text.chars().count() as u64;
     if let Some(least) = limits.length.0.filter(|least| length < *least) {
         wrong(format!("should be at least {least} chars long"));
     }
-    if let Some((pattern, _)) = limits.pattern.as_ref().filter(|(_, pattern)| !pattern.is_match(text)) {
+    if let Some((pattern, _)) =
+        limits.pattern.as_ref().filter(|(_, pattern)| !pattern.is_match(text))
+    {
         wrong(format!("should match '{pattern}'"));
     }
     if !format::matches_format(&limits.format, text) {
@@ -207,9 +249,9 @@ fn identity(unique: &Unique, item: &Value) -> Option<Value> {
     match unique {
         Unique::No => None,
         Unique::Items => Some(item.clone()),
-        Unique::Keys(keys) => {
-            Some(Value::Object(keys.iter().map(|key| (key.to_string(), item[&**key].clone())).collect()))
-        }
+        Unique::Keys(keys) => Some(Value::Object(
+            keys.iter().map(|key| (key.to_string(), item[&**key].clone())).collect(),
+        )),
     }
 }
 

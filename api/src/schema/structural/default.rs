@@ -24,7 +24,9 @@ fn apply_defaults(node: &SchemaNode, value: &mut Value) {
                 }
             }
             if let AdditionalProperties::Of(inner) = &node.additional {
-                let others = members.iter_mut().filter(|(name, _)| !node.properties.contains_key(name.as_str()));
+                let others = members
+                    .iter_mut()
+                    .filter(|(name, _)| !node.properties.contains_key(name.as_str()));
                 others.for_each(|(_, field)| apply_defaults(inner, field));
             }
         }

@@ -2,7 +2,12 @@
 use super::node::{AdditionalProperties, SchemaNode};
 use serde_json::Value;
 
-pub(super) fn find<'v>(node: &SchemaNode, value: &'v Value, path: &str, found: &mut Vec<(String, &'v Value)>) {
+pub(super) fn find<'v>(
+    node: &SchemaNode,
+    value: &'v Value,
+    path: &str,
+    found: &mut Vec<(String, &'v Value)>,
+) {
     match value {
         Value::Object(members) => {
             for (name, field) in members {
@@ -25,7 +30,12 @@ pub(super) fn find<'v>(node: &SchemaNode, value: &'v Value, path: &str, found: &
     }
 }
 
-fn one<'v>(node: &SchemaNode, value: &'v Value, path: String, found: &mut Vec<(String, &'v Value)>) {
+fn one<'v>(
+    node: &SchemaNode,
+    value: &'v Value,
+    path: String,
+    found: &mut Vec<(String, &'v Value)>,
+) {
     if node.embedded && value.is_object() {
         found.push((path.clone(), value));
     }

@@ -1,5 +1,5 @@
-//! Checks the string formats that Kubernetes supports (kube-openapi's strfmt). Unknown formats are ignored, as in
-//! Kubernetes.
+//! Checks the string formats that Kubernetes supports (kube-openapi's strfmt). Unknown formats are
+//! ignored, as in Kubernetes.
 use regex::Regex;
 use std::sync::LazyLock;
 
@@ -35,7 +35,8 @@ pub(super) fn matches_format(format: &str, text: &str) -> bool {
     }
 }
 
-/// Declares lazily compiled patterns. An invalid pattern matches nothing, which the test below would detect.
+/// Declares lazily compiled patterns. An invalid pattern matches nothing, which the test below
+/// would detect.
 macro_rules! patterns {
     ($($name:ident = $text:expr;)*) => {
         $(static $name: LazyLock<Regex> = LazyLock::new(|| Regex::new($text).unwrap_or_else(|_| never()));)*
@@ -93,7 +94,8 @@ fn email(text: &str) -> bool {
     };
     let Some((local, host)) = plain.rsplit_once('@') else { return false };
     let atom = |part: &str| {
-        !part.is_empty() && part.chars().all(|one| one.is_alphanumeric() || "!#$%&'*+/=?^_`{|}~-".contains(one))
+        !part.is_empty()
+            && part.chars().all(|one| one.is_alphanumeric() || "!#$%&'*+/=?^_`{|}~-".contains(one))
     };
     let quoted = local.len() > 2 && local.starts_with('"') && local.ends_with('"');
     (quoted || local.split('.').all(atom)) && host.split('.').all(atom)
@@ -128,14 +130,17 @@ fn isbn10(text: &str) -> bool {
     let values: Option<Vec<u32>> = plain.iter().enumerate().map(value).collect();
     values.is_some_and(|values| {
         values.len() == 10
-            && values.iter().zip((1..=10).rev()).map(|(digit, weight)| digit * weight).sum::<u32>() % 11 == 0
+            && values.iter().zip((1..=10).rev()).map(|(digit, weight)| digit * weight).sum::<u32>()
+                % 11
+                == 0
     })
 }
 
 fn isbn13(text: &str) -> bool {
     let digits = digits(text);
     let plain = text.chars().all(|one| one.is_ascii_digit() || matches!(one, ' ' | '-'));
-    let sum: u32 = digits.iter().enumerate().map(|(at, digit)| digit * if at % 2 == 1 { 3 } else { 1 }).sum();
+    let sum: u32 =
+        digits.iter().enumerate().map(|(at, digit)| digit * if at % 2 == 1 { 3 } else { 1 }).sum();
     plain && digits.len() == 13 && sum % 10 == 0
 }
 
@@ -157,7 +162,11 @@ mod tests {
             ("cidr", "10.0.0.0/8", "10.0.0.0/33"),
             ("mac", "00:1a:2b:3c:4d:5e", "00:1a"),
             ("uuid", "6ba7b810-9dad-11d1-80b4-00c04fd430c8", "6ba7b810"),
-            ("uuid4", "f47ac10b-58cc-4372-a567-0e02b2c3d479", "6ba7b810-9dad-11d1-80b4-00c04fd430c8"),
+            (
+                "uuid4",
+                "f47ac10b-58cc-4372-a567-0e02b2c3d479",
+                "6ba7b810-9dad-11d1-80b4-00c04fd430c8",
+            ),
             ("email", "ann@example.com", "ann"),
             ("hostname", "a.example.com", "a b"),
             ("uri", "https://example.com/a?b", "example"),

@@ -1,5 +1,5 @@
-//! Validates a CRD's `openAPIV3Schema`: it must be structural (KEP-1979), use only the supported parts of OpenAPI v3,
-//! and have valid defaults. The messages are Kubernetes'.
+//! Validates a CRD's `openAPIV3Schema`: it must be structural (KEP-1979), use only the supported
+//! parts of OpenAPI v3, and have valid defaults. The messages are Kubernetes'.
 mod complete;
 mod defaults;
 mod nested;
@@ -24,7 +24,8 @@ pub fn lint(schema: &Value, status: bool, path: &str, errors: &mut FieldErrors) 
     structural.causes.dedup();
     let sound = structural.causes.is_empty();
     errors.causes.append(&mut structural.causes);
-    // Parse errors (a pattern too large, nesting too deep) are reported only if there are no other errors.
+    // Parse errors (a pattern too large, nesting too deep) are reported only if there are no other
+    // errors.
     let mut unreadable = FieldErrors::default();
     let read: SchemaNode = node::read(schema, path, &mut unreadable);
     if sound && unreadable.causes.is_empty() {
@@ -53,7 +54,12 @@ fn invariants(schema: &Value, level: SchemaPosition, path: &str, errors: &mut Fi
         errors.forbidden(format!("{path}.additionalProperties"), "must not be used at the root");
     }
     if additional.is_object() {
-        invariants(additional, SchemaPosition::Field, &format!("{path}.additionalProperties"), errors);
+        invariants(
+            additional,
+            SchemaPosition::Field,
+            &format!("{path}.additionalProperties"),
+            errors,
+        );
     }
     extensions(schema, path, errors);
     nested::values(schema, path, errors);
@@ -95,14 +101,20 @@ fn check_type(schema: &Value, level: SchemaPosition, path: &str, errors: &mut Fi
         errors.invalid_text(at, kind, "must be object at the root");
     }
     if embedded && !preserves && members(schema, "properties").next().is_none() {
-        let detail =
-            "must not be empty if x-kubernetes-embedded-resource is true without x-kubernetes-preserve-unknown-fields";
+        let detail = "must not be empty if x-kubernetes-embedded-resource is true without \
+            x-kubernetes-preserve-unknown-fields";
         errors.required(format!("{path}.properties"), detail);
     }
 }
 
-/// Checks the schemas of `apiVersion`, `kind` and `metadata`, at the root and in embedded resources.
-fn check_object_fields(schema: &Value, level: SchemaPosition, path: &str, errors: &mut FieldErrors) {
+/// Checks the schemas of `apiVersion`, `kind` and `metadata`, at the root and in embedded
+/// resources.
+fn check_object_fields(
+    schema: &Value,
+    level: SchemaPosition,
+    path: &str,
+    errors: &mut FieldErrors,
+) {
     if level != SchemaPosition::Root && !flag(schema, "x-kubernetes-embedded-resource") {
         return;
     }
@@ -114,18 +126,25 @@ fn check_object_fields(schema: &Value, level: SchemaPosition, path: &str, errors
             errors.invalid_text(at, kind, &format!("must be {want}"));
         }
     }
-    let Some(metadata) = schema["properties"].get("metadata").filter(|_| level == SchemaPosition::Root) else { return };
+    let Some(metadata) =
+        schema["properties"].get("metadata").filter(|_| level == SchemaPosition::Root)
+    else {
+        return;
+    };
     // `default` is checked elsewhere, and value constraints are allowed.
     let mut rest = metadata.as_object().cloned().unwrap_or_default();
     if members(metadata, "properties").all(|(name, _)| matches!(name, "name" | "generateName")) {
         rest.remove("properties");
     }
     let structure = |name: &String| {
-        matches!(name.as_str(), "properties" | "additionalProperties" | "items" | "nullable" | "title" | "description")
-            || name.starts_with("x-kubernetes-")
+        matches!(
+            name.as_str(),
+            "properties" | "additionalProperties" | "items" | "nullable" | "title" | "description"
+        ) || name.starts_with("x-kubernetes-")
     };
     if rest.keys().any(structure) {
-        let detail = "must not specify anything other than name and generateName, but metadata is implicitly specified";
+        let detail = "must not specify anything other than name and generateName, but metadata is \
+            implicitly specified";
         errors.forbidden(format!("{path}.properties[metadata]"), detail);
     }
 }

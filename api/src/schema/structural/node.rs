@@ -122,23 +122,28 @@ fn limits(source: &Value, path: &str, errors: &mut FieldErrors, depth: usize) ->
         source[name].as_f64().map(|bound| (bound, source[exclusive].as_bool().unwrap_or(false)))
     };
     let pair = |least: &str, most: &str| (source[least].as_u64(), source[most].as_u64());
-    let pattern = source["pattern"].as_str().filter(|pattern| !pattern.is_empty()).and_then(|pattern| {
-        match pattern::compile(pattern) {
-            Ok(compiled) => Some((pattern.into(), compiled)),
-            Err(detail) => {
-                let detail = format!("must be a valid regular expression, but isn't: {detail}");
-                errors.invalid_text(format!("{path}.pattern"), pattern, &detail);
-                None
+    let pattern =
+        source["pattern"].as_str().filter(|pattern| !pattern.is_empty()).and_then(|pattern| {
+            match pattern::compile(pattern) {
+                Ok(compiled) => Some((pattern.into(), compiled)),
+                Err(detail) => {
+                    let detail = format!("must be a valid regular expression, but isn't: {detail}");
+                    errors.invalid_text(format!("{path}.pattern"), pattern, &detail);
+                    None
+                }
             }
-        }
-    });
+        });
     let mut several = |name: &str| -> Vec<SchemaNode> {
         let list = source[name].as_array().into_iter().flatten().enumerate();
-        list.map(|(at, inner)| parse_node(inner, &format!("{path}.{name}[{at}]"), errors, depth + 1)).collect()
+        list.map(|(at, inner)| {
+            parse_node(inner, &format!("{path}.{name}[{at}]"), errors, depth + 1)
+        })
+        .collect()
     };
     let (all_of, any_of, one_of) = (several("allOf"), several("anyOf"), several("oneOf"));
     let not = source["not"].is_object();
-    let not = not.then(|| Box::new(parse_node(&source["not"], &format!("{path}.not"), errors, depth + 1)));
+    let not = not
+        .then(|| Box::new(parse_node(&source["not"], &format!("{path}.not"), errors, depth + 1)));
     Constraints {
         required: words(&source["required"]),
         one_of_values: source["enum"].as_array().cloned().unwrap_or_default(),

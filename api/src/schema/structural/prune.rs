@@ -19,7 +19,8 @@ pub(super) fn normalize_numbers(value: &mut Value) {
         Value::Number(number) if number.is_f64() => {
             let plain = number.as_f64().filter(|number| number.fract() == 0.0);
             // A number outside the range of i64 is left unchanged.
-            if let Some(whole) = plain.and_then(|number| format!("{number:.0}").parse::<i64>().ok()) {
+            if let Some(whole) = plain.and_then(|number| format!("{number:.0}").parse::<i64>().ok())
+            {
                 *value = whole.into();
             }
         }
@@ -35,7 +36,9 @@ pub(super) fn nested(node: &SchemaNode, value: &mut Value, pruned: &mut Vec<Stri
 fn prune_value(node: &SchemaNode, value: &mut Value, path: &str, pruned: &mut Vec<String>) {
     match value {
         Value::Object(members) => {
-            if let Some(meta) = members.get_mut("metadata").filter(|meta| node.embedded && meta.is_object()) {
+            if let Some(meta) =
+                members.get_mut("metadata").filter(|meta| node.embedded && meta.is_object())
+            {
                 metadata(meta, path, pruned);
             }
             object(node, value, node.embedded, path, pruned);
@@ -75,7 +78,10 @@ fn object(node: &SchemaNode, value: &mut Value, whole: bool, path: &str, pruned:
 /// Removes unknown fields from embedded metadata. Wrong types are left for validation.
 fn metadata(meta: &mut Value, path: &str, pruned: &mut Vec<String>) {
     let mut known = meta.clone();
-    let Some(Ok(unknown)) = message(OBJECT_META).map(|message| fields::check(message, &mut known)) else { return };
+    let Some(Ok(unknown)) = message(OBJECT_META).map(|message| fields::check(message, &mut known))
+    else {
+        return;
+    };
     if !unknown.is_empty() {
         *meta = known;
     }

@@ -4,17 +4,42 @@ use crate::validation::errors::FieldErrors;
 use serde_json::{Value, json};
 
 fn schema() -> Structural {
-    let source = json!({"type": "object", "required": ["spec"], "properties": {"spec": {"type": "object", "required": ["name"], "properties": {
-        "name": {"type": "string", "pattern": "^[a-z]+$", "maxLength": 8},
-        "masts": {"type": "integer", "minimum": 1, "maximum": 7, "default": 2},
-        "rig": {"type": "string", "enum": ["sloop", "ketch"]},
-        "sails": {"type": "array", "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["id"],
-            "items": {"type": "object", "properties": {"id": {"type": "string"}, "area": {"type": "number", "default": 10}}}},
-        "port": {"x-kubernetes-int-or-string": true},
-        "crew": {"type": "object", "additionalProperties": {"type": "object", "properties": {"rank": {"type": "string", "default": "hand"}}}},
-        "free": {"type": "object", "x-kubernetes-preserve-unknown-fields": true},
-        "none": {"type": "string", "nullable": true},
-    }}}});
+    let source = json!({
+        "type": "object",
+        "required": ["spec"],
+        "properties": {
+            "spec": {
+                "type": "object",
+                "required": ["name"],
+                "properties": {
+                    "name": {"type": "string", "pattern": "^[a-z]+$", "maxLength": 8},
+                    "masts": {"type": "integer", "minimum": 1, "maximum": 7, "default": 2},
+                    "rig": {"type": "string", "enum": ["sloop", "ketch"]},
+                    "sails": {
+                        "type": "array", "x-kubernetes-list-type": "map",
+                        "x-kubernetes-list-map-keys": ["id"],
+                        "items": {
+                            "type": "object",
+                            "properties": {
+                                "id": {"type": "string"},
+                                "area": {"type": "number", "default": 10},
+                            },
+                        },
+                    },
+                    "port": {"x-kubernetes-int-or-string": true},
+                    "crew": {
+                        "type": "object",
+                        "additionalProperties": {
+                            "type": "object",
+                            "properties": {"rank": {"type": "string", "default": "hand"}},
+                        },
+                    },
+                    "free": {"type": "object", "x-kubernetes-preserve-unknown-fields": true},
+                    "none": {"type": "string", "nullable": true},
+                },
+            }
+        },
+    });
     let mut errors = FieldErrors::default();
     let schema = Structural::read(&source, "", &mut errors);
     assert!(errors.causes.is_empty(), "{:?}", errors.causes);
@@ -29,8 +54,17 @@ fn errors(value: &Value) -> Vec<String> {
 
 #[test]
 fn what_is_not_known_goes() {
-    let mut value = json!({"apiVersion": "a/v1", "kind": "K", "metadata": {"name": "x"}, "top": 1, "spec": {"name": "a", "mast": 1,
-        "sails": [{"id": "m", "colour": "red"}], "crew": {"ann": {"rank": "mate", "age": 9}}, "free": {"any": {"thing": 1}}}});
+    let mut value = json!({
+        "apiVersion": "a/v1", "kind": "K",
+        "metadata": {"name": "x"},
+        "top": 1,
+        "spec": {
+            "name": "a", "mast": 1,
+            "sails": [{"id": "m", "colour": "red"}],
+            "crew": {"ann": {"rank": "mate", "age": 9}},
+            "free": {"any": {"thing": 1}},
+        },
+    });
     let removed = schema().prune(&mut value);
     assert_eq!(removed, ["spec.crew.ann.age", "spec.mast", "spec.sails[0].colour", "top"]);
     assert_eq!(value["spec"]["free"]["any"]["thing"], 1);
@@ -39,10 +73,21 @@ fn what_is_not_known_goes() {
 
 #[test]
 fn what_is_missing_is_filled_in_once() {
-    let mut value =
-        json!({"spec": {"name": "a", "masts": null, "none": null, "sails": [{"id": "m"}], "crew": {"ann": {}}}});
+    let mut value = json!({
+        "spec": {
+            "name": "a", "masts": null, "none": null,
+            "sails": [{"id": "m"}],
+            "crew": {"ann": {}},
+        }
+    });
     schema().default(&mut value);
-    let want = json!({"spec": {"name": "a", "masts": 2, "none": null, "sails": [{"id": "m", "area": 10}], "crew": {"ann": {"rank": "hand"}}}});
+    let want = json!({
+        "spec": {
+            "name": "a", "masts": 2, "none": null,
+            "sails": [{"id": "m", "area": 10}],
+            "crew": {"ann": {"rank": "hand"}},
+        }
+    });
     assert_eq!(value, want);
     schema().default(&mut value);
     assert_eq!(value, want);
@@ -56,7 +101,8 @@ fn what_does_not_fit_is_refused_in_words_clients_know() {
     assert_eq!(messages(json!({})), ["spec.name: Required value"]);
     assert_eq!(
         messages(json!({"name": "a", "masts": "two"})),
-        ["spec.masts: Invalid value: \"string\": spec.masts in body must be of type integer: \"string\""]
+        ["spec.masts: Invalid value: \"string\": spec.masts in body must be of type integer: \
+             \"string\""]
     );
     assert_eq!(
         messages(json!({"name": "a", "masts": 0})),

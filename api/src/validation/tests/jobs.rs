@@ -5,12 +5,16 @@ use serde_json::{Value, json};
 /// Builds a Job with these spec fields and a pod template.
 fn job(members: Value) -> Value {
     let mut spec = members;
-    spec["template"] = json!({"spec": {"restartPolicy": "Never", "containers": [{"name": "c", "image": "i"}]}});
+    spec["template"] =
+        json!({"spec": {"restartPolicy": "Never", "containers": [{"name": "c", "image": "i"}]}});
     json!({"metadata": {"name": "j"}, "spec": spec})
 }
 
 fn of_cron(job: &Value) -> Value {
-    json!({"metadata": {"name": "j"}, "spec": {"schedule": "@daily", "jobTemplate": {"spec": job["spec"]}}})
+    json!({
+        "metadata": {"name": "j"},
+        "spec": {"schedule": "@daily", "jobTemplate": {"spec": job["spec"]}},
+    })
 }
 
 /// Validates the spec in a Job and in a CronJob. Returns the errors without the path of the spec.
@@ -18,7 +22,10 @@ fn error_messages(members: Value) -> Vec<String> {
     let job = job(members);
     let words = |result: Result<(), super::Status>, prefix: &str| -> Vec<String> {
         let causes = result.err().map(|status| status.causes.clone()).unwrap_or_default();
-        causes.into_iter().map(|cause| format!("{}: {}", cause.field.replacen(prefix, "", 1), cause.message)).collect()
+        causes
+            .into_iter()
+            .map(|cause| format!("{}: {}", cause.field.replacen(prefix, "", 1), cause.message))
+            .collect()
     };
     let messages = words(created("Job", job.clone()), "spec.");
     assert_eq!(messages, words(created("CronJob", of_cron(&job)), "spec.jobTemplate.spec."));
@@ -35,49 +42,60 @@ fn what_a_job_may_say_of_failures() {
         (
             rule(json!({"action": "Foo", "onPodConditions": [{"type": "A", "status": "No"}]})),
             &[
-                "podFailurePolicy.rules[0].action: Unsupported value: \"Foo\": supported values: \"Count\", \"FailIndex\", \"FailJob\", \"Ignore\"",
-                "podFailurePolicy.rules[0].onPodConditions[0].status: Unsupported value: \"No\": supported values: \"False\", \"True\", \"Unknown\"",
+                "podFailurePolicy.rules[0].action: Unsupported value: \"Foo\": supported values: \
+                 \"Count\", \"FailIndex\", \"FailJob\", \"Ignore\"",
+                "podFailurePolicy.rules[0].onPodConditions[0].status: Unsupported value: \"No\": \
+                 supported values: \"False\", \"True\", \"Unknown\"",
             ],
         ),
         (
             rule(json!({})),
             &[
-                "podFailurePolicy.rules[0].action: Required value: valid values: [\"Count\" \"FailIndex\" \"FailJob\" \"Ignore\"]",
-                "podFailurePolicy.rules[0]: Invalid value: specifying one of OnExitCodes and OnPodConditions is required",
+                "podFailurePolicy.rules[0].action: Required value: valid values: [\"Count\" \
+                 \"FailIndex\" \"FailJob\" \"Ignore\"]",
+                "podFailurePolicy.rules[0]: Invalid value: specifying one of OnExitCodes and \
+                 OnPodConditions is required",
             ],
         ),
         (
             rule(json!({"action": "FailIndex", "onPodConditions": [{"type": "A"}]})),
-            &[
-                "podFailurePolicy.rules[0].action: Invalid value: \"FailIndex\": requires the backoffLimitPerIndex to be set",
-            ],
+            &["podFailurePolicy.rules[0].action: Invalid value: \"FailIndex\": requires the \
+                 backoffLimitPerIndex to be set"],
         ),
         (
             codes(json!({"containerName": "d", "operator": "Is", "values": [3, 1, 1]})),
             &[
-                "podFailurePolicy.rules[0].onExitCodes.operator: Unsupported value: \"Is\": supported values: \"In\", \"NotIn\"",
-                "podFailurePolicy.rules[0].onExitCodes.containerName: Invalid value: \"d\": must be one of the container or initContainer names in the pod template",
+                "podFailurePolicy.rules[0].onExitCodes.operator: Unsupported value: \"Is\": \
+                 supported values: \"In\", \"NotIn\"",
+                "podFailurePolicy.rules[0].onExitCodes.containerName: Invalid value: \"d\": must \
+                 be one of the container or initContainer names in the pod template",
                 "podFailurePolicy.rules[0].onExitCodes.values[2]: Duplicate value: 1",
-                "podFailurePolicy.rules[0].onExitCodes.values: Invalid value: [3,1,1]: must be ordered",
+                "podFailurePolicy.rules[0].onExitCodes.values: Invalid value: [3,1,1]: must be \
+                 ordered",
             ],
         ),
         (
             codes(json!({"operator": "In", "values": [0]})),
-            &["podFailurePolicy.rules[0].onExitCodes.values[0]: Invalid value: 0: must not be 0 for the In operator"],
+            &["podFailurePolicy.rules[0].onExitCodes.values[0]: Invalid value: 0: must not be 0 \
+                 for the In operator"],
         ),
         (
             codes(json!({"operator": "In", "values": []})),
-            &["podFailurePolicy.rules[0].onExitCodes.values: Invalid value: []: at least one value is required"],
+            &["podFailurePolicy.rules[0].onExitCodes.values: Invalid value: []: at least one \
+                 value is required"],
         ),
         (
             json!({"podReplacementPolicy": "Foo"}),
-            &[
-                "podReplacementPolicy: Unsupported value: \"Foo\": supported values: \"Failed\", \"TerminatingOrFailed\"",
-            ],
+            &["podReplacementPolicy: Unsupported value: \"Foo\": supported values: \"Failed\", \
+                 \"TerminatingOrFailed\""],
         ),
         (
-            json!({"podReplacementPolicy": "TerminatingOrFailed", "podFailurePolicy": {"rules": []}}),
-            &["podReplacementPolicy: Unsupported value: \"TerminatingOrFailed\": supported values: \"Failed\""],
+            json!({
+                "podReplacementPolicy": "TerminatingOrFailed",
+                "podFailurePolicy": {"rules": []},
+            }),
+            &["podReplacementPolicy: Unsupported value: \"TerminatingOrFailed\": supported \
+                 values: \"Failed\""],
         ),
     ];
     for (members, wanted) in rows {
@@ -87,59 +105,73 @@ fn what_a_job_may_say_of_failures() {
     policy["spec"]["template"]["spec"]["restartPolicy"] = "OnFailure".into();
     assert_eq!(
         message(created("Job", policy)),
-        "Job.batch \"j\" is invalid: spec.template.spec.restartPolicy: Invalid value: \"OnFailure\": only \"Never\" is \
+        "Job.batch \"j\" is invalid: spec.template.spec.restartPolicy: Invalid value: \
+         \"OnFailure\": only \"Never\" is \
          supported when podFailurePolicy is specified"
     );
 }
 
 #[test]
 fn what_a_job_may_say_of_success_and_its_manager() {
-    let success =
-        |rules: Value| json!({"completionMode": "Indexed", "completions": 5, "successPolicy": {"rules": rules}});
+    let success = |rules: Value| {
+        json!({
+            "completionMode": "Indexed", "completions": 5,
+            "successPolicy": {"rules": rules},
+        })
+    };
     let rows: Vec<(Value, &[&str])> = vec![
         (success(json!([{"succeededIndexes": "0,2-3", "succeededCount": 3}])), &[]),
         (success(json!([{"succeededCount": 5}])), &[]),
         (
             json!({"successPolicy": {"rules": [{"succeededCount": 1}]}}),
-            &["successPolicy: Invalid value: {\"rules\":[{\"succeededCount\":1}]}: requires indexed completion mode"],
+            &["successPolicy: Invalid value: {\"rules\":[{\"succeededCount\":1}]}: requires \
+                 indexed completion mode"],
         ),
         (
             success(json!([])),
-            &[
-                "successPolicy.rules: Required value: at least one rules must be specified when the successPolicy is specified",
-            ],
+            &["successPolicy.rules: Required value: at least one rules must be specified when \
+                 the successPolicy is specified"],
         ),
         (
             success(json!([{}])),
-            &[
-                "successPolicy.rules[0]: Required value: at least one of succeededCount or succeededIndexes must be specified",
-            ],
+            &["successPolicy.rules[0]: Required value: at least one of succeededCount or \
+                 succeededIndexes must be specified"],
         ),
         (
             success(json!([{"succeededIndexes": "0,7"}])),
-            &[
-                "successPolicy.rules[0].succeededIndexes: Invalid value: \"0,7\": error parsing succeededIndexes: too large index: \"7\"",
-            ],
+            &["successPolicy.rules[0].succeededIndexes: Invalid value: \"0,7\": error parsing \
+                 succeededIndexes: too large index: \"7\""],
         ),
         (
-            success(json!([{"succeededIndexes": "1-1"}, {"succeededIndexes": "2,1"}, {"succeededIndexes": "1-2-3"}])),
+            success(json!([
+                {"succeededIndexes": "1-1"},
+                {"succeededIndexes": "2,1"},
+                {"succeededIndexes": "1-2-3"},
+            ])),
             &[
-                "successPolicy.rules[0].succeededIndexes: Invalid value: \"1-1\": error parsing succeededIndexes: non-increasing order, previous: 1, current: 1",
-                "successPolicy.rules[1].succeededIndexes: Invalid value: \"2,1\": error parsing succeededIndexes: non-increasing order, previous: 2, current: 1",
-                "successPolicy.rules[2].succeededIndexes: Invalid value: \"1-2-3\": error parsing succeededIndexes: the fragment \"1-2-3\" violates the requirement that an index interval can have at most two parts separated by '-'",
+                "successPolicy.rules[0].succeededIndexes: Invalid value: \"1-1\": error parsing \
+                 succeededIndexes: non-increasing order, previous: 1, current: 1",
+                "successPolicy.rules[1].succeededIndexes: Invalid value: \"2,1\": error parsing \
+                 succeededIndexes: non-increasing order, previous: 2, current: 1",
+                "successPolicy.rules[2].succeededIndexes: Invalid value: \"1-2-3\": error parsing \
+                 succeededIndexes: the fragment \"1-2-3\" violates the requirement that an index \
+                 interval can have at most two parts separated by '-'",
             ],
         ),
         (
             success(json!([{"succeededIndexes": "0-2", "succeededCount": 6}])),
             &[
-                "successPolicy.rules[0].succeededCount: Invalid value: 6: must be less than or equal to 5 (the number of specified completions)",
-                "successPolicy.rules[0].succeededCount: Invalid value: 6: must be less than or equal to 3 (the number of indexes in the specified succeededIndexes field)",
+                "successPolicy.rules[0].succeededCount: Invalid value: 6: must be less than or \
+                 equal to 5 (the number of specified completions)",
+                "successPolicy.rules[0].succeededCount: Invalid value: 6: must be less than or \
+                 equal to 3 (the number of indexes in the specified succeededIndexes field)",
             ],
         ),
         (json!({"managedBy": "acme.io/foo"}), &[]),
         (
             json!({"managedBy": "bad name"}),
-            &["managedBy: Invalid value: \"bad name\": must be a domain-prefixed path (such as \"acme.io/foo\")"],
+            &["managedBy: Invalid value: \"bad name\": must be a domain-prefixed path (such as \
+                 \"acme.io/foo\")"],
         ),
         (
             json!({"managedBy": format!("acme.io/{}", "x".repeat(60))}),
@@ -150,12 +182,16 @@ fn what_a_job_may_say_of_success_and_its_manager() {
             &["backoffLimitPerIndex: Required value: when maxFailedIndexes is specified"],
         ),
         (
-            json!({"maxFailedIndexes": 6, "backoffLimitPerIndex": 1, "completionMode": "Indexed", "completions": 5}),
+            json!({
+                "maxFailedIndexes": 6, "backoffLimitPerIndex": 1, "completionMode": "Indexed",
+                "completions": 5,
+            }),
             &["maxFailedIndexes: Invalid value: 6: must be less than or equal to completions"],
         ),
         (
             json!({"backoffLimitPerIndex": 1, "completionMode": "Indexed", "completions": 100_001}),
-            &["maxFailedIndexes: Required value: must be specified when completions is above 100000"],
+            &["maxFailedIndexes: Required value: must be specified when completions is above \
+                 100000"],
         ),
         (
             json!({"backoffLimitPerIndex": 1}),
@@ -163,9 +199,8 @@ fn what_a_job_may_say_of_success_and_its_manager() {
         ),
         (
             json!({"completionMode": "Indexed", "completions": 1, "parallelism": 100_001}),
-            &[
-                "parallelism: Invalid value: 100001: must be less than or equal to 100000 when completion mode is Indexed",
-            ],
+            &["parallelism: Invalid value: 100001: must be less than or equal to 100000 when \
+                 completion mode is Indexed"],
         ),
     ];
     for (members, wanted) in rows {
@@ -176,12 +211,15 @@ fn what_a_job_may_say_of_success_and_its_manager() {
 #[test]
 fn what_may_change_of_a_job() {
     let indexed = |completions: u32, parallelism: u32| {
-        job(json!({"completionMode": "Indexed", "completions": completions, "parallelism": parallelism}))
+        job(json!({
+            "completionMode": "Indexed", "completions": completions, "parallelism": parallelism,
+        }))
     };
     assert_eq!(message(changed("Job", &indexed(3, 3), &indexed(4, 4))), "");
     assert_eq!(
         message(changed("Job", &indexed(3, 3), &indexed(4, 3))),
-        "Job.batch \"j\" is invalid: spec.completions: Invalid value: 4: can only be modified in tandem with spec.parallelism"
+        "Job.batch \"j\" is invalid: spec.completions: Invalid value: 4: can only be modified in \
+         tandem with spec.parallelism"
     );
     let managed = |by: &str| job(json!({"managedBy": by}));
     assert_eq!(fields(changed("Job", &managed("a.b/c"), &managed("a.b/d"))), ["spec.managedBy"]);
@@ -196,12 +234,24 @@ fn what_may_change_of_a_job() {
     let mut named = indexed(11, 1);
     named["metadata"]["name"] = long.as_str().into();
     assert_eq!(fields(created("Job", named)), ["metadata.name"]);
-    let cron = |zone: &str| json!({"metadata": {"name": "j"}, "spec": {"schedule": "@daily", "timeZone": zone, "jobTemplate": {"spec": job(json!({}))["spec"]}}});
+    let cron = |zone: &str| {
+        json!({
+            "metadata": {"name": "j"},
+            "spec": {
+                "schedule": "@daily", "timeZone": zone,
+                "jobTemplate": {"spec": job(json!({}))["spec"]},
+            },
+        })
+    };
     assert_eq!(message(created("CronJob", cron("Asia/Tokyo"))), "");
     assert_eq!(fields(created("CronJob", cron("Local"))), ["spec.timeZone"]);
     let mut later = cron("Gone/Zone");
     later["spec"]["suspend"] = true.into();
-    assert_eq!(message(changed("CronJob", &cron("Gone/Zone"), &later)), "", "only a new zone is judged");
+    assert_eq!(
+        message(changed("CronJob", &cron("Gone/Zone"), &later)),
+        "",
+        "only a new zone is judged"
+    );
     assert_eq!(fields(changed("CronJob", &cron("UTC"), &later)), ["spec.timeZone"]);
 }
 
@@ -221,18 +271,21 @@ fn shares_of_rolling_updates() {
         (
             "Deployment",
             json!({"maxUnavailable": "200%"}),
-            "spec.strategy.rollingUpdate.maxUnavailable: Invalid value: \"200%\": must not be greater than 100%",
+            "spec.strategy.rollingUpdate.maxUnavailable: Invalid value: \"200%\": must not be \
+             greater than 100%",
         ),
         ("DaemonSet", json!({"maxUnavailable": "50%", "maxSurge": 0}), ""),
         (
             "DaemonSet",
             json!({"maxUnavailable": "101%", "maxSurge": 0}),
-            "spec.updateStrategy.rollingUpdate.maxUnavailable: Invalid value: \"101%\": must not be greater than 100%",
+            "spec.updateStrategy.rollingUpdate.maxUnavailable: Invalid value: \"101%\": must not \
+             be greater than 100%",
         ),
         (
             "DaemonSet",
             json!({"maxUnavailable": 0, "maxSurge": "101%"}),
-            "spec.updateStrategy.rollingUpdate.maxSurge: Invalid value: \"101%\": must not be greater than 100%",
+            "spec.updateStrategy.rollingUpdate.maxSurge: Invalid value: \"101%\": must not be \
+             greater than 100%",
         ),
         ("StatefulSet", json!({"maxUnavailable": "30%"}), ""),
         (
@@ -243,7 +296,8 @@ fn shares_of_rolling_updates() {
         (
             "StatefulSet",
             json!({"maxUnavailable": "101%"}),
-            "spec.updateStrategy.rollingUpdate.maxUnavailable: Invalid value: \"101%\": must not be greater than 100%",
+            "spec.updateStrategy.rollingUpdate.maxUnavailable: Invalid value: \"101%\": must not \
+             be greater than 100%",
         ),
     ] {
         let strategy = if of == "Deployment" { "strategy" } else { "updateStrategy" };
@@ -252,6 +306,7 @@ fn shares_of_rolling_updates() {
     let budget = json!({"metadata": {"name": "b"}, "spec": {"minAvailable": "101%"}});
     assert_eq!(
         message(created("PodDisruptionBudget", budget)),
-        "PodDisruptionBudget.policy \"b\" is invalid: spec.minAvailable: Invalid value: \"101%\": must not be greater than 100%"
+        "PodDisruptionBudget.policy \"b\" is invalid: spec.minAvailable: Invalid value: \"101%\": \
+         must not be greater than 100%"
     );
 }

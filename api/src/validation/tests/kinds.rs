@@ -2,7 +2,8 @@
 use super::{changed, created, fields, message};
 use serde_json::{Value, json};
 
-/// A kind, a valid object, and its invalid variants: JSON pointer, new value, expected error fields.
+/// A kind, a valid object, and its invalid variants: JSON pointer, new value, expected error
+/// fields.
 type Row = (&'static str, Value, Vec<(&'static str, Value, &'static [&'static str])>);
 
 fn put(object: &Value, place: &str, value: &Value) -> Value {
@@ -11,7 +12,9 @@ fn put(object: &Value, place: &str, value: &Value) -> Value {
     let parent = new.pointer_mut(parent).unwrap_or_else(|| panic!("{place}"));
     match parent {
         Value::Array(items) => items[member.parse::<usize>().expect("a place")] = value.clone(),
-        parent if value.is_null() => drop(parent.as_object_mut().expect("an object").remove(member)),
+        parent if value.is_null() => {
+            drop(parent.as_object_mut().expect("an object").remove(member))
+        }
         parent => parent[member] = value.clone(),
     }
     new
@@ -33,7 +36,10 @@ fn core() {
     check(vec![
         (
             "Endpoints",
-            json!({"metadata": {"name": "e"}, "subsets": [{"addresses": [{"ip": "10.1.0.1"}], "ports": [{"port": 80}]}]}),
+            json!({
+                "metadata": {"name": "e"},
+                "subsets": [{"addresses": [{"ip": "10.1.0.1"}], "ports": [{"port": 80}]}],
+            }),
             vec![
                 ("/subsets/0", json!({"ports": [{"port": 80}]}), &["subsets[0]"]),
                 ("/subsets/0/addresses/0/ip", json!("127.0.0.1"), &["subsets[0].addresses[0].ip"]),
@@ -44,13 +50,22 @@ fn core() {
         ),
         (
             "LimitRange",
-            json!({"metadata": {"name": "l"}, "spec": {"limits": [{"type": "Container", "max": {"cpu": "2"}, "min": {"cpu": "1"}}]}}),
+            json!({
+                "metadata": {"name": "l"},
+                "spec": {
+                    "limits": [{"type": "Container", "max": {"cpu": "2"}, "min": {"cpu": "1"}}]
+                },
+            }),
             vec![
                 ("/spec/limits/0/type", json!("Thing"), &["spec.limits[0].type"]),
                 (
                     "/spec/limits/0/min/cpu",
                     json!("3"),
-                    &["spec.limits[0].min[cpu]", "spec.limits[0].defaultRequest[cpu]", "spec.limits[0].default[cpu]"],
+                    &[
+                        "spec.limits[0].min[cpu]",
+                        "spec.limits[0].defaultRequest[cpu]",
+                        "spec.limits[0].default[cpu]",
+                    ],
                 ),
                 (
                     "/spec/limits/0/max",
@@ -79,7 +94,14 @@ fn core() {
         ),
         (
             "PersistentVolume",
-            json!({"metadata": {"name": "v"}, "spec": {"capacity": {"storage": "1Gi"}, "accessModes": ["ReadWriteOnce"], "hostPath": {"path": "/d"}}}),
+            json!({
+                "metadata": {"name": "v"},
+                "spec": {
+                    "capacity": {"storage": "1Gi"},
+                    "accessModes": ["ReadWriteOnce"],
+                    "hostPath": {"path": "/d"},
+                },
+            }),
             vec![
                 ("/spec/hostPath", Value::Null, &["spec"]),
                 ("/spec/nfs", json!({"server": "s", "path": "/p"}), &["spec.nfs"]),
@@ -95,14 +117,19 @@ fn core() {
         ),
     ]);
     let event = |group: &str| {
-        json!({"apiVersion": group, "metadata": {"name": "e", "namespace": "n"},
-        "involvedObject": {"kind": "Pod", "name": "p", "namespace": "n"}, "reason": "R", "message": "m"})
+        json!({
+            "apiVersion": group,
+            "metadata": {"name": "e", "namespace": "n"},
+            "involvedObject": {"kind": "Pod", "name": "p", "namespace": "n"},
+            "reason": "R", "message": "m",
+        })
     };
     assert_eq!(message(created("Event", event("v1"))), "");
     let other = put(&event("v1"), "/involvedObject/namespace", &json!("x"));
     assert_eq!(
         message(created("Event", other)),
-        "Event \"e\" is invalid: involvedObject.namespace: Invalid value: \"x\": does not match event.namespace"
+        "Event \"e\" is invalid: involvedObject.namespace: Invalid value: \"x\": does not match \
+         event.namespace"
     );
 }
 
@@ -111,7 +138,12 @@ fn network() {
     check(vec![
         (
             "EndpointSlice",
-            json!({"metadata": {"name": "s"}, "addressType": "IPv4", "endpoints": [{"addresses": ["10.1.0.1"]}], "ports": [{"port": 80}]}),
+            json!({
+                "metadata": {"name": "s"},
+                "addressType": "IPv4",
+                "endpoints": [{"addresses": ["10.1.0.1"]}],
+                "ports": [{"port": 80}],
+            }),
             vec![
                 ("/addressType", json!("IP"), &["addressType"]),
                 ("/endpoints/0/addresses", json!([]), &["endpoints[0].addresses"]),
@@ -122,8 +154,16 @@ fn network() {
         ),
         (
             "NetworkPolicy",
-            json!({"metadata": {"name": "p"}, "spec": {"podSelector": {}, "ingress": [{"ports": [{"port": 80}],
-                "from": [{"ipBlock": {"cidr": "10.0.0.0/8", "except": ["10.1.0.0/16"]}}]}]}}),
+            json!({
+                "metadata": {"name": "p"},
+                "spec": {
+                    "podSelector": {},
+                    "ingress": [{
+                        "ports": [{"port": 80}],
+                        "from": [{"ipBlock": {"cidr": "10.0.0.0/8", "except": ["10.1.0.0/16"]}}],
+                    }],
+                },
+            }),
             vec![
                 ("/spec/ingress/0/from/0", json!({}), &["spec.ingress[0].from[0]"]),
                 ("/spec/ingress/0/from/0/podSelector", json!({}), &["spec.ingress[0].from[0]"]),
@@ -132,22 +172,55 @@ fn network() {
                     json!("11.0.0.0/16"),
                     &["spec.ingress[0].from[0].ipBlock.except[0]"],
                 ),
-                ("/spec/ingress/0/ports/0/endPort", json!(79), &["spec.ingress[0].ports[0].endPort"]),
-                ("/spec/ingress/0/ports/0/protocol", json!("ICMP"), &["spec.ingress[0].ports[0].protocol"]),
+                (
+                    "/spec/ingress/0/ports/0/endPort",
+                    json!(79),
+                    &["spec.ingress[0].ports[0].endPort"],
+                ),
+                (
+                    "/spec/ingress/0/ports/0/protocol",
+                    json!("ICMP"),
+                    &["spec.ingress[0].ports[0].protocol"],
+                ),
                 ("/spec/policyTypes", json!(["Sideways"]), &["spec.policyTypes[0]"]),
             ],
         ),
         (
             "Ingress",
-            json!({"metadata": {"name": "i"}, "spec": {"rules": [{"host": "a.example.com", "http": {"paths": [{"path": "/", "pathType": "Prefix",
-                "backend": {"service": {"name": "s", "port": {"number": 80}}}}]}}], "tls": [{"hosts": ["*.example.com"]}]}}),
+            json!({
+                "metadata": {"name": "i"},
+                "spec": {
+                    "rules": [{
+                        "host": "a.example.com",
+                        "http": {
+                            "paths": [{
+                                "path": "/", "pathType": "Prefix",
+                                "backend": {"service": {"name": "s", "port": {"number": 80}}},
+                            }]
+                        },
+                    }],
+                    "tls": [{"hosts": ["*.example.com"]}],
+                },
+            }),
             vec![
                 ("/spec/rules", json!([]), &["spec"]),
                 ("/spec/rules/0/host", json!("10.0.0.1"), &["spec.rules[0].host"]),
                 ("/spec/rules/0/host", json!("*a.b"), &["spec.rules[0].host"]),
-                ("/spec/rules/0/http/paths/0/path", json!("/a//b"), &["spec.rules[0].http.paths[0].path"]),
-                ("/spec/rules/0/http/paths/0/pathType", Value::Null, &["spec.rules[0].http.paths[0].pathType"]),
-                ("/spec/rules/0/http/paths/0/backend", json!({}), &["spec.rules[0].http.paths[0].backend"]),
+                (
+                    "/spec/rules/0/http/paths/0/path",
+                    json!("/a//b"),
+                    &["spec.rules[0].http.paths[0].path"],
+                ),
+                (
+                    "/spec/rules/0/http/paths/0/pathType",
+                    Value::Null,
+                    &["spec.rules[0].http.paths[0].pathType"],
+                ),
+                (
+                    "/spec/rules/0/http/paths/0/backend",
+                    json!({}),
+                    &["spec.rules[0].http.paths[0].backend"],
+                ),
                 (
                     "/spec/rules/0/http/paths/0/backend/service/port",
                     json!({"name": "--"}),
@@ -174,7 +247,10 @@ fn network() {
         ),
         (
             "IPAddress",
-            json!({"metadata": {"name": "10.96.0.9"}, "spec": {"parentRef": {"resource": "services", "name": "s"}}}),
+            json!({
+                "metadata": {"name": "10.96.0.9"},
+                "spec": {"parentRef": {"resource": "services", "name": "s"}},
+            }),
             vec![
                 ("/metadata/name", json!("010.96.0.9"), &["metadata.name"]),
                 ("/spec/parentRef", Value::Null, &["spec.parentRef"]),
@@ -206,25 +282,69 @@ fn network() {
 
 #[test]
 fn what_runs_a_cluster() {
-    let hook = json!({"name": "a.example.com", "sideEffects": "None", "admissionReviewVersions": ["v1"],
+    let hook = json!({
+        "name": "a.example.com", "sideEffects": "None",
+        "admissionReviewVersions": ["v1"],
         "clientConfig": {"service": {"name": "s", "namespace": "n"}},
-        "rules": [{"operations": ["CREATE"], "apiGroups": [""], "apiVersions": ["v1"], "resources": ["pods"]}]});
+        "rules": [{
+            "operations": ["CREATE"],
+            "apiGroups": [""],
+            "apiVersions": ["v1"],
+            "resources": ["pods"],
+        }],
+    });
     let hooks: Vec<(&str, Value, &[&str])> = vec![
         ("/webhooks/0/name", json!("a.b"), &["webhooks[0].name"]),
         ("/webhooks/0/sideEffects", json!("Some"), &["webhooks[0].sideEffects"]),
-        ("/webhooks/0/admissionReviewVersions", json!(["v9"]), &["webhooks[0].admissionReviewVersions"]),
+        (
+            "/webhooks/0/admissionReviewVersions",
+            json!(["v9"]),
+            &["webhooks[0].admissionReviewVersions"],
+        ),
         ("/webhooks/0/timeoutSeconds", json!(31), &["webhooks[0].timeoutSeconds"]),
         ("/webhooks/0/clientConfig", json!({}), &["webhooks[0].clientConfig"]),
         ("/webhooks/0/clientConfig", json!({"url": "http://x"}), &["webhooks[0].clientConfig.url"]),
-        ("/webhooks/0/rules/0/operations", json!(["*", "CREATE"]), &["webhooks[0].rules[0].operations"]),
-        ("/webhooks/0/rules/0/resources", json!(["*", "pods"]), &["webhooks[0].rules[0].resources"]),
-        ("/webhooks/0/matchConditions", json!([{"name": "a"}]), &["webhooks[0].matchConditions[0].expression"]),
+        (
+            "/webhooks/0/rules/0/operations",
+            json!(["*", "CREATE"]),
+            &["webhooks[0].rules[0].operations"],
+        ),
+        (
+            "/webhooks/0/rules/0/resources",
+            json!(["*", "pods"]),
+            &["webhooks[0].rules[0].resources"],
+        ),
+        (
+            "/webhooks/0/matchConditions",
+            json!([{"name": "a"}]),
+            &["webhooks[0].matchConditions[0].expression"],
+        ),
     ];
-    let policy = json!({"metadata": {"name": "p.example.com"}, "spec": {"matchConstraints": {"resourceRules": [
-        {"operations": ["*"], "apiGroups": ["*"], "apiVersions": ["*"], "resources": ["*"]}]}, "validations": [{"expression": "true"}]}});
+    let policy = json!({
+        "metadata": {"name": "p.example.com"},
+        "spec": {
+            "matchConstraints": {
+                "resourceRules": [{
+                    "operations": ["*"],
+                    "apiGroups": ["*"],
+                    "apiVersions": ["*"],
+                    "resources": ["*"],
+                }]
+            },
+            "validations": [{"expression": "true"}],
+        },
+    });
     check(vec![
-        ("MutatingWebhookConfiguration", json!({"metadata": {"name": "h"}, "webhooks": [hook]}), hooks.clone()),
-        ("ValidatingWebhookConfiguration", json!({"metadata": {"name": "h"}, "webhooks": [hook]}), hooks),
+        (
+            "MutatingWebhookConfiguration",
+            json!({"metadata": {"name": "h"}, "webhooks": [hook]}),
+            hooks.clone(),
+        ),
+        (
+            "ValidatingWebhookConfiguration",
+            json!({"metadata": {"name": "h"}, "webhooks": [hook]}),
+            hooks,
+        ),
         (
             "ValidatingAdmissionPolicy",
             policy,
@@ -238,7 +358,10 @@ fn what_runs_a_cluster() {
         ),
         (
             "ValidatingAdmissionPolicyBinding",
-            json!({"metadata": {"name": "b"}, "spec": {"policyName": "p", "validationActions": ["Deny"]}}),
+            json!({
+                "metadata": {"name": "b"},
+                "spec": {"policyName": "p", "validationActions": ["Deny"]},
+            }),
             vec![
                 ("/spec/policyName", json!(""), &["spec.policyName"]),
                 ("/spec/validationActions", json!([]), &["spec.validationActions"]),
@@ -248,8 +371,14 @@ fn what_runs_a_cluster() {
         ),
         (
             "APIService",
-            json!({"metadata": {"name": "v1.a.example.com"}, "spec": {"group": "a.example.com", "version": "v1",
-                "groupPriorityMinimum": 10, "versionPriority": 10, "service": {"name": "s", "namespace": "n"}}}),
+            json!({
+                "metadata": {"name": "v1.a.example.com"},
+                "spec": {
+                    "group": "a.example.com", "version": "v1", "groupPriorityMinimum": 10,
+                    "versionPriority": 10,
+                    "service": {"name": "s", "namespace": "n"},
+                },
+            }),
             vec![
                 ("/metadata/name", json!("x"), &["metadata.name"]),
                 ("/spec/groupPriorityMinimum", json!(0), &["spec.groupPriorityMinimum"]),
@@ -258,11 +387,23 @@ fn what_runs_a_cluster() {
         ),
         (
             "FlowSchema",
-            json!({"metadata": {"name": "f"}, "spec": {"priorityLevelConfiguration": {"name": "p"}, "rules": [{"subjects": [{"kind": "User",
-                "user": {"name": "u"}}], "nonResourceRules": [{"verbs": ["get"], "nonResourceURLs": ["/x/*"]}]}]}}),
+            json!({
+                "metadata": {"name": "f"},
+                "spec": {
+                    "priorityLevelConfiguration": {"name": "p"},
+                    "rules": [{
+                        "subjects": [{"kind": "User", "user": {"name": "u"}}],
+                        "nonResourceRules": [{"verbs": ["get"], "nonResourceURLs": ["/x/*"]}],
+                    }],
+                },
+            }),
             vec![
                 ("/spec/matchingPrecedence", json!(10_001), &["spec.matchingPrecedence"]),
-                ("/spec/rules/0/subjects/0/kind", json!("Dog"), &["spec.rules[0].subjects[0].kind"]),
+                (
+                    "/spec/rules/0/subjects/0/kind",
+                    json!("Dog"),
+                    &["spec.rules[0].subjects[0].kind"],
+                ),
                 (
                     "/spec/rules/0/nonResourceRules/0/verbs",
                     json!(["fly"]),
@@ -277,11 +418,21 @@ fn what_runs_a_cluster() {
         ),
         (
             "PriorityLevelConfiguration",
-            json!({"metadata": {"name": "l"}, "spec": {"type": "Limited", "limited": {"limitResponse": {"type": "Queue", "queuing": {}}}}}),
+            json!({
+                "metadata": {"name": "l"},
+                "spec": {
+                    "type": "Limited",
+                    "limited": {"limitResponse": {"type": "Queue", "queuing": {}}},
+                },
+            }),
             vec![
                 ("/spec/type", json!("Exempt"), &["spec.type", "spec.limited"]),
                 ("/spec/limited", Value::Null, &["spec.limited"]),
-                ("/spec/limited/limitResponse/type", json!("Reject"), &["spec.limited.limitResponse.queuing"]),
+                (
+                    "/spec/limited/limitResponse/type",
+                    json!("Reject"),
+                    &["spec.limited.limitResponse.queuing"],
+                ),
                 (
                     "/spec/limited/limitResponse/queuing/handSize",
                     json!(99),
@@ -312,14 +463,21 @@ fn storage_and_devices() {
         (
             "VolumeAttributesClass",
             json!({"metadata": {"name": "c"}, "driverName": "d", "parameters": {"a": "b"}}),
-            vec![("/parameters", json!({}), &["parameters"]), ("/driverName", json!(""), &["driverName"])],
+            vec![
+                ("/parameters", json!({}), &["parameters"]),
+                ("/driverName", json!(""), &["driverName"]),
+            ],
         ),
         (
             "CSIDriver",
             json!({"metadata": {"name": "d"}}),
             vec![
                 ("/spec", json!({"fsGroupPolicy": "Any"}), &["spec.fsGroupPolicy"]),
-                ("/spec", json!({"volumeLifecycleModes": ["Long"]}), &["spec.volumeLifecycleModes"]),
+                (
+                    "/spec",
+                    json!({"volumeLifecycleModes": ["Long"]}),
+                    &["spec.volumeLifecycleModes"],
+                ),
             ],
         ),
         (
@@ -333,12 +491,21 @@ fn storage_and_devices() {
         (
             "CSIStorageCapacity",
             json!({"metadata": {"name": "c"}, "storageClassName": "s"}),
-            vec![("/storageClassName", json!(""), &["storageClassName"]), ("/capacity", json!("-1"), &["capacity"])],
+            vec![
+                ("/storageClassName", json!(""), &["storageClassName"]),
+                ("/capacity", json!("-1"), &["capacity"]),
+            ],
         ),
         (
             "VolumeAttachment",
-            json!({"metadata": {"name": "a"}, "spec": {"attacher": "d", "nodeName": "n", "source": {"persistentVolumeName": "v"}}}),
-            vec![("/spec/source", json!({}), &["spec.source"]), ("/spec/nodeName", json!("N"), &["spec.nodeName"])],
+            json!({
+                "metadata": {"name": "a"},
+                "spec": {"attacher": "d", "nodeName": "n", "source": {"persistentVolumeName": "v"}},
+            }),
+            vec![
+                ("/spec/source", json!({}), &["spec.source"]),
+                ("/spec/nodeName", json!("N"), &["spec.nodeName"]),
+            ],
         ),
         (
             "RuntimeClass",
@@ -347,15 +514,27 @@ fn storage_and_devices() {
         ),
         (
             "DeviceClass",
-            json!({"metadata": {"name": "c"}, "spec": {"selectors": [{"cel": {"expression": "true"}}]}}),
+            json!({
+                "metadata": {"name": "c"},
+                "spec": {"selectors": [{"cel": {"expression": "true"}}]},
+            }),
             vec![("/spec/selectors/0", json!({}), &["spec.selectors[0].cel"])],
         ),
         (
             "ResourceClaim",
-            json!({"metadata": {"name": "c"}, "spec": {"devices": {"requests": [{"name": "r", "exactly": {"deviceClassName": "c"}}]}}}),
+            json!({
+                "metadata": {"name": "c"},
+                "spec": {
+                    "devices": {"requests": [{"name": "r", "exactly": {"deviceClassName": "c"}}]}
+                },
+            }),
             vec![
                 ("/spec/devices/requests/0/exactly", Value::Null, &["spec.devices.requests[0]"]),
-                ("/spec/devices/requests/0/exactly/count", json!(-1), &["spec.devices.requests[0].exactly.count"]),
+                (
+                    "/spec/devices/requests/0/exactly/count",
+                    json!(-1),
+                    &["spec.devices.requests[0].exactly.count"],
+                ),
                 (
                     "/spec/devices/requests/0/exactly/deviceClassName",
                     json!(""),
@@ -370,7 +549,13 @@ fn storage_and_devices() {
         ),
         (
             "ResourceSlice",
-            json!({"metadata": {"name": "s"}, "spec": {"driver": "d", "nodeName": "n", "pool": {"name": "p", "resourceSliceCount": 1}}}),
+            json!({
+                "metadata": {"name": "s"},
+                "spec": {
+                    "driver": "d", "nodeName": "n",
+                    "pool": {"name": "p", "resourceSliceCount": 1},
+                },
+            }),
             vec![
                 ("/spec/nodeName", Value::Null, &["spec"]),
                 ("/spec/allNodes", json!(true), &["spec"]),
@@ -385,8 +570,20 @@ fn scaling_and_budgets() {
     check(vec![
         (
             "HorizontalPodAutoscaler",
-            json!({"metadata": {"name": "h"}, "spec": {"maxReplicas": 3, "scaleTargetRef": {"kind": "Deployment", "name": "d"},
-                "metrics": [{"type": "Resource", "resource": {"name": "cpu", "target": {"type": "Utilization", "averageUtilization": 50}}}]}}),
+            json!({
+                "metadata": {"name": "h"},
+                "spec": {
+                    "maxReplicas": 3,
+                    "scaleTargetRef": {"kind": "Deployment", "name": "d"},
+                    "metrics": [{
+                        "type": "Resource",
+                        "resource": {
+                            "name": "cpu",
+                            "target": {"type": "Utilization", "averageUtilization": 50},
+                        },
+                    }],
+                },
+            }),
             vec![
                 ("/spec/minReplicas", json!(0), &["spec.minReplicas", "spec.metrics"]),
                 ("/spec/maxReplicas", json!(0), &["spec.maxReplicas", "spec.maxReplicas"]),
@@ -398,7 +595,9 @@ fn scaling_and_budgets() {
                 ),
                 (
                     "/spec/behavior",
-                    json!({"scaleUp": {"policies": [{"type": "Pods", "value": 0, "periodSeconds": 1}]}}),
+                    json!({
+                        "scaleUp": {"policies": [{"type": "Pods", "value": 0, "periodSeconds": 1}]}
+                    }),
                     &["spec.behavior.scaleUp.policies[0].value"],
                 ),
             ],
@@ -409,7 +608,11 @@ fn scaling_and_budgets() {
             vec![
                 ("/spec/minAvailable", json!("101%"), &["spec.minAvailable"]),
                 ("/spec/minAvailable", json!("x"), &["spec.minAvailable"]),
-                ("/spec/unhealthyPodEvictionPolicy", json!("Never"), &["spec.unhealthyPodEvictionPolicy"]),
+                (
+                    "/spec/unhealthyPodEvictionPolicy",
+                    json!("Never"),
+                    &["spec.unhealthyPodEvictionPolicy"],
+                ),
             ],
         ),
         (
@@ -427,7 +630,10 @@ fn certificates() {
     );
     check(vec![(
         "CertificateSigningRequest",
-        json!({"metadata": {"name": "a:b"}, "spec": {"request": pem, "usages": ["client auth"], "signerName": "example.com/s"}}),
+        json!({
+            "metadata": {"name": "a:b"},
+            "spec": {"request": pem, "usages": ["client auth"], "signerName": "example.com/s"},
+        }),
         vec![
             ("/spec/request", json!("AA=="), &["spec.request"]),
             ("/spec/usages", json!([]), &["spec.usages"]),
@@ -495,7 +701,8 @@ fn what_stays() {
         let messages = message(changed(kind, &valid, &put(&valid, place, &value)));
         assert!(messages.ends_with(wanted), "{kind}: {messages}");
     }
-    let both = json!({"metadata": {"name": "c"}, "spec": {"cidrs": ["10.0.0.0/24", "2001:db8::/64"]}});
+    let both =
+        json!({"metadata": {"name": "c"}, "spec": {"cidrs": ["10.0.0.0/24", "2001:db8::/64"]}});
     let one = json!({"metadata": {"name": "c"}, "spec": {"cidrs": ["10.0.0.0/24"]}});
     assert_eq!(message(changed("ServiceCIDR", &one, &both)), "");
 }

@@ -19,15 +19,22 @@ fn a_group_has_one_policy_that_never_changes() {
     ] {
         assert_eq!(fields(created("PodGroup", group(policy))).concat(), invalid, "{policy}");
     }
-    assert_eq!(fields(changed("PodGroup", &group(&basic), &group(&gang))), ["spec.schedulingPolicy"]);
+    assert_eq!(
+        fields(changed("PodGroup", &group(&basic), &group(&gang))),
+        ["spec.schedulingPolicy"]
+    );
 }
 
 #[test]
 fn a_workload_has_one_to_eight_templates_with_distinct_names() {
     let list = "spec.podGroupTemplates";
-    for (names, invalid) in [("abcdefgh", ""), ("", list), ("abcdefghi", list), ("aa", "spec.podGroupTemplates[1]")] {
-        let templates: Value =
-            names.chars().map(|name| json!({"name": name, "schedulingPolicy": {"basic": {}}})).collect();
+    for (names, invalid) in
+        [("abcdefgh", ""), ("", list), ("abcdefghi", list), ("aa", "spec.podGroupTemplates[1]")]
+    {
+        let templates: Value = names
+            .chars()
+            .map(|name| json!({"name": name, "schedulingPolicy": {"basic": {}}}))
+            .collect();
         let workload = json!({"metadata": {"name": "w"}, "spec": {"podGroupTemplates": templates}});
         assert_eq!(fields(created("Workload", workload)).concat(), invalid, "{names}");
     }
@@ -36,9 +43,11 @@ fn a_workload_has_one_to_eight_templates_with_distinct_names() {
 #[test]
 fn a_pod_names_its_group() {
     let field = "spec.schedulingGroup.podGroupName";
-    for (group, invalid) in
-        [(json!({"podGroupName": "g"}), ""), (json!({"podGroupName": "G"}), field), (json!({}), field)]
-    {
+    for (group, invalid) in [
+        (json!({"podGroupName": "g"}), ""),
+        (json!({"podGroupName": "G"}), field),
+        (json!({}), field),
+    ] {
         let mut pod = pod(json!([{"name": "c", "image": "i"}]));
         pod["spec"]["schedulingGroup"] = group;
         assert_eq!(fields(created("Pod", pod)).concat(), invalid);

@@ -5,7 +5,8 @@ use serde_json::{Value, json};
 
 /// Builds a pod with extra fields in its spec and in its container.
 fn pod(spec: Value, container: Value) -> Value {
-    let mut pod = json!({"metadata": {"name": "p"}, "spec": {"containers": [{"name": "c", "image": "i"}]}});
+    let mut pod =
+        json!({"metadata": {"name": "p"}, "spec": {"containers": [{"name": "c", "image": "i"}]}});
     for (name, value) in spec.as_object().into_iter().flatten() {
         pod["spec"][name] = value.clone();
     }
@@ -18,13 +19,19 @@ fn pod(spec: Value, container: Value) -> Value {
 #[test]
 fn specs() {
     let volume = |source: Value| json!({"volumes": [source]});
-    let term =
-        |term: Value| json!({"affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": term}}});
+    let term = |term: Value| {
+        json!({
+            "affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": term}}
+        })
+    };
     let rows: Vec<(Value, &[&str])> = vec![
         (json!({"dnsPolicy": "None"}), &["spec.dnsConfig"]),
         (json!({"dnsConfig": {"nameservers": ["x"]}}), &["spec.dnsConfig.nameservers[0]"]),
         (json!({"hostAliases": [{"ip": "x", "hostnames": ["a"]}]}), &["spec.hostAliases[0].ip"]),
-        (json!({"readinessGates": [{"conditionType": "a b"}]}), &["spec.readinessGates[0].conditionType"]),
+        (
+            json!({"readinessGates": [{"conditionType": "a b"}]}),
+            &["spec.readinessGates[0].conditionType"],
+        ),
         (json!({"securityContext": {"runAsUser": -1}}), &["spec.securityContext.runAsUser"]),
         (
             json!({"securityContext": {"seccompProfile": {"type": "Localhost"}}}),
@@ -34,30 +41,66 @@ fn specs() {
             json!({"securityContext": {"sysctls": [{"name": "a..b", "value": "1"}]}}),
             &["spec.securityContext.sysctls[0].name"],
         ),
-        (json!({"securityContext": {"sysctls": [{"name": "kernel.shm_rmid_forced", "value": "1"}]}}), &[]),
-        (json!({"hostPID": true, "shareProcessNamespace": true}), &["spec.securityContext.shareProcessNamespace"]),
+        (
+            json!({
+                "securityContext": {"sysctls": [{"name": "kernel.shm_rmid_forced", "value": "1"}]}
+            }),
+            &[],
+        ),
+        (
+            json!({"hostPID": true, "shareProcessNamespace": true}),
+            &["spec.securityContext.shareProcessNamespace"],
+        ),
         (json!({"tolerations": [{"operator": "Equal"}]}), &["spec.tolerations[0].operator"]),
         (
-            json!({"topologySpreadConstraints": [{"maxSkew": 0, "topologyKey": "k", "whenUnsatisfiable": "DoNotSchedule"}]}),
+            json!({
+                "topologySpreadConstraints": [{
+                    "maxSkew": 0, "topologyKey": "k", "whenUnsatisfiable": "DoNotSchedule",
+                }]
+            }),
             &["spec.topologySpreadConstraints[0].maxSkew"],
         ),
-        (json!({"ephemeralContainers": [{"name": "e", "image": "i"}]}), &["spec.ephemeralContainers"]),
         (
-            term(json!({})),
-            &["spec.affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms"],
+            json!({"ephemeralContainers": [{"name": "e", "image": "i"}]}),
+            &["spec.ephemeralContainers"],
         ),
         (
-            term(json!({"nodeSelectorTerms": [{"matchExpressions": [{"key": "k", "operator": "In"}]}]})),
+            term(json!({})),
+            &[
+                "spec.affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms",
+            ],
+        ),
+        (
+            term(json!({
+                "nodeSelectorTerms": [{"matchExpressions": [{"key": "k", "operator": "In"}]}]
+            })),
             &[
                 "spec.affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms[0].matchExpressions[0].values",
             ],
         ),
         (
-            json!({"affinity": {"podAffinity": {"preferredDuringSchedulingIgnoredDuringExecution": [{"weight": 0, "podAffinityTerm": {"topologyKey": "k"}}]}}}),
-            &["spec.affinity.podAffinity.preferredDuringSchedulingIgnoredDuringExecution[0].weight"],
+            json!({
+                "affinity": {
+                    "podAffinity": {
+                        "preferredDuringSchedulingIgnoredDuringExecution": [{
+                            "weight": 0,
+                            "podAffinityTerm": {"topologyKey": "k"},
+                        }]
+                    }
+                }
+            }),
+            &[
+                "spec.affinity.podAffinity.preferredDuringSchedulingIgnoredDuringExecution[0].weight",
+            ],
         ),
-        (volume(json!({"name": "v", "hostPath": {"path": "/a/../b"}})), &["spec.volumes[0].hostPath.path"]),
-        (volume(json!({"name": "v", "emptyDir": {}, "configMap": {"name": "c"}})), &["spec.volumes[0].configMap"]),
+        (
+            volume(json!({"name": "v", "hostPath": {"path": "/a/../b"}})),
+            &["spec.volumes[0].hostPath.path"],
+        ),
+        (
+            volume(json!({"name": "v", "emptyDir": {}, "configMap": {"name": "c"}})),
+            &["spec.volumes[0].configMap"],
+        ),
         (
             volume(json!({"name": "v", "secret": {"secretName": "s", "defaultMode": 512}})),
             &["spec.volumes[0].secret.defaultMode"],
@@ -67,19 +110,28 @@ fn specs() {
             &["spec.volumes[0].downwardAPI.items[0]"],
         ),
         (
-            volume(
-                json!({"name": "v", "projected": {"sources": [{"serviceAccountToken": {"path": "t", "expirationSeconds": 5}}]}}),
-            ),
+            volume(json!({
+                "name": "v",
+                "projected": {
+                    "sources": [{"serviceAccountToken": {"path": "t", "expirationSeconds": 5}}]
+                },
+            })),
             &["spec.volumes[0].projected.sources[0].serviceAccountToken.expirationSeconds"],
         ),
         (volume(json!({"name": "v", "csi": {"driver": "d"}})), &[]),
         (
-            volume(
-                json!({"name": "v", "ephemeral": {"volumeClaimTemplate": {"spec": {"accessModes": ["ReadWriteOnce"]}}}}),
-            ),
+            volume(json!({
+                "name": "v",
+                "ephemeral": {
+                    "volumeClaimTemplate": {"spec": {"accessModes": ["ReadWriteOnce"]}}
+                },
+            })),
             &["spec.volumes[0].ephemeral.volumeClaimTemplate.spec.resources[storage]"],
         ),
-        (volume(json!({"name": "v", "ephemeral": {}})), &["spec.volumes[0].ephemeral.volumeClaimTemplate"]),
+        (
+            volume(json!({"name": "v", "ephemeral": {}})),
+            &["spec.volumes[0].ephemeral.volumeClaimTemplate"],
+        ),
     ];
     for (spec, wanted) in rows {
         assert_eq!(fields(created("Pod", pod(spec.clone(), json!({})))), wanted, "{spec}");
@@ -90,16 +142,29 @@ fn specs() {
 fn containers() {
     let rows: Vec<(Value, &[&str])> = vec![
         (json!({"env": [{"name": "a=b"}]}), &["spec.containers[0].env[0].name"]),
-        (json!({"env": [{"name": "A", "valueFrom": {"fieldRef": {"fieldPath": "metadata.labels['x']"}}}]}), &[]),
+        (
+            json!({
+                "env": [{
+                    "name": "A",
+                    "valueFrom": {"fieldRef": {"fieldPath": "metadata.labels['x']"}},
+                }]
+            }),
+            &[],
+        ),
         (
             json!({"env": [{"name": "A", "valueFrom": {"fieldRef": {"fieldPath": "spec.x"}}}]}),
             &["spec.containers[0].env[0].valueFrom.fieldRef.fieldPath"],
         ),
         (json!({"envFrom": [{}]}), &["spec.containers[0].envFrom[0]"]),
         (json!({"livenessProbe": {}}), &["spec.containers[0].livenessProbe"]),
-        (json!({"livenessProbe": {"tcpSocket": {"port": 0}}}), &["spec.containers[0].livenessProbe.tcpSocket.port"]),
         (
-            json!({"readinessProbe": {"exec": {"command": ["a"]}, "terminationGracePeriodSeconds": 5}}),
+            json!({"livenessProbe": {"tcpSocket": {"port": 0}}}),
+            &["spec.containers[0].livenessProbe.tcpSocket.port"],
+        ),
+        (
+            json!({
+                "readinessProbe": {"exec": {"command": ["a"]}, "terminationGracePeriodSeconds": 5}
+            }),
             &["spec.containers[0].readinessProbe.terminationGracePeriodSeconds"],
         ),
         (json!({"lifecycle": {"preStop": {}}}), &["spec.containers[0].lifecycle.preStop"]),
@@ -113,14 +178,22 @@ fn containers() {
             ],
         ),
         (json!({"resources": {"limits": {"example.com/gpu": "1"}}}), &[]),
-        (json!({"resources": {"limits": {"hugepages-2Mi": "2Mi"}}}), &["spec.containers[0].resources"]),
-        (json!({"resources": {"claims": [{"name": "x"}]}}), &["spec.containers[0].resources.claims[0].name"]),
+        (
+            json!({"resources": {"limits": {"hugepages-2Mi": "2Mi"}}}),
+            &["spec.containers[0].resources"],
+        ),
+        (
+            json!({"resources": {"claims": [{"name": "x"}]}}),
+            &["spec.containers[0].resources.claims[0].name"],
+        ),
         (
             json!({"securityContext": {"privileged": true, "allowPrivilegeEscalation": false}}),
             &["spec.containers[0].securityContext"],
         ),
         (
-            json!({"ports": [{"containerPort": 1, "hostPort": 5}, {"containerPort": 2, "hostPort": 5}]}),
+            json!({
+                "ports": [{"containerPort": 1, "hostPort": 5}, {"containerPort": 2, "hostPort": 5}]
+            }),
             &["spec.containers[0].ports[1].hostPort"],
         ),
         (
@@ -128,7 +201,12 @@ fn containers() {
             &["spec.containers[0].resizePolicy[0]"],
         ),
         (
-            json!({"restartPolicyRules": [{"action": "x", "exitCodes": {"operator": "Equals"}}, {"action": "Restart"}]}),
+            json!({
+                "restartPolicyRules": [
+                    {"action": "x", "exitCodes": {"operator": "Equals"}},
+                    {"action": "Restart"},
+                ]
+            }),
             &[
                 "spec.containers[0].restartPolicy",
                 "spec.containers[0].restartPolicyRules[0].action",
@@ -143,7 +221,11 @@ fn containers() {
         ),
     ];
     for (container, wanted) in rows {
-        assert_eq!(fields(created("Pod", pod(json!({}), container.clone()))), wanted, "{container}");
+        assert_eq!(
+            fields(created("Pod", pod(json!({}), container.clone()))),
+            wanted,
+            "{container}"
+        );
     }
 }
 
@@ -155,15 +237,21 @@ fn through(subresource: &str, old: &Value, new: &Value) -> Result<(), Status> {
 fn ephemeral_containers_only_come() {
     let old = pod(json!({"ephemeralContainers": [{"name": "e", "image": "i"}]}), json!({}));
     let mut more = old.clone();
-    more["spec"]["ephemeralContainers"] =
-        json!([{"name": "e", "image": "i"}, {"name": "f", "image": "i", "targetContainerName": "c"}]);
+    more["spec"]["ephemeralContainers"] = json!([
+        {"name": "e", "image": "i"},
+        {"name": "f", "image": "i", "targetContainerName": "c"},
+    ]);
     assert_eq!(message(through("ephemeralcontainers", &old, &more)), "");
     assert_eq!(
         message(through("ephemeralcontainers", &more, &old)),
-        "Pod \"p\" is invalid: spec.ephemeralContainers: Forbidden: existing ephemeral containers \"f\" may not be removed\n"
+        "Pod \"p\" is invalid: spec.ephemeralContainers: Forbidden: existing ephemeral containers \
+         \"f\" may not be removed\n"
     );
     let mut bad = old.clone();
-    bad["spec"]["ephemeralContainers"] = json!([{"name": "e", "image": "i"}, {"name": "c", "image": "i", "ports": [{"containerPort": 1}], "targetContainerName": "x"}]);
+    bad["spec"]["ephemeralContainers"] = json!([
+        {"name": "e", "image": "i"},
+        {"name": "c", "image": "i", "ports": [{"containerPort": 1}], "targetContainerName": "x"},
+    ]);
     assert_eq!(
         fields(through("ephemeralcontainers", &old, &bad)),
         [
@@ -176,25 +264,35 @@ fn ephemeral_containers_only_come() {
 
 #[test]
 fn a_resize_changes_amounts() {
-    let sized =
-        |requests: Value, limits: Value| pod(json!({}), json!({"resources": {"requests": requests, "limits": limits}}));
+    let sized = |requests: Value, limits: Value| {
+        pod(json!({}), json!({"resources": {"requests": requests, "limits": limits}}))
+    };
     let old = sized(json!({"cpu": "1", "memory": "1Gi"}), json!({"cpu": "2"}));
     let table: [(Value, &str); 5] = [
         (sized(json!({"cpu": "1500m", "memory": "2Gi"}), json!({"cpu": "2"})), ""),
-        (sized(json!({"cpu": "1", "memory": "1Gi"}), json!({})), "resource limits cannot be removed"),
+        (
+            sized(json!({"cpu": "1", "memory": "1Gi"}), json!({})),
+            "resource limits cannot be removed",
+        ),
         (sized(json!({"cpu": "1"}), json!({"cpu": "2"})), "resource requests cannot be removed"),
         (
             sized(json!({"cpu": "2", "memory": "1Gi"}), json!({"cpu": "2", "memory": "1Gi"})),
             "Pod QOS Class may not change as a result of resizing",
         ),
         (
-            sized(json!({"cpu": "1", "memory": "1Gi", "ephemeral-storage": "1Gi"}), json!({"cpu": "2"})),
+            sized(
+                json!({"cpu": "1", "memory": "1Gi", "ephemeral-storage": "1Gi"}),
+                json!({"cpu": "2"}),
+            ),
             "only cpu and memory resources are mutable",
         ),
     ];
     for (new, wanted) in table {
         let messages = message(through("resize", &old, &new));
-        assert!(messages.contains(wanted) && messages.is_empty() == wanted.is_empty(), "{wanted}: {messages}");
+        assert!(
+            messages.contains(wanted) && messages.is_empty() == wanted.is_empty(),
+            "{wanted}: {messages}"
+        );
     }
 }
 
@@ -213,44 +311,57 @@ fn what_variables_and_files_may_hold_of_a_pod() {
         (
             of("spec.foo"),
             Some(
-                "FROM.fieldRef.fieldPath: Invalid value: \"spec.foo\": error converting fieldPath: field label not supported: spec.foo",
+                "FROM.fieldRef.fieldPath: Invalid value: \"spec.foo\": error converting fieldPath: \
+                 field label not supported: spec.foo",
             ),
         ),
         (
             of("spec.x['a']"),
             Some(
-                "FROM.fieldRef.fieldPath: Invalid value: \"spec.x['a']\": error converting fieldPath: field label does not support subscript: spec.x['a']",
+                "FROM.fieldRef.fieldPath: Invalid value: \"spec.x['a']\": error converting \
+                 fieldPath: field label does not support subscript: spec.x['a']",
             ),
         ),
         (
             of("status.phase"),
             Some(
-                "FROM.fieldRef.fieldPath: Unsupported value: \"status.phase\": supported values: \"metadata.name\", \"metadata.namespace\", \
-                 \"metadata.uid\", \"spec.nodeName\", \"spec.serviceAccountName\", \"status.hostIP\", \"status.hostIPs\", \"status.podIP\", \"status.podIPs\"",
+                "FROM.fieldRef.fieldPath: Unsupported value: \"status.phase\": supported values: \
+                 \"metadata.name\", \"metadata.namespace\", \
+                 \"metadata.uid\", \"spec.nodeName\", \"spec.serviceAccountName\", \
+                 \"status.hostIP\", \"status.hostIPs\", \"status.podIP\", \"status.podIPs\"",
             ),
         ),
         (
             json!({"name": "V", "value": "v", "valueFrom": {"fieldRef": {"fieldPath": "foo"}}}),
             Some(
-                "[FROM.fieldRef.fieldPath: Invalid value: \"foo\": error converting fieldPath: field label not supported: foo, \
+                "[FROM.fieldRef.fieldPath: Invalid value: \"foo\": error converting fieldPath: \
+                 field label not supported: foo, \
                  FROM: Invalid value: \"\": may not be specified when `value` is not empty]",
             ),
         ),
         (
             json!({"name": "V", "valueFrom": {"resourceFieldRef": {"resource": "limits.gpu"}}}),
             Some(
-                "FROM.resourceFieldRef.resource: Unsupported value: \"limits.gpu\": supported values: \"limits.cpu\", \
-                 \"limits.ephemeral-storage\", \"limits.memory\", \"requests.cpu\", \"requests.ephemeral-storage\", \"requests.memory\"",
+                "FROM.resourceFieldRef.resource: Unsupported value: \"limits.gpu\": supported \
+                 values: \"limits.cpu\", \
+                 \"limits.ephemeral-storage\", \"limits.memory\", \"requests.cpu\", \
+                 \"requests.ephemeral-storage\", \"requests.memory\"",
             ),
         ),
     ] {
         assert_eq!(messages(variable.clone()).as_deref(), want, "{variable}");
     }
     let mut files = pod(json!({}), json!({}));
-    files["spec"]["volumes"] =
-        json!([{"name": "v", "downwardAPI": {"items": [{"path": "p", "fieldRef": {"fieldPath": "status.podIP"}}]}}]);
-    assert_eq!(fields(created("Pod", files.clone())), ["spec.volumes[0].downwardAPI.items[0].fieldRef.fieldPath"]);
-    files["spec"]["volumes"][0]["downwardAPI"]["items"][0]["fieldRef"]["fieldPath"] = "metadata.labels".into();
+    files["spec"]["volumes"] = json!([{
+        "name": "v",
+        "downwardAPI": {"items": [{"path": "p", "fieldRef": {"fieldPath": "status.podIP"}}]},
+    }]);
+    assert_eq!(
+        fields(created("Pod", files.clone())),
+        ["spec.volumes[0].downwardAPI.items[0].fieldRef.fieldPath"]
+    );
+    files["spec"]["volumes"][0]["downwardAPI"]["items"][0]["fieldRef"]["fieldPath"] =
+        "metadata.labels".into();
     assert_eq!(message(created("Pod", files)), "");
 }
 
@@ -259,10 +370,18 @@ fn label_keys_and_the_number_of_affinity_terms() {
     const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
     let app = json!({"matchLabels": {"app": "a"}});
     for (mut term, count, wanted) in [
-        (json!({"labelSelector": app, "matchLabelKeys": ["k"], "mismatchLabelKeys": ["app"]}), 64, None),
+        (
+            json!({"labelSelector": app, "matchLabelKeys": ["k"], "mismatchLabelKeys": ["app"]}),
+            64,
+            None,
+        ),
         (json!({}), 65, Some("[64]")),
         (json!({"mismatchLabelKeys": ["k"]}), 1, Some("[0].mismatchLabelKeys")),
-        (json!({"labelSelector": app, "matchLabelKeys": ["a b"]}), 1, Some("[0].matchLabelKeys[0]")),
+        (
+            json!({"labelSelector": app, "matchLabelKeys": ["a b"]}),
+            1,
+            Some("[0].matchLabelKeys[0]"),
+        ),
         (
             json!({"labelSelector": app, "matchLabelKeys": ["k"], "mismatchLabelKeys": ["k"]}),
             1,
@@ -271,7 +390,8 @@ fn label_keys_and_the_number_of_affinity_terms() {
         (json!({"labelSelector": app, "matchLabelKeys": ["app"]}), 1, Some("[0][0]")),
     ] {
         term["topologyKey"] = "zone".into();
-        let mut pod = pod(json!({"affinity": {"podAffinity": {REQUIRED: vec![term; count]}}}), json!({}));
+        let mut pod =
+            pod(json!({"affinity": {"podAffinity": {REQUIRED: vec![term; count]}}}), json!({}));
         pod["metadata"]["labels"] = json!({"app": "a"});
         let wanted = wanted.map(|end| format!("spec.affinity.podAffinity.{REQUIRED}{end}"));
         assert_eq!(fields(created("Pod", pod)), Vec::from_iter(wanted));

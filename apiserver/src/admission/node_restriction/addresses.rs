@@ -1,10 +1,11 @@
-//! Checks the addresses that a node reports for itself and its pods. Other nodes send traffic to them, so a loopback
-//! address would lead each node to itself. Ownership of an address is not checked.
+//! Checks the addresses that a node reports for itself and its pods. Other nodes send traffic to
+//! them, so a loopback address would lead each node to itself. Ownership of an address is not
+//! checked.
 use serde_json::Value;
 use std::net::IpAddr;
 
-/// The reason why a node may not report this Node or pod status. `local`: the node runs on the API server's machine,
-/// where a cluster without a network uses loopback.
+/// The reason why a node may not report this Node or pod status. `local`: the node runs on the API
+/// server's machine, where a cluster without a network uses loopback.
 #[must_use]
 pub fn check_status(status: &Value, local: bool) -> Option<String> {
     let bad = reported(status).into_iter().find(|address| !is_routable(address, local))?;
@@ -15,10 +16,12 @@ pub fn check_status(status: &Value, local: bool) -> Option<String> {
 fn reported(status: &Value) -> Vec<&str> {
     let items = |list: &str| status[list].as_array().into_iter().flatten();
     let ips = items("podIPs").chain(items("hostIPs")).map(|item| &item["ip"]);
-    let own =
-        items("addresses").filter(|address| matches!(address["type"].as_str(), Some("InternalIP" | "ExternalIP")));
-    let all =
-        [&status["podIP"], &status["hostIP"]].into_iter().chain(ips).chain(own.map(|address| &address["address"]));
+    let own = items("addresses")
+        .filter(|address| matches!(address["type"].as_str(), Some("InternalIP" | "ExternalIP")));
+    let all = [&status["podIP"], &status["hostIP"]]
+        .into_iter()
+        .chain(ips)
+        .chain(own.map(|address| &address["address"]));
     all.filter_map(Value::as_str).filter(|address| !address.is_empty()).collect()
 }
 
@@ -28,7 +31,10 @@ fn is_routable(address: &str, local: bool) -> bool {
         IpAddr::V4(four) => (IpAddr::V4(four), four.is_link_local() || four.is_broadcast()),
         IpAddr::V6(six) => (IpAddr::V6(six), six.is_unicast_link_local()),
     };
-    !address.is_unspecified() && !address.is_multicast() && !link_local && (local || !address.is_loopback())
+    !address.is_unspecified()
+        && !address.is_multicast()
+        && !link_local
+        && (local || !address.is_loopback())
 }
 
 #[cfg(test)]
@@ -39,7 +45,11 @@ mod tests {
     #[test]
     fn others_reach_no_node_at_their_own_loopback() {
         for (status, local, good) in [
-            (json!({"podIP": "10.0.0.7", "podIPs": [{"ip": "10.0.0.7"}, {"ip": "2001:db8::7"}]}), false, true),
+            (
+                json!({"podIP": "10.0.0.7", "podIPs": [{"ip": "10.0.0.7"}, {"ip": "2001:db8::7"}]}),
+                false,
+                true,
+            ),
             (json!({"podIP": "127.0.0.1"}), false, false),
             (json!({"podIP": "127.0.0.1"}), true, true),
             (json!({"podIPs": [{"ip": "10.0.0.7"}, {"ip": "::ffff:127.0.0.1"}]}), false, false),

@@ -32,7 +32,9 @@ pub(super) fn forbidden(new: &Value, old: &Value) -> String {
 
 fn may_set(label: &str) -> bool {
     let prefix = label.split_once('/').map_or("", |(prefix, _)| prefix);
-    let under = |domain: &str| prefix == domain || prefix.strip_suffix(domain).is_some_and(|rest| rest.ends_with('.'));
+    let under = |domain: &str| {
+        prefix == domain || prefix.strip_suffix(domain).is_some_and(|rest| rest.ends_with('.'))
+    };
     if under(RESTRICTED) {
         return false;
     }
@@ -62,7 +64,8 @@ mod tests {
         ] {
             assert_eq!(may_set(label), may, "{label}");
         }
-        let old = json!({"node-restriction.kubernetes.io/a": "1", "kubernetes.io/x": "1", "mine": "1"});
+        let old =
+            json!({"node-restriction.kubernetes.io/a": "1", "kubernetes.io/x": "1", "mine": "1"});
         assert_eq!(forbidden(&old, &old), "");
         let want = "kubernetes.io/x, node-restriction.kubernetes.io/a";
         assert_eq!(forbidden(&json!({"kubernetes.io/x": "2"}), &old), want);

@@ -1,5 +1,5 @@
-//! NodeRestriction for pods: a node may create only mirror pods that refer to no other object, and update the status
-//! only of its own pods.
+//! NodeRestriction for pods: a node may create only mirror pods that refer to no other object, and
+//! update the status only of its own pods.
 use api::kinds::core::pod::references::{self, MIRROR};
 use api::status::Status;
 use model::object::reader::ObjectReader;
@@ -9,13 +9,21 @@ use serde_json::Value;
 ///
 /// # Errors
 /// 404 if the Node does not exist.
-pub(super) fn check_create(cluster: &dyn ObjectReader, node: &str, pod: &Value) -> Result<Option<String>, Status> {
+pub(super) fn check_create(
+    cluster: &dyn ObjectReader,
+    node: &str,
+    pod: &Value,
+) -> Result<Option<String>, Status> {
     if !references::is_mirror(pod) {
-        let reason = format!("pod does not have {MIRROR:?} annotation, node {node:?} can only create mirror pods");
+        let reason = format!(
+            "pod does not have {MIRROR:?} annotation, node {node:?} can only create mirror pods"
+        );
         return Ok(Some(reason));
     }
     if pod["spec"]["nodeName"] != node {
-        return Ok(Some(format!("node {node:?} can only create pods with spec.nodeName set to itself")));
+        return Ok(Some(format!(
+            "node {node:?} can only create pods with spec.nodeName set to itself"
+        )));
     }
     if let Some(reason) = check_owner(cluster, node, pod)? {
         return Ok(Some(reason));
@@ -32,26 +40,39 @@ pub(super) fn check_create(cluster: &dyn ObjectReader, node: &str, pod: &Value) 
     Ok(what.map(|(what, _)| format!("node {node:?} can not create pods that reference {what}")))
 }
 
-fn check_owner(cluster: &dyn ObjectReader, node: &str, pod: &Value) -> Result<Option<String>, Status> {
-    let owners = pod["metadata"]["ownerReferences"].as_array().map(Vec::as_slice).unwrap_or_default();
-    let unowned = format!("node {node:?} can only create pods with an owner reference set to itself");
+fn check_owner(
+    cluster: &dyn ObjectReader,
+    node: &str,
+    pod: &Value,
+) -> Result<Option<String>, Status> {
+    let owners =
+        pod["metadata"]["ownerReferences"].as_array().map(Vec::as_slice).unwrap_or_default();
+    let unowned =
+        format!("node {node:?} can only create pods with an owner reference set to itself");
     let owner = match owners {
         [] => return Ok(Some(unowned)),
         [owner] => owner,
         _ => {
-            return Ok(Some(format!("node {node:?} can only create pods with a single owner reference set to itself")));
+            return Ok(Some(format!(
+                "node {node:?} can only create pods with a single owner reference set to itself"
+            )));
         }
     };
     if owner["apiVersion"] != "v1" || owner["kind"] != "Node" || owner["name"] != node {
         return Ok(Some(unowned));
     }
     if owner["controller"] != true {
-        return Ok(Some(format!("node {node:?} can only create pods with a controller owner reference set to itself")));
+        return Ok(Some(format!(
+            "node {node:?} can only create pods with a controller owner reference set to itself"
+        )));
     }
     if owner["blockOwnerDeletion"] == true {
-        return Ok(Some(format!("node {node:?} must not set blockOwnerDeletion on an owner reference")));
+        return Ok(Some(format!(
+            "node {node:?} must not set blockOwnerDeletion on an owner reference"
+        )));
     }
-    let known = cluster.get("nodes", "", node).ok_or_else(|| Status::not_found("", "nodes", node))?;
+    let known =
+        cluster.get("nodes", "", node).ok_or_else(|| Status::not_found("", "nodes", node))?;
     let (uid, known) = (owner["uid"].as_str().unwrap_or_default(), known.uid.to_string());
     Ok((uid != known).then(|| format!("node {node} UID mismatch: expected {uid} got {known}")))
 }
@@ -59,7 +80,9 @@ fn check_owner(cluster: &dyn ObjectReader, node: &str, pod: &Value) -> Result<Op
 /// The reason why the node may not make this status update.
 pub(super) fn check_status(node: &str, old: &Value, new: &Value) -> Option<String> {
     if old["spec"]["nodeName"] != node {
-        return Some(format!("node {node:?} can only update pod status for pods with spec.nodeName set to itself"));
+        return Some(format!(
+            "node {node:?} can only update pod status for pods with spec.nodeName set to itself"
+        ));
     }
     let labels = |pod: &Value| pod["metadata"]["labels"].as_object().cloned().unwrap_or_default();
     if labels(old) != labels(new) {
@@ -73,6 +96,7 @@ pub(super) fn check_status(node: &str, old: &Value, new: &Value) -> Option<Strin
         return Some(format!("node {node:?} cannot update resource claim statues"));
     }
     // The node may read the claim named here, so it must not choose the name.
-    let changed = old["status"]["extendedResourceClaimStatus"] != new["status"]["extendedResourceClaimStatus"];
+    let changed = old["status"]["extendedResourceClaimStatus"]
+        != new["status"]["extendedResourceClaimStatus"];
     changed.then(|| format!("node {node:?} cannot update extended resource claim status"))
 }

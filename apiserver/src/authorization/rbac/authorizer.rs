@@ -1,5 +1,5 @@
-//! The RBAC authorizer. It keeps an index of roles and bindings, and updates it incrementally to the caller's view
-//! before each decision.
+//! The RBAC authorizer. It keeps an index of roles and bindings, and updates it incrementally to
+//! the caller's view before each decision.
 use api::authorization::AuthorizationAttributes;
 use api::rbac::rule::Rule;
 use api::rbac::{CLUSTER_ROLE_BINDINGS, CLUSTER_ROLES, GROUP, ROLE_BINDINGS, ROLES};
@@ -72,8 +72,9 @@ impl RbacAuthorizer {
     ) -> bool {
         self.with_index(view, |index| {
             let mut namespaces = index.grants.keys();
-            namespaces
-                .any(|namespace| index.authorize(user, &AuthorizationAttributes { namespace, ..*attributes }).is_ok())
+            namespaces.any(|namespace| {
+                index.authorize(user, &AuthorizationAttributes { namespace, ..*attributes }).is_ok()
+            })
         })
     }
 
@@ -171,14 +172,18 @@ impl RbacIndex {
     }
 
     /// The user's cluster-wide grants, then those in `namespace`, each with its scope.
-    fn grants<'a>(&'a self, user: &'a UserInfo, namespace: &'a str) -> impl Iterator<Item = (&'a str, &'a Grant)> {
+    fn grants<'a>(
+        &'a self,
+        user: &'a UserInfo,
+        namespace: &'a str,
+    ) -> impl Iterator<Item = (&'a str, &'a Grant)> {
         let scopes = [Some(""), Some(namespace).filter(|namespace| !namespace.is_empty())];
         scopes.into_iter().flatten().flat_map(move |scope| {
             let subjects = self.grants.get(scope);
             let own = subjects.and_then(|subjects| subjects.users.get(&user.name));
-            let shared = subjects
-                .into_iter()
-                .flat_map(|subjects| user.groups.iter().filter_map(|group| subjects.groups.get(group)));
+            let shared = subjects.into_iter().flat_map(|subjects| {
+                user.groups.iter().filter_map(|group| subjects.groups.get(group))
+            });
             own.into_iter().chain(shared).flatten().map(move |grant| (scope, grant))
         })
     }
@@ -187,7 +192,11 @@ impl RbacIndex {
         self.roles.get(if grant.cluster_role { "" } else { scope })?.get(&grant.role)
     }
 
-    fn authorize(&self, user: &UserInfo, attributes: &AuthorizationAttributes<'_>) -> Result<Arc<str>, String> {
+    fn authorize(
+        &self,
+        user: &UserInfo,
+        attributes: &AuthorizationAttributes<'_>,
+    ) -> Result<Arc<str>, String> {
         let mut missing = Vec::new();
         for (scope, grant) in self.grants(user, attributes.namespace) {
             match self.rules(scope, grant) {
@@ -202,7 +211,8 @@ impl RbacIndex {
 
 #[must_use]
 pub fn any_allows(rules: &[Rule], attributes: &AuthorizationAttributes<'_>) -> bool {
-    let AuthorizationAttributes { verb, group, resource, subresource, name, path, .. } = *attributes;
+    let AuthorizationAttributes { verb, group, resource, subresource, name, path, .. } =
+        *attributes;
     if path.is_empty() {
         return rules.iter().any(|rule| rule.allows(verb, group, resource, subresource, name));
     }
@@ -233,7 +243,11 @@ fn grants(object: &Object, binding: &Value) -> Vec<(Subject, Arc<str>)> {
         namespace => ("RoleBinding", format!("{name}/{namespace}")),
     };
     let reason = |what: &str, subject: &str| {
-        format!("RBAC: allowed by {kind} {binding_name:?} of {role_kind} {role_name:?} to {what} {subject:?}").into()
+        format!(
+            "RBAC: allowed by {kind} {binding_name:?} of {role_kind} {role_name:?} to {what} \
+            {subject:?}"
+        )
+        .into()
     };
     let grant = |subject: &Value| {
         let name = text(subject, "name");
@@ -244,8 +258,9 @@ fn grants(object: &Object, binding: &Value) -> Vec<(Subject, Arc<str>)> {
                 let own = text(subject, "namespace");
                 let at = if own.is_empty() { namespace } else { own };
                 let user = format!("system:serviceaccount:{at}:{name}");
-                (!at.is_empty())
-                    .then(|| (Subject::User(user.into()), reason("ServiceAccount", &format!("{name}/{at}"))))
+                (!at.is_empty()).then(|| {
+                    (Subject::User(user.into()), reason("ServiceAccount", &format!("{name}/{at}")))
+                })
             }
             _ => None,
         }

@@ -1,5 +1,5 @@
-//! Privilege escalation prevention: a user who writes a role or binding must have all permissions that it grants, or
-//! the verb `escalate` or `bind`.
+//! Privilege escalation prevention: a user who writes a role or binding must have all permissions
+//! that it grants, or the verb `escalate` or `bind`.
 use crate::authorization;
 use crate::request::resource::ResourceRequest;
 use crate::write::metadata;
@@ -19,8 +19,14 @@ pub fn create(request: &ResourceRequest, view: &View, new: &Value) -> Result<(),
 }
 
 /// # Errors
-/// As `create`. Changes to owners and finalizers, as the garbage collector makes them, are always allowed.
-pub fn update(request: &ResourceRequest, view: &View, old: &Value, new: &Value) -> Result<(), Status> {
+/// As `create`. Changes to owners and finalizers, as the garbage collector makes them, are always
+/// allowed.
+pub fn update(
+    request: &ResourceRequest,
+    view: &View,
+    old: &Value,
+    new: &Value,
+) -> Result<(), Status> {
     if checked_resource(request).is_none() || only_garbage_collection_changed(old, new) {
         return Ok(());
     }
@@ -30,7 +36,8 @@ pub fn update(request: &ResourceRequest, view: &View, old: &Value, new: &Value) 
 fn checked_resource(request: &ResourceRequest) -> Option<&str> {
     let resource = &*request.kind.resource;
     let ours = matches!(resource, ROLES | CLUSTER_ROLES | ROLE_BINDINGS | CLUSTER_ROLE_BINDINGS);
-    (ours && request.target.subresource.is_empty() && !request.user.in_group(MASTERS)).then_some(resource)
+    (ours && request.target.subresource.is_empty() && !request.user.in_group(MASTERS))
+        .then_some(resource)
 }
 
 /// Whether only owners, finalizers, managed fields and the resource version differ.
@@ -47,7 +54,12 @@ fn only_garbage_collection_changed(old: &Value, new: &Value) -> bool {
     stripped(old) == stripped(new)
 }
 
-fn check(request: &ResourceRequest, view: &View, old: Option<&Value>, new: &Value) -> Result<(), Status> {
+fn check(
+    request: &ResourceRequest,
+    view: &View,
+    old: Option<&Value>,
+    new: &Value,
+) -> Result<(), Status> {
     let Some(resource) = checked_resource(request) else { return Ok(()) };
     if matches!(resource, ROLE_BINDINGS | CLUSTER_ROLE_BINDINGS) {
         return check_binding(request, view, new);
@@ -65,7 +77,8 @@ fn check(request: &ResourceRequest, view: &View, old: Option<&Value>, new: &Valu
     }
     check_rules_held(request, view, new, &Rule::all_of(new))?;
     let aggregates = |role: &Value| {
-        let selectors = role.pointer("/aggregationRule/clusterRoleSelectors").and_then(Value::as_array);
+        let selectors =
+            role.pointer("/aggregationRule/clusterRoleSelectors").and_then(Value::as_array);
         selectors.is_some_and(|selectors| !selectors.is_empty())
     };
     if resource == CLUSTER_ROLES && (aggregates(new) || old.is_some_and(aggregates)) {
@@ -75,12 +88,17 @@ fn check(request: &ResourceRequest, view: &View, old: Option<&Value>, new: &Valu
             Rule { verbs: all(), paths: all(), ..Rule::default() },
         ];
         let reason = "must have cluster-admin privileges to use an aggregationRule";
-        check_rules_held(request, view, new, &everything).map_err(|_| forbidden(request, new, reason))?;
+        check_rules_held(request, view, new, &everything)
+            .map_err(|_| forbidden(request, new, reason))?;
     }
     Ok(())
 }
 
-fn allowed(request: &ResourceRequest, view: &View, attributes: &AuthorizationAttributes<'_>) -> bool {
+fn allowed(
+    request: &ResourceRequest,
+    view: &View,
+    attributes: &AuthorizationAttributes<'_>,
+) -> bool {
     authorization::authorize_at(&request.state, view, &request.user, attributes).is_ok()
 }
 
@@ -112,7 +130,12 @@ fn check_binding(request: &ResourceRequest, view: &View, new: &Value) -> Result<
 
 /// # Errors
 /// 403 if the user does not have all of `rules` in the request's namespace.
-fn check_rules_held(request: &ResourceRequest, view: &View, new: &Value, rules: &[Rule]) -> Result<(), Status> {
+fn check_rules_held(
+    request: &ResourceRequest,
+    view: &View,
+    new: &Value,
+    rules: &[Rule],
+) -> Result<(), Status> {
     let held = request.state.rbac.effective_rules(view, &request.user, &request.target.namespace);
     let missing = missing(&held.rules, rules);
     if missing.is_empty() {
@@ -120,7 +143,8 @@ fn check_rules_held(request: &ResourceRequest, view: &View, new: &Value, rules: 
     }
     let shown: BTreeSet<String> = compact(&missing).iter().map(Rule::describe).collect();
     let shown: Vec<String> = shown.into_iter().collect();
-    let groups: Vec<String> = request.user.groups.iter().map(|group| format!("{group:?}")).collect();
+    let groups: Vec<String> =
+        request.user.groups.iter().map(|group| format!("{group:?}")).collect();
     let mut reason = format!(
         "user {:?} (groups=[{}]) is attempting to grant RBAC permissions not currently held:\n{}",
         request.user.name,
@@ -134,5 +158,10 @@ fn check_rules_held(request: &ResourceRequest, view: &View, new: &Value, rules: 
 }
 
 fn forbidden(request: &ResourceRequest, new: &Value, reason: &str) -> Status {
-    Status::forbidden(&request.kind.group, &request.kind.plural, metadata::text(new, "name"), reason)
+    Status::forbidden(
+        &request.kind.group,
+        &request.kind.plural,
+        metadata::text(new, "name"),
+        reason,
+    )
 }

@@ -14,7 +14,10 @@ use std::collections::BTreeMap;
 ///
 /// # Errors
 /// 422 unless the review has exactly one kind of attributes, a subject, and a matching namespace.
-pub(super) async fn evaluate(request: &ResourceRequest, review: &mut Value) -> Result<Value, Status> {
+pub(super) async fn evaluate(
+    request: &ResourceRequest,
+    review: &mut Value,
+) -> Result<Value, Status> {
     let (own, local) = match &*request.kind.kind {
         "SelfSubjectAccessReview" => (true, false),
         kind => (false, kind == "LocalSubjectAccessReview"),
@@ -70,7 +73,8 @@ fn texts(value: &Value) -> impl Iterator<Item = Box<str>> {
 
 fn subject(spec: &Value) -> UserInfo {
     let extra = spec["extra"].as_object().into_iter().flatten();
-    let extra: BTreeMap<_, _> = extra.map(|(key, values)| (key.as_str().into(), texts(values).collect())).collect();
+    let extra: BTreeMap<_, _> =
+        extra.map(|(key, values)| (key.as_str().into(), texts(values).collect())).collect();
     UserInfo {
         name: text(spec, "user").into(),
         uid: text(spec, "uid").into(),
@@ -82,17 +86,23 @@ fn subject(spec: &Value) -> UserInfo {
 /// The equality terms of a field selector, from `rawSelector` or `requirements`.
 fn selector_fields(selector: &Value) -> Vec<(String, String)> {
     let raw = crate::authorization::attributes::required_fields(selector["rawSelector"].as_str());
-    let requirements = selector["requirements"].as_array().into_iter().flatten().filter_map(|requirement| {
-        let values: Vec<Box<str>> = texts(&requirement["values"]).collect();
-        match (text(requirement, "operator"), &values[..]) {
-            ("In", [value]) => Some((text(requirement, "key").to_owned(), value.to_string())),
-            _ => None,
-        }
-    });
+    let requirements =
+        selector["requirements"].as_array().into_iter().flatten().filter_map(|requirement| {
+            let values: Vec<Box<str>> = texts(&requirement["values"]).collect();
+            match (text(requirement, "operator"), &values[..]) {
+                ("In", [value]) => Some((text(requirement, "key").to_owned(), value.to_string())),
+                _ => None,
+            }
+        });
     raw.into_iter().chain(requirements).collect()
 }
 
-fn validate(request: &ResourceRequest, review: &Value, own: bool, local: bool) -> Result<(), Status> {
+fn validate(
+    request: &ResourceRequest,
+    review: &Value,
+    own: bool,
+    local: bool,
+) -> Result<(), Status> {
     let mut errors = FieldErrors::default();
     let spec = &review["spec"];
     let (resource, path) = (&spec["resourceAttributes"], &spec["nonResourceAttributes"]);
@@ -113,7 +123,9 @@ fn validate(request: &ResourceRequest, review: &Value, own: bool, local: bool) -
     if !own && text(spec, "user").is_empty() && texts(&spec["groups"]).next().is_none() {
         errors.invalid_text("spec.user", "", "at least one of user or group must be specified");
     }
-    let kept = |member: &str| matches!(member, "managedFields" | "creationTimestamp") || local && member == "namespace";
+    let kept = |member: &str| {
+        matches!(member, "managedFields" | "creationTimestamp") || local && member == "namespace"
+    };
     let meta = review["metadata"].as_object().into_iter().flatten();
     if meta.into_iter().any(|(member, value)| !kept(member) && !value.is_null() && *value != "") {
         let reason = if local { "must be empty except for namespace" } else { "must be empty" };
@@ -121,7 +133,11 @@ fn validate(request: &ResourceRequest, review: &Value, own: bool, local: bool) -
     }
     if local && resource.is_object() && text(resource, "namespace") != request.target.namespace {
         let reason = "must match metadata.namespace";
-        errors.invalid_text("spec.resourceAttributes.namespace", text(resource, "namespace"), reason);
+        errors.invalid_text(
+            "spec.resourceAttributes.namespace",
+            text(resource, "namespace"),
+            reason,
+        );
     }
     if local && path.is_object() {
         errors.invalid("spec.nonResourceAttributes", path, "disallowed on this kind of request");
@@ -141,7 +157,11 @@ fn selector(selector: &Value, path: &str, errors: &mut FieldErrors) {
     let raw = text(selector, "rawSelector");
     let requirements = selector["requirements"].as_array().is_some_and(|list| !list.is_empty());
     if !raw.is_empty() && requirements {
-        errors.invalid_text(format!("{path}.rawSelector"), raw, "may not specified at the same time as requirements");
+        errors.invalid_text(
+            format!("{path}.rawSelector"),
+            raw,
+            "may not specified at the same time as requirements",
+        );
     }
     if raw.is_empty() && !requirements {
         let name = path.rsplit('.').next().unwrap_or_default();

@@ -1,5 +1,5 @@
-//! SelfSubjectRulesReview: the user's RBAC rules in a namespace. The Node authorizer's permissions depend on pods and
-//! are not listed.
+//! SelfSubjectRulesReview: the user's RBAC rules in a namespace. The Node authorizer's permissions
+//! depend on pods and are not listed.
 use crate::authorization::history;
 use crate::read::consistency;
 use crate::request::resource::ResourceRequest;
@@ -19,7 +19,13 @@ pub(super) async fn evaluate(request: &ResourceRequest, spec: &Value) -> Result<
     let view = consistency::for_write(&request.state).await?;
     let mut effective = request.state.rbac.effective_rules(&view, &request.user, namespace);
     if request.past.is_some() {
-        effective.rules = history::restrict_rules(&request.state, &view, &request.user, namespace, effective.rules);
+        effective.rules = history::restrict_rules(
+            &request.state,
+            &view,
+            &request.user,
+            namespace,
+            effective.rules,
+        );
     }
     let of = |keep: fn(&Rule) -> bool, members: &[&str]| -> Vec<Value> {
         let rules = effective.rules.iter().filter(|rule| keep(rule)).map(Rule::to_value);
@@ -31,10 +37,14 @@ pub(super) async fn evaluate(request: &ResourceRequest, spec: &Value) -> Result<
         };
         rules.map(only).collect()
     };
-    let resources = of(|rule| !rule.resources.is_empty(), &["verbs", "apiGroups", "resources", "resourceNames"]);
+    let resources = of(
+        |rule| !rule.resources.is_empty(),
+        &["verbs", "apiGroups", "resources", "resourceNames"],
+    );
     let paths = of(|rule| !rule.paths.is_empty(), &["verbs", "nonResourceURLs"]);
     let node = request.user.node().is_some();
-    let mut status = json!({"resourceRules": resources, "nonResourceRules": paths, "incomplete": node});
+    let mut status =
+        json!({"resourceRules": resources, "nonResourceRules": paths, "incomplete": node});
     let mut errors = effective.missing;
     if node {
         errors.insert(0, "node authorizer does not support user rule resolution".into());

@@ -52,6 +52,9 @@ mod tests {
         chunk.add(frame.clone());
         chunk.add(frame);
         chunk.buffer().push(b'b');
-        assert_eq!((chunk.len(), chunk.is_empty(), &chunk.bytes()[..]), (5, false, &b"a\na\nb"[..]));
+        assert_eq!(
+            (chunk.len(), chunk.is_empty(), &chunk.bytes()[..]),
+            (5, false, &b"a\na\nb"[..])
+        );
     }
 }

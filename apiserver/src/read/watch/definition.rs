@@ -1,4 +1,5 @@
-//! Detects when a CustomResourceDefinition is changed or deleted. As in Kubernetes, watches of its kind then end.
+//! Detects when a CustomResourceDefinition is changed or deleted. As in Kubernetes, watches of its
+//! kind then end.
 use crate::request::resource::ResourceRequest;
 use crate::state::DEFINITIONS;
 use consensus::Watch;
@@ -22,12 +23,21 @@ impl DefinitionWatch {
             return Self { watch: None, ended: None };
         }
         let view = request.state.member().view();
-        let now = request.state.kinds(&view).get(&kind.group, &kind.version, &kind.plural).map(|now| now.defined);
+        let now = request
+            .state
+            .kinds(&view)
+            .get(&kind.group, &kind.version, &kind.plural)
+            .map(|now| now.defined);
         // A definition's name equals the resource name of its objects.
         let (resource, name) = (Some(DEFINITIONS.into()), Some((*kind.resource).into()));
         let interest = WatchFilter { resource, name, ..WatchFilter::default() };
         // If the definition cannot be watched, end the watch; the client will reconnect.
-        let watch = request.state.member().watch(interest, view.revision()).ok().filter(|_| now == Some(kind.defined));
+        let watch = request
+            .state
+            .member()
+            .watch(interest, view.revision())
+            .ok()
+            .filter(|_| now == Some(kind.defined));
         let ended = watch.is_none().then(|| view.revision());
         Self { watch, ended }
     }
@@ -41,7 +51,11 @@ impl DefinitionWatch {
             let Some(watch) = &mut self.watch else { return std::future::pending().await };
             let cursor = watch.cursor();
             self.ended = match watch.next().await {
-                Ok(batch) => batch.events.iter().find(|event| changes_kind(event)).map(|event| event.revision),
+                Ok(batch) => batch
+                    .events
+                    .iter()
+                    .find(|event| changes_kind(event))
+                    .map(|event| event.revision),
                 Err(_) => Some(cursor),
             };
         }

@@ -1,5 +1,5 @@
-//! Caches encoded watch events, so that an event is encoded once for all watchers that use the same format. Each
-//! format's cache is bounded in entries and bytes.
+//! Caches encoded watch events, so that an event is encoded once for all watchers that use the same
+//! format. Each format's cache is bounded in entries and bytes.
 use crate::limits::{ENCODED_EVENTS_BYTES_MAX, ENCODED_EVENTS_MAX};
 use bytes::Bytes;
 use model::revision::Revision;
@@ -93,7 +93,9 @@ mod tests {
         let first = one.get(key, || Bytes::from_static(b"x"));
         assert_eq!(other.get(key, || unreachable!("the event is cached")), first);
         for revision in 8..20 {
-            one.get((Revision(revision), "ADDED", 0), || vec![0; ENCODED_EVENTS_BYTES_MAX / 4].into());
+            one.get((Revision(revision), "ADDED", 0), || {
+                vec![0; ENCODED_EVENTS_BYTES_MAX / 4].into()
+            });
         }
         let cache = lock(&one.cache);
         assert!(

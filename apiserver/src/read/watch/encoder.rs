@@ -1,7 +1,9 @@
-//! Encodes watch events as JSON lines or length-prefixed protobuf. Watchers with the same format share the result
-//! through `encoded_events`.
+//! Encodes watch events as JSON lines or length-prefixed protobuf. Watchers with the same format
+//! share the result through `encoded_events`.
 use crate::encoding::negotiation::ResponseFormat;
-use crate::encoding::object::{IncludeObject, ProtobufEncoder, VersionEncoder, partial_metadata, row};
+use crate::encoding::object::{
+    IncludeObject, ProtobufEncoder, VersionEncoder, partial_metadata, row,
+};
 use crate::http::request::json_line;
 use crate::read::watch::encoded_events::EncodedEvents;
 use crate::request::resource::ResourceRequest;
@@ -35,11 +37,18 @@ impl EventEncoder {
     /// # Errors
     /// 400 for an unknown `includeObject`, 500 if the kind does not support the negotiated format.
     pub(super) fn of(request: &ResourceRequest) -> Result<Self, Status> {
-        let (format, kind, include) = (request.format, request.kind.clone(), IncludeObject::of(request)?);
-        let protobuf = matches!(format, ResponseFormat::Protobuf | ResponseFormat::MetadataProtobuf)
-            .then(|| ProtobufEncoder::of(request));
-        let name =
-            format!("{format:?} {include:?} {} {} {} {}", kind.api_version(), kind.resource, kind.plural, kind.defined);
+        let (format, kind, include) =
+            (request.format, request.kind.clone(), IncludeObject::of(request)?);
+        let protobuf =
+            matches!(format, ResponseFormat::Protobuf | ResponseFormat::MetadataProtobuf)
+                .then(|| ProtobufEncoder::of(request));
+        let name = format!(
+            "{format:?} {include:?} {} {} {} {}",
+            kind.api_version(),
+            kind.resource,
+            kind.plural,
+            kind.defined
+        );
         Ok(Self {
             format,
             version: VersionEncoder::new(&kind),
@@ -58,8 +67,8 @@ impl EventEncoder {
         self.write(buffer, event_type, object, columns_sent);
     }
 
-    /// Encodes an event through the shared cache. Each revision changes one object, so revision and event type identify
-    /// the event.
+    /// Encodes an event through the shared cache. Each revision changes one object, so revision and
+    /// event type identify the event.
     pub(super) fn event(&mut self, event_type: &'static str, object: &Object) -> Bytes {
         let columns_sent = std::mem::replace(&mut self.columns_sent, true);
         let make = |columns_sent| {
@@ -69,7 +78,9 @@ impl EventEncoder {
         };
         match self.format {
             ResponseFormat::Table if !columns_sent => make(false),
-            ResponseFormat::Table => self.cache.get((object.revision, event_type, rt::wall() / 1_000), || make(true)),
+            ResponseFormat::Table => {
+                self.cache.get((object.revision, event_type, rt::wall() / 1_000), || make(true))
+            }
             _ => self.cache.get((object.revision, event_type, 0), || make(columns_sent)),
         }
     }
@@ -82,7 +93,9 @@ impl EventEncoder {
         buffer.extend_from_slice(event_type.as_bytes());
         buffer.extend_from_slice(b"\",\"object\":");
         match self.format {
-            ResponseFormat::Metadata => buffer.extend_from_slice(&json_line(&partial_metadata(&object.value()))),
+            ResponseFormat::Metadata => {
+                buffer.extend_from_slice(&json_line(&partial_metadata(&object.value())))
+            }
             ResponseFormat::Table => {
                 let now = self.moment.unwrap_or_else(|| Millis(rt::wall()));
                 let rows = vec![row(&self.version, self.include, object, now)];
@@ -96,10 +109,19 @@ impl EventEncoder {
         buffer.extend_from_slice(b"}\n");
     }
 
-    fn table(&self, buffer: &mut Vec<u8>, revision: Revision, rows: Vec<Value>, columns_sent: bool) {
+    fn table(
+        &self,
+        buffer: &mut Vec<u8>,
+        revision: Revision,
+        rows: Vec<Value>,
+        columns_sent: bool,
+    ) {
         let columns = if columns_sent { Value::Null } else { api::table::columns(&self.kind) };
-        let table = json!({"kind": "Table", "apiVersion": "meta.k8s.io/v1",
-            "metadata": {"resourceVersion": revision.to_string()}, "columnDefinitions": columns, "rows": rows});
+        let table = json!({
+            "kind": "Table", "apiVersion": "meta.k8s.io/v1",
+            "metadata": {"resourceVersion": revision.to_string()},
+            "columnDefinitions": columns, "rows": rows,
+        });
         buffer.extend_from_slice(&json_line(&table));
     }
 
@@ -117,12 +139,22 @@ impl EventEncoder {
         }
         let object = match self.format {
             ResponseFormat::Metadata => {
-                json!({"kind": "PartialObjectMetadata", "apiVersion": "meta.k8s.io/v1", "metadata": meta})
+                json!({
+                    "kind": "PartialObjectMetadata", "apiVersion": "meta.k8s.io/v1",
+                    "metadata": meta,
+                })
             }
             ResponseFormat::Table => {
-                json!({"kind": "Table", "apiVersion": "meta.k8s.io/v1", "metadata": meta, "rows": []})
+                json!({
+                    "kind": "Table", "apiVersion": "meta.k8s.io/v1", "metadata": meta, "rows": [],
+                })
             }
-            _ => json!({"kind": &*self.kind.kind, "apiVersion": self.kind.api_version(), "metadata": meta}),
+            _ => {
+                json!({
+                    "kind": &*self.kind.kind, "apiVersion": self.kind.api_version(),
+                    "metadata": meta,
+                })
+            }
         };
         buffer.extend_from_slice(&json_line(&json!({"type": "BOOKMARK", "object": object})));
     }
@@ -130,10 +162,14 @@ impl EventEncoder {
     pub(super) fn error(&self, buffer: &mut Vec<u8>, status: &Status) {
         let value = status.to_value();
         match Encoder::of_kind("v1", "Status").filter(|_| self.protobuf.is_some()) {
-            Some(printer) => {
-                append_protobuf(buffer, "ERROR", printer.object("v1", "Status", value.to_string().as_bytes()))
+            Some(printer) => append_protobuf(
+                buffer,
+                "ERROR",
+                printer.object("v1", "Status", value.to_string().as_bytes()),
+            ),
+            None => {
+                buffer.extend_from_slice(&json_line(&json!({"type": "ERROR", "object": value})))
             }
-            None => buffer.extend_from_slice(&json_line(&json!({"type": "ERROR", "object": value}))),
         }
     }
 }
@@ -141,10 +177,13 @@ impl EventEncoder {
 /// Approximate size of an event without its object.
 const FRAME_BYTES: usize = 64;
 
-/// Appends one protobuf event. Encoding a stored object should never fail; if it does, the event is skipped.
+/// Appends one protobuf event. Encoding a stored object should never fail; if it does, the event is
+/// skipped.
 fn append_protobuf(buffer: &mut Vec<u8>, event_type: &str, envelope: Result<Vec<u8>, Status>) {
     match envelope {
         Ok(envelope) => encode::event(buffer, event_type, &envelope),
-        Err(error) => tracing::error!(%error, "cannot encode an object as protobuf; skipping its watch event"),
+        Err(error) => {
+            tracing::error!(%error, "cannot encode an object as protobuf; skipping its watch event")
+        }
     }
 }

@@ -1,4 +1,5 @@
-//! A closed-loop load on any Kubernetes API server: each client sends its next request when it gets a response.
+//! A closed-loop load on any Kubernetes API server: each client sends its next request when it gets
+//! a response.
 use super::measure::Measurement;
 use super::operation::{BenchRequest, Iteration, Operation, collection, config_map};
 use super::server_cpu::ServerCpu;
@@ -19,12 +20,17 @@ pub(crate) struct RequestLoad {
 }
 
 /// Runs one round in an existing namespace. `admin` is used to read the server's metrics.
-pub(crate) async fn run(target: &ApiClient, admin: &ApiClient, load: &RequestLoad) -> Result<Measurement, Failure> {
+pub(crate) async fn run(
+    target: &ApiClient,
+    admin: &ApiClient,
+    load: &RequestLoad,
+) -> Result<Measurement, Failure> {
     let salt = rt::random();
     let mut connections = Vec::new();
     for client in 0..load.clients {
         let mut connection = target.connect().await?;
-        let iteration = Iteration { namespace: &load.namespace, client, number: 0, salt, size: load.size };
+        let iteration =
+            Iteration { namespace: &load.namespace, client, number: 0, salt, size: load.size };
         if let Some(request) = load.operation.setup_request(&iteration) {
             let (status, response) = send(&mut connection, request).await?;
             // 409: an earlier round created the object.
@@ -40,7 +46,13 @@ pub(crate) async fn run(target: &ApiClient, admin: &ApiClient, load: &RequestLoa
     for (client, connection) in connections.into_iter().enumerate() {
         let (operation, size, namespace) = (load.operation, load.size, load.namespace.clone());
         loops.push(rt::spawn("api client", async move {
-            let iteration = Iteration { namespace: &namespace, client, number: 0, salt: salt ^ client as u64, size };
+            let iteration = Iteration {
+                namespace: &namespace,
+                client,
+                number: 0,
+                salt: salt ^ client as u64,
+                size,
+            };
             repeat(connection, operation, iteration, end).await
         }));
     }
@@ -65,7 +77,9 @@ async fn repeat(
         let request = operation.request(&iteration);
         let sent = rt::now();
         match send(&mut connection, request).await {
-            Ok((status, _)) if status < 300 => measured.latencies_us.push(rt::now().since(sent).as_micros() as u64),
+            Ok((status, _)) if status < 300 => {
+                measured.latencies_us.push(rt::now().since(sent).as_micros() as u64)
+            }
             Ok((_, body)) => record_error(&mut measured, &String::from_utf8_lossy(&body)),
             Err(error) => {
                 record_error(&mut measured, &error.what);
@@ -76,7 +90,10 @@ async fn repeat(
     measured
 }
 
-async fn send(connection: &mut Connection, request: BenchRequest) -> Result<(u16, bytes::Bytes), Failure> {
+async fn send(
+    connection: &mut Connection,
+    request: BenchRequest,
+) -> Result<(u16, bytes::Bytes), Failure> {
     connection.call_with(request.method, &request.path, request.body, request.content_type).await
 }
 
@@ -98,7 +115,12 @@ fn record_error(measured: &mut Measurement, error: &str) {
 const FILL_CLIENTS: usize = 32;
 
 /// Creates the objects that list operations read.
-pub(crate) async fn fill(target: &ApiClient, namespace: &str, objects: usize, size: usize) -> Result<(), Failure> {
+pub(crate) async fn fill(
+    target: &ApiClient,
+    namespace: &str,
+    objects: usize,
+    size: usize,
+) -> Result<(), Failure> {
     let mut tasks = Vec::new();
     for client in 0..FILL_CLIENTS.min(objects) {
         let mut connection = target.connect().await?;
@@ -115,14 +137,21 @@ pub(crate) async fn fill(target: &ApiClient, namespace: &str, objects: usize, si
         }));
     }
     for task in tasks {
-        task.await.unwrap_or_else(|_| Err(Failure::new("a client of the benchmark failed", "measure again")))?;
+        task.await.unwrap_or_else(|_| {
+            Err(Failure::new("a client of the benchmark failed", "measure again"))
+        })?;
     }
     Ok(())
 }
 
 pub(crate) async fn create_namespace(target: &ApiClient, namespace: &str) -> Result<(), Failure> {
     let body = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": namespace}});
-    target.connect().await?.json(Method::POST, "/api/v1/namespaces", Some(&body)).await.map(|_: Value| ())
+    target
+        .connect()
+        .await?
+        .json(Method::POST, "/api/v1/namespaces", Some(&body))
+        .await
+        .map(|_: Value| ())
 }
 
 /// Deletes the namespace and its objects.
@@ -130,6 +159,7 @@ pub(crate) async fn remove_namespace(target: &ApiClient, namespace: &str) {
     if let Ok(mut connection) = target.connect().await {
         // The results are valid even if the cleanup fails.
         let _ = connection.call(Method::DELETE, &collection(namespace), None).await;
-        let _ = connection.call(Method::DELETE, &format!("/api/v1/namespaces/{namespace}"), None).await;
+        let _ =
+            connection.call(Method::DELETE, &format!("/api/v1/namespaces/{namespace}"), None).await;
     }
 }

@@ -1,4 +1,5 @@
-//! `rutter bench api`: runs each operation in its own namespace, as a service account with minimal RBAC permissions.
+//! `rutter bench api`: runs each operation in its own namespace, as a service account with minimal
+//! RBAC permissions.
 use super::measure::{Measurement, parse_clients, parse_rounds, summary};
 use super::operation::Operation;
 use super::server::{BenchServer, find_server};
@@ -20,7 +21,8 @@ pub(crate) struct ApiBench {
     /// Number of concurrent clients.
     #[arg(long, default_value_t = 64, value_parser = parse_clients)]
     clients: usize,
-    /// HTTP version. With 1, each client has its own connection; with 2, clients share --connections, as in client-go.
+    /// HTTP version. With 1, each client has its own connection; with 2, clients share
+    /// --connections, as in client-go.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..=2))]
     http: u8,
     /// Connections that the clients share with --http 2.
@@ -35,8 +37,8 @@ pub(crate) struct ApiBench {
     /// Number of rounds.
     #[arg(long, default_value_t = 3, value_parser = parse_rounds)]
     rounds: usize,
-    /// Process ids of the server, for measuring CPU time and memory. A local Rutter cluster reports its own; for other
-    /// servers, CPU time is read from /metrics.
+    /// Process ids of the server, for measuring CPU time and memory. A local Rutter cluster reports
+    /// its own; for other servers, CPU time is read from /metrics.
     #[arg(long, value_delimiter = ',')]
     pids: Vec<u32>,
     /// Number of existing objects for the operations that list.
@@ -60,7 +62,8 @@ const ACCOUNT_POLL: Duration = Duration::from_millis(50);
 /// Returns `{OPERATION: results}`. Deletes its namespaces, also after a failure.
 pub(crate) async fn run(flags: &ApiBench) -> Result<Value, Failure> {
     let server = find_server(&flags.cluster.path()?, &flags.pids).await?;
-    let operations = if flags.operation.is_empty() { &Operation::ALL[..] } else { &flags.operation };
+    let operations =
+        if flags.operation.is_empty() { &Operation::ALL[..] } else { &flags.operation };
     let mut all = Value::Object(serde_json::Map::new());
     for operation in operations {
         eprintln!("{}: {} rounds", operation.name(), flags.rounds);
@@ -114,12 +117,18 @@ async fn run_operation(
 }
 
 /// Creates the namespace and returns a client for the benchmark's user.
-async fn prepare(flags: &ApiBench, server: &BenchServer, namespace: &str) -> Result<ApiClient, Failure> {
+async fn prepare(
+    flags: &ApiBench,
+    server: &BenchServer,
+    namespace: &str,
+) -> Result<ApiClient, Failure> {
     api::create_namespace(&server.target, namespace).await?;
     let mut connection = server.target.connect().await?;
     let account = format!("/api/v1/namespaces/{namespace}/serviceaccounts/default");
     let started = rt::now();
-    while connection.call(Method::GET, &account, None).await?.0 != 200 && rt::now().since(started) < ACCOUNT_WAIT {
+    while connection.call(Method::GET, &account, None).await?.0 != 200
+        && rt::now().since(started) < ACCOUNT_WAIT
+    {
         rt::sleep(ACCOUNT_POLL).await;
     }
     if flags.as_admin {

@@ -1,4 +1,5 @@
-//! A cluster for benchmarks: members that can be killed and restarted, without a load balancer or nodes.
+//! A cluster for benchmarks: members that can be killed and restarted, without a load balancer or
+//! nodes.
 use crate::client::ApiClient;
 use crate::commands::up::layout::{Layout, targets};
 use crate::commands::up::members::{await_ready, start};
@@ -31,12 +32,16 @@ impl Cluster {
             authentication: crate::flags::authentication::AuthenticationFlags::default(),
         };
         std::fs::create_dir_all(dir).map_err(|error| {
-            Failure::new(format!("{}: {error}", dir.display()), "run the benchmark in a writable directory")
+            Failure::new(
+                format!("{}: {error}", dir.display()),
+                "run the benchmark in a writable directory",
+            )
         })?;
         let mut running = Vec::new();
         // The usual advice names a log file, which is deleted with the benchmark's directory.
-        let advise =
-            |failure: Failure| Failure::new(failure.what, "choose another --api-port, or use a less busy machine");
+        let advise = |failure: Failure| {
+            Failure::new(failure.what, "choose another --api-port, or use a less busy machine")
+        };
         let target = start(&layout, &[], &mut running, &|_, _| ()).await.map_err(advise)?;
         Ok(Self { running, target, layout })
     }
@@ -55,8 +60,13 @@ impl Cluster {
         let targets = self.targets()?;
         for target in &targets {
             let Ok(status) = operator::status(target).await else { continue };
-            let leader = status.members.iter().find(|member| member.role == "leader").and_then(|member| member.pid);
-            let at = leader.and_then(|pid| Some((pid, self.pids().iter().position(|other| *other == pid)?)));
+            let leader = status
+                .members
+                .iter()
+                .find(|member| member.role == "leader")
+                .and_then(|member| member.pid);
+            let at = leader
+                .and_then(|pid| Some((pid, self.pids().iter().position(|other| *other == pid)?)));
             if let Some((pid, at)) = at {
                 return Ok(targets.get(at).map(|target| (pid, target.clone())));
             }
@@ -67,7 +77,8 @@ impl Cluster {
     /// Sends SIGKILL to the leader and returns the time; `None` if there is no leader.
     pub(crate) async fn kill_leader(&mut self) -> Result<Option<rt::Instant>, Failure> {
         let Some((pid, _)) = self.leader().await? else { return Ok(None) };
-        let Some(running) = self.running.iter_mut().find(|running| running.child.id() == Some(pid)) else {
+        let Some(running) = self.running.iter_mut().find(|running| running.child.id() == Some(pid))
+        else {
             return Ok(None);
         };
         let killed = rt::now();

@@ -39,7 +39,10 @@ const WAIT: Duration = Duration::from_secs(2);
 pub(crate) async fn run(dns: &Dns) -> Result<Value, Failure> {
     let dir = ScratchDir::create()?;
     let bad = |error: String| {
-        Failure::new(format!("cannot start the DNS server: {error}"), "check that this user may start processes")
+        Failure::new(
+            format!("cannot start the DNS server: {error}"),
+            "check that this user may start processes",
+        )
     };
     let (mut server, address) = start(dir.path(), dns.services).await.map_err(bad)?;
     let pid = server.id().unwrap_or_default();
@@ -55,16 +58,30 @@ pub(crate) async fn run(dns: &Dns) -> Result<Value, Failure> {
 async fn start(dir: &std::path::Path, services: usize) -> Result<(Child, SocketAddr), String> {
     let service = |number: usize| {
         let address = format!("10.96.{}.{}", number / 250 + 1, number % 250 + 1);
-        json!({"metadata": {"namespace": "bench", "name": format!("s{number}")}, "spec": {"clusterIP": address}})
+        json!({
+            "metadata": {"namespace": "bench", "name": format!("s{number}")},
+            "spec": {"clusterIP": address},
+        })
     };
     let range = Cidr::parse(RANGE)?;
     let services = (0..services).map(service).collect();
-    let known = DnsInputs { domain: "cluster.local".into(), range: Some(range), services, ..DnsInputs::default() };
+    let known = DnsInputs {
+        domain: "cluster.local".into(),
+        range: Some(range),
+        services,
+        ..DnsInputs::default()
+    };
     write_file(&dir.join(CONFIG_FILE), &ServerConfig::new(&known, range, false).0)
         .map_err(|error| error.to_string())?;
     let binary = std::env::current_exe().map_err(|error| error.to_string())?;
     let mut command = Command::new(binary);
-    command.arg("node-dns").arg(dir).arg("/dev/null").stdin(Stdio::null()).stdout(Stdio::piped()).kill_on_drop(true);
+    command
+        .arg("node-dns")
+        .arg(dir)
+        .arg("/dev/null")
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .kill_on_drop(true);
     let mut child = command.spawn().map_err(|error| error.to_string())?;
     let mut line = String::new();
     let out = child.stdout.take().ok_or("its standard output is not available")?;
@@ -77,8 +94,9 @@ async fn round(dns: &Dns, address: SocketAddr, pid: u32) -> Result<Measurement, 
     let meter = process::CpuMeter::start(&[pid]);
     let began = rt::now();
     let until = began.after(Duration::from_secs(dns.seconds));
-    let clients: Vec<_> =
-        (0..dns.clients).map(|first| rt::spawn("client", client(address, first, dns.services, until))).collect();
+    let clients: Vec<_> = (0..dns.clients)
+        .map(|first| rt::spawn("client", client(address, first, dns.services, until)))
+        .collect();
     let mut all = Measurement::default();
     for client in clients {
         if let Ok(measured) = client.await {
@@ -90,7 +108,12 @@ async fn round(dns: &Dns, address: SocketAddr, pid: u32) -> Result<Measurement, 
     all.checked("the DNS server")
 }
 
-async fn client(address: SocketAddr, first: usize, services: usize, until: rt::Instant) -> Measurement {
+async fn client(
+    address: SocketAddr,
+    first: usize,
+    services: usize,
+    until: rt::Instant,
+) -> Measurement {
     let mut measured = Measurement::default();
     let mut number = first;
     let talk = async {
@@ -106,7 +129,9 @@ async fn client(address: SocketAddr, first: usize, services: usize, until: rt::I
             match rt::timeout(WAIT, socket.recv(&mut buffer)).await {
                 // One answer, no error.
                 Some(Ok(length)) if length > 12 && buffer[3] & 15 == 0 && buffer[7] == 1 => {
-                    measured.latencies_us.push(u64::try_from(rt::now().since(began).as_micros()).unwrap_or(u64::MAX));
+                    measured.latencies_us.push(
+                        u64::try_from(rt::now().since(began).as_micros()).unwrap_or(u64::MAX),
+                    );
                 }
                 Some(Ok(_)) => measured.errors += 1,
                 Some(Err(error)) => return Err(error),

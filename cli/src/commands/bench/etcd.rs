@@ -1,5 +1,5 @@
-//! The baseline of `rutter bench log`: three members of the installed etcd on loopback with fsync, and a minimal gRPC
-//! client for puts.
+//! The baseline of `rutter bench log`: three members of the installed etcd on loopback with fsync,
+//! and a minimal gRPC client for puts.
 use super::measure::Measurement;
 use super::process;
 use crate::failure::Failure;
@@ -28,7 +28,8 @@ impl Etcd {
     /// Starts the members with their data under `dir`. Each uses two ports, counted from `port`.
     pub(crate) async fn start(dir: &Path, port: u16) -> Result<Self, Failure> {
         let peer = |member: u16| format!("http://127.0.0.1:{}", port + 2 * member + 1);
-        let cluster: Vec<String> = (0..MEMBERS).map(|member| format!("e{member}={}", peer(member))).collect();
+        let cluster: Vec<String> =
+            (0..MEMBERS).map(|member| format!("e{member}={}", peer(member))).collect();
         let mut etcd = Self { children: Vec::new(), ports: Vec::new() };
         for member in 0..MEMBERS {
             let client = format!("http://127.0.0.1:{}", port + 2 * member);
@@ -36,7 +37,12 @@ impl Etcd {
                 .args(["--name", &format!("e{member}"), "--data-dir"])
                 .arg(dir.join(format!("e{member}")))
                 .args(["--listen-client-urls", &client, "--advertise-client-urls", &client])
-                .args(["--listen-peer-urls", &peer(member), "--initial-advertise-peer-urls", &peer(member)])
+                .args([
+                    "--listen-peer-urls",
+                    &peer(member),
+                    "--initial-advertise-peer-urls",
+                    &peer(member),
+                ])
                 .args([
                     "--initial-cluster",
                     &cluster.join(","),
@@ -82,7 +88,9 @@ impl Etcd {
     pub(crate) async fn leader(&self) -> Result<Option<(u16, String)>, Failure> {
         for port in &self.ports {
             let status = EtcdClient::status(*port).await?;
-            let text = |path: &str| status.pointer(path).and_then(Value::as_str).unwrap_or_default().to_owned();
+            let text = |path: &str| {
+                status.pointer(path).and_then(Value::as_str).unwrap_or_default().to_owned()
+            };
             if !text("/leader").is_empty() && text("/leader") == text("/header/member_id") {
                 return Ok(Some((*port, text("/raftTerm"))));
             }
@@ -102,10 +110,13 @@ impl Etcd {
         for _ in 0..clients {
             connections.push(EtcdClient::connect(leader).await?);
         }
-        let (start, meter, salt) = (rt::now(), process::CpuMeter::start(&self.pids()), rt::random());
+        let (start, meter, salt) =
+            (rt::now(), process::CpuMeter::start(&self.pids()), rt::random());
         let end = start.after(Duration::from_secs(seconds));
         let loops = connections.into_iter().enumerate().map(|(number, mut client)| {
-            rt::spawn("etcd client", async move { client.puts(&format!("{salt:x}-{number}"), size, end).await })
+            rt::spawn("etcd client", async move {
+                client.puts(&format!("{salt:x}-{number}"), size, end).await
+            })
         });
         let mut total = Measurement::default();
         for each in loops.collect::<Vec<_>>() {
@@ -136,10 +147,13 @@ struct EtcdClient {
 impl EtcdClient {
     async fn connect(port: u16) -> Result<Self, Failure> {
         let authority = format!("127.0.0.1:{port}");
-        let bad = |error: &dyn std::fmt::Display| Failure::new(format!("etcd at {authority}: {error}"), NEXT);
+        let bad = |error: &dyn std::fmt::Display| {
+            Failure::new(format!("etcd at {authority}: {error}"), NEXT)
+        };
         let tcp = TcpStream::connect(("127.0.0.1", port)).await.map_err(|error| bad(&error))?;
         tcp.set_nodelay(true).map_err(|error| bad(&error))?;
-        let handshake = hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(tcp)).await;
+        let handshake =
+            hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(tcp)).await;
         let (send, connection) = handshake.map_err(|error| bad(&error))?;
         rt::spawn("etcd connection", async move {
             // The pending request reports any connection error.
@@ -150,10 +164,13 @@ impl EtcdClient {
 
     /// The member's status, from its JSON gateway.
     async fn status(port: u16) -> Result<Value, Failure> {
-        let bad = |error: &dyn std::fmt::Display| Failure::new(format!("etcd at 127.0.0.1:{port}: {error}"), NEXT);
+        let bad = |error: &dyn std::fmt::Display| {
+            Failure::new(format!("etcd at 127.0.0.1:{port}: {error}"), NEXT)
+        };
         let tcp = TcpStream::connect(("127.0.0.1", port)).await.map_err(|error| bad(&error))?;
-        let (mut send, connection) =
-            hyper::client::conn::http1::handshake(TokioIo::new(tcp)).await.map_err(|error| bad(&error))?;
+        let (mut send, connection) = hyper::client::conn::http1::handshake(TokioIo::new(tcp))
+            .await
+            .map_err(|error| bad(&error))?;
         rt::spawn("etcd connection", async move {
             // The pending request reports any connection error.
             let _ = connection.await;
@@ -178,8 +195,10 @@ impl EtcdClient {
         let response = self.send.send_request(request).await.map_err(|error| bad(&error))?;
         let headers = response.headers().clone();
         let body = response.into_body().collect().await.map_err(|error| bad(&error))?;
-        let status =
-            body.trailers().and_then(|trailers| trailers.get("grpc-status")).or_else(|| headers.get("grpc-status"));
+        let status = body
+            .trailers()
+            .and_then(|trailers| trailers.get("grpc-status"))
+            .or_else(|| headers.get("grpc-status"));
         match status {
             Some(status) if status == "0" => Ok(()),
             status => Err(bad(&format!("grpc-status {status:?}"))),

@@ -1,5 +1,5 @@
-//! `rutter bench failover`: kills and restarts members while writers and a watcher run. Reports lost and duplicate
-//! writes, missed or reordered events, and the longest write pause.
+//! `rutter bench failover`: kills and restarts members while writers and a watcher run. Reports
+//! lost and duplicate writes, missed or reordered events, and the longest write pause.
 mod settings;
 mod watcher;
 mod writer;
@@ -49,7 +49,8 @@ pub(crate) async fn run(cluster: &mut Cluster, config: &FailoverConfig) -> Resul
     let mut writers = Vec::new();
     for number in 0..config.writers {
         let (members, stop, size) = (members.clone(), stop.clone(), config.size);
-        let task = async move { Writer { members: &members, number, size, stop: &stop }.run().await };
+        let task =
+            async move { Writer { members: &members, number, size, stop: &stop }.run().await };
         writers.push(rt::spawn("writer", task));
     }
     let watcher = {
@@ -106,7 +107,10 @@ async fn hashes_agree(member: &ApiClient) -> Result<bool, Failure> {
         }
         rt::sleep(RETRY * 10).await;
     }
-    Err(Failure::new("some members did not report their state hash", "see `rutter status` and the members' logs"))
+    Err(Failure::new(
+        "some members did not report their state hash",
+        "see `rutter status` and the members' logs",
+    ))
 }
 
 async fn evaluate(
@@ -126,7 +130,9 @@ async fn evaluate(
         lost += counter.acknowledged.saturating_sub(value);
         twice += value.saturating_sub(counter.acknowledged + counter.unknown);
     }
-    let created = results.iter().flat_map(|writer| writer.created.iter().map(|(name, _)| name).chain(&writer.resolved));
+    let created = results
+        .iter()
+        .flat_map(|writer| writer.created.iter().map(|(name, _)| name).chain(&writer.resolved));
     lost += created.filter(|name| !stored.contains_key(name.as_str())).count() as u64;
     let impossible: Vec<&String> = results.iter().flat_map(|writer| &writer.impossible).collect();
     let mut added: BTreeMap<&str, usize> = BTreeMap::new();
@@ -156,7 +162,8 @@ async fn evaluate(
     }))
 }
 
-/// The longest interval between consecutive acknowledgements that overlaps the killed member's downtime.
+/// The longest interval between consecutive acknowledgements that overlaps the killed member's
+/// downtime.
 fn gap_ms(times: &[rt::Instant], kill: rt::Instant) -> u64 {
     let around = times.windows(2).filter(|pair| pair[1] > kill && pair[0] < kill.after(DOWNTIME));
     let longest = around.map(|pair| pair[1].since(pair[0]).as_millis() as u64).max();

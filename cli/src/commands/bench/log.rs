@@ -1,5 +1,6 @@
-//! `rutter bench log`: writes new keys to the leader of three members without HTTP, optionally compared with three etcd
-//! members under the same load. The two systems alternate, and so does their order in a round.
+//! `rutter bench log`: writes new keys to the leader of three members without HTTP, optionally
+//! compared with three etcd members under the same load. The two systems alternate, and so does
+//! their order in a round.
 use super::cluster::Cluster;
 use super::etcd::Etcd;
 use super::measure::{Measurement, median, parse_clients, parse_rounds, ratio, round, summary};
@@ -55,7 +56,8 @@ pub(crate) async fn run(log: &LogBench) -> Result<Value, Failure> {
     cluster.stop().await;
     let (ours, peers, dropped) = rounds?;
     let mut result = json!({
-        "clients": log.clients, "size": log.size, "members": 3, "rounds_dropped": dropped, "rutter": summary(&ours),
+        "clients": log.clients, "size": log.size, "members": 3, "rounds_dropped": dropped,
+        "rutter": summary(&ours),
     });
     if !peers.is_empty() {
         result["etcd"] = summary(&peers);
@@ -64,16 +66,22 @@ pub(crate) async fn run(log: &LogBench) -> Result<Value, Failure> {
         };
         let cpu = |m: &Measurement| m.cpu_us_per_op().unwrap_or(0.0);
         result["cpu_ratio"] =
-            round(median(ours.iter().zip(&peers).map(|(a, b)| ratio(cpu(b), cpu(a))).collect())).into();
+            round(median(ours.iter().zip(&peers).map(|(a, b)| ratio(cpu(b), cpu(a))).collect()))
+                .into();
         result["throughput_ratio"] = over(|a, b| ratio(a.rate(), b.rate())).into();
-        result["p99_ratio"] = over(|a, b| ratio(b.percentile(99.0) as f64, a.percentile(99.0) as f64)).into();
+        result["p99_ratio"] =
+            over(|a, b| ratio(b.percentile(99.0) as f64, a.percentile(99.0) as f64)).into();
     }
     Ok(result)
 }
 
 type Rounds = (Vec<Measurement>, Vec<Measurement>, usize);
 
-async fn run_rounds(cluster: &Cluster, etcd: Option<&Etcd>, log: &LogBench) -> Result<Rounds, Failure> {
+async fn run_rounds(
+    cluster: &Cluster,
+    etcd: Option<&Etcd>,
+    log: &LogBench,
+) -> Result<Rounds, Failure> {
     let (mut ours, mut peers, mut dropped) = (Vec::new(), Vec::new(), 0);
     while ours.len() < log.rounds {
         eprintln!("round {} of {}", ours.len() + 1, log.rounds);
@@ -99,7 +107,10 @@ async fn run_rounds(cluster: &Cluster, etcd: Option<&Etcd>, log: &LogBench) -> R
             }
         }
         if dropped > REPEATS_MAX {
-            return Err(Failure::new("the leader changes too often", "measure on a less busy machine"));
+            return Err(Failure::new(
+                "the leader changes too often",
+                "measure on a less busy machine",
+            ));
         }
     }
     Ok((ours, peers, dropped))
@@ -116,7 +127,8 @@ async fn measure_rutter(cluster: &Cluster, log: &LogBench) -> Result<Option<Meas
     let Some((pid, target)) = cluster.leader().await? else { return Ok(None) };
     let term = operator::status(&target).await?.term;
     let meter = process::CpuMeter::start(&cluster.pids());
-    let ask = json!({"clients": log.clients, "size": log.size, "seconds": log.seconds, "keep": true});
+    let ask =
+        json!({"clients": log.clients, "size": log.size, "seconds": log.seconds, "keep": true});
     let answer = operator::call(&target, Method::POST, "load", Some(&ask)).await?;
     let latencies = answer.get("latencies_us").and_then(Value::as_array);
     let measured = Measurement {
@@ -127,7 +139,7 @@ async fn measure_rutter(cluster: &Cluster, log: &LogBench) -> Result<Option<Meas
         elapsed_us: answer.get("elapsed_us").and_then(Value::as_u64).unwrap_or(0),
     }
     .checked("rutter")?;
-    let stayed =
-        cluster.leader().await?.is_some_and(|(now, _)| now == pid) && operator::status(&target).await?.term == term;
+    let stayed = cluster.leader().await?.is_some_and(|(now, _)| now == pid)
+        && operator::status(&target).await?.term == term;
     Ok(stayed.then_some(measured))
 }

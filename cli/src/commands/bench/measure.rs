@@ -58,7 +58,10 @@ impl Measurement {
 
 /// Parses `--rounds`.
 pub(crate) fn parse_rounds(text: &str) -> Result<usize, String> {
-    text.parse().ok().filter(|rounds| (1..=100).contains(rounds)).ok_or_else(|| "expected 1 to 100 rounds".into())
+    text.parse()
+        .ok()
+        .filter(|rounds| (1..=100).contains(rounds))
+        .ok_or_else(|| "expected 1 to 100 rounds".into())
 }
 
 pub(crate) fn parse_clients(text: &str) -> Result<usize, String> {
@@ -130,14 +133,19 @@ mod tests {
             cpu_us: Some(500),
             ..Measurement::default()
         };
-        assert_eq!((measured.percentile(50.0), measured.percentile(99.0), measured.percentile(100.0)), (50, 99, 100));
+        assert_eq!(
+            (measured.percentile(50.0), measured.percentile(99.0), measured.percentile(100.0)),
+            (50, 99, 100)
+        );
         assert!(
             (measured.rate() - 100.0).abs() < 1e-9
                 && measured.cpu_us_per_op().is_some_and(|cpu| (cpu - 5.0).abs() < 1e-9)
         );
         let result = summary(&[measured.clone(), Measurement { cpu_us: None, ..measured.clone() }]);
         assert!(
-            result["cpu_us_per_op"].is_null() && result["operations"] == 200 && result["ops_per_second"] == 100.0,
+            result["cpu_us_per_op"].is_null()
+                && result["operations"] == 200
+                && result["ops_per_second"] == 100.0,
             "{result}"
         );
         assert_eq!(Measurement::default().percentile(99.0), 0);

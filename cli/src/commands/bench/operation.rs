@@ -75,7 +75,9 @@ impl Operation {
 
     /// The name on the command line.
     pub(crate) fn name(self) -> String {
-        clap::ValueEnum::to_possible_value(&self).map(|value| value.get_name().to_owned()).unwrap_or_default()
+        clap::ValueEnum::to_possible_value(&self)
+            .map(|value| value.get_name().to_owned())
+            .unwrap_or_default()
     }
 
     /// Whether the operation needs the objects of `--objects`.
@@ -86,7 +88,9 @@ impl Operation {
     /// The request that creates the client's own object, if it needs one.
     pub(crate) fn setup_request(self, iteration: &Iteration<'_>) -> Option<BenchRequest> {
         match self {
-            Self::Get | Self::Update | Self::Patch | Self::Mixed => Some(create(iteration, own_name(iteration))),
+            Self::Get | Self::Update | Self::Patch | Self::Mixed => {
+                Some(create(iteration, own_name(iteration)))
+            }
             Self::StatusPatch | Self::Apply => Some(apply(iteration)),
             Self::Create | Self::List | Self::Page | Self::Watch => None,
         }
@@ -106,7 +110,12 @@ impl Operation {
             }
             Self::Patch => {
                 let body = json!({"data": {"turn": stamp(iteration)}}).to_string().into();
-                with_body(Method::PATCH, format!("{all}/{}", own_name(iteration)), body, MERGE_PATCH)
+                with_body(
+                    Method::PATCH,
+                    format!("{all}/{}", own_name(iteration)),
+                    body,
+                    MERGE_PATCH,
+                )
             }
             Self::StatusPatch => status_patch(iteration),
             Self::Apply => apply(iteration),
@@ -133,8 +142,10 @@ fn mixed(iteration: &Iteration<'_>) -> BenchRequest {
 
 /// Like a kubelet's patch: a condition and the host address.
 fn status_patch(iteration: &Iteration<'_>) -> BenchRequest {
-    let condition = json!({"type": "Ready", "status": "False", "reason": "Bench", "message": stamp(iteration)});
-    let body = json!({"status": {"conditions": [condition], "hostIP": "192.0.2.1"}}).to_string().into();
+    let condition =
+        json!({"type": "Ready", "status": "False", "reason": "Bench", "message": stamp(iteration)});
+    let body =
+        json!({"status": {"conditions": [condition], "hostIP": "192.0.2.1"}}).to_string().into();
     with_body(
         Method::PATCH,
         format!("{}/{}/status", pods(iteration.namespace), own_name(iteration)),
@@ -145,19 +156,38 @@ fn status_patch(iteration: &Iteration<'_>) -> BenchRequest {
 
 /// Like a controller's apply: the complete desired object.
 fn apply(iteration: &Iteration<'_>) -> BenchRequest {
-    let path = format!("{}/{}?fieldManager=bench&force=true", pods(iteration.namespace), own_name(iteration));
-    with_body(Method::PATCH, path, pod(&own_name(iteration), &stamp(iteration)).to_string().into(), APPLY_PATCH)
+    let path = format!(
+        "{}/{}?fieldManager=bench&force=true",
+        pods(iteration.namespace),
+        own_name(iteration)
+    );
+    with_body(
+        Method::PATCH,
+        path,
+        pod(&own_name(iteration), &stamp(iteration)).to_string().into(),
+        APPLY_PATCH,
+    )
 }
 
 fn create(iteration: &Iteration<'_>, name: String) -> BenchRequest {
-    with_body(Method::POST, collection(iteration.namespace), config_map(&name, iteration.size, iteration.number), JSON)
+    with_body(
+        Method::POST,
+        collection(iteration.namespace),
+        config_map(&name, iteration.size, iteration.number),
+        JSON,
+    )
 }
 
 fn without_body(method: Method, path: String) -> BenchRequest {
     BenchRequest { method, path, body: None, content_type: JSON }
 }
 
-const fn with_body(method: Method, path: String, body: Bytes, content_type: &'static str) -> BenchRequest {
+const fn with_body(
+    method: Method,
+    path: String,
+    body: Bytes,
+    content_type: &'static str,
+) -> BenchRequest {
     BenchRequest { method, path, body: Some(body), content_type }
 }
 
@@ -186,29 +216,37 @@ fn pods(namespace: &str) -> String {
 /// A ConfigMap whose JSON has about `size` bytes.
 pub(crate) fn config_map(name: &str, size: usize, iteration: u64) -> Bytes {
     let padding = "x".repeat(size.saturating_sub(110 + name.len()));
-    json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": {"padding": padding, "turn": iteration.to_string()}})
-        .to_string()
-        .into()
+    json!({
+        "apiVersion": "v1", "kind": "ConfigMap",
+        "metadata": {"name": name},
+        "data": {"padding": padding, "turn": iteration.to_string()},
+    })
+    .to_string()
+    .into()
 }
 
 /// A pod of typical size, with a scheduling gate so that it never runs.
 fn pod(name: &str, stamp: &str) -> Value {
     let http = json!({"httpGet": {"path": "/healthz", "port": 8080}, "periodSeconds": 10});
     let container = json!({
-        "name": "main",
-        "image": "registry.example/bench/main:1.0",
+        "name": "main", "image": "registry.example/bench/main:1.0",
         "args": ["--listen", ":8080"],
-        "env": [{"name": "ONE", "value": "1"}, {"name": "NODE", "valueFrom": {"fieldRef": {"fieldPath": "spec.nodeName"}}}],
+        "env": [
+            {"name": "ONE", "value": "1"},
+            {"name": "NODE", "valueFrom": {"fieldRef": {"fieldPath": "spec.nodeName"}}},
+        ],
         "ports": [{"name": "http", "containerPort": 8080}],
         "resources": {"requests": {"cpu": "100m", "memory": "64Mi"}, "limits": {"memory": "128Mi"}},
-        "readinessProbe": http,
-        "livenessProbe": http,
+        "readinessProbe": http, "livenessProbe": http,
         "volumeMounts": [{"name": "scratch", "mountPath": "/scratch"}],
     });
     json!({
-        "apiVersion": "v1",
-        "kind": "Pod",
-        "metadata": {"name": name, "labels": {"app": "bench"}, "annotations": {"bench/turn": stamp}},
+        "apiVersion": "v1", "kind": "Pod",
+        "metadata": {
+            "name": name,
+            "labels": {"app": "bench"},
+            "annotations": {"bench/turn": stamp},
+        },
         "spec": {
             "schedulingGates": [{"name": "example.com/bench"}],
             "containers": [container],
@@ -223,16 +261,26 @@ mod tests {
 
     #[test]
     fn a_mixed_round_is_what_it_says() {
-        let iteration = |number| Iteration { namespace: "n", client: 1, number, salt: 2, size: 1024 };
+        let iteration =
+            |number| Iteration { namespace: "n", client: 1, number, salt: 2, size: 1024 };
         let requests: Vec<BenchRequest> =
             (2000..2020).map(|number| Operation::Mixed.request(&iteration(number))).collect();
-        let many = |method: Method| requests.iter().filter(|request| request.method == method).count();
-        let counts = [Method::GET, Method::PATCH, Method::PUT, Method::POST, Method::DELETE].map(many);
+        let many =
+            |method: Method| requests.iter().filter(|request| request.method == method).count();
+        let counts =
+            [Method::GET, Method::PATCH, Method::PUT, Method::POST, Method::DELETE].map(many);
         assert_eq!(counts, [11, 4, 2, 2, 1]);
-        let deleted = requests.iter().find(|request| request.method == Method::DELETE).expect("a delete");
-        let created = Operation::Mixed.request(&iteration(2000 - 20 * MIXED_BEHIND + 4)).body.expect("a body");
+        let deleted =
+            requests.iter().find(|request| request.method == Method::DELETE).expect("a delete");
+        let created = Operation::Mixed
+            .request(&iteration(2000 - 20 * MIXED_BEHIND + 4))
+            .body
+            .expect("a body");
         let name = deleted.path.rsplit('/').next().expect("a name");
-        assert!(String::from_utf8_lossy(&created).contains(&format!("\"name\":\"{name}\"")), "{name} was made before");
+        assert!(
+            String::from_utf8_lossy(&created).contains(&format!("\"name\":\"{name}\"")),
+            "{name} was made before"
+        );
     }
 
     #[test]

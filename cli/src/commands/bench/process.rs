@@ -13,7 +13,8 @@ impl CpuMeter {
         Self { pids: pids.to_vec(), before: cpu_us(pids) }
     }
 
-    /// CPU microseconds since the start; `None` without processes. Processes that have exited are not counted.
+    /// CPU microseconds since the start; `None` without processes. Processes that have exited are
+    /// not counted.
     pub(crate) fn used_us(&self) -> Option<u64> {
         (!self.pids.is_empty()).then(|| cpu_us(&self.pids).saturating_sub(self.before))
     }
@@ -25,12 +26,18 @@ fn cpu_us(pids: &[u32]) -> u64 {
 }
 
 fn cpu_of(pid: u32) -> u64 {
-    // schedstat has nanoseconds but lacks exited threads; the process's ticks are coarse but include them.
+    // schedstat has nanoseconds but lacks exited threads; the process's ticks are coarse but
+    // include them.
     let tasks = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
     let exact: u64 = tasks.filter_map(|task| first_number(task.path().join("schedstat"))).sum();
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
     let after_name = stat.rsplit_once(')').map_or("", |(_, rest)| rest);
-    let ticks: u64 = after_name.split_whitespace().skip(11).take(2).filter_map(|text| text.parse::<u64>().ok()).sum();
+    let ticks: u64 = after_name
+        .split_whitespace()
+        .skip(11)
+        .take(2)
+        .filter_map(|text| text.parse::<u64>().ok())
+        .sum();
     (exact / 1_000).max(ticks * MICROS_PER_TICK)
 }
 
@@ -64,6 +71,9 @@ mod tests {
             sum = sum.wrapping_add(1);
         }
         assert!(super::resident(own[0]) > 100_000);
-        assert!(super::CpuMeter::start(&own).used_us().is_some() && super::CpuMeter::start(&[]).used_us().is_none());
+        assert!(
+            super::CpuMeter::start(&own).used_us().is_some()
+                && super::CpuMeter::start(&[]).used_us().is_none()
+        );
     }
 }

@@ -1,5 +1,6 @@
-//! `rutter bench schedule`: measures how fast three members bind pods. Each case gets a new cluster whose nodes are
-//! objects without agents, as in Kubernetes' scheduler benchmark. One client watches the binds.
+//! `rutter bench schedule`: measures how fast three members bind pods. Each case gets a new cluster
+//! whose nodes are objects without agents, as in Kubernetes' scheduler benchmark. One client
+//! watches the binds.
 mod cases;
 mod objects;
 mod requests;
@@ -49,10 +50,13 @@ fn case_names() -> PossibleValuesParser {
     PossibleValuesParser::new(CASES.iter().map(|case| case.name).chain([ALL]))
 }
 
-/// Returns the results by case. Among several cases, one that fails has the field `error`, and the others still run.
+/// Returns the results by case. Among several cases, one that fails has the field `error`, and the
+/// others still run.
 pub(crate) async fn run(bench: &ScheduleBench) -> Result<Value, Failure> {
     let mut results = json!({});
-    for case in CASES.iter().filter(|case| bench.case.iter().any(|name| name == ALL || name == case.name)) {
+    for case in
+        CASES.iter().filter(|case| bench.case.iter().any(|name| name == ALL || name == case.name))
+    {
         tracing::info!(case = case.name, "measuring");
         let dir = ScratchDir::create()?;
         let cluster = Cluster::start(&dir.path().join("rutter"), 3, bench.api_port).await?;
@@ -85,7 +89,8 @@ async fn run_case(cluster: &Cluster, case: &Case, percent: usize) -> Result<Valu
         }
     };
     result["nodes"] = trial.scaled(case.nodes).into();
-    result["existing_pods"] = case.existing.iter().map(|(_, count)| trial.scaled(*count)).sum::<usize>().into();
+    result["existing_pods"] =
+        case.existing.iter().map(|(_, count)| trial.scaled(*count)).sum::<usize>().into();
     result["set_up_seconds"] = round(set_up.as_secs_f64()).into();
     result["elections"] = (operator::status(&trial.client).await?.term - term).into();
     if let Some(threshold) = case.threshold {
@@ -120,7 +125,10 @@ impl Trial<'_> {
         let node = |number: usize| {
             let pods = if number == 0 { case.first_node_pods } else { PODS_PER_NODE };
             let tainted = number < self.scaled(case.tainted_nodes);
-            ("/api/v1/nodes".into(), objects::node(number, number.checked_rem(case.zones), pods, tainted))
+            (
+                "/api/v1/nodes".into(),
+                objects::node(number, number.checked_rem(case.zones), pods, tainted),
+            )
         };
         create_all(&self.client, nodes, &node).await?;
         let mut placed = 0;
@@ -142,8 +150,8 @@ impl Trial<'_> {
         BoundPods::watch(&mut self.connection, "warm-up").await?.wait(1).await
     }
 
-    /// Waits until the members use less than a quarter of a core. Controllers look at each new node without writing, and
-    /// that CPU time belongs to the set-up.
+    /// Waits until the members use less than a quarter of a core. Controllers look at each new node
+    /// without writing, and that CPU time belongs to the set-up.
     async fn wait_for_controllers(&self) {
         for _ in 0..BUSY_SAMPLES_MAX {
             let cpu = CpuMeter::start(&self.cluster.pids());
@@ -163,14 +171,20 @@ impl Trial<'_> {
         let (cpu, began) = (CpuMeter::start(&self.cluster.pids()), rt::now());
         create_all(&self.client, pods, &pod).await?;
         let creation = throughput(pods, rt::now().since(began), &cpu).await;
-        let mut result =
-            self.measure_binds("/api/v1/namespaces/kube-system/configmaps", &objects::profiles(), pods).await?;
+        let mut result = self
+            .measure_binds("/api/v1/namespaces/kube-system/configmaps", &objects::profiles(), pods)
+            .await?;
         result["creation"] = creation;
         Ok(result)
     }
 
     /// Measures from the creation of `trigger` until `pods` pods are bound.
-    async fn measure_binds(&mut self, path: &str, trigger: &Value, pods: usize) -> Result<Value, Failure> {
+    async fn measure_binds(
+        &mut self,
+        path: &str,
+        trigger: &Value,
+        pods: usize,
+    ) -> Result<Value, Failure> {
         let bound = BoundPods::watch(&mut self.connection, MEASURED).await?;
         let revision = settle(&mut self.connection).await?;
         let (cpu, began) = (CpuMeter::start(&self.cluster.pids()), rt::now());
@@ -180,39 +194,64 @@ impl Trial<'_> {
             Either::Right((Err(failure), _)) => return Err(failure),
         }
         let binding = throughput(pods, rt::now().since(began), &cpu).await;
-        Ok(json!({"pods": pods, "binding": binding, "decisions": self.decisions(&revision, pods).await?}))
+        Ok(json!({
+            "pods": pods, "binding": binding,
+            "decisions": self.decisions(&revision, pods).await?,
+        }))
     }
 
-    /// Summarizes the scheduler's decisions after `revision`. The percentiles leave out those without commands.
+    /// Summarizes the scheduler's decisions after `revision`. The percentiles leave out those
+    /// without commands.
     async fn decisions(&self, revision: &str, pods: usize) -> Result<Value, Failure> {
         let mut timings: Vec<DecisionTiming> = Vec::new();
         for member in self.cluster.targets()? {
-            let found =
-                operator::call(&member, hyper::Method::GET, &format!("decisions?after={revision}"), None).await?;
+            let found = operator::call(
+                &member,
+                hyper::Method::GET,
+                &format!("decisions?after={revision}"),
+                None,
+            )
+            .await?;
             timings.append(&mut serde_json::from_value(found).unwrap_or_default());
         }
         let total: u64 = timings.iter().map(|timing| timing.micros).sum();
-        let latencies_us = timings.iter().filter(|timing| timing.commands > 0).map(|timing| timing.micros).collect();
+        let latencies_us = timings
+            .iter()
+            .filter(|timing| timing.commands > 0)
+            .map(|timing| timing.micros)
+            .collect();
         let times = Measurement { latencies_us, ..Measurement::default() };
-        Ok(json!({"count": times.operations(), "us_per_pod": round(ratio(total as f64, pods as f64)),
-            "first_us": times.latencies_us.first(), "p50_us": times.percentile(50.0), "p99_us": times.percentile(99.0)}))
+        Ok(json!({
+            "count": times.operations(), "us_per_pod": round(ratio(total as f64, pods as f64)),
+            "first_us": times.latencies_us.first(), "p50_us": times.percentile(50.0),
+            "p99_us": times.percentile(99.0),
+        }))
     }
 
     /// Measures the share of one core that the members use without requests.
     async fn idle(&mut self) -> Result<Value, Failure> {
         settle(&mut self.connection).await?;
-        let meters: Vec<_> = self.cluster.pids().into_iter().map(|pid| CpuMeter::start(&[pid])).collect();
+        let meters: Vec<_> =
+            self.cluster.pids().into_iter().map(|pid| CpuMeter::start(&[pid])).collect();
         let began = rt::now();
         rt::sleep(Duration::from_millis(self.scaled(IDLE_MILLIS) as u64)).await;
         let used: Vec<u64> = meters.iter().filter_map(CpuMeter::used_us).collect();
-        let percent = |used: u64| round(ratio(100.0 * used as f64, rt::now().since(began).as_micros() as f64));
+        let percent = |used: u64| {
+            round(ratio(100.0 * used as f64, rt::now().since(began).as_micros() as f64))
+        };
         let busiest = used.iter().copied().max().unwrap_or(0);
-        Ok(json!({"all_members_percent": percent(used.iter().sum()), "busiest_member_percent": percent(busiest)}))
+        Ok(json!({
+            "all_members_percent": percent(used.iter().sum()),
+            "busiest_member_percent": percent(busiest),
+        }))
     }
 }
 
 async fn throughput(pods: usize, took: Duration, cpu: &CpuMeter) -> Value {
     rt::sleep(FOLLOWER_LAG).await;
-    json!({"milliseconds": round(took.as_secs_f64() * 1e3), "pods_per_second": round(ratio(pods as f64, took.as_secs_f64())),
-        "cpu_us_per_pod": cpu.used_us().map(|used| round(ratio(used as f64, pods as f64)))})
+    json!({
+        "milliseconds": round(took.as_secs_f64() * 1e3),
+        "pods_per_second": round(ratio(pods as f64, took.as_secs_f64())),
+        "cpu_us_per_pod": cpu.used_us().map(|used| round(ratio(used as f64, pods as f64))),
+    })
 }

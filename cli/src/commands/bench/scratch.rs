@@ -7,9 +7,15 @@ pub(crate) struct ScratchDir(PathBuf);
 impl ScratchDir {
     pub(crate) fn create() -> Result<Self, Failure> {
         // Not in /tmp, which may be a tmpfs where fsync is free.
-        let path = std::env::current_dir().unwrap_or_default().join(format!(".rutter-bench-{:x}", rt::random()));
-        let bad =
-            |error| Failure::new(format!("{}: {error}", path.display()), "run the benchmark in a writable directory");
+        let path = std::env::current_dir()
+            .unwrap_or_default()
+            .join(format!(".rutter-bench-{:x}", rt::random()));
+        let bad = |error| {
+            Failure::new(
+                format!("{}: {error}", path.display()),
+                "run the benchmark in a writable directory",
+            )
+        };
         std::fs::create_dir_all(&path).map_err(bad)?;
         Ok(Self(path))
     }

@@ -1,5 +1,5 @@
-//! Finds the server to benchmark and its processes. For a Rutter cluster this is the leader, bypassing any load
-//! balancer.
+//! Finds the server to benchmark and its processes. For a Rutter cluster this is the leader,
+//! bypassing any load balancer.
 use crate::client::ApiClient;
 use crate::failure::Failure;
 use crate::kubeconfig::{self, Kubeconfig};
@@ -18,10 +18,14 @@ pub(crate) async fn find_server(path: &Path, pids: &[u32]) -> Result<BenchServer
     let mut config = kubeconfig::read(path)?;
     let target = ApiClient::new(&config)?;
     let known = BenchServer { target: target.clone(), config: config.clone(), pids: pids.to_vec() };
-    // Other servers do not have this path. If the server is unreachable, the benchmark reports that later.
+    // Other servers do not have this path. If the server is unreachable, the benchmark reports that
+    // later.
     let Ok(status) = operator::status(&target).await else { return Ok(known) };
-    let pids =
-        if pids.is_empty() { status.members.iter().filter_map(|member| member.pid).collect() } else { pids.to_vec() };
+    let pids = if pids.is_empty() {
+        status.members.iter().filter_map(|member| member.pid).collect()
+    } else {
+        pids.to_vec()
+    };
     let leader = status.members.iter().find(|member| member.role == "leader");
     if let Some(leader) = leader {
         config.server = format!("https://{}", leader.api);
@@ -36,6 +40,11 @@ pub(crate) async fn find_server(path: &Path, pids: &[u32]) -> Result<BenchServer
 impl BenchServer {
     /// A client for the same server that authenticates with `token`.
     pub(crate) fn with_token(&self, token: String) -> Result<ApiClient, Failure> {
-        ApiClient::new(&Kubeconfig { certificate: None, key: None, token: Some(token), ..self.config.clone() })
+        ApiClient::new(&Kubeconfig {
+            certificate: None,
+            key: None,
+            token: Some(token),
+            ..self.config.clone()
+        })
     }
 }

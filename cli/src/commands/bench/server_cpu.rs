@@ -1,4 +1,5 @@
-//! Measures the server's CPU time: from /proc for local processes, or from `/metrics` for a remote server.
+//! Measures the server's CPU time: from /proc for local processes, or from `/metrics` for a remote
+//! server.
 use super::process::CpuMeter;
 use crate::client::ApiClient;
 use hyper::Method;
@@ -33,19 +34,23 @@ impl ServerCpu {
     pub(crate) async fn used_us(&self) -> Option<u64> {
         match self {
             Self::Processes(meter) => meter.used_us(),
-            Self::Metrics { target, before } => Some(read_cpu_metric(target).await?.saturating_sub(*before)),
+            Self::Metrics { target, before } => {
+                Some(read_cpu_metric(target).await?.saturating_sub(*before))
+            }
             Self::Unknown => None,
         }
     }
 }
 
 async fn read_cpu_metric(target: &ApiClient) -> Option<u64> {
-    let (status, page) = target.connect().await.ok()?.call(Method::GET, "/metrics", None).await.ok()?;
+    let (status, page) =
+        target.connect().await.ok()?.call(Method::GET, "/metrics", None).await.ok()?;
     if status == 200 { cpu_us(&String::from_utf8_lossy(&page)) } else { None }
 }
 
 fn cpu_us(page: &str) -> Option<u64> {
-    let seconds: f64 = page.lines().find_map(|line| line.strip_prefix(METRIC))?.trim().parse().ok()?;
+    let seconds: f64 =
+        page.lines().find_map(|line| line.strip_prefix(METRIC))?.trim().parse().ok()?;
     Some((seconds * 1e6) as u64)
 }
 

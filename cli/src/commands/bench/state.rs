@@ -18,11 +18,22 @@ const SETTLE_POLL: Duration = Duration::from_millis(500);
 const SETTLED_POLLS: u32 = 4;
 const SETTLE_MAX: Duration = Duration::from_secs(20);
 
-pub(crate) async fn run(cluster: &mut Cluster, dir: &Path, objects: usize, size: usize) -> Result<Value, Failure> {
-    let pid = *cluster.pids().first().ok_or_else(|| Failure::new("no member is running", "measure again"))?;
-    let (empty, written, disk) = (settled_memory(pid).await, process::written(pid), disk_usage(dir));
+pub(crate) async fn run(
+    cluster: &mut Cluster,
+    dir: &Path,
+    objects: usize,
+    size: usize,
+) -> Result<Value, Failure> {
+    let pid = *cluster
+        .pids()
+        .first()
+        .ok_or_else(|| Failure::new("no member is running", "measure again"))?;
+    let (empty, written, disk) =
+        (settled_memory(pid).await, process::written(pid), disk_usage(dir));
     let clients = CLIENTS.min(objects.max(1));
-    let ask = json!({"clients": clients, "size": size, "seconds": SECONDS_MAX, "objects": objects, "keep": true});
+    let ask = json!({
+        "clients": clients, "size": size, "seconds": SECONDS_MAX, "objects": objects, "keep": true,
+    });
     let load = operator::call(&cluster.target, Method::POST, "load", Some(&ask)).await?;
     let created = load.get("operations").and_then(Value::as_u64).unwrap_or(0);
     if created < objects as u64 {
@@ -33,7 +44,8 @@ pub(crate) async fn run(cluster: &mut Cluster, dir: &Path, objects: usize, size:
         ));
     }
     let full = settled_memory(pid).await;
-    let (written, disk) = (process::written(pid).saturating_sub(written), disk_usage(dir).saturating_sub(disk));
+    let (written, disk) =
+        (process::written(pid).saturating_sub(written), disk_usage(dir).saturating_sub(disk));
     let restart = cluster.restart_all().await?;
     let after = match cluster.pids().first() {
         Some(pid) => settled_memory(*pid).await,
@@ -41,11 +53,13 @@ pub(crate) async fn run(cluster: &mut Cluster, dir: &Path, objects: usize, size:
     };
     let logged = created * size as u64;
     Ok(json!({
-        "objects": created,
-        "object_bytes": size,
-        "resident_empty_bytes": empty,
-        "resident_bytes_per_object": round(ratio(full.saturating_sub(empty) as f64, created as f64)),
-        "resident_after_restart_bytes_per_object": round(ratio(after.saturating_sub(empty) as f64, created as f64)),
+        "objects": created, "object_bytes": size, "resident_empty_bytes": empty,
+        "resident_bytes_per_object": round(
+            ratio(full.saturating_sub(empty) as f64, created as f64)
+        ),
+        "resident_after_restart_bytes_per_object": round(
+            ratio(after.saturating_sub(empty) as f64, created as f64)
+        ),
         "written_per_logged_byte": round(ratio(written as f64, logged as f64)),
         "disk_per_logged_byte": round(ratio(disk as f64, logged as f64)),
         "restart_to_ready_ms": restart.as_millis() as u64,

@@ -1,5 +1,5 @@
-//! The benchmark's user: a service account with minimal permissions, so that the results include token authentication
-//! and RBAC.
+//! The benchmark's user: a service account with minimal permissions, so that the results include
+//! token authentication and RBAC.
 use crate::client::ApiClient;
 use crate::failure::Failure;
 use hyper::Method;
@@ -18,7 +18,11 @@ pub(crate) async fn create(admin: &ApiClient, namespace: &str) -> Result<String,
     );
     let accounts = format!("{core}/serviceaccounts");
     let verbs = ["get", "list", "watch", "create", "update", "patch", "delete"];
-    let rules = json!([{"apiGroups": [""], "resources": ["configmaps", "pods", "pods/status"], "verbs": verbs}]);
+    let rules = json!([{
+        "apiGroups": [""],
+        "resources": ["configmaps", "pods", "pods/status"],
+        "verbs": verbs,
+    }]);
     let reference = json!({"apiGroup": "rbac.authorization.k8s.io", "kind": "Role", "name": NAME});
     let subject = json!({"kind": "ServiceAccount", "name": NAME, "namespace": namespace});
     let objects = [
@@ -33,9 +37,13 @@ pub(crate) async fn create(admin: &ApiClient, namespace: &str) -> Result<String,
         connection.json(Method::POST, path, Some(object)).await?;
     }
     let request = json!({"spec": {"expirationSeconds": TOKEN_SECONDS}});
-    let granted = connection.json(Method::POST, &format!("{accounts}/{NAME}/token"), Some(&request)).await?;
+    let granted =
+        connection.json(Method::POST, &format!("{accounts}/{NAME}/token"), Some(&request)).await?;
     let token = granted.pointer("/status/token").and_then(Value::as_str);
     token.map(str::to_owned).ok_or_else(|| {
-        Failure::new("the server returned no token", "check that the kubeconfig points to a Kubernetes API server")
+        Failure::new(
+            "the server returned no token",
+            "check that the kubeconfig points to a Kubernetes API server",
+        )
     })
 }

@@ -1,4 +1,5 @@
-//! Watch fan-out: event latency and server cost for many watchers of one resource at a fixed rate of changes.
+//! Watch fan-out: event latency and server cost for many watchers of one resource at a fixed rate
+//! of changes.
 use super::measure::Measurement;
 use super::operation::{collection, config_map};
 use super::process;
@@ -23,7 +24,8 @@ pub(crate) struct WatchLoad {
     pub(crate) pids: Vec<u32>,
 }
 
-/// How long to wait for events after the last change. The wait ends with the last event, so idle time is not counted.
+/// How long to wait for events after the last change. The wait ends with the last event, so idle
+/// time is not counted.
 const TAIL: Duration = Duration::from_secs(3);
 const TAIL_POLL: Duration = Duration::from_millis(5);
 /// Timeout for opening a watch.
@@ -45,13 +47,18 @@ const SETTLE: Duration = Duration::from_secs(2);
 pub(crate) struct Round {
     /// The latency of each event, from sending the write to receiving the event.
     pub(crate) measured: Measurement,
-    /// Server memory per idle watcher and its connection; `None` if the processes are unknown. Only meaningful in the
-    /// first round, because later rounds reuse freed memory.
+    /// Server memory per idle watcher and its connection; `None` if the processes are unknown. Only
+    /// meaningful in the first round, because later rounds reuse freed memory.
     pub(crate) resident_per_watcher: Option<u64>,
 }
 
-/// Opens the watches, leaves them idle for a moment, then makes the changes. `admin` may read the server's metrics.
-pub(crate) async fn run(target: &ApiClient, admin: &ApiClient, load: &WatchLoad) -> Result<Round, Failure> {
+/// Opens the watches, leaves them idle for a moment, then makes the changes. `admin` may read the
+/// server's metrics.
+pub(crate) async fn run(
+    target: &ApiClient,
+    admin: &ApiClient,
+    load: &WatchLoad,
+) -> Result<Round, Failure> {
     let shared = Arc::new(WatchProgress::default());
     let mut watchers = Vec::new();
     // The writer has a connection of its own: watchers may take all streams of the shared ones.
@@ -63,15 +70,22 @@ pub(crate) async fn run(target: &ApiClient, admin: &ApiClient, load: &WatchLoad)
         let path = format!("{}?watch=true&resourceVersion={from}", collection(&load.namespace));
         let late = || {
             let what = format!("timed out opening watch {}", watchers.len() + 1);
-            Failure::new(what, "an HTTP/2 connection carries a limited number of streams: give more --connections")
+            Failure::new(
+                what,
+                "an HTTP/2 connection carries a limited number of streams: give more --connections",
+            )
         };
-        let response = rt::timeout(OPEN_MAX, connection.open(Method::GET, &path, None)).await.ok_or_else(late)??;
+        let response = rt::timeout(OPEN_MAX, connection.open(Method::GET, &path, None))
+            .await
+            .ok_or_else(late)??;
         if !response.status().is_success() {
             let what = format!("a watch failed with HTTP status {}", response.status());
             return Err(Failure::new(what, "check that the server allows this many watchers"));
         }
         let shared = shared.clone();
-        watchers.push(rt::spawn("watcher", async move { receive(connection, response.into_body(), &shared).await }));
+        watchers.push(rt::spawn("watcher", async move {
+            receive(connection, response.into_body(), &shared).await
+        }));
     }
     rt::sleep(SETTLE).await;
     let full = resident(&load.pids);
@@ -81,9 +95,11 @@ pub(crate) async fn run(target: &ApiClient, admin: &ApiClient, load: &WatchLoad)
     let mut total = Measurement::default();
     let mut sent = 0;
     for number in 0..load.rate * load.seconds {
-        rt::sleep_until(start.after(Duration::from_nanos(number * 1_000_000_000 / load.rate))).await;
+        rt::sleep_until(start.after(Duration::from_nanos(number * 1_000_000_000 / load.rate)))
+            .await;
         let body = stamped(&format!("w-{salt:x}-{number}"), load.size);
-        let (status, body) = writer.call(Method::POST, &collection(&load.namespace), Some(body)).await?;
+        let (status, body) =
+            writer.call(Method::POST, &collection(&load.namespace), Some(body)).await?;
         if status < 300 {
             sent += load.watchers as u64;
         } else {
@@ -119,10 +135,14 @@ fn resident(pids: &[u32]) -> Option<u64> {
 
 /// The current revision. Watches that start there get no initial events.
 async fn current_revision(connection: &mut Connection, namespace: &str) -> Result<String, Failure> {
-    let list = connection.json(Method::GET, &format!("{}?limit=1", collection(namespace)), None).await?;
+    let list =
+        connection.json(Method::GET, &format!("{}?limit=1", collection(namespace)), None).await?;
     let revision = list.pointer("/metadata/resourceVersion").and_then(serde_json::Value::as_str);
     revision.map(str::to_owned).ok_or_else(|| {
-        Failure::new("the list has no revision", "check that the kubeconfig points to a Kubernetes API server")
+        Failure::new(
+            "the list has no revision",
+            "check that the kubeconfig points to a Kubernetes API server",
+        )
     })
 }
 
@@ -130,12 +150,19 @@ fn stamped(name: &str, size: usize) -> Bytes {
     let padding = "x".repeat(size.saturating_sub(160));
     let sent = rt::now().0.to_string();
     let metadata = json!({"name": name});
-    json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": {"padding": padding, "sent": sent}})
-        .to_string()
-        .into()
+    json!({
+        "apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata,
+        "data": {"padding": padding, "sent": sent},
+    })
+    .to_string()
+    .into()
 }
 
-async fn receive(_connection: Connection, mut body: hyper::body::Incoming, shared: &WatchProgress) -> Measurement {
+async fn receive(
+    _connection: Connection,
+    mut body: hyper::body::Incoming,
+    shared: &WatchProgress,
+) -> Measurement {
     let mut measured = Measurement::default();
     let mut rest: Vec<u8> = Vec::new();
     while let Some(Ok(frame)) = body.frame().await {

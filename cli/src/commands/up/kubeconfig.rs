@@ -1,5 +1,5 @@
-//! The kubeconfig of `rutter up`: a member's kubeconfig with the load balancer's address, so that it works while any
-//! member is down. It is rewritten when the member renews its certificate.
+//! The kubeconfig of `rutter up`: a member's kubeconfig with the load balancer's address, so that
+//! it works while any member is down. It is rewritten when the member renews its certificate.
 use super::layout::{Layout, address};
 use crate::failure::Failure;
 use std::path::{Path, PathBuf};
@@ -32,6 +32,11 @@ pub(crate) fn write(layout: &Layout) -> Result<PathBuf, Failure> {
 
 /// Rewrites the kubeconfig if the member's is newer.
 pub(crate) fn refresh(layout: &Layout) -> Result<(), Failure> {
-    let changed = |path: &Path| -> Option<SystemTime> { std::fs::metadata(path).ok()?.modified().ok() };
-    if changed(&layout.kubeconfig()) > changed(&path(layout)) { write(layout).map(drop) } else { Ok(()) }
+    let changed =
+        |path: &Path| -> Option<SystemTime> { std::fs::metadata(path).ok()?.modified().ok() };
+    if changed(&layout.kubeconfig()) > changed(&path(layout)) {
+        write(layout).map(drop)
+    } else {
+        Ok(())
+    }
 }

@@ -27,7 +27,8 @@ pub(crate) struct Layout {
     pub(crate) authentication: AuthenticationFlags,
 }
 
-/// Parses the first port of a local cluster. The cluster's other ports follow it, so they must exist too.
+/// Parses the first port of a local cluster. The cluster's other ports follow it, so they must
+/// exist too.
 pub(crate) fn base_port() -> clap::builder::RangedI64ValueParser<u16> {
     clap::value_parser!(u16).range(1024..=65000)
 }
@@ -65,14 +66,22 @@ impl Layout {
 
     /// The members that have already joined the cluster.
     pub(crate) fn joined(&self) -> Vec<u16> {
-        (1..=MEMBERS_MAX).filter(|number| self.directory_state(*number) == DirectoryState::Member).collect()
+        (1..=MEMBERS_MAX)
+            .filter(|number| self.directory_state(*number) == DirectoryState::Member)
+            .collect()
     }
 
     pub(crate) fn process(&self, number: u16, mode: &StartMode) -> ProcessSpec {
         let name = format!("m{number}");
         let port = self.api_port + number;
-        let words =
-            ["control", "--name", &name, "--dir", &self.member_dir(number).display().to_string(), "--with-parent"];
+        let words = [
+            "control",
+            "--name",
+            &name,
+            "--dir",
+            &self.member_dir(number).display().to_string(),
+            "--with-parent",
+        ];
         let mut arguments: Vec<String> = words.map(str::to_owned).to_vec();
         arguments.extend(["--api".into(), address(port), "--link".into(), self.link(number)]);
         arguments.extend(self.retention.arguments());
@@ -83,7 +92,9 @@ impl Layout {
             StartMode::Found => arguments.push("--found".into()),
             StartMode::Resume => {}
             StartMode::Join(given) => {
-                let others = (1..=self.members).filter(|other| *other != number).map(|other| self.link(other));
+                let others = (1..=self.members)
+                    .filter(|other| *other != number)
+                    .map(|other| self.link(other));
                 let others: Vec<String> = others.collect();
                 arguments.extend(["--join".into(), others.join(",")]);
                 token = Some(given.clone());

@@ -1,5 +1,5 @@
-//! The TCP load balancer of `rutter up`: gives the kubeconfig one address and forwards each connection to a running
-//! member. It does not terminate TLS.
+//! The TCP load balancer of `rutter up`: gives the kubeconfig one address and forwards each
+//! connection to a running member. It does not terminate TLS.
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,8 +12,8 @@ const CONNECT_WAIT: Duration = Duration::from_millis(500);
 /// How often a new connection tries all members before it is closed.
 const ROUNDS: u32 = 20;
 
-/// Accepts connections forever. It prefers one member until that member fails, so that a client keeps reading the same
-/// view.
+/// Accepts connections forever. It prefers one member until that member fails, so that a client
+/// keeps reading the same view.
 pub(crate) async fn serve(listener: TcpListener, members: Vec<SocketAddr>) {
     let members: Arc<[SocketAddr]> = members.into();
     let preferred = Arc::new(AtomicUsize::new(0));
@@ -23,7 +23,9 @@ pub(crate) async fn serve(listener: TcpListener, members: Vec<SocketAddr>) {
             continue;
         };
         let (members, preferred) = (members.clone(), preferred.clone());
-        rt::spawn("load balancer connection", async move { forward(client, &members, &preferred).await });
+        rt::spawn("load balancer connection", async move {
+            forward(client, &members, &preferred).await
+        });
     }
 }
 
@@ -32,7 +34,9 @@ async fn forward(mut client: TcpStream, members: &[SocketAddr], preferred: &Atom
         let first = preferred.load(Ordering::Relaxed);
         for offset in 0..members.len() {
             let at = (first + offset) % members.len();
-            if let Some(Ok(mut member)) = rt::timeout(CONNECT_WAIT, TcpStream::connect(members[at])).await {
+            if let Some(Ok(mut member)) =
+                rt::timeout(CONNECT_WAIT, TcpStream::connect(members[at])).await
+            {
                 preferred.store(at, Ordering::Relaxed);
                 // Errors only end this connection.
                 let _ = (client.set_nodelay(true), member.set_nodelay(true));

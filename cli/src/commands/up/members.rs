@@ -1,5 +1,5 @@
-//! Starts the members of `rutter up` and waits until they are ready. The directory's contents decide whether a member
-//! founds, resumes or joins the cluster.
+//! Starts the members of `rutter up` and waits until they are ready. The directory's contents
+//! decide whether a member founds, resumes or joins the cluster.
 use super::layout::{Layout, POLL, StartMode};
 use super::process::{ChildProcess, last_line};
 use super::replace;
@@ -13,9 +13,9 @@ use std::time::Duration;
 /// Timeout for a member or the nodes to become ready.
 pub(crate) const READY_WAIT: Duration = Duration::from_secs(60);
 
-/// Starts the existing members together, because they need a quorum to become ready. Then adds new and replacement
-/// members one at a time. Only this first start turns off the parts in `disable`, so that the restart of a member does not
-/// undo a later edit.
+/// Starts the existing members together, because they need a quorum to become ready. Then adds new
+/// and replacement members one at a time. Only this first start turns off the parts in `disable`,
+/// so that the restart of a member does not undo a later edit.
 pub(crate) async fn start(
     layout: &Layout,
     disable: &[Part],
@@ -52,7 +52,10 @@ pub(crate) async fn start(
             None => children.push(ChildProcess::start(process)?),
         }
         if !await_ready(children, layout, number).await? {
-            return Err(Failure::new(format!("m{number} could not join"), "see its log in the cluster's directory"));
+            return Err(Failure::new(
+                format!("m{number} could not join"),
+                "see its log in the cluster's directory",
+            ));
         }
         report("ready", format!("member m{number} is ready"));
     }
@@ -69,7 +72,9 @@ pub(crate) async fn start(
 /// Refuses to found a second cluster in a used directory, or to start fewer members than it has.
 fn check(layout: &Layout, joined: &[u16]) -> Result<(), Failure> {
     let dir = layout.dir.display();
-    let entries = |dir: PathBuf| std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
+    let entries = |dir: PathBuf| {
+        std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path())
+    };
     // Only a node that has run has files. Directories alone may be mount points for a new cluster.
     let used = layout.dir.join("kubeconfig").exists()
         || entries(layout.dir.join("nodes")).flat_map(entries).any(|path| path.is_file());
@@ -77,20 +82,26 @@ fn check(layout: &Layout, joined: &[u16]) -> Result<(), Failure> {
         None if used => Err(Failure::new(
             format!("{dir} belongs to a cluster, but no member is left: its data is lost"),
             format!(
-                "restore {dir}/members from a backup, or start over: run `rutter purge --dir {dir}` and delete the directory"
+                "restore {dir}/members from a backup, or start over: run `rutter purge --dir \
+                 {dir}` and delete the directory"
             ),
         )),
         Some(last) if *last > layout.members => {
-            let what = format!("{dir} holds a cluster of {last} members, not of {}", layout.members);
+            let what =
+                format!("{dir} holds a cluster of {last} members, not of {}", layout.members);
             Err(Failure::new(what, format!("use --members {last}, or choose another --dir")))
         }
         _ => Ok(()),
     }
 }
 
-/// Waits until member `number` is ready (`true`) or exits because it must be replaced (`false`). Fails if any child
-/// exits for another reason.
-pub(crate) async fn await_ready(children: &mut [ChildProcess], layout: &Layout, number: u16) -> Result<bool, Failure> {
+/// Waits until member `number` is ready (`true`) or exits because it must be replaced (`false`).
+/// Fails if any child exits for another reason.
+pub(crate) async fn await_ready(
+    children: &mut [ChildProcess],
+    layout: &Layout,
+    number: u16,
+) -> Result<bool, Failure> {
     let started = rt::now();
     loop {
         for child in children.iter_mut() {
@@ -108,7 +119,11 @@ pub(crate) async fn await_ready(children: &mut [ChildProcess], layout: &Layout, 
         }
         if rt::now().since(started) > READY_WAIT {
             let log = layout.dir.join(format!("m{number}.log"));
-            let what = format!("m{number} did not become ready in {} s: {}", READY_WAIT.as_secs(), last_line(&log));
+            let what = format!(
+                "m{number} did not become ready in {} s: {}",
+                READY_WAIT.as_secs(),
+                last_line(&log)
+            );
             let next = format!("see {}; a majority of the members must be running", log.display());
             return Err(Failure::new(what, next));
         }
@@ -146,15 +161,26 @@ mod tests {
         write(3, "{\"removed\": true}");
         assert_eq!(layout.joined(), [2], "no m1, and m3 is removed");
         assert!(check(&layout, &layout.joined()).is_ok());
-        assert!(layout.kubeconfig().starts_with(layout.member_dir(1)), "no member has written one yet");
+        assert!(
+            layout.kubeconfig().starts_with(layout.member_dir(1)),
+            "no member has written one yet"
+        );
         std::fs::write(layout.member_dir(2).join("admin.kubeconfig"), "").expect("writes");
         assert!(layout.kubeconfig().starts_with(layout.member_dir(2)));
         let process = layout.process(1, &StartMode::Join("t".into()));
         let words = process.arguments.join(" ");
-        assert!(words.ends_with("--join 127.0.0.1:6545,127.0.0.1:6546"), "no token is seen: {words}");
+        assert!(
+            words.ends_with("--join 127.0.0.1:6545,127.0.0.1:6546"),
+            "no token is seen: {words}"
+        );
         assert_eq!(process.token.as_deref(), Some("t"));
         let fewer = Layout { members: 1, ..layout };
-        assert!(check(&fewer, &fewer.joined()).expect_err("m2 is there").to_string().contains("--members 2"));
+        assert!(
+            check(&fewer, &fewer.joined())
+                .expect_err("m2 is there")
+                .to_string()
+                .contains("--members 2")
+        );
     }
 
     #[test]
@@ -162,9 +188,16 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let layout = layout(dir.path(), 1);
         std::fs::create_dir_all(dir.path().join("nodes/n1/storage")).expect("a directory");
-        assert!(check(&layout, &layout.joined()).is_ok(), "a disk may be mounted before the first start");
+        assert!(
+            check(&layout, &layout.joined()).is_ok(),
+            "a disk may be mounted before the first start"
+        );
         std::fs::write(dir.path().join("nodes/n1/agent.lock"), "").expect("writes");
-        let refused = check(&layout, &layout.joined()).expect_err("its nodes are there").to_string();
-        assert!(refused.contains("no member is left") && refused.contains("rutter purge"), "{refused}");
+        let refused =
+            check(&layout, &layout.joined()).expect_err("its nodes are there").to_string();
+        assert!(
+            refused.contains("no member is left") && refused.contains("rutter purge"),
+            "{refused}"
+        );
     }
 }

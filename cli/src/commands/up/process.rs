@@ -95,7 +95,10 @@ impl ChildProcess {
     pub(crate) async fn stop(&mut self) {
         if let Some(pid) = self.child.id().and_then(|pid| i32::try_from(pid).ok()) {
             // The child may have exited already.
-            let _ = nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid), nix::sys::signal::Signal::SIGTERM);
+            let _ = nix::sys::signal::kill(
+                nix::unistd::Pid::from_raw(pid),
+                nix::sys::signal::Signal::SIGTERM,
+            );
         }
         if rt::timeout(STOP_WAIT, self.child.wait()).await.is_none() {
             self.kill().await;
@@ -109,22 +112,34 @@ impl ChildProcess {
     }
 }
 
-/// The path of this binary, resolved once. If the file is replaced by an upgrade, new children run the new version.
+/// The path of this binary, resolved once. If the file is replaced by an upgrade, new children run
+/// the new version.
 static BINARY: LazyLock<std::io::Result<PathBuf>> = LazyLock::new(std::env::current_exe);
 
 fn spawn(process: &ProcessSpec) -> Result<Child, Failure> {
     let bad = |error: std::io::Error| {
-        Failure::new(format!("cannot start {}: {error}", process.name), "check that the directory is writable")
+        Failure::new(
+            format!("cannot start {}: {error}", process.name),
+            "check that the directory is writable",
+        )
     };
-    let binary = BINARY.as_ref().map_err(|error| bad(std::io::Error::new(error.kind(), error.to_string())))?;
-    let log = std::fs::OpenOptions::new().create(true).append(true).open(&process.log).map_err(bad)?;
+    let binary = BINARY
+        .as_ref()
+        .map_err(|error| bad(std::io::Error::new(error.kind(), error.to_string())))?;
+    let log =
+        std::fs::OpenOptions::new().create(true).append(true).open(&process.log).map_err(bad)?;
     let mut command = Command::new(binary);
     match &process.token {
         Some(token) => command.env(TOKEN_VARIABLE, token),
         None => command.env_remove(TOKEN_VARIABLE),
     };
-    command.args(&process.arguments).stdin(Stdio::null()).stdout(log.try_clone().map_err(bad)?).stderr(log);
-    // A separate process group, so that Ctrl-C reaches only `up`, which stops its children in order.
+    command
+        .args(&process.arguments)
+        .stdin(Stdio::null())
+        .stdout(log.try_clone().map_err(bad)?)
+        .stderr(log);
+    // A separate process group, so that Ctrl-C reaches only `up`, which stops its children in
+    // order.
     command.process_group(0).kill_on_drop(true).spawn().map_err(bad)
 }
 

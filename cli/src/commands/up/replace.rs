@@ -1,5 +1,5 @@
-//! Replaces a member of `rutter up`: gets a token, moves the old directory aside and starts a new process. `rutter
-//! member replace` requests this through a file in the cluster's directory.
+//! Replaces a member of `rutter up`: gets a token, moves the old directory aside and starts a new
+//! process. `rutter member replace` requests this through a file in the cluster's directory.
 use super::layout::{DirectoryState, Layout, StartMode, targets};
 use super::lock::is_locked;
 use super::process::ChildProcess;
@@ -13,8 +13,8 @@ use std::time::Duration;
 /// Timeout for getting a token from a member.
 const TOKEN_WAIT: Duration = Duration::from_secs(10);
 
-/// Gets a token from any other member: a replacement token if the cluster has a member of this name, otherwise a join
-/// token.
+/// Gets a token from any other member: a replacement token if the cluster has a member of this
+/// name, otherwise a join token.
 pub(crate) async fn token(layout: &Layout, number: u16) -> Result<String, Failure> {
     let name = format!("m{number}");
     let mut last = Failure::new("no other member is available", "start the others first");
@@ -24,11 +24,14 @@ pub(crate) async fn token(layout: &Layout, number: u16) -> Result<String, Failur
         }
         let requesting = async {
             let members = operator::call(&target, Method::GET, "member", None).await?;
-            let known = members["members"].as_array().is_some_and(|all| all.iter().any(|each| each["name"] == *name));
+            let known = members["members"]
+                .as_array()
+                .is_some_and(|all| all.iter().any(|each| each["name"] == *name));
             if known {
                 // Force, because the directory is lost even if the process still responds.
                 let body = json!({"name": name, "force": true});
-                let response = operator::call(&target, Method::POST, "member/replace", Some(&body)).await?;
+                let response =
+                    operator::call(&target, Method::POST, "member/replace", Some(&body)).await?;
                 Ok(response["token"].as_str().unwrap_or_default().to_owned())
             } else {
                 operator::token(&target, "member").await
@@ -37,14 +40,22 @@ pub(crate) async fn token(layout: &Layout, number: u16) -> Result<String, Failur
         match rt::timeout(TOKEN_WAIT, requesting).await {
             Some(Ok(token)) => return Ok(token),
             Some(Err(error)) => last = error,
-            None => last = Failure::new(format!("m{other} did not return a token in time"), "see its log"),
+            None => {
+                last =
+                    Failure::new(format!("m{other} did not return a token in time"), "see its log")
+            }
         }
     }
     Err(last)
 }
 
 /// Stops the old member, puts its directory aside, and starts a new one with the token.
-pub(crate) async fn replace(each: &mut ChildProcess, layout: &Layout, number: u16, token: &str) -> Result<(), Failure> {
+pub(crate) async fn replace(
+    each: &mut ChildProcess,
+    layout: &Layout,
+    number: u16,
+    token: &str,
+) -> Result<(), Failure> {
     each.stop().await;
     move_aside(layout, number)?;
     *each = ChildProcess::start(layout.process(number, &StartMode::Join(token.to_owned())))?;
@@ -64,7 +75,9 @@ pub(crate) fn move_aside(layout: &Layout, number: u16) -> Result<(), Failure> {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => Err(error),
         _ => std::fs::rename(&home, &aside),
     };
-    moved.map_err(|error| Failure::new(format!("{}: {error}", aside.display()), "move the old directory away by hand"))
+    moved.map_err(|error| {
+        Failure::new(format!("{}: {error}", aside.display()), "move the old directory away by hand")
+    })
 }
 
 /// The file that passes a replacement token for member `name` to a running `up`.
@@ -93,10 +106,14 @@ pub(crate) fn write_request(dir: &Path, name: &str, token: &str) -> Result<(), F
     let temporary = path.with_extension("replace.new");
     let write = || {
         let mut options = std::fs::OpenOptions::new();
-        std::os::unix::fs::OpenOptionsExt::mode(options.create(true).truncate(true).write(true), 0o600);
+        std::os::unix::fs::OpenOptionsExt::mode(
+            options.create(true).truncate(true).write(true),
+            0o600,
+        );
         std::io::Write::write_all(&mut options.open(&temporary)?, token.as_bytes())?;
         std::fs::rename(&temporary, &path)
     };
-    write()
-        .map_err(|error| Failure::new(format!("{}: {error}", path.display()), "check that the directory is writable"))
+    write().map_err(|error| {
+        Failure::new(format!("{}: {error}", path.display()), "check that the directory is writable")
+    })
 }

@@ -1,5 +1,5 @@
-//! The supervisor loop of `rutter up`: restarts children that exit, and replaces members on request or when their data
-//! is lost. It never founds a cluster.
+//! The supervisor loop of `rutter up`: restarts children that exit, and replaces members on request
+//! or when their data is lost. It never founds a cluster.
 use super::layout::{DirectoryState, Layout, POLL};
 use super::process::ChildProcess;
 use super::{kubeconfig, replace};
@@ -46,13 +46,22 @@ pub(crate) async fn supervise(
                 let number = layout.number(&child.process.name);
                 match number {
                     Some(number) => {
-                        supervise_member(child, number, layout, (&mut replacements, &mut removed), report).await
+                        supervise_member(
+                            child,
+                            number,
+                            layout,
+                            (&mut replacements, &mut removed),
+                            report,
+                        )
+                        .await
                     }
                     None => restart_if_due(child, report),
                 }
             }
         });
-        if let futures::future::Either::Left(_) = futures::future::select(&mut interrupt, round).await {
+        if let futures::future::Either::Left(_) =
+            futures::future::select(&mut interrupt, round).await
+        {
             break;
         }
     }
@@ -81,7 +90,8 @@ async fn supervise_member(
 ) {
     if let Some(token) = replace::take_request(layout, number) {
         removed.retain(|other| *other != number);
-        replacements.insert(number, ReplacementRetry { wait: RETRY_MIN, next: rt::now().after(JOIN_WAIT) });
+        replacements
+            .insert(number, ReplacementRetry { wait: RETRY_MIN, next: rt::now().after(JOIN_WAIT) });
         return report_replacement(
             number,
             "requested by `rutter member replace`",
@@ -93,20 +103,26 @@ async fn supervise_member(
     if code == Some(EXIT_REMOVED) {
         if !removed.contains(&number) {
             removed.push(number);
-            report("removed", format!("m{number} was removed from the cluster and will not be restarted"));
+            report(
+                "removed",
+                format!("m{number} was removed from the cluster and will not be restarted"),
+            );
         }
         return;
     }
     let reason = match layout.directory_state(number) {
         DirectoryState::Empty => "its directory is lost",
-        DirectoryState::Member | DirectoryState::Removed if code == Some(EXIT_DATA_LOST) => "its directory is damaged",
+        DirectoryState::Member | DirectoryState::Removed if code == Some(EXIT_DATA_LOST) => {
+            "its directory is damaged"
+        }
         DirectoryState::Member | DirectoryState::Removed => {
             replacements.remove(&number);
             return restart_if_due(child, report);
         }
     };
     let now = rt::now();
-    let state = replacements.entry(number).or_insert(ReplacementRetry { wait: RETRY_MIN, next: now });
+    let state =
+        replacements.entry(number).or_insert(ReplacementRetry { wait: RETRY_MIN, next: now });
     if now < state.next {
         return;
     }
@@ -120,9 +136,16 @@ async fn supervise_member(
     report_replacement(number, reason, done, report);
 }
 
-fn report_replacement(number: u16, reason: &str, done: Result<(), Failure>, report: &impl Fn(&str, String)) {
+fn report_replacement(
+    number: u16,
+    reason: &str,
+    done: Result<(), Failure>,
+    report: &impl Fn(&str, String),
+) {
     match done {
         Ok(()) => report("replace", format!("replacing m{number} with a new member: {reason}")),
-        Err(error) => report("replace", format!("m{number} cannot be replaced yet ({reason}): {error}")),
+        Err(error) => {
+            report("replace", format!("m{number} cannot be replaced yet ({reason}): {error}"))
+        }
     }
 }

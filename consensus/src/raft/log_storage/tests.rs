@@ -1,4 +1,5 @@
-//! Runs openraft's storage test suite on this log storage and the state machine, and tests how they work together.
+//! Runs openraft's storage test suite on this log storage and the state machine, and tests how they
+//! work together.
 use super::LogStorage;
 use crate::config::Tuning;
 use crate::raft::runtime::Runtime;
@@ -21,9 +22,15 @@ impl StoreBuilder<Types, LogStorage, StateMachine, ()> for Builder {
         let disk = Arc::new(MemoryDisk::default());
         let log = store::log::Log::open(disk.clone(), Options::default()).expect("a new log opens");
         let history = store::history::History::open(log.reader().clone()).expect("opens");
-        let snapshots = SnapshotStore::new(Checkpoints::new(disk, None), log.clone(), history, Tuning::default());
+        let snapshots = SnapshotStore::new(
+            Checkpoints::new(disk, None),
+            log.clone(),
+            history,
+            Tuning::default(),
+        );
         let shared = Arc::new(MemberState::default());
-        let machine = StateMachine::open(shared.clone(), snapshots.clone()).expect("a new machine opens");
+        let machine =
+            StateMachine::open(shared.clone(), snapshots.clone()).expect("a new machine opens");
         Ok(((), LogStorage::new(log, snapshots, Tuning::default(), shared), machine))
     }
 }
@@ -36,8 +43,11 @@ fn passes_the_suite_of_openraft() {
 /// Appends blank entries without a flush, and applies the first `committed` of them.
 async fn member_with(terms: &[u64], committed: usize) -> (LogStorage, StateMachine) {
     let ((), log, mut machine) = Builder.build().await.expect("builds");
-    let entries =
-        || (0..).zip(terms).map(|(index, term)| Entry { log_id: log_id(*term, index), payload: Payload::Blank });
+    let entries = || {
+        (0..)
+            .zip(terms)
+            .map(|(index, term)| Entry { log_id: log_id(*term, index), payload: Payload::Blank })
+    };
     log.store().append(&entries().map(super::frame_of).collect::<Vec<_>>()).expect("appends");
     let committed: Vec<_> = entries().take(committed).map(|entry| Ok((entry, None))).collect();
     machine.apply(futures::stream::iter(committed)).await.expect("applies");
@@ -49,7 +59,10 @@ async fn a_checkpoint_is_never_ahead_of_the_durable_log() {
     let (log, mut machine) = member_with(&[1, 1, 1], 3).await;
     assert!(log.store().dirty());
     machine.get_snapshot_builder().await.build_snapshot().await.expect("builds");
-    assert!(!log.store().dirty(), "a power loss would leave a gap between the log and the checkpoint");
+    assert!(
+        !log.store().dirty(),
+        "a power loss would leave a gap between the log and the checkpoint"
+    );
 }
 
 #[tokio::test]

@@ -1,5 +1,7 @@
 //! Implements openraft's channels and mutex with tokio's, which serve waiters in order of arrival.
-use openraft_rt::{MpscReceiver, MpscSender, MpscWeakSender, OptionalSend, SendError, TryRecvError};
+use openraft_rt::{
+    MpscReceiver, MpscSender, MpscWeakSender, OptionalSend, SendError, TryRecvError,
+};
 use std::future::Future;
 use tokio::sync::{mpsc, oneshot};
 

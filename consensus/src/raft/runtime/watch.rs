@@ -1,5 +1,5 @@
-//! A channel that keeps the last value. It wakes waiters in order of arrival. tokio's watch channel uses a random
-//! number for that, which would make simulations nondeterministic.
+//! A channel that keeps the last value. It wakes waiters in order of arrival. tokio's watch channel
+//! uses a random number for that, which would make simulations nondeterministic.
 use openraft_rt::watch::{RecvError, SendError};
 use openraft_rt::{OptionalSend, OptionalSync, WatchReceiver, WatchSender};
 use std::ops::Deref;
@@ -21,7 +21,8 @@ struct Shared<T> {
 
 impl<T> Shared<T> {
     fn wake(&self) {
-        let waiting = std::mem::take(&mut *self.waiting.lock().unwrap_or_else(PoisonError::into_inner));
+        let waiting =
+            std::mem::take(&mut *self.waiting.lock().unwrap_or_else(PoisonError::into_inner));
         waiting.into_iter().for_each(|(_, waker)| waker.wake());
     }
 
@@ -31,7 +32,11 @@ impl<T> Shared<T> {
 
     fn receiver(self: &Arc<Self>, seen: u64) -> Receiver<T> {
         self.receivers.fetch_add(1, Ordering::SeqCst);
-        Receiver { shared: self.clone(), seen, id: self.next_receiver.fetch_add(1, Ordering::SeqCst) }
+        Receiver {
+            shared: self.clone(),
+            seen,
+            id: self.next_receiver.fetch_add(1, Ordering::SeqCst),
+        }
     }
 }
 

@@ -12,9 +12,13 @@ fn requests() -> Vec<Request> {
     let members = Membership::new_with_defaults(vec![BTreeSet::from([1])], []);
     let entry = |index, payload| Entry { log_id: log_id(3, index), payload };
     let record = Record { time: Millis(9), bytes: Bytes::from_static(b"record") };
-    let entries =
-        vec![entry(5, Payload::Blank), entry(6, Payload::Normal(record)), entry(7, Payload::Membership(members))];
-    let vote_request = || VoteRequest { vote: Vote::new(4, 1), last: Some(log_id(3, 7)), transfer: true };
+    let entries = vec![
+        entry(5, Payload::Blank),
+        entry(6, Payload::Normal(record)),
+        entry(7, Payload::Membership(members)),
+    ];
+    let vote_request =
+        || VoteRequest { vote: Vote::new(4, 1), last: Some(log_id(3, 7)), transfer: true };
     vec![
         Request::Append(AppendRequest {
             stream: 7,

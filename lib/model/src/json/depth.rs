@@ -1,5 +1,5 @@
-//! Measures how deeply a JSON value nests. Dropping, printing and comparing are recursive, so a very deep value would
-//! overflow the stack.
+//! Measures how deeply a JSON value nests. Dropping, printing and comparing are recursive, so a
+//! very deep value would overflow the stack.
 use crate::limits::JSON_DEPTH_MAX;
 use serde_json::Value;
 
@@ -9,7 +9,9 @@ pub const LEVELS_MAX: usize = JSON_DEPTH_MAX - 1;
 /// Returns the depth of `value` and the total number of values in it.
 pub fn measure(value: &Value) -> (usize, usize) {
     let children = |inner: &mut dyn Iterator<Item = &Value>| {
-        inner.map(measure).fold((1, 1), |(levels, count), (inner, more)| (levels.max(inner + 1), count + more))
+        inner
+            .map(measure)
+            .fold((1, 1), |(levels, count), (inner, more)| (levels.max(inner + 1), count + more))
     };
     match value {
         Value::Array(items) => children(&mut items.iter()),
@@ -18,7 +20,8 @@ pub fn measure(value: &Value) -> (usize, usize) {
     }
 }
 
-/// Whether `value` is shallow enough to be parsed again after printing. The recursion stops at the limit.
+/// Whether `value` is shallow enough to be parsed again after printing. The recursion stops at the
+/// limit.
 pub fn readable(value: &Value) -> bool {
     within(value, LEVELS_MAX)
 }
@@ -40,7 +43,11 @@ mod tests {
         for levels in [0, 1, LEVELS_MAX, LEVELS_MAX + 1, 600] {
             let value = (0..levels).fold(Value::Null, |value, _| Value::Array(vec![value]));
             let reads = crate::json::value(value.to_string().as_bytes()).is_some();
-            assert_eq!((readable(&value), measure(&value)), (reads, (levels, levels + 1)), "{levels}");
+            assert_eq!(
+                (readable(&value), measure(&value)),
+                (reads, (levels, levels + 1)),
+                "{levels}"
+            );
         }
     }
 }

@@ -1,7 +1,9 @@
 //! A decoded JSON or YAML document and its duplicate fields. The last duplicate wins.
 use crate::field_path::truncate;
 use crate::limits::STRICT_ERRORS_MAX;
-use serde::de::{Deserialize, DeserializeSeed, Deserializer, Error as _, MapAccess, SeqAccess, Visitor};
+use serde::de::{
+    Deserialize, DeserializeSeed, Deserializer, Error as _, MapAccess, SeqAccess, Visitor,
+};
 use serde_json::value::RawValue;
 use serde_json::{Map, Number, Value};
 use std::fmt;
@@ -23,11 +25,14 @@ impl Parsed {
 
 impl<'de> Deserialize<'de> for Parsed {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        ValueSeed { levels: usize::MAX, until_restart: None }.deserialize(deserializer).map(ValueSeed::into_document)
+        ValueSeed { levels: usize::MAX, until_restart: None }
+            .deserialize(deserializer)
+            .map(ValueSeed::into_document)
     }
 }
 
-/// Deserializes JSON up to `levels` deep. `serde_json` stops at 128 levels, so deeper values get a new deserializer.
+/// Deserializes JSON up to `levels` deep. `serde_json` stops at 128 levels, so deeper values get a
+/// new deserializer.
 pub struct DocumentSeed {
     pub levels: usize,
 }
@@ -141,7 +146,12 @@ impl<'de> Visitor<'de> for ValueSeed {
         while let Some(ParsedValue(item)) = list.next_element_seed(inner)? {
             let at = items.len();
             let capacity = STRICT_ERRORS_MAX - duplicates.len();
-            duplicates.extend(item.duplicates.into_iter().take(capacity).map(|path| truncate(format!("[{at}]{path}"))));
+            duplicates.extend(
+                item.duplicates
+                    .into_iter()
+                    .take(capacity)
+                    .map(|path| truncate(format!("[{at}]{path}"))),
+            );
             items.push(item.value);
         }
         Ok(ParsedValue(Parsed { value: Value::Array(items), duplicates }))
@@ -152,8 +162,13 @@ impl<'de> Visitor<'de> for ValueSeed {
         while let Some(name) = map.next_key::<String>()? {
             let ParsedValue(field) = map.next_value_seed(inner)?;
             let capacity = STRICT_ERRORS_MAX - duplicates.len();
-            duplicates
-                .extend(field.duplicates.into_iter().take(capacity).map(|path| truncate(format!(".{name}{path}"))));
+            duplicates.extend(
+                field
+                    .duplicates
+                    .into_iter()
+                    .take(capacity)
+                    .map(|path| truncate(format!(".{name}{path}"))),
+            );
             if members.contains_key(&name) && duplicates.len() < STRICT_ERRORS_MAX {
                 duplicates.push(truncate(format!(".{name}")));
             }

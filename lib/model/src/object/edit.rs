@@ -1,5 +1,5 @@
-//! Changes fields of an object's canonical JSON in one pass, without building a tree. The result has the same bytes as
-//! decoding, changing and encoding the object.
+//! Changes fields of an object's canonical JSON in one pass, without building a tree. The result
+//! has the same bytes as decoding, changing and encoding the object.
 use crate::object::raw::{take_name, take_value};
 
 /// A change of one field.
@@ -8,10 +8,11 @@ pub enum Edit<'a> {
     /// Sets the field to a string.
     Text(&'a str),
     Remove,
-    /// Changes fields of an object, which is created if the field holds none. An empty list changes nothing.
+    /// Changes fields of an object, which is created if the field holds none. An empty list changes
+    /// nothing.
     Within(&'a Edits<'a>),
-    /// Calls the function with the field's JSON, which is empty if the field is missing. The function appends the
-    /// canonical JSON of the new value.
+    /// Calls the function with the field's JSON, which is empty if the field is missing. The
+    /// function appends the canonical JSON of the new value.
     With(&'a dyn Fn(&[u8], &mut Vec<u8>)),
 }
 
@@ -33,24 +34,33 @@ pub fn apply(mut text: &[u8], edits: &Edits<'_>) -> Option<Vec<u8>> {
     Some(out)
 }
 
-/// Consumes the value at the start of `rest`, and appends the changed object. Its first `leading` fields are not sorted.
-fn edit_object(rest: &mut &[u8], edits: &Edits<'_>, leading: usize, out: &mut Vec<u8>) -> Option<()> {
+/// Consumes the value at the start of `rest`, and appends the changed object. Its first `leading`
+/// fields are not sorted.
+fn edit_object(
+    rest: &mut &[u8],
+    edits: &Edits<'_>,
+    leading: usize,
+    out: &mut Vec<u8>,
+) -> Option<()> {
     let Some(fields) = rest.strip_prefix(b"{") else {
         take_value(rest);
         return edit_object(&mut &b"{}"[..], edits, 0, out);
     };
     *rest = fields;
     out.push(b'{');
-    let mut left: Vec<_> = edits.iter().rev().filter(|(_, edit)| !matches!(edit, Edit::Within([]))).collect();
+    let mut left: Vec<_> =
+        edits.iter().rev().filter(|(_, edit)| !matches!(edit, Edit::Within([]))).collect();
     for position in 0.. {
         let next = take_name(rest);
-        let is_due = |name: &str| position >= leading && next.is_none_or(|next| precedes(name, next));
+        let is_due =
+            |name: &str| position >= leading && next.is_none_or(|next| precedes(name, next));
         while let Some((name, edit)) = left.pop_if(|(name, _)| is_due(name)) {
             edit_field(&mut &[][..], name.as_bytes(), *edit, 0, out)?;
         }
         let Some(name) = next else { break };
         if let Some(at) = left.iter().position(|(edited, _)| edited.as_bytes() == name) {
-            let inner = if position < leading && name == b"metadata" { LEADING_IN_METADATA } else { 0 };
+            let inner =
+                if position < leading && name == b"metadata" { LEADING_IN_METADATA } else { 0 };
             edit_field(rest, name, left.remove(at).1, inner, out)?;
         } else {
             push_name(name, out);
@@ -63,7 +73,13 @@ fn edit_object(rest: &mut &[u8], edits: &Edits<'_>, leading: usize, out: &mut Ve
 }
 
 /// Consumes the field's value, unless `rest` is empty, and appends the changed field.
-fn edit_field(rest: &mut &[u8], name: &[u8], edit: Edit<'_>, leading: usize, out: &mut Vec<u8>) -> Option<()> {
+fn edit_field(
+    rest: &mut &[u8],
+    name: &[u8],
+    edit: Edit<'_>,
+    leading: usize,
+    out: &mut Vec<u8>,
+) -> Option<()> {
     match edit {
         Edit::Remove => {
             take_value(rest);
@@ -99,5 +115,6 @@ fn precedes(name: &str, encoded: &[u8]) -> bool {
     if !encoded.contains(&b'\\') {
         return name.as_bytes() < encoded;
     }
-    serde_json::from_slice::<String>(&[b"\"", encoded, b"\""].concat()).is_ok_and(|decoded| *name < *decoded)
+    serde_json::from_slice::<String>(&[b"\"", encoded, b"\""].concat())
+        .is_ok_and(|decoded| *name < *decoded)
 }

@@ -1,6 +1,6 @@
-//! The facet: labels, owners and selectable fields of an object in typed form (Kubernetes: `GetAttrs`). Indexes,
-//! selectors and the scheduler read it without parsing JSON. It is computed once, before the write enters the log, and
-//! is stored in the record.
+//! The facet: labels, owners and selectable fields of an object in typed form (Kubernetes:
+//! `GetAttrs`). Indexes, selectors and the scheduler read it without parsing JSON. It is computed
+//! once, before the write enters the log, and is stored in the record.
 
 use crate::object::uid::Uid;
 use crate::revision::Millis;
@@ -11,7 +11,8 @@ use serde_json::Value;
 pub struct Facet {
     pub labels: Vec<(Box<str>, Box<str>)>,
     pub owners: Vec<Owner>,
-    /// Values that field selectors may name, as declared by the kind: `spec.nodeName`, `status.phase`.
+    /// Values that field selectors may name, as declared by the kind: `spec.nodeName`,
+    /// `status.phase`.
     pub fields: Vec<(Box<str>, Box<str>)>,
     /// Amounts by resource name, in thousandths: a pod's effective requests, a node's allocatable.
     pub amounts: Vec<(Box<str>, i64)>,
@@ -38,7 +39,12 @@ impl Facet {
     pub fn from_metadata(meta: &Value) -> Self {
         Self {
             labels: labels(&meta["labels"]),
-            owners: meta["ownerReferences"].as_array().into_iter().flatten().filter_map(owner).collect(),
+            owners: meta["ownerReferences"]
+                .as_array()
+                .into_iter()
+                .flatten()
+                .filter_map(owner)
+                .collect(),
             fields: Vec::new(),
             amounts: Vec::new(),
             deleting: meta["deletionTimestamp"].as_str().and_then(Millis::parse).map(|time| time.0),

@@ -2,7 +2,8 @@
 use std::fmt;
 use std::sync::Arc;
 
-/// The address of one object. Orders by resource, then namespace, then name, which is the order of every list.
+/// The address of one object. Orders by resource, then namespace, then name, which is the order of
+/// every list.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Key {
     /// Plural and group: `pods`, `deployments.apps`. Versions of one resource share it.

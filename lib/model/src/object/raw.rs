@@ -1,5 +1,6 @@
-//! Finds parts of canonical JSON without decoding it. Canonical JSON has no white space and sorted fields, so equal
-//! values have equal bytes. Other input gives `None` or meaningless slices, but never a panic.
+//! Finds parts of canonical JSON without decoding it. Canonical JSON has no white space and sorted
+//! fields, so equal values have equal bytes. Other input gives `None` or meaningless slices, but
+//! never a panic.
 
 /// Returns the JSON of the value at `path`. Field names are compared as they are encoded.
 #[must_use]
@@ -44,7 +45,8 @@ pub(super) fn take_name<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
 /// Consumes one value. Returns `None` at the end of an array.
 pub(super) fn take_value<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
     let (mut at, mut depth) = (0, 0_usize);
-    // These loops index the slice, because test builds do not inline `get` and would spend most of a bind there.
+    // These loops index the slice, because test builds do not inline `get` and would spend most of
+    // a bind there.
     while at < rest.len() {
         match rest[at] {
             b'"' => at = closing_quote(rest, at + 1),

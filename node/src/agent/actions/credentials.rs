@@ -1,4 +1,5 @@
-//! Finds the registry credentials for an image in a pod's `imagePullSecrets` (kubelet: `pkg/credentialprovider`). Pure.
+//! Finds the registry credentials for an image in a pod's `imagePullSecrets` (kubelet:
+//! `pkg/credentialprovider`). Pure.
 use crate::image::reference::Reference;
 use crate::pod::env::texts;
 use crate::pod::spec::Pod;
@@ -35,10 +36,20 @@ struct DockerAuth {
 }
 
 #[must_use]
-pub(crate) fn find(pod: &Pod, secrets: &BTreeMap<String, Arc<Value>>, image: &Reference) -> PullCredentials {
+pub(crate) fn find(
+    pod: &Pod,
+    secrets: &BTreeMap<String, Arc<Value>>,
+    image: &Reference,
+) -> PullCredentials {
     let mut found = PullCredentials::default();
     let mut matching: Vec<(String, Credentials)> = Vec::new();
-    for name in pod.spec.image_pull_secrets.iter().map(|secret| &secret.name).filter(|name| !name.is_empty()) {
+    for name in pod
+        .spec
+        .image_pull_secrets
+        .iter()
+        .map(|secret| &secret.name)
+        .filter(|name| !name.is_empty())
+    {
         match secrets.get(name).and_then(|secret| entries(secret)) {
             Some(entries) => matching.extend(entries.into_iter().filter_map(|(address, entry)| {
                 let address = normalize_address(&address);
@@ -57,7 +68,9 @@ fn entries(secret: &Value) -> Option<BTreeMap<String, DockerAuth>> {
     let data = texts(secret);
     match secret["type"].as_str()? {
         "kubernetes.io/dockerconfigjson" => {
-            serde_json::from_str::<DockerConfig>(data.get(".dockerconfigjson")?).ok().map(|config| config.auths)
+            serde_json::from_str::<DockerConfig>(data.get(".dockerconfigjson")?)
+                .ok()
+                .map(|config| config.auths)
         }
         "kubernetes.io/dockercfg" => serde_json::from_str(data.get(".dockercfg")?).ok(),
         _ => None,
@@ -67,7 +80,8 @@ fn entries(secret: &Value) -> Option<BTreeMap<String, DockerAuth>> {
 impl DockerAuth {
     fn credentials(self) -> Option<Credentials> {
         if self.auth.is_empty() {
-            return (!self.username.is_empty()).then_some(Credentials { user: self.username, password: self.password });
+            return (!self.username.is_empty())
+                .then_some(Credentials { user: self.username, password: self.password });
         }
         let pair = base64::engine::general_purpose::STANDARD.decode(self.auth.trim()).ok()?;
         let pair = String::from_utf8(pair).ok()?;
@@ -76,7 +90,8 @@ impl DockerAuth {
     }
 }
 
-/// Removes the scheme and API version from an address. Docker calls its own registry `https://index.docker.io/v1/`.
+/// Removes the scheme and API version from an address. Docker calls its own registry
+/// `https://index.docker.io/v1/`.
 fn normalize_address(address: &str) -> String {
     let address = address.trim_start_matches("https://").trim_start_matches("http://");
     let (host, path) = address.split_once('/').unwrap_or((address, ""));
@@ -99,7 +114,10 @@ fn matches_image(address: &str, image: &Reference) -> bool {
     let ((patterns, pattern_port), (parts, port)) = (split(host), split(&image.registry));
     port == pattern_port
         && patterns.len() == parts.len()
-        && patterns.iter().zip(&parts).all(|(pattern, part)| matches_glob(pattern.as_bytes(), part.as_bytes()))
+        && patterns
+            .iter()
+            .zip(&parts)
+            .all(|(pattern, part)| matches_glob(pattern.as_bytes(), part.as_bytes()))
         && image.path.starts_with(path)
 }
 
@@ -107,7 +125,9 @@ fn matches_image(address: &str, image: &Reference) -> bool {
 fn matches_glob(pattern: &[u8], text: &[u8]) -> bool {
     match (pattern, text) {
         ([], []) => true,
-        ([b'*', rest @ ..], _) => (0..=text.len()).any(|skipped| matches_glob(rest, &text[skipped..])),
+        ([b'*', rest @ ..], _) => {
+            (0..=text.len()).any(|skipped| matches_glob(rest, &text[skipped..]))
+        }
         ([b'?', rest @ ..], [_, after @ ..]) => matches_glob(rest, after),
         ([first, rest @ ..], [letter, after @ ..]) => first == letter && matches_glob(rest, after),
         _ => false,
@@ -134,7 +154,10 @@ mod tests {
             "broken.example.com": {"auth": "?"}}});
         let old = json!({"reg.corp:5000": {"username": "old", "password": "6"}});
         let secrets = BTreeMap::from([
-            ("new".to_owned(), secret("kubernetes.io/dockerconfigjson", ".dockerconfigjson", &auths)),
+            (
+                "new".to_owned(),
+                secret("kubernetes.io/dockerconfigjson", ".dockerconfigjson", &auths),
+            ),
             ("old".to_owned(), secret("kubernetes.io/dockercfg", ".dockercfg", &old)),
             ("odd".to_owned(), secret("Opaque", ".dockerconfigjson", &auths)),
         ]);
@@ -144,13 +167,21 @@ mod tests {
         let pod = Pod::read(&pod).expect("a pod");
         let find = |image: &str| find(&pod, &secrets, &Reference::parse(image).expect("a name"));
         let users = |image: &str| -> Vec<String> {
-            find(image).credentials.into_iter().map(|one| format!("{}:{}", one.user, one.password)).collect()
+            find(image)
+                .credentials
+                .into_iter()
+                .map(|one| format!("{}:{}", one.user, one.password))
+                .collect()
         };
         assert_eq!(users("busybox"), ["hub:1"]);
         assert_eq!(users("reg.corp:5000/team/app:1"), ["team:4", "all:2:3", "old:6"]);
         assert_eq!(users("reg.corp:5000/other"), ["all:2:3", "old:6"]);
         assert_eq!(users("a.example.com/x"), ["any:5"]);
-        assert_eq!(users("broken.example.com/x"), ["any:5"], "an entry that cannot be read is left out");
+        assert_eq!(
+            users("broken.example.com/x"),
+            ["any:5"],
+            "an entry that cannot be read is left out"
+        );
         for none in ["reg.corp/team/app", "example.com/x", "a.b.example.com/x", "quay.io/x"] {
             assert!(users(none).is_empty(), "{none}");
         }

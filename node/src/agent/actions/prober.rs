@@ -1,5 +1,5 @@
-//! Runs one probe or lifecycle hook over HTTP, gRPC, TCP or exec (kubelet: `prober`). `pod::probe` applies the
-//! thresholds.
+//! Runs one probe or lifecycle hook over HTTP, gRPC, TCP or exec (kubelet: `prober`). `pod::probe`
+//! applies the thresholds.
 mod grpc;
 mod https;
 
@@ -57,16 +57,27 @@ pub(crate) async fn run_handler(
             return Ok(());
         }
         let output = if done.stdout.is_empty() { &done.stderr } else { &done.stdout };
-        return Err(format!("command exited with {}: {}", done.code, String::from_utf8_lossy(output).trim()));
+        return Err(format!(
+            "command exited with {}: {}",
+            done.code,
+            String::from_utf8_lossy(output).trim()
+        ));
     }
     if let Some(get) = &handler.http_get {
-        let port = get.port.resolve(container).ok_or("the probe's port is not one of the container's")?;
+        let port =
+            get.port.resolve(container).ok_or("the probe's port is not one of the container's")?;
         return http_get(get, if get.host.is_empty() { ip } else { &get.host }, port).await;
     }
     if let Some(socket) = &handler.tcp_socket {
-        let port = socket.port.resolve(container).ok_or("the probe's port is not one of the container's")?;
+        let port = socket
+            .port
+            .resolve(container)
+            .ok_or("the probe's port is not one of the container's")?;
         let host = if socket.host.is_empty() { ip } else { &socket.host };
-        return runtime.probe_tcp(host, port).await.map_err(|error| format!("dial tcp {host}:{port}: {error}"));
+        return runtime
+            .probe_tcp(host, port)
+            .await
+            .map_err(|error| format!("dial tcp {host}:{port}: {error}"));
     }
     if let Some(sleep) = &handler.sleep {
         rt::sleep(Duration::from_secs(sleep.seconds)).await;
@@ -81,9 +92,11 @@ async fn http_get(get: &HttpGet, host: &str, port: u16) -> Result<(), String> {
     let url = format!("{scheme}://{shown}:{port}{path}");
     let failed = |error: &dyn std::fmt::Display| format!("Get \"{url}\": {error}");
     let stream = TcpStream::connect((host, port)).await.map_err(|error| failed(&error))?;
-    let request = build_request(get, path, &format!("{shown}:{port}")).map_err(|error| failed(&error))?;
+    let request =
+        build_request(get, path, &format!("{shown}:{port}")).map_err(|error| failed(&error))?;
     let code = if scheme == "https" {
-        exchange(https::handshake(host, stream).await.map_err(|error| failed(&error))?, request).await
+        exchange(https::handshake(host, stream).await.map_err(|error| failed(&error))?, request)
+            .await
     } else {
         exchange(stream, request).await
     };
@@ -93,8 +106,13 @@ async fn http_get(get: &HttpGet, host: &str, port: u16) -> Result<(), String> {
     }
 }
 
-fn build_request(get: &HttpGet, path: String, authority: &str) -> Result<ProbeRequest, hyper::http::Error> {
-    let mut request = hyper::Request::get(path).header("user-agent", "kube-probe/1.35").header("accept", "*/*");
+fn build_request(
+    get: &HttpGet,
+    path: String,
+    authority: &str,
+) -> Result<ProbeRequest, hyper::http::Error> {
+    let mut request =
+        hyper::Request::get(path).header("user-agent", "kube-probe/1.35").header("accept", "*/*");
     if !get.http_headers.iter().any(|header| header.name.eq_ignore_ascii_case("host")) {
         request = request.header("host", authority);
     }
@@ -111,12 +129,14 @@ async fn exchange<S>(stream: S, request: ProbeRequest) -> Result<u16, hyper::Err
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    let (mut send, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
+    let (mut send, connection) =
+        hyper::client::conn::http1::handshake(TokioIo::new(stream)).await?;
     // The request sees any error of the connection.
     drop(rt::spawn("probe", connection));
     let response = send.send_request(request).await?;
     let code = response.status().as_u16();
-    // Read the start of the body, so that the server is not interrupted while it writes a short response.
+    // Read the start of the body, so that the server is not interrupted while it writes a short
+    // response.
     let _ = Limited::new(response.into_body(), PROBE_BODY_MAX).collect().await;
     Ok(code)
 }

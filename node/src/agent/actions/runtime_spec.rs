@@ -1,4 +1,5 @@
-//! Converts a pod and its containers into the runtime's sandbox and container specs (kubelet: `kuberuntime`). Pure.
+//! Converts a pod and its containers into the runtime's sandbox and container specs (kubelet:
+//! `kuberuntime`). Pure.
 use crate::agent::resolver::{self, PodDefaults};
 use crate::pod::resources::{Qos, memory_bytes, pod_limits, qos, quota, shares};
 use crate::pod::spec::{Container, Pod, SecurityProfile};
@@ -19,7 +20,12 @@ pub(crate) fn log_dir(logs: &Path, pod: &Pod) -> PathBuf {
 ///
 /// # Errors
 /// If the pod's host name is too long for the kernel.
-pub(crate) fn sandbox(pod: &Pod, attempt: u32, logs: &Path, defaults: &PodDefaults) -> Result<SandboxSpec, String> {
+pub(crate) fn sandbox(
+    pod: &Pod,
+    attempt: u32,
+    logs: &Path,
+    defaults: &PodDefaults,
+) -> Result<SandboxSpec, String> {
     let (meta, spec) = (&pod.metadata, &pod.spec);
     let (hostname, names) = host_names(pod, &defaults.domain)?;
     let sidecars = spec.init_containers.iter().filter(|container| container.is_sidecar());
@@ -32,12 +38,20 @@ pub(crate) fn sandbox(pod: &Pod, attempt: u32, logs: &Path, defaults: &PodDefaul
         address: None,
         hostname: if spec.host_network { String::new() } else { hostname },
         names,
-        host_aliases: spec.host_aliases.iter().map(|alias| (alias.ip.clone(), alias.hostnames.clone())).collect(),
+        host_aliases: spec
+            .host_aliases
+            .iter()
+            .map(|alias| (alias.ip.clone(), alias.hostnames.clone()))
+            .collect(),
         host_network: spec.host_network,
         host_pid: spec.host_pid,
         host_ipc: spec.host_ipc,
         share_processes: spec.share_process_namespace,
-        privileged: spec.init_containers.iter().chain(&spec.containers).any(|one| one.security_context.privileged),
+        privileged: spec
+            .init_containers
+            .iter()
+            .chain(&spec.containers)
+            .any(|one| one.security_context.privileged),
         log_dir: log_dir(logs, pod),
         dns: resolver::pod_dns(pod, defaults).0,
         cgroup: format!("pod{}", meta.uid),
@@ -55,26 +69,34 @@ pub(crate) fn sandbox(pod: &Pod, attempt: u32, logs: &Path, defaults: &PodDefaul
                 })
                 .collect()
         },
-        sysctls: spec.security_context.sysctls.iter().map(|one| (one.name.clone(), one.value.clone())).collect(),
+        sysctls: spec
+            .security_context
+            .sysctls
+            .iter()
+            .map(|one| (one.name.clone(), one.value.clone()))
+            .collect(),
         labels: meta.labels.clone(),
         annotations: meta.annotations.clone(),
     })
 }
 
-/// The pod's host name, and its names in `/etc/hosts` (kubelet: `GeneratePodHostNameAndDomain`, `GetNodenameForKernel`).
+/// The pod's host name, and its names in `/etc/hosts` (kubelet: `GeneratePodHostNameAndDomain`,
+/// `GetNodenameForKernel`).
 fn host_names(pod: &Pod, domain: &str) -> Result<(String, Vec<String>), String> {
     let (meta, spec) = (&pod.metadata, &pod.spec);
     let named = if spec.hostname.is_empty() { &meta.name } else { &spec.hostname };
-    let short: String = spec.hostname_override.as_ref().unwrap_or(named).chars().take(HOSTNAME_MAX).collect();
+    let short: String =
+        spec.hostname_override.as_ref().unwrap_or(named).chars().take(HOSTNAME_MAX).collect();
     let short = short.trim_end_matches(['-', '.']).to_owned();
     if spec.subdomain.is_empty() || spec.hostname_override.is_some() {
         return Ok((short.clone(), vec![short]));
     }
     let full = format!("{short}.{}.{}.svc.{domain}", spec.subdomain, meta.namespace);
     match spec.set_hostname_as_fqdn {
-        true if full.len() > HOSTNAME_MAX + 1 => {
-            Err(format!("setHostnameAsFQDN: {full} has {} characters; a host name has at most 64", full.len()))
-        }
+        true if full.len() > HOSTNAME_MAX + 1 => Err(format!(
+            "setHostnameAsFQDN: {full} has {} characters; a host name has at most 64",
+            full.len()
+        )),
         true => Ok((full.clone(), vec![full, short])),
         false => Ok((short.clone(), vec![full, short])),
     }
@@ -90,10 +112,15 @@ pub(crate) struct StartOptions<'a> {
 }
 
 #[must_use]
-pub(crate) fn container(pod: &Pod, container: &Container, start: StartOptions<'_>) -> ContainerSpec {
+pub(crate) fn container(
+    pod: &Pod,
+    container: &Container,
+    start: StartOptions<'_>,
+) -> ContainerSpec {
     let (own, all) = (&container.security_context, &pod.spec.security_context);
     let known: BTreeMap<String, String> = start.env.iter().cloned().collect();
-    let expanded = |words: &[String]| words.iter().map(|word| crate::pod::env::expand(word, &known)).collect();
+    let expanded =
+        |words: &[String]| words.iter().map(|word| crate::pod::env::expand(word, &known)).collect();
     let mut groups = all.supplemental_groups.clone();
     groups.extend(all.fs_group);
     ContainerSpec {
@@ -120,13 +147,17 @@ pub(crate) fn container(pod: &Pod, container: &Container, start: StartOptions<'_
         seccomp: own.seccomp_profile.as_ref().or(all.seccomp_profile.as_ref()).map(profile),
         cpu_shares: shares(&container.resources),
         cpu_quota: quota(&container.resources),
-        memory_bytes: memory_bytes(&container.resources.limits).and_then(|bytes| i64::try_from(bytes).ok()),
+        memory_bytes: memory_bytes(&container.resources.limits)
+            .and_then(|bytes| i64::try_from(bytes).ok()),
         oom_score: oom_score(pod, container, start.defaults.memory_bytes),
         tty: container.tty,
         stdin: container.stdin,
         stdin_once: container.stdin_once,
         stop_signal: container.lifecycle.stop_signal.clone(),
-        termination_path: container.termination_message_path.clone().unwrap_or_else(|| "/dev/termination-log".into()),
+        termination_path: container
+            .termination_message_path
+            .clone()
+            .unwrap_or_else(|| "/dev/termination-log".into()),
         termination_log: container.termination_message_policy == "FallbackToLogsOnError",
         log_path: PathBuf::from(&container.name).join(format!("{}.log", start.attempt)),
         env: start.env,
@@ -164,13 +195,16 @@ mod tests {
         if spec["containers"].is_null() {
             spec["containers"] = json!([{"name": "c"}]);
         }
-        Pod::read(&json!({"metadata": {"name": "p", "namespace": "d", "uid": "u"}, "spec": spec})).expect("a pod")
+        Pod::read(&json!({"metadata": {"name": "p", "namespace": "d", "uid": "u"}, "spec": spec}))
+            .expect("a pod")
     }
 
     #[test]
     fn host_names_follow_the_pod() {
         let names = |spec| host_names(&pod(spec), "cluster.local");
-        let made = |name: &str, names: &[&str]| Ok((name.to_owned(), names.iter().map(|&name| name.into()).collect()));
+        let made = |name: &str, names: &[&str]| {
+            Ok((name.to_owned(), names.iter().map(|&name| name.into()).collect()))
+        };
         let full = "h.s.d.svc.cluster.local";
         assert_eq!(names(json!({})), made("p", &["p"]));
         assert_eq!(names(json!({"hostname": "h"})), made("h", &["h"]));
@@ -180,24 +214,50 @@ mod tests {
         spec["subdomain"] = "s".repeat(50).into();
         assert!(names(spec.clone()).expect_err("too long").contains("at most 64"));
         spec["hostnameOverride"] = format!("{}.x", "o".repeat(62)).into();
-        assert_eq!(names(spec), made(&"o".repeat(62), &[&"o".repeat(62)]), "cut off, and no domain");
+        assert_eq!(
+            names(spec),
+            made(&"o".repeat(62), &[&"o".repeat(62)]),
+            "cut off, and no domain"
+        );
     }
 
     #[test]
     fn host_ports_of_sidecars_are_open_too() {
-        let port = |number: u16| json!([{"containerPort": 80, "hostPort": number, "hostIP": "127.0.0.1", "protocol": "SCTP"}, {"containerPort": 81}]);
-        let pod = pod(json!({"containers": [{"name": "c", "ports": port(1)}], "initContainers": [
-            {"name": "sidecar", "restartPolicy": "Always", "ports": port(2)}, {"name": "init", "ports": port(3)}]}));
+        let port = |number: u16| {
+            json!([
+                {
+                    "containerPort": 80, "hostPort": number, "hostIP": "127.0.0.1",
+                    "protocol": "SCTP",
+                },
+                {"containerPort": 81},
+            ])
+        };
+        let pod = pod(json!({
+            "containers": [{"name": "c", "ports": port(1)}],
+            "initContainers": [
+                {"name": "sidecar", "restartPolicy": "Always", "ports": port(2)},
+                {"name": "init", "ports": port(3)},
+            ],
+        }));
         let made = sandbox(&pod, 0, Path::new("/"), &PodDefaults::default()).expect("a sandbox");
-        let port = |host| HostPort { host, container: 80, protocol: "sctp".into(), address: "127.0.0.1".into() };
+        let port = |host| HostPort {
+            host,
+            container: 80,
+            protocol: "sctp".into(),
+            address: "127.0.0.1".into(),
+        };
         assert_eq!(made.ports, [port(2), port(1)]);
     }
 
     #[test]
     fn commands_are_expanded_and_memory_is_scored() {
-        let pod = pod(
-            json!({"containers": [{"name": "c", "args": ["$(A)-$(B)"], "resources": {"requests": {"memory": "1Gi"}}}]}),
-        );
+        let pod = pod(json!({
+            "containers": [{
+                "name": "c",
+                "args": ["$(A)-$(B)"],
+                "resources": {"requests": {"memory": "1Gi"}},
+            }]
+        }));
         let defaults = PodDefaults { memory_bytes: 4 << 30, ..PodDefaults::default() };
         let start = StartOptions {
             attempt: 3,
@@ -207,6 +267,9 @@ mod tests {
             defaults: &defaults,
         };
         let made = container(&pod, &pod.spec.containers[0], start);
-        assert_eq!((made.args[0].as_str(), made.oom_score, made.log_path.to_str()), ("1-$(B)", 750, Some("c/3.log")));
+        assert_eq!(
+            (made.args[0].as_str(), made.oom_score, made.log_path.to_str()),
+            ("1-$(B)", 750, Some("c/3.log"))
+        );
     }
 }

@@ -1,5 +1,6 @@
-//! Connects to the first member that answers. Attempts start one after another and run concurrently (RFC 8305), so a
-//! dead member causes little delay: a node must reconnect before its grace period ends.
+//! Connects to the first member that answers. Attempts start one after another and run concurrently
+//! (RFC 8305), so a dead member causes little delay: a node must reconnect before its grace period
+//! ends.
 use crate::limits::CONNECT_STAGGER;
 use link::error::LinkError;
 use link::session::{BoxFuture, Session};
@@ -8,8 +9,8 @@ use std::task::Poll;
 
 type ConnectAttempt<'a> = (usize, BoxFuture<'a, Result<Session, LinkError>>);
 
-/// Returns the index of the first member that answers, and the session. Starts with `addresses[first]`.
-/// If all attempts fail, returns the last index and the first error.
+/// Returns the index of the first member that answers, and the session. Starts with
+/// `addresses[first]`. If all attempts fail, returns the last index and the first error.
 pub(crate) async fn dial(
     sessions: &dyn Sessions,
     addresses: &[String],
@@ -33,7 +34,10 @@ pub(crate) async fn dial(
         match ended {
             Some((index, Ok(session))) => return (index, Ok(session)),
             Some((index, Err(error))) => {
-                tracing::info!(member = addresses[index], %error, "member is unreachable; trying the other members");
+                tracing::info!(
+                    member = addresses[index], %error,
+                    "member is unreachable; trying the other members"
+                );
                 failure.get_or_insert(error);
             }
             None => {}
@@ -42,7 +46,9 @@ pub(crate) async fn dial(
 }
 
 /// Waits for the first attempt to finish, and removes it from `attempts`.
-async fn first_finished(attempts: &mut Vec<ConnectAttempt<'_>>) -> (usize, Result<Session, LinkError>) {
+async fn first_finished(
+    attempts: &mut Vec<ConnectAttempt<'_>>,
+) -> (usize, Result<Session, LinkError>) {
     std::future::poll_fn(|context| {
         let mut ended = None;
         for (at, (_, attempt)) in attempts.iter_mut().enumerate() {

@@ -1,4 +1,5 @@
-//! Stores the node's name, certificate, key and member addresses. Files are replaced atomically and have mode 0600.
+//! Stores the node's name, certificate, key and member addresses. Files are replaced atomically and
+//! have mode 0600.
 use link::authority::{Identity, Key};
 use serde::{Deserialize, Serialize};
 use std::io::Write as _;
@@ -46,8 +47,12 @@ impl NodeIdentity {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(format!("{}: {error}", path.display())),
         };
-        let damaged =
-            |error| format!("{} is damaged ({error}); remove it and join again with a new token", path.display());
+        let damaged = |error| {
+            format!(
+                "{} is damaged ({error}); remove it and join again with a new token",
+                path.display()
+            )
+        };
         serde_json::from_slice(&text).map(Some).map_err(damaged)
     }
 
@@ -56,7 +61,8 @@ impl NodeIdentity {
     pub(crate) fn write(&self, dir: &Path) -> Result<(), String> {
         let text = serde_json::to_vec_pretty(self).map_err(|error| error.to_string())?;
         write(dir, FILE, &text)?;
-        // The joining key is now in `agent.json`, or belongs to a certificate that has been renewed.
+        // The joining key is now in `agent.json`, or belongs to a certificate that has been
+        // renewed.
         match std::fs::remove_file(dir.join(JOINING)) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
                 Err(format!("{}: {error}", dir.join(JOINING).display()))
@@ -66,14 +72,17 @@ impl NodeIdentity {
     }
 }
 
-/// Loads or creates the key for joining. Retries must use the same key, because a token admits only one.
+/// Loads or creates the key for joining. Retries must use the same key, because a token admits only
+/// one.
 ///
 /// # Errors
 /// If the key cannot be read or stored.
 pub(crate) fn joining_key(dir: &Path) -> Result<Key, String> {
     let path = dir.join(JOINING);
     match std::fs::read_to_string(&path) {
-        Ok(pem) => Key::of_pem(&pem).map_err(|error| format!("{}: {error}; delete it", path.display())),
+        Ok(pem) => {
+            Key::of_pem(&pem).map_err(|error| format!("{}: {error}; delete it", path.display()))
+        }
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
             let key = Key::generate().map_err(|error| error.to_string())?;
             write(dir, JOINING, key.private_pem.as_bytes())?;
@@ -84,10 +93,15 @@ pub(crate) fn joining_key(dir: &Path) -> Result<Key, String> {
 }
 
 fn write(dir: &Path, name: &str, text: &[u8]) -> Result<(), String> {
-    let (temporary, path): (PathBuf, PathBuf) = (dir.join(format!("{name}.coming")), dir.join(name));
+    let (temporary, path): (PathBuf, PathBuf) =
+        (dir.join(format!("{name}.coming")), dir.join(name));
     let write = || {
-        let mut file =
-            std::fs::OpenOptions::new().create(true).truncate(true).write(true).mode(0o600).open(&temporary)?;
+        let mut file = std::fs::OpenOptions::new()
+            .create(true)
+            .truncate(true)
+            .write(true)
+            .mode(0o600)
+            .open(&temporary)?;
         file.write_all(text)?;
         file.sync_all()?;
         std::fs::rename(&temporary, &path)

@@ -1,5 +1,6 @@
-//! Obtains the node's certificate with a join token and renews it over the session. If the Node object was deleted, the
-//! agent joins again once, provided that it was started with an unused token.
+//! Obtains the node's certificate with a join token and renews it over the session. If the Node
+//! object was deleted, the agent joins again once, provided that it was started with an unused
+//! token.
 use super::identity::{NodeIdentity, joining_key};
 use crate::limits::{CERTIFICATE_ASK_EVERY, CERTIFICATE_ASK_FIRST};
 use link::authority::Key;
@@ -28,7 +29,8 @@ pub(crate) async fn join_cluster(
     runtime: &str,
 ) -> Result<NodeIdentity, String> {
     let key = joining_key(dir)?;
-    let joined = join(members, token, Role::Node, node, &key).await.map_err(|error| error.to_string())?;
+    let joined =
+        join(members, token, Role::Node, node, &key).await.map_err(|error| error.to_string())?;
     let mut all = members.to_vec();
     all.extend(joined.members.into_iter().filter(|member| !members.contains(member)));
     let identity = NodeIdentity {
@@ -59,8 +61,17 @@ struct RenewalState {
 }
 
 impl Renewal {
-    pub(crate) fn new(dir: &Path, endpoint: Endpoint, identity: NodeIdentity, token: Option<String>) -> Self {
-        Self { dir: dir.to_owned(), endpoint, state: Mutex::new(RenewalState { identity, token, deleted: false }) }
+    pub(crate) fn new(
+        dir: &Path,
+        endpoint: Endpoint,
+        identity: NodeIdentity,
+        token: Option<String>,
+    ) -> Self {
+        Self {
+            dir: dir.to_owned(),
+            endpoint,
+            state: Mutex::new(RenewalState { identity, token, deleted: false }),
+        }
     }
 
     /// Checks the certificate periodically until the session ends.
@@ -77,7 +88,8 @@ impl Renewal {
         }
     }
 
-    /// Checks the certificate and renews it if it is due. Returns the milliseconds until the next check.
+    /// Checks the certificate and renews it if it is due. Returns the milliseconds until the next
+    /// check.
     async fn check(&self, session: &Session) -> Result<u64, String> {
         let mut state = self.state.lock().await;
         let due = node_is_due(&state.identity.certificate, Millis(rt::wall()));
@@ -86,8 +98,11 @@ impl Renewal {
             RenewalResponse::NotRegistered => return Ok(CERTIFICATE_ASK_FIRST),
             RenewalResponse::Current => {}
             RenewalResponse::Renewed { certificate } => {
-                let Some(key) = key else { return Err("the member sent a certificate that was not requested".into()) };
-                let identity = NodeIdentity { certificate, key: key.private_pem, ..state.identity.clone() };
+                let Some(key) = key else {
+                    return Err("the member sent a certificate that was not requested".into());
+                };
+                let identity =
+                    NodeIdentity { certificate, key: key.private_pem, ..state.identity.clone() };
                 self.endpoint.renew(&identity.identity()).map_err(|error| error.to_string())?;
                 identity.write(&self.dir)?;
                 state.identity = identity;
@@ -106,29 +121,46 @@ impl Renewal {
     async fn rejoin(&self, state: &mut RenewalState, session: &Session) {
         let node = state.identity.node.clone();
         if let Some(token) = state.token.take().and_then(|token| Token::parse(&token).ok()) {
-            let joined = join_cluster(&self.dir, &node, &state.identity.members, &token, &state.identity.runtime).await;
+            let joined = join_cluster(
+                &self.dir,
+                &node,
+                &state.identity.members,
+                &token,
+                &state.identity.runtime,
+            )
+            .await;
             match joined.and_then(|identity| {
-                self.endpoint.renew(&identity.identity()).map_err(|error| error.to_string()).map(|()| identity)
+                self.endpoint
+                    .renew(&identity.identity())
+                    .map_err(|error| error.to_string())
+                    .map(|()| identity)
             }) {
                 Ok(identity) => {
                     state.identity = identity;
                     tracing::info!(node, "the node has joined again with its token");
                     return session.close("the node has joined again");
                 }
-                Err(error) => tracing::warn!(node, error, "joining again with the node's token failed"),
+                Err(error) => {
+                    tracing::warn!(node, error, "joining again with the node's token failed")
+                }
             }
         }
         if !std::mem::replace(&mut state.deleted, true) {
             tracing::warn!(
                 node,
-                "the Node object was deleted: start the agent with a new token to bring the node back"
+                "the Node object was deleted: start the agent with a new token to bring the node \
+                 back"
             );
         }
     }
 }
 
-async fn request_certificate(session: &Session, key: Option<&Key>) -> Result<RenewalResponse, LinkError> {
-    let garbage = |error: serde_json::Error| LinkError::Frame(FrameError::Malformed(error.to_string()));
+async fn request_certificate(
+    session: &Session,
+    key: Option<&Key>,
+) -> Result<RenewalResponse, LinkError> {
+    let garbage =
+        |error: serde_json::Error| LinkError::Frame(FrameError::Malformed(error.to_string()));
     let request = RenewalRequest { public_key: key.map(|key| key.public_pem.clone()) };
     let answer = session.call(&serde_json::to_vec(&request).map_err(garbage)?).await?;
     serde_json::from_slice(&answer).map_err(garbage)

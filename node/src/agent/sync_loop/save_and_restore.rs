@@ -1,7 +1,8 @@
-//! Saves the loop's objects in the state file, and restores them if no leader answers when the agent starts.
+//! Saves the loop's objects in the state file, and restores them if no leader answers when the
+//! agent starts.
 //!
-//! Restored objects may be outdated. They start only pods that already have a sandbox here, and the agent removes no
-//! orphan and reports no status until a leader has sent all objects again.
+//! Restored objects may be outdated. They start only pods that already have a sandbox here, and the
+//! agent removes no orphan and reports no status until a leader has sent all objects again.
 use super::{LoopEvent, PODS, SyncLoop};
 use crate::agent::events::Event;
 use crate::agent::network_sync::NetworkPart;
@@ -31,11 +32,13 @@ impl SyncLoop {
             OfflineEvent::Read(..) if self.connected => self.wait_for_leader(0),
             OfflineEvent::Read(Ok(Some(saved)), sandboxes) => self.restore(saved, &sandboxes),
             OfflineEvent::Read(Ok(None), _) => {
-                tracing::info!("no leader answers and there is no state file; pods start when a leader answers");
+                tracing::info!(
+                    "no leader answers and there is no state file; pods start when a leader answers"
+                );
             }
             OfflineEvent::Read(Err(error), _) => {
-                let effect =
-                    "pods start only when a leader answers, and the file is then replaced; check the node's disk";
+                let effect = "pods start only when a leader answers, and the file is then \
+                    replaced; check the node's disk";
                 self.warn("StateFileUnreadable", &error, effect);
             }
             OfflineEvent::PauseEnded => self.offline.saves.end_pause(),
@@ -43,15 +46,23 @@ impl SyncLoop {
         }
     }
 
-    /// Counts single seconds, so that neither a jump of the clock nor a pause of the process shortens the wait.
+    /// Counts single seconds, so that neither a jump of the clock nor a pause of the process
+    /// shortens the wait.
     pub(super) fn wait_for_leader(&self, seconds: u32) {
-        let limit = if self.offline.member_answered { ELECTION_WAIT_SECONDS } else { LEADER_WAIT_SECONDS };
+        let limit =
+            if self.offline.member_answered { ELECTION_WAIT_SECONDS } else { LEADER_WAIT_SECONDS };
         if self.connected || seconds < limit {
-            return self.send_after(Duration::from_secs(1), OfflineEvent::Waited(seconds.saturating_add(1)));
+            return self.send_after(
+                Duration::from_secs(1),
+                OfflineEvent::Waited(seconds.saturating_add(1)),
+            );
         }
         let (file, runtime) = (self.offline.file.clone(), self.interfaces.runtime.clone());
         self.spawn("state file read", async move {
-            let saved = file.read().await.and_then(|content| content.as_deref().map(SavedState::decode).transpose());
+            let saved = file
+                .read()
+                .await
+                .and_then(|content| content.as_deref().map(SavedState::decode).transpose());
             LoopEvent::Offline(OfflineEvent::Read(saved, pods_with_sandboxes(&*runtime).await))
         });
     }
@@ -83,14 +94,22 @@ impl SyncLoop {
             state.tokens.restore(pod.tokens);
         }
         self.network.schedule(&NetworkPart::ALL, rt::wall());
-        tracing::warn!(pods = self.pods.len(), "no leader answers; using the objects of the state file until one does");
+        tracing::warn!(
+            pods = self.pods.len(),
+            "no leader answers; using the objects of the state file until one does"
+        );
     }
 
     /// Starts the next save or the pause before it, and sends a waiting Event.
     pub(super) fn sync_state_file(&mut self, now: u64) {
-        if self.offline.saving_since.take_if(|since| rt::now().since(*since) > SAVE_SLOW).is_some() {
+        if self.offline.saving_since.take_if(|since| rt::now().since(*since) > SAVE_SLOW).is_some()
+        {
             let error = format!("writing the state file takes more than {} s", SAVE_SLOW.as_secs());
-            self.warn("StateFileNotSaved", &error, "the node cannot report the end of a pod; check its disk");
+            self.warn(
+                "StateFileNotSaved",
+                &error,
+                "the node cannot report the end of a pod; check its disk",
+            );
         }
         if let Some(event) = self.offline.warning.take_if(|_| self.connected) {
             let object = self.recorder.node_event(&self.interfaces.node, &event, now);
@@ -104,30 +123,37 @@ impl SyncLoop {
         }
         let enabled = self.cache.choice(Part::StateFile) == Choice::Builtin;
         let saved = enabled.then(|| self.state_to_save(now));
-        self.offline.saves.begin(saved.iter().flat_map(|saved| saved.pods.keys().cloned()).collect());
+        self.offline
+            .saves
+            .begin(saved.iter().flat_map(|saved| saved.pods.keys().cloned()).collect());
         if std::mem::replace(&mut self.offline.switched_off, !enabled) && !enabled {
             return self.finish_save(&SaveResult::Saved { bytes: 0 });
         }
         self.offline.saving_since = Some(rt::now());
         let file = self.offline.file.clone();
-        self.spawn(
-            "state file save",
-            async move { LoopEvent::Offline(OfflineEvent::Saved(save(&*file, saved).await)) },
-        );
+        self.spawn("state file save", async move {
+            LoopEvent::Offline(OfflineEvent::Saved(save(&*file, saved).await))
+        });
     }
 
-    /// Leaves out the pods that have ended or are terminating, and the Secrets that no other pod needs.
+    /// Leaves out the pods that have ended or are terminating, and the Secrets that no other pod
+    /// needs.
     fn state_to_save(&self, now: u64) -> SavedState {
-        let mut saved = SavedState { domain: self.defaults.domain.clone(), ..SavedState::default() };
+        let mut saved =
+            SavedState { domain: self.defaults.domain.clone(), ..SavedState::default() };
         let mut needed = BTreeSet::new();
         for (uid, state) in self.pods.iter().filter(|(_, state)| state.should_run(now)) {
             let key = ObjectKey::new(PODS, &state.namespace, &state.name);
             let secrets = self.cache.get(&key).into_iter().flat_map(references::secrets);
             needed.extend(secrets.map(|name| ObjectKey::new(SECRETS, &state.namespace, name)));
             needed.insert(key);
-            saved.pods.insert(uid.clone(), SavedPod { address: state.address, tokens: state.tokens.saved() });
+            saved.pods.insert(
+                uid.clone(),
+                SavedPod { address: state.address, tokens: state.tokens.saved() },
+            );
         }
-        let is_needed = |key: &ObjectKey| !matches!(&*key.resource, PODS | SECRETS) || needed.contains(key);
+        let is_needed =
+            |key: &ObjectKey| !matches!(&*key.resource, PODS | SECRETS) || needed.contains(key);
         let objects = self.cache.texts().filter(|(key, _)| is_needed(key));
         saved.objects = objects.map(|(key, json)| (key.resource.clone(), json.clone())).collect();
         saved
@@ -138,7 +164,8 @@ impl SyncLoop {
         match result {
             SaveResult::Saved { .. } => {}
             SaveResult::Removed(error) => {
-                let effect = "after a reboot, pods would wait for a leader; free space on the node's disk";
+                let effect =
+                    "after a reboot, pods would wait for a leader; free space on the node's disk";
                 self.warn("StateFileNotSaved", error, effect);
             }
             SaveResult::Outdated(error) => {

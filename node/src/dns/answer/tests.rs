@@ -5,10 +5,19 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 
 fn zone(endpoints: usize) -> Zone {
-    let service = |name: &str, spec: Value| json!({"metadata": {"name": name, "namespace": "d"}, "spec": spec});
-    let addresses = (0..endpoints).map(|n| json!({"addresses": [format!("10.1.{}.{}", n / 200, n % 200 + 1)]}));
-    let slice = json!({"metadata": {"namespace": "d", "labels": {"kubernetes.io/service-name": "many"}},
-        "ports": [{"name": "web", "port": 80}], "endpoints": addresses.collect::<Vec<_>>()});
+    let service = |name: &str, spec: Value| {
+        json!({
+            "metadata": {"name": name, "namespace": "d"},
+            "spec": spec,
+        })
+    };
+    let addresses =
+        (0..endpoints).map(|n| json!({"addresses": [format!("10.1.{}.{}", n / 200, n % 200 + 1)]}));
+    let slice = json!({
+        "metadata": {"namespace": "d", "labels": {"kubernetes.io/service-name": "many"}},
+        "ports": [{"name": "web", "port": 80}],
+        "endpoints": addresses.collect::<Vec<_>>(),
+    });
     let alias = |to: &str| json!({"type": "ExternalName", "externalName": to});
     let services = vec![
         service("web", json!({"clusterIP": "10.96.0.7", "ports": [{"name": "http", "port": 80}]})),
@@ -17,15 +26,26 @@ fn zone(endpoints: usize) -> Zone {
         service("near", alias("web.d.svc.cluster.local")),
         service("self", alias("self.d.svc.cluster.local")),
     ];
-    Zone::new(&DnsInputs { domain: "cluster.local".into(), services, slices: vec![slice], ..DnsInputs::default() })
+    Zone::new(&DnsInputs {
+        domain: "cluster.local".into(),
+        services,
+        slices: vec![slice],
+        ..DnsInputs::default()
+    })
 }
 
 fn question(name: &str, kind: u16, size: Option<u16>) -> Vec<u8> {
     let mut packet = Packet::new_query(7);
     packet.set_flags(PacketFlag::RECURSION_DESIRED);
     let kind = QTYPE::TYPE(TYPE::from(kind));
-    packet.questions.push(Question::new(Name::new(name).expect("a name"), kind, QCLASS::CLASS(CLASS::IN), false));
-    *packet.opt_mut() = size.map(|size| OPT { opt_codes: Vec::new(), udp_packet_size: size, version: 0 });
+    packet.questions.push(Question::new(
+        Name::new(name).expect("a name"),
+        kind,
+        QCLASS::CLASS(CLASS::IN),
+        false,
+    ));
+    *packet.opt_mut() =
+        size.map(|size| OPT { opt_codes: Vec::new(), udp_packet_size: size, version: 0 });
     packet.build_bytes_vec().expect("bytes")
 }
 
@@ -65,7 +85,11 @@ fn names_types_and_what_is_missing() {
     }
     let bytes = ask(&zone, "WEB.d.svc.cluster.local", 1);
     let reply = Packet::parse(&bytes).expect("an answer");
-    assert_eq!(reply.answers[0].name.to_string(), "WEB.d.svc.cluster.local", "the case is the client's");
+    assert_eq!(
+        reply.answers[0].name.to_string(),
+        "WEB.d.svc.cluster.local",
+        "the case is the client's"
+    );
     let bytes = ask(&zone, "_web._tcp.many.d.svc.cluster.local", 33);
     assert_eq!(
         Packet::parse(&bytes).expect("an answer").additional_records.len(),
@@ -81,7 +105,9 @@ fn long_answers_are_cut_to_what_the_client_takes() {
     for (size, tcp, size_max, whole) in
         [(None, false, 512, false), (Some(4_096), false, 1_232, false), (None, true, 65_535, true)]
     {
-        let QueryAction::Reply(bytes) = answer(&zone, &question(name, 1, size), tcp, 0) else { panic!("no answer") };
+        let QueryAction::Reply(bytes) = answer(&zone, &question(name, 1, size), tcp, 0) else {
+            panic!("no answer")
+        };
         let reply = Packet::parse(&bytes).expect("an answer");
         assert!(
             bytes.len() <= size_max && reply.answers.len() >= size_max.min(16_000) / 20,
@@ -89,11 +115,15 @@ fn long_answers_are_cut_to_what_the_client_takes() {
             reply.answers.len(),
             bytes.len()
         );
-        assert_eq!((reply.has_flags(PacketFlag::TRUNCATION), reply.answers.len() == 1_000), (!whole, whole));
+        assert_eq!(
+            (reply.has_flags(PacketFlag::TRUNCATION), reply.answers.len() == 1_000),
+            (!whole, whole)
+        );
         assert_eq!(reply.opt().is_some(), size.is_some());
     }
     let first = |rotation| {
-        let QueryAction::Reply(bytes) = answer(&zone, &question(name, 1, None), false, rotation) else {
+        let QueryAction::Reply(bytes) = answer(&zone, &question(name, 1, None), false, rotation)
+        else {
             panic!("no answer")
         };
         Packet::parse(&bytes).expect("an answer").answers[0].rdata.clone().into_owned()
@@ -105,23 +135,41 @@ fn long_answers_are_cut_to_what_the_client_takes() {
 fn what_others_know_is_asked_of_them() {
     let zone = zone(0);
     let query = question("Example.com", 64_000, Some(1_232));
-    assert_eq!(answer(&zone, &query, false, 0), QueryAction::Forward("example.com".into()), "of unknown types too");
+    assert_eq!(
+        answer(&zone, &query, false, 0),
+        QueryAction::Forward("example.com".into()),
+        "of unknown types too"
+    );
     let query = question("out.d.svc.cluster.local", 1, None);
-    let QueryAction::Follow { aliases, target } = answer(&zone, &query, false, 0) else { panic!("it leads outside") };
+    let QueryAction::Follow { aliases, target } = answer(&zone, &query, false, 0) else {
+        panic!("it leads outside")
+    };
     assert_eq!(target, "www.example.com");
     let next = query_for_target(&query, &target).expect("a question");
     let mut upstream = Packet::parse(&next).expect("a packet").into_reply();
     let name = Name::new("www.example.com").expect("a name");
-    upstream.answers.push(ResourceRecord::new(name, CLASS::IN, 60, RData::A(A::from(std::net::Ipv4Addr::LOCALHOST))));
+    upstream.answers.push(ResourceRecord::new(
+        name,
+        CLASS::IN,
+        60,
+        RData::A(A::from(std::net::Ipv4Addr::LOCALHOST)),
+    ));
     let upstream = upstream.build_bytes_vec().expect("bytes");
-    assert!(is_response_to(&next, &upstream) && !is_response_to(&query, &upstream) && !is_response_to(&next, &next));
+    assert!(
+        is_response_to(&next, &upstream)
+            && !is_response_to(&query, &upstream)
+            && !is_response_to(&next, &next)
+    );
     assert_eq!(cache_ttl(&upstream), 60);
     let whole = merge_response(&query, &aliases, &upstream, false);
     let whole = Packet::parse(&whole).expect("an answer");
     let names: Vec<String> = whole.answers.iter().map(|record| record.name.to_string()).collect();
     assert_eq!(names, ["out.d.svc.cluster.local", "www.example.com"]);
     let failure = server_failure(&query);
-    assert_eq!((Packet::parse(&failure).expect("an answer").rcode(), cache_ttl(&failure)), (RCODE::ServerFailure, 0));
+    assert_eq!(
+        (Packet::parse(&failure).expect("an answer").rcode(), cache_ttl(&failure)),
+        (RCODE::ServerFailure, 0)
+    );
 }
 
 #[test]
@@ -139,8 +187,15 @@ fn what_is_no_question_is_refused_or_ignored() {
     };
     assert_eq!(code(&good), Some(0));
     assert_eq!((code(&good[..11]), code(&changed(2, 0x80))), (None, None), "too short; an answer");
-    assert_eq!((code(&changed(2, 0x28)), code(&changed(5, 2)), code(&changed(12, 64))), (Some(4), Some(1), Some(1)));
-    assert_eq!((code(&good[..20]), code(&changed(good.len() - 1, 3))), (Some(1), Some(5)), "unfinished; another class");
+    assert_eq!(
+        (code(&changed(2, 0x28)), code(&changed(5, 2)), code(&changed(12, 64))),
+        (Some(4), Some(1), Some(1))
+    );
+    assert_eq!(
+        (code(&good[..20]), code(&changed(good.len() - 1, 3))),
+        (Some(1), Some(5)),
+        "unfinished; another class"
+    );
     // The dot is part of the label, so no record matches.
     let mut dotted = good.clone();
     dotted[12 + 4] = b'.';

@@ -8,13 +8,25 @@ fn service(name: &str, spec: Value) -> Value {
 }
 
 fn slice(service: &str, endpoints: Value) -> Value {
-    json!({"metadata": {"name": "s", "namespace": "default", "labels": {"kubernetes.io/service-name": service}},
-        "ports": [{"name": "https", "port": 443, "protocol": "TCP"}, {"name": "", "port": 80}], "endpoints": endpoints})
+    json!({
+        "metadata": {
+            "name": "s", "namespace": "default",
+            "labels": {"kubernetes.io/service-name": service},
+        },
+        "ports": [{"name": "https", "port": 443, "protocol": "TCP"}, {"name": "", "port": 80}],
+        "endpoints": endpoints,
+    })
 }
 
 fn zone(services: Vec<Value>, slices: Vec<Value>) -> Zone {
     let range = Cidr::parse("10.244.1.0/24").ok();
-    Zone::new(&DnsInputs { domain: "Cluster.Local.".into(), range, services, slices, settings: None })
+    Zone::new(&DnsInputs {
+        domain: "Cluster.Local.".into(),
+        range,
+        services,
+        slices,
+        settings: None,
+    })
 }
 
 /// The records of a name as text; `None` if the name does not exist.
@@ -34,13 +46,19 @@ fn find(zone: &Zone, name: &str) -> Option<String> {
 
 #[test]
 fn the_examples_of_the_specification_hold() {
-    let ports =
-        json!([{"name": "https", "port": 443, "targetPort": 6443, "protocol": "TCP"}, {"port": 80, "protocol": "UDP"}]);
+    let ports = json!([
+        {"name": "https", "port": 443, "targetPort": 6443, "protocol": "TCP"},
+        {"port": 80, "protocol": "UDP"},
+    ]);
     let zone = zone(
         vec![
             service(
                 "kubernetes",
-                json!({"clusterIP": "10.3.0.1", "clusterIPs": ["10.3.0.1", "fd00::1"], "ports": ports}),
+                json!({
+                    "clusterIP": "10.3.0.1",
+                    "clusterIPs": ["10.3.0.1", "fd00::1"],
+                    "ports": ports,
+                }),
             ),
             service("headless", json!({"clusterIP": "None"})),
             service("foo", json!({"type": "ExternalName", "externalName": "WWW.example.com."})),
@@ -58,12 +76,18 @@ fn the_examples_of_the_specification_hold() {
     let table = [
         ("dns-version.cluster.local", "1.1.0"),
         ("kubernetes.default.svc.cluster.local", "10.3.0.1 fd00::1"),
-        ("_https._tcp.kubernetes.default.svc.cluster.local", "kubernetes.default.svc.cluster.local:443"),
+        (
+            "_https._tcp.kubernetes.default.svc.cluster.local",
+            "kubernetes.default.svc.cluster.local:443",
+        ),
         ("1.0.3.10.in-addr.arpa", "kubernetes.default.svc.cluster.local"),
         (headless, "10.3.0.2 10.3.0.100"),
         ("my-pet.headless.default.svc.cluster.local", "10.3.0.100"),
         ("10-3-0-2.headless.default.svc.cluster.local", "10.3.0.2"),
-        ("_https._tcp.headless.default.svc.cluster.local", &format!("10-3-0-2.{headless}:443 my-pet.{headless}:443")),
+        (
+            "_https._tcp.headless.default.svc.cluster.local",
+            &format!("10-3-0-2.{headless}:443 my-pet.{headless}:443"),
+        ),
         ("100.0.3.10.in-addr.arpa", "my-pet.headless.default.svc.cluster.local"),
         ("foo.default.svc.cluster.local", "= www.example.com"),
         ("cluster.local", "ns.dns.cluster.local"),
@@ -98,11 +122,17 @@ fn the_examples_of_the_specification_hold() {
 
 #[test]
 fn a_service_may_publish_what_is_not_ready_and_exists_without_endpoints() {
-    let slices =
-        || vec![slice("a", json!([{"addresses": ["10.3.0.3"], "hostname": "n-0", "conditions": {"ready": false}}]))];
+    let slices = || {
+        vec![slice(
+            "a",
+            json!([{"addresses": ["10.3.0.3"], "hostname": "n-0", "conditions": {"ready": false}}]),
+        )]
+    };
     let spec = |publish: bool| json!({"clusterIP": "None", "publishNotReadyAddresses": publish});
-    let (all, ready) =
-        (zone(vec![service("a", spec(true))], slices()), zone(vec![service("a", spec(false))], slices()));
+    let (all, ready) = (
+        zone(vec![service("a", spec(true))], slices()),
+        zone(vec![service("a", spec(false))], slices()),
+    );
     assert_eq!(find(&all, "n-0.a.default.svc.cluster.local").as_deref(), Some("10.3.0.3"));
     assert_eq!(find(&ready, "n-0.a.default.svc.cluster.local"), None);
     assert_eq!(find(&ready, "a.default.svc.cluster.local").as_deref(), Some(""));

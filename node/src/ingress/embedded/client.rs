@@ -1,4 +1,5 @@
-//! The connection of one client, and its timeouts. Requests only set flags, which one slow timer reads.
+//! The connection of one client, and its timeouts. Requests only set flags, which one slow timer
+//! reads.
 use crate::ingress::limits::{IDLE_TIMEOUT, SILENCE_TIMEOUT};
 use hyper::header::HeaderValue;
 use std::io::{IoSlice, Result};
@@ -37,7 +38,8 @@ pub(super) struct ActiveRequest {
 
 impl ClientState {
     pub(super) fn new(address: IpAddr, tls: bool, permit: OwnedSemaphorePermit) -> Self {
-        let address = HeaderValue::try_from(address.to_string()).expect("an IP address is a valid header value");
+        let address = HeaderValue::try_from(address.to_string())
+            .expect("an IP address is a valid header value");
         let (draining, in_flight, answered, transferred) = Default::default();
         Self { address, tls, draining, in_flight, answered, transferred, _permit: permit }
     }
@@ -54,7 +56,11 @@ impl ClientState {
             rt::sleep(CHECK_INTERVAL).await;
             let busy = self.answered.swap(false, Relaxed) || self.in_flight.load(Relaxed) > 0;
             idle = if busy { Duration::ZERO } else { idle + CHECK_INTERVAL };
-            silent = if self.transferred.swap(false, Relaxed) { Duration::ZERO } else { silent + CHECK_INTERVAL };
+            silent = if self.transferred.swap(false, Relaxed) {
+                Duration::ZERO
+            } else {
+                silent + CHECK_INTERVAL
+            };
         }
     }
 }
@@ -83,13 +89,21 @@ impl ClientStream {
 }
 
 impl AsyncRead for ClientStream {
-    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<Result<()>> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<Result<()>> {
         self.transfer(|socket| socket.poll_read(cx, buffer))
     }
 }
 
 impl AsyncWrite for ClientStream {
-    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<Result<usize>> {
         self.transfer(|socket| socket.poll_write(cx, bytes))
     }
 

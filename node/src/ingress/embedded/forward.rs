@@ -18,8 +18,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-/// A request that cannot be repeated avoids connections that were idle for longer, because their servers may be about
-/// to close them.
+/// A request that cannot be repeated avoids connections that were idle for longer, because their
+/// servers may be about to close them.
 const RECENTLY_USED: Duration = Duration::from_secs(1);
 
 /// A response with its connection, or the status code of the failure.
@@ -39,9 +39,11 @@ pub(super) async fn respond(
     request: ActiveRequest,
 ) -> Response<ResponseBody> {
     match forward(router, incoming, &request.client).await {
-        Ok((response, upstream)) => {
-            response.map(|body| ResponseBody { body: ProxyBody::Left(body), upstream: Some(upstream), request })
-        }
+        Ok((response, upstream)) => response.map(|body| ResponseBody {
+            body: ProxyBody::Left(body),
+            upstream: Some(upstream),
+            request,
+        }),
         Err(code) => {
             let text = match code {
                 400 => "The request has an invalid host or path.\n",
@@ -49,8 +51,11 @@ pub(super) async fn respond(
                 503 => "The Service has no ready endpoint.\n",
                 _ => "The Service's endpoint did not answer.\n",
             };
-            let mut response =
-                Response::new(ResponseBody { body: ProxyBody::Right(text.into()), upstream: None, request });
+            let mut response = Response::new(ResponseBody {
+                body: ProxyBody::Right(text.into()),
+                upstream: None,
+                request,
+            });
             *response.status_mut() = StatusCode::from_u16(code).unwrap_or(StatusCode::BAD_GATEWAY);
             response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("text/plain"));
             response
@@ -58,17 +63,25 @@ pub(super) async fn respond(
     }
 }
 
-async fn forward(router: &Router, request: Request<Incoming>, client: &Arc<ClientState>) -> Exchange {
+async fn forward(
+    router: &Router,
+    request: Request<Incoming>,
+    client: &Arc<ClientState>,
+) -> Exchange {
     let (mut head, body) = request.into_parts();
     let host = headers::host(&head).ok_or(400_u16)?;
-    let upgrade = head.extensions.remove::<OnUpgrade>().filter(|_| headers::is_websocket(&head.headers));
+    let upgrade =
+        head.extensions.remove::<OnUpgrade>().filter(|_| headers::is_websocket(&head.headers));
     headers::remove_hop_by_hop(&mut head.headers, upgrade.is_some());
     headers::set_forwarded(&mut head.headers, &host, client);
     let has_body = !body.is_end_stream();
     let delivery = pin!(deliver(router, &host, head, ProxyBody::Left(body)));
     // An upload may take any time while it makes progress.
-    let (mut response, upstream) =
-        if has_body { delivery.await? } else { rt::timeout(SILENCE_TIMEOUT, delivery).await.ok_or(504_u16)?? };
+    let (mut response, upstream) = if has_body {
+        delivery.await?
+    } else {
+        rt::timeout(SILENCE_TIMEOUT, delivery).await.ok_or(504_u16)??
+    };
     let switched = response.status() == StatusCode::SWITCHING_PROTOCOLS;
     if switched {
         let ends = (upgrade.ok_or(502_u16)?, hyper::upgrade::on(&mut response));
@@ -79,9 +92,14 @@ async fn forward(router: &Router, request: Request<Incoming>, client: &Arc<Clien
     Ok((response, upstream))
 }
 
-/// Tries another endpoint if nothing was sent, or if the request is safe (RFC 9110, section 9.2.1) and has no body.
-/// Each attempt uses the newest configuration.
-async fn deliver(router: &Router, host: &HeaderValue, mut head: Parts, mut body: ProxyBody) -> Exchange {
+/// Tries another endpoint if nothing was sent, or if the request is safe (RFC 9110, section 9.2.1)
+/// and has no body. Each attempt uses the newest configuration.
+async fn deliver(
+    router: &Router,
+    host: &HeaderValue,
+    mut head: Parts,
+    mut body: ProxyBody,
+) -> Exchange {
     let has_body = !body.is_end_stream();
     let repeatable = head.method.is_safe() && !has_body;
     let mut idle_max = if repeatable { IDLE_TIMEOUT } else { RECENTLY_USED };
@@ -89,8 +107,11 @@ async fn deliver(router: &Router, host: &HeaderValue, mut head: Parts, mut body:
     loop {
         let pool = router.choose(host.to_str().or(Err(400_u16))?, head.uri.path(), &failed)?;
         let endpoint = pool.address;
-        let converted =
-            if pool.http2 { headers::to_http2(&mut head, host) } else { headers::to_http1(&mut head, host, has_body) };
+        let converted = if pool.http2 {
+            headers::to_http2(&mut head, host)
+        } else {
+            headers::to_http1(&mut head, host, has_body)
+        };
         converted.ok_or(400_u16)?;
         let (error, again) = match pool.connection(idle_max).await {
             Err(error) => (error, Some((head, body))),
@@ -117,14 +138,21 @@ async fn deliver(router: &Router, host: &HeaderValue, mut head: Parts, mut body:
 async fn tunnel((client, endpoint): (OnUpgrade, OnUpgrade), request: ActiveRequest) {
     let Ok((client, endpoint)) = try_join(client, endpoint).await else { return };
     let (mut client, mut endpoint) = (TokioIo::new(client), TokioIo::new(endpoint));
-    select(pin!(tokio::io::copy_bidirectional(&mut client, &mut endpoint)), pin!(request.client.expired())).await;
+    select(
+        pin!(tokio::io::copy_bidirectional(&mut client, &mut endpoint)),
+        pin!(request.client.expired()),
+    )
+    .await;
 }
 
 impl Body for ResponseBody {
     type Data = Bytes;
     type Error = <ProxyBody as Body>::Error;
 
-    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
         Pin::new(&mut self.body).poll_frame(cx)
     }
 

@@ -1,7 +1,8 @@
 //! Rewrites the head of a message for its next hop (RFC 9110, section 7.6).
 use super::client::ClientState;
 use hyper::header::{
-    CONNECTION, CONTENT_LENGTH, COOKIE, FORWARDED, HOST, HeaderName, HeaderValue, TE, TRANSFER_ENCODING, UPGRADE,
+    CONNECTION, CONTENT_LENGTH, COOKIE, FORWARDED, HOST, HeaderName, HeaderValue, TE,
+    TRANSFER_ENCODING, UPGRADE,
 };
 use hyper::http::request::Parts;
 use hyper::{HeaderMap, Uri, Version};
@@ -21,9 +22,12 @@ pub(super) fn host(head: &Parts) -> Option<HeaderValue> {
     }
 }
 
-/// Other upgrades are not passed on: after one to HTTP/2, a client could request paths that no Ingress exposes.
+/// Other upgrades are not passed on: after one to HTTP/2, a client could request paths that no
+/// Ingress exposes.
 pub(super) fn is_websocket(headers: &HeaderMap) -> bool {
-    headers.get(UPGRADE).is_some_and(|protocol| protocol.as_bytes().eq_ignore_ascii_case(b"websocket"))
+    headers
+        .get(UPGRADE)
+        .is_some_and(|protocol| protocol.as_bytes().eq_ignore_ascii_case(b"websocket"))
 }
 
 /// Removes the headers that describe one connection. A WebSocket handshake keeps its upgrade.
@@ -34,7 +38,10 @@ pub(super) fn remove_hop_by_hop(headers: &mut HeaderMap, websocket: bool) {
         }
     }
     let is_hop_by_hop = |name: &&HeaderName| {
-        matches!(name.as_str(), "keep-alive" | "proxy-connection" | "te" | "transfer-encoding" | "upgrade")
+        matches!(
+            name.as_str(),
+            "keep-alive" | "proxy-connection" | "te" | "transfer-encoding" | "upgrade"
+        )
     };
     while let Some(name) = headers.keys().find(is_hop_by_hop).cloned() {
         if name == TRANSFER_ENCODING {
@@ -54,14 +61,18 @@ pub(super) fn set_forwarded(headers: &mut HeaderMap, host: &HeaderValue, client:
     headers.insert(&FORWARDED_FOR, client.address.clone());
     headers.insert(&REAL_IP, client.address.clone());
     headers.insert(&FORWARDED_HOST, host.clone());
-    headers.insert(&FORWARDED_PROTO, HeaderValue::from_static(if client.tls { "https" } else { "http" }));
+    headers.insert(
+        &FORWARDED_PROTO,
+        HeaderValue::from_static(if client.tls { "https" } else { "http" }),
+    );
 }
 
 /// Converts a request to HTTP/1.1. Returns `None` if it is invalid.
 pub(super) fn to_http1(head: &mut Parts, host: &HeaderValue, has_body: bool) -> Option<()> {
     if head.version == Version::HTTP_2 && head.headers.contains_key(COOKIE) {
         // HTTP/2 clients split this header (RFC 9113, section 8.2.3).
-        let cookies: Vec<&[u8]> = head.headers.get_all(COOKIE).iter().map(HeaderValue::as_bytes).collect();
+        let cookies: Vec<&[u8]> =
+            head.headers.get_all(COOKIE).iter().map(HeaderValue::as_bytes).collect();
         head.headers.insert(COOKIE, HeaderValue::from_bytes(&cookies.join(&b"; "[..])).ok()?);
     }
     if head.uri.authority().is_some() {
@@ -78,7 +89,12 @@ pub(super) fn to_http1(head: &mut Parts, host: &HeaderValue, has_body: bool) -> 
 /// Converts a request to HTTP/2. Returns `None` if it is invalid.
 pub(super) fn to_http2(head: &mut Parts, host: &HeaderValue) -> Option<()> {
     let path = head.uri.path_and_query()?.clone();
-    head.uri = Uri::builder().scheme("http").authority(host.as_bytes()).path_and_query(path).build().ok()?;
+    head.uri = Uri::builder()
+        .scheme("http")
+        .authority(host.as_bytes())
+        .path_and_query(path)
+        .build()
+        .ok()?;
     head.headers.remove(HOST);
     head.headers.insert(TE, HeaderValue::from_static("trailers"));
     head.version = Version::HTTP_2;

@@ -1,4 +1,5 @@
-//! The current configuration of the embedded proxy, with parsed certificates and pools of connections.
+//! The current configuration of the embedded proxy, with parsed certificates and pools of
+//! connections.
 use super::upstream::EndpointPool;
 use crate::ingress::certificate::TlsCertificate;
 use crate::ingress::config::{ProxyConfig, route};
@@ -32,22 +33,33 @@ struct RoundRobin {
 
 impl Router {
     pub(super) fn new() -> Result<Self, String> {
-        Ok(Self { current: ArcSwap::default(), fallback: Arc::new(TlsCertificate::fallback()?.parse()?) })
+        Ok(Self {
+            current: ArcSwap::default(),
+            fallback: Arc::new(TlsCertificate::fallback()?.parse()?),
+        })
     }
 
-    /// Endpoints that remain keep their connections, and certificates that remain are not parsed again.
+    /// Endpoints that remain keep their connections, and certificates that remain are not parsed
+    /// again.
     pub(super) fn replace(&self, config: &ProxyConfig) -> Result<(), String> {
         let old = self.current.load_full();
         let mut new = LoadedConfig { config: config.clone(), ..LoadedConfig::default() };
         for (name, certificate) in &config.certificates {
-            let key = match old.keys.get(name).filter(|_| old.config.certificates.get(name) == Some(certificate)) {
+            let key = match old
+                .keys
+                .get(name)
+                .filter(|_| old.config.certificates.get(name) == Some(certificate))
+            {
                 Some(key) => key.clone(),
-                None => Arc::new(certificate.parse().map_err(|error| format!("Secret {name}: {error}"))?),
+                None => Arc::new(
+                    certificate.parse().map_err(|error| format!("Secret {name}: {error}"))?,
+                ),
             };
             new.keys.insert(name.clone(), key);
         }
         let pools = old.backends.values().flat_map(|backend| &backend.pools);
-        let mut pools: BTreeMap<_, _> = pools.map(|pool| ((pool.address, pool.http2), pool.clone())).collect();
+        let mut pools: BTreeMap<_, _> =
+            pools.map(|pool| ((pool.address, pool.http2), pool.clone())).collect();
         for (name, backend) in &config.backends {
             let pool = |&address: &SocketAddr| {
                 pools
@@ -55,8 +67,12 @@ impl Router {
                     .or_insert_with(|| EndpointPool::new(address, backend.http2))
                     .clone()
             };
-            let next = old.backends.get(name).map_or(0, |old| old.next.load(Ordering::Relaxed)).into();
-            new.backends.insert(name.clone(), RoundRobin { pools: backend.endpoints.iter().map(pool).collect(), next });
+            let next =
+                old.backends.get(name).map_or(0, |old| old.next.load(Ordering::Relaxed)).into();
+            new.backends.insert(
+                name.clone(),
+                RoundRobin { pools: backend.endpoints.iter().map(pool).collect(), next },
+            );
         }
         self.current.store(Arc::new(new));
         Ok(())
@@ -66,19 +82,32 @@ impl Router {
     ///
     /// # Errors
     /// The status code of the response.
-    pub(super) fn choose(&self, host: &str, path: &str, failed: &[SocketAddr]) -> Result<Arc<EndpointPool>, u16> {
+    pub(super) fn choose(
+        &self,
+        host: &str,
+        path: &str,
+        failed: &[SocketAddr],
+    ) -> Result<Arc<EndpointPool>, u16> {
         let current = self.current.load();
-        let RoundRobin { pools, next } = route(&current.config.routes, &current.backends, host, path)?;
-        let (before, after) = pools.split_at(next.fetch_add(1, Ordering::Relaxed) % pools.len().max(1));
-        after.iter().chain(before).find(|pool| !failed.contains(&pool.address)).or(after.first()).cloned().ok_or(503)
+        let RoundRobin { pools, next } =
+            route(&current.config.routes, &current.backends, host, path)?;
+        let (before, after) =
+            pools.split_at(next.fetch_add(1, Ordering::Relaxed) % pools.len().max(1));
+        after
+            .iter()
+            .chain(before)
+            .find(|pool| !failed.contains(&pool.address))
+            .or(after.first())
+            .cloned()
+            .ok_or(503)
     }
 }
 
 impl ResolvesServerCert for Router {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let current = self.current.load();
-        let key =
-            for_host(&current.config.tls, hello.server_name().unwrap_or("")).find_map(|name| current.keys.get(name));
+        let key = for_host(&current.config.tls, hello.server_name().unwrap_or(""))
+            .find_map(|name| current.keys.get(name));
         Some(key.unwrap_or(&self.fallback).clone())
     }
 }

@@ -14,8 +14,8 @@ use tokio::net::TcpStream;
 
 /// Requests on one HTTP/2 connection. Servers should allow as many (RFC 9113, section 6.5.2).
 const STREAMS_MAX: u32 = 100;
-/// Bytes of an HTTP/2 response that may wait for a slow client. The connection's window is larger than those of all its
-/// streams together, so such clients cannot delay others.
+/// Bytes of an HTTP/2 response that may wait for a slow client. The connection's window is larger
+/// than those of all its streams together, so such clients cannot delay others.
 const STREAM_WINDOW: u32 = 256 * 1024;
 
 /// A body that is passed on, or one that the proxy made.
@@ -44,22 +44,32 @@ impl EndpointPool {
     }
 
     /// Returns a connection that has been idle for less than `idle_max`, or a new one.
-    pub(super) async fn connection(self: Arc<Self>, idle_max: Duration) -> Result<UpstreamConnection, ConnectError> {
+    pub(super) async fn connection(
+        self: Arc<Self>,
+        idle_max: Duration,
+    ) -> Result<UpstreamConnection, ConnectError> {
         match self.take_idle(idle_max) {
             Some(sender) => Ok(UpstreamConnection::Http1(sender, self)),
             // The box keeps the handshakes out of the future of every request.
-            None => Box::pin(rt::timeout(CONNECT_TIMEOUT, self.connect())).await.ok_or("connection timed out")?,
+            None => Box::pin(rt::timeout(CONNECT_TIMEOUT, self.connect()))
+                .await
+                .ok_or("connection timed out")?,
         }
     }
 
     fn take_idle(&self, idle_max: Duration) -> Option<http1::SendRequest<ProxyBody>> {
         let now = rt::now();
         let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
-        while idle.front().is_some_and(|(used, sender)| sender.is_closed() || now.since(*used) > IDLE_TIMEOUT) {
+        while idle
+            .front()
+            .is_some_and(|(used, sender)| sender.is_closed() || now.since(*used) > IDLE_TIMEOUT)
+        {
             idle.pop_front();
         }
         // A connection is ready only when both bodies of its last exchange have ended.
-        let newest = idle.iter().rposition(|(used, sender)| sender.is_ready() && now.since(*used) < idle_max)?;
+        let newest = idle
+            .iter()
+            .rposition(|(used, sender)| sender.is_ready() && now.since(*used) < idle_max)?;
         idle.remove(newest).map(|(_, sender)| sender)
     }
 
@@ -71,11 +81,14 @@ impl EndpointPool {
         }
         let mut shared = self.shared.lock().await;
         shared.retain(|sender| !sender.is_closed());
-        if let Some(sender) = shared.iter().find(|sender| Arc::strong_count(sender) <= STREAMS_MAX as usize) {
+        if let Some(sender) =
+            shared.iter().find(|sender| Arc::strong_count(sender) <= STREAMS_MAX as usize)
+        {
             return Ok(UpstreamConnection::Http2(sender.clone()));
         }
         let mut http = http2::Builder::new(TokioExecutor::new());
-        http.initial_stream_window_size(STREAM_WINDOW).initial_connection_window_size(2 * STREAMS_MAX * STREAM_WINDOW);
+        http.initial_stream_window_size(STREAM_WINDOW)
+            .initial_connection_window_size(2 * STREAMS_MAX * STREAM_WINDOW);
         let (sender, connection) = http.handshake(self.dial().await?).await?;
         rt::spawn("ingress upstream", connection);
         let sender = Arc::new(sender);
@@ -98,7 +111,9 @@ impl UpstreamConnection {
     ) -> Result<Response<Incoming>, Box<TrySendError<Request<ProxyBody>>>> {
         match self {
             Self::Http1(sender, _) => sender.try_send_request(request).await.map_err(Box::new),
-            Self::Http2(sender) => (**sender).clone().try_send_request(request).await.map_err(Box::new),
+            Self::Http2(sender) => {
+                (**sender).clone().try_send_request(request).await.map_err(Box::new)
+            }
         }
     }
 

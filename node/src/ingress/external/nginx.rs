@@ -1,9 +1,11 @@
 //! NGINX 1.22 as the ingress proxy. A reload closes idle connections, but no new connection fails.
-use super::render::{DOT_SEGMENT, ProxyProgram, RenderInput, UNAVAILABLE, VERSION_HOST, host_pattern};
+use super::render::{
+    DOT_SEGMENT, ProxyProgram, RenderInput, UNAVAILABLE, VERSION_HOST, host_pattern,
+};
 use crate::ingress::config::{BackendEndpoints, ListenAddresses};
 use crate::ingress::limits::{
-    ATTEMPTS_MAX, CONNECT_TIMEOUT, CONNECTIONS_MAX, HEAD_BYTES_MAX, IDLE_CONNECTIONS_MAX, IDLE_TIMEOUT,
-    OLD_PROCESS_TIMEOUT, SILENCE_TIMEOUT,
+    ATTEMPTS_MAX, CONNECT_TIMEOUT, CONNECTIONS_MAX, HEAD_BYTES_MAX, IDLE_CONNECTIONS_MAX,
+    IDLE_TIMEOUT, OLD_PROCESS_TIMEOUT, SILENCE_TIMEOUT,
 };
 use nix::sys::signal::Signal;
 use std::collections::BTreeSet;
@@ -19,7 +21,8 @@ pub const NGINX: ProxyProgram = ProxyProgram {
     render,
 };
 
-/// Requests on one connection. NGINX's default of 1,000 would make busy clients repeat their TLS handshakes.
+/// Requests on one connection. NGINX's default of 1,000 would make busy clients repeat their TLS
+/// handshakes.
 const KEEPALIVE_REQUESTS: u32 = 100_000;
 /// `split_clients` divides requests into hundredths of a percent.
 const SHARES: usize = 10_000;
@@ -29,7 +32,9 @@ fn render(input: &RenderInput<'_>) -> (String, Vec<(String, String)>) {
     let mut text = settings() + &forwarding("proxy") + &forwarding("grpc");
     let mut divided = BTreeSet::new();
     for (name, backend) in &input.backends {
-        if backend.cluster_address.is_some() && (ATTEMPTS_MAX..=SHARES).contains(&backend.endpoints.len()) {
+        if backend.cluster_address.is_some()
+            && (ATTEMPTS_MAX..=SHARES).contains(&backend.endpoints.len())
+        {
             divided.insert(name);
             text += &divided_upstreams(name, backend);
         } else {
@@ -38,7 +43,10 @@ fn render(input: &RenderInput<'_>) -> (String, Vec<(String, String)>) {
     }
     text += "map $host$request_uri $backend {\n";
     for (pattern, backend) in &input.routes {
-        text += &format!("  '~{pattern}' {}{backend};\n", if divided.contains(backend) { "$" } else { "" });
+        text += &format!(
+            "  '~{pattern}' {}{backend};\n",
+            if divided.contains(backend) { "$" } else { "" }
+        );
     }
     text += "}\n";
     let options = format!("default_server reuseport backlog={CONNECTIONS_MAX}");
@@ -48,9 +56,12 @@ fn render(input: &RenderInput<'_>) -> (String, Vec<(String, String)>) {
     );
     // The first pattern that matches wins, and wildcards sort before names.
     for (host, file) in input.tls.iter().rev() {
-        text += &server(&format!("listen {https};\n  server_name '~^{}$';", host_pattern(host)), file);
+        text +=
+            &server(&format!("listen {https};\n  server_name '~^{}$';", host_pattern(host)), file);
     }
-    text += &format!("server {{ listen {http}; server_name {VERSION_HOST}; return 200 {version}; }}\n}}\n");
+    text += &format!(
+        "server {{ listen {http}; server_name {VERSION_HOST}; return 200 {version}; }}\n}}\n"
+    );
     (text, Vec::new())
 }
 
@@ -59,20 +70,30 @@ fn upstream(name: &str, endpoints: &[SocketAddr], service: Option<SocketAddr>) -
     let mut text = format!("upstream {name} {{\n");
     text.extend(endpoints.iter().map(|endpoint| format!("  server {endpoint} max_fails=0;\n")));
     let remaining = ATTEMPTS_MAX.saturating_sub(endpoints.len());
-    text.extend(service.map(|service| format!("  server {service} max_fails=0 backup;\n").repeat(remaining)));
-    text + &format!("  keepalive {IDLE_CONNECTIONS_MAX};\n  keepalive_requests {KEEPALIVE_REQUESTS};\n}}\n")
+    text.extend(
+        service
+            .map(|service| format!("  server {service} max_fails=0 backup;\n").repeat(remaining)),
+    );
+    text + &format!(
+        "  keepalive {IDLE_CONNECTIONS_MAX};\n  keepalive_requests {KEEPALIVE_REQUESTS};\n}}\n"
+    )
 }
 
-/// Divides the endpoints into groups of two or three, so that an attempt remains for the cluster IP. The variable with
-/// the backend's name chooses a group for each request.
-fn divided_upstreams(name: &str, BackendEndpoints { endpoints, cluster_address, .. }: &BackendEndpoints) -> String {
+/// Divides the endpoints into groups of two or three, so that an attempt remains for the cluster
+/// IP. The variable with the backend's name chooses a group for each request.
+fn divided_upstreams(
+    name: &str,
+    BackendEndpoints { endpoints, cluster_address, .. }: &BackendEndpoints,
+) -> String {
     let (count, groups) = (endpoints.len(), endpoints.len() / 2);
     let (mut upstreams, mut choices) = (String::new(), String::new());
     for group in 0..groups {
         let (start, end) = (group * count / groups, (group + 1) * count / groups);
-        upstreams += &upstream(&format!("{name}_{group}"), &endpoints[start..end], *cluster_address);
+        upstreams +=
+            &upstream(&format!("{name}_{group}"), &endpoints[start..end], *cluster_address);
         let share = end * SHARES / count - start * SHARES / count;
-        let share = if end == count { "*".into() } else { format!("{}.{:02}%", share / 100, share % 100) };
+        let share =
+            if end == count { "*".into() } else { format!("{}.{:02}%", share / 100, share % 100) };
         choices += &format!("  {share} {name}_{group};\n");
     }
     format!("{upstreams}split_clients $connection.$connection_requests ${name} {{\n{choices}}}\n")
@@ -80,7 +101,8 @@ fn divided_upstreams(name: &str, BackendEndpoints { endpoints, cluster_address, 
 
 /// Ends inside the block `http`.
 fn settings() -> String {
-    let [idle, silence, old] = [IDLE_TIMEOUT, SILENCE_TIMEOUT, OLD_PROCESS_TIMEOUT].map(|time| time.as_secs());
+    let [idle, silence, old] =
+        [IDLE_TIMEOUT, SILENCE_TIMEOUT, OLD_PROCESS_TIMEOUT].map(|time| time.as_secs());
     let modules = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"];
     let temporary = modules.map(|module| format!("{module}_temp_path temporary;")).join("\n");
     format!(

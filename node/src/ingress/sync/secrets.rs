@@ -39,30 +39,44 @@ impl CertificateCache {
                 continue;
             }
             let (namespace, name) = secret.split_once('/').unwrap_or_default();
-            let (mut code, body) = fetch(api, &format!("/api/v1/namespaces/{namespace}/secrets/{name}"), None).await?;
+            let (mut code, body) =
+                fetch(api, &format!("/api/v1/namespaces/{namespace}/secrets/{name}"), None).await?;
             if code == 200
                 && let Some(defect) = self.insert(secret, &body, proxy).await?
             {
                 tracing::warn!(secret, defect, "certificate is invalid and is not served");
                 let event = self.event(table, secret, &entry.ingress, &defect);
-                (code, _) = fetch(api, &format!("/api/v1/namespaces/{namespace}/events"), Some(event)).await?;
+                (code, _) =
+                    fetch(api, &format!("/api/v1/namespaces/{namespace}/events"), Some(event))
+                        .await?;
             }
             match code {
                 // After 404 the table will change. After 409 the Event exists already.
                 200 | 201 | 404 | 409 => _ = self.read.insert(secret.clone(), entry.clone()),
-                _ => result = Err(format!("cannot read or report Secret {secret}: the API server answered {code}")),
+                _ => {
+                    result = Err(format!(
+                        "cannot read or report Secret {secret}: the API server answered {code}"
+                    ))
+                }
             }
         }
         result
     }
 
-    /// Returns a configuration with only the certificates. A host keeps its previous one until its new Secret is read.
-    pub(super) fn resolve(&self, table: &RouteTable, previous: Option<&ProxyConfig>) -> ProxyConfig {
+    /// Returns a configuration with only the certificates. A host keeps its previous one until its
+    /// new Secret is read.
+    pub(super) fn resolve(
+        &self,
+        table: &RouteTable,
+        previous: Option<&ProxyConfig>,
+    ) -> ProxyConfig {
         let mut config = ProxyConfig::default();
         for (host, secret) in &table.tls {
             let unread = !self.read.contains_key(secret)
                 && table.secrets.get(secret).is_some_and(|entry| entry.revision.is_some());
-            let kept = previous.filter(|_| unread).and_then(|old| old.certificates.get_key_value(old.tls.get(host)?));
+            let kept = previous
+                .filter(|_| unread)
+                .and_then(|old| old.certificates.get_key_value(old.tls.get(host)?));
             if let Some((name, certificate)) = self.valid.get_key_value(secret).or(kept) {
                 config.tls.insert(host.clone(), name.clone());
                 config.certificates.entry(name.clone()).or_insert_with(|| certificate.clone());
@@ -72,8 +86,14 @@ impl CertificateCache {
     }
 
     /// Stores the certificate of a Secret, or returns its defect.
-    async fn insert(&mut self, secret: &str, json: &[u8], proxy: &dyn IngressProxy) -> Result<Option<String>, String> {
-        let value = serde_json::from_slice(json).map_err(|error| format!("cannot parse Secret {secret}: {error}"))?;
+    async fn insert(
+        &mut self,
+        secret: &str,
+        json: &[u8],
+        proxy: &dyn IngressProxy,
+    ) -> Result<Option<String>, String> {
+        let value = serde_json::from_slice(json)
+            .map_err(|error| format!("cannot parse Secret {secret}: {error}"))?;
         let certificate = match TlsCertificate::from_secret(&value, Millis(rt::wall())) {
             Ok(certificate) if self.valid.get(secret) == Some(&certificate) => return Ok(None),
             Ok(certificate) => certificate,
@@ -88,15 +108,21 @@ impl CertificateCache {
 
     fn event(&self, table: &RouteTable, secret: &str, ingress: &str, defect: &str) -> Value {
         let (namespace, name) = ingress.split_once('/').unwrap_or_default();
-        let about = json!({"apiVersion": "networking.k8s.io/v1", "kind": "Ingress",
-            "metadata": {"namespace": namespace, "name": name, "uid": table.ingresses.get(ingress)}});
+        let about = json!({
+            "apiVersion": "networking.k8s.io/v1", "kind": "Ingress",
+            "metadata": {"namespace": namespace, "name": name, "uid": table.ingresses.get(ingress)},
+        });
         let served = if self.valid.contains_key(secret) { "Its last valid" } else { "The default" };
         let message = format!(
             "Secret {secret} is invalid: {defect}. {served} certificate is served. \
              Put a current PEM certificate chain into tls.crt and its private key into tls.key"
         );
-        let event =
-            KubernetesEvent { component: PROXY_NAME, warning: true, reason: "InvalidCertificate", message: &message };
+        let event = KubernetesEvent {
+            component: PROXY_NAME,
+            warning: true,
+            reason: "InvalidCertificate",
+            message: &message,
+        };
         event.value(&about, None, Millis(rt::wall()))
     }
 }
@@ -107,10 +133,17 @@ mod tests {
 
     #[test]
     fn a_host_keeps_its_certificate_until_its_new_secret_is_read() {
-        let certificates = [("a/old".into(), TlsCertificate::fallback().expect("a certificate"))].into();
-        let previous =
-            ProxyConfig { tls: [("h".into(), "a/old".into())].into(), certificates, ..ProxyConfig::default() };
-        let table = json!({"tls": {"h": "a/new"}, "secrets": {"a/new": {"revision": 1, "ingress": "a/web"}}});
+        let certificates =
+            [("a/old".into(), TlsCertificate::fallback().expect("a certificate"))].into();
+        let previous = ProxyConfig {
+            tls: [("h".into(), "a/old".into())].into(),
+            certificates,
+            ..ProxyConfig::default()
+        };
+        let table = json!({
+            "tls": {"h": "a/new"},
+            "secrets": {"a/new": {"revision": 1, "ingress": "a/web"}},
+        });
         let table: RouteTable = serde_json::from_value(table).expect("a table");
         let mut cache = CertificateCache::new(BTreeMap::new());
         assert_eq!(cache.resolve(&table, Some(&previous)), previous);

@@ -3,15 +3,29 @@ use super::*;
 use serde_json::json;
 
 fn variables(spec: Value, container: Value) -> Result<Vec<(String, String)>, String> {
-    let mut pod =
-        json!({"metadata": {"name": "p", "namespace": "d", "uid": "u", "labels": {"app": "x"}}, "spec": spec});
+    let mut pod = json!({
+        "metadata": {"name": "p", "namespace": "d", "uid": "u", "labels": {"app": "x"}},
+        "spec": spec,
+    });
     pod["spec"]["containers"] = json!([container]);
     let pod = Pod::read(&pod)?;
     let sources = Sources {
-        config_maps: [("m".into(), json!({"kind": "ConfigMap", "data": {"a": "1", "b": "2"}}).into())].into(),
+        config_maps: [(
+            "m".into(),
+            json!({
+                "kind": "ConfigMap",
+                "data": {"a": "1", "b": "2"},
+            })
+            .into(),
+        )]
+        .into(),
         secrets: [("s".into(), json!({"kind": "Secret", "data": {"k": "aGk="}}).into())].into(),
         services: vec![
-            json!({"metadata": {"name": "my-db"}, "spec": {"clusterIP": "10.96.0.7", "ports": [{"name": "sql", "port": 5432}]}}).into(),
+            json!({
+                "metadata": {"name": "my-db"},
+                "spec": {"clusterIP": "10.96.0.7", "ports": [{"name": "sql", "port": 5432}]},
+            })
+            .into(),
         ],
         node_name: "n1".into(),
         host_ip: "192.0.2.1".into(),
@@ -30,15 +44,25 @@ fn every_reference() {
         {"name": "B", "value": "$(A)-$(MY_DB_SERVICE_HOST)-$(NONE)-$$(A)"},
         {"name": "M", "valueFrom": {"configMapKeyRef": {"name": "m", "key": "a"}}},
         {"name": "S", "valueFrom": {"secretKeyRef": {"name": "s", "key": "k"}}},
-        {"name": "O", "valueFrom": {"secretKeyRef": {"name": "none", "key": "k", "optional": true}}},
+        {
+            "name": "O",
+            "valueFrom": {"secretKeyRef": {"name": "none", "key": "k", "optional": true}},
+        },
         {"name": "IP", "valueFrom": {"fieldRef": {"fieldPath": "status.podIP"}}},
         {"name": "L", "valueFrom": {"fieldRef": {"fieldPath": "metadata.labels['app']"}}},
         {"name": "CPU", "valueFrom": {"resourceFieldRef": {"resource": "limits.cpu"}}},
-        {"name": "MEM", "valueFrom": {"resourceFieldRef": {"resource": "limits.memory", "divisor": "1Mi"}}}]);
+        {
+            "name": "MEM",
+            "valueFrom": {"resourceFieldRef": {"resource": "limits.memory", "divisor": "1Mi"}},
+        },
+    ]);
     let all: BTreeMap<_, _> = variables(
         json!({}),
-        json!({"name": "c", "env": env, "envFrom": [{"prefix": "P_", "configMapRef": {"name": "m"}}],
-        "resources": {"limits": {"memory": "100M"}}}),
+        json!({
+            "name": "c", "env": env,
+            "envFrom": [{"prefix": "P_", "configMapRef": {"name": "m"}}],
+            "resources": {"limits": {"memory": "100M"}},
+        }),
     )
     .expect("made")
     .into_iter()
@@ -74,7 +98,10 @@ fn missing_sources_are_errors() {
             json!([{"name": "A", "valueFrom": {"secretKeyRef": {"name": "s", "key": "z"}}}]),
             "couldn't find key z in secret d/s",
         ),
-        (json!([{"name": "A", "valueFrom": {"fieldRef": {"fieldPath": "spec.secrets"}}}]), "unsupported fieldPath"),
+        (
+            json!([{"name": "A", "valueFrom": {"fieldRef": {"fieldPath": "spec.secrets"}}}]),
+            "unsupported fieldPath",
+        ),
         (json!([{"name": "A", "valueFrom": {}}]), "has no source"),
     ];
     for (env, expected) in table {
@@ -95,9 +122,14 @@ fn later_variables_win_and_links_can_be_refused() {
 #[test]
 fn dollars_never_break_expansion() {
     let known = BTreeMap::from([("A".to_owned(), "ä".to_owned())]);
-    for (text, expected) in
-        [("$", "$"), ("$(", "$("), ("$()", "$()"), ("$(A)$(A", "ä$(A"), ("$$$(A)", "$ä"), ("ü$ü", "ü$ü")]
-    {
+    for (text, expected) in [
+        ("$", "$"),
+        ("$(", "$("),
+        ("$()", "$()"),
+        ("$(A)$(A", "ä$(A"),
+        ("$$$(A)", "$ä"),
+        ("ü$ü", "ü$ü"),
+    ] {
         assert_eq!(expand(text, &known), expected);
     }
 }

@@ -4,7 +4,8 @@ use crate::pod::observed::{Exit, Failure, ObservedSandbox};
 use serde_json::{Value, json};
 
 fn pod(spec: Value) -> Pod {
-    Pod::read(&json!({"metadata": {"name": "p", "namespace": "d", "uid": "u"}, "spec": spec})).expect("a pod")
+    Pod::read(&json!({"metadata": {"name": "p", "namespace": "d", "uid": "u"}, "spec": spec}))
+        .expect("a pod")
 }
 
 fn one() -> Pod {
@@ -12,7 +13,13 @@ fn one() -> Pod {
 }
 
 fn up() -> Observed {
-    let sandbox = ObservedSandbox { id: "s".into(), attempt: 0, ready: true, ips: vec!["10.0.0.2".into()], created: 0 };
+    let sandbox = ObservedSandbox {
+        id: "s".into(),
+        attempt: 0,
+        ready: true,
+        ips: vec!["10.0.0.2".into()],
+        created: 0,
+    };
     Observed { sandbox: Some(sandbox), volumes_ready: true, ..Observed::default() }
 }
 
@@ -94,9 +101,14 @@ fn restarts_follow_the_policy_and_the_back_off() {
 
 #[test]
 fn init_containers_run_in_order_and_sidecars_beside() {
-    let pod = pod(
-        json!({"initContainers": [{"name": "x"}, {"name": "side", "restartPolicy": "Always"}, {"name": "y"}], "containers": [{"name": "a"}]}),
-    );
+    let pod = pod(json!({
+        "initContainers": [
+            {"name": "x"},
+            {"name": "side", "restartPolicy": "Always"},
+            {"name": "y"},
+        ],
+        "containers": [{"name": "a"}],
+    }));
     let mut observed = up();
     for name in ["x", "side", "y", "a"] {
         observed.images.insert(name.into(), ImageState::Present { id: "i".into() });
@@ -108,7 +120,8 @@ fn init_containers_run_in_order_and_sidecars_beside() {
     assert_eq!(plan(&pod, &observed, 5).actions, [start("x", 1, 1)]);
     observed = with(observed, "x", vec![attempt("x", 1, 1, exited(0, 6))]);
     assert_eq!(plan(&pod, &observed, 6).actions, [start("side", 0, 0)]);
-    observed = with(observed, "side", vec![attempt("side", 0, 0, ContainerState::Running { since: 7 })]);
+    observed =
+        with(observed, "side", vec![attempt("side", 0, 0, ContainerState::Running { since: 7 })]);
     assert_eq!(plan(&pod, &observed, 7).actions, [start("y", 0, 0)]);
     observed = with(observed, "y", vec![attempt("y", 0, 0, exited(0, 8))]);
     assert_eq!(plan(&pod, &observed, 8).actions, [start("a", 0, 0)]);
@@ -119,7 +132,11 @@ fn init_containers_run_in_order_and_sidecars_beside() {
 
 #[test]
 fn a_failed_init_container_fails_a_pod_that_never_restarts() {
-    let pod = pod(json!({"restartPolicy": "Never", "initContainers": [{"name": "x"}], "containers": [{"name": "a"}]}));
+    let pod = pod(json!({
+        "restartPolicy": "Never",
+        "initContainers": [{"name": "x"}],
+        "containers": [{"name": "a"}],
+    }));
     let observed = with(up(), "x", vec![attempt("x", 0, 0, exited(3, 5))]);
     assert_eq!(stage(&pod, &observed, 6), Stage::Done { failed: true });
 }
@@ -129,9 +146,13 @@ fn deletion_stops_once_with_grace_then_takes_everything_away() {
     let mut pod = one();
     pod.metadata.deletion_timestamp = Some("2026-01-01T00:00:00Z".into());
     pod.metadata.deletion_grace_period_seconds = Some(5);
-    let mut observed = with(up(), "a", vec![attempt("a", 0, 0, ContainerState::Running { since: 0 })]);
+    let mut observed =
+        with(up(), "a", vec![attempt("a", 0, 0, ContainerState::Running { since: 0 })]);
     let actions = plan(&pod, &observed, 100).actions;
-    assert!(matches!(&actions[..], [Action::Stop { id, grace: 5_000, .. }] if id == "a0"), "{actions:?}");
+    assert!(
+        matches!(&actions[..], [Action::Stop { id, grace: 5_000, .. }] if id == "a0"),
+        "{actions:?}"
+    );
     observed.stopping.insert("a0".into(), 5_100);
     assert_eq!(plan(&pod, &observed, 200).actions, []);
     pod.metadata.deletion_grace_period_seconds = Some(0);
@@ -143,7 +164,11 @@ fn deletion_stops_once_with_grace_then_takes_everything_away() {
     observed = with(up(), "a", vec![attempt("a", 0, 0, exited(143, 300))]);
     assert_eq!(plan(&pod, &observed, 300).actions, [Action::StopSandbox { id: "s".into() }]);
     observed.sandbox.as_mut().expect("there").ready = false;
-    assert_eq!(plan(&pod, &observed, 300).actions, [Action::StopSandbox { id: "s".into() }], "it holds its address");
+    assert_eq!(
+        plan(&pod, &observed, 300).actions,
+        [Action::StopSandbox { id: "s".into() }],
+        "it holds its address"
+    );
     observed.sandbox.as_mut().expect("there").ips.clear();
     assert_eq!(plan(&pod, &observed, 300).actions, [Action::Remove]);
     observed.busy.insert("remove".into());
@@ -154,7 +179,10 @@ fn deletion_stops_once_with_grace_then_takes_everything_away() {
 fn an_end_that_failed_waits_before_it_is_tried_again() {
     let mut pod = one();
     pod.metadata.deletion_timestamp = Some("2026-01-01T00:00:00Z".into());
-    let stopped = Observed { sandbox: Some(ObservedSandbox { id: "s".into(), ..ObservedSandbox::default() }), ..up() };
+    let stopped = Observed {
+        sandbox: Some(ObservedSandbox { id: "s".into(), ..ObservedSandbox::default() }),
+        ..up()
+    };
     let runs = with(up(), "a", vec![attempt("a", 0, 0, ContainerState::Running { since: 0 })]);
     for (mut observed, what) in [(stopped, "remove"), (up(), "end"), (runs, "stop/a0")] {
         assert_eq!(plan(&pod, &observed, 1_000).actions.len(), 1, "{what}");
@@ -178,7 +206,8 @@ fn deletion_waits_for_what_is_being_started() {
 fn what_failed_is_tried_again_later() {
     let pod = one();
     let mut observed = up();
-    let failure = Failure { reason: "ErrImagePull".into(), message: "no".into(), at: 1_000, count: 2 };
+    let failure =
+        Failure { reason: "ErrImagePull".into(), message: "no".into(), at: 1_000, count: 2 };
     observed.images.insert("a".into(), ImageState::Failed(failure));
     assert_eq!(plan(&pod, &observed, 1_500), Plan { actions: vec![], wake_at: Some(3_000) });
     assert_eq!(plan(&pod, &observed, 20_999), Plan { actions: vec![], wake_at: Some(21_000) });
@@ -195,7 +224,13 @@ fn a_lost_sandbox_is_made_again_and_containers_run_in_it() {
     let mut observed = with(up(), "a", vec![attempt("a", 4, 4, exited(255, 10))]);
     observed.sandbox.as_mut().expect("there").ready = false;
     assert_eq!(plan(&pod, &observed, 1_000).actions, [Action::RunSandbox { attempt: 1 }]);
-    observed.sandbox = Some(ObservedSandbox { id: "s2".into(), attempt: 1, ready: true, ips: vec![], created: 11 });
+    observed.sandbox = Some(ObservedSandbox {
+        id: "s2".into(),
+        attempt: 1,
+        ready: true,
+        ips: vec![],
+        created: 11,
+    });
     assert_eq!(
         plan(&pod, &observed, 11).actions,
         [start("a", 5, 5)],
@@ -208,8 +243,12 @@ fn a_lost_sandbox_is_made_again_and_containers_run_in_it() {
 
 #[test]
 fn an_unhealthy_container_is_stopped_and_an_old_run_removed() {
-    let pod =
-        pod(json!({"containers": [{"name": "a", "livenessProbe": {"tcpSocket": {"port": 1}, "failureThreshold": 1}}]}));
+    let pod = pod(json!({
+        "containers": [{
+            "name": "a",
+            "livenessProbe": {"tcpSocket": {"port": 1}, "failureThreshold": 1},
+        }]
+    }));
     let mut observed = with(
         up(),
         "a",
@@ -220,20 +259,25 @@ fn an_unhealthy_container_is_stopped_and_an_old_run_removed() {
         ],
     );
     let actions = plan(&pod, &observed, 3).actions;
-    assert_eq!(actions[0], Action::Probe { container: "a".into(), id: "a2".into(), kind: ProbeKind::Liveness });
+    assert_eq!(
+        actions[0],
+        Action::Probe { container: "a".into(), id: "a2".into(), kind: ProbeKind::Liveness }
+    );
     assert_eq!(actions[1], Action::Discard { id: "a0".into() });
     let probe = pod.spec.containers[0].liveness_probe.clone().expect("there");
     probe::record(&probe, &mut observed.probes_mut("a", "a2").liveness, false, "refused", 4);
-    assert!(
-        matches!(&plan(&pod, &observed, 5).actions[0], Action::Stop { id, reason, .. } if id == "a2" && reason.contains("refused"))
-    );
+    assert!(matches!(
+        &plan(&pod, &observed, 5).actions[0],
+        Action::Stop { id, reason, .. } if id == "a2" && reason.contains("refused")
+    ));
 }
 
 #[test]
 fn the_deadline_ends_a_pod() {
     let mut pod = pod(json!({"activeDeadlineSeconds": 5, "containers": [{"name": "a"}]}));
     pod.status = json!({"startTime": "1970-01-01T00:00:10Z"});
-    let observed = with(up(), "a", vec![attempt("a", 0, 0, ContainerState::Running { since: 10_000 })]);
+    let observed =
+        with(up(), "a", vec![attempt("a", 0, 0, ContainerState::Running { since: 10_000 })]);
     assert_eq!(plan(&pod, &observed, 14_999), Plan { actions: vec![], wake_at: Some(15_000) });
     assert!(matches!(plan(&pod, &observed, 15_000).actions[..], [Action::Stop { .. }]));
 }
@@ -243,19 +287,34 @@ fn sandboxes_that_are_lost_again_and_again_are_replaced_after_a_growing_pause() 
     let pod = one();
     for (attempt, wait) in [(0, 1_000), (1, 2_000), (3, 8_000), (20, 60_000)] {
         let mut observed = up();
-        observed.sandbox = Some(ObservedSandbox { id: "s".into(), attempt, ready: false, ips: vec![], created: 5_000 });
-        assert_eq!(plan(&pod, &observed, 5_000 + wait - 1), Plan { actions: vec![], wake_at: Some(5_000 + wait) });
-        assert_eq!(plan(&pod, &observed, 5_000 + wait).actions, [Action::RunSandbox { attempt: attempt + 1 }]);
+        observed.sandbox = Some(ObservedSandbox {
+            id: "s".into(),
+            attempt,
+            ready: false,
+            ips: vec![],
+            created: 5_000,
+        });
+        assert_eq!(
+            plan(&pod, &observed, 5_000 + wait - 1),
+            Plan { actions: vec![], wake_at: Some(5_000 + wait) }
+        );
+        assert_eq!(
+            plan(&pod, &observed, 5_000 + wait).actions,
+            [Action::RunSandbox { attempt: attempt + 1 }]
+        );
         assert_eq!(plan(&pod, &observed, 1).actions.len(), 1, "the clock was set back");
     }
 }
 
 #[test]
 fn a_hook_that_uses_up_the_grace_period_still_leaves_time_between_the_signals() {
-    let mut pod = pod(json!({"containers": [{"name": "a", "lifecycle": {"preStop": {"sleep": {"seconds": 9}}}}]}));
+    let mut pod = pod(
+        json!({"containers": [{"name": "a", "lifecycle": {"preStop": {"sleep": {"seconds": 9}}}}]}),
+    );
     pod.metadata.deletion_timestamp = Some("2026-01-01T00:00:00Z".into());
     pod.metadata.deletion_grace_period_seconds = Some(5);
-    let mut observed = with(up(), "a", vec![attempt("a", 0, 0, ContainerState::Running { since: 0 })]);
+    let mut observed =
+        with(up(), "a", vec![attempt("a", 0, 0, ContainerState::Running { since: 0 })]);
     observed.terminating_since = Some(100);
     let first = plan(&pod, &observed, 100);
     assert!(matches!(&first.actions[..], [Action::PreStop { grace: 5_000, .. }]), "{first:?}");
@@ -267,21 +326,28 @@ fn a_hook_that_uses_up_the_grace_period_still_leaves_time_between_the_signals() 
     assert_eq!(plan(&pod, &observed, 5_100).actions, [stop]);
     observed.busy.clear();
     let early = plan(&pod, &observed, 1_100).actions;
-    assert!(matches!(&early[..], [Action::Stop { grace: 4_000, .. }]), "the rest of the grace period: {early:?}");
+    assert!(
+        matches!(&early[..], [Action::Stop { grace: 4_000, .. }]),
+        "the rest of the grace period: {early:?}"
+    );
 }
 
 #[test]
 fn sidecars_stop_last_and_in_reverse_order_within_one_grace_period() {
-    let mut pod = pod(
-        json!({"initContainers": [{"name": "x", "restartPolicy": "Always"}, {"name": "y", "restartPolicy": "Always"}],
-        "containers": [{"name": "a"}]}),
-    );
+    let mut pod = pod(json!({
+        "initContainers": [
+            {"name": "x", "restartPolicy": "Always"},
+            {"name": "y", "restartPolicy": "Always"},
+        ],
+        "containers": [{"name": "a"}],
+    }));
     pod.metadata.deletion_timestamp = Some("2026-01-01T00:00:00Z".into());
     pod.metadata.deletion_grace_period_seconds = Some(10);
     let mut observed = up();
     observed.terminating_since = Some(0);
     for name in ["x", "y", "a"] {
-        observed = with(observed, name, vec![attempt(name, 0, 0, ContainerState::Running { since: 0 })]);
+        observed =
+            with(observed, name, vec![attempt(name, 0, 0, ContainerState::Running { since: 0 })]);
     }
     let stopped = |observed: &Observed, now| -> Vec<(String, u64)> {
         let stop = |action| match action {
@@ -291,7 +357,8 @@ fn sidecars_stop_last_and_in_reverse_order_within_one_grace_period() {
         plan(&pod, observed, now).actions.into_iter().map(stop).collect()
     };
     assert_eq!(stopped(&observed, 1_000), [("a".to_owned(), 9_000)]);
-    let late = [("a", 2_000), ("x", 2_000), ("y", 2_000)].map(|(name, grace)| (name.to_owned(), grace));
+    let late =
+        [("a", 2_000), ("x", 2_000), ("y", 2_000)].map(|(name, grace)| (name.to_owned(), grace));
     assert_eq!(stopped(&observed, 10_000), late, "the grace period is over for all");
     observed = with(observed, "a", vec![attempt("a", 0, 0, exited(0, 3_000))]);
     assert_eq!(stopped(&observed, 3_000), [("y".to_owned(), 7_000)]);
@@ -301,12 +368,22 @@ fn sidecars_stop_last_and_in_reverse_order_within_one_grace_period() {
 
 #[test]
 fn a_probe_has_its_own_grace_period_and_readiness_is_asked_until_the_end() {
-    let mut pod = pod(json!({"containers": [{"name": "a", "readinessProbe": {"tcpSocket": {"port": 1}},
-        "livenessProbe": {"tcpSocket": {"port": 1}, "failureThreshold": 1, "terminationGracePeriodSeconds": 3}}]}));
-    let mut observed = with(up(), "a", vec![attempt("a", 0, 0, ContainerState::Running { since: 0 })]);
+    let mut pod = pod(json!({
+        "containers": [{
+            "name": "a",
+            "readinessProbe": {"tcpSocket": {"port": 1}},
+            "livenessProbe": {
+                "tcpSocket": {"port": 1},
+                "failureThreshold": 1, "terminationGracePeriodSeconds": 3,
+            },
+        }]
+    }));
+    let mut observed =
+        with(up(), "a", vec![attempt("a", 0, 0, ContainerState::Running { since: 0 })]);
     let probe = pod.spec.containers[0].liveness_probe.clone().expect("there");
     probe::record(&probe, &mut observed.probes_mut("a", "a0").liveness, false, "refused", 0);
-    let readiness = Action::Probe { container: "a".into(), id: "a0".into(), kind: ProbeKind::Readiness };
+    let readiness =
+        Action::Probe { container: "a".into(), id: "a0".into(), kind: ProbeKind::Readiness };
     let failed_probe = plan(&pod, &observed, 20_000).actions;
     assert!(
         matches!(&failed_probe[..], [ask, Action::Stop { grace: 3_000, .. }] if *ask == readiness),
@@ -314,14 +391,22 @@ fn a_probe_has_its_own_grace_period_and_readiness_is_asked_until_the_end() {
     );
     pod.metadata.deletion_timestamp = Some("2026-01-01T00:00:00Z".into());
     let ending = plan(&pod, &observed, 20_000).actions;
-    assert!(matches!(&ending[..], [ask, Action::Stop { grace: 30_000, .. }] if *ask == readiness), "{ending:?}");
+    assert!(
+        matches!(&ending[..], [ask, Action::Stop { grace: 30_000, .. }] if *ask == readiness),
+        "{ending:?}"
+    );
 }
 
 #[test]
 fn work_that_ended_before_the_deadline_counts() {
-    let mut pod = pod(json!({"activeDeadlineSeconds": 5, "restartPolicy": "Never", "containers": [{"name": "a"}]}));
+    let mut pod = pod(json!({
+        "activeDeadlineSeconds": 5, "restartPolicy": "Never",
+        "containers": [{"name": "a"}],
+    }));
     pod.status = json!({"startTime": "1970-01-01T00:00:10Z"});
-    for (finished, expected) in [(14_999, Stage::Done { failed: false }), (15_000, Stage::DeadlineExceeded)] {
+    for (finished, expected) in
+        [(14_999, Stage::Done { failed: false }), (15_000, Stage::DeadlineExceeded)]
+    {
         let observed = with(up(), "a", vec![attempt("a", 0, 0, exited(0, finished))]);
         assert_eq!(stage(&pod, &observed, 16_000), expected, "{finished}");
     }
@@ -329,19 +414,35 @@ fn work_that_ended_before_the_deadline_counts() {
 
 #[test]
 fn an_ephemeral_container_runs_once_and_does_not_count() {
-    let pod = pod(json!({"restartPolicy": "Never", "initContainers": [{"name": "x"}], "containers": [{"name": "a"}],
-        "ephemeralContainers": [{"name": "debug"}]}));
-    let mut observed = with(up(), "x", vec![attempt("x", 0, 0, ContainerState::Running { since: 0 })]);
+    let pod = pod(json!({
+        "restartPolicy": "Never",
+        "initContainers": [{"name": "x"}],
+        "containers": [{"name": "a"}],
+        "ephemeralContainers": [{"name": "debug"}],
+    }));
+    let mut observed =
+        with(up(), "x", vec![attempt("x", 0, 0, ContainerState::Running { since: 0 })]);
     observed.images.insert("debug".into(), ImageState::Present { id: "i".into() });
-    assert_eq!(plan(&pod, &observed, 0).actions, [start("debug", 0, 0)], "it does not wait for init containers");
+    assert_eq!(
+        plan(&pod, &observed, 0).actions,
+        [start("debug", 0, 0)],
+        "it does not wait for init containers"
+    );
     observed = with(observed, "x", vec![attempt("x", 0, 0, exited(0, 1))]);
     observed = with(observed, "a", vec![attempt("a", 0, 0, ContainerState::Running { since: 2 })]);
     observed = with(observed, "debug", vec![attempt("debug", 0, 0, exited(1, 3))]);
-    assert_eq!(plan(&pod, &observed, 100_000), Plan::default(), "it is not restarted, and the pod goes on");
-    observed = with(observed, "debug", vec![attempt("debug", 0, 0, ContainerState::Running { since: 3 })]);
+    assert_eq!(
+        plan(&pod, &observed, 100_000),
+        Plan::default(),
+        "it is not restarted, and the pod goes on"
+    );
+    observed =
+        with(observed, "debug", vec![attempt("debug", 0, 0, ContainerState::Running { since: 3 })]);
     observed = with(observed, "a", vec![attempt("a", 0, 0, exited(0, 4))]);
     assert_eq!(stage(&pod, &observed, 5), Stage::Done { failed: false });
-    assert!(matches!(&plan(&pod, &observed, 5).actions[..], [Action::Stop { id, .. }] if id == "debug0"));
+    assert!(
+        matches!(&plan(&pod, &observed, 5).actions[..], [Action::Stop { id, .. }] if id == "debug0")
+    );
 }
 
 #[test]
@@ -353,23 +454,41 @@ fn changed_resources_are_given_to_a_running_container() {
     };
     let desired = Limits { cpu_shares: 204, cpu_quota: Some(20_000), memory_bytes: Some(64 << 20) };
     let current = |limits| {
-        with(up(), "a", vec![ContainerRun { limits, ..attempt("a", 0, 0, ContainerState::Running { since: 0 }) }])
+        with(
+            up(),
+            "a",
+            vec![ContainerRun {
+                limits,
+                ..attempt("a", 0, 0, ContainerState::Running { since: 0 })
+            }],
+        )
     };
     assert_eq!(plan(&spec("NotRequired"), &current(Some(desired)), 0), Plan::default());
     let small = current(Some(Limits { memory_bytes: Some(32 << 20), ..desired }));
     let resize = Action::Resize { id: "a0".into(), limits: desired };
     assert_eq!(plan(&spec("NotRequired"), &small, 0).actions, std::slice::from_ref(&resize));
-    assert!(matches!(&plan(&spec("RestartContainer"), &small, 0).actions[..], [Action::Stop { .. }]));
+    assert!(matches!(
+        &plan(&spec("RestartContainer"), &small, 0).actions[..],
+        [Action::Stop { .. }]
+    ));
     let slow = current(Some(Limits { cpu_quota: None, ..desired }));
-    assert_eq!(plan(&spec("RestartContainer"), &slow, 0).actions, [resize], "the policy is about memory only");
+    assert_eq!(
+        plan(&spec("RestartContainer"), &slow, 0).actions,
+        [resize],
+        "the policy is about memory only"
+    );
 }
 
 #[test]
 fn the_image_of_a_volume_is_here_before_the_volumes_are_made() {
-    let pod = pod(json!({"containers": [{"name": "a"}], "volumes": [{"name": "v", "image": {"reference": "i"}}]}));
+    let pod = pod(json!({
+        "containers": [{"name": "a"}],
+        "volumes": [{"name": "v", "image": {"reference": "i"}}],
+    }));
     let mut observed = Observed::default();
     assert_eq!(plan(&pod, &observed, 0).actions, [Action::Image { container: "volume/v".into() }]);
-    let failure = Failure { reason: "ErrImagePull".into(), message: String::new(), at: 0, count: 1 };
+    let failure =
+        Failure { reason: "ErrImagePull".into(), message: String::new(), at: 0, count: 1 };
     observed.images.insert("volume/v".into(), ImageState::Failed(failure));
     assert!(plan(&pod, &observed, 9_999).actions.is_empty(), "it waits after a failed pull");
     observed.images.insert("volume/v".into(), ImageState::Present { id: "x".into() });
@@ -379,11 +498,15 @@ fn the_image_of_a_volume_is_here_before_the_volumes_are_made() {
 #[test]
 fn an_evicted_pod_is_ended_at_once_and_stays_so() {
     let pod = one();
-    let mut observed = with(up(), "a", vec![attempt("a", 0, 0, ContainerState::Running { since: 0 })]);
+    let mut observed =
+        with(up(), "a", vec![attempt("a", 0, 0, ContainerState::Running { since: 0 })]);
     observed.evicted = Some("too much".into());
     let stop = &plan(&pod, &observed, 0).actions[0];
     assert!(matches!(stop, Action::Stop { grace: STOP_GRACE_MIN, .. }), "{stop:?}");
-    observed = Observed { evicted: observed.evicted, ..with(up(), "a", vec![attempt("a", 0, 0, exited(0, 5))]) };
+    observed = Observed {
+        evicted: observed.evicted,
+        ..with(up(), "a", vec![attempt("a", 0, 0, exited(0, 5))])
+    };
     assert_eq!(plan(&pod, &observed, 900_000).actions, [Action::StopSandbox { id: "s".into() }]);
 }
 

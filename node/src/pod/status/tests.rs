@@ -3,12 +3,18 @@ use super::*;
 use crate::pod::observed::{Failure, ObservedSandbox};
 
 fn pod(spec: Value) -> Pod {
-    Pod::read(&json!({"metadata": {"name": "p", "namespace": "d", "uid": "u"}, "spec": spec})).expect("a pod")
+    Pod::read(&json!({"metadata": {"name": "p", "namespace": "d", "uid": "u"}, "spec": spec}))
+        .expect("a pod")
 }
 
 fn up() -> Observed {
-    let sandbox =
-        ObservedSandbox { id: "s".into(), attempt: 0, ready: true, ips: vec!["10.244.200.2".into()], created: 0 };
+    let sandbox = ObservedSandbox {
+        id: "s".into(),
+        attempt: 0,
+        ready: true,
+        ips: vec!["10.244.200.2".into()],
+        created: 0,
+    };
     Observed { sandbox: Some(sandbox), volumes_ready: true, ..Observed::default() }
 }
 
@@ -52,16 +58,32 @@ fn ready_condition(status: &Value) -> &Value {
 fn phases_and_reasons() {
     let always = json!({"containers": [{"name": "a", "image": "i"}]});
     let never = json!({"restartPolicy": "Never", "containers": [{"name": "a", "image": "i"}]});
-    let pull = |at| ImageState::Failed(Failure { reason: "ErrImagePull".into(), message: "404".into(), at, count: 1 });
+    let pull = |at| {
+        ImageState::Failed(Failure {
+            reason: "ErrImagePull".into(),
+            message: "404".into(),
+            at,
+            count: 1,
+        })
+    };
     let mut failed = up();
     failed.images.insert("a".into(), pull(99_999));
     let mut waits = up();
     waits.images.insert("a".into(), pull(0));
     let mut config = up();
     config.fail("container/a", "CreateContainerConfigError", "configmap \"m\" not found".into(), 0);
-    let runs = |attempts: Vec<ContainerRun>| Observed { containers: [("a".to_owned(), attempts)].into(), ..up() };
+    let runs = |attempts: Vec<ContainerRun>| Observed {
+        containers: [("a".to_owned(), attempts)].into(),
+        ..up()
+    };
     let table = [
-        (&always, Observed::default(), "Pending", "/state/waiting/reason", json!("ContainerCreating")),
+        (
+            &always,
+            Observed::default(),
+            "Pending",
+            "/state/waiting/reason",
+            json!("ContainerCreating"),
+        ),
         (&always, failed, "Pending", "/state/waiting/reason", json!("ErrImagePull")),
         (&always, waits, "Pending", "/state/waiting/reason", json!("ImagePullBackOff")),
         (&always, config, "Pending", "/state/waiting/reason", json!("CreateContainerConfigError")),
@@ -79,9 +101,27 @@ fn phases_and_reasons() {
             "/state/waiting/reason",
             json!("CrashLoopBackOff"),
         ),
-        (&always, runs(vec![attempt(1, 1, exited(1, 99_000))]), "Running", "/lastState/terminated/exitCode", json!(1)),
-        (&never, runs(vec![attempt(0, 0, exited(0, 1))]), "Succeeded", "/state/terminated/exitCode", json!(0)),
-        (&never, runs(vec![attempt(0, 0, exited(7, 1))]), "Failed", "/state/terminated/exitCode", json!(7)),
+        (
+            &always,
+            runs(vec![attempt(1, 1, exited(1, 99_000))]),
+            "Running",
+            "/lastState/terminated/exitCode",
+            json!(1),
+        ),
+        (
+            &never,
+            runs(vec![attempt(0, 0, exited(0, 1))]),
+            "Succeeded",
+            "/state/terminated/exitCode",
+            json!(0),
+        ),
+        (
+            &never,
+            runs(vec![attempt(0, 0, exited(7, 1))]),
+            "Failed",
+            "/state/terminated/exitCode",
+            json!(7),
+        ),
     ];
     for (spec, observed, phase, pointer, value) in table {
         let status = generate(&pod(spec.clone()), &observed, None, &host(), 100_000);
@@ -94,7 +134,11 @@ fn phases_and_reasons() {
 fn a_running_pod_is_ready_and_keeps_its_stamps() {
     let pod = pod(json!({"containers": [{"name": "a", "image": "i"}]}));
     let observed = Observed {
-        containers: [("a".to_owned(), vec![attempt(0, 0, ContainerState::Running { since: 5_000 })])].into(),
+        containers: [(
+            "a".to_owned(),
+            vec![attempt(0, 0, ContainerState::Running { since: 5_000 })],
+        )]
+        .into(),
         ..up()
     };
     let first = generate(&pod, &observed, None, &host(), 6_000);
@@ -110,10 +154,16 @@ fn a_running_pod_is_ready_and_keeps_its_stamps() {
 
 #[test]
 fn readiness_follows_probe_and_gate() {
-    let mut pod = pod(json!({"readinessGates": [{"conditionType": "x.io/open"}],
-        "containers": [{"name": "a", "image": "i", "readinessProbe": {"tcpSocket": {"port": 80}}}]}));
+    let mut pod = pod(json!({
+        "readinessGates": [{"conditionType": "x.io/open"}],
+        "containers": [{"name": "a", "image": "i", "readinessProbe": {"tcpSocket": {"port": 80}}}],
+    }));
     let mut observed = Observed {
-        containers: [("a".to_owned(), vec![attempt(0, 0, ContainerState::Running { since: 5_000 })])].into(),
+        containers: [(
+            "a".to_owned(),
+            vec![attempt(0, 0, ContainerState::Running { since: 5_000 })],
+        )]
+        .into(),
         ..up()
     };
     let status = generate(&pod, &observed, None, &host(), 6_000);
@@ -129,14 +179,18 @@ fn readiness_follows_probe_and_gate() {
     pod.status = json!({"conditions": [{"type": "x.io/open", "status": "True"}]});
     let status = generate(&pod, &observed, Some(&before), &host(), 6_000);
     assert_eq!(ready_condition(&status)["status"], "True");
-    let gate = status["conditions"].as_array().and_then(|all| all.iter().find(|c| c["type"] == "x.io/open"));
+    let gate = status["conditions"]
+        .as_array()
+        .and_then(|all| all.iter().find(|c| c["type"] == "x.io/open"));
     assert_eq!(gate, None, "the node does not write the gate's condition");
 }
 
 #[test]
 fn init_containers_hold_the_others_back() {
-    let pod =
-        pod(json!({"initContainers": [{"name": "x", "image": "i"}], "containers": [{"name": "a", "image": "i"}]}));
+    let pod = pod(json!({
+        "initContainers": [{"name": "x", "image": "i"}],
+        "containers": [{"name": "a", "image": "i"}],
+    }));
     let created = [("x".to_owned(), vec![attempt(0, 0, ContainerState::Created)])].into();
     let status = generate(&pod, &Observed { containers: created, ..up() }, None, &host(), 0);
     assert_eq!(
@@ -147,8 +201,10 @@ fn init_containers_hold_the_others_back() {
     for list in ["initContainerStatuses", "containerStatuses"] {
         assert_eq!(status[list][0]["state"]["waiting"]["reason"], "PodInitializing", "{list}");
     }
-    let initialized =
-        status["conditions"].as_array().and_then(|all| all.iter().find(|c| c["type"] == "Initialized")).expect("there");
+    let initialized = status["conditions"]
+        .as_array()
+        .and_then(|all| all.iter().find(|c| c["type"] == "Initialized"))
+        .expect("there");
     assert_eq!(
         (initialized["status"].as_str(), initialized["reason"].as_str()),
         (Some("False"), Some("ContainersNotInitialized"))
@@ -161,7 +217,8 @@ fn a_phase_is_final_only_once_nothing_runs() {
     let job = pod(json!({"restartPolicy": "Never", "containers": [{"name": "a"}],
         "initContainers": [{"name": "side", "restartPolicy": "Always"}]}));
     let mut observed = up();
-    observed.containers = [("a".to_owned(), vec![attempt(0, 0, exited(0, 5))]), ("side".to_owned(), runs())].into();
+    observed.containers =
+        [("a".to_owned(), vec![attempt(0, 0, exited(0, 5))]), ("side".to_owned(), runs())].into();
     assert_eq!(generate(&job, &observed, None, &host(), 9)["phase"], "Running", "the sidecar runs");
     observed.containers.insert("side".into(), vec![attempt(0, 0, exited(7, 8))]);
     assert_eq!(
@@ -173,10 +230,17 @@ fn a_phase_is_final_only_once_nothing_runs() {
     late.status = json!({"startTime": "1970-01-01T00:00:10Z"});
     let mut observed = Observed { containers: [("a".to_owned(), runs())].into(), ..up() };
     let status = generate(&late, &observed, None, &host(), 15_000);
-    assert_eq!((&status["phase"], status.get("reason")), (&json!("Running"), None), "the program has not ended");
+    assert_eq!(
+        (&status["phase"], status.get("reason")),
+        (&json!("Running"), None),
+        "the program has not ended"
+    );
     observed.containers.insert("a".into(), vec![attempt(0, 0, exited(143, 15_100))]);
     let status = generate(&late, &observed, None, &host(), 15_200);
-    assert_eq!((&status["phase"], &status["reason"]), (&json!("Failed"), &json!("DeadlineExceeded")));
+    assert_eq!(
+        (&status["phase"], &status["reason"]),
+        (&json!("Failed"), &json!("DeadlineExceeded"))
+    );
 }
 
 #[test]
@@ -186,21 +250,36 @@ fn a_pod_that_has_ended_keeps_its_status_when_nothing_is_left_of_it() {
     pod.status = json!({"phase": "Failed", "reason": "NodePorts"});
     assert!(is_frozen(&pod, &Observed::default()) && !is_frozen(&pod, &up()));
     let without_address = pod.status.clone();
-    (pod.status["podIP"], pod.status["podIPs"]) = (json!("10.244.0.3"), json!([{"ip": "10.244.0.3"}]));
-    assert_eq!(frozen(&pod), without_address, "the machine was replaced before it had released the address");
+    (pod.status["podIP"], pod.status["podIPs"]) =
+        (json!("10.244.0.3"), json!([{"ip": "10.244.0.3"}]));
+    assert_eq!(
+        frozen(&pod),
+        without_address,
+        "the machine was replaced before it had released the address"
+    );
 }
 
 #[test]
 fn ephemeral_containers_have_their_own_list() {
-    let pod = pod(json!({"containers": [{"name": "a"}], "ephemeralContainers": [{"name": "debug"}]}));
+    let pod =
+        pod(json!({"containers": [{"name": "a"}], "ephemeralContainers": [{"name": "debug"}]}));
     let mut observed = Observed {
-        containers: [("a".to_owned(), vec![attempt(0, 0, ContainerState::Running { since: 1 })])].into(),
+        containers: [("a".to_owned(), vec![attempt(0, 0, ContainerState::Running { since: 1 })])]
+            .into(),
         ..up()
     };
     let waits = generate(&pod, &observed, None, &host(), 2);
-    assert_eq!(waits["ephemeralContainerStatuses"][0]["state"]["waiting"]["reason"], "ContainerCreating");
-    assert_eq!((&waits["phase"], &ready_condition(&waits)["status"]), (&json!("Running"), &json!("True")));
-    observed.containers.insert("debug".into(), vec![attempt(0, 0, ContainerState::Running { since: 1 })]);
+    assert_eq!(
+        waits["ephemeralContainerStatuses"][0]["state"]["waiting"]["reason"],
+        "ContainerCreating"
+    );
+    assert_eq!(
+        (&waits["phase"], &ready_condition(&waits)["status"]),
+        (&json!("Running"), &json!("True"))
+    );
+    observed
+        .containers
+        .insert("debug".into(), vec![attempt(0, 0, ContainerState::Running { since: 1 })]);
     assert_eq!(
         generate(&pod, &observed, None, &host(), 3)["ephemeralContainerStatuses"][0]["ready"],
         false,
@@ -214,8 +293,17 @@ fn ephemeral_containers_have_their_own_list() {
 #[test]
 fn an_evicted_pod_keeps_its_reason() {
     let pod = pod(json!({"containers": [{"name": "a"}]}));
-    let ended = Observed { containers: [("a".to_owned(), vec![attempt(0, 0, exited(137, 5))])].into(), ..up() };
-    let first = generate(&pod, &Observed { evicted: Some("too much".into()), ..ended.clone() }, None, &host(), 9);
+    let ended = Observed {
+        containers: [("a".to_owned(), vec![attempt(0, 0, exited(137, 5))])].into(),
+        ..up()
+    };
+    let first = generate(
+        &pod,
+        &Observed { evicted: Some("too much".into()), ..ended.clone() },
+        None,
+        &host(),
+        9,
+    );
     assert_eq!(
         (&first["phase"], &first["reason"], &first["message"]),
         (&json!("Failed"), &json!("Evicted"), &json!("too much"))
@@ -232,7 +320,11 @@ const LEFT_OUT: [(&str, &str, &str); 9] = [
     ("PodStatus", "nodeAllocatableResourceClaimStatuses", "the scheduler writes it"),
     ("PodStatus", "resize", "deprecated: conditions took its place"),
     ("PodStatus", "resources", "the resources of the pod itself do not change while it runs"),
-    ("PodStatus", "allocatedResources", "the resources of the pod itself do not change while it runs"),
+    (
+        "PodStatus",
+        "allocatedResources",
+        "the resources of the pod itself do not change while it runs",
+    ),
     ("ContainerStatus", "allocatedResourcesStatus", "there are no device plug-ins"),
     ("VolumeMountStatus", "volumeStatus", "the digest of an image volume is not reported"),
 ];
@@ -242,19 +334,32 @@ fn field_names(kind: &str) -> Vec<&'static str> {
     let fields = include_str!("../../../../api/data/fields.txt").lines();
     let kind = format!("api.core.v1.{kind}");
     let own = fields.skip_while(|line| line.split('\t').next() != Some(&kind)).skip(1);
-    own.take_while(|line| line.starts_with('\t')).filter_map(|line| line.split('\t').nth(2)).collect()
+    own.take_while(|line| line.starts_with('\t'))
+        .filter_map(|line| line.split('\t').nth(2))
+        .collect()
 }
 
 #[test]
 fn every_member_of_the_status_is_written_or_left_out_for_a_reason() {
-    let mut pod = pod(json!({"initContainers": [{"name": "x", "image": "i"}], "containers": [
-        {"name": "a", "image": "i", "volumeMounts": [{"name": "v", "mountPath": "/v", "readOnly": true}], "lifecycle": {"stopSignal": "SIGINT"}}],
-        "ephemeralContainers": [{"name": "debug", "image": "i"}]}));
+    let mut pod = pod(json!({
+        "initContainers": [{"name": "x", "image": "i"}],
+        "containers": [{
+            "name": "a", "image": "i",
+            "volumeMounts": [{"name": "v", "mountPath": "/v", "readOnly": true}],
+            "lifecycle": {"stopSignal": "SIGINT"},
+        }],
+        "ephemeralContainers": [{"name": "debug", "image": "i"}],
+    }));
     pod.metadata.generation = 3;
-    let containers = [("a".to_owned(), vec![attempt(0, 0, ContainerState::Running { since: 5_000 })])].into();
+    let containers =
+        [("a".to_owned(), vec![attempt(0, 0, ContainerState::Running { since: 5_000 })])].into();
     let observed = Observed { containers, evicted: Some("too much".into()), ..up() };
     let status = generate(&pod, &observed, None, &host(), 6_000);
-    assert!(status["conditions"].as_array().is_some_and(|all| all.iter().all(|one| one["observedGeneration"] == 3)));
+    assert!(
+        status["conditions"]
+            .as_array()
+            .is_some_and(|all| all.iter().all(|one| one["observedGeneration"] == 3))
+    );
     let container = &status["containerStatuses"][0];
     assert_eq!(container["allocatedResources"], json!({"cpu": "1"}));
     let mount = &container["volumeMounts"][0];

@@ -3,21 +3,26 @@ use nix::libc::EBUSY;
 use std::io;
 use std::path::Path;
 
-/// The cgroup into which the root's processes are moved. Docker's and kind's images use the same name.
+/// The cgroup into which the root's processes are moved. Docker's and kind's images use the same
+/// name.
 const PROCESSES: &str = "init";
 /// Processes may start while others are moved.
 const ATTEMPTS: usize = 10;
 
-/// Enables all controllers of `root` for its children. Inside another container (Docker, a CI job) the kernel rejects
-/// this while `root` has processes (the "no internal processes" rule), so they are moved into a child cgroup.
+/// Enables all controllers of `root` for its children. Inside another container (Docker, a CI job)
+/// the kernel rejects this while `root` has processes (the "no internal processes" rule), so they
+/// are moved into a child cgroup.
 ///
 /// # Errors
-/// If the kernel rejects the change. Containers whose limits need a missing controller then fail to start.
+/// If the kernel rejects the change. Containers whose limits need a missing controller then fail to
+/// start.
 pub(in crate::runtime) fn enable(root: &Path) -> io::Result<()> {
     let names = std::fs::read_to_string(root.join("cgroup.controllers"))?;
     let all: Vec<String> = names.split_whitespace().map(|name| format!("+{name}")).collect();
     let write = || std::fs::write(root.join("cgroup.subtree_control"), all.join(" "));
-    let busy = |done: &io::Result<()>| done.as_ref().is_err_and(|error| error.raw_os_error() == Some(EBUSY));
+    let busy = |done: &io::Result<()>| {
+        done.as_ref().is_err_and(|error| error.raw_os_error() == Some(EBUSY))
+    };
     let mut done = write();
     for _ in 0..ATTEMPTS {
         if !busy(&done) {

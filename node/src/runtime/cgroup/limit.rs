@@ -1,4 +1,5 @@
-//! Changes the CPU and memory limits in a container's cgroups, of version 1 or 2. A new container gets its limits from libcontainer.
+//! Changes the CPU and memory limits in a container's cgroups, of version 1 or 2. A new container
+//! gets its limits from libcontainer.
 use crate::pod::resources::Limits;
 use crate::runtime::RuntimeError;
 use std::path::{Path, PathBuf};
@@ -38,11 +39,15 @@ fn files(limits: Limits) -> [(&'static str, String); 7] {
         // From [2, 262144] to [1, 10000], as libcontainer does it.
         ("cpu.weight", (1 + (limits.cpu_shares.max(2) - 2) * 9_999 / 262_142).to_string()),
         ("cpu.max", format!("{quota} {PERIOD_MICROS}")),
-        ("memory.max", limits.memory_bytes.map_or_else(|| "max".to_owned(), |bytes| bytes.to_string())),
+        (
+            "memory.max",
+            limits.memory_bytes.map_or_else(|| "max".to_owned(), |bytes| bytes.to_string()),
+        ),
     ]
 }
 
 fn write(path: &Path, value: &str) -> Result<(), RuntimeError> {
-    std::fs::write(path, value)
-        .map_err(|error| RuntimeError::Failed(format!("cannot write {value} to {}: {error}", path.display())))
+    std::fs::write(path, value).map_err(|error| {
+        RuntimeError::Failed(format!("cannot write {value} to {}: {error}", path.display()))
+    })
 }

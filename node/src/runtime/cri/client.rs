@@ -16,13 +16,22 @@ pub(super) struct CriClient {
 impl CriClient {
     /// Creates a channel that connects and reconnects lazily.
     pub(super) fn open(socket: &Path) -> Result<Self, RuntimeError> {
-        let endpoint = Endpoint::from_shared(format!("unix://{}", socket.display()))
-            .map_err(|error| RuntimeError::Failed(format!("invalid CRI socket path {}: {error}", socket.display())))?;
+        let endpoint =
+            Endpoint::from_shared(format!("unix://{}", socket.display())).map_err(|error| {
+                RuntimeError::Failed(format!(
+                    "invalid CRI socket path {}: {error}",
+                    socket.display()
+                ))
+            })?;
         Ok(Self { channel: endpoint.connect_lazy() })
     }
 
     /// Calls a method by its full gRPC path.
-    pub(super) async fn call<M, R>(&self, method: &'static str, message: M) -> Result<R, RuntimeError>
+    pub(super) async fn call<M, R>(
+        &self,
+        method: &'static str,
+        message: M,
+    ) -> Result<R, RuntimeError>
     where
         M: prost::Message + Default + 'static,
         R: prost::Message + Default + 'static,
@@ -30,7 +39,12 @@ impl CriClient {
         self.call_within(CRI_WAIT, method, message).await
     }
 
-    pub(super) async fn call_within<M, R>(&self, wait: u64, method: &'static str, message: M) -> Result<R, RuntimeError>
+    pub(super) async fn call_within<M, R>(
+        &self,
+        wait: u64,
+        method: &'static str,
+        message: M,
+    ) -> Result<R, RuntimeError>
     where
         M: prost::Message + Default + 'static,
         R: prost::Message + Default + 'static,
@@ -38,9 +52,17 @@ impl CriClient {
         let mut grpc = Grpc::new(self.channel.clone()).max_decoding_message_size(CRI_MESSAGE_MAX);
         let call = async {
             grpc.ready().await.map_err(|error| {
-                Status::unavailable(format!("cannot connect to the container runtime: {}", error_chain(&error)))
+                Status::unavailable(format!(
+                    "cannot connect to the container runtime: {}",
+                    error_chain(&error)
+                ))
             })?;
-            grpc.unary(Request::new(message), PathAndQuery::from_static(method), ProstCodec::<M, R>::default()).await
+            grpc.unary(
+                Request::new(message),
+                PathAndQuery::from_static(method),
+                ProstCodec::<M, R>::default(),
+            )
+            .await
         };
         let name = method.rsplit('/').next().unwrap_or(method);
         match rt::timeout(Duration::from_millis(wait), call).await {

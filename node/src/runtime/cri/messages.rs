@@ -1,5 +1,5 @@
-//! The subset of CRI v1 messages and fields that Rutter uses. Protobuf skips unknown fields. Requests with the same
-//! fields share one message type.
+//! The subset of CRI v1 messages and fields that Rutter uses. Protobuf skips unknown fields.
+//! Requests with the same fields share one message type.
 use std::collections::BTreeMap;
 
 /// Values of the enumerations.

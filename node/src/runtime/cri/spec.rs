@@ -1,8 +1,8 @@
 //! Converts between Rutter's runtime types and CRI messages.
 use super::super::seccomp::LOCAL_PROFILES;
 use super::super::{
-    ContainerExit, ContainerSpec, ContainerView, ImageInfo, Propagation, RuntimeError, SandboxSpec, SandboxView,
-    SeccompProfile, User, cgroup, oci, termination,
+    ContainerExit, ContainerSpec, ContainerView, ImageInfo, Propagation, RuntimeError, SandboxSpec,
+    SandboxView, SeccompProfile, User, cgroup, oci, termination,
 };
 use super::messages as cri;
 use crate::pod::resources::Limits;
@@ -55,7 +55,10 @@ pub(super) fn sandbox(spec: &SandboxSpec) -> cri::SandboxConfig {
         host_port: port.host.into(),
         host_ip: port.address.clone(),
     });
-    let security = cri::SandboxSecurity { namespace_options: Some(namespaces(spec)), privileged: spec.privileged };
+    let security = cri::SandboxSecurity {
+        namespace_options: Some(namespaces(spec)),
+        privileged: spec.privileged,
+    };
     cri::SandboxConfig {
         metadata: Some(cri::SandboxMetadata {
             name: spec.name.clone(),
@@ -91,7 +94,8 @@ pub(super) fn stored_spec(status: &cri::SandboxStatus) -> Result<SandboxSpec, Ru
 
 fn namespaces(spec: &SandboxSpec) -> cri::NamespaceOption {
     let of = |host: bool, own: i32| if host { cri::NAMESPACE_NODE } else { own };
-    let processes = if spec.share_processes { cri::NAMESPACE_POD } else { cri::NAMESPACE_CONTAINER };
+    let processes =
+        if spec.share_processes { cri::NAMESPACE_POD } else { cri::NAMESPACE_CONTAINER };
     cri::NamespaceOption {
         network: of(spec.host_network, cri::NAMESPACE_POD),
         pid: of(spec.host_pid, processes),
@@ -101,7 +105,11 @@ fn namespaces(spec: &SandboxSpec) -> cri::NamespaceOption {
 }
 
 /// Builds the container's configuration, with mounts for the files in `extra`.
-pub(super) fn container(pod: &SandboxSpec, spec: &ContainerSpec, extra: &ContainerFiles) -> cri::ContainerConfig {
+pub(super) fn container(
+    pod: &SandboxSpec,
+    spec: &ContainerSpec,
+    extra: &ContainerFiles,
+) -> cri::ContainerConfig {
     let mut mounts = Vec::new();
     let mut bind = |target: &str, source: &Path, readonly: bool, propagation: i32| {
         let (container_path, host_path) = (target.to_owned(), source.display().to_string());
@@ -141,7 +149,11 @@ pub(super) fn container(pod: &SandboxSpec, spec: &ContainerSpec, extra: &Contain
         command: spec.command.clone(),
         args: spec.args.clone(),
         working_dir: spec.working_dir.clone(),
-        envs: spec.env.iter().map(|(key, value)| cri::KeyValue { key: key.clone(), value: value.clone() }).collect(),
+        envs: spec
+            .env
+            .iter()
+            .map(|(key, value)| cri::KeyValue { key: key.clone(), value: value.clone() })
+            .collect(),
         mounts,
         labels,
         annotations,
@@ -178,7 +190,10 @@ fn linux(pod: &SandboxSpec, spec: &ContainerSpec) -> cri::LinuxContainerConfig {
         false => list.iter().map(|&path| path.to_owned()).collect(),
     };
     cri::LinuxContainerConfig {
-        resources: Some(cri::LinuxResources { oom_score_adj: spec.oom_score.into(), ..resources(spec.limits()) }),
+        resources: Some(cri::LinuxResources {
+            oom_score_adj: spec.oom_score.into(),
+            ..resources(spec.limits())
+        }),
         security_context: Some(cri::ContainerSecurity {
             capabilities: Some(cri::Capability {
                 add_capabilities: spec.capabilities_add.clone(),
@@ -201,7 +216,9 @@ fn linux(pod: &SandboxSpec, spec: &ContainerSpec) -> cri::LinuxContainerConfig {
 fn seccomp(spec: &ContainerSpec) -> cri::CriSecurityProfile {
     let (profile_type, localhost_ref) = match &spec.seccomp {
         Some(SeccompProfile::RuntimeDefault) => (cri::PROFILE_RUNTIME_DEFAULT, String::new()),
-        Some(SeccompProfile::Localhost(name)) => (cri::PROFILE_LOCALHOST, format!("{LOCAL_PROFILES}/{name}")),
+        Some(SeccompProfile::Localhost(name)) => {
+            (cri::PROFILE_LOCALHOST, format!("{LOCAL_PROFILES}/{name}"))
+        }
         None | Some(SeccompProfile::Unconfined) => (cri::PROFILE_UNCONFINED, String::new()),
     };
     cri::CriSecurityProfile { profile_type, localhost_ref }
@@ -214,19 +231,27 @@ pub(super) struct ContainerFiles {
 }
 
 /// Enforces `runAsNonRoot`.
-pub(super) fn check_non_root(spec: &ContainerSpec, image: &cri::CriImage) -> Result<(), RuntimeError> {
+pub(super) fn check_non_root(
+    spec: &ContainerSpec,
+    image: &cri::CriImage,
+) -> Result<(), RuntimeError> {
     if !spec.must_not_be_root {
         return Ok(());
     }
     match (spec.user, &image.uid) {
-        (Some(0), _) => Err(RuntimeError::Config("container's runAsUser breaks non-root policy".into())),
+        (Some(0), _) => {
+            Err(RuntimeError::Config("container's runAsUser breaks non-root policy".into()))
+        }
         (Some(_), _) => Ok(()),
         (None, Some(uid)) if uid.value != 0 => Ok(()),
         (None, None) if !image.username.is_empty() => Err(RuntimeError::Config(format!(
-            "container has runAsNonRoot and image has non-numeric user ({}), cannot verify user is non-root",
+            "container has runAsNonRoot and image has non-numeric user ({}), cannot verify user is \
+             non-root",
             image.username
         ))),
-        _ => Err(RuntimeError::Config("container has runAsNonRoot and image will run as root".into())),
+        _ => Err(RuntimeError::Config(
+            "container has runAsNonRoot and image will run as root".into(),
+        )),
     }
 }
 
@@ -248,10 +273,14 @@ fn millis(nanos: i64) -> u64 {
     u64::try_from(nanos / 1_000_000).unwrap_or(0)
 }
 
-pub(super) fn sandbox_view(status: cri::SandboxStatus, containers: Vec<ContainerView>) -> SandboxView {
+pub(super) fn sandbox_view(
+    status: cri::SandboxStatus,
+    containers: Vec<ContainerView>,
+) -> SandboxView {
     let metadata = status.metadata.unwrap_or_default();
     let network = status.network.unwrap_or_default();
-    let ips = std::iter::once(network.ip).chain(network.additional_ips.into_iter().map(|more| more.ip));
+    let ips =
+        std::iter::once(network.ip).chain(network.additional_ips.into_iter().map(|more| more.ip));
     SandboxView {
         id: status.id,
         uid: metadata.uid,
@@ -320,7 +349,8 @@ mod tests {
         };
         let asked = sandbox(&spec);
         assert_eq!(asked.hostname, "", "the machine's own name stays");
-        let status = cri::SandboxStatus { annotations: asked.annotations, ..cri::SandboxStatus::default() };
+        let status =
+            cri::SandboxStatus { annotations: asked.annotations, ..cri::SandboxStatus::default() };
         assert_eq!(stored_spec(&status), Ok(spec));
         assert!(stored_spec(&cri::SandboxStatus::default()).is_err());
     }
@@ -332,7 +362,8 @@ mod tests {
             username: name.into(),
             ..cri::CriImage::default()
         };
-        let spec = |user| ContainerSpec { user, must_not_be_root: true, ..ContainerSpec::default() };
+        let spec =
+            |user| ContainerSpec { user, must_not_be_root: true, ..ContainerSpec::default() };
         for (user, image, fine) in [
             (None, image(None, ""), false),
             (None, image(Some(0), ""), false),

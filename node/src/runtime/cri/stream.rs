@@ -1,5 +1,5 @@
-//! Streams for a CRI runtime without its streaming server: `ExecSync` converted to channel frames, and connections
-//! opened in the pod's network namespace. `RuntimeInfo` lists the limitations.
+//! Streams for a CRI runtime without its streaming server: `ExecSync` converted to channel frames,
+//! and connections opened in the pod's network namespace. `RuntimeInfo` lists the limitations.
 use super::super::{BoxDuplex, RuntimeError};
 use super::client::CriClient;
 use super::messages as cri;
@@ -23,13 +23,21 @@ struct CancelOnDrop {
 }
 
 impl AsyncRead for CancelOnDrop {
-    fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        into: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         Pin::new(&mut self.stream).poll_read(context, into)
     }
 }
 
 impl AsyncWrite for CancelOnDrop {
-    fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(context, bytes)
     }
 
@@ -54,7 +62,12 @@ pub(super) fn exec(client: Arc<CriClient>, container: String, cmd: Vec<String>) 
     Box::new(CancelOnDrop { stream: theirs, _guard: guard })
 }
 
-async fn run(client: &CriClient, container_id: String, cmd: Vec<String>, mut out: DuplexStream) -> io::Result<()> {
+async fn run(
+    client: &CriClient,
+    container_id: String,
+    cmd: Vec<String>,
+    mut out: DuplexStream,
+) -> io::Result<()> {
     let timeout = i64::try_from(CRI_EXEC_MAX / 1_000).unwrap_or(i64::MAX);
     let request = cri::ExecSyncRequest { container_id, cmd, timeout };
     let wait = CRI_EXEC_MAX + crate::limits::CRI_WAIT;
@@ -81,17 +94,22 @@ pub(super) async fn forward(pid: Option<u64>, port: u16) -> Result<BoxDuplex, Ru
         // The caller may have been cancelled.
         let _ = send.send(connect(pid, port));
     });
-    let connected = receive.await.unwrap_or_else(|_| Err("the thread in the pod's network namespace died".into()));
-    let connected =
-        connected.and_then(|stream| tokio::net::TcpStream::from_std(stream).map_err(|error| error.to_string()));
-    let connected =
-        connected.map_err(|error| RuntimeError::Failed(format!("cannot connect to port {port} in the pod: {error}")));
+    let connected = receive
+        .await
+        .unwrap_or_else(|_| Err("the thread in the pod's network namespace died".into()));
+    let connected = connected.and_then(|stream| {
+        tokio::net::TcpStream::from_std(stream).map_err(|error| error.to_string())
+    });
+    let connected = connected.map_err(|error| {
+        RuntimeError::Failed(format!("cannot connect to port {port} in the pod: {error}"))
+    });
     connected.map(|stream| Box::new(stream) as BoxDuplex)
 }
 
 fn connect(pid: Option<u64>, port: u16) -> Result<TcpStream, String> {
     if let Some(pid) = pid {
-        let file = std::fs::File::open(format!("/proc/{pid}/ns/net")).map_err(|error| error.to_string())?;
+        let file = std::fs::File::open(format!("/proc/{pid}/ns/net"))
+            .map_err(|error| error.to_string())?;
         setns(file, CloneFlags::CLONE_NEWNET).map_err(|error| error.to_string())?;
     }
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));

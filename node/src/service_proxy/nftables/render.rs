@@ -1,5 +1,5 @@
-//! Renders Service ports as nftables rules. Pure. Text from objects must be parsed or sanitized before it enters a
-//! rule, to prevent injection.
+//! Renders Service ports as nftables rules. Pure. Text from objects must be parsed or sanitized
+//! before it enters a rule, to prevent injection.
 use super::ruleset::{Chain, Ruleset};
 use crate::limits::{SERVICE_CHOICES_BY_RULE, SERVICE_NAME_SHOWN};
 use crate::nft::MARK;
@@ -10,7 +10,8 @@ use crate::service_proxy::table::{Endpoint, ServicePort, TrafficPolicy};
 pub struct NodeNetwork {
     /// The pod CIDR of each agent on this host, once it is known.
     pub pod_ranges: Vec<String>,
-    /// Whether bridged traffic between pods passes netfilter. If not, replies would bypass the reverse NAT.
+    /// Whether bridged traffic between pods passes netfilter. If not, replies would bypass the
+    /// reverse NAT.
     pub bridge_netfilter: bool,
 }
 
@@ -22,8 +23,10 @@ const REFUSE: &str = "goto refuse";
 #[must_use]
 pub fn render(servers: &[ServicePort], node_network: &NodeNetwork) -> Ruleset {
     let mut ruleset = base_ruleset(node_network);
-    let verdicts: Vec<_> =
-        servers.iter().map(|service_port| add_chains(&mut ruleset, service_port, node_network)).collect();
+    let verdicts: Vec<_> = servers
+        .iter()
+        .map(|service_port| add_chains(&mut ruleset, service_port, node_network))
+        .collect();
     // Cluster IPs come first, so that no Service can capture one by listing it as an external IP.
     for (service_port, verdict) in servers.iter().zip(&verdicts) {
         for ip in &service_port.cluster_addresses {
@@ -32,10 +35,9 @@ pub fn render(servers: &[ServicePort], node_network: &NodeNetwork) -> Ruleset {
         }
     }
     for (service_port, verdict) in servers.iter().zip(&verdicts) {
-        service_port
-            .balancer_addresses
-            .iter()
-            .for_each(|ip| add_address(&mut ruleset, service_port, ip.to_string(), &verdict.balancer));
+        service_port.balancer_addresses.iter().for_each(|ip| {
+            add_address(&mut ruleset, service_port, ip.to_string(), &verdict.balancer)
+        });
         if let Some(port) = service_port.node_port {
             let key = format!("{} . {port}", service_port.protocol.text());
             ruleset.elements.entry((NODE_PORTS, key)).or_insert_with(|| verdict.external.clone());
@@ -68,10 +70,13 @@ fn base_ruleset(node_network: &NodeNetwork) -> Ruleset {
     }
     let mut post = vec![
         // Clear the mark, because an encapsulated packet would inherit it.
-        "meta mark and 0x4000 == 0x4000 meta mark set meta mark xor 0x4000 masquerade fully-random".to_owned(),
+        "meta mark and 0x4000 == 0x4000 meta mark set meta mark xor 0x4000 masquerade fully-random"
+            .to_owned(),
     ];
     if !node_network.bridge_netfilter {
-        let hidden = |range| format!("ct status dnat ip saddr {range} ip daddr {range} masquerade fully-random");
+        let hidden = |range| {
+            format!("ct status dnat ip saddr {range} ip daddr {range} masquerade fully-random")
+        };
         post.extend(node_network.pod_ranges.iter().map(hidden));
     }
     let jump = vec!["jump dispatch".to_owned()];
@@ -92,12 +97,17 @@ fn dispatch() -> Vec<String> {
     vec![
         format!("ip daddr . meta l4proto . th dport vmap @{SERVERS}"),
         format!("ip daddr @{CLUSTER_ADDRESSES} meta l4proto {{ tcp, udp, sctp }} {REFUSE}"),
-        format!("fib daddr type local ip daddr != 127.0.0.0/8 meta l4proto . th dport vmap @{NODE_PORTS}"),
+        format!(
+            "fib daddr type local ip daddr != 127.0.0.0/8 meta l4proto . th dport vmap \
+             @{NODE_PORTS}"
+        ),
     ]
 }
 
 fn refuse() -> Vec<String> {
-    ["meta l4proto tcp reject with tcp reset", "reject with icmp type port-unreachable"].map(str::to_owned).to_vec()
+    ["meta l4proto tcp reject with tcp reset", "reject with icmp type port-unreachable"]
+        .map(str::to_owned)
+        .to_vec()
 }
 
 /// The verdict for each type of destination address.
@@ -107,12 +117,21 @@ struct Verdicts {
     balancer: String,
 }
 
-fn add_chains(ruleset: &mut Ruleset, service_port: &ServicePort, node_network: &NodeNetwork) -> Verdicts {
+fn add_chains(
+    ruleset: &mut Ruleset,
+    service_port: &ServicePort,
+    node_network: &NodeNetwork,
+) -> Verdicts {
     if service_port.endpoints.is_empty() {
-        return Verdicts { cluster: REFUSE.into(), external: REFUSE.into(), balancer: REFUSE.into() };
+        return Verdicts {
+            cluster: REFUSE.into(),
+            external: REFUSE.into(),
+            balancer: REFUSE.into(),
+        };
     }
     let name = name(service_port);
-    let anywhere = add_balancing_chain(ruleset, service_port, "anywhere", &name, &service_port.endpoints);
+    let anywhere =
+        add_balancing_chain(ruleset, service_port, "anywhere", &name, &service_port.endpoints);
     let here = if service_port.internal_policy == TrafficPolicy::Local
         || service_port.external_policy == TrafficPolicy::Local
     {
@@ -120,7 +139,8 @@ fn add_chains(ruleset: &mut Ruleset, service_port: &ServicePort, node_network: &
     } else {
         String::new()
     };
-    let internal = if service_port.internal_policy == TrafficPolicy::Local { &here } else { &anywhere };
+    let internal =
+        if service_port.internal_policy == TrafficPolicy::Local { &here } else { &anywhere };
     let mut cluster = Vec::new();
     if !node_network.pod_ranges.is_empty() {
         // Avoid an anonymous set: see `random_choice`.
@@ -137,15 +157,18 @@ fn add_chains(ruleset: &mut Ruleset, service_port: &ServicePort, node_network: &
         verdict
     };
     let cluster = chain(ruleset, "cluster", cluster);
-    let has_others = !service_port.balancer_addresses.is_empty() || !service_port.external_addresses.is_empty();
+    let has_others =
+        !service_port.balancer_addresses.is_empty() || !service_port.external_addresses.is_empty();
     if service_port.node_port.is_none() && !has_others {
         return Verdicts { cluster, external: String::new(), balancer: String::new() };
     }
     let external = chain(ruleset, "external", external);
     let balancer = match &service_port.sources {
         Some(sources) if !service_port.balancer_addresses.is_empty() => {
-            let mut rules: Vec<String> =
-                sources.iter().map(|(ip, length)| format!("ip saddr {ip}/{length} {external}")).collect();
+            let mut rules: Vec<String> = sources
+                .iter()
+                .map(|(ip, length)| format!("ip saddr {ip}/{length} {external}"))
+                .collect();
             rules.push("drop".into());
             chain(ruleset, "balancer", rules)
         }
@@ -154,12 +177,19 @@ fn add_chains(ruleset: &mut Ruleset, service_port: &ServicePort, node_network: &
     Verdicts { cluster, external, balancer }
 }
 
-/// Rules for external addresses. Pods and local processes reach all endpoints, whatever `externalTrafficPolicy` says.
-fn external(service_port: &ServicePort, node_network: &NodeNetwork, anywhere: &str, here: &str) -> Vec<String> {
+/// Rules for external addresses. Pods and local processes reach all endpoints, whatever
+/// `externalTrafficPolicy` says.
+fn external(
+    service_port: &ServicePort,
+    node_network: &NodeNetwork,
+    anywhere: &str,
+    here: &str,
+) -> Vec<String> {
     match service_port.external_policy {
         TrafficPolicy::Cluster => vec![MARK.to_owned(), anywhere.to_owned()],
         TrafficPolicy::Local => {
-            let internal = node_network.pod_ranges.iter().map(|range| format!("ip saddr {range} {anywhere}"));
+            let internal =
+                node_network.pod_ranges.iter().map(|range| format!("ip saddr {range} {anywhere}"));
             let mut rules: Vec<String> = internal.collect();
             rules.push(format!("fib saddr type local {MARK} {anywhere}"));
             rules.push(here.to_owned());
@@ -193,13 +223,16 @@ fn add_balancing_chain(
     verdict
 }
 
-/// Picks a verdict uniformly at random. Few verdicts use rules instead of an anonymous map: the kernel scans all maps
-/// to name a new one, which takes a minute for 10,000.
+/// Picks a verdict uniformly at random. Few verdicts use rules instead of an anonymous map: the
+/// kernel scans all maps to name a new one, which takes a minute for 10,000.
 fn random_choice(verdicts: &[String]) -> Vec<String> {
     let count = verdicts.len();
     if count > SERVICE_CHOICES_BY_RULE {
-        let places: Vec<String> =
-            verdicts.iter().enumerate().map(|(index, verdict)| format!("{index} : {verdict}")).collect();
+        let places: Vec<String> = verdicts
+            .iter()
+            .enumerate()
+            .map(|(index, verdict)| format!("{index} : {verdict}"))
+            .collect();
         return vec![format!("numgen random mod {count} vmap {{ {} }}", places.join(", "))];
     }
     let rule = |(index, verdict): (usize, &String)| match count - index {
@@ -221,9 +254,10 @@ fn add_endpoint_chain(
     let mut rules = Vec::new();
     let clients = service_port.affinity.map(|seconds| {
         let set = format!("clients-{seconds}-{ip}-{port}-{name}");
-        ruleset
-            .sets
-            .insert(set.clone(), ("set", format!("type ipv4_addr; flags dynamic,timeout; timeout {seconds}s;")));
+        ruleset.sets.insert(
+            set.clone(),
+            ("set", format!("type ipv4_addr; flags dynamic,timeout; timeout {seconds}s;")),
+        );
         // A separate rule, so that a full set does not block the client.
         rules.push(format!("update @{set} {{ ip saddr }}"));
         set
@@ -246,7 +280,9 @@ fn name(service_port: &ServicePort) -> String {
     );
     let digest = crate::image::digest_of(full.as_bytes());
     let shown = full.chars().take(SERVICE_NAME_SHOWN);
-    let plain: String = shown.map(|c| if c.is_ascii_alphanumeric() || "-./".contains(c) { c } else { '_' }).collect();
+    let plain: String = shown
+        .map(|c| if c.is_ascii_alphanumeric() || "-./".contains(c) { c } else { '_' })
+        .collect();
     format!("{}-{plain}", digest.trim_start_matches("sha256:").get(..12).unwrap_or_default())
 }
 

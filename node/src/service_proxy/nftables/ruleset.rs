@@ -22,28 +22,39 @@ impl Ruleset {
     /// The transaction that replaces the whole table.
     #[must_use]
     pub fn replace_script(&self, table: &str) -> String {
-        let fresh = format!("add table ip {table}\ndelete table ip {table}\nadd table ip {table}\n");
+        let fresh =
+            format!("add table ip {table}\ndelete table ip {table}\nadd table ip {table}\n");
         fresh + &self.diff_script(&Self::default(), table)
     }
 
-    /// The transaction from `before` to this ruleset. Unchanged parts are not touched, so affinity sets keep their
-    /// elements.
+    /// The transaction from `before` to this ruleset. Unchanged parts are not touched, so affinity
+    /// sets keep their elements.
     #[must_use]
     pub fn diff_script(&self, before: &Self, table: &str) -> String {
         let mut text = String::new();
-        let removed = before.elements.iter().filter(|(key, verdict)| self.elements.get(*key) != Some(*verdict));
+        let removed = before
+            .elements
+            .iter()
+            .filter(|(key, verdict)| self.elements.get(*key) != Some(*verdict));
         elements(&mut text, "delete", table, removed.map(|((set, key), _)| (*set, key.clone())));
-        for (name, (kind, declaration)) in self.sets.iter().filter(|(name, _)| !before.sets.contains_key(*name)) {
+        for (name, (kind, declaration)) in
+            self.sets.iter().filter(|(name, _)| !before.sets.contains_key(*name))
+        {
             let _ = writeln!(text, "add {kind} ip {table} {name} {{ {declaration} }}");
         }
-        for (name, chain) in self.chains.iter().filter(|(name, _)| !before.chains.contains_key(*name)) {
+        for (name, chain) in
+            self.chains.iter().filter(|(name, _)| !before.chains.contains_key(*name))
+        {
             let hook = chain.hook.map(|hook| format!(" {{ {hook}; }}")).unwrap_or_default();
             let _ = writeln!(text, "add chain ip {table} {name}{hook}");
         }
         let removed_chains: BTreeSet<_> =
             before.chains.keys().filter(|name| !self.chains.contains_key(*name)).collect();
-        let changed: Vec<_> =
-            self.chains.iter().filter(|(name, chain)| before.chains.get(*name) != Some(*chain)).collect();
+        let changed: Vec<_> = self
+            .chains
+            .iter()
+            .filter(|(name, chain)| before.chains.get(*name) != Some(*chain))
+            .collect();
         // Flush all chains first, so that no rule refers to a chain that is deleted.
         for name in changed.iter().map(|(name, _)| *name).chain(removed_chains.iter().copied()) {
             if before.chains.contains_key(name) {
@@ -55,7 +66,10 @@ impl Ruleset {
                 let _ = writeln!(text, "add rule ip {table} {name} {rule}");
             }
         }
-        let new = self.elements.iter().filter(|(key, verdict)| before.elements.get(*key) != Some(*verdict));
+        let new = self
+            .elements
+            .iter()
+            .filter(|(key, verdict)| before.elements.get(*key) != Some(*verdict));
         let written = |((set, key), verdict): (&(&'static str, String), &String)| {
             (*set, if verdict.is_empty() { key.clone() } else { format!("{key} : {verdict}") })
         };
@@ -63,7 +77,9 @@ impl Ruleset {
         for name in removed_chains {
             let _ = writeln!(text, "delete chain ip {table} {name}");
         }
-        for (name, (kind, _)) in before.sets.iter().filter(|(name, _)| !self.sets.contains_key(*name)) {
+        for (name, (kind, _)) in
+            before.sets.iter().filter(|(name, _)| !self.sets.contains_key(*name))
+        {
             let _ = writeln!(text, "delete {kind} ip {table} {name}");
         }
         text
@@ -71,7 +87,12 @@ impl Ruleset {
 }
 
 /// One command for each set.
-fn elements(text: &mut String, verb: &str, table: &str, all: impl Iterator<Item = (&'static str, String)>) {
+fn elements(
+    text: &mut String,
+    verb: &str,
+    table: &str,
+    all: impl Iterator<Item = (&'static str, String)>,
+) {
     let mut by_set: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for (set, element) in all {
         by_set.entry(set).or_default().push(element);

@@ -7,8 +7,13 @@ fn service(spec: Value) -> Value {
 }
 
 fn slice(ports: Value, endpoints: Value) -> Value {
-    json!({"addressType": "IPv4", "ports": ports, "endpoints": endpoints,
-        "metadata": {"namespace": "shop", "name": "web-1", "labels": {"kubernetes.io/service-name": "web"}}})
+    json!({
+        "addressType": "IPv4", "ports": ports, "endpoints": endpoints,
+        "metadata": {
+            "namespace": "shop", "name": "web-1",
+            "labels": {"kubernetes.io/service-name": "web"},
+        },
+    })
 }
 
 fn endpoint(ip: &str, node: &str, ready: bool, serving: bool, terminating: bool) -> Value {
@@ -31,7 +36,8 @@ fn choice(endpoints: Value) -> (Vec<String>, Vec<String>) {
 #[test]
 fn what_is_marked_as_headless_is_for_no_proxy() {
     let spec = json!({"clusterIP": "10.96.0.1", "ports": [{"port": 80}]});
-    let slice = slice(json!([{"port": 8080}]), json!([endpoint("10.1.0.1", "here", true, true, false)]));
+    let slice =
+        slice(json!([{"port": 8080}]), json!([endpoint("10.1.0.1", "here", true, true, false)]));
     let marked = |object: &Value| {
         let mut object = object.clone();
         object["metadata"]["labels"]["service.kubernetes.io/headless"] = "".into();
@@ -63,23 +69,47 @@ fn only_the_best_endpoints_there_are_get_connections() {
             &["10.1.0.1:8080"],
         ),
         (
-            json!([ready("10.1.0.1", "there"), draining("10.1.0.2", "here"), unready("10.1.0.3", "here")]),
+            json!([
+                ready("10.1.0.1", "there"),
+                draining("10.1.0.2", "here"),
+                unready("10.1.0.3", "here")
+            ]),
             &["10.1.0.1:8080"],
             &["10.1.0.2:8080"],
         ),
-        (json!([draining("10.1.0.1", "there"), unready("10.1.0.2", "here")]), &["10.1.0.1:8080"], &[]),
+        (
+            json!([draining("10.1.0.1", "there"), unready("10.1.0.2", "here")]),
+            &["10.1.0.1:8080"],
+            &[],
+        ),
         (json!([dying("10.1.0.1", "here"), unready("10.1.0.2", "here")]), &[], &[]),
         // Without conditions and node name: ready, and not local.
         (json!([{"addresses": ["10.1.0.1"]}]), &["10.1.0.1:8080"], &[]),
         // For a duplicate address the higher preference wins.
-        (json!([draining("10.1.0.1", "here"), ready("10.1.0.1", "here")]), &["10.1.0.1:8080"], &["10.1.0.1:8080"]),
-        (json!([{"addresses": ["fd00::1"]}, {"addresses": []}, {}, {"addresses": ["10.1.0.1; drop"]}]), &[], &[]),
+        (
+            json!([draining("10.1.0.1", "here"), ready("10.1.0.1", "here")]),
+            &["10.1.0.1:8080"],
+            &["10.1.0.1:8080"],
+        ),
+        (
+            json!([
+                {"addresses": ["fd00::1"]},
+                {"addresses": []},
+                {},
+                {"addresses": ["10.1.0.1; drop"]},
+            ]),
+            &[],
+            &[],
+        ),
     ];
     for (endpoints, anywhere, here) in cases {
         let (found, local) = choice(endpoints.clone());
         assert_eq!(
             (found, local),
-            (anywhere.iter().map(|s| (*s).to_owned()).collect(), here.iter().map(|s| (*s).to_owned()).collect()),
+            (
+                anywhere.iter().map(|s| (*s).to_owned()).collect(),
+                here.iter().map(|s| (*s).to_owned()).collect()
+            ),
             "{endpoints}"
         );
     }
@@ -87,14 +117,28 @@ fn only_the_best_endpoints_there_are_get_connections() {
 
 #[test]
 fn ports_are_joined_by_name_and_protocol() {
-    let spec = json!({"clusterIP": "10.96.0.1", "clusterIPs": ["10.96.0.1", "fd00::1"], "ports": [
-        {"name": "dns", "port": 53, "protocol": "UDP"}, {"name": "dns-tcp", "port": 53}, {"name": "lost", "port": 9},
-        {"name": "stream", "port": 7, "protocol": "SCTP"}, {"name": "nonsense", "port": 70000}]});
-    let ports = json!([{"name": "dns-tcp", "port": 5354, "protocol": "TCP"},
-        {"name": "dns", "port": 5353, "protocol": "UDP"}, {"name": "stream", "port": 7007, "protocol": "SCTP"}]);
-    let other = json!({"addressType": "IPv6", "ports": [{"name": "dns", "port": 1, "protocol": "UDP"}],
+    let spec = json!({
+        "clusterIP": "10.96.0.1",
+        "clusterIPs": ["10.96.0.1", "fd00::1"],
+        "ports": [
+            {"name": "dns", "port": 53, "protocol": "UDP"},
+            {"name": "dns-tcp", "port": 53},
+            {"name": "lost", "port": 9},
+            {"name": "stream", "port": 7, "protocol": "SCTP"},
+            {"name": "nonsense", "port": 70000},
+        ],
+    });
+    let ports = json!([
+        {"name": "dns-tcp", "port": 5354, "protocol": "TCP"},
+        {"name": "dns", "port": 5353, "protocol": "UDP"},
+        {"name": "stream", "port": 7007, "protocol": "SCTP"},
+    ]);
+    let other = json!({
+        "addressType": "IPv6",
+        "ports": [{"name": "dns", "port": 1, "protocol": "UDP"}],
         "endpoints": [{"addresses": ["10.9.9.9"]}],
-        "metadata": {"namespace": "shop", "labels": {"kubernetes.io/service-name": "web"}}});
+        "metadata": {"namespace": "shop", "labels": {"kubernetes.io/service-name": "web"}},
+    });
     let mut elsewhere = slice(ports.clone(), json!([{"addresses": ["10.8.8.8"]}]));
     elsewhere["metadata"]["namespace"] = "other".into();
     let slices = [slice(ports, json!([{"addresses": ["10.1.0.1"]}])), other, elsewhere];
@@ -127,7 +171,10 @@ fn services_without_an_address_of_their_own_are_skipped() {
         json!({"clusterIP": "None", "clusterIPs": ["None"], "ports": ports}),
         json!({"ports": ports}),
         json!({"clusterIP": "", "ports": ports}),
-        json!({"type": "ExternalName", "externalName": "example.com", "clusterIP": "10.96.0.1", "ports": ports}),
+        json!({
+            "type": "ExternalName", "externalName": "example.com", "clusterIP": "10.96.0.1",
+            "ports": ports,
+        }),
         json!({"clusterIP": "fd00::1", "ports": ports}),
         json!({"clusterIP": "10.96.0.1", "ports": "nonsense"}),
     ] {
@@ -140,10 +187,14 @@ fn services_without_an_address_of_their_own_are_skipped() {
 
 #[test]
 fn addresses_policies_and_affinity_are_taken_over() {
-    let spec = json!({"type": "LoadBalancer", "clusterIP": "10.96.0.1", "externalIPs": ["192.0.2.7"],
-        "ports": [{"port": 80, "nodePort": 30080}], "sessionAffinity": "ClientIP",
-        "internalTrafficPolicy": "Local", "externalTrafficPolicy": "Local",
-        "loadBalancerSourceRanges": ["198.51.100.77/24", "fd00::/8", "1.2.3.4/33"]});
+    let spec = json!({
+        "type": "LoadBalancer", "clusterIP": "10.96.0.1",
+        "externalIPs": ["192.0.2.7"],
+        "ports": [{"port": 80, "nodePort": 30080}],
+        "sessionAffinity": "ClientIP", "internalTrafficPolicy": "Local",
+        "externalTrafficPolicy": "Local",
+        "loadBalancerSourceRanges": ["198.51.100.77/24", "fd00::/8", "1.2.3.4/33"],
+    });
     let mut object = service(spec);
     object["status"] = json!({"loadBalancer": {"ingress": [{"ip": "192.0.2.8", "ipMode": "VIP"},
         {"ip": "192.0.2.9", "ipMode": "Proxy"}, {"hostname": "a.example"}]}});
@@ -162,25 +213,35 @@ fn addresses_policies_and_affinity_are_taken_over() {
     object["spec"]["loadBalancerSourceRanges"] = json!(["10.0.0.0/8", "0.0.0.0/0"]);
     object["spec"]["type"] = "ClusterIP".into();
     let service_port = service_ports(std::slice::from_ref(&object), &[], "here").remove(0);
-    assert_eq!((service_port.affinity, service_port.node_port, service_port.sources), (Some(86_400), None, None));
+    assert_eq!(
+        (service_port.affinity, service_port.node_port, service_port.sources),
+        (Some(86_400), None, None)
+    );
     assert!(service_port.balancer_addresses.is_empty());
 }
 
 #[test]
 fn the_first_node_of_a_machine_opens_its_ports_for_all_its_endpoints() {
-    let entry = |ip: &str| json!({"ip": ip, "ipMode": "Proxy", "ports": [{"port": 80, "protocol": "TCP"}]});
+    let entry =
+        |ip: &str| json!({"ip": ip, "ipMode": "Proxy", "ports": [{"port": 80, "protocol": "TCP"}]});
     let services = [json!({"metadata": {"namespace": "d", "name": "web"},
         "spec": {"type": "LoadBalancer", "clusterIP": "10.96.0.7", "externalTrafficPolicy": "Local",
             "healthCheckNodePort": 31_000, "ports": [{"port": 80, "nodePort": 30_080}]},
         "status": {"loadBalancer": {"ingress": [entry("192.0.2.1"), entry("192.0.2.2")]}}})];
-    let slices = [json!({"metadata": {"namespace": "d", "labels": {"kubernetes.io/service-name": "web"}},
-        "ports": [{"port": 8080}], "endpoints": [{"addresses": ["10.244.1.2"], "nodeName": "n2"}]})];
+    let slices = [
+        json!({"metadata": {"namespace": "d", "labels": {"kubernetes.io/service-name": "web"}},
+        "ports": [{"port": 8080}], "endpoints": [{"addresses": ["10.244.1.2"], "nodeName": "n2"}]}),
+    ];
     let address = Ipv4Addr::new(192, 0, 2, 1);
     let opened = |node, neighbour| {
-        let host = Host { node, address: Some(address), neighbours: &[neighbour], dns_address: None };
+        let host =
+            Host { node, address: Some(address), neighbours: &[neighbour], dns_address: None };
         let port = service_ports(&services, &slices, host).remove(0);
         (port.balancer_addresses, port.node_port, port.health_check)
     };
-    assert_eq!(opened("n1", "n2"), ([address].into(), Some(30_080), Some(HealthCheck { port: 31_000, ready: 1 })));
+    assert_eq!(
+        opened("n1", "n2"),
+        ([address].into(), Some(30_080), Some(HealthCheck { port: 31_000, ready: 1 }))
+    );
     assert_eq!(opened("n2", "n1"), (BTreeSet::new(), None, None));
 }

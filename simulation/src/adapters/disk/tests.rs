@@ -1,4 +1,5 @@
-//! The simulated disk passes the contract test of `Disk`, and guarantees only synced data after a power loss.
+//! The simulated disk passes the contract test of `Disk`, and guarantees only synced data after a
+//! power loss.
 use super::*;
 use crate::world::Order;
 
@@ -36,15 +37,22 @@ fn synced_data_is_kept_and_the_rest_is_torn() {
         assert!(disk.len("log").is_err(), "the handle of a dead process fails");
         let disk = device.open();
         let found = disk.read_at("log", 0, 10_000).expect("healthy");
-        assert!(found.len() >= 1_000 && found[..1_000] == [7; 1_000], "seed {seed} lost synced data");
+        assert!(
+            found.len() >= 1_000 && found[..1_000] == [7; 1_000],
+            "seed {seed} lost synced data"
+        );
         let zeros = found[1_000..].iter().filter(|byte| **byte == 0).count();
         assert!(found[1_000..].iter().all(|byte| matches!(byte, 0 | 9)));
         outcomes.insert((found.len() > 1_000, found.len() < 4_000, zeros > 0));
         device.lose_power();
         assert_eq!(device.open().read_at("log", 0, 10_000), Ok(found), "surviving data is durable");
     }
-    let all = [(false, true, false), (true, false, false), (true, true, false), (true, false, true)];
-    assert!(all.iter().all(|kind| outcomes.contains(kind)), "lost, kept, cut and torn all occur: {outcomes:?}");
+    let all =
+        [(false, true, false), (true, false, false), (true, true, false), (true, false, true)];
+    assert!(
+        all.iter().all(|kind| outcomes.contains(kind)),
+        "lost, kept, cut and torn all occur: {outcomes:?}"
+    );
 }
 
 #[test]
@@ -150,9 +158,15 @@ fn a_write_astray_lands_elsewhere_and_leaves_zeros() {
         disk.append("a", &[9; 100]).expect("it seems to be written");
         disk.append("a", &[8; 100]).expect("only one write is misdirected");
         let [a, b] = ["a", "b"].map(|name| disk.read_at(name, 0, 9_999).expect("healthy"));
-        assert_eq!((a.len(), b.len(), &a[2_100..]), (2_200, 2_000, &[8; 100][..]), "the file length is as expected");
+        assert_eq!(
+            (a.len(), b.len(), &a[2_100..]),
+            (2_200, 2_000, &[8; 100][..]),
+            "the file length is as expected"
+        );
         let nines = |bytes: &[u8]| bytes.iter().filter(|byte| **byte == 9).count();
-        assert!(nines(&a) + nines(&b) > 0 && a[2_000..2_100].iter().all(|byte| matches!(byte, 0 | 9)));
+        assert!(
+            nines(&a) + nines(&b) > 0 && a[2_000..2_100].iter().all(|byte| matches!(byte, 0 | 9))
+        );
         hosts.insert(nines(&a) > 0);
         assert!(!device.lost_data_silently(), "a reader sees a hole before a later write");
         disk.truncate("a", 2_000).expect("healthy");

@@ -1,4 +1,5 @@
-//! Tests the production agent in a simulated cluster while calls hang or resources run low. All times are virtual.
+//! Tests the production agent in a simulated cluster while calls hang or resources run low. All
+//! times are virtual.
 mod network;
 mod offline;
 mod usage;
@@ -19,7 +20,8 @@ use node::agent::pressure::{Availability, FreeResources};
 use serde_json::{Value, json};
 use std::time::Duration;
 
-const SCENARIO: &str = "members 3\nnodes 2\nmachine pull 50ms work 5ms failing 0 crashing 0\nfaults none";
+const SCENARIO: &str =
+    "members 3\nnodes 2\nmachine pull 50ms work 5ms failing 0 crashing 0\nfaults none";
 const RUN_NANOS_MAX: u64 = 1_000_000_000_000;
 
 /// A cluster whose node `n1` runs on `machine`.
@@ -31,7 +33,8 @@ struct TestCluster {
 
 fn simulate<F: Future<Output = ()> + Send + 'static>(test: fn(TestCluster) -> F) {
     let run = move || {
-        let scenario = Scenario::drawn(1, &ScenarioFile::read(SCENARIO).expect("the scenario is valid"));
+        let scenario =
+            Scenario::drawn(1, &ScenarioFile::read(SCENARIO).expect("the scenario is valid"));
         let world = World::new(scenario.seed, scenario.order);
         let harness = Harness::new(&world, &scenario);
         let (passed, result) = tokio::sync::mpsc::unbounded_channel();
@@ -52,17 +55,23 @@ fn simulate<F: Future<Output = ()> + Send + 'static>(test: fn(TestCluster) -> F)
 
 impl TestCluster {
     async fn send(&mut self, method: &str, path: &str, object: Value) {
-        let response = self.client.ask(method, &format!("/api/v1/namespaces/default/{path}"), object).await;
+        let response =
+            self.client.ask(method, &format!("/api/v1/namespaces/default/{path}"), object).await;
         assert!(matches!(response, ApiResponse::Answer(200 | 201, _)), "{response:?}");
     }
 
-    /// Creates a pod on `n1` with two containers. Its image and its optional ConfigMap have the pod's name.
+    /// Creates a pod on `n1` with two containers. Its image and its optional ConfigMap have the
+    /// pod's name.
     async fn create_pod(&mut self, name: &str) {
         let containers = ["a", "b"].map(|container| json!({"name": container, "image": name}));
         let volume = json!({"name": "v", "configMap": {"name": name, "optional": true}});
         let spec = json!({"nodeName": "n1", "containers": containers, "volumes": [volume]});
-        self.send("POST", "pods", json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}))
-            .await;
+        self.send(
+            "POST",
+            "pods",
+            json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}),
+        )
+        .await;
     }
 
     fn get(&self, resource: &str, namespace: &str, name: &str) -> Value {
@@ -97,7 +106,10 @@ fn a_pod_starts_within_five_seconds_while_a_pull_a_mount_and_a_listing_hang() {
         cluster.create_pod("old").await;
         sleep(5).await;
         assert!(cluster.is_running("old"));
-        let uid = cluster.get("pods", "default", "old")["metadata"]["uid"].as_str().expect("a pod has a uid").into();
+        let uid = cluster.get("pods", "default", "old")["metadata"]["uid"]
+            .as_str()
+            .expect("a pod has a uid")
+            .into();
         cluster.machine.faults().lock().hanging = vec![
             HostCall::Pull("pulling".into()),
             HostCall::Mount("mounting".into()),
@@ -107,12 +119,16 @@ fn a_pod_starts_within_five_seconds_while_a_pull_a_mount_and_a_listing_hang() {
         cluster.create_pod("pulling").await;
         cluster.create_pod("mounting").await;
         // The new ConfigMap makes the agent refresh the volume of the running pod.
-        let config_map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "old"}});
+        let config_map =
+            json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "old"}});
         cluster.send("POST", "configmaps", config_map).await;
         sleep(15).await;
         cluster.create_pod("new").await;
         sleep(5).await;
-        assert_eq!(["pulling", "mounting", "new"].map(|pod| cluster.is_running(pod)), [false, false, true]);
+        assert_eq!(
+            ["pulling", "mounting", "new"].map(|pod| cluster.is_running(pod)),
+            [false, false, true]
+        );
         sleep(60).await;
         assert_eq!(cluster.condition("Ready")["status"], "True");
         cluster.machine.faults().lock().hanging.clear();
@@ -132,7 +148,11 @@ fn a_runtime_that_does_not_answer_makes_the_node_not_ready_within_a_minute() {
         assert!(cluster.has_taint("not-ready"));
         let node = cluster.get("nodes", "", "n1");
         sleep(70).await;
-        assert_eq!(cluster.get("nodes", "", "n1"), node, "the Node is not rewritten while nothing changes");
+        assert_eq!(
+            cluster.get("nodes", "", "n1"),
+            node,
+            "the Node is not rewritten while nothing changes"
+        );
         cluster.machine.faults().lock().hanging.clear();
         sleep(25).await;
         assert!(cluster.condition("Ready")["status"] == "True" && !cluster.has_taint("not-ready"));
@@ -147,7 +167,8 @@ fn stale_listings_start_nothing_twice() {
     simulate(|mut cluster| async move {
         cluster.machine.faults().lock().listing_delay = Some(Duration::from_secs(1));
         cluster.create_pod("slow").await;
-        // Each change requests a listing, so there is always one that began before the running action had its effect.
+        // Each change requests a listing, so there is always one that began before the running
+        // action had its effect.
         for change in 0..40 {
             let patch = json!({"metadata": {"labels": {"change": change.to_string()}}});
             cluster.send("PATCH", "pods/slow", patch).await;
@@ -166,7 +187,11 @@ fn resource_pressure_taints_the_node_until_five_minutes_after_it_ends() {
         let pressures = |cluster: &TestCluster| {
             ["Memory", "Disk", "PID"].map(|name| {
                 let active = cluster.condition(&format!("{name}Pressure"))["status"] == "True";
-                assert_eq!(cluster.has_taint(&format!("{}-pressure", name.to_lowercase())), active, "{name}");
+                assert_eq!(
+                    cluster.has_taint(&format!("{}-pressure", name.to_lowercase())),
+                    active,
+                    "{name}"
+                );
                 active
             })
         };
@@ -174,7 +199,8 @@ fn resource_pressure_taints_the_node_until_five_minutes_after_it_ends() {
         faults.lock().free.disk_bytes = low;
         sleep(15).await;
         assert_eq!(pressures(&cluster), [false, true, false]);
-        faults.lock().free = FreeResources { memory_bytes: Some(1), disk_bytes: low, inodes: None, pids: low };
+        faults.lock().free =
+            FreeResources { memory_bytes: Some(1), disk_bytes: low, inodes: None, pids: low };
         sleep(15).await;
         faults.lock().free = FreeResources::default();
         sleep(270).await;
@@ -188,7 +214,11 @@ fn resource_pressure_taints_the_node_until_five_minutes_after_it_ends() {
 fn a_node_gets_only_its_own_dns_endpoint() {
     simulate(|cluster| async move {
         sleep(5).await;
-        assert!(cluster.get("endpointslices.discovery.k8s.io", "kube-system", "kube-dns-n2").is_object());
+        assert!(
+            cluster
+                .get("endpointslices.discovery.k8s.io", "kube-system", "kube-dns-n2")
+                .is_object()
+        );
         let slices = cluster.harness.names()["n1"].clone().unwrap_or_default().slices;
         let names: Vec<&Value> = slices.iter().map(|slice| &slice["metadata"]["name"]).collect();
         assert_eq!(names, ["kubernetes", "kube-dns-n1"]);

@@ -1,11 +1,13 @@
-//! Tests of the simulated network: reordering, no duplicates, one-way cuts, and delivery after the sender died.
+//! Tests of the simulated network: reordering, no duplicates, one-way cuts, and delivery after the
+//! sender died.
 use super::*;
 use crate::world::Order;
 use bytes::Bytes;
 
 const SECOND: Nanos = 1_000_000_000;
 
-/// Sends `count` requests from node 1 to node 2, which echoes; returns (requests that arrived, answers, refusals).
+/// Sends `count` requests from node 1 to node 2, which echoes; returns (requests that arrived,
+/// answers, refusals).
 fn echo(count: u64, setup: impl FnOnce(&World, &Network)) -> (Vec<Bytes>, usize, usize) {
     let world = World::new(3, Order::Fifo);
     let network = Network::new(&world, 1_000_000);

@@ -1,7 +1,8 @@
-//! A deterministic TLS provider: ring's ciphers and signatures, with seeded random numbers and an insecure key
-//! exchange.
+//! A deterministic TLS provider: ring's ciphers and signatures, with seeded random numbers and an
+//! insecure key exchange.
 use rustls::crypto::{
-    ActiveKeyExchange, CryptoProvider, GetRandomFailed, SecureRandom, SharedSecret, SupportedKxGroup, ring,
+    ActiveKeyExchange, CryptoProvider, GetRandomFailed, SecureRandom, SharedSecret,
+    SupportedKxGroup, ring,
 };
 use rustls::{Error, NamedGroup, PeerMisbehaved};
 use std::sync::Arc;
@@ -10,7 +11,11 @@ const KEY_BYTES: usize = 32;
 
 pub(super) fn provider() -> Arc<CryptoProvider> {
     let ring = ring::default_provider();
-    Arc::new(CryptoProvider { kx_groups: vec![&InsecureKeyExchange], secure_random: &SeededRandom, ..ring })
+    Arc::new(CryptoProvider {
+        kx_groups: vec![&InsecureKeyExchange],
+        secure_random: &SeededRandom,
+        ..ring
+    })
 }
 
 #[derive(Debug)]
@@ -25,8 +30,8 @@ impl SecureRandom for SeededRandom {
     }
 }
 
-/// A key exchange whose secret is the hash of both public keys. It replaces X25519, because ring's implementation
-/// cannot be seeded.
+/// A key exchange whose secret is the hash of both public keys. It replaces X25519, because ring's
+/// implementation cannot be seeded.
 #[derive(Debug)]
 struct InsecureKeyExchange;
 
@@ -46,7 +51,8 @@ impl SupportedKxGroup for InsecureKeyExchange {
 
 impl ActiveKeyExchange for KeyShare {
     fn complete(self: Box<Self>, theirs: &[u8]) -> Result<SharedSecret, Error> {
-        let theirs: [u8; KEY_BYTES] = theirs.try_into().map_err(|_| PeerMisbehaved::InvalidKeyShare)?;
+        let theirs: [u8; KEY_BYTES] =
+            theirs.try_into().map_err(|_| PeerMisbehaved::InvalidKeyShare)?;
         let (one, two) = if self.0 <= theirs { (self.0, theirs) } else { (theirs, self.0) };
         let secret = blake3::Hasher::new().update(&one).update(&two).finalize();
         Ok(SharedSecret::from(&secret.as_bytes()[..]))

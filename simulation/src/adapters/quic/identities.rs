@@ -1,4 +1,5 @@
-//! The certificates of simulated peers. Keys are derived from the names, so they are the same in every run.
+//! The certificates of simulated peers. Keys are derived from the names, so they are the same in
+//! every run.
 use link::authority::{Authority, CertificateSubject, Identity, Key};
 use link::error::LinkError;
 use link::peer::Peer;
@@ -8,7 +9,8 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 /// The prefix of an Ed25519 key's 32 bytes in PKCS #8 (RFC 8410, section 7).
-const ED25519_HEAD: [u8; 16] = [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];
+const ED25519_HEAD: [u8; 16] =
+    [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];
 
 pub struct Identities {
     authority: Arc<Authority>,
@@ -24,11 +26,14 @@ impl Identities {
     /// Returns the peer's certificate and key, and for a member the secret for stateless resets.
     pub(super) fn of(&self, peer: &Peer) -> Result<(Identity, Option<ResetSecret>), LinkError> {
         let (holder, secret) = match peer {
-            Peer::Member(name) => {
-                (CertificateSubject::Member { name: name.clone() }, Some(self.authority.reset_secret(name)))
-            }
+            Peer::Member(name) => (
+                CertificateSubject::Member { name: name.clone() },
+                Some(self.authority.reset_secret(name)),
+            ),
             Peer::Node(name) => (CertificateSubject::NewNode { name: name.clone() }, None),
-            Peer::Anonymous => return Err(LinkError::Certificate("an anonymous peer has no certificate".into())),
+            Peer::Anonymous => {
+                return Err(LinkError::Certificate("an anonymous peer has no certificate".into()));
+            }
         };
         let mut made = self.made.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(identity) = made.get(&peer.to_string()) {

@@ -1,5 +1,5 @@
-//! Simulated UDP sockets. Datagrams can be delayed, reordered, lost, duplicated, corrupted, or dropped for exceeding
-//! the MTU.
+//! Simulated UDP sockets. Datagrams can be delayed, reordered, lost, duplicated, corrupted, or
+//! dropped for exceeding the MTU.
 use crate::adapters::network::Network;
 use crate::world::World;
 use crate::world::random::RandomStream;
@@ -59,14 +59,21 @@ pub(super) struct Socket {
 impl Sockets {
     #[must_use]
     pub fn new(world: &World, network: &Network) -> Self {
-        let table = SocketTable { bound: BTreeMap::new(), random: world.stream("datagrams"), moves: 0 };
+        let table =
+            SocketTable { bound: BTreeMap::new(), random: world.stream("datagrams"), moves: 0 };
         Self { world: world.clone(), network: network.clone(), table: Arc::new(Mutex::new(table)) }
     }
 
-    /// Binds a socket for the current process on `node`, replacing an earlier socket at the address.
+    /// Binds a socket for the current process on `node`, replacing an earlier socket at the
+    /// address.
     pub(super) fn bind(&self, node: Node, address: SocketAddr) -> Socket {
-        let inbox = ReceiveBuffer { seen: address, waiting: VecDeque::new(), bytes: 0, waker: None };
-        let bound = Binding { node, incarnation: self.world.incarnation(node), inbox: Arc::new(Mutex::new(inbox)) };
+        let inbox =
+            ReceiveBuffer { seen: address, waiting: VecDeque::new(), bytes: 0, waker: None };
+        let bound = Binding {
+            node,
+            incarnation: self.world.incarnation(node),
+            inbox: Arc::new(Mutex::new(inbox)),
+        };
         self.lock().bound.insert(address, bound.clone());
         Socket { sockets: self.clone(), address, bound }
     }
@@ -126,7 +133,10 @@ impl Sockets {
     }
 
     fn arrive(&self, from: SocketAddr, to: SocketAddr, bytes: Vec<u8>) {
-        let Some(bound) = self.lock().bound.get(&to).cloned().filter(|bound| self.is_alive(bound)) else { return };
+        let Some(bound) = self.lock().bound.get(&to).cloned().filter(|bound| self.is_alive(bound))
+        else {
+            return;
+        };
         let waker = {
             let mut inbox = bound.lock();
             if inbox.bytes + bytes.len() > RECEIVE_BUFFER_BYTES {
@@ -160,7 +170,11 @@ impl Datagrams for Socket {
         }
     }
 
-    fn poll_receive(&self, context: &mut Context<'_>, into: &mut [u8]) -> Poll<(usize, SocketAddr)> {
+    fn poll_receive(
+        &self,
+        context: &mut Context<'_>,
+        into: &mut [u8],
+    ) -> Poll<(usize, SocketAddr)> {
         let mut inbox = self.bound.lock();
         let Some((from, bytes)) = inbox.waiting.pop_front() else {
             inbox.waker = Some(context.waker().clone());

@@ -1,4 +1,5 @@
-//! The state of one end of a simulated session: keep-alive, close reason, and streams that wait to be accepted.
+//! The state of one end of a simulated session: keep-alive, close reason, and streams that wait to
+//! be accepted.
 use super::ordering::{BiStream, Direction, Frame};
 use super::routing::{Addresses, PAUSE_POLL_INTERVAL, ProcessEndpoint};
 use crate::world::clock::Nanos;
@@ -55,7 +56,11 @@ impl SessionEnd {
         *two.other.lock().unwrap_or_else(PoisonError::into_inner) = Arc::downgrade(&one);
         for (end, dials) in [(&one, true), (&two, false)] {
             if addresses.is_alive(end.here) {
-                addresses.world.spawn_on(end.here.node, "session", keep_alive(Arc::downgrade(end), dials));
+                addresses.world.spawn_on(
+                    end.here.node,
+                    "session",
+                    keep_alive(Arc::downgrade(end), dials),
+                );
             }
         }
         (CloseGuard(one), CloseGuard(two))
@@ -119,7 +124,11 @@ impl SessionEnd {
     }
 
     /// Sends a packet and calls `then` with the other end on arrival.
-    pub(super) fn send(self: &Arc<Self>, fingerprint: u64, then: impl FnOnce(&Arc<Self>) + Send + 'static) {
+    pub(super) fn send(
+        self: &Arc<Self>,
+        fingerprint: u64,
+        then: impl FnOnce(&Arc<Self>) + Send + 'static,
+    ) {
         if self.reason().is_some() {
             return;
         }
@@ -140,7 +149,8 @@ impl SessionEnd {
                 },
                 // A restarted process answers with a reset. A dead one does not answer.
                 None if end.addresses.listens(end.there.node) => {
-                    let back = end.addresses.network.transmit(end.there.node, end.here.node, 4).await;
+                    let back =
+                        end.addresses.network.transmit(end.there.node, end.here.node, 4).await;
                     if back {
                         end.finish("reset by peer");
                     }

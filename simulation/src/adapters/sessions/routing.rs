@@ -1,5 +1,5 @@
-//! Maps addresses to listeners and delivers packets between processes. A lost packet is retransmitted, and delivery
-//! waits while the receiver is paused.
+//! Maps addresses to listeners and delivers packets between processes. A lost packet is
+//! retransmitted, and delivery waits while the receiver is paused.
 use crate::adapters::network::Network;
 use crate::world::World;
 use crate::world::trace::Node;
@@ -61,12 +61,15 @@ impl Addresses {
 
     /// Whether the process is still alive.
     pub(super) fn is_alive(&self, process: ProcessEndpoint) -> bool {
-        self.world.incarnation(process.node) == process.incarnation && !self.world.dying(process.node)
+        self.world.incarnation(process.node) == process.incarnation
+            && !self.world.dying(process.node)
     }
 
     /// Whether a live process listens on the node. It resets the sessions of earlier processes.
     pub(super) fn listens(&self, node: Node) -> bool {
-        self.lock().values().any(|listener| listener.process.node == node && self.is_alive(listener.process))
+        self.lock()
+            .values()
+            .any(|listener| listener.process.node == node && self.is_alive(listener.process))
     }
 
     /// Delivers one packet. Retransmits it while the sender is alive and `wanted` returns true.

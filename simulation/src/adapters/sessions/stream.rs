@@ -15,7 +15,8 @@ const WINDOW: usize = STREAM_WINDOW_BYTES as usize;
 
 pub(super) fn halves(guard: &Arc<CloseGuard>, streams: BiStream) -> (Writer, Reader) {
     let BiStream { number, out, back } = streams;
-    let writer = WriteHalf { guard: guard.clone(), direction: out, number: number << 1, done: false };
+    let writer =
+        WriteHalf { guard: guard.clone(), direction: out, number: number << 1, done: false };
     let reader = ReadHalf { guard: guard.clone(), direction: back, number: number << 1 | 1 };
     (Box::new(writer), Box::new(reader))
 }
@@ -59,7 +60,11 @@ fn broken(reason: String) -> Error {
 }
 
 impl AsyncWrite for WriteHalf {
-    fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<std::io::Result<usize>> {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<std::io::Result<usize>> {
         if let Some(reason) = self.end().reason() {
             return Poll::Ready(Err(broken(reason)));
         }
@@ -108,7 +113,11 @@ struct ReadHalf {
 }
 
 impl AsyncRead for ReadHalf {
-    fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<std::io::Result<()>> {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        into: &mut ReadBuf<'_>,
+    ) -> Poll<std::io::Result<()>> {
         let mut buffer = self.direction.lock();
         if let Some(first) = buffer.ready.front_mut() {
             let length = first.len().min(into.remaining());

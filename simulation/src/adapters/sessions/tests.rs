@@ -1,4 +1,5 @@
-//! The contract test of simulated sessions and of QUIC, under packet loss, partitions and process crashes.
+//! The contract test of simulated sessions and of QUIC, under packet loss, partitions and process
+//! crashes.
 use super::*;
 use crate::adapters::network::Network;
 use crate::adapters::quic::{Identities, Quic, Sockets};
@@ -36,9 +37,17 @@ struct Fixture {
 fn fixture(kind: Implementation, seed: u64) -> Fixture {
     let world = World::new(seed, Order::Random);
     let network = Network::new(&world, 1_000_000);
-    let authority = Arc::new(Authority::open(CERTIFICATE, KEY).expect("the fixed authority can be read"));
-    let quic = Quic { sockets: Sockets::new(&world, &network), identities: Identities::new(&authority) };
-    Fixture { addresses: Addresses::new(&world, &network), world, quic: Arc::new(quic), kind, said: Arc::default() }
+    let authority =
+        Arc::new(Authority::open(CERTIFICATE, KEY).expect("the fixed authority can be read"));
+    let quic =
+        Quic { sockets: Sockets::new(&world, &network), identities: Identities::new(&authority) };
+    Fixture {
+        addresses: Addresses::new(&world, &network),
+        world,
+        quic: Arc::new(quic),
+        kind,
+        said: Arc::default(),
+    }
 }
 
 impl Fixture {
@@ -49,7 +58,9 @@ impl Fixture {
     fn endpoint(&self, node: Node, peer: Peer, address: &str) -> Arc<dyn Sessions> {
         let serves = (node == SERVER).then_some(address);
         match self.kind {
-            Implementation::Simulated => Arc::new(Endpoint::new(&self.addresses, node, peer, serves)),
+            Implementation::Simulated => {
+                Arc::new(Endpoint::new(&self.addresses, node, peer, serves))
+            }
             Implementation::Quic => {
                 let address = address.parse().expect("an address");
                 Arc::new(self.quic.endpoint(node, &peer, address).expect("an endpoint"))
@@ -72,7 +83,9 @@ impl Fixture {
                     while let Ok((mut sender, mut receiver)) = session.accept().await {
                         rt::spawn("echo", async move {
                             let mut bytes = Vec::new();
-                            if receiver.read_to_end(&mut bytes).await.is_ok() && sender.frame(&bytes).await.is_ok() {
+                            if receiver.read_to_end(&mut bytes).await.is_ok()
+                                && sender.frame(&bytes).await.is_ok()
+                            {
                                 let _ = sender.finish().await;
                             }
                         });
@@ -105,7 +118,11 @@ fn bytes_arrive_whole_and_in_order_whatever_is_lost() {
     for (kind, seed) in KINDS.into_iter().flat_map(|kind| (0..20).map(move |seed| (kind, seed))) {
         let fixture = fixture(kind, seed);
         // QUIC has five seconds for a handshake of several datagrams.
-        fixture.addresses.network.set_loss(if matches!(kind, Implementation::Simulated) { 200 } else { 60 });
+        fixture.addresses.network.set_loss(if matches!(kind, Implementation::Simulated) {
+            200
+        } else {
+            60
+        });
         fixture.serve();
         let inside = fixture.clone();
         fixture.world.spawn_on(DIALLER, "dialler", async move {
@@ -135,7 +152,8 @@ fn silence_ends_a_session_on_both_sides_and_a_new_life_ends_the_old_one() {
             inside.addresses.network.cut(DIALLER, SERVER);
             let began = rt::now();
             inside.say(session.closed().await);
-            // QUIC's idle timer starts at the last received packet, and the server keeps sending for one idle timeout.
+            // QUIC's idle timer starts at the last received packet, and the server keeps sending
+            // for one idle timeout.
             assert!(rt::now().since(began) <= IDLE_MAX * 3);
             inside.addresses.network.heal();
             let session = endpoint.connect(AT).await.expect("connects again");

@@ -34,14 +34,20 @@ async fn simulated() {
 async fn disk() {
     let home = tempfile::tempdir().expect("a directory");
     let dir = home.path();
-    let run = |command: &mut Command| command.arg(dir).output().is_ok_and(|output| output.status.success());
+    let run = |command: &mut Command| {
+        command.arg(dir).output().is_ok_and(|output| output.status.success())
+    };
     let small = run(Command::new("mount").args(["-t", "tmpfs", "-o", "size=256k", "tmpfs"]));
     if !small {
         eprintln!("SKIPPED the full disk: mounting a tmpfs needs root");
     }
     let fill = || {
-        let modes = std::fs::read_dir(dir).expect("lists").flatten().flat_map(|entry| entry.metadata());
-        assert_eq!(modes.map(|file| file.permissions().mode() & 0o777).collect::<Vec<_>>(), [0o600]);
+        let modes =
+            std::fs::read_dir(dir).expect("lists").flatten().flat_map(|entry| entry.metadata());
+        assert_eq!(
+            modes.map(|file| file.permissions().mode() & 0o777).collect::<Vec<_>>(),
+            [0o600]
+        );
         std::fs::write(dir.join("filler"), vec![0; 200_000]).expect("writes");
         small
     };

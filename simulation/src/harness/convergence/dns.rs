@@ -1,5 +1,5 @@
-//! Checks cluster DNS on every machine. A Service resolves to its cluster IP, a headless Service to its ready pods, and
-//! the host name of such a pod to the pod's address.
+//! Checks cluster DNS on every machine. A Service resolves to its cluster IP, a headless Service to
+//! its ready pods, and the host name of such a pod to the pod's address.
 use api::parts::{self, Choice, Part};
 use model::object::Object;
 use node::dns::DnsInputs;
@@ -9,10 +9,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use store::view::View;
 
 /// Reports the first name that resolves wrongly on the machine of a registered node.
-pub(super) fn check_dns(view: &View, machines: &BTreeMap<String, Option<DnsInputs>>) -> Result<(), String> {
+pub(super) fn check_dns(
+    view: &View,
+    machines: &BTreeMap<String, Option<DnsInputs>>,
+) -> Result<(), String> {
     if is_off(view) {
         let serving = machines.iter().find(|(_, known)| known.is_some());
-        return serving.map_or(Ok(()), |(node, _)| Err(format!("node {node} serves DNS although the part is off")));
+        return serving.map_or(Ok(()), |(node, _)| {
+            Err(format!("node {node} serves DNS although the part is off"))
+        });
     }
     for (node, known) in machines.iter().filter(|(name, _)| view.get("nodes", "", name).is_some()) {
         let Some(known) = known else { return Err(format!("node {node} has no DNS records")) };
@@ -37,12 +42,16 @@ fn check_service(view: &View, zone: &Zone, service: &Object) -> Result<(), Strin
         return check_addresses(zone, &name, &BTreeSet::from([own.to_owned()]));
     }
     let slices = view.list("endpointslices.discovery.k8s.io", Some(namespace));
-    let slices = slices.filter(|slice| slice.facet.label("kubernetes.io/service-name") == Some(&*service.key.name));
-    let mut hosts: BTreeMap<String, BTreeSet<String>> = BTreeMap::from([(name.clone(), BTreeSet::new())]);
+    let slices = slices.filter(|slice| {
+        slice.facet.label("kubernetes.io/service-name") == Some(&*service.key.name)
+    });
+    let mut hosts: BTreeMap<String, BTreeSet<String>> =
+        BTreeMap::from([(name.clone(), BTreeSet::new())]);
     for slice in slices.map(|slice| slice.value()) {
         let endpoints = slice["endpoints"].as_array().into_iter().flatten();
         for endpoint in endpoints.filter(|endpoint| endpoint["conditions"]["ready"] == true) {
-            let addresses = endpoint["addresses"].as_array().into_iter().flatten().filter_map(Value::as_str);
+            let addresses =
+                endpoint["addresses"].as_array().into_iter().flatten().filter_map(Value::as_str);
             let host = endpoint["hostname"].as_str().map(|host| format!("{host}.{name}"));
             for address in addresses {
                 for name in host.iter().chain([&name]) {
@@ -55,7 +64,9 @@ fn check_service(view: &View, zone: &Zone, service: &Object) -> Result<(), Strin
 }
 
 fn check_addresses(zone: &Zone, name: &str, wanted: &BTreeSet<String>) -> Result<(), String> {
-    let Lookup::Records(data) = zone.find(name) else { return Err(format!("the name {name} does not exist")) };
+    let Lookup::Records(data) = zone.find(name) else {
+        return Err(format!("the name {name} does not exist"));
+    };
     let address = |data: &RecordData| match data {
         RecordData::Address(address) => Some(address.to_string()),
         _ => None,

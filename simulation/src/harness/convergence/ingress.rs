@@ -1,5 +1,6 @@
-//! Checks the ingress proxies against the Ingresses, pods and Secrets of the workload `ingress`, without using the
-//! routing table. Each of its Ingresses has one host, one path, and a Secret of its own name.
+//! Checks the ingress proxies against the Ingresses, pods and Secrets of the workload `ingress`,
+//! without using the routing table. Each of its Ingresses has one host, one path, and a Secret of
+//! its own name.
 use super::workloads::ready;
 use crate::adapters::ingress::SimulatedIngress;
 use crate::harness::ingress::{BROKEN_KEY, NAMESPACE};
@@ -15,7 +16,8 @@ pub(super) fn check_ingress(view: &View, proxies: &[SimulatedIngress]) -> Result
     if view.count(INGRESSES, None) == 0 && !proxies.is_empty() {
         return Err("an ingress proxy runs without an Ingress".into());
     }
-    if api::parts::Part::Ingress.choice(view.get_key(&api::parts::key())) == api::parts::Choice::Off {
+    if api::parts::Part::Ingress.choice(view.get_key(&api::parts::key())) == api::parts::Choice::Off
+    {
         return Ok(());
     }
     let mut ingresses: Vec<_> = view.list(INGRESSES, Some(NAMESPACE)).collect();
@@ -24,15 +26,20 @@ pub(super) fn check_ingress(view: &View, proxies: &[SimulatedIngress]) -> Result
     for ingress in ingresses {
         let (key, value) = (&ingress.key, ingress.value());
         let [proxy] = proxies else { return Err(format!("{} proxies serve {key}", proxies.len())) };
-        let (host, rule) = (text(&value, "/spec/rules/0/host"), &value["spec"]["rules"][0]["http"]["paths"][0]);
+        let (host, rule) =
+            (text(&value, "/spec/rules/0/host"), &value["spec"]["rules"][0]["http"]["paths"][0]);
         if paths.insert(format!("{host}{}", text(rule, "/path"))) {
             check_rule(view, proxy, host, rule)?;
         }
         if hosts.insert(host.to_owned()) {
             check_certificate(view, proxy, host, &value)?;
         }
-        let service = view.get("services", PROXY_NAMESPACE, PROXY_NAME).map(|one| one.value()).unwrap_or_default();
-        let addresses = |object| list(object, "/status/loadBalancer/ingress").iter().map(|one| &one["ip"]);
+        let service = view
+            .get("services", PROXY_NAMESPACE, PROXY_NAME)
+            .map(|one| one.value())
+            .unwrap_or_default();
+        let addresses =
+            |object| list(object, "/status/loadBalancer/ingress").iter().map(|one| &one["ip"]);
         if !addresses(&value).eq(addresses(&service)) {
             return Err(format!("{key} does not have the proxy's addresses: {}", value["status"]));
         }
@@ -44,7 +51,12 @@ pub(super) fn check_ingress(view: &View, proxies: &[SimulatedIngress]) -> Result
 }
 
 /// Requests reach exactly the ready pods of the rule's Service.
-fn check_rule(view: &View, proxy: &SimulatedIngress, host: &str, rule: &Value) -> Result<(), String> {
+fn check_rule(
+    view: &View,
+    proxy: &SimulatedIngress,
+    host: &str,
+    rule: &Value,
+) -> Result<(), String> {
     let (path, service) = (text(rule, "/path"), text(rule, "/backend/service/name"));
     let exists = view.get("services", NAMESPACE, service).is_some();
     let pods = view
@@ -55,23 +67,41 @@ fn check_rule(view: &View, proxy: &SimulatedIngress, host: &str, rule: &Value) -
     if expected.is_empty() {
         expected.insert(Err(503));
     }
-    let reached: BTreeSet<_> = (0..=expected.len()).map(|_| proxy.get(host, path).map(|one| one.to_string())).collect();
-    if reached == expected { Ok(()) } else { Err(format!("{host}{path} reaches {reached:?}, expected {expected:?}")) }
+    let reached: BTreeSet<_> =
+        (0..=expected.len()).map(|_| proxy.get(host, path).map(|one| one.to_string())).collect();
+    if reached == expected {
+        Ok(())
+    } else {
+        Err(format!("{host}{path} reaches {reached:?}, expected {expected:?}"))
+    }
 }
 
 /// A valid certificate is served. An invalid one has an Event that says what is served instead.
-fn check_certificate(view: &View, proxy: &SimulatedIngress, host: &str, ingress: &Value) -> Result<(), String> {
-    let Some(secret) = view.get("secrets", NAMESPACE, text(ingress, "/metadata/name")) else { return Ok(()) };
+fn check_certificate(
+    view: &View,
+    proxy: &SimulatedIngress,
+    host: &str,
+    ingress: &Value,
+) -> Result<(), String> {
+    let Some(secret) = view.get("secrets", NAMESPACE, text(ingress, "/metadata/name")) else {
+        return Ok(());
+    };
     let (data, served) = (&secret.value()["data"], proxy.certificate(host));
     if data["tls.key"] != BROKEN_KEY {
-        let current =
-            served.is_some_and(|served| data["tls.crt"] == api::format::base64::encode(served.chain.as_bytes()));
-        return if current { Ok(()) } else { Err(format!("{host} lacks the certificate of {}", secret.key)) };
+        let current = served.is_some_and(|served| {
+            data["tls.crt"] == api::format::base64::encode(served.chain.as_bytes())
+        });
+        return if current {
+            Ok(())
+        } else {
+            Err(format!("{host} lacks the certificate of {}", secret.key))
+        };
     }
     let instead = if served.is_some() { "Its last valid" } else { "The default" };
     let mut events = view.list("events", Some(NAMESPACE)).map(|event| event.value());
     let reported = events.any(|event| {
-        event["involvedObject"]["uid"] == ingress["metadata"]["uid"] && text(&event, "/message").contains(instead)
+        event["involvedObject"]["uid"] == ingress["metadata"]["uid"]
+            && text(&event, "/message").contains(instead)
     });
     if reported { Ok(()) } else { Err(format!("no Event reports that {} is invalid", secret.key)) }
 }
@@ -89,8 +119,12 @@ mod tests {
     fn violations_are_found() {
         let proxies = [SimulatedIngress::default()];
         let check = |resource: &str, data: Value| {
-            let object = json!({"apiVersion": "v1", "kind": "Any", "metadata": {"namespace": NAMESPACE, "name": "a"},
-                "data": data, "spec": {"rules": [{"host": "h", "http": {"paths": [{"path": "/"}]}}]}});
+            let object = json!({
+                "apiVersion": "v1", "kind": "Any",
+                "metadata": {"namespace": NAMESPACE, "name": "a"},
+                "data": data,
+                "spec": {"rules": [{"host": "h", "http": {"paths": [{"path": "/"}]}}]},
+            });
             let log = [INGRESSES, resource, "last"]
                 .iter()
                 .fold(LogBuilder::default(), |log, of| log.put("a", of, object.clone()));
@@ -98,7 +132,10 @@ mod tests {
         };
         assert!(check_ingress(&View::default(), &proxies).is_err());
         assert!(check("other", json!({})).contains("expected {Err(503)}"));
-        let config = json!({"routes": {"h": [{"path": "", "exact": false, "backend": "b"}]}, "backends": {}, "tls": {}, "certificates": {}});
+        let config = json!({
+            "routes": {"h": [{"path": "", "exact": false, "backend": "b"}]},
+            "backends": {}, "tls": {}, "certificates": {},
+        });
         let config = serde_json::from_value(config).expect("a configuration");
         assert_eq!(proxies[0].apply(&config).now_or_never(), Some(Ok(())));
         assert!(check("other", json!({})).contains("has not saved"));

@@ -1,5 +1,5 @@
-//! Checks the built-in load balancer: each Service has addresses unless a port is refused, each address leads to the ready
-//! pods, and only such Services hold claims.
+//! Checks the built-in load balancer: each Service has addresses unless a port is refused, each
+//! address leads to the ready pods, and only such Services hold claims.
 use super::routes::range_and_address;
 use super::services::{check_connection, ready_pods, tcp_ports};
 use crate::adapters::services::{SimulatedServices, Source};
@@ -15,17 +15,23 @@ use store::view::View;
 
 const CLIENT: Source = Source::Outside(Ipv4Addr::new(198, 51, 100, 1));
 
-/// Reports the first Service that is not served as it should be, or the first claim that was not released.
-pub(super) fn check_load_balancers(view: &View, nodes: &BTreeMap<String, SimulatedServices>) -> Result<(), String> {
+/// Reports the first Service that is not served as it should be, or the first claim that was not
+/// released.
+pub(super) fn check_load_balancers(
+    view: &View,
+    nodes: &BTreeMap<String, SimulatedServices>,
+) -> Result<(), String> {
     let on = Part::LoadBalancer.choice(view.get_key(&parts::key())) == Choice::Builtin;
     let mut served = BTreeSet::new();
     for object in view.list("services", None) {
         let (key, service) = (&object.key, object.value());
         let entries = list(&service, "/status/loadBalancer/ingress");
-        let foreign =
-            !service["spec"]["loadBalancerClass"].is_null() || entries.iter().any(|one| one["ports"].is_null());
+        let foreign = !service["spec"]["loadBalancerClass"].is_null()
+            || entries.iter().any(|one| one["ports"].is_null());
         match (foreign, on && service["spec"]["type"] == "LoadBalancer", entries.is_empty()) {
-            (false, false, false) => return Err(format!("{key} still has the addresses of a load balancer")),
+            (false, false, false) => {
+                return Err(format!("{key} still has the addresses of a load balancer"));
+            }
             (false, true, true) if !is_refused(view, &service) => {
                 return Err(format!("{key} is pending without a reason"));
             }
@@ -43,7 +49,8 @@ pub(super) fn check_load_balancers(view: &View, nodes: &BTreeMap<String, Simulat
 /// Whether the Service reports a refused port, and one of its ports is in fact reserved or claimed.
 fn is_refused(view: &View, service: &Value) -> bool {
     let Some(condition) = conditions::find(service, CONDITION) else { return false };
-    let claim = |port: &Value| port_key(port["port"].as_u64().unwrap_or(0), text(port, "/protocol"));
+    let claim =
+        |port: &Value| port_key(port["port"].as_u64().unwrap_or(0), text(port, "/protocol"));
     text(condition, "/message").contains("is reserved")
         || list(service, "/spec/ports").iter().any(|port| view.get_key(&claim(port)).is_some())
 }
@@ -55,9 +62,12 @@ fn check_address(
     entry: &Value,
 ) -> Result<(), String> {
     let address = text(entry, "/ip");
-    let has_it =
-        |name: &str| view.get("nodes", "", name).is_some_and(|node| range_and_address(&node.value()).1 == address);
-    let (Some(node), Ok(ip)) = (nodes.iter().find(|(name, _)| has_it(name)), address.parse()) else {
+    let has_it = |name: &str| {
+        view.get("nodes", "", name)
+            .is_some_and(|node| range_and_address(&node.value()).1 == address)
+    };
+    let (Some(node), Ok(ip)) = (nodes.iter().find(|(name, _)| has_it(name)), address.parse())
+    else {
         return Err(format!("no node has the load balancer address {address}"));
     };
     let open = list(service, "/spec/loadBalancerSourceRanges").is_empty();
@@ -66,7 +76,9 @@ fn check_address(
     if policy == "Local" && !pods.is_empty() && !pods.values().any(|on| on == node.0) {
         return Err(format!("{address} is a load balancer address, but its node has no endpoint"));
     }
-    let refused = |port: &u16| list(entry, "/ports").iter().any(|one| one["port"] == *port && !one["error"].is_null());
+    let refused = |port: &u16| {
+        list(entry, "/ports").iter().any(|one| one["port"] == *port && !one["error"].is_null())
+    };
     tcp_ports(service)
         .filter(|port| !refused(port))
         .try_for_each(|port| check_connection(node, (CLIENT, ip, port), policy, &pods))

@@ -1,4 +1,5 @@
-//! Checks pod routes: each machine has a route to the pod range of every other node, and none to a deleted node.
+//! Checks pod routes: each machine has a route to the pod range of every other node, and none to a
+//! deleted node.
 use node::network::address::Cidr;
 use node::network::routes::DesiredRoutes;
 use serde_json::Value;
@@ -6,31 +7,50 @@ use std::collections::BTreeMap;
 use store::view::View;
 
 /// Reports the first pod outside its node's range, or the first machine with wrong routes.
-pub(super) fn check_routes(view: &View, machines: &BTreeMap<String, Option<DesiredRoutes>>) -> Result<(), String> {
-    for pod in view.list("pods", None).filter(|pod| pod.facet.field("status.phase") == Some("Running")) {
+pub(super) fn check_routes(
+    view: &View,
+    machines: &BTreeMap<String, Option<DesiredRoutes>>,
+) -> Result<(), String> {
+    for pod in
+        view.list("pods", None).filter(|pod| pod.facet.field("status.phase") == Some("Running"))
+    {
         let field = |path| pod.facet.field(path).unwrap_or_default();
         let node = view
             .get("nodes", "", field("spec.nodeName"))
             .map(|node| range_and_address(&node.value()).0)
             .unwrap_or_default();
-        let inside =
-            Cidr::parse(&node).is_ok_and(|range| field("status.podIP").parse().is_ok_and(|ip| range.holds(ip)));
+        let inside = Cidr::parse(&node)
+            .is_ok_and(|range| field("status.podIP").parse().is_ok_and(|ip| range.holds(ip)));
         if !inside && field("spec.hostNetwork") != "true" {
-            return Err(format!("{} is at {}, its node has {node}", pod.key, field("status.podIP")));
+            return Err(format!(
+                "{} is at {}, its node has {node}",
+                pod.key,
+                field("status.podIP")
+            ));
         }
     }
-    let nodes: BTreeMap<String, (String, String)> =
-        view.list("nodes", None).map(|node| (node.key.name.to_string(), range_and_address(&node.value()))).collect();
-    let parsed = nodes.iter().map(|(name, (range, address))| (name, Cidr::parse(range).ok(), address.parse().ok()));
+    let nodes: BTreeMap<String, (String, String)> = view
+        .list("nodes", None)
+        .map(|node| (node.key.name.to_string(), range_and_address(&node.value())))
+        .collect();
+    let parsed = nodes
+        .iter()
+        .map(|(name, (range, address))| (name, Cidr::parse(range).ok(), address.parse().ok()));
     let parsed: Vec<_> = parsed.collect();
     for (name, reach) in machines.iter().filter(|(name, _)| nodes.contains_key(*name)) {
         let Some(reach) = reach else { return Err(format!("node {name} has no routes")) };
         let own = reach.own.as_ref().map(Cidr::to_string);
         if own.as_deref() != Some(nodes[name].0.as_str()) {
-            return Err(format!("node {name} uses the pod range {own:?}, expected {}", nodes[name].0));
+            return Err(format!(
+                "node {name} uses the pod range {own:?}, expected {}",
+                nodes[name].0
+            ));
         }
-        let has: Vec<_> =
-            reach.others.iter().map(|route| (&route.node, Some(route.range), Some(route.address))).collect();
+        let has: Vec<_> = reach
+            .others
+            .iter()
+            .map(|route| (&route.node, Some(route.range), Some(route.address)))
+            .collect();
         let wanted: Vec<_> = parsed.iter().filter(|(other, ..)| *other != name).copied().collect();
         if has != wanted {
             return Err(format!("node {name} has routes to {has:?}, expected {wanted:?}"));
@@ -43,6 +63,8 @@ pub(super) fn check_routes(view: &View, machines: &BTreeMap<String, Option<Desir
 pub(super) fn range_and_address(node: &Value) -> (String, String) {
     let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
     let addresses = node["status"]["addresses"].as_array().into_iter().flatten();
-    let own = addresses.filter(|address| address["type"] == "InternalIP").map(|address| text(&address["address"]));
+    let own = addresses
+        .filter(|address| address["type"] == "InternalIP")
+        .map(|address| text(&address["address"]));
     (text(&node["spec"]["podCIDR"]), own.min().unwrap_or_default())
 }

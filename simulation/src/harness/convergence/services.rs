@@ -1,4 +1,5 @@
-//! Checks that the endpoints of each Service are exactly its ready pods, and that every node leads connections to them.
+//! Checks that the endpoints of each Service are exactly its ready pods, and that every node leads
+//! connections to them.
 use super::dns;
 use super::routes::range_and_address;
 use crate::adapters::services::{SimulatedServices, Source};
@@ -15,7 +16,10 @@ use store::view::View;
 const SLICES: &str = "endpointslices.discovery.k8s.io";
 
 /// Reports the first Service with wrong endpoints, or the first node with stale rules.
-pub(super) fn check_services(view: &View, nodes: &BTreeMap<String, SimulatedServices>) -> Result<(), String> {
+pub(super) fn check_services(
+    view: &View,
+    nodes: &BTreeMap<String, SimulatedServices>,
+) -> Result<(), String> {
     view.list("services", None).try_for_each(|service| check_addresses(view, service, nodes))?;
     let services: Vec<Value> = view.list("services", None).map(|service| service.value()).collect();
     let slices: Vec<_> = view.list(SLICES, None).map(|slice| (slice, slice.value())).collect();
@@ -23,7 +27,8 @@ pub(super) fn check_services(view: &View, nodes: &BTreeMap<String, SimulatedServ
     for (name, proxy) in nodes {
         let node = view.get("nodes", "", name).map(|node| node.value()).unwrap_or_default();
         let (range, address) = range_and_address(&node);
-        let dns_address = Cidr::parse(&range).ok().filter(|_| dns_is_off).map(|range| range.gateway());
+        let dns_address =
+            Cidr::parse(&range).ok().filter(|_| dns_is_off).map(|range| range.gateway());
         let host = Host { address: address.parse().ok(), dns_address, ..Host::from(name.as_str()) };
         let needed = slices.iter().filter(|(slice, _)| !is_slice_of_other_node(slice, name));
         let needed: Vec<Value> = needed.map(|(_, slice)| slice.clone()).collect();
@@ -35,36 +40,51 @@ pub(super) fn check_services(view: &View, nodes: &BTreeMap<String, SimulatedServ
     Ok(())
 }
 
-/// Checks that the endpoints of the Service `kubernetes` are exactly the API addresses in `members`.
-pub(super) fn check_api_endpoints<'a>(view: &View, members: impl Iterator<Item = &'a str>) -> Result<(), String> {
-    let wanted: BTreeSet<&str> = members.filter_map(|address| Some(address.rsplit_once(':')?.0)).collect();
-    let slice = view.get(SLICES, "default", "kubernetes").map(|slice| slice.value()).unwrap_or_default();
+/// Checks that the endpoints of the Service `kubernetes` are exactly the API addresses in
+/// `members`.
+pub(super) fn check_api_endpoints<'a>(
+    view: &View,
+    members: impl Iterator<Item = &'a str>,
+) -> Result<(), String> {
+    let wanted: BTreeSet<&str> =
+        members.filter_map(|address| Some(address.rsplit_once(':')?.0)).collect();
+    let slice =
+        view.get(SLICES, "default", "kubernetes").map(|slice| slice.value()).unwrap_or_default();
     let endpoints = slice["endpoints"].as_array().into_iter().flatten();
-    let there: BTreeSet<&str> = endpoints.filter_map(|endpoint| endpoint["addresses"][0].as_str()).collect();
+    let there: BTreeSet<&str> =
+        endpoints.filter_map(|endpoint| endpoint["addresses"][0].as_str()).collect();
     match there == wanted {
         true => Ok(()),
-        false => Err(format!("the Service kubernetes has the endpoints {there:?}, but the members are at {wanted:?}")),
+        false => Err(format!(
+            "the Service kubernetes has the endpoints {there:?}, but the members are at {wanted:?}"
+        )),
     }
 }
 
-/// Returns the node of each ready pod by the pod's address, or `None` if the Service has no selector.
+/// Returns the node of each ready pod by the pod's address, or `None` if the Service has no
+/// selector.
 pub(super) fn ready_pods(view: &View, service: &Value) -> Option<BTreeMap<String, String>> {
-    let selector = service["spec"]["selector"].as_object().filter(|selector| !selector.is_empty())?;
-    let selects = |pod: &Object| selector.iter().all(|(key, value)| pod.facet.label(key) == value.as_str());
+    let selector =
+        service["spec"]["selector"].as_object().filter(|selector| !selector.is_empty())?;
+    let selects =
+        |pod: &Object| selector.iter().all(|(key, value)| pod.facet.label(key) == value.as_str());
     let pods = view.list("pods", Some(text(service, "/metadata/namespace")));
-    let ready = pods.filter(|pod| selects(pod) && pod.facet.deleting.is_none() && super::workloads::ready(pod));
+    let ready = pods
+        .filter(|pod| selects(pod) && pod.facet.deleting.is_none() && super::workloads::ready(pod));
     let field = |pod: &Object, path| pod.facet.field(path).unwrap_or_default().to_owned();
     Some(ready.map(|pod| (field(pod, "status.podIP"), field(pod, "spec.nodeName"))).collect())
 }
 
 /// The Service's TCP ports, except those with a named target port, which not every pod may have.
 pub(super) fn tcp_ports(service: &Value) -> impl Iterator<Item = u16> {
-    let ports =
-        list(service, "/spec/ports").iter().filter(|port| port["protocol"] == "TCP" && !port["targetPort"].is_string());
+    let ports = list(service, "/spec/ports")
+        .iter()
+        .filter(|port| port["protocol"] == "TCP" && !port["targetPort"].is_string());
     ports.filter_map(|port| number(port, "/port")?.try_into().ok())
 }
 
-/// Checks that connections through a node reach exactly the ready pods; under the policy `Local`, those of the node.
+/// Checks that connections through a node reach exactly the ready pods; under the policy `Local`,
+/// those of the node.
 pub(super) fn check_connection(
     (node, proxy): (&String, &SimulatedServices),
     (source, ip, port): (Source, Ipv4Addr, u16),
@@ -74,19 +94,28 @@ pub(super) fn check_connection(
     let wanted: BTreeSet<&String> =
         pods.iter().filter(|(_, on)| policy != "Local" || *on == node).map(|(ip, _)| ip).collect();
     let answer = proxy.connect(source, ip, port);
-    let reached: BTreeSet<String> = answer.iter().flatten().map(|endpoint| endpoint.ip.to_string()).collect();
+    let reached: BTreeSet<String> =
+        answer.iter().flatten().map(|endpoint| endpoint.ip.to_string()).collect();
     match reached.iter().eq(wanted.iter().copied()) {
         true => Ok(()),
-        false => Err(format!("on node {node} a connection to {ip}:{port} gives {answer:?}, expected {wanted:?}")),
+        false => Err(format!(
+            "on node {node} a connection to {ip}:{port} gives {answer:?}, expected {wanted:?}"
+        )),
     }
 }
 
-fn check_addresses(view: &View, service: &Object, nodes: &BTreeMap<String, SimulatedServices>) -> Result<(), String> {
+fn check_addresses(
+    view: &View,
+    service: &Object,
+    nodes: &BTreeMap<String, SimulatedServices>,
+) -> Result<(), String> {
     let (namespace, name, value) = (&service.key.namespace, &*service.key.name, service.value());
     let Some(pods) = ready_pods(view, &value) else { return Ok(()) };
     let policy = &value["spec"]["internalTrafficPolicy"];
     if let Ok(ip) = text(&value, "/spec/clusterIP").parse() {
-        for connection in tcp_ports(&value).map(|port| (Source::Node(Ipv4Addr::LOCALHOST), ip, port)) {
+        for connection in
+            tcp_ports(&value).map(|port| (Source::Node(Ipv4Addr::LOCALHOST), ip, port))
+        {
             nodes.iter().try_for_each(|node| check_connection(node, connection, policy, &pods))?;
         }
     }
@@ -95,7 +124,8 @@ fn check_addresses(view: &View, service: &Object, nodes: &BTreeMap<String, Simul
     let mut there = BTreeSet::new();
     for slice in view.list(SLICES, Some(namespace)).filter(|slice| ours(slice)) {
         for endpoint in slice.value()["endpoints"].as_array().into_iter().flatten() {
-            let addresses = endpoint["addresses"].as_array().into_iter().flatten().filter_map(Value::as_str);
+            let addresses =
+                endpoint["addresses"].as_array().into_iter().flatten().filter_map(Value::as_str);
             if endpoint["conditions"]["ready"] == true {
                 there.extend(addresses.map(str::to_owned));
             }
@@ -103,8 +133,9 @@ fn check_addresses(view: &View, service: &Object, nodes: &BTreeMap<String, Simul
     }
     match there == wanted {
         true => Ok(()),
-        false => {
-            Err(format!("service {namespace}/{name} has the endpoints {there:?}, but its ready pods are {wanted:?}"))
-        }
+        false => Err(format!(
+            "service {namespace}/{name} has the endpoints {there:?}, but its ready pods are \
+             {wanted:?}"
+        )),
     }
 }

@@ -1,11 +1,13 @@
-//! Convergence checks that need only a view: nodes are ready, and workloads have their desired pods.
+//! Convergence checks that need only a view: nodes are ready, and workloads have their desired
+//! pods.
 use model::object::Object;
 use model::object::uid::Uid;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use store::view::View;
 
-/// Returns the objects that have not converged: tainted nodes, terminating namespaces, unready workloads and pods.
+/// Returns the objects that have not converged: tainted nodes, terminating namespaces, unready
+/// workloads and pods.
 pub(crate) fn unconverged(view: &View) -> BTreeSet<Uid> {
     let unready = |pod: &Object| {
         if is_terminated(pod) {
@@ -52,11 +54,13 @@ pub(crate) fn ready(node: &Object) -> bool {
 
 /// Checks that a Deployment's rollout is complete.
 pub(crate) fn check_deployment(deployment: &Value) -> Result<(), String> {
-    let (meta, spec, status) = (&deployment["metadata"], &deployment["spec"], &deployment["status"]);
+    let (meta, spec, status) =
+        (&deployment["metadata"], &deployment["spec"], &deployment["status"]);
     let wanted = spec["replicas"].as_u64().unwrap_or(1);
     let is = |member: &str| status[member].as_u64().unwrap_or(0);
     let all = ["replicas", "updatedReplicas", "readyReplicas", "availableReplicas"];
-    let current = status["observedGeneration"] == meta["generation"] && meta["deletionTimestamp"].is_null();
+    let current =
+        status["observedGeneration"] == meta["generation"] && meta["deletionTimestamp"].is_null();
     if current && all.iter().all(|member| is(member) == wanted) && is("unavailableReplicas") == 0 {
         return Ok(());
     }
@@ -67,7 +71,8 @@ pub(crate) fn check_deployment(deployment: &Value) -> Result<(), String> {
 pub(crate) fn check_replica_set(set: &Value) -> Result<(), String> {
     let wanted = set["spec"]["replicas"].as_u64().unwrap_or(1);
     let is = |member: &str| set["status"][member].as_u64().unwrap_or(0);
-    if ["replicas", "readyReplicas", "availableReplicas"].iter().all(|member| is(member) == wanted) {
+    if ["replicas", "readyReplicas", "availableReplicas"].iter().all(|member| is(member) == wanted)
+    {
         return Ok(());
     }
     Err(format!(
@@ -76,8 +81,8 @@ pub(crate) fn check_replica_set(set: &Value) -> Result<(), String> {
     ))
 }
 
-/// Whether a pod has terminated, has released its address, and has no finalizer. Never true with `restartPolicy:
-/// Always`.
+/// Whether a pod has terminated, has released its address, and has no finalizer. Never true with
+/// `restartPolicy: Always`.
 pub(crate) fn is_terminated(pod: &Object) -> bool {
     let is_terminated = matches!(pod.facet.field("status.phase"), Some("Succeeded" | "Failed"));
     let works_on = pod.facet.field("spec.restartPolicy") == Some("Always");
@@ -108,20 +113,30 @@ pub(crate) fn check_job(job: &Value) -> Result<(), String> {
     };
     match settled && is("terminating") == 0 && meta["deletionTimestamp"].is_null() {
         true => Ok(()),
-        false => Err(format!("job {}/{} wants {wanted}: {spec} {status}", meta["namespace"], meta["name"])),
+        false => Err(format!(
+            "job {}/{} wants {wanted}: {spec} {status}",
+            meta["namespace"], meta["name"]
+        )),
     }
 }
 
-/// Checks that all pods of a StatefulSet are ready and have the revision that its update strategy requires.
+/// Checks that all pods of a StatefulSet are ready and have the revision that its update strategy
+/// requires.
 pub(crate) fn check_stateful_set(view: &View, set: &Object) -> Result<(), String> {
     let value = set.value();
     let (spec, status) = (&value["spec"], &value["status"]);
     let wanted = spec["replicas"].as_u64().unwrap_or(1);
     let start = spec["ordinals"]["start"].as_u64().unwrap_or(0);
-    let differs = |error: &str| Err(format!("{} wants {wanted} from {start} on, {error}: {status}", set.key));
+    let differs =
+        |error: &str| Err(format!("{} wants {wanted} from {start} on, {error}: {status}", set.key));
     let is = |member: &str| status[member].as_u64().unwrap_or(0);
-    let current = status["observedGeneration"] == value["metadata"]["generation"] && set.facet.deleting.is_none();
-    if !current || !["replicas", "readyReplicas", "availableReplicas"].iter().all(|member| is(member) == wanted) {
+    let current = status["observedGeneration"] == value["metadata"]["generation"]
+        && set.facet.deleting.is_none();
+    if !current
+        || !["replicas", "readyReplicas", "availableReplicas"]
+            .iter()
+            .all(|member| is(member) == wanted)
+    {
         return differs("but its status differs");
     }
     let rolls = spec["updateStrategy"]["type"] != "OnDelete";
@@ -132,9 +147,12 @@ pub(crate) fn check_stateful_set(view: &View, set: &Object) -> Result<(), String
     for ordinal in start..start + wanted {
         let name = format!("{}-{ordinal}", set.key.name);
         let pod = view.get("pods", &set.key.namespace, &name);
-        let ours = |pod: &&std::sync::Arc<Object>| pod.facet.controller().is_some_and(|owner| owner.uid == set.uid.0);
+        let ours = |pod: &&std::sync::Arc<Object>| {
+            pod.facet.controller().is_some_and(|owner| owner.uid == set.uid.0)
+        };
         let Some(pod) = pod.filter(ours) else { return differs(&format!("{name} is missing")) };
-        let updated = pod.facet.label("controller-revision-hash") == status["updateRevision"].as_str();
+        let updated =
+            pod.facet.label("controller-revision-hash") == status["updateRevision"].as_str();
         if rolls && ordinal >= start + partition && !updated {
             return differs(&format!("{name} is not updated"));
         }

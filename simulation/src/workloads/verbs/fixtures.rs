@@ -40,7 +40,8 @@ pub(super) fn updater(worker: &mut WorkloadClient) -> &'static str {
 pub(super) fn data(worker: &mut WorkloadClient, manager: &str) -> Value {
     let mut data = json!({});
     for _ in 0..worker.random.between(1, 3) {
-        data[*worker.random.pick(&KEYS)] = format!("{manager}:{}", worker.random.below(1_000_000)).into();
+        data[*worker.random.pick(&KEYS)] =
+            format!("{manager}:{}", worker.random.below(1_000_000)).into();
     }
     data
 }
@@ -49,14 +50,26 @@ pub(super) fn data(worker: &mut WorkloadClient, manager: &str) -> Value {
 pub(super) fn body(worker: &mut WorkloadClient, manager: &str, meta: Value) -> Value {
     let mut meta = meta;
     meta["labels"] = json!({"half": *worker.random.pick(&["left", "right"])});
-    json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": meta, "data": data(worker, manager)})
+    json!({
+        "apiVersion": "v1", "kind": "ConfigMap", "metadata": meta, "data": data(worker, manager),
+    })
 }
 
-/// Builds a request that accepts JSON or protobuf at random. Lists use JSON, because this client cannot decode protobuf
-/// lists.
-pub(super) fn new_request(worker: &mut WorkloadClient, method: &str, path: &str, body: Value) -> ApiRequest {
-    let accept = *worker.random.pick(&["", "application/json", "application/vnd.kubernetes.protobuf"]);
-    let accept = if matches!(parse_path(path), PathTarget::All { .. }) && method != "POST" { "" } else { accept };
+/// Builds a request that accepts JSON or protobuf at random. Lists use JSON, because this client
+/// cannot decode protobuf lists.
+pub(super) fn new_request(
+    worker: &mut WorkloadClient,
+    method: &str,
+    path: &str,
+    body: Value,
+) -> ApiRequest {
+    let accept =
+        *worker.random.pick(&["", "application/json", "application/vnd.kubernetes.protobuf"]);
+    let accept = if matches!(parse_path(path), PathTarget::All { .. }) && method != "POST" {
+        ""
+    } else {
+        accept
+    };
     let content_type = "application/json".into();
     ApiRequest {
         method: method.into(),
@@ -75,23 +88,47 @@ pub(super) async fn set_up(worker: &mut WorkloadClient) {
     }
     let roles = "/apis/rbac.authorization.k8s.io/v1/namespaces/verbs";
     let rules = json!([{"apiGroups": [""], "resources": ["configmaps"], "verbs": ["*"]}]);
-    let role = json!({"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "Role", "metadata": {"name": "maps"}, "rules": rules});
+    let role = json!({
+        "apiVersion": "rbac.authorization.k8s.io/v1", "kind": "Role",
+        "metadata": {"name": "maps"},
+        "rules": rules,
+    });
     worker.ask("POST", &format!("{roles}/roles"), role).await;
     let subjects = json!([{"kind": "User", "name": USER, "apiGroup": "rbac.authorization.k8s.io"},
         {"kind": "ServiceAccount", "name": ACCOUNT, "namespace": VERBS_NAMESPACE}]);
-    let reference = json!({"kind": "Role", "name": "maps", "apiGroup": "rbac.authorization.k8s.io"});
-    let binding = json!({"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "RoleBinding", "metadata": {"name": "maps"},
-        "subjects": subjects, "roleRef": reference});
+    let reference =
+        json!({"kind": "Role", "name": "maps", "apiGroup": "rbac.authorization.k8s.io"});
+    let binding = json!({
+        "apiVersion": "rbac.authorization.k8s.io/v1", "kind": "RoleBinding",
+        "metadata": {"name": "maps"},
+        "subjects": subjects, "roleRef": reference,
+    });
     worker.ask("POST", &format!("{roles}/rolebindings"), binding).await;
-    let account = json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": ACCOUNT}});
+    let account =
+        json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": ACCOUNT}});
     worker.ask("POST", "/api/v1/namespaces/verbs/serviceaccounts", account).await;
-    let service = json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "balancer"},
-        "spec": {"type": "LoadBalancer", "loadBalancerClass": "example.com/none", "ports": [{"port": 80}]}});
+    let service = json!({
+        "apiVersion": "v1", "kind": "Service",
+        "metadata": {"name": "balancer"},
+        "spec": {
+            "type": "LoadBalancer", "loadBalancerClass": "example.com/none",
+            "ports": [{"port": 80}],
+        },
+    });
     worker.ask("POST", "/api/v1/namespaces/verbs/services", service).await;
     let container = json!({"name": "c", "image": "registry.example/web:1", "command": ["run"],
         "resources": {"requests": {"cpu": "1m"}}});
-    let template = json!({"metadata": {"labels": {"app": "scaled"}}, "spec": {"containers": [container]}});
-    let spec = json!({"replicas": 1, "selector": {"matchLabels": {"app": "scaled"}}, "template": template});
-    let set = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "scaled"}, "spec": spec});
+    let template =
+        json!({"metadata": {"labels": {"app": "scaled"}}, "spec": {"containers": [container]}});
+    let spec = json!({
+        "replicas": 1,
+        "selector": {"matchLabels": {"app": "scaled"}},
+        "template": template,
+    });
+    let set = json!({
+        "apiVersion": "apps/v1", "kind": "Deployment",
+        "metadata": {"name": "scaled"},
+        "spec": spec,
+    });
     worker.ask("POST", "/apis/apps/v1/namespaces/verbs/deployments", set).await;
 }

@@ -26,7 +26,8 @@ pub(super) async fn list(worker: &mut WorkloadClient) {
         let Some((200, list)) = worker.send(one).await else { return };
         let next = list["metadata"]["continue"].as_str().unwrap_or_default();
         if next.is_empty() || !pages {
-            let newest = list["metadata"]["resourceVersion"].as_str().and_then(|word| word.parse().ok());
+            let newest =
+                list["metadata"]["resourceVersion"].as_str().and_then(|word| word.parse().ok());
             let then = worker.random.between(1, newest.unwrap_or(1));
             path = format!("{MAPS}?resourceVersion={then}&resourceVersionMatch=Exact");
             break;

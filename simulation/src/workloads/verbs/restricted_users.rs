@@ -1,5 +1,7 @@
 //! Allowed and forbidden requests of users that may access only the ConfigMaps of one namespace.
-use super::fixtures::{self, ACCOUNT, FORBIDDEN_NAMESPACE, MAPS, SCALED, USER, body, map, new_request, updater};
+use super::fixtures::{
+    self, ACCOUNT, FORBIDDEN_NAMESPACE, MAPS, SCALED, USER, body, map, new_request, updater,
+};
 use crate::harness::api_client::{ApiRequest, DEFAULT_USER};
 use crate::workloads::worker::WorkloadClient;
 use serde_json::{Value, json};
@@ -7,8 +9,10 @@ use serde_json::{Value, json};
 /// Requests a service account token, and uses it for one allowed and one forbidden request.
 pub(super) async fn token(worker: &mut WorkloadClient) {
     let path = format!("/api/v1/namespaces/verbs/serviceaccounts/{ACCOUNT}/token");
-    let request =
-        json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {"expirationSeconds": 600}});
+    let request = json!({
+        "apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest",
+        "spec": {"expirationSeconds": 600},
+    });
     let token = match worker.ask("POST", &path, request).await {
         Some((201, answer)) => answer["status"]["token"].as_str().unwrap_or_default().to_owned(),
         Some((404, _)) => return fixtures::set_up(worker).await,
@@ -54,21 +58,33 @@ fn change(worker: &mut WorkloadClient, maps: &str) -> ApiRequest {
         4 => ("GET", one, Value::Null, "json"),
         _ => ("GET", maps.to_owned(), Value::Null, "json"),
     };
-    ApiRequest { content_type: format!("application/{kind}"), ..new_request(worker, method, &path, body) }
+    ApiRequest {
+        content_type: format!("application/{kind}"),
+        ..new_request(worker, method, &path, body)
+    }
 }
 
-/// Builds a forbidden request: another namespace, another kind, privilege escalation or impersonation.
+/// Builds a forbidden request: another namespace, another kind, privilege escalation or
+/// impersonation.
 fn forbidden(worker: &mut WorkloadClient) -> ApiRequest {
     let rbac = "/apis/rbac.authorization.k8s.io/v1";
     let subjects = json!([{"kind": "User", "name": USER, "apiGroup": "rbac.authorization.k8s.io"}]);
-    let reference = json!({"kind": "ClusterRole", "name": "cluster-admin", "apiGroup": "rbac.authorization.k8s.io"});
+    let reference = json!({
+        "kind": "ClusterRole", "name": "cluster-admin", "apiGroup": "rbac.authorization.k8s.io",
+    });
     let binding = |kind: &str| {
-        json!({"apiVersion": "rbac.authorization.k8s.io/v1", "kind": kind, "metadata": {"name": "more"},
-            "subjects": subjects, "roleRef": reference})
+        json!({
+            "apiVersion": "rbac.authorization.k8s.io/v1", "kind": kind,
+            "metadata": {"name": "more"},
+            "subjects": subjects, "roleRef": reference,
+        })
     };
-    let named = |kind: &str| json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": "taken"}});
+    let named =
+        |kind: &str| json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": "taken"}});
     let (method, path, body) = match worker.random.below(11) {
-        0..=2 => return change(worker, &format!("/api/v1/namespaces/{FORBIDDEN_NAMESPACE}/configmaps")),
+        0..=2 => {
+            return change(worker, &format!("/api/v1/namespaces/{FORBIDDEN_NAMESPACE}/configmaps"));
+        }
         3 => {
             let request = change(worker, MAPS);
             // A forbidden impersonation fails even if the user may make the request itself.
@@ -80,7 +96,11 @@ fn forbidden(worker: &mut WorkloadClient) -> ApiRequest {
         7 => ("POST", format!("{rbac}/clusterrolebindings"), binding("ClusterRoleBinding")),
         8 => ("DELETE", "/api/v1/nodes/n1".into(), Value::Null),
         9 => ("GET", "/api/v1/configmaps".into(), Value::Null),
-        _ => ("PUT", format!("{SCALED}/scale"), json!({"metadata": {"name": "scaled"}, "spec": {"replicas": 9}})),
+        _ => (
+            "PUT",
+            format!("{SCALED}/scale"),
+            json!({"metadata": {"name": "scaled"}, "spec": {"replicas": 9}}),
+        ),
     };
     new_request(worker, method, &path, body)
 }

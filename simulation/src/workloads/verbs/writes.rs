@@ -1,5 +1,7 @@
 //! The writes and dry runs of the workload `verbs`.
-use super::fixtures::{self, DRY, MAPS, SCALED, SERVICE, applier, body, data, map, new_request, updater};
+use super::fixtures::{
+    self, DRY, MAPS, SCALED, SERVICE, applier, body, data, map, new_request, updater,
+};
 use crate::harness::api_client::ApiRequest;
 use crate::workloads::worker::WorkloadClient;
 use serde_json::{Value, json};
@@ -19,7 +21,8 @@ pub(super) async fn create(worker: &mut WorkloadClient) {
     }
 }
 
-/// Creates a ConfigMap with `generateName`. Most are deleted at once, the rest by `delete_collection`.
+/// Creates a ConfigMap with `generateName`. Most are deleted at once, the rest by
+/// `delete_collection`.
 pub(super) async fn create_generated(worker: &mut WorkloadClient) {
     let manager = updater(worker);
     let body = body(worker, manager, json!({"generateName": "some-"}));
@@ -40,9 +43,13 @@ pub(super) async fn update(worker: &mut WorkloadClient) {
     let changed = data(worker, manager);
     match worker.random.below(10) {
         0 => object = body(worker, manager, json!({"name": name})),
-        // An update without a `resourceVersion` must not write back stale values, so it keeps only the uid.
+        // An update without a `resourceVersion` must not write back stale values, so it keeps only
+        // the uid.
         1 | 2 => {
-            object = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "uid": object["metadata"]["uid"]}})
+            object = json!({
+                "apiVersion": "v1", "kind": "ConfigMap",
+                "metadata": {"name": name, "uid": object["metadata"]["uid"]},
+            })
         }
         // A wrong uid.
         3 => object["metadata"]["uid"] = "0b0b0b0b-0000-4000-8000-000000000000".into(),
@@ -63,17 +70,28 @@ pub(super) async fn patch(worker: &mut WorkloadClient) {
         0 if held => ("json-patch+json", json!([{"op": "remove", "path": "/metadata/finalizers"}])),
         0 => {
             let one = data.as_object().and_then(|data| data.iter().next());
-            let one = one.map(|(key, value)| json!({"op": "add", "path": format!("/data/{key}"), "value": value}));
+            let one = one.map(
+                |(key, value)| json!({"op": "add", "path": format!("/data/{key}"), "value": value}),
+            );
             ("json-patch+json", json!([one]))
         }
         way => {
             let kind = if way == 1 { "merge-patch+json" } else { "strategic-merge-patch+json" };
-            (kind, if held { json!({"metadata": {"finalizers": null}}) } else { json!({"data": data}) })
+            (
+                kind,
+                if held {
+                    json!({"metadata": {"finalizers": null}})
+                } else {
+                    json!({"data": data})
+                },
+            )
         }
     };
     let path = format!("{MAPS}/{name}?fieldManager={manager}");
-    let request =
-        ApiRequest { content_type: format!("application/{kind}"), ..new_request(worker, "PATCH", &path, body) };
+    let request = ApiRequest {
+        content_type: format!("application/{kind}"),
+        ..new_request(worker, "PATCH", &path, body)
+    };
     worker.send(request).await;
 }
 
@@ -85,8 +103,10 @@ pub(super) async fn apply(worker: &mut WorkloadClient) {
         body["metadata"] = json!({"name": name});
     }
     let path = format!("{MAPS}/{name}?fieldManager={manager}&force={force}");
-    let request =
-        ApiRequest { content_type: "application/apply-patch+yaml".into(), ..new_request(worker, "PATCH", &path, body) };
+    let request = ApiRequest {
+        content_type: "application/apply-patch+yaml".into(),
+        ..new_request(worker, "PATCH", &path, body)
+    };
     if matches!(worker.send(request).await, Some((404, _))) {
         fixtures::set_up(worker).await;
     }
@@ -95,12 +115,14 @@ pub(super) async fn apply(worker: &mut WorkloadClient) {
 pub(super) async fn delete(worker: &mut WorkloadClient) {
     let path = format!("{MAPS}/{}", map(worker));
     let policy = *worker.random.pick(&["Background", "Foreground", "Orphan"]);
-    let mut options = json!({"apiVersion": "v1", "kind": "DeleteOptions", "propagationPolicy": policy});
+    let mut options =
+        json!({"apiVersion": "v1", "kind": "DeleteOptions", "propagationPolicy": policy});
     if worker.random.chance(500) {
         let read = new_request(worker, "GET", &path, Value::Null);
         let Some((200, object)) = worker.send(read).await else { return };
         let meta = &object["metadata"];
-        options["preconditions"] = json!({"uid": meta["uid"], "resourceVersion": meta["resourceVersion"]});
+        options["preconditions"] =
+            json!({"uid": meta["uid"], "resourceVersion": meta["resourceVersion"]});
     }
     let request = new_request(worker, "DELETE", &path, options);
     worker.send(request).await;
@@ -112,7 +134,8 @@ pub(super) async fn delete(worker: &mut WorkloadClient) {
 
 pub(super) async fn delete_collection(worker: &mut WorkloadClient) {
     let half = *worker.random.pick(&["left", "right"]);
-    let request = new_request(worker, "DELETE", &format!("{MAPS}?labelSelector=half%3D{half}"), Value::Null);
+    let request =
+        new_request(worker, "DELETE", &format!("{MAPS}?labelSelector=half%3D{half}"), Value::Null);
     worker.send(request).await;
 }
 
@@ -136,7 +159,8 @@ pub(super) async fn dry_run(worker: &mut WorkloadClient) {
     worker.send(request).await;
 }
 
-/// Patches the status of a Service, which no controller writes. The server must ignore the spec in the patch.
+/// Patches the status of a Service, which no controller writes. The server must ignore the spec in
+/// the patch.
 pub(super) async fn status(worker: &mut WorkloadClient) {
     let ip = format!("192.0.2.{}", worker.random.between(1, 254));
     let status = json!({"loadBalancer": {"ingress": [{"ip": ip}]}});

@@ -1,5 +1,5 @@
-//! A kube-rs controller: a derived custom resource, a finalizer, children written by server-side apply, status, and a
-//! restart.
+//! A kube-rs controller: a derived custom resource, a finalizer, children written by server-side
+//! apply, status, and a restart.
 use crate::NAMESPACE;
 use crate::step::{Answer, equal, eventually, step};
 use futures::StreamExt as _;
@@ -69,16 +69,27 @@ async fn apply(buoy: &Buoy, client: &Client) -> kube::Result<Action> {
     let buoys: Api<Buoy> = Api::namespaced(client.clone(), NAMESPACE);
     let name = format!("{}-child", buoy.name_any());
     let owner = buoy.controller_owner_ref(&());
-    let child = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name, "ownerReferences": [owner]}, "data": {"colour": buoy.spec.colour}});
+    let child = json!({
+        "apiVersion": "v1", "kind": "ConfigMap",
+        "metadata": {"name": name, "ownerReferences": [owner]},
+        "data": {"colour": buoy.spec.colour},
+    });
     let params = PatchParams::apply("buoy-controller").force();
     maps.patch(&name, &params, &Patch::Apply(child)).await?;
-    let status = json!({"apiVersion": "kube-rs.rutter.dev/v1", "kind": "Buoy", "status": {"child": name, "generation": buoy.metadata.generation}});
+    let status = json!({
+        "apiVersion": "kube-rs.rutter.dev/v1", "kind": "Buoy",
+        "status": {"child": name, "generation": buoy.metadata.generation},
+    });
     buoys.patch_status(&buoy.name_any(), &params, &Patch::Apply(status)).await?;
     Ok(Action::requeue(Duration::from_secs(300)))
 }
 
 /// Runs the controller until `user` completes.
-async fn beside(context: &Arc<Context>, config: watcher::Config, user: impl Future<Output = Answer>) -> Answer {
+async fn beside(
+    context: &Arc<Context>,
+    config: watcher::Config,
+    user: impl Future<Output = Answer>,
+) -> Answer {
     let buoys: Api<Buoy> = Api::namespaced(context.client.clone(), NAMESPACE);
     let maps: Api<ConfigMap> = Api::namespaced(context.client.clone(), NAMESPACE);
     let again = |_: Arc<Buoy>, why: &Failure, context: Arc<Context>| {
@@ -87,7 +98,11 @@ async fn beside(context: &Arc<Context>, config: watcher::Config, user: impl Futu
         }
         Action::requeue(Duration::from_millis(500))
     };
-    let controller = Controller::new(buoys, config.clone()).owns(maps, config).run(reconcile, again, context.clone());
+    let controller = Controller::new(buoys, config.clone()).owns(maps, config).run(
+        reconcile,
+        again,
+        context.clone(),
+    );
     tokio::select! {
         () = controller.for_each(|_| std::future::ready(())) => Err("the controller ended".into()),
         answer = user => answer,
@@ -100,25 +115,40 @@ pub async fn run(client: &Client) {
     let maps: Api<ConfigMap> = Api::namespaced(client.clone(), NAMESPACE);
     let name = Buoy::crd_name();
     step("the derived definition is applied and established", async {
-        definitions.patch(name, &PatchParams::apply("compat").force(), &Patch::Apply(Buoy::crd())).await?;
+        definitions
+            .patch(name, &PatchParams::apply("compat").force(), &Patch::Apply(Buoy::crd()))
+            .await?;
         wait::await_condition(definitions.clone(), name, conditions::is_crd_established()).await?;
         Ok(())
     })
     .await;
-    let context =
-        Arc::new(Context { client: client.clone(), cleaned: AtomicUsize::new(0), failed: AtomicUsize::new(0) });
-    for (kind, config) in
-        [("list first", watcher::Config::default()), ("streamed lists", watcher::Config::default().streaming_lists())]
-    {
-        step(&format!("controller, {kind}: from creation to deletion"), beside(&context, config, life(&buoys, &maps)))
-            .await;
+    let context = Arc::new(Context {
+        client: client.clone(),
+        cleaned: AtomicUsize::new(0),
+        failed: AtomicUsize::new(0),
+    });
+    for (kind, config) in [
+        ("list first", watcher::Config::default()),
+        ("streamed lists", watcher::Config::default().streaming_lists()),
+    ] {
+        step(
+            &format!("controller, {kind}: from creation to deletion"),
+            beside(&context, config, life(&buoys, &maps)),
+        )
+        .await;
     }
-    step("controller: changes made while it was stopped", beside_later(&context, &buoys, &maps)).await;
-    step("the finalizer was called once each", async { equal(context.cleaned.load(Ordering::Relaxed), 3) }).await;
+    step("controller: changes made while it was stopped", beside_later(&context, &buoys, &maps))
+        .await;
+    step("the finalizer was called once each", async {
+        equal(context.cleaned.load(Ordering::Relaxed), 3)
+    })
+    .await;
     step("the definition is deleted", async {
         definitions.delete(name, &DeleteParams::default()).await?;
-        eventually("the definition is deleted", async || definitions.get_opt(name).await.ok().filter(Option::is_none))
-            .await?;
+        eventually("the definition is deleted", async || {
+            definitions.get_opt(name).await.ok().filter(Option::is_none)
+        })
+        .await?;
         Ok(())
     })
     .await;
@@ -131,24 +161,45 @@ async fn colour(maps: &Api<ConfigMap>, wanted: &str) -> Option<()> {
 
 async fn gone(buoys: &Api<Buoy>, maps: &Api<ConfigMap>) -> Answer {
     buoys.delete("ann", &DeleteParams::default()).await?;
-    eventually("the object is deleted", async || buoys.get_opt("ann").await.ok().filter(Option::is_none)).await?;
-    eventually("the child is deleted", async || maps.get_opt("ann-child").await.ok().filter(Option::is_none)).await?;
+    eventually("the object is deleted", async || {
+        buoys.get_opt("ann").await.ok().filter(Option::is_none)
+    })
+    .await?;
+    eventually("the child is deleted", async || {
+        maps.get_opt("ann-child").await.ok().filter(Option::is_none)
+    })
+    .await?;
     Ok(())
 }
 
 async fn life(buoys: &Api<Buoy>, maps: &Api<ConfigMap>) -> Answer {
-    buoys.create(&PostParams::default(), &Buoy::new("ann", BuoySpec { colour: "red".into(), lights: Some(2) })).await?;
+    buoys
+        .create(
+            &PostParams::default(),
+            &Buoy::new("ann", BuoySpec { colour: "red".into(), lights: Some(2) }),
+        )
+        .await?;
     eventually("the child is created", async || colour(maps, "red").await).await?;
-    let done = eventually("the status is written", async || {
-        buoys.get("ann").await.ok().filter(|one| one.status.as_ref().is_some_and(|status| status.generation == Some(1)))
-    })
-    .await?;
+    let done =
+        eventually("the status is written", async || {
+            buoys.get("ann").await.ok().filter(|one| {
+                one.status.as_ref().is_some_and(|status| status.generation == Some(1))
+            })
+        })
+        .await?;
     equal(done.finalizers(), &[FINALIZER.to_owned()])?;
-    buoys.patch("ann", &PatchParams::default(), &Patch::Merge(json!({"spec": {"colour": "green"}}))).await?;
+    buoys
+        .patch("ann", &PatchParams::default(), &Patch::Merge(json!({"spec": {"colour": "green"}})))
+        .await?;
     eventually("the child follows", async || colour(maps, "green").await).await?;
     maps.delete("ann-child", &DeleteParams::default()).await?;
     eventually("the child is recreated", async || colour(maps, "green").await).await?;
-    maps.patch("ann-child", &PatchParams::default(), &Patch::Merge(json!({"data": {"colour": "grey"}}))).await?;
+    maps.patch(
+        "ann-child",
+        &PatchParams::default(),
+        &Patch::Merge(json!({"data": {"colour": "grey"}})),
+    )
+    .await?;
     eventually("the child is repaired", async || colour(maps, "green").await).await?;
     gone(buoys, maps).await
 }
@@ -156,16 +207,24 @@ async fn life(buoys: &Api<Buoy>, maps: &Api<ConfigMap>) -> Answer {
 async fn beside_later(context: &Arc<Context>, buoys: &Api<Buoy>, maps: &Api<ConfigMap>) -> Answer {
     beside(context, watcher::Config::default(), async {
         buoys
-            .create(&PostParams::default(), &Buoy::new("ann", BuoySpec { colour: "red".into(), lights: None }))
+            .create(
+                &PostParams::default(),
+                &Buoy::new("ann", BuoySpec { colour: "red".into(), lights: None }),
+            )
             .await?;
         eventually("the child is created", async || colour(maps, "red").await).await
     })
     .await?;
-    buoys.patch("ann", &PatchParams::default(), &Patch::Merge(json!({"spec": {"colour": "blue"}}))).await?;
+    buoys
+        .patch("ann", &PatchParams::default(), &Patch::Merge(json!({"spec": {"colour": "blue"}})))
+        .await?;
     buoys.delete("ann", &DeleteParams::default()).await?;
     equal(buoys.get("ann").await?.metadata.deletion_timestamp.is_some(), true)?;
     beside(context, watcher::Config::default(), async {
-        eventually("the object is deleted", async || buoys.get_opt("ann").await.ok().filter(Option::is_none)).await?;
+        eventually("the object is deleted", async || {
+            buoys.get_opt("ann").await.ok().filter(Option::is_none)
+        })
+        .await?;
         Ok(())
     })
     .await

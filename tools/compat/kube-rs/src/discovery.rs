@@ -20,9 +20,11 @@ pub async fn run(client: &Client) {
     .await;
     step("discovery of one kind", async {
         let (resource, abilities) =
-            discovery::pinned_kind(client, &GroupVersionKind::gvk("apps", "v1", "Deployment")).await?;
+            discovery::pinned_kind(client, &GroupVersionKind::gvk("apps", "v1", "Deployment"))
+                .await?;
         equal((resource.plural.as_str(), abilities.scope), ("deployments", Scope::Namespaced))?;
-        let mut subresources: Vec<&str> = abilities.subresources.iter().map(|(of, _)| of.plural.as_str()).collect();
+        let mut subresources: Vec<&str> =
+            abilities.subresources.iter().map(|(of, _)| of.plural.as_str()).collect();
         subresources.sort_unstable();
         equal(subresources, vec!["scale", "status"])
     })
@@ -32,14 +34,15 @@ pub async fn run(client: &Client) {
 
 fn kinds(found: &Discovery) -> Vec<String> {
     let of_group = |group: &discovery::ApiGroup| {
-        let named = |(resource, abilities): (kube::discovery::ApiResource, discovery::ApiCapabilities)| {
-            let mut operations = abilities.operations.clone();
-            operations.sort();
-            format!(
-                "{}/{} {} {:?} {operations:?}",
-                resource.api_version, resource.kind, resource.plural, abilities.scope
-            )
-        };
+        let named =
+            |(resource, abilities): (kube::discovery::ApiResource, discovery::ApiCapabilities)| {
+                let mut operations = abilities.operations.clone();
+                operations.sort();
+                format!(
+                    "{}/{} {} {:?} {operations:?}",
+                    resource.api_version, resource.kind, resource.plural, abilities.scope
+                )
+            };
         group.recommended_resources().into_iter().map(named).collect::<Vec<_>>()
     };
     let mut all: Vec<String> = found.groups().flat_map(of_group).collect();
@@ -50,7 +53,8 @@ fn kinds(found: &Discovery) -> Vec<String> {
 async fn every_kind(client: &Client) -> Answer {
     let found = Discovery::new(client.clone()).run_aggregated().await?;
     let mut wrong = Vec::new();
-    for (resource, abilities) in found.groups().flat_map(discovery::ApiGroup::recommended_resources) {
+    for (resource, abilities) in found.groups().flat_map(discovery::ApiGroup::recommended_resources)
+    {
         if abilities.supports_operation(verbs::LIST) {
             let api: Api<DynamicObject> = Api::all_with(client.clone(), &resource);
             for params in [ListParams::default().limit(2), ListParams::default().match_any()] {

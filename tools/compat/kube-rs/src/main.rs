@@ -1,4 +1,5 @@
-//! The stock kube-rs client and runtime against the cluster of the kubeconfig: objects, discovery, watchers, a controller, streams.
+//! The stock kube-rs client and runtime against the cluster of the kubeconfig: objects, discovery,
+//! watchers, a controller, streams.
 mod controller;
 mod discovery;
 mod objects;
@@ -41,8 +42,10 @@ async fn namespace_gone(client: &Client) -> Answer {
     if namespaces.get_opt(NAMESPACE).await?.is_some() {
         namespaces.delete(NAMESPACE, &DeleteParams::default()).await?;
     }
-    eventually("the namespace is deleted", async || namespaces.get_opt(NAMESPACE).await.ok().filter(Option::is_none))
-        .await?;
+    eventually("the namespace is deleted", async || {
+        namespaces.get_opt(NAMESPACE).await.ok().filter(Option::is_none)
+    })
+    .await?;
     Ok(())
 }
 

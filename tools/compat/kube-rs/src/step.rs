@@ -12,8 +12,9 @@ static FAILED: AtomicBool = AtomicBool::new(false);
 
 /// Runs one step and prints its result. The suite continues after a failure.
 pub async fn step(name: &str, work: impl Future<Output = Answer>) {
-    let answer =
-        tokio::time::timeout(PATIENCE, work).await.unwrap_or_else(|_| Err(format!("not within {PATIENCE:?}").into()));
+    let answer = tokio::time::timeout(PATIENCE, work)
+        .await
+        .unwrap_or_else(|_| Err(format!("not within {PATIENCE:?}").into()));
     match answer {
         Ok(()) => println!("ok {name}"),
         Err(why) => {
@@ -43,7 +44,10 @@ pub fn equal<T: PartialEq + std::fmt::Debug>(got: T, wanted: T) -> Answer {
 ///
 /// # Errors
 /// On timeout.
-pub async fn eventually<T, F: Future<Output = Option<T>>>(what: &str, mut check: impl FnMut() -> F) -> Answer<T> {
+pub async fn eventually<T, F: Future<Output = Option<T>>>(
+    what: &str,
+    mut check: impl FnMut() -> F,
+) -> Answer<T> {
     let started = Instant::now();
     loop {
         if let Some(found) = check().await {

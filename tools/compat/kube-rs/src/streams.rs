@@ -12,21 +12,38 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 pub async fn run(client: &Client) {
     let pods: Api<Pod> = Api::namespaced(client.clone(), NAMESPACE);
     step("a pod runs", async {
-        let spec = json!({"terminationGracePeriodSeconds": 1, "containers": [{"name": "c", "image": "rutter.dev/hello", "ports": [{"containerPort": 8080}]}]});
-        let body = json!({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "s"}, "spec": spec});
+        let spec = json!({
+            "terminationGracePeriodSeconds": 1,
+            "containers": [{
+                "name": "c", "image": "rutter.dev/hello",
+                "ports": [{"containerPort": 8080}],
+            }],
+        });
+        let body = json!({
+            "apiVersion": "v1", "kind": "Pod",
+            "metadata": {"name": "s"},
+            "spec": spec,
+        });
         pods.create(&PostParams::default(), &serde_json::from_value(body)?).await?;
         wait::await_condition(pods.clone(), "s", conditions::is_pod_running()).await?;
         Ok(())
     })
     .await;
     step("log, followed", async {
-        let mut lines = pods.log_stream("s", &LogParams { follow: true, ..LogParams::default() }).await?.lines();
-        equal(lines.try_next().await?.is_some_and(|line| line.starts_with("hello from pod s")), true)
+        let mut lines = pods
+            .log_stream("s", &LogParams { follow: true, ..LogParams::default() })
+            .await?
+            .lines();
+        equal(
+            lines.try_next().await?.is_some_and(|line| line.starts_with("hello from pod s")),
+            true,
+        )
     })
     .await;
     step("exec, and its exit code", exec(&pods)).await;
     step("attach", async {
-        let attached = pods.attach("s", &AttachParams::default().stdin(false).stderr(false)).await?;
+        let attached =
+            pods.attach("s", &AttachParams::default().stdin(false).stderr(false)).await?;
         attached.abort();
         Ok(())
     })
@@ -51,5 +68,8 @@ async fn exec(pods: &Api<Pod>) -> Answer {
     equal((text.starts_with("rutter "), status.status.as_deref()), (true, Some("Success")))?;
     let mut process = pods.exec("s", ["rutter", "no-such-verb"], &params()).await?;
     let status = process.take_status().ok_or("no status")?.await.ok_or("no status")?;
-    equal((status.status.as_deref(), status.reason.as_deref()), (Some("Failure"), Some("NonZeroExitCode")))
+    equal(
+        (status.status.as_deref(), status.reason.as_deref()),
+        (Some("Failure"), Some("NonZeroExitCode")),
+    )
 }

@@ -1,4 +1,5 @@
-//! Watchers and reflectors: list-watch and streaming lists, metadata only, a single object, reconnects and bookmarks.
+//! Watchers and reflectors: list-watch and streaming lists, metadata only, a single object,
+//! reconnects and bookmarks.
 use crate::step::{Answer, equal, eventually, step};
 use crate::{NAMESPACE, config_map};
 use futures::{Stream, StreamExt as _, TryStreamExt as _};
@@ -25,16 +26,18 @@ pub async fn run(client: &Client) {
     }
     step("watcher of metadata", async {
         maps.create(&PostParams::default(), &config_map("m", "metadata", "")).await?;
-        let metadata: Api<PartialObjectMeta<ConfigMap>> = Api::namespaced(client.clone(), NAMESPACE);
+        let metadata: Api<PartialObjectMeta<ConfigMap>> =
+            Api::namespaced(client.clone(), NAMESPACE);
         let config = watcher::Config::default().labels("set=metadata").streaming_lists();
         let mut told = pin!(kube::runtime::watcher(metadata, config).applied_objects());
         equal(told.try_next().await?.map(|one| one.name_any()), Some("m".to_owned()))
     })
     .await;
     step("watcher of one object, until its deletion", one(&maps)).await;
-    for (name, config) in
-        [("list first", watcher::Config::default()), ("streamed list", watcher::Config::default().streaming_lists())]
-    {
+    for (name, config) in [
+        ("list first", watcher::Config::default()),
+        ("streamed list", watcher::Config::default().streaming_lists()),
+    ] {
         step(&format!("reflector, {name}, over watches that end"), restarts(&maps, config)).await;
     }
     step("raw watch: bookmark before its end", bookmark(&maps)).await;
@@ -52,8 +55,12 @@ fn told(event: Event<ConfigMap>) -> Option<String> {
     }
 }
 
-async fn next(stream: &mut (impl Stream<Item = watcher::Result<Event<ConfigMap>>> + Unpin)) -> Answer<String> {
-    let event = tokio::time::timeout(Duration::from_secs(10), stream.next()).await.map_err(|_| "no event for 10 s")?;
+async fn next(
+    stream: &mut (impl Stream<Item = watcher::Result<Event<ConfigMap>>> + Unpin),
+) -> Answer<String> {
+    let event = tokio::time::timeout(Duration::from_secs(10), stream.next())
+        .await
+        .map_err(|_| "no event for 10 s")?;
     told(event.ok_or("it ended")??).ok_or_else(|| "nothing".into())
 }
 
@@ -67,7 +74,12 @@ async fn follows(maps: &Api<ConfigMap>, config: watcher::Config) -> Answer {
     }
     maps.patch("f1", &PatchParams::default(), &Patch::Merge(json!({"data": {"k": "x"}}))).await?;
     equal(next(&mut stream).await?.as_str(), "apply f1")?;
-    maps.patch("f1", &PatchParams::default(), &Patch::Merge(json!({"metadata": {"labels": {"set": "other"}}}))).await?;
+    maps.patch(
+        "f1",
+        &PatchParams::default(),
+        &Patch::Merge(json!({"metadata": {"labels": {"set": "other"}}})),
+    )
+    .await?;
     equal(next(&mut stream).await?.as_str(), "delete f1")?;
     maps.delete("f2", &DeleteParams::default()).await?;
     equal(next(&mut stream).await?.as_str(), "delete f2")?;
@@ -78,8 +90,9 @@ async fn follows(maps: &Api<ConfigMap>, config: watcher::Config) -> Answer {
 async fn one(maps: &Api<ConfigMap>) -> Answer {
     let mut stream = pin!(kube::runtime::watcher::watch_object(maps.clone(), "w1"));
     let mut next = async || -> Answer<Option<String>> {
-        let told =
-            tokio::time::timeout(Duration::from_secs(10), stream.next()).await.map_err(|_| "no event for 10 s")?;
+        let told = tokio::time::timeout(Duration::from_secs(10), stream.next())
+            .await
+            .map_err(|_| "no event for 10 s")?;
         Ok(told.ok_or("it ended")??.map(|one| one.data.unwrap_or_default()["k"].clone()))
     };
     equal(next().await?, None)?;
@@ -92,7 +105,8 @@ async fn one(maps: &Api<ConfigMap>) -> Answer {
 /// Watches time out after two seconds, so some changes happen between two watches.
 async fn restarts(maps: &Api<ConfigMap>, config: watcher::Config) -> Answer {
     let (reader, writer) = reflector::store();
-    let stream = kube::runtime::watcher(maps.clone(), config.labels("set=restart").timeout(2)).default_backoff();
+    let stream = kube::runtime::watcher(maps.clone(), config.labels("set=restart").timeout(2))
+        .default_backoff();
     let mut inits = 0;
     let runs = reflector(writer, stream).for_each(|event| {
         inits += usize::from(matches!(event, Ok(Event::Init)));
@@ -105,7 +119,11 @@ async fn restarts(maps: &Api<ConfigMap>, config: watcher::Config) -> Answer {
             if maps.get_opt(&name).await?.is_some() {
                 maps.delete(&name, &DeleteParams::default()).await?;
             } else {
-                maps.create(&PostParams::default(), &config_map(&name, "restart", &round.to_string())).await?;
+                maps.create(
+                    &PostParams::default(),
+                    &config_map(&name, "restart", &round.to_string()),
+                )
+                .await?;
             }
             tokio::time::sleep(Duration::from_millis(150)).await;
         }
@@ -114,7 +132,8 @@ async fn restarts(maps: &Api<ConfigMap>, config: watcher::Config) -> Answer {
         }
         maps.create(&PostParams::default(), &config_map("last", "restart", "")).await?;
         eventually("the store holds the last alone", async || {
-            (reader.state().iter().map(|one| one.name_any()).collect::<Vec<_>>() == ["last"]).then_some(())
+            (reader.state().iter().map(|one| one.name_any()).collect::<Vec<_>>() == ["last"])
+                .then_some(())
         })
         .await?;
         maps.delete("last", &DeleteParams::default()).await?;
@@ -129,9 +148,17 @@ async fn restarts(maps: &Api<ConfigMap>, config: watcher::Config) -> Answer {
 }
 
 async fn bookmark(maps: &Api<ConfigMap>) -> Answer {
-    let from = maps.list(&kube::api::ListParams::default()).await?.metadata.resource_version.ok_or("no version")?;
-    let events: Vec<_> =
-        maps.watch(&WatchParams::default().labels("set=nothing").timeout(5), &from).await?.try_collect().await?;
+    let from = maps
+        .list(&kube::api::ListParams::default())
+        .await?
+        .metadata
+        .resource_version
+        .ok_or("no version")?;
+    let events: Vec<_> = maps
+        .watch(&WatchParams::default().labels("set=nothing").timeout(5), &from)
+        .await?
+        .try_collect()
+        .await?;
     match events.as_slice() {
         [WatchEvent::Bookmark(_)] => Ok(()),
         other => Err(format!("got {other:?}").into()),
@@ -139,8 +166,11 @@ async fn bookmark(maps: &Api<ConfigMap>) -> Answer {
 }
 
 async fn odd(maps: &Api<ConfigMap>) -> Answer {
-    let zero: Vec<_> =
-        maps.watch(&WatchParams::default().fields("metadata.name=a").timeout(1), "0").await?.try_collect().await?;
+    let zero: Vec<_> = maps
+        .watch(&WatchParams::default().fields("metadata.name=a").timeout(1), "0")
+        .await?
+        .try_collect()
+        .await?;
     equal(matches!(zero.as_slice(), [WatchEvent::Added(_)]), true)?;
     let none = maps.watch(&WatchParams::default().timeout(1), "none").await;
     equal(none.is_err(), true)

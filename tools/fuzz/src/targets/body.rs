@@ -67,7 +67,8 @@ fn field(out: &mut Vec<u8>, number: u8, bytes: &[u8]) {
 /// The object's kind, or Pod if it is unknown.
 pub fn kind_of(value: &Value) -> Arc<Kind> {
     let text = |member: &str| value.get(member).and_then(Value::as_str).unwrap_or_default();
-    let found = KINDS.by_api_version(text("apiVersion"), text("kind")).or_else(|| KINDS.by_name("pods"));
+    let found =
+        KINDS.by_api_version(text("apiVersion"), text("kind")).or_else(|| KINDS.by_name("pods"));
     found.cloned().expect("pods are known")
 }
 
@@ -90,7 +91,8 @@ fn take(mut value: Value) {
     store(&kind, &value);
 }
 
-/// Builds the kinds of a CustomResourceDefinition, and uses the definition itself as an object of each.
+/// Builds the kinds of a CustomResourceDefinition, and uses the definition itself as an object of
+/// each.
 fn define(definition: &Value) {
     for kind in api::kinds::custom::from_crd(definition).into_iter().flatten() {
         let mut value = definition.clone();
@@ -112,7 +114,12 @@ fn store(kind: &Kind, value: &Value) {
     assert_eq!(stored.get("spec"), value.get("spec"));
     let _ = api::table::columns(kind);
     let mut noted = stored;
-    let writer =
-        FieldManager { name: "m", api_version: "v1", subresource: "", time: "2026-01-01T00:00:00Z", force: false };
+    let writer = FieldManager {
+        name: "m",
+        api_version: "v1",
+        subresource: "",
+        time: "2026-01-01T00:00:00Z",
+        force: false,
+    };
     server_side_apply::record_update(SchemaPath::of(kind), None, &mut noted, writer);
 }

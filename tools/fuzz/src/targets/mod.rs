@@ -1,5 +1,5 @@
-//! The fuzz targets. Each takes untrusted bytes and panics if an invariant is violated. The API server's tests also use
-//! them to replay `tools/fuzz/corpus`.
+//! The fuzz targets. Each takes untrusted bytes and panics if an invariant is violated. The API
+//! server's tests also use them to replay `tools/fuzz/corpus`.
 mod body;
 mod patch;
 mod request;

@@ -1,5 +1,5 @@
-//! Fuzzes an in-process API server with whole requests: `METHOD PATH`, headers, an empty line, the body. No request may
-//! panic.
+//! Fuzzes an in-process API server with whole requests: `METHOD PATH`, headers, an empty line, the
+//! body. No request may panic.
 use api::user::UserInfo;
 use apiserver::http::request::{Chunks, Content, Request};
 use apiserver::server::ApiServer;
@@ -38,7 +38,8 @@ pub fn run(bytes: &[u8]) {
 }
 
 fn begin() -> World {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime");
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime");
     let server = ApiServer::new(ServerConfig::new(consensus::Member::standalone()));
     runtime.block_on(apiserver::bootstrap::bootstrap(&server, 6443)).expect("a cluster is founded");
     World { runtime, server, requests: 0 }
@@ -59,7 +60,8 @@ fn read(bytes: &[u8]) -> Option<Request> {
         let (name, value) = header.split_once(": ")?;
         headers.append(name.parse::<HeaderName>().ok()?, HeaderValue::from_str(value).ok()?);
     }
-    let user = (!headers.contains_key("x-nobody")).then(|| UserInfo::new("admin", &["system:masters"]));
+    let user =
+        (!headers.contains_key("x-nobody")).then(|| UserInfo::new("admin", &["system:masters"]));
     Some(Request { method, uri, headers, body: Bytes::copy_from_slice(rest), user, from: None })
 }
 
@@ -71,7 +73,8 @@ async fn answered(server: &ApiServer, request: Request) {
         Content::Whole(bytes) => {
             let text = String::from_utf8_lossy(&bytes);
             assert!(!text.contains("request handler panicked"), "{method} {uri}: {text}");
-            let json = response.headers.get("content-type").is_some_and(|kind| kind == "application/json");
+            let json =
+                response.headers.get("content-type").is_some_and(|kind| kind == "application/json");
             if json && !(300..400).contains(&code) {
                 serde_json::from_slice::<serde_json::Value>(&bytes)
                     .unwrap_or_else(|error| panic!("{uri}: {error}: {text}"));

@@ -5,11 +5,17 @@ use serde_json::{Value, json};
 
 pub fn run(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else { return };
-    let pod = json!({"metadata": {"name": "x", "labels": {"a": "b", "e": "", "n": "7"}}, "spec": {"nodeName": "n1"}});
+    let pod = json!({
+        "metadata": {"name": "x", "labels": {"a": "b", "e": "", "n": "7"}},
+        "spec": {"nodeName": "n1"},
+    });
     let facet = api::kinds::facet("pods", &pod);
     if let Ok(labels) = LabelSelector::parse(text) {
         assert_eq!(labels.matches(&facet), labels.matches_map(&pod["metadata"]["labels"]));
-        let each = labels.requirements.iter().all(|requirement| requirement.holds(facet.label(&requirement.key)));
+        let each = labels
+            .requirements
+            .iter()
+            .all(|requirement| requirement.holds(facet.label(&requirement.key)));
         assert_eq!(labels.matches(&facet), each);
     }
     if let Ok(fields) = FieldSelector::parse(text, &api::kinds::selectable_paths("pods")) {

@@ -1,5 +1,5 @@
-//! Fuzzes the parsers of short strings: quantities, names, times, URL paths and JSONPath, with round trips where
-//! possible.
+//! Fuzzes the parsers of short strings: quantities, names, times, URL paths and JSONPath, with
+//! round trips where possible.
 use api::jsonpath;
 use api::quantity::Quantity;
 use api::validation::names;
@@ -11,16 +11,27 @@ use serde_json::json;
 pub fn run(bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else { return };
     quantity(text);
-    for check in
-        [names::subdomain, names::label, names::label_1035, names::path_segment, names::qualified, names::label_value]
-    {
+    for check in [
+        names::subdomain,
+        names::label,
+        names::label_1035,
+        names::path_segment,
+        names::qualified,
+        names::label_value,
+    ] {
         let _ = check(text);
     }
     let made = names::generate(text, 7);
-    assert!(made.len() <= names::generate(&"x".repeat(300), 7).len(), "a generated name is too long: {made:?}");
+    assert!(
+        made.len() <= names::generate(&"x".repeat(300), 7).len(),
+        "a generated name is too long: {made:?}"
+    );
     let _ = names::config_key(text);
     if let Some(time) = Millis::parse(text) {
-        assert_eq!(Millis::parse(&time.rfc3339_micro()).map(|again| again.0 / 1_000), Some(time.0 / 1_000));
+        assert_eq!(
+            Millis::parse(&time.rfc3339_micro()).map(|again| again.0 / 1_000),
+            Some(time.0 / 1_000)
+        );
     }
     let _ = info::parse(text);
     let _ = info::split_as_of(text);

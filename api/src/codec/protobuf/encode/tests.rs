@@ -1,5 +1,5 @@
-//! Tests of the protobuf encoder: bytes computed by hand from Kubernetes' .proto files, and round trips of random
-//! objects.
+//! Tests of the protobuf encoder: bytes computed by hand from Kubernetes' .proto files, and round
+//! trips of random objects.
 use super::{Encoder, event};
 use crate::codec::protobuf::parse;
 use crate::schema::structure::{Field, Message, Shape, Type, message, messages};
@@ -29,12 +29,20 @@ fn printed(api_version: &str, kind: &str, value: &Value) -> Vec<u8> {
 
 #[test]
 fn a_config_map_by_hand() {
-    let value = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "c", "creationTimestamp": "1970-01-01T00:00:01Z"},
-        "data": {"b": "", "a": "x"}, "binaryData": {"k": "AQI="}, "immutable": false});
+    let value = json!({
+        "apiVersion": "v1", "kind": "ConfigMap",
+        "metadata": {"name": "c", "creationTimestamp": "1970-01-01T00:00:01Z"},
+        "data": {"b": "", "a": "x"},
+        "binaryData": {"k": "AQI="},
+        "immutable": false,
+    });
     let time = part(8, &[0x08, 1, 0x10, 0]);
     let meta = part(1, &[part(1, b"c"), time].concat());
-    let data =
-        [part(2, &[part(1, b"a"), part(2, b"x")].concat()), part(2, &[part(1, b"b"), part(2, b"")].concat())].concat();
+    let data = [
+        part(2, &[part(1, b"a"), part(2, b"x")].concat()),
+        part(2, &[part(1, b"b"), part(2, b"")].concat()),
+    ]
+    .concat();
     let binary = part(3, &[part(1, b"k"), part(2, &[1, 2])].concat());
     let want = enveloped("v1", "ConfigMap", &[meta, data, binary, vec![4 << 3, 0]].concat());
     assert_eq!(hex(&printed("v1", "ConfigMap", &value)), hex(&want));
@@ -42,8 +50,18 @@ fn a_config_map_by_hand() {
 
 #[test]
 fn a_pod_by_hand() {
-    let value = json!({"metadata": {"name": "p"}, "spec": {"priority": -1, "volumes": [{"name": "v", "emptyDir": {}}], "containers": [{"name": "c",
-        "resources": {"limits": {"cpu": "1"}}, "livenessProbe": {"httpGet": {"port": 80}, "periodSeconds": 5}}]}});
+    let value = json!({
+        "metadata": {"name": "p"},
+        "spec": {
+            "priority": -1,
+            "volumes": [{"name": "v", "emptyDir": {}}],
+            "containers": [{
+                "name": "c",
+                "resources": {"limits": {"cpu": "1"}},
+                "livenessProbe": {"httpGet": {"port": 80}, "periodSeconds": 5},
+            }],
+        },
+    });
     let port = part(2, &[part(2, &[0x08, 0, 0x10, 80, 0x1a, 0]).as_slice()].concat());
     let probe = part(10, &[part(1, &part(2, &port[2..])), vec![4 << 3, 5]].concat());
     let limits = part(8, &part(1, &[part(1, b"cpu"), part(2, &part(1, b"1"))].concat()));
@@ -57,19 +75,39 @@ fn a_pod_by_hand() {
 
 #[test]
 fn a_status_a_list_and_an_event_by_hand() {
-    let value = json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure", "message": "m", "reason": "NotFound",
-        "details": {"name": "n", "kind": "k"}, "code": 404});
+    let value = json!({
+        "kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure", "message": "m",
+        "reason": "NotFound",
+        "details": {"name": "n", "kind": "k"},
+        "code": 404,
+    });
     let details = part(5, &[part(1, b"n"), part(3, b"k")].concat());
-    let raw = [part(1, b""), part(2, b"Failure"), part(3, b"m"), part(4, b"NotFound"), details, vec![0x30, 0x94, 0x03]]
-        .concat();
+    let raw = [
+        part(1, b""),
+        part(2, b"Failure"),
+        part(3, b"m"),
+        part(4, b"NotFound"),
+        details,
+        vec![0x30, 0x94, 0x03],
+    ]
+    .concat();
     let status = printed("v1", "Status", &value);
     assert_eq!(hex(&status), hex(&enveloped("v1", "Status", &raw)));
 
-    let items =
-        [r#"{"metadata":{"name":"a"}}"#, r#"{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"b"},"data":{}}"#];
+    let items = [
+        r#"{"metadata":{"name":"a"}}"#,
+        r#"{"apiVersion":"v1","kind":"ConfigMap","metadata":{"name":"b"},"data":{}}"#,
+    ];
     let printer = Encoder::of("api.core.v1.ConfigMap").expect("a kind");
-    let list = printer.list("v1", "ConfigMapList", br#"{"resourceVersion":"7"}"#, items.iter()).expect("a list");
-    let raw = [part(1, &part(2, b"7")), part(2, &part(1, &part(1, b"a"))), part(2, &part(1, &part(1, b"b")))].concat();
+    let list = printer
+        .list("v1", "ConfigMapList", br#"{"resourceVersion":"7"}"#, items.iter())
+        .expect("a list");
+    let raw = [
+        part(1, &part(2, b"7")),
+        part(2, &part(1, &part(1, b"a"))),
+        part(2, &part(1, &part(1, b"b"))),
+    ]
+    .concat();
     assert_eq!(hex(&list), hex(&enveloped("v1", "ConfigMapList", &raw)));
 
     let mut frames = Vec::new();
@@ -82,22 +120,37 @@ fn a_status_a_list_and_an_event_by_hand() {
 #[test]
 fn of_any_object_the_metadata_alone() {
     let json = br#"{"apiVersion":"example.com/v1","kind":"Widget","metadata":{"name":"w","labels":{"a":"b"}},"spec":{"x":[1,{"y":null}]}}"#;
-    let bytes = Encoder::metadata().object("meta.k8s.io/v1", "PartialObjectMetadata", json).expect("an object");
+    let bytes = Encoder::metadata()
+        .object("meta.k8s.io/v1", "PartialObjectMetadata", json)
+        .expect("an object");
     let label = part(11, &[part(1, b"a"), part(2, b"b")].concat());
-    let want = enveloped("meta.k8s.io/v1", "PartialObjectMetadata", &part(1, &[part(1, b"w"), label].concat()));
+    let want = enveloped(
+        "meta.k8s.io/v1",
+        "PartialObjectMetadata",
+        &part(1, &[part(1, b"w"), label].concat()),
+    );
     assert_eq!(hex(&bytes), hex(&want));
 }
 
 #[test]
 fn what_is_of_the_wrong_type_is_left_out_and_damage_is_told() {
-    let value = json!({"metadata": {"name": 7, "labels": [], "creationTimestamp": null}, "data": {"a": null, "b": {}}, "immutable": "x"});
+    let value = json!({
+        "metadata": {"name": 7, "labels": [], "creationTimestamp": null},
+        "data": {"a": null, "b": {}},
+        "immutable": "x",
+    });
     assert_eq!(parse(&printed("v1", "ConfigMap", &value)).expect("read")["metadata"], json!({}));
     let quota = json!({"metadata": {"name": "q"}, "spec": {"hard": {"pods": 3}}});
-    let hard = parse(&printed("v1", "ResourceQuota", &quota)).expect("read")["spec"]["hard"].clone();
+    let hard =
+        parse(&printed("v1", "ResourceQuota", &quota)).expect("read")["spec"]["hard"].clone();
     assert_eq!(hard, json!({"pods": "3"}), "a quantity may be a number");
     let printer = Encoder::of("api.core.v1.ConfigMap").expect("a kind");
     for bad in ["", "[]", "{", "7", "{\"metadata\":{\"name\":\"\u{1}\"}}"] {
-        assert_eq!(printer.object("v1", "ConfigMap", bad.as_bytes()).map_err(|status| status.code), Err(500), "{bad}");
+        assert_eq!(
+            printer.object("v1", "ConfigMap", bad.as_bytes()).map_err(|status| status.code),
+            Err(500),
+            "{bad}"
+        );
     }
     assert_eq!(Encoder::of("nope"), None);
     assert_eq!(Encoder::of_kind("v1", "Nope"), None);
@@ -105,14 +158,35 @@ fn what_is_of_the_wrong_type_is_left_out_and_damage_is_told() {
 
 #[test]
 fn a_schema_in_all_its_shapes() {
-    let schema = json!({"type": "object", "required": ["a"], "minimum": -0.5, "maximum": 0.0, "enum": [1, null, "x", {"b": []}], "default": {"a": 1},
-        "properties": {"a": {"type": "array", "items": {"type": "string"}}, "b": {"items": [{"type": "integer"}, {}]}},
-        "additionalProperties": false, "additionalItems": {"type": "string"}, "dependencies": {"a": ["b"], "c": {"type": "object"}},
-        "x-kubernetes-preserve-unknown-fields": true, "$ref": "r"});
-    let version = json!({"name": "v1", "served": true, "storage": false, "schema": {"openAPIV3Schema": schema},
-        "subresources": {"status": {}, "scale": {"specReplicasPath": ".spec.n", "statusReplicasPath": ".status.n"}}});
+    let schema = json!({
+        "type": "object",
+        "required": ["a"],
+        "minimum": -0.5, "maximum": 0.0,
+        "enum": [1, null, "x", {"b": []}],
+        "default": {"a": 1},
+        "properties": {
+            "a": {"type": "array", "items": {"type": "string"}},
+            "b": {"items": [{"type": "integer"}, {}]},
+        },
+        "additionalProperties": false,
+        "additionalItems": {"type": "string"},
+        "dependencies": {"a": ["b"], "c": {"type": "object"}},
+        "x-kubernetes-preserve-unknown-fields": true, "$ref": "r",
+    });
+    let version = json!({
+        "name": "v1", "served": true, "storage": false,
+        "schema": {"openAPIV3Schema": schema},
+        "subresources": {
+            "status": {},
+            "scale": {"specReplicasPath": ".spec.n", "statusReplicasPath": ".status.n"},
+        },
+    });
     let (group, kind) = ("apiextensions.k8s.io/v1", "CustomResourceDefinition");
-    let value = json!({"apiVersion": group, "kind": kind, "metadata": {"name": "d"}, "spec": {"versions": [version]}});
+    let value = json!({
+        "apiVersion": group, "kind": kind,
+        "metadata": {"name": "d"},
+        "spec": {"versions": [version]},
+    });
     assert_eq!(parse(&printed(group, kind, &value)).expect("read"), value);
 }
 
@@ -152,9 +226,9 @@ impl RandomValues {
         let some = 1 + self.draw(2);
         match field.shape {
             Shape::List => Some((0..some).map(|_| self.value(field.kind, depth)).collect()),
-            Shape::Map => {
-                Some(Value::Object((0..some).map(|at| (format!("k{at}é\""), self.value(field.kind, depth))).collect()))
-            }
+            Shape::Map => Some(Value::Object(
+                (0..some).map(|at| (format!("k{at}é\""), self.value(field.kind, depth))).collect(),
+            )),
             // Only the presence of this field matters.
             Shape::One if field.kind == Type::Any && field.name == "status" => Some(json!({})),
             Shape::One => {
@@ -168,7 +242,9 @@ impl RandomValues {
                     (Value::Number(number), Type::IntOrString) => {
                         number.as_i64() == Some(0) && field.name == "targetPort"
                     }
-                    (Value::Number(number), Type::Int32 | Type::Int64 | Type::Double) => number.as_f64() == Some(0.0),
+                    (Value::Number(number), Type::Int32 | Type::Int64 | Type::Double) => {
+                        number.as_f64() == Some(0.0)
+                    }
                     _ => false,
                 };
                 (!dropped).then_some(value)
@@ -188,9 +264,15 @@ impl RandomValues {
             Type::Bytes => Value::from(["", "AQ==", "/+8A"][at]),
             Type::Quantity => Value::from(["0", "100m", "1Gi"][at]),
             Type::IntOrString => [json!(0), json!(-3), json!("25%")][at].clone(),
-            Type::Time => Value::from(["1970-01-01T00:00:00Z", "2026-11-28T12:27:25Z", "1901-01-01T00:00:00Z"][at]),
+            Type::Time => Value::from(
+                ["1970-01-01T00:00:00Z", "2026-11-28T12:27:25Z", "1901-01-01T00:00:00Z"][at],
+            ),
             Type::MicroTime => Value::from(
-                ["1970-01-01T00:00:00.000000Z", "2026-11-28T12:27:25.123456Z", "1969-12-31T23:59:59.999999Z"][at],
+                [
+                    "1970-01-01T00:00:00.000000Z",
+                    "2026-11-28T12:27:25.123456Z",
+                    "1969-12-31T23:59:59.999999Z",
+                ][at],
             ),
             Type::Any => [json!({}), json!({"f:a": {".": {}}}), json!([1, "x", null])][at].clone(),
             Type::Strings => json!(["a", "", "b"][..=at]),
@@ -206,7 +288,9 @@ impl RandomValues {
 /// Encodes a value as `message` and decodes it again.
 fn round_trip(message: &Message, value: &Value) -> Result<Value, String> {
     let printer = Encoder::of(message.name).expect("known");
-    let bytes = printer.object("v1", "X", value.to_string().as_bytes()).map_err(|error| error.message.clone())?;
+    let bytes = printer
+        .object("v1", "X", value.to_string().as_bytes())
+        .map_err(|error| error.message.clone())?;
     crate::codec::protobuf::read_as(message.name, &bytes).map_err(|error| error.message.clone())
 }
 
@@ -219,7 +303,8 @@ proptest! {
         for message in messages().filter(|message| !is_special(message.name)) {
             chance.budget = 60;
             let value = chance.object(message, 0);
-            let mut read = round_trip(message, &value).unwrap_or_else(|error| panic!("{}: {error}: {value}", message.name));
+            let mut read = round_trip(message, &value).unwrap_or_else(|error| panic!("{}: {error}: \
+                {value}", message.name));
             if let Some(members) = read.as_object_mut() {
                 // These belong to the envelope.
                 for name in ["apiVersion", "kind"].into_iter().filter(|name| message.field(name).is_none()) {

@@ -30,7 +30,9 @@ impl Approval {
 
 #[must_use]
 pub fn is_protected(group: &str) -> bool {
-    PROTECTED.iter().any(|domain| group.strip_suffix(domain).is_some_and(|rest| rest.is_empty() || rest.ends_with('.')))
+    PROTECTED.iter().any(|domain| {
+        group.strip_suffix(domain).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
+    })
 }
 
 /// Returns the approval state of a definition and Kubernetes' message for it.
@@ -42,14 +44,19 @@ pub fn state(definition: &Value) -> (Approval, String) {
         !scheme.is_empty() && scheme.chars().all(char::is_alphanumeric) && !host.is_empty()
     });
     if said.is_empty() {
-        (Approval::Missing, format!("protected groups must have approval annotation {ANNOTATION:?}, {SEE}"))
+        (
+            Approval::Missing,
+            format!("protected groups must have approval annotation {ANNOTATION:?}, {SEE}"),
+        )
     } else if said.starts_with("unapproved") {
         (Approval::Bypassed, format!("not approved: {said:?}"))
     } else if address {
         (Approval::Approved, format!("approved in {said}"))
     } else {
         let either = "with either a URL or a reason starting with \"unapproved\"";
-        let detail = format!("protected groups must have approval annotation {ANNOTATION:?} {either}, {SEE}");
+        let detail = format!(
+            "protected groups must have approval annotation {ANNOTATION:?} {either}, {SEE}"
+        );
         (Approval::Invalid, detail)
     }
 }

@@ -30,7 +30,10 @@ pub(crate) fn validate(conversion: &Value, errors: &mut FieldErrors) {
     if client.is_null() {
         errors.required(format!("{PATH}.webhookClientConfig"), WEBHOOK);
     } else if client["url"].is_null() == client["service"].is_null() {
-        errors.required(format!("{PATH}.webhookClientConfig"), "exactly one of url or service is required");
+        errors.required(
+            format!("{PATH}.webhookClientConfig"),
+            "exactly one of url or service is required",
+        );
     }
     let versions = items(webhook, "conversionReviewVersions");
     let path = format!("{PATH}.conversionReviewVersions");
@@ -41,6 +44,9 @@ pub(crate) fn validate(conversion: &Value, errors: &mut FieldErrors) {
     }
     // Conversion webhooks are not implemented, so even a valid configuration is rejected.
     if errors.causes.len() == before {
-        errors.forbidden(format!("{PATH}.strategy"), "conversion by webhook is not supported by this server yet");
+        errors.forbidden(
+            format!("{PATH}.strategy"),
+            "conversion by webhook is not supported by this server yet",
+        );
     }
 }

@@ -1,5 +1,5 @@
-//! Computes the status of a CustomResourceDefinition from its spec and from the names that other definitions of its
-//! group use (Kubernetes: the naming and establishing controllers).
+//! Computes the status of a CustomResourceDefinition from its spec and from the names that other
+//! definitions of its group use (Kubernetes: the naming and establishing controllers).
 use crate::kinds::apiextensions::custom_resource_definition::approval;
 use crate::kinds::conditions::{self, StatusCondition};
 use model::revision::Millis;
@@ -35,7 +35,12 @@ impl AcceptedNames {
         }
         let names = &other["status"]["acceptedNames"];
         let text = |member: &str| names[member].as_str().map(str::to_owned);
-        let short = names["shortNames"].as_array().into_iter().flatten().filter_map(Value::as_str).map(str::to_owned);
+        let short = names["shortNames"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(Value::as_str)
+            .map(str::to_owned);
         self.resources.extend(text("plural").into_iter().chain(text("singular")).chain(short));
         self.kinds.extend(text("kind").into_iter().chain(text("listKind")));
     }
@@ -56,13 +61,27 @@ pub fn update_status(definition: &mut Value, taken: &AcceptedNames, now: Millis)
                 let message = "the initial names have been accepted";
                 set(definition, "Established", true, "InitialNamesAccepted", message, now);
             }
-            Some(_) => set(definition, "Established", false, "NotAccepted", "not all names are accepted", now),
+            Some(_) => set(
+                definition,
+                "Established",
+                false,
+                "NotAccepted",
+                "not all names are accepted",
+                now,
+            ),
         }
     }
     if approval::is_protected(definition["spec"]["group"].as_str().unwrap_or_default()) {
         let (state, message) = approval::state(definition);
         let fine = state == approval::Approval::Approved;
-        set(definition, "KubernetesAPIApprovalPolicyConformant", fine, state.reason(), &message, now);
+        set(
+            definition,
+            "KubernetesAPIApprovalPolicyConformant",
+            fine,
+            state.reason(),
+            &message,
+            now,
+        );
     }
     record_storage_version(definition);
 }
@@ -74,7 +93,10 @@ pub fn terminate(definition: &mut Value, now: Millis) {
 }
 
 /// Returns the accepted names, and the reason and message of the last conflict.
-fn accept_names(definition: &Value, taken: &AcceptedNames) -> (Value, Option<(&'static str, String)>) {
+fn accept_names(
+    definition: &Value,
+    taken: &AcceptedNames,
+) -> (Value, Option<(&'static str, String)>) {
     let (wanted, had) = (&definition["spec"]["names"], &definition["status"]["acceptedNames"]);
     let mut names = had.as_object().cloned().unwrap_or_default();
     let mut conflict = None;
@@ -90,7 +112,13 @@ fn accept_names(definition: &Value, taken: &AcceptedNames) -> (Value, Option<(&'
     claim("singular", "SingularConflict", &taken.resources);
     let short = &wanted["shortNames"];
     let list = |names: &Value| -> Vec<String> {
-        names.as_array().into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect()
+        names
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(Value::as_str)
+            .map(str::to_owned)
+            .collect()
     };
     let old = list(&had["shortNames"]);
     let used: Vec<String> = list(short)
@@ -137,7 +165,10 @@ fn set(definition: &mut Value, kind: &str, holds: bool, reason: &str, message: &
 /// Adds the storage version to `status.storedVersions`.
 fn record_storage_version(definition: &mut Value) {
     let versions = definition["spec"]["versions"].as_array().into_iter().flatten();
-    let Some(name) = versions.clone().find(|version| version["storage"] == true).map(|version| version["name"].clone())
+    let Some(name) = versions
+        .clone()
+        .find(|version| version["storage"] == true)
+        .map(|version| version["name"].clone())
     else {
         return;
     };
@@ -154,10 +185,17 @@ mod tests {
     use super::*;
 
     fn boats(plural: &str, kind: &str, short: &[&str]) -> Value {
-        let names = json!({"plural": plural, "singular": kind.to_lowercase(), "kind": kind, "listKind": format!("{kind}List"),
-            "shortNames": short});
-        json!({"metadata": {"name": format!("{plural}.rutter.dev")}, "spec": {"group": "rutter.dev", "names": names,
-            "versions": [{"name": "v1", "storage": true, "served": true}]}})
+        let names = json!({
+            "plural": plural, "singular": kind.to_lowercase(), "kind": kind,
+            "listKind": format!("{kind}List"), "shortNames": short,
+        });
+        json!({
+            "metadata": {"name": format!("{plural}.rutter.dev")},
+            "spec": {
+                "group": "rutter.dev", "names": names,
+                "versions": [{"name": "v1", "storage": true, "served": true}],
+            },
+        })
     }
 
     fn said(definition: &Value, kind: &str) -> String {
@@ -202,12 +240,18 @@ mod tests {
     fn stored_versions_are_added_and_times_are_kept() {
         let mut one = boats("boats", "Boat", &[]);
         update_status(&mut one, &AcceptedNames::default(), Millis(1_000));
-        one["spec"]["versions"] = json!([{"name": "v1", "served": true}, {"name": "v2", "storage": true}]);
+        one["spec"]["versions"] =
+            json!([{"name": "v1", "served": true}, {"name": "v2", "storage": true}]);
         update_status(&mut one, &AcceptedNames::default(), Millis(2_000));
         assert_eq!(one["status"]["storedVersions"], json!(["v1", "v2"]));
         let conditions = one["status"]["conditions"].as_array().expect("conditions");
-        assert!(conditions.iter().all(|known| known["lastTransitionTime"] == "1970-01-01T00:00:01Z"));
+        assert!(
+            conditions.iter().all(|known| known["lastTransitionTime"] == "1970-01-01T00:00:01Z")
+        );
         terminate(&mut one, Millis(3_000));
-        assert_eq!(said(&one, "Terminating"), "True InstanceDeletionInProgress CustomResource deletion is in progress");
+        assert_eq!(
+            said(&one, "Terminating"),
+            "True InstanceDeletionInProgress CustomResource deletion is in progress"
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! Validates the names, scope and versions of a CustomResourceDefinition. `schema::structural` validates its schemas.
+//! Validates the names, scope and versions of a CustomResourceDefinition. `schema::structural`
+//! validates its schemas.
 use crate::kinds::apiextensions::custom_resource_definition::names::established;
 use crate::kinds::apiextensions::custom_resource_definition::{approval, conversion, version};
 use crate::kinds::names::builtin;
@@ -34,8 +35,8 @@ pub(crate) fn validate(value: &Value, errors: &mut FieldErrors) {
     }
     validate_names(&spec["names"], "spec.names", errors);
     if spec["preserveUnknownFields"] == true {
-        let detail =
-            "cannot set to true, set x-kubernetes-preserve-unknown-fields to true in spec.versions[*].schema instead";
+        let detail = "cannot set to true, set x-kubernetes-preserve-unknown-fields to true in \
+            spec.versions[*].schema instead";
         errors.invalid("spec.preserveUnknownFields", &true.into(), detail);
     }
     conversion::validate(&spec["conversion"], errors);
@@ -43,7 +44,8 @@ pub(crate) fn validate(value: &Value, errors: &mut FieldErrors) {
     validate_stored_versions(value, errors);
 }
 
-/// The CRD's name is the storage resource of its objects, so it must not collide with another resource.
+/// The CRD's name is the storage resource of its objects, so it must not collide with another
+/// resource.
 fn validate_object_name(value: &Value, errors: &mut FieldErrors) {
     let (group, plural) = (text(&value["spec"], "group"), text(&value["spec"]["names"], "plural"));
     let name = text(&value["metadata"], "name");
@@ -51,7 +53,9 @@ fn validate_object_name(value: &Value, errors: &mut FieldErrors) {
         errors.invalid_text("metadata.name", name, "must be spec.names.plural+\".\"+spec.group");
     }
     let resource = qualified(group, plural);
-    if RESERVED.contains(&resource.as_str()) || builtin().iter().any(|kind| *kind.resource == *resource) {
+    if RESERVED.contains(&resource.as_str())
+        || builtin().iter().any(|kind| *kind.resource == *resource)
+    {
         errors.forbidden("metadata.name", "this name is reserved for a built-in resource");
     }
 }
@@ -62,7 +66,10 @@ fn validate_versions(spec: &Value, errors: &mut FieldErrors) {
     let mut unique = true;
     for (index, one) in versions.iter().enumerate() {
         if one["schema"]["openAPIV3Schema"].is_null() {
-            errors.required(format!("spec.versions[{index}].schema.openAPIV3Schema"), "schemas are required");
+            errors.required(
+                format!("spec.versions[{index}].schema.openAPIV3Schema"),
+                "schemas are required",
+            );
         }
     }
     for (index, one) in versions.iter().enumerate() {
@@ -76,7 +83,11 @@ fn validate_versions(spec: &Value, errors: &mut FieldErrors) {
         errors.invalid("spec.versions", &names(), "must contain unique version names");
     }
     if versions.iter().filter(|version| version["storage"] == true).count() != 1 {
-        errors.invalid("spec.versions", &names(), "must have exactly one version marked as storage version");
+        errors.invalid(
+            "spec.versions",
+            &names(),
+            "must have exactly one version marked as storage version",
+        );
     }
 }
 
@@ -99,19 +110,32 @@ fn validate_names(names: &Value, path: &str, errors: &mut FieldErrors) {
         }
         let details = names::label_1035(&name.to_lowercase());
         if !details.is_empty() {
-            let detail = format!("may have mixed case, but should otherwise match: {}", details.join(","));
+            let detail =
+                format!("may have mixed case, but should otherwise match: {}", details.join(","));
             errors.invalid_text(path, name, &detail);
         }
     }
     for (index, name) in items(names, "shortNames").iter().enumerate() {
-        validate_label(&format!("{path}.shortNames[{index}]"), name.as_str().unwrap_or_default(), errors);
+        validate_label(
+            &format!("{path}.shortNames[{index}]"),
+            name.as_str().unwrap_or_default(),
+            errors,
+        );
     }
     let kind = text(names, "kind");
     if !kind.is_empty() && kind == text(names, "listKind") {
-        errors.invalid_text(format!("{path}.listKind"), kind, "kind and listKind may not be the same");
+        errors.invalid_text(
+            format!("{path}.listKind"),
+            kind,
+            "kind and listKind may not be the same",
+        );
     }
     for (index, name) in items(names, "categories").iter().enumerate() {
-        validate_label(&format!("{path}.categories[{index}]"), name.as_str().unwrap_or_default(), errors);
+        validate_label(
+            &format!("{path}.categories[{index}]"),
+            name.as_str().unwrap_or_default(),
+            errors,
+        );
     }
 }
 
@@ -123,7 +147,9 @@ fn validate_stored_versions(value: &Value, errors: &mut FieldErrors) {
         return errors.invalid(path, &list, "must have at least one stored version");
     }
     let versions = items(&value["spec"], "versions");
-    if let Some(missing) = versions.iter().find(|one| one["storage"] == true && !stored.contains(&one["name"])) {
+    if let Some(missing) =
+        versions.iter().find(|one| one["storage"] == true && !stored.contains(&one["name"]))
+    {
         let detail = format!("must have the storage version {}", text(missing, "name"));
         errors.invalid(path, &list, &detail);
     }
@@ -131,8 +157,10 @@ fn validate_stored_versions(value: &Value, errors: &mut FieldErrors) {
         if versions.iter().all(|version| version["name"] != *stored_version) {
             let stored_version = stored_version.as_str().unwrap_or_default();
             let detail = format!(
-                "missing from spec.versions; {stored_version} was previously a storage version, and must remain in spec.versions until a \
-                 storage migration ensures no data remains persisted in {stored_version} and removes {stored_version} from status.storedVersions"
+                "missing from spec.versions; {stored_version} was previously a storage version, \
+                 and must remain in spec.versions until a \
+                 storage migration ensures no data remains persisted in {stored_version} and \
+                 removes {stored_version} from status.storedVersions"
             );
             errors.invalid_text(format!("{path}[{index}]"), stored_version, &detail);
         }
@@ -156,7 +184,11 @@ fn validate_approval(value: &Value, old: Option<&Value>, errors: &mut FieldError
     match state {
         approval::Approval::Missing => errors.required(path, &detail),
         approval::Approval::Invalid => {
-            errors.invalid_text(path, text(&value["metadata"]["annotations"], approval::ANNOTATION), &detail);
+            errors.invalid_text(
+                path,
+                text(&value["metadata"]["annotations"], approval::ANNOTATION),
+                &detail,
+            );
         }
         _ => {}
     }

@@ -10,7 +10,8 @@ const WARNING_BYTES_MAX: usize = 256;
 /// The maximum number of selectable fields in a version.
 const SELECTABLE_MAX: u64 = 8;
 const COLUMN_TYPES: [&str; 5] = ["boolean", "date", "integer", "number", "string"];
-const COLUMN_FORMATS: [&str; 8] = ["byte", "date", "date-time", "double", "float", "int32", "int64", "password"];
+const COLUMN_FORMATS: [&str; 8] =
+    ["byte", "date", "date-time", "double", "float", "int32", "int64", "password"];
 
 pub(crate) fn validate(version: &Value, path: &str, errors: &mut FieldErrors) {
     validate_deprecation(version, path, errors);
@@ -19,7 +20,11 @@ pub(crate) fn validate(version: &Value, path: &str, errors: &mut FieldErrors) {
         let status = !version["subresources"]["status"].is_null();
         lint(schema, status, &format!("{path}.schema.openAPIV3Schema"), errors);
     }
-    validate_scale(&version["subresources"]["scale"], &format!("{path}.subresources.scale"), errors);
+    validate_scale(
+        &version["subresources"]["scale"],
+        &format!("{path}.subresources.scale"),
+        errors,
+    );
     for (index, column) in items(version, "additionalPrinterColumns").iter().enumerate() {
         validate_column(column, &format!("{path}.additionalPrinterColumns[{index}]"), errors);
     }
@@ -28,7 +33,8 @@ pub(crate) fn validate(version: &Value, path: &str, errors: &mut FieldErrors) {
 
 fn validate_deprecation(version: &Value, path: &str, errors: &mut FieldErrors) {
     let Some(warning) = version["deprecationWarning"].as_str() else { return };
-    let mut wrong = |detail: &str| errors.invalid_text(format!("{path}.deprecationWarning"), warning, detail);
+    let mut wrong =
+        |detail: &str| errors.invalid_text(format!("{path}.deprecationWarning"), warning, detail);
     if version["deprecated"] != true {
         return wrong("can only be set for deprecated versions");
     }
@@ -39,7 +45,8 @@ fn validate_deprecation(version: &Value, path: &str, errors: &mut FieldErrors) {
         wrong("must not be an empty string");
     }
     if let Some((at, _)) = warning.char_indices().find(|(_, one)| one.is_control()) {
-        let detail = "must only contain printable UTF-8 characters; non-printable character found at index";
+        let detail =
+            "must only contain printable UTF-8 characters; non-printable character found at index";
         wrong(&format!("{detail} {at}"));
     }
 }
@@ -52,7 +59,9 @@ fn validate_scale(scale: &Value, path: &str, errors: &mut FieldErrors) {
         let (at, json_path) = (format!("{path}.{member}"), text(scale, member));
         if json_path.is_empty() {
             errors.required(at, "");
-        } else if validate_simple_json_path(json_path, &at, errors) && !json_path.starts_with(&format!("{below}.")) {
+        } else if validate_simple_json_path(json_path, &at, errors)
+            && !json_path.starts_with(&format!("{below}."))
+        {
             errors.invalid_text(at, json_path, &format!("should be a json path under {below}"));
         }
     }
@@ -77,7 +86,8 @@ fn validate_column(column: &Value, path: &str, errors: &mut FieldErrors) {
     if text(column, "name").is_empty() {
         errors.required(format!("{path}.name"), "");
     }
-    let (kind, one_of) = (text(column, "type"), format!("must be one of {}", COLUMN_TYPES.join(",")));
+    let (kind, one_of) =
+        (text(column, "type"), format!("must be one of {}", COLUMN_TYPES.join(",")));
     if kind.is_empty() {
         errors.required(format!("{path}.type"), &one_of);
     } else if !COLUMN_TYPES.contains(&kind) {
@@ -99,7 +109,8 @@ fn validate_column(column: &Value, path: &str, errors: &mut FieldErrors) {
 fn validate_selectable_fields(version: &Value, path: &str, errors: &mut FieldErrors) {
     let mut seen = BTreeSet::new();
     for (index, field) in items(version, "selectableFields").iter().enumerate() {
-        let (field_path, json_path) = (format!("{path}[{index}].jsonPath"), text(field, "jsonPath"));
+        let (field_path, json_path) =
+            (format!("{path}[{index}].jsonPath"), text(field, "jsonPath"));
         if json_path.is_empty() {
             errors.required(field_path, "");
             continue;
@@ -109,14 +120,23 @@ fn validate_selectable_fields(version: &Value, path: &str, errors: &mut FieldErr
             names.split('.').fold(schema, |schema, name| schema?.get("properties")?.get(name))
         });
         let Some(found) = found else {
-            errors.invalid_text(field_path, json_path, "is an invalid path: does not refer to a valid field");
+            errors.invalid_text(
+                field_path,
+                json_path,
+                "is an invalid path: does not refer to a valid field",
+            );
             continue;
         };
         if json_path == ".metadata" || json_path.starts_with(".metadata.") {
-            errors.invalid_text(field_path.as_str(), json_path, "must not point to fields in metadata");
+            errors.invalid_text(
+                field_path.as_str(),
+                json_path,
+                "must not point to fields in metadata",
+            );
         }
         if !matches!(text(found, "type"), "string" | "boolean" | "integer") {
-            let detail = "must point to a field of type string, boolean or integer. Enum string fields and strings with formats are \
+            let detail = "must point to a field of type string, boolean or integer. Enum string \
+                fields and strings with formats are \
                        allowed.";
             errors.invalid_text(field_path.as_str(), json_path, detail);
         }

@@ -1,5 +1,5 @@
-//! Counts the changes of a DaemonSet's template. In Kubernetes this is an internal field, which apps/v1 shows as an
-//! annotation. An update changes the annotation only by changing the template.
+//! Counts the changes of a DaemonSet's template. In Kubernetes this is an internal field, which
+//! apps/v1 shows as an annotation. An update changes the annotation only by changing the template.
 use serde_json::{Value, json};
 
 pub const ANNOTATION: &str = "deprecated.daemonset.template.generation";
@@ -19,7 +19,8 @@ pub(super) fn increment(old: &Value, new: &mut Value) {
 
 /// Returns 0 if the annotation is missing or not a number.
 fn read(value: &Value) -> i64 {
-    let annotation = value.pointer("/metadata/annotations").and_then(|annotations| annotations.get(ANNOTATION));
+    let annotation =
+        value.pointer("/metadata/annotations").and_then(|annotations| annotations.get(ANNOTATION));
     annotation.and_then(Value::as_str).and_then(|text| text.parse().ok()).unwrap_or(0)
 }
 

@@ -1,10 +1,15 @@
-//! Converts a HorizontalPodAutoscaler between autoscaling/v1 and the storage version v2. Fields that v1 lacks are kept
-//! in annotations, as in Kubernetes.
+//! Converts a HorizontalPodAutoscaler between autoscaling/v1 and the storage version v2. Fields
+//! that v1 lacks are kept in annotations, as in Kubernetes.
 use crate::kinds::strategy::Conversion;
 use serde_json::{Map, Value, json};
 
-pub(crate) const CONVERSION: Conversion =
-    Conversion { group: "autoscaling", version: "v1", to_storage: to_v2, from_storage: to_v1, field_labels: &[] };
+pub(crate) const CONVERSION: Conversion = Conversion {
+    group: "autoscaling",
+    version: "v1",
+    to_storage: to_v2,
+    from_storage: to_v1,
+    field_labels: &[],
+};
 
 const METRICS: &str = "autoscaling.alpha.kubernetes.io/metrics";
 const BEHAVIOR: &str = "autoscaling.alpha.kubernetes.io/behavior";
@@ -27,7 +32,10 @@ fn to_v1(mut value: Value) -> Value {
     }
     let others: Vec<Value> = metrics
         .iter()
-        .filter(|metric| !(is_cpu_metric(metric) && metric["resource"]["target"]["averageUtilization"].is_number()))
+        .filter(|metric| {
+            !(is_cpu_metric(metric)
+                && metric["resource"]["target"]["averageUtilization"].is_number())
+        })
         .map(|metric| convert_metric(metric, source_to_v1))
         .collect();
     set_annotation(&mut value, METRICS, &others.into());
@@ -37,12 +45,14 @@ fn to_v1(mut value: Value) -> Value {
         let current = take(&mut value, "status", "currentMetrics");
         let current = current.as_array().cloned().unwrap_or_default();
         let shares = current.iter().filter(|metric| is_cpu_metric(metric));
-        if let Some(share) =
-            shares.map(|metric| &metric["resource"]["current"]["averageUtilization"]).rfind(|share| share.is_number())
+        if let Some(share) = shares
+            .map(|metric| &metric["resource"]["current"]["averageUtilization"])
+            .rfind(|share| share.is_number())
         {
             put(&mut value, "status", CURRENT_UTILIZATION, share.clone());
         }
-        let current: Vec<Value> = current.iter().map(|metric| convert_metric(metric, status_to_v1)).collect();
+        let current: Vec<Value> =
+            current.iter().map(|metric| convert_metric(metric, status_to_v1)).collect();
         set_annotation(&mut value, CURRENT, &current.into());
         let conditions = take(&mut value, "status", "conditions");
         set_annotation(&mut value, CONDITIONS, &conditions);
@@ -53,8 +63,12 @@ fn to_v1(mut value: Value) -> Value {
 fn to_v2(mut value: Value) -> Value {
     let utilization = take(&mut value, "spec", TARGET_UTILIZATION);
     let noted = take_annotation(&mut value, METRICS);
-    let mut metrics: Vec<Value> =
-        noted.as_array().into_iter().flatten().map(|metric| convert_metric(metric, source_to_v2)).collect();
+    let mut metrics: Vec<Value> = noted
+        .as_array()
+        .into_iter()
+        .flatten()
+        .map(|metric| convert_metric(metric, source_to_v2))
+        .collect();
     if utilization.is_number() {
         metrics.push(cpu_metric(&utilization));
     }
@@ -66,15 +80,19 @@ fn to_v2(mut value: Value) -> Value {
     if behavior.is_object() {
         put(&mut value, "spec", "behavior", behavior);
     }
-    let (current, conditions) = (take_annotation(&mut value, CURRENT), take_annotation(&mut value, CONDITIONS));
+    let (current, conditions) =
+        (take_annotation(&mut value, CURRENT), take_annotation(&mut value, CONDITIONS));
     if value["status"].is_object() {
         let share = take(&mut value, "status", CURRENT_UTILIZATION);
         if let Some(current) = current.as_array() {
-            let current = current.iter().map(|metric| convert_metric(metric, status_to_v2)).collect();
+            let current =
+                current.iter().map(|metric| convert_metric(metric, status_to_v2)).collect();
             put(&mut value, "status", "currentMetrics", current);
         } else if share.is_number() {
-            let current =
-                json!([{"type": "Resource", "resource": {"name": "cpu", "current": {"averageUtilization": share}}}]);
+            let current = json!([{
+                "type": "Resource",
+                "resource": {"name": "cpu", "current": {"averageUtilization": share}},
+            }]);
             put(&mut value, "status", "currentMetrics", current);
         }
         if conditions.is_array() {
@@ -97,7 +115,10 @@ pub(crate) fn default_metrics() -> Value {
 }
 
 fn cpu_metric(share: &Value) -> Value {
-    json!({"type": "Resource", "resource": {"name": "cpu", "target": {"type": "Utilization", "averageUtilization": share}}})
+    json!({
+        "type": "Resource",
+        "resource": {"name": "cpu", "target": {"type": "Utilization", "averageUtilization": share}},
+    })
 }
 
 fn is_cpu_metric(metric: &Value) -> bool {
@@ -135,19 +156,26 @@ fn set_annotation(value: &mut Value, annotation: &str, noted: &Value) {
 /// Removes an annotation and returns its parsed JSON.
 fn take_annotation(value: &mut Value, annotation: &str) -> Value {
     let Some(meta) = fields_mut(value, "metadata") else { return Value::Null };
-    let Some(annotations) = meta.get_mut("annotations").and_then(Value::as_object_mut) else { return Value::Null };
+    let Some(annotations) = meta.get_mut("annotations").and_then(Value::as_object_mut) else {
+        return Value::Null;
+    };
     let found = annotations.remove(annotation);
     if annotations.is_empty() {
         meta.remove("annotations");
     }
-    found.and_then(|text| serde_json::from_str(text.as_str().unwrap_or_default()).ok()).unwrap_or_default()
+    found
+        .and_then(|text| serde_json::from_str(text.as_str().unwrap_or_default()).ok())
+        .unwrap_or_default()
 }
 
 /// Copies a metric and converts its source to the other version.
 fn convert_metric(metric: &Value, convert: fn(&str, &Value) -> Value) -> Value {
     let mut out = Map::new();
     for (member, source) in metric.as_object().into_iter().flatten() {
-        out.insert(member.clone(), if source.is_object() { convert(member, source) } else { source.clone() });
+        out.insert(
+            member.clone(),
+            if source.is_object() { convert(member, source) } else { source.clone() },
+        );
     }
     Value::Object(out)
 }
@@ -189,7 +217,9 @@ fn source_to_v1(kind: &str, source: &Value) -> Value {
 }
 
 fn source_to_v2(kind: &str, source: &Value) -> Value {
-    let of = |name: &str, selector: &str| without_nulls([("name", &source[name]), ("selector", &source[selector])]);
+    let of = |name: &str, selector: &str| {
+        without_nulls([("name", &source[name]), ("selector", &source[selector])])
+    };
     let target = |kind: &str, value: &str, average: &str, share: &str| {
         without_nulls([
             ("type", &kind.into()),
@@ -208,7 +238,10 @@ fn source_to_v2(kind: &str, source: &Value) -> Value {
             {
                 goal.remove("value");
             }
-            json!({"describedObject": source["target"], "target": goal, "metric": of("metricName", "selector")})
+            json!({
+                "describedObject": source["target"], "target": goal,
+                "metric": of("metricName", "selector"),
+            })
         }
         "pods" => json!({"metric": of("metricName", "selector"),
             "target": target("AverageValue", "", "targetAverageValue", "")}),
@@ -218,9 +251,17 @@ fn source_to_v2(kind: &str, source: &Value) -> Value {
                 "target": target(by, "targetValue", "targetAverageValue", "")})
         }
         _ => {
-            let by = if source["targetAverageUtilization"].is_null() { "AverageValue" } else { "Utilization" };
+            let by = if source["targetAverageUtilization"].is_null() {
+                "AverageValue"
+            } else {
+                "Utilization"
+            };
             let goal = target(by, "", "targetAverageValue", "targetAverageUtilization");
-            without_nulls([("name", &source["name"]), ("container", &source["container"]), ("target", &goal)])
+            without_nulls([
+                ("name", &source["name"]),
+                ("container", &source["container"]),
+                ("target", &goal),
+            ])
         }
     }
 }
@@ -256,7 +297,9 @@ fn status_to_v1(kind: &str, source: &Value) -> Value {
 }
 
 fn status_to_v2(kind: &str, source: &Value) -> Value {
-    let of = |selector: &str| without_nulls([("name", &source["metricName"]), ("selector", &source[selector])]);
+    let of = |selector: &str| {
+        without_nulls([("name", &source["metricName"]), ("selector", &source[selector])])
+    };
     let current = |average: &str| {
         without_nulls([
             ("value", &source["currentValue"]),
@@ -266,10 +309,15 @@ fn status_to_v2(kind: &str, source: &Value) -> Value {
     };
     match kind {
         "object" => {
-            json!({"describedObject": source["target"], "metric": of("selector"), "current": current("averageValue")})
+            json!({
+                "describedObject": source["target"], "metric": of("selector"),
+                "current": current("averageValue"),
+            })
         }
         "pods" => json!({"metric": of("selector"), "current": current("currentAverageValue")}),
-        "external" => json!({"metric": of("metricSelector"), "current": current("currentAverageValue")}),
+        "external" => {
+            json!({"metric": of("metricSelector"), "current": current("currentAverageValue")})
+        }
         _ => without_nulls([
             ("name", &source["name"]),
             ("container", &source["container"]),
@@ -285,20 +333,64 @@ mod tests {
 
     #[test]
     fn the_older_form_says_all_that_the_newer_says() {
-        let whole = json!({"apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler", "metadata": {"name": "h"},
-            "spec": {"scaleTargetRef": {"kind": "Deployment", "name": "d"}, "minReplicas": 1, "maxReplicas": 3,
+        let whole = json!({
+            "apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler",
+            "metadata": {"name": "h"},
+            "spec": {
+                "scaleTargetRef": {"kind": "Deployment", "name": "d"},
+                "minReplicas": 1, "maxReplicas": 3,
                 "metrics": [
-                    {"type": "Pods", "pods": {"metric": {"name": "m"}, "target": {"type": "AverageValue", "averageValue": "2"}}},
-                    {"type": "Object", "object": {"describedObject": {"kind": "Service", "name": "s"},
-                        "target": {"type": "Value", "value": "5"}, "metric": {"name": "o"}}},
-                    {"type": "External", "external": {"metric": {"name": "e"}, "target": {"type": "AverageValue", "averageValue": "1"}}},
-                    {"type": "ContainerResource", "containerResource": {"name": "memory", "container": "c",
-                        "target": {"type": "Utilization", "averageUtilization": 7}}},
-                    {"type": "Resource", "resource": {"name": "cpu", "target": {"type": "Utilization", "averageUtilization": 50}}}],
-                "behavior": {"scaleDown": {"selectPolicy": "Disabled"}}},
-            "status": {"currentReplicas": 1, "desiredReplicas": 2,
-                "currentMetrics": [{"type": "Resource", "resource": {"name": "cpu", "current": {"averageUtilization": 9, "averageValue": "10m"}}}],
-                "conditions": [{"type": "AbleToScale", "status": "True"}]}});
+                    {
+                        "type": "Pods",
+                        "pods": {
+                            "metric": {"name": "m"},
+                            "target": {"type": "AverageValue", "averageValue": "2"},
+                        },
+                    },
+                    {
+                        "type": "Object",
+                        "object": {
+                            "describedObject": {"kind": "Service", "name": "s"},
+                            "target": {"type": "Value", "value": "5"},
+                            "metric": {"name": "o"},
+                        },
+                    },
+                    {
+                        "type": "External",
+                        "external": {
+                            "metric": {"name": "e"},
+                            "target": {"type": "AverageValue", "averageValue": "1"},
+                        },
+                    },
+                    {
+                        "type": "ContainerResource",
+                        "containerResource": {
+                            "name": "memory", "container": "c",
+                            "target": {"type": "Utilization", "averageUtilization": 7},
+                        },
+                    },
+                    {
+                        "type": "Resource",
+                        "resource": {
+                            "name": "cpu",
+                            "target": {"type": "Utilization", "averageUtilization": 50},
+                        },
+                    },
+                ],
+                "behavior": {"scaleDown": {"selectPolicy": "Disabled"}},
+            },
+            "status": {
+                "currentReplicas": 1, "desiredReplicas": 2,
+                "currentMetrics": [{
+                    "type": "Resource",
+                    "resource": {
+                        "name": "cpu",
+                        "current": {"averageUtilization": 9, "averageValue": "10m"},
+                    },
+                }],
+                "conditions": [{"type": "AbleToScale", "status": "True"}],
+            },
+        });
         let old = to_v1(whole.clone());
         assert_eq!(
             (&old["spec"]["targetCPUUtilizationPercentage"], &old["apiVersion"]),
@@ -314,7 +406,11 @@ mod tests {
 
     #[test]
     fn the_default_metric_is_cpu_utilization() {
-        let old = json!({"apiVersion": "autoscaling/v1", "metadata": {"name": "h"}, "spec": {"maxReplicas": 3}});
+        let old = json!({
+            "apiVersion": "autoscaling/v1",
+            "metadata": {"name": "h"},
+            "spec": {"maxReplicas": 3},
+        });
         let new = to_v2(old);
         assert_eq!(new["spec"]["metrics"][0]["resource"]["target"]["averageUtilization"], 80);
         let old = to_v1(new);

@@ -1,5 +1,5 @@
-//! Parses a CronJob's schedule (five cron fields or an interval) and finds its previous and next run in a time zone. It
-//! uses a bundled zone database, not the machine's.
+//! Parses a CronJob's schedule (five cron fields or an interval) and finds its previous and next
+//! run in a time zone. It uses a bundled zone database, not the machine's.
 use crate::format::duration;
 use jiff::Timestamp;
 use jiff::tz::{AmbiguousOffset, Offset, TimeZone, TimeZoneDatabase};
@@ -9,7 +9,8 @@ const MINUTE: u64 = 60_000;
 const DAY: u64 = 24 * 60 * MINUTE;
 /// The maximum number of days searched. A schedule for 29 February can be eight years away.
 const DAYS_MAX: u64 = 8 * 366;
-const MONTHS: [&str; 12] = ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
+const MONTHS: [&str; 12] =
+    ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
 const DAYS: [&str; 7] = ["sun", "mon", "tue", "wed", "thu", "fri", "sat"];
 const DESCRIPTORS: [(&str, &str); 7] = [
     ("@yearly", "0 0 1 1 *"),
@@ -61,8 +62,8 @@ impl CronSchedule {
     /// The message of Kubernetes' cron parser.
     pub fn parse(text: &str) -> Result<Self, String> {
         let when = if let Some(every) = text.strip_prefix(EVERY) {
-            let nanos =
-                duration::nanos(every).map_err(|detail| format!("failed to parse duration {text}: time: {detail}"))?;
+            let nanos = duration::nanos(every)
+                .map_err(|detail| format!("failed to parse duration {text}: time: {detail}"))?;
             let seconds = u64::try_from(nanos).unwrap_or(0) / 1_000_000_000;
             Recurrence::Every(seconds.max(1) * 1_000)
         } else {
@@ -96,12 +97,15 @@ impl CronSchedule {
     #[must_use]
     pub fn last(&self, since: Millis, now: Millis) -> Option<Millis> {
         let due = match &self.when {
-            Recurrence::Every(each) => Some(Millis(since.0 + now.0.saturating_sub(since.0) / each * each)),
+            Recurrence::Every(each) => {
+                Some(Millis(since.0 + now.0.saturating_sub(since.0) / each * each))
+            }
             Recurrence::At(fields) => {
                 let last = self.to_local(now) / DAY;
                 let first = (self.to_local(since) / DAY).max(last.saturating_sub(DAYS_MAX));
                 let days = (first..=last).rev().filter(|day| fields.matches_day(*day));
-                days.flat_map(|day| self.times_on_day(fields, day).into_iter().rev()).find(|due| *due <= now)
+                days.flat_map(|day| self.times_on_day(fields, day).into_iter().rev())
+                    .find(|due| *due <= now)
             }
         };
         due.filter(|due| *due > since)
@@ -114,7 +118,8 @@ impl CronSchedule {
         let shown = Millis(self.to_local(moment)).rfc3339();
         match shown.strip_suffix('Z') {
             Some(shown) if self.zone != TimeZone::UTC && offset != 0 => {
-                let (sign, minutes) = (if offset < 0 { '-' } else { '+' }, offset.unsigned_abs() / 60);
+                let (sign, minutes) =
+                    (if offset < 0 { '-' } else { '+' }, offset.unsigned_abs() / 60);
                 format!("{shown}{sign}{:02}:{:02}", minutes / 60, minutes % 60)
             }
             _ => utc,
@@ -123,7 +128,9 @@ impl CronSchedule {
 
     /// Returns the zone's UTC offset at `moment`, in seconds.
     fn offset(&self, moment: Millis) -> i64 {
-        let stamp = i64::try_from(moment.0).ok().and_then(|millis| Timestamp::from_millisecond(millis).ok());
+        let stamp = i64::try_from(moment.0)
+            .ok()
+            .and_then(|millis| Timestamp::from_millisecond(millis).ok());
         stamp.map_or(0, |stamp| i64::from(self.zone.to_offset(stamp).seconds()))
     }
 
@@ -132,18 +139,23 @@ impl CronSchedule {
         moment.0.saturating_add_signed(self.offset(moment) * 1_000)
     }
 
-    /// Returns the runs on a local day, in order. At daylight saving changes, a skipped hour has no runs and a repeated
-    /// hour has each run twice.
+    /// Returns the runs on a local day, in order. At daylight saving changes, a skipped hour has no
+    /// runs and a repeated hour has each run twice.
     fn times_on_day(&self, fields: &CronFields, day: u64) -> Vec<Millis> {
-        let mut due: Vec<_> = fields.times_on_day(day).flat_map(|minute| self.resolve_local(minute * MINUTE)).collect();
+        let mut due: Vec<_> = fields
+            .times_on_day(day)
+            .flat_map(|minute| self.resolve_local(minute * MINUTE))
+            .collect();
         due.sort_unstable();
         due
     }
 
     /// Returns the zero, one or two instants that have this local time.
     fn resolve_local(&self, local: u64) -> impl Iterator<Item = Millis> + use<> {
-        let shown = i64::try_from(local).ok().and_then(|millis| Timestamp::from_millisecond(millis).ok());
-        let shown = shown.map(|stamp| self.zone.to_ambiguous_timestamp(Offset::UTC.to_datetime(stamp)).offset());
+        let shown =
+            i64::try_from(local).ok().and_then(|millis| Timestamp::from_millisecond(millis).ok());
+        let shown = shown
+            .map(|stamp| self.zone.to_ambiguous_timestamp(Offset::UTC.to_datetime(stamp)).offset());
         let offsets = match shown {
             Some(AmbiguousOffset::Unambiguous { offset }) => [Some(offset), None],
             Some(AmbiguousOffset::Fold { before, after }) => [Some(before), Some(after)],
@@ -156,13 +168,18 @@ impl CronSchedule {
 
 impl CronFields {
     fn parse(text: &str) -> Result<Self, String> {
-        let meant = DESCRIPTORS.iter().find(|(name, _)| *name == text).map_or(text, |(_, meant)| meant);
+        let meant =
+            DESCRIPTORS.iter().find(|(name, _)| *name == text).map_or(text, |(_, meant)| meant);
         if meant.starts_with('@') {
             return Err(format!("unrecognized descriptor: {meant}"));
         }
         let fields: Vec<&str> = meant.split_whitespace().collect();
         let [minutes, hours, days, months, weekdays] = fields.as_slice() else {
-            return Err(format!("expected exactly 5 fields, found {}: [{}]", fields.len(), fields.join(" ")));
+            return Err(format!(
+                "expected exactly 5 fields, found {}: [{}]",
+                fields.len(),
+                fields.join(" ")
+            ));
         };
         let restricted = |field: &str| !matches!(field, "*" | "?" | "*/1");
         Ok(Self {
@@ -178,7 +195,8 @@ impl CronFields {
     fn matches_day(&self, day: u64) -> bool {
         let (_, month, of_month) = civil(day);
         // 1 January 1970 was a Thursday.
-        let (days, weekdays) = (has_bit(self.days, of_month), has_bit(self.weekdays, (day + 4) % 7));
+        let (days, weekdays) =
+            (has_bit(self.days, of_month), has_bit(self.weekdays, (day + 4) % 7));
         has_bit(self.months, month) && if self.either { days || weekdays } else { days && weekdays }
     }
 
@@ -195,7 +213,8 @@ fn has_bit(set: u64, bit: u64) -> bool {
     set >> bit & 1 == 1
 }
 
-/// The numbers that a field names: `*`, `5`, `1-5`, `*/15`, `10-30/5`, `mon-fri`, and lists of these.
+/// The numbers that a field names: `*`, `5`, `1-5`, `*/15`, `10-30/5`, `mon-fri`, and lists of
+/// these.
 fn parse_field(field: &str, least: u64, most: u64, names: &[&str]) -> Result<u64, String> {
     let mut bits = 0;
     for part in field.split(',').filter(|part| !part.is_empty()) {
@@ -210,10 +229,16 @@ fn parse_field(field: &str, least: u64, most: u64, names: &[&str]) -> Result<u64
 }
 
 /// First, last and step of one part.
-fn parse_range(part: &str, least: u64, most: u64, names: &[&str]) -> Result<(u64, u64, u64), String> {
+fn parse_range(
+    part: &str,
+    least: u64,
+    most: u64,
+    names: &[&str],
+) -> Result<(u64, u64, u64), String> {
     let number = |word: &str| {
         let small = word.to_ascii_lowercase();
-        let named = names.iter().position(|name| *name == small).and_then(|at| u64::try_from(at).ok());
+        let named =
+            names.iter().position(|name| *name == small).and_then(|at| u64::try_from(at).ok());
         named.map_or_else(|| parse_number(word), |at| Ok(at + least))
     };
     let pieces: Vec<&str> = part.split('/').collect();
@@ -246,11 +271,16 @@ fn parse_range(part: &str, least: u64, most: u64, names: &[&str]) -> Result<(u64
 }
 
 fn parse_number(word: &str) -> Result<u64, String> {
-    let detail = |detail: &str| format!("failed to parse int from {word}: strconv.Atoi: parsing {word:?}: {detail}");
+    let detail = |detail: &str| {
+        format!("failed to parse int from {word}: strconv.Atoi: parsing {word:?}: {detail}")
+    };
     match word.parse::<i64>() {
-        Ok(number) => u64::try_from(number).map_err(|_| format!("negative number ({number}) not allowed: {word}")),
+        Ok(number) => u64::try_from(number)
+            .map_err(|_| format!("negative number ({number}) not allowed: {word}")),
         Err(error) => Err(detail(match error.kind() {
-            std::num::IntErrorKind::PosOverflow | std::num::IntErrorKind::NegOverflow => "value out of range",
+            std::num::IntErrorKind::PosOverflow | std::num::IntErrorKind::NegOverflow => {
+                "value out of range"
+            }
             _ => "invalid syntax",
         })),
     }
@@ -278,7 +308,10 @@ mod tests {
             ("1,,2 * * * *", "2026-01-01T00:01:00Z", "2026-01-01T00:02:00Z"),
         ] {
             let schedule = CronSchedule::parse(schedule).expect(schedule);
-            assert_eq!(schedule.next(Millis(0), at(after)).map(Millis::rfc3339).as_deref(), Some(due));
+            assert_eq!(
+                schedule.next(Millis(0), at(after)).map(Millis::rfc3339).as_deref(),
+                Some(due)
+            );
             assert_eq!(schedule.last(Millis(0), at(due)), Some(at(due)));
         }
     }
@@ -307,7 +340,9 @@ mod tests {
     /// In Berlin, the hour from 02:00 is skipped on 29 March 2026 and repeated on 25 October.
     #[test]
     fn the_clocks_of_a_zone_count() {
-        let of = |text: &str, name: &str| CronSchedule::parse(text).expect(text).in_zone(zone(name).expect(name));
+        let of = |text: &str, name: &str| {
+            CronSchedule::parse(text).expect(text).in_zone(zone(name).expect(name))
+        };
         let all = |schedule: &CronSchedule, from: &str, count: usize| {
             let mut now = at(from);
             let mut due = Vec::new();
@@ -331,9 +366,18 @@ mod tests {
         );
         let west = of("0 20 * * fri", "America/New_York");
         assert_eq!(all(&west, "2026-01-01T00:00:00Z", 1), ["2026-01-02T20:00:00-05:00"]);
-        assert_eq!(west.next(Millis(0), at("2026-01-01T00:00:00Z")), Some(at("2026-01-03T01:00:00Z")));
-        assert_eq!(all(&of("0 0 * * *", "Asia/Kathmandu"), "2026-01-01T00:00:00Z", 1), ["2026-01-02T00:00:00+05:45"]);
-        assert_eq!(all(&of("0 0 * * *", "Etc/UTC"), "2026-01-01T00:00:00Z", 1), ["2026-01-02T00:00:00Z"]);
+        assert_eq!(
+            west.next(Millis(0), at("2026-01-01T00:00:00Z")),
+            Some(at("2026-01-03T01:00:00Z"))
+        );
+        assert_eq!(
+            all(&of("0 0 * * *", "Asia/Kathmandu"), "2026-01-01T00:00:00Z", 1),
+            ["2026-01-02T00:00:00+05:45"]
+        );
+        assert_eq!(
+            all(&of("0 0 * * *", "Etc/UTC"), "2026-01-01T00:00:00Z", 1),
+            ["2026-01-02T00:00:00Z"]
+        );
     }
 
     #[test]
@@ -361,16 +405,25 @@ mod tests {
             ("5-1 * * * *", "beginning of range (5) beyond end of range (1): 5-1"),
             ("* * * * 7", "end of range (7) above maximum (6): 7"),
             ("3,1 50/5 * * *", "beginning of range (50) beyond end of range (23): 50/5"),
-            ("x * * * *", "failed to parse int from x: strconv.Atoi: parsing \"x\": invalid syntax"),
+            (
+                "x * * * *",
+                "failed to parse int from x: strconv.Atoi: parsing \"x\": invalid syntax",
+            ),
             ("1-2-3 * * * *", "too many hyphens: 1-2-3"),
             ("1/2/3 * * * *", "too many slashes: 1/2/3"),
             ("*/-1 * * * *", "negative number (-1) not allowed: -1"),
             ("@never", "unrecognized descriptor: @never"),
-            ("@every 1x", "failed to parse duration @every 1x: time: unknown unit \"x\" in duration \"1x\""),
+            (
+                "@every 1x",
+                "failed to parse duration @every 1x: time: unknown unit \"x\" in duration \"1x\"",
+            ),
         ] {
             assert_eq!(CronSchedule::parse(bad).map(|_| ()), Err(detail.to_owned()), "{bad}");
         }
         assert!(CronSchedule::parse("*/18446744073709551615 * * * *").is_err());
-        assert!(CronSchedule::parse("*/9223372036854775807 * * * *").is_ok(), "it steps over all but the first");
+        assert!(
+            CronSchedule::parse("*/9223372036854775807 * * * *").is_ok(),
+            "it steps over all but the first"
+        );
     }
 }

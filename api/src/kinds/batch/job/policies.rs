@@ -1,6 +1,8 @@
-//! Validates a Job's failure policy (KEP-3329, KEP-3850), success policy (KEP-3998), pod replacement policy (KEP-3939)
-//! and `managedBy` (KEP-4368).
-use crate::validation::checks::{invalid_each, invalid_without_value, items, not_negative, number, one_of, text};
+//! Validates a Job's failure policy (KEP-3329, KEP-3850), success policy (KEP-3998), pod
+//! replacement policy (KEP-3939) and `managedBy` (KEP-4368).
+use crate::validation::checks::{
+    invalid_each, invalid_without_value, items, not_negative, number, one_of, text,
+};
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
 use serde_json::Value;
@@ -25,7 +27,8 @@ pub(crate) fn validate_managed_by(spec: &Value, path: &str, errors: &mut FieldEr
         Some((host, rest)) if !host.is_empty() && !rest.is_empty() => {
             invalid_each(&field, host, names::subdomain(host), errors);
             if !rest.chars().all(|c| c.is_ascii_alphanumeric() || PATH_CHARACTERS.contains(c)) {
-                let detail = "Invalid path (regex used for validation is '[A-Za-z0-9/\\-._~%!$&'()*+,;=:]+')";
+                let detail = "Invalid path (regex used for validation is \
+                    '[A-Za-z0-9/\\-._~%!$&'()*+,;=:]+')";
                 errors.invalid_text(field.as_str(), rest, detail);
             }
         }
@@ -50,11 +53,16 @@ pub(crate) fn validate(spec: &Value, path: &str, errors: &mut FieldErrors) {
         if text(spec, "completionMode") == "Indexed" {
             validate_success_policy(spec, &format!("{path}.successPolicy.rules"), errors);
         } else {
-            errors.invalid(format!("{path}.successPolicy"), success, "requires indexed completion mode");
+            errors.invalid(
+                format!("{path}.successPolicy"),
+                success,
+                "requires indexed completion mode",
+            );
         }
     }
     if let Some(policy) = spec["podReplacementPolicy"].as_str() {
-        let known: &[&str] = if failure.is_null() { &["Failed", "TerminatingOrFailed"] } else { &["Failed"] };
+        let known: &[&str] =
+            if failure.is_null() { &["Failed", "TerminatingOrFailed"] } else { &["Failed"] };
         one_of(&format!("{path}.podReplacementPolicy"), policy, known, errors);
     }
 }
@@ -73,7 +81,11 @@ fn validate_pod_failure_policy(spec: &Value, path: &str, errors: &mut FieldError
         let field = format!("{path}.action");
         match text(rule, "action") {
             "FailIndex" if spec["backoffLimitPerIndex"].is_null() => {
-                errors.invalid_text(field, "FailIndex", "requires the backoffLimitPerIndex to be set");
+                errors.invalid_text(
+                    field,
+                    "FailIndex",
+                    "requires the backoffLimitPerIndex to be set",
+                );
             }
             action => require_one_of(&field, action, &ACTIONS, errors),
         }
@@ -96,10 +108,17 @@ fn validate_pod_failure_policy(spec: &Value, path: &str, errors: &mut FieldError
     }
 }
 
-fn validate_exit_codes(codes: &Value, path: &str, containers: &BTreeSet<&str>, errors: &mut FieldErrors) {
+fn validate_exit_codes(
+    codes: &Value,
+    path: &str,
+    containers: &BTreeSet<&str>,
+    errors: &mut FieldErrors,
+) {
     let operator = text(codes, "operator");
     require_one_of(&format!("{path}.operator"), operator, &OPERATORS, errors);
-    if let Some(container) = codes["containerName"].as_str().filter(|name| !containers.contains(name)) {
+    if let Some(container) =
+        codes["containerName"].as_str().filter(|name| !containers.contains(name))
+    {
         let detail = "must be one of the container or initContainer names in the pod template";
         errors.invalid_text(format!("{path}.containerName"), container, detail);
     }
@@ -135,7 +154,10 @@ fn validate_conditions(patterns: &[Value], path: &str, errors: &mut FieldErrors)
 fn validate_success_policy(spec: &Value, path: &str, errors: &mut FieldErrors) {
     let rules = items(&spec["successPolicy"], "rules");
     if rules.is_empty() {
-        errors.required(path, "at least one rules must be specified when the successPolicy is specified");
+        errors.required(
+            path,
+            "at least one rules must be specified when the successPolicy is specified",
+        );
     }
     validate_max_items(rules, path, RULES_MAX, errors);
     // Missing completions are reported elsewhere.
@@ -148,7 +170,8 @@ fn validate_success_policy(spec: &Value, path: &str, errors: &mut FieldErrors) {
 fn validate_success_rule(rule: &Value, completions: i64, path: &str, errors: &mut FieldErrors) {
     let (count, indexes) = (&rule["succeededCount"], rule["succeededIndexes"].as_str());
     if count.is_null() && indexes.is_none() {
-        errors.required(path, "at least one of succeededCount or succeededIndexes must be specified");
+        errors
+            .required(path, "at least one of succeededCount or succeededIndexes must be specified");
     }
     let mut named = 0;
     if let Some(indexes) = indexes {
@@ -158,18 +181,25 @@ fn validate_success_rule(rule: &Value, completions: i64, path: &str, errors: &mu
         }
         match count_indexes(indexes, completions) {
             Ok(total) => named = total,
-            Err(detail) => errors.invalid_text(field, indexes, &format!("error parsing succeededIndexes: {detail}")),
+            Err(detail) => errors.invalid_text(
+                field,
+                indexes,
+                &format!("error parsing succeededIndexes: {detail}"),
+            ),
         }
     }
     not_negative(rule, path, &["succeededCount"], errors);
     let (field, wanted) = (format!("{path}.succeededCount"), number(rule, "succeededCount"));
     if wanted > completions {
-        let detail = format!("must be less than or equal to {completions} (the number of specified completions)");
+        let detail = format!(
+            "must be less than or equal to {completions} (the number of specified completions)"
+        );
         errors.invalid(field.as_str(), count, &detail);
     }
     if indexes.is_some() && wanted > named {
         let detail = format!(
-            "must be less than or equal to {named} (the number of indexes in the specified succeededIndexes field)"
+            "must be less than or equal to {named} (the number of indexes in the specified \
+             succeededIndexes field)"
         );
         errors.invalid(field, count, &detail);
     }
@@ -181,7 +211,8 @@ fn count_indexes(text: &str, end: i64) -> Result<i64, String> {
     for part in text.split(',').filter(|_| !text.is_empty()) {
         if part.matches('-').count() > 1 {
             return Err(format!(
-                "the fragment {part:?} violates the requirement that an index interval can have at most two parts separated by '-'"
+                "the fragment {part:?} violates the requirement that an index interval can have at \
+                 most two parts separated by '-'"
             ));
         }
         let (first, until) = match part.split_once('-') {
@@ -201,7 +232,9 @@ fn count_indexes(text: &str, end: i64) -> Result<i64, String> {
 }
 
 fn parse_index(text: &str, end: i64) -> Result<i64, String> {
-    let index: i64 = text.parse().map_err(|_| format!("cannot convert string to integer for index: {text:?}"))?;
+    let index: i64 = text
+        .parse()
+        .map_err(|_| format!("cannot convert string to integer for index: {text:?}"))?;
     if index >= end { Err(format!("too large index: {text:?}")) } else { Ok(index) }
 }
 

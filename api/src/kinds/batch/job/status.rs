@@ -1,6 +1,8 @@
-//! Validates updates of a Job's status (KEP-4368): counters never decrease, terminal conditions remain, and conditions
-//! are consistent.
-use crate::validation::checks::{child_path, invalid_without_value, items, not_negative, number, text, texts};
+//! Validates updates of a Job's status (KEP-4368): counters never decrease, terminal conditions
+//! remain, and conditions are consistent.
+use crate::validation::checks::{
+    child_path, invalid_without_value, items, not_negative, number, text, texts,
+};
 use crate::validation::errors::FieldErrors;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -13,7 +15,9 @@ struct JobState<'a> {
 
 impl JobState<'_> {
     fn has(&self, condition: &str) -> bool {
-        items(self.status, "conditions").iter().any(|entry| entry["type"] == condition && entry["status"] == "True")
+        items(self.status, "conditions")
+            .iter()
+            .any(|entry| entry["type"] == condition && entry["status"] == "True")
     }
 
     fn finished(&self) -> bool {
@@ -45,7 +49,8 @@ fn report_invalid(detail: &str, errors: &mut FieldErrors) {
 fn validate_uncounted(status: &Value, errors: &mut FieldErrors) {
     let mut seen = BTreeSet::new();
     for list in ["succeeded", "failed"] {
-        for (index, uid) in texts(&status["uncountedTerminatedPods"], list).into_iter().enumerate() {
+        for (index, uid) in texts(&status["uncountedTerminatedPods"], list).into_iter().enumerate()
+        {
             let field = format!("status.uncountedTerminatedPods.{list}[{index}]");
             if uid.is_empty() {
                 errors.invalid_text(field, uid, "must not be empty");
@@ -58,7 +63,8 @@ fn validate_uncounted(status: &Value, errors: &mut FieldErrors) {
 
 fn validate_conditions(old: &JobState, new: &JobState, errors: &mut FieldErrors) {
     let turned = |condition: &str| old.has(condition) != new.has(condition);
-    let (complete, failed, met) = (new.has("Complete"), new.has("Failed"), new.has("SuccessCriteriaMet"));
+    let (complete, failed, met) =
+        (new.has("Complete"), new.has("Failed"), new.has("SuccessCriteriaMet"));
     if (turned("Complete") || turned("Failed")) && complete && failed {
         report_invalid("cannot set Complete=True and Failed=true conditions", errors);
     }
@@ -67,19 +73,31 @@ fn validate_conditions(old: &JobState, new: &JobState, errors: &mut FieldErrors)
     }
     let failed_indexes = old.status["failedIndexes"] != new.status["failedIndexes"];
     if (turned("Failed") || failed_indexes) && failed && !new.has("FailureTarget") {
-        report_invalid("cannot set Failed=True condition without the FailureTarget=true condition", errors);
+        report_invalid(
+            "cannot set Failed=True condition without the FailureTarget=true condition",
+            errors,
+        );
     }
     if (turned("Complete") || turned("SuccessCriteriaMet")) && complete && !met {
-        report_invalid("cannot set Complete=True condition without the SuccessCriteriaMet=true condition", errors);
+        report_invalid(
+            "cannot set Complete=True condition without the SuccessCriteriaMet=true condition",
+            errors,
+        );
     }
     if met && failed {
         report_invalid("cannot set SuccessCriteriaMet=True and Failed=true conditions", errors);
     }
     if met && new.has("FailureTarget") {
-        report_invalid("cannot set SuccessCriteriaMet=True and FailureTarget=true conditions", errors);
+        report_invalid(
+            "cannot set SuccessCriteriaMet=True and FailureTarget=true conditions",
+            errors,
+        );
     }
     if !new.spec["successPolicy"].is_null() && complete && !met {
-        report_invalid("cannot set Complete=True for Job with SuccessPolicy unless SuccessCriteriaMet=True", errors);
+        report_invalid(
+            "cannot set Complete=True for Job with SuccessPolicy unless SuccessCriteriaMet=True",
+            errors,
+        );
     }
 }
 
@@ -91,14 +109,20 @@ fn validate_times(old: &JobState, new: &JobState, errors: &mut FieldErrors) {
     let (field, complete) = ("status.completionTime", new.has("Complete"));
     if complete_changed || end_changed {
         if !end.is_null() && !complete {
-            errors.invalid(field, end, "cannot set completionTime when there is no Complete=True condition");
+            errors.invalid(
+                field,
+                end,
+                "cannot set completionTime when there is no Complete=True condition",
+            );
         }
         if end.is_null() && complete {
             errors.required(field, "completionTime is required for Complete jobs");
         }
     }
     // Times are normalized, so they can be compared as text.
-    if (start_changed || end_changed) && start.as_str().zip(end.as_str()).is_some_and(|(start, end)| end < start) {
+    if (start_changed || end_changed)
+        && start.as_str().zip(end.as_str()).is_some_and(|(start, end)| end < start)
+    {
         errors.invalid(field, end, "completionTime cannot be set before startTime");
     }
     let nothing_to_do = new.spec["suspend"] == true && new.spec["completions"] == 0;
@@ -123,7 +147,11 @@ fn validate_pod_counts(old: &JobState, new: &JobState, errors: &mut FieldErrors)
     }
     let (ending, ready) = (number(new.status, "terminating"), number(new.status, "ready"));
     if (finished_changed || changed("terminating")) && ending > 0 && finished {
-        errors.invalid("status.terminating", &ending.into(), "terminating>0 is invalid for finished job");
+        errors.invalid(
+            "status.terminating",
+            &ending.into(),
+            "terminating>0 is invalid for finished job",
+        );
     }
     if (changed("ready") || changed("active")) && ready > active {
         errors.invalid("status.ready", &ready.into(), "cannot set more ready pods than active");
@@ -151,14 +179,23 @@ fn validate_indexes(old: &JobState, new: &JobState, errors: &mut FieldErrors) {
 fn validate_no_regression(old: &JobState, new: &JobState, errors: &mut FieldErrors) {
     for condition in ["Failed", "Complete", "FailureTarget"] {
         if old.has(condition) && !new.has(condition) {
-            report_invalid(&format!("cannot disable the terminal {condition}=True condition"), errors);
+            report_invalid(
+                &format!("cannot disable the terminal {condition}=True condition"),
+                errors,
+            );
         }
     }
     let elastic = new.indexed() && new.spec["completions"] == new.spec["parallelism"];
-    for member in ["failed", "succeeded"].into_iter().filter(|member| *member == "failed" || !elastic) {
+    for member in
+        ["failed", "succeeded"].into_iter().filter(|member| *member == "failed" || !elastic)
+    {
         let now = number(new.status, member);
         if now < number(old.status, member) {
-            errors.invalid(child_path("status", member), &now.into(), &format!("cannot decrease the {member} counter"));
+            errors.invalid(
+                child_path("status", member),
+                &now.into(),
+                &format!("cannot decrease the {member} counter"),
+            );
         }
     }
     let (before, after) = (&old.status["completionTime"], &new.status["completionTime"]);
@@ -167,13 +204,20 @@ fn validate_no_regression(old: &JobState, new: &JobState, errors: &mut FieldErro
     }
     let before = &old.status["startTime"];
     let resumed = old.has("Suspended") && !new.has("Suspended");
-    if !before.is_null() && *before != new.status["startTime"] && new.spec["suspend"] != true && !resumed {
+    if !before.is_null()
+        && *before != new.status["startTime"]
+        && new.spec["suspend"] != true
+        && !resumed
+    {
         errors.required("status.startTime", "startTime cannot be removed for unsuspended job");
     }
     if old.has("SuccessCriteriaMet") && !new.has("SuccessCriteriaMet") {
         report_invalid("cannot disable the SuccessCriteriaMet=True condition", errors);
     }
     if old.has("Complete") && !old.has("SuccessCriteriaMet") && new.has("SuccessCriteriaMet") {
-        report_invalid("cannot set SuccessCriteriaMet=True for Job already has Complete=true conditions", errors);
+        report_invalid(
+            "cannot set SuccessCriteriaMet=True for Job already has Complete=true conditions",
+            errors,
+        );
     }
 }

@@ -1,5 +1,7 @@
 //! Validates a pod's affinity, tolerations, topology spread constraints and node selectors.
-use crate::validation::checks::{child_path, invalid_each, items, number, one_of, optional_one_of, text, texts};
+use crate::validation::checks::{
+    child_path, invalid_each, items, number, one_of, optional_one_of, text, texts,
+};
 use crate::validation::errors::FieldErrors;
 use crate::validation::{labels, names};
 use model::limits::POD_TOPOLOGY_RULES_MAX;
@@ -31,7 +33,11 @@ pub(crate) fn validate(affinity: &Value, path: &str, errors: &mut FieldErrors) {
         for (index, term) in items(pods, PREFERRED).iter().enumerate() {
             let path = format!("{path}.{PREFERRED}[{index}]");
             validate_weight(term, &path, errors);
-            validate_pod_term(&term["podAffinityTerm"], &child_path(&path, "podAffinityTerm"), errors);
+            validate_pod_term(
+                &term["podAffinityTerm"],
+                &child_path(&path, "podAffinityTerm"),
+                errors,
+            );
         }
     }
 }
@@ -44,7 +50,8 @@ fn validate_weight(term: &Value, path: &str, errors: &mut FieldErrors) {
 }
 
 pub(crate) fn validate_node_selector(selector: &Value, path: &str, errors: &mut FieldErrors) {
-    let (terms, path) = (items(selector, "nodeSelectorTerms"), child_path(path, "nodeSelectorTerms"));
+    let (terms, path) =
+        (items(selector, "nodeSelectorTerms"), child_path(path, "nodeSelectorTerms"));
     if terms.is_empty() {
         errors.required(path, "must have at least one node selector term");
         return;
@@ -60,7 +67,10 @@ fn validate_node_term(term: &Value, path: &str, errors: &mut FieldErrors) {
         let (key, values) = (text(requirement, "key"), texts(requirement, "values"));
         match text(requirement, "operator") {
             "In" | "NotIn" if values.is_empty() => {
-                errors.required(child_path(&path, "values"), "must be specified when `operator` is 'In' or 'NotIn'");
+                errors.required(
+                    child_path(&path, "values"),
+                    "must be specified when `operator` is 'In' or 'NotIn'",
+                );
             }
             "Exists" | "DoesNotExist" if !values.is_empty() => {
                 let detail = "may not be specified when `operator` is 'Exists' or 'DoesNotExist'";
@@ -71,11 +81,20 @@ fn validate_node_term(term: &Value, path: &str, errors: &mut FieldErrors) {
                 errors.required(child_path(&path, "values"), detail);
             }
             "In" | "NotIn" | "Exists" | "DoesNotExist" | "Gt" | "Lt" => {}
-            other => errors.invalid_text(child_path(&path, "operator"), other, "not a valid selector operator"),
+            other => errors.invalid_text(
+                child_path(&path, "operator"),
+                other,
+                "not a valid selector operator",
+            ),
         }
         invalid_each(&child_path(&path, "key"), key, names::qualified(key), errors);
         for (index, value) in values.into_iter().enumerate() {
-            invalid_each(&format!("{path}.values[{index}]"), value, names::label_value(value), errors);
+            invalid_each(
+                &format!("{path}.values[{index}]"),
+                value,
+                names::label_value(value),
+                errors,
+            );
         }
     }
     for (index, requirement) in items(term, "matchFields").iter().enumerate() {
@@ -87,15 +106,25 @@ fn validate_node_field(requirement: &Value, path: &str, errors: &mut FieldErrors
     let (key, values) = (text(requirement, "key"), texts(requirement, "values"));
     match text(requirement, "operator") {
         "In" | "NotIn" if values.len() != 1 => {
-            let detail = "must be only one value when `operator` is 'In' or 'NotIn' for node field selector";
+            let detail =
+                "must be only one value when `operator` is 'In' or 'NotIn' for node field selector";
             errors.required(child_path(path, "values"), detail);
         }
         "In" | "NotIn" => {}
-        other => errors.invalid_text(child_path(path, "operator"), other, "not a valid selector operator"),
+        other => errors.invalid_text(
+            child_path(path, "operator"),
+            other,
+            "not a valid selector operator",
+        ),
     }
     if key == "metadata.name" {
         for (index, value) in values.into_iter().enumerate() {
-            invalid_each(&format!("{path}.values[{index}]"), value, names::subdomain(value), errors);
+            invalid_each(
+                &format!("{path}.values[{index}]"),
+                value,
+                names::subdomain(value),
+                errors,
+            );
         }
     } else {
         errors.invalid_text(child_path(path, "key"), key, "not a valid field selector key");
@@ -103,7 +132,10 @@ fn validate_node_field(requirement: &Value, path: &str, errors: &mut FieldErrors
 }
 
 fn validate_pod_term(term: &Value, path: &str, errors: &mut FieldErrors) {
-    for member in ["labelSelector", "namespaceSelector"].into_iter().filter(|member| term[*member].is_object()) {
+    for member in ["labelSelector", "namespaceSelector"]
+        .into_iter()
+        .filter(|member| term[*member].is_object())
+    {
         labels::validate_selector(&term[member], &child_path(path, member), errors);
     }
     for space in texts(term, "namespaces") {
@@ -123,7 +155,8 @@ pub(crate) fn validate_toleration(toleration: &Value, path: &str, errors: &mut F
     if !key.is_empty() {
         invalid_each(&child_path(path, "key"), key, names::qualified(key), errors);
     } else if operator != "Exists" {
-        let detail = "operator must be Exists when `key` is empty, which means \"match all values and all keys\"";
+        let detail = "operator must be Exists when `key` is empty, which means \"match all values \
+            and all keys\"";
         errors.invalid_text(child_path(path, "operator"), operator, detail);
     }
     if toleration["tolerationSeconds"].is_number() && effect != "NoExecute" {
@@ -131,9 +164,15 @@ pub(crate) fn validate_toleration(toleration: &Value, path: &str, errors: &mut F
         errors.invalid_text(child_path(path, "effect"), effect, detail);
     }
     match operator {
-        "" | "Equal" => invalid_each(&child_path(path, "operator"), value, names::label_value(value), errors),
+        "" | "Equal" => {
+            invalid_each(&child_path(path, "operator"), value, names::label_value(value), errors)
+        }
         "Exists" if !value.is_empty() => {
-            errors.invalid(child_path(path, "operator"), toleration, "value must be empty when `operator` is 'Exists'");
+            errors.invalid(
+                child_path(path, "operator"),
+                toleration,
+                "value must be empty when `operator` is 'Exists'",
+            );
         }
         // `Lt` and `Gt` are newer, and the error message does not list them.
         "Exists" | "Lt" | "Gt" => {}
@@ -164,13 +203,23 @@ fn validate_spread_constraint(constraint: &Value, path: &str, errors: &mut Field
         errors.required(child_path(path, "topologyKey"), "can not be empty");
     }
     let when = text(constraint, "whenUnsatisfiable");
-    one_of(&child_path(path, "whenUnsatisfiable"), when, &["DoNotSchedule", "ScheduleAnyway"], errors);
+    one_of(
+        &child_path(path, "whenUnsatisfiable"),
+        when,
+        &["DoNotSchedule", "ScheduleAnyway"],
+        errors,
+    );
     if let Some(domains) = constraint["minDomains"].as_i64() {
         if domains <= 0 {
-            errors.invalid(child_path(path, "minDomains"), &domains.into(), "must be greater than zero");
+            errors.invalid(
+                child_path(path, "minDomains"),
+                &domains.into(),
+                "must be greater than zero",
+            );
         }
         if when != "DoNotSchedule" {
-            let detail = format!("can only use minDomains if whenUnsatisfiable=DoNotSchedule, not {when}");
+            let detail =
+                format!("can only use minDomains if whenUnsatisfiable=DoNotSchedule, not {when}");
             errors.invalid(child_path(path, "minDomains"), &domains.into(), &detail);
         }
     }
@@ -178,7 +227,11 @@ fn validate_spread_constraint(constraint: &Value, path: &str, errors: &mut Field
         optional_one_of(constraint, member, path, &["Honor", "Ignore"], errors);
     }
     if !constraint["labelSelector"].is_null() {
-        labels::validate_selector(&constraint["labelSelector"], &child_path(path, "labelSelector"), errors);
+        labels::validate_selector(
+            &constraint["labelSelector"],
+            &child_path(path, "labelSelector"),
+            errors,
+        );
     }
     validate_label_keys(constraint, path, errors);
 }
@@ -188,7 +241,10 @@ fn validate_label_keys(rule: &Value, path: &str, errors: &mut FieldErrors) {
     for member in ["matchLabelKeys", "mismatchLabelKeys"] {
         let keys = texts(rule, member);
         if !keys.is_empty() && rule["labelSelector"].is_null() {
-            errors.forbidden(child_path(path, member), "must not be specified when labelSelector is not set");
+            errors.forbidden(
+                child_path(path, member),
+                "must not be specified when labelSelector is not set",
+            );
             continue;
         }
         for (index, key) in keys.into_iter().enumerate() {
@@ -204,23 +260,26 @@ fn validate_label_keys(rule: &Value, path: &str, errors: &mut FieldErrors) {
     }
 }
 
-/// The checks of a new pod's affinity terms and spread constraints. A stored pod that fails them can still be updated.
+/// The checks of a new pod's affinity terms and spread constraints. A stored pod that fails them
+/// can still be updated.
 pub(crate) fn validate_create(pod: &Value, errors: &mut FieldErrors) {
     let constraints = items(&pod["spec"], "topologySpreadConstraints").iter().enumerate();
-    let mut rules: Vec<_> =
-        constraints.map(|(index, rule)| (format!("spec.topologySpreadConstraints[{index}]"), rule)).collect();
+    let mut rules: Vec<_> = constraints
+        .map(|(index, rule)| (format!("spec.topologySpreadConstraints[{index}]"), rule))
+        .collect();
     for member in ["podAffinity", "podAntiAffinity"] {
         let terms = |list| items(&pod["spec"]["affinity"][member], list).iter().enumerate();
         let path = |list, index| format!("spec.affinity.{member}.{list}[{index}]");
         rules.extend(terms(REQUIRED).map(|(index, term)| (path(REQUIRED, index), term)));
-        rules.extend(
-            terms(PREFERRED)
-                .map(|(index, term)| (path(PREFERRED, index) + ".podAffinityTerm", &term["podAffinityTerm"])),
-        );
+        rules.extend(terms(PREFERRED).map(|(index, term)| {
+            (path(PREFERRED, index) + ".podAffinityTerm", &term["podAffinityTerm"])
+        }));
     }
     if let Some((path, _)) = rules.get(POD_TOPOLOGY_RULES_MAX) {
-        let detail =
-            format!("a pod may have at most {POD_TOPOLOGY_RULES_MAX} pod affinity terms and spread constraints");
+        let detail = format!(
+            "a pod may have at most {POD_TOPOLOGY_RULES_MAX} pod affinity terms and spread \
+             constraints"
+        );
         return errors.forbidden(path.clone(), &detail);
     }
     for (path, rule) in rules {
@@ -231,7 +290,11 @@ pub(crate) fn validate_create(pod: &Value, errors: &mut FieldErrors) {
             let selected = in_expressions.contains(key) || selector["matchLabels"][key].is_string();
             // A key that is not among the pod's labels has no effect.
             if selected && pod["metadata"]["labels"][key].is_string() {
-                errors.invalid_text(format!("{path}[{index}]"), key, "exists in both matchLabelKeys and labelSelector");
+                errors.invalid_text(
+                    format!("{path}[{index}]"),
+                    key,
+                    "exists in both matchLabelKeys and labelSelector",
+                );
             }
         }
     }

@@ -1,4 +1,5 @@
-//! Binds a stored pod to a node without decoding the pod. The scheduler does this thousands of times a second.
+//! Binds a stored pod to a node without decoding the pod. The scheduler does this thousands of
+//! times a second.
 use crate::admission::pod_topology_labels::LABELS;
 use model::command::{Change, Condition, Write};
 use model::limits::OBJECT_BYTES_MAX;
@@ -9,8 +10,9 @@ use std::sync::Arc;
 
 const NODE_NAME: &str = "spec.nodeName";
 
-/// Returns the write that sets the pod's node, its missing topology labels and `PodScheduled`, and clears its nominated
-/// node, on the condition that the pod has not changed. Returns `None` if the pod would become too large.
+/// Returns the write that sets the pod's node, its missing topology labels and `PodScheduled`, and
+/// clears its nominated node, on the condition that the pod has not changed. Returns `None` if the
+/// pod would become too large.
 #[must_use]
 pub fn bind(pod: &Object, node: &Object, now: Millis) -> Option<Write> {
     let mut body = pod.body();
@@ -24,18 +26,27 @@ pub fn bind(pod: &Object, node: &Object, now: Millis) -> Option<Write> {
     }
     facet.fields.retain(|(path, _)| !matches!(&**path, NODE_NAME | "status.nominatedNodeName"));
     insert_sorted(&mut facet.fields, NODE_NAME, &node.key.name);
-    let conditions = |old: &[u8], out: &mut Vec<u8>| push_conditions(old, pod.facet.generation, now, out);
+    let conditions =
+        |old: &[u8], out: &mut Vec<u8>| push_conditions(old, pod.facet.generation, now, out);
     let metadata = [("labels", Edit::Within(&labels))];
     let spec = [("nodeName", Edit::Text(&node.key.name))];
     let status = [("conditions", Edit::With(&conditions)), ("nominatedNodeName", Edit::Remove)];
-    let edits =
-        [("metadata", Edit::Within(&metadata)), ("spec", Edit::Within(&spec)), ("status", Edit::Within(&status))];
-    body.text = edit::apply(&body.text, &edits).filter(|text| text.len() <= OBJECT_BYTES_MAX)?.into();
-    Some(Write { key: pod.key.clone(), condition: Condition::Revision(pod.revision), change: Change::Put(body) })
+    let edits = [
+        ("metadata", Edit::Within(&metadata)),
+        ("spec", Edit::Within(&spec)),
+        ("status", Edit::Within(&status)),
+    ];
+    body.text =
+        edit::apply(&body.text, &edits).filter(|text| text.len() <= OBJECT_BYTES_MAX)?.into();
+    Some(Write {
+        key: pod.key.clone(),
+        condition: Condition::Revision(pod.revision),
+        change: Change::Put(body),
+    })
 }
 
-/// Whether the change from `old` to `new` bound a pod. Only a binding can set the node of an existing pod. It may add
-/// labels and annotations, but changes neither phase nor readiness.
+/// Whether the change from `old` to `new` bound a pod. Only a binding can set the node of an
+/// existing pod. It may add labels and annotations, but changes neither phase nor readiness.
 #[must_use]
 pub fn is_bind(old: &Object, new: &Object) -> bool {
     old.facet.field(NODE_NAME).is_none()
@@ -51,7 +62,9 @@ fn insert_sorted(list: &mut Vec<(Box<str>, Box<str>)>, key: &str, value: &str) {
 /// Appends the conditions `old`, changed as by `conditions::mark_scheduled`.
 fn push_conditions(old: &[u8], generation: u64, now: Millis, out: &mut Vec<u8>) {
     out.push(b'[');
-    for other in raw::items(old).filter(|old| raw::get(old, &["type"]) != Some(br#""PodScheduled""#)) {
+    for other in
+        raw::items(old).filter(|old| raw::get(old, &["type"]) != Some(br#""PodScheduled""#))
+    {
         out.extend_from_slice(other);
         out.push(b',');
     }

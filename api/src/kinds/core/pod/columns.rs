@@ -11,11 +11,16 @@ pub(crate) const COLUMNS: &[Column] = &[
     Column::NAME,
     Column::text("Ready", "The number of ready containers.", |pod, now| summarize(pod, now).ready),
     Column::text("Status", "The status of the pod.", |pod, now| summarize(pod, now).status),
-    Column::text("Restarts", "The number of container restarts, and the time since the last one.", |pod, now| {
-        summarize(pod, now).restarts
-    }),
+    Column::text(
+        "Restarts",
+        "The number of container restarts, and the time since the last one.",
+        |pod, now| summarize(pod, now).restarts,
+    ),
     Column::AGE,
-    Column::text("IP", "The address of the pod.", |pod, _| cells::text_or(&pod["status"]["podIP"], "<none>")).wide(),
+    Column::text("IP", "The address of the pod.", |pod, _| {
+        cells::text_or(&pod["status"]["podIP"], "<none>")
+    })
+    .wide(),
     Column::text("Node", "The node that the pod is bound to.", |pod, _| {
         cells::text_or(&pod["spec"]["nodeName"], "<none>")
     })
@@ -24,9 +29,11 @@ pub(crate) const COLUMNS: &[Column] = &[
         cells::text_or(&pod["status"]["nominatedNodeName"], "<none>")
     })
     .wide(),
-    Column::text("Readiness Gates", "The number of readiness gates that are met, and their total.", |pod, _| {
-        readiness_gates_cell(pod)
-    })
+    Column::text(
+        "Readiness Gates",
+        "The number of readiness gates that are met, and their total.",
+        |pod, _| readiness_gates_cell(pod),
+    )
     .wide(),
 ];
 
@@ -46,7 +53,8 @@ struct ContainerCounts {
 impl ContainerCounts {
     fn add_restarts(&mut self, status: &Value) {
         self.restarts += status["restartCount"].as_i64().unwrap_or(0);
-        let finished = status["lastState"]["terminated"]["finishedAt"].as_str().and_then(Millis::parse);
+        let finished =
+            status["lastState"]["terminated"]["finishedAt"].as_str().and_then(Millis::parse);
         self.last = self.last.max(finished);
     }
 }
@@ -59,9 +67,15 @@ fn summarize(pod: &Value, now: Millis) -> PodSummary {
             .any(|init| init["name"] == *name && init["restartPolicy"] == "Always")
     };
     let total = cells::list(&spec["containers"]).len()
-        + cells::list(&spec["initContainers"]).iter().filter(|init| init["restartPolicy"] == "Always").count();
-    let mut reason = text(&state["reason"]).unwrap_or_else(|| text(&state["phase"]).unwrap_or_default());
-    let gated = |condition: &Value| condition["type"] == POD_SCHEDULED && condition["reason"] == "SchedulingGated";
+        + cells::list(&spec["initContainers"])
+            .iter()
+            .filter(|init| init["restartPolicy"] == "Always")
+            .count();
+    let mut reason =
+        text(&state["reason"]).unwrap_or_else(|| text(&state["phase"]).unwrap_or_default());
+    let gated = |condition: &Value| {
+        condition["type"] == POD_SCHEDULED && condition["reason"] == "SchedulingGated"
+    };
     if cells::list(&state["conditions"]).iter().any(gated) {
         reason = "SchedulingGated".into();
     }
@@ -97,8 +111,11 @@ fn summarize(pod: &Value, now: Millis) -> PodSummary {
         let mut running = false;
         for status in cells::list(&state["containerStatuses"]).iter().rev() {
             count.add_restarts(status);
-            let (terminated, waiting) = (&status["state"]["terminated"], &status["state"]["waiting"]);
-            if let Some(detail) = text(&waiting["reason"]).or_else(|| termination_reason(terminated)) {
+            let (terminated, waiting) =
+                (&status["state"]["terminated"], &status["state"]["waiting"]);
+            if let Some(detail) =
+                text(&waiting["reason"]).or_else(|| termination_reason(terminated))
+            {
                 reason = detail;
             } else if status["ready"] == true && status["state"]["running"].is_object() {
                 running = true;
@@ -106,7 +123,11 @@ fn summarize(pod: &Value, now: Millis) -> PodSummary {
             }
         }
         if reason == "Completed" && running {
-            reason = if conditions::is_true(pod, POD_READY) { "Running".into() } else { "NotReady".into() };
+            reason = if conditions::is_true(pod, POD_READY) {
+                "Running".into()
+            } else {
+                "NotReady".into()
+            };
         }
     }
     if !pod["metadata"]["deletionTimestamp"].is_null() {
@@ -118,7 +139,9 @@ fn summarize(pod: &Value, now: Millis) -> PodSummary {
         }
     }
     let restarts = match count.last {
-        Some(last) if count.restarts > 0 => format!("{} ({} ago)", count.restarts, age::since(last, now)),
+        Some(last) if count.restarts > 0 => {
+            format!("{} ({} ago)", count.restarts, age::since(last, now))
+        }
         _ => count.restarts.to_string(),
     };
     PodSummary { ready: format!("{}/{total}", count.ready), status: reason, restarts }

@@ -26,18 +26,32 @@ pub const GATED_MESSAGE: &str = "Scheduling is blocked due to non-empty scheduli
 /// Sets `PodScheduled` on a new pod, if it has scheduling gates (KEP-3521).
 pub(super) fn mark_if_gated(pod: &mut Value, now: Millis) {
     if pod["spec"]["schedulingGates"].get(0).is_some() {
-        let gated =
-            StatusCondition { kind: POD_SCHEDULED, status: "False", reason: "SchedulingGated", message: GATED_MESSAGE };
+        let gated = StatusCondition {
+            kind: POD_SCHEDULED,
+            status: "False",
+            reason: "SchedulingGated",
+            message: GATED_MESSAGE,
+        };
         replace(pod, gated, now, None);
     }
 }
 
 /// Sets `PodScheduled` on a pod that is being bound.
 pub fn mark_scheduled(pod: &mut Value, now: Millis) {
-    replace(pod, StatusCondition { kind: POD_SCHEDULED, status: "True", reason: "", message: "" }, now, None);
+    replace(
+        pod,
+        StatusCondition { kind: POD_SCHEDULED, status: "True", reason: "", message: "" },
+        now,
+        None,
+    );
 }
 
 /// Sets `DisruptionTarget` on a pod that a controller deletes.
 pub fn mark_disrupted(pod: &mut Value, reason: &str, message: &str, now: Millis) {
-    put(pod, StatusCondition { kind: DISRUPTION_TARGET, status: "True", reason, message }, now, false);
+    put(
+        pod,
+        StatusCondition { kind: DISRUPTION_TARGET, status: "True", reason, message },
+        now,
+        false,
+    );
 }

@@ -14,8 +14,15 @@ const RESTART_RULES_MAX: u64 = 20;
 const EXIT_CODES_MAX: u64 = 255;
 const PROTOCOLS: [&str; 3] = ["SCTP", "TCP", "UDP"];
 /// Fields that are forbidden in an ephemeral container.
-const FORBIDDEN_IN_EPHEMERAL: [&str; 7] =
-    ["ports", "resources", "resizePolicy", "lifecycle", "livenessProbe", "readinessProbe", "startupProbe"];
+const FORBIDDEN_IN_EPHEMERAL: [&str; 7] = [
+    "ports",
+    "resources",
+    "resizePolicy",
+    "lifecycle",
+    "livenessProbe",
+    "readinessProbe",
+    "startupProbe",
+];
 
 /// The names in a pod spec that its containers may refer to.
 pub(crate) struct PodScope<'a> {
@@ -70,7 +77,10 @@ fn validate_restart_policy(container: &Value, path: &str, errors: &mut FieldErro
     }
     let rules = items(container, "restartPolicyRules");
     if !rules.is_empty() && !container["restartPolicy"].is_string() {
-        errors.required(child_path(path, "restartPolicy"), "must specify restartPolicy when restart rules are used");
+        errors.required(
+            child_path(path, "restartPolicy"),
+            "must specify restartPolicy when restart rules are used",
+        );
     }
     validate_max_items(rules, RESTART_RULES_MAX, child_path(path, "restartPolicyRules"), errors);
     for (index, rule) in rules.iter().enumerate() {
@@ -81,7 +91,8 @@ fn validate_restart_policy(container: &Value, path: &str, errors: &mut FieldErro
             errors.required(codes, "must be specified");
             continue;
         }
-        let (operator, values) = (text(&rule["exitCodes"], "operator"), items(&rule["exitCodes"], "values"));
+        let (operator, values) =
+            (text(&rule["exitCodes"], "operator"), items(&rule["exitCodes"], "values"));
         one_of(&child_path(&codes, "operator"), operator, &["In", "NotIn"], errors);
         validate_max_items(values, EXIT_CODES_MAX, child_path(&codes, "values"), errors);
     }
@@ -117,7 +128,10 @@ fn validate_ephemeral<'a>(
             }
         }
         for (index, mount) in items(container, "volumeMounts").iter().enumerate() {
-            for member in ["subPath", "subPathExpr"].into_iter().filter(|member| !text(mount, member).is_empty()) {
+            for member in ["subPath", "subPathExpr"]
+                .into_iter()
+                .filter(|member| !text(mount, member).is_empty())
+            {
                 errors.forbidden(format!("{path}.volumeMounts[{index}].{member}"), detail);
             }
         }
@@ -134,12 +148,17 @@ fn validate_host_ports(spec: &Value, path: &str, errors: &mut FieldErrors) {
                 let (port_number, host) = (number(port, "containerPort"), number(port, "hostPort"));
                 if spec["hostNetwork"] == true && host != 0 && host != port_number {
                     let detail = "must match `hostPort` when `hostNetwork` is true";
-                    errors.invalid(child_path(&field, "containerPort"), &port_number.into(), detail);
+                    errors.invalid(
+                        child_path(&field, "containerPort"),
+                        &port_number.into(),
+                        detail,
+                    );
                 }
                 if host == 0 || list == "initContainers" {
                     continue;
                 }
-                let host_port = format!("{}/{}/{host}", text(port, "protocol"), text(port, "hostIP"));
+                let host_port =
+                    format!("{}/{}/{host}", text(port, "protocol"), text(port, "hostIP"));
                 if !used.insert(host_port.clone()) {
                     errors.duplicate(child_path(&field, "hostPort"), &host_port.into());
                 }
@@ -148,7 +167,12 @@ fn validate_host_ports(spec: &Value, path: &str, errors: &mut FieldErrors) {
     }
 }
 
-fn validate_unique_name<'a>(container: &'a Value, path: &str, names: &mut BTreeSet<&'a str>, errors: &mut FieldErrors) {
+fn validate_unique_name<'a>(
+    container: &'a Value,
+    path: &str,
+    names: &mut BTreeSet<&'a str>,
+    errors: &mut FieldErrors,
+) {
     let name = text(container, "name");
     if !names.insert(name) && !name.is_empty() {
         errors.duplicate(format!("{path}.name"), &container["name"]);
@@ -165,17 +189,37 @@ fn validate_container(container: &Value, path: &str, pod: &PodScope, errors: &mu
     if image.is_empty() {
         errors.required(child_path(path, "image"), "");
     } else if image.trim() != image {
-        errors.invalid_text(child_path(path, "image"), image, "must not have leading or trailing whitespace");
+        errors.invalid_text(
+            child_path(path, "image"),
+            image,
+            "must not have leading or trailing whitespace",
+        );
     }
-    optional_one_of(container, "imagePullPolicy", path, &["Always", "IfNotPresent", "Never"], errors);
-    optional_one_of(container, "terminationMessagePolicy", path, &["File", "FallbackToLogsOnError"], errors);
+    optional_one_of(
+        container,
+        "imagePullPolicy",
+        path,
+        &["Always", "IfNotPresent", "Never"],
+        errors,
+    );
+    optional_one_of(
+        container,
+        "terminationMessagePolicy",
+        path,
+        &["File", "FallbackToLogsOnError"],
+        errors,
+    );
     validate_ports(container, path, errors);
     environment::validate(container, path, errors);
     let devices = validate_devices(container, path, pod, errors);
     validate_mounts(container, path, pod, &devices, errors);
     validate_resources(&container["resources"], &child_path(path, "resources"), pod, errors);
     validate_resize_policy(container, path, errors);
-    security_context::validate_container(&container["securityContext"], &child_path(path, "securityContext"), errors);
+    security_context::validate_container(
+        &container["securityContext"],
+        &child_path(path, "securityContext"),
+        errors,
+    );
 }
 
 fn validate_resize_policy(container: &Value, path: &str, errors: &mut FieldErrors) {
@@ -217,7 +261,11 @@ fn validate_ports(container: &Value, path: &str, errors: &mut FieldErrors) {
         }
         for member in ["containerPort", "hostPort"] {
             if !(0..=65_535).contains(&number(port, member)) {
-                errors.invalid(format!("{path}.{member}"), &port[member], "must be between 1 and 65535, inclusive");
+                errors.invalid(
+                    format!("{path}.{member}"),
+                    &port[member],
+                    "must be between 1 and 65535, inclusive",
+                );
             }
         }
         match text(port, "protocol") {
@@ -237,7 +285,8 @@ fn validate_devices<'a>(
     let (mut names, mut paths) = (BTreeSet::new(), BTreeSet::new());
     for (index, device) in items(container, "volumeDevices").iter().enumerate() {
         let path = format!("{path}.volumeDevices[{index}]");
-        let (name, device_path) = (require_text(device, "name", &path, errors), text(device, "devicePath"));
+        let (name, device_path) =
+            (require_text(device, "name", &path, errors), text(device, "devicePath"));
         if !name.is_empty() && !names.insert(name) {
             errors.invalid_text(child_path(&path, "name"), name, "must be unique");
         }
@@ -253,7 +302,13 @@ fn validate_devices<'a>(
     paths
 }
 
-fn validate_mounts(container: &Value, path: &str, pod: &PodScope, devices: &BTreeSet<&str>, errors: &mut FieldErrors) {
+fn validate_mounts(
+    container: &Value,
+    path: &str,
+    pod: &PodScope,
+    devices: &BTreeSet<&str>,
+    errors: &mut FieldErrors,
+) {
     let mut paths = BTreeSet::new();
     for (index, mount) in items(container, "volumeMounts").iter().enumerate() {
         let (path, name) = (format!("{path}.volumeMounts[{index}]"), text(mount, "name"));
@@ -273,17 +328,26 @@ fn validate_mounts(container: &Value, path: &str, pod: &PodScope, devices: &BTre
             errors.invalid_text(child_path(&path, "mountPath"), mount_path, detail);
         }
         for member in ["subPath", "subPathExpr"] {
-            volumes::validate_descending_path(text(mount, member), &child_path(&path, member), errors);
+            volumes::validate_descending_path(
+                text(mount, member),
+                &child_path(&path, member),
+                errors,
+            );
         }
         if !text(mount, "subPath").is_empty() && !text(mount, "subPathExpr").is_empty() {
             let detail = "subPathExpr and subPath are mutually exclusive";
-            errors.invalid_text(child_path(&path, "subPathExpr"), text(mount, "subPathExpr"), detail);
+            errors.invalid_text(
+                child_path(&path, "subPathExpr"),
+                text(mount, "subPathExpr"),
+                detail,
+            );
         }
         let ways = ["Bidirectional", "HostToContainer", "None"];
         optional_one_of(mount, "mountPropagation", &path, &ways, errors);
         let privileged = container["securityContext"]["privileged"] == true;
         if mount["mountPropagation"] == "Bidirectional" && !privileged {
-            let detail = "Bidirectional mount propagation is available only to privileged containers";
+            let detail =
+                "Bidirectional mount propagation is available only to privileged containers";
             errors.forbidden(child_path(&path, "mountPropagation"), detail);
         }
     }
@@ -299,10 +363,14 @@ fn validate_resources(resources: &Value, path: &str, pod: &PodScope, errors: &mu
     }
     for (name, request) in members(resources, "requests") {
         let Some(request) = request.as_str() else { continue };
-        let scarce = name.contains('/') && !name.contains("kubernetes.io/") || name.starts_with("hugepages-");
+        let scarce = name.contains('/') && !name.contains("kubernetes.io/")
+            || name.starts_with("hugepages-");
         let Some(limit) = resources["limits"][name].as_str() else {
             if scarce {
-                errors.required(child_path(path, "limits"), "Limit must be set for non overcommitable resources");
+                errors.required(
+                    child_path(path, "limits"),
+                    "Limit must be set for non overcommitable resources",
+                );
             }
             continue;
         };
@@ -316,9 +384,14 @@ fn validate_resources(resources: &Value, path: &str, pod: &PodScope, errors: &mu
         }
     }
     let named = |wanted: &dyn Fn(&str) -> bool| {
-        ["limits", "requests"].iter().flat_map(|part| members(resources, part)).any(|(name, _)| wanted(name))
+        ["limits", "requests"]
+            .iter()
+            .flat_map(|part| members(resources, part))
+            .any(|(name, _)| wanted(name))
     };
-    if named(&|name| name.starts_with("hugepages-")) && !named(&|name| matches!(name, "cpu" | "memory")) {
+    if named(&|name| name.starts_with("hugepages-"))
+        && !named(&|name| matches!(name, "cpu" | "memory"))
+    {
         errors.forbidden(path, "HugePages require cpu or memory");
     }
     let mut seen = BTreeSet::new();

@@ -1,5 +1,7 @@
 //! Defaults of pods and pod templates.
-use crate::kinds::core::pod::resources::{aggregate_containers, container_requests, is_supported_at_pod_level};
+use crate::kinds::core::pod::resources::{
+    aggregate_containers, container_requests, is_supported_at_pod_level,
+};
 use crate::kinds::field_setters::{is_missing, items_mut, object_mut, set};
 use serde_json::{Value, json};
 
@@ -32,8 +34,10 @@ fn default_spec(spec: &mut Value) {
     set(spec, "terminationGracePeriodSeconds", json!(30));
     set(spec, "schedulerName", json!("default-scheduler"));
     // Keep the deprecated alias `serviceAccount` equal to `serviceAccountName`.
-    let account =
-        [&spec["serviceAccountName"], &spec["serviceAccount"]].into_iter().find(|name| name.is_string()).cloned();
+    let account = [&spec["serviceAccountName"], &spec["serviceAccount"]]
+        .into_iter()
+        .find(|name| name.is_string())
+        .cloned();
     if let Some(account) = account {
         set(spec, "serviceAccountName", account);
         let name = spec["serviceAccountName"].clone();
@@ -56,11 +60,17 @@ fn default_container(container: &mut Value, host_network: bool) {
     set(container, "resources", json!({}));
     let image = container["image"].as_str().unwrap_or_default().to_owned();
     if !image.is_empty() {
-        set(container, "imagePullPolicy", json!(if is_latest(&image) { "Always" } else { "IfNotPresent" }));
+        set(
+            container,
+            "imagePullPolicy",
+            json!(if is_latest(&image) { "Always" } else { "IfNotPresent" }),
+        );
     }
     for port in items_mut(container, "ports") {
         set(port, "protocol", json!("TCP"));
-        if host_network && (is_missing(port, "hostPort") || port["hostPort"] == 0) && port["containerPort"].is_number()
+        if host_network
+            && (is_missing(port, "hostPort") || port["hostPort"] == 0)
+            && port["containerPort"].is_number()
         {
             port["hostPort"] = port["containerPort"].clone();
         }
@@ -83,9 +93,12 @@ fn default_container(container: &mut Value, host_network: bool) {
 }
 
 fn default_probe(probe: &mut Value) {
-    for (member, default) in
-        [("timeoutSeconds", 1), ("periodSeconds", 10), ("successThreshold", 1), ("failureThreshold", 3)]
-    {
+    for (member, default) in [
+        ("timeoutSeconds", 1),
+        ("periodSeconds", 10),
+        ("successThreshold", 1),
+        ("failureThreshold", 3),
+    ] {
         if probe[member] == 0 {
             probe[member] = Value::Null;
         }
@@ -121,7 +134,8 @@ fn default_container_requests(container: &mut Value) {
     }
 }
 
-/// With pod-level limits, the pod-level requests default to the containers' total, or else to the limits (KEP-2837).
+/// With pod-level limits, the pod-level requests default to the containers' total, or else to the
+/// limits (KEP-2837).
 fn default_pod_requests(spec: &mut Value) {
     let limits = spec["resources"]["limits"].as_object().cloned().unwrap_or_default();
     if limits.is_empty() {
@@ -140,7 +154,9 @@ fn default_pod_requests(spec: &mut Value) {
 }
 
 fn default_volume(volume: &mut Value) {
-    let sources = volume.as_object().map_or(0, |members| members.keys().filter(|name| *name != "name").count());
+    let sources = volume
+        .as_object()
+        .map_or(0, |members| members.keys().filter(|name| *name != "name").count());
     if sources == 0 && volume.is_object() {
         volume["emptyDir"] = json!({});
     }

@@ -17,8 +17,13 @@ const FIELDS: [&str; 9] = [
     "status.podIPs",
 ];
 /// Pod fields that a downward API volume may refer to.
-const FILE_FIELDS: [&str; 5] =
-    ["metadata.annotations", "metadata.labels", "metadata.name", "metadata.namespace", "metadata.uid"];
+const FILE_FIELDS: [&str; 5] = [
+    "metadata.annotations",
+    "metadata.labels",
+    "metadata.name",
+    "metadata.namespace",
+    "metadata.uid",
+];
 /// All known field paths. An unknown path gets a different error than a known but unsupported one.
 const FIELD_LABELS: [&str; 14] = [
     "metadata.annotations",
@@ -70,9 +75,15 @@ fn validate_variable(variable: &Value, path: &str, errors: &mut FieldErrors) {
         validate_field_ref(&from["fieldRef"], &child_path(&path, "fieldRef"), &FIELDS, errors);
     }
     if from["resourceFieldRef"].is_object() {
-        validate_resource_field_ref(&from["resourceFieldRef"], &child_path(&path, "resourceFieldRef"), errors);
+        validate_resource_field_ref(
+            &from["resourceFieldRef"],
+            &child_path(&path, "resourceFieldRef"),
+            errors,
+        );
     }
-    for source in ["configMapKeyRef", "secretKeyRef"].into_iter().filter(|source| from[*source].is_object()) {
+    for source in
+        ["configMapKeyRef", "secretKeyRef"].into_iter().filter(|source| from[*source].is_object())
+    {
         let path = child_path(&path, source);
         require_text(&from[source], "name", &path, errors);
         let key = require_text(&from[source], "key", &path, errors);
@@ -82,7 +93,8 @@ fn validate_variable(variable: &Value, path: &str, errors: &mut FieldErrors) {
     }
     let sources = from.as_object().map_or(0, serde_json::Map::len);
     if sources == 0 {
-        let detail = "must specify one of: `fieldRef`, `resourceFieldRef`, `configMapKeyRef` or `secretKeyRef`";
+        let detail = "must specify one of: `fieldRef`, `resourceFieldRef`, `configMapKeyRef` or \
+            `secretKeyRef`";
         errors.invalid_text(path, "", detail);
     } else if !text(variable, "value").is_empty() {
         errors.invalid_text(path, "", "may not be specified when `value` is not empty");
@@ -96,8 +108,10 @@ fn validate_env_from(source: &Value, path: &str, errors: &mut FieldErrors) {
     if !prefix.is_empty() {
         invalid_each(&child_path(path, "prefix"), prefix, names::variable(prefix), errors);
     }
-    let found: Vec<&str> =
-        ["configMapRef", "secretRef"].into_iter().filter(|member| source[*member].is_object()).collect();
+    let found: Vec<&str> = ["configMapRef", "secretRef"]
+        .into_iter()
+        .filter(|member| source[*member].is_object())
+        .collect();
     match found[..] {
         [] => errors.invalid_text(path, "", "must specify one of: `configMapRef` or `secretRef`"),
         [one] => drop(require_text(&source[one], "name", &child_path(path, one), errors)),
@@ -135,7 +149,9 @@ fn validate_field_ref(reference: &Value, path: &str, known: &[&str], errors: &mu
             field_path,
             &format!("error converting fieldPath: {detail}"),
         ),
-        Ok(label) if !known.contains(&field_path) => one_of(&child_path(path, "fieldPath"), label, known, errors),
+        Ok(label) if !known.contains(&field_path) => {
+            one_of(&child_path(path, "fieldPath"), label, known, errors)
+        }
         Ok(_) => {}
     }
 }
@@ -143,7 +159,8 @@ fn validate_field_ref(reference: &Value, path: &str, known: &[&str], errors: &mu
 /// Validates a `resourceFieldRef`.
 pub(crate) fn validate_resource_field_ref(reference: &Value, path: &str, errors: &mut FieldErrors) {
     let name = require_text(reference, "resource", path, errors);
-    let huge = ["limits.hugepages-", "requests.hugepages-"].iter().any(|kind| name.starts_with(kind));
+    let huge =
+        ["limits.hugepages-", "requests.hugepages-"].iter().any(|kind| name.starts_with(kind));
     if !name.is_empty() && !huge {
         one_of(&child_path(path, "resource"), name, &RESOURCE_FIELDS, errors);
     }

@@ -47,11 +47,16 @@ pub(crate) fn validate(spec: &Value, path: &str, errors: &mut FieldErrors) {
     };
     if windows {
         // For these flags, except `hostUsers`, false means unset.
-        let set: Vec<&str> =
-            LINUX_POD.into_iter().filter(|member| spec[*member] == true || *member == "hostUsers").collect();
+        let set: Vec<&str> = LINUX_POD
+            .into_iter()
+            .filter(|member| spec[*member] == true || *member == "hostUsers")
+            .collect();
         refuse(spec, path, &set);
     }
-    let context = |value: &Value, path: &str, linux: &[&str], refuse: &mut dyn FnMut(&Value, &str, &[&str])| {
+    let context = |value: &Value,
+                   path: &str,
+                   linux: &[&str],
+                   refuse: &mut dyn FnMut(&Value, &str, &[&str])| {
         let members = if windows { linux } else { &["windowsOptions"] };
         refuse(&value["securityContext"], &child_path(path, "securityContext"), members);
     };
@@ -77,13 +82,23 @@ mod tests {
         let messages = |spec: Value| {
             let mut errors = FieldErrors::default();
             validate(&spec, "spec", &mut errors);
-            errors.causes.iter().map(|cause| format!("{}: {}", cause.field, cause.message)).collect::<Vec<_>>()
+            errors
+                .causes
+                .iter()
+                .map(|cause| format!("{}: {}", cause.field, cause.message))
+                .collect::<Vec<_>>()
         };
         let spec = |os: &str| {
-            json!({"os": {"name": os}, "hostPID": true, "hostIPC": false, "hostUsers": false,
+            json!({
+                "os": {"name": os},
+                "hostPID": true, "hostIPC": false, "hostUsers": false,
                 "securityContext": {"runAsUser": 1, "sysctls": [], "windowsOptions": {}},
                 "initContainers": [{"securityContext": {"privileged": false}}],
-                "containers": [{}, {"securityContext": {"windowsOptions": {}, "procMount": "Default"}}]})
+                "containers": [
+                    {},
+                    {"securityContext": {"windowsOptions": {}, "procMount": "Default"}},
+                ],
+            })
         };
         let windows = [
             "spec.hostUsers",
@@ -94,7 +109,10 @@ mod tests {
         ];
         let detail = "Forbidden: cannot be set for a windows pod";
         assert_eq!(messages(spec("windows")), windows.map(|field| format!("{field}: {detail}")));
-        let linux = ["spec.securityContext.windowsOptions", "spec.containers[1].securityContext.windowsOptions"];
+        let linux = [
+            "spec.securityContext.windowsOptions",
+            "spec.containers[1].securityContext.windowsOptions",
+        ];
         let detail = "Forbidden: windows options cannot be set for a linux pod";
         assert_eq!(messages(spec("linux")), linux.map(|field| format!("{field}: {detail}")));
         assert_eq!(messages(spec("")), [""; 0]);

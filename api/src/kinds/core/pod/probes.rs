@@ -1,6 +1,7 @@
 //! Validates the probes and lifecycle hooks of containers.
 use crate::validation::checks::{
-    child_path, invalid_each, items, not_negative, number, optional_one_of, require_text, text, validate_port_number,
+    child_path, invalid_each, items, not_negative, number, optional_one_of, require_text, text,
+    validate_port_number,
 };
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
@@ -28,11 +29,21 @@ pub(crate) fn validate(container: &Value, path: &str, errors: &mut FieldErrors) 
 
 fn validate_probe(kind: &str, probe: &Value, path: &str, errors: &mut FieldErrors) {
     validate_handler(probe, path, errors);
-    let counts = ["initialDelaySeconds", "timeoutSeconds", "periodSeconds", "successThreshold", "failureThreshold"];
+    let counts = [
+        "initialDelaySeconds",
+        "timeoutSeconds",
+        "periodSeconds",
+        "successThreshold",
+        "failureThreshold",
+    ];
     not_negative(probe, path, &counts, errors);
     let grace = &probe["terminationGracePeriodSeconds"];
     if grace.as_i64().is_some_and(|seconds| seconds <= 0) {
-        errors.invalid(child_path(path, "terminationGracePeriodSeconds"), grace, "must be greater than 0");
+        errors.invalid(
+            child_path(path, "terminationGracePeriodSeconds"),
+            grace,
+            "must be greater than 0",
+        );
     }
     if kind == "readinessProbe" {
         if grace.is_number() {
@@ -40,12 +51,17 @@ fn validate_probe(kind: &str, probe: &Value, path: &str, errors: &mut FieldError
             errors.invalid(child_path(path, "terminationGracePeriodSeconds"), grace, detail);
         }
     } else if number(probe, "successThreshold") != 1 {
-        errors.invalid(child_path(path, "successThreshold"), &probe["successThreshold"], "must be 1");
+        errors.invalid(
+            child_path(path, "successThreshold"),
+            &probe["successThreshold"],
+            "must be 1",
+        );
     }
 }
 
 fn validate_handler(owner: &Value, path: &str, errors: &mut FieldErrors) {
-    let mut found = HANDLERS.into_iter().chain(["sleep"]).filter(|handler| owner[*handler].is_object());
+    let mut found =
+        HANDLERS.into_iter().chain(["sleep"]).filter(|handler| owner[*handler].is_object());
     let Some(first) = found.next() else {
         errors.required(path, "must specify a handler type");
         return;
@@ -67,7 +83,8 @@ fn validate_handler(owner: &Value, path: &str, errors: &mut FieldErrors) {
             for (index, header) in items(handler, "httpHeaders").iter().enumerate() {
                 let name = text(header, "name");
                 if name.is_empty() || !name.chars().all(|c| c.is_ascii_alphanumeric() || c == '-') {
-                    let detail = "a valid HTTP header must consist of alphanumeric characters or '-' (e.g. 'X-Header-Name', \
+                    let detail = "a valid HTTP header must consist of alphanumeric characters or \
+                        '-' (e.g. 'X-Header-Name', \
                                regex used for validation is '[-A-Za-z0-9]+')";
                     errors.invalid_text(format!("{path}.httpHeaders[{index}].name"), name, detail);
                 }

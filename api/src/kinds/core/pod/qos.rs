@@ -4,19 +4,26 @@ use crate::kinds::core::pod::resources;
 use crate::quantity::Quantity;
 use serde_json::{Value, json};
 
-/// A pod is Guaranteed if every CPU and memory limit is set and equals its request, and BestEffort if it has neither
-/// requests nor limits. Pod-level resources take precedence over those of containers (KEP-2837).
+/// A pod is Guaranteed if every CPU and memory limit is set and equals its request, and BestEffort
+/// if it has neither requests nor limits. Pod-level resources take precedence over those of
+/// containers (KEP-2837).
 #[must_use]
 pub fn qos_class(spec: &Value) -> &'static str {
     let whole = &spec["resources"];
     let (mut any, mut all) = (false, true);
-    let containers = ["containers", "initContainers"].iter().flat_map(|member| spec[member].as_array()).flatten();
+    let containers = ["containers", "initContainers"]
+        .iter()
+        .flat_map(|member| spec[member].as_array())
+        .flatten();
     let containers = containers.map(|container| &container["resources"]);
-    let each: Vec<&Value> = if resources::has_pod_level(spec) { vec![whole] } else { containers.collect() };
+    let each: Vec<&Value> =
+        if resources::has_pod_level(spec) { vec![whole] } else { containers.collect() };
     for resources in each {
         for resource in ["cpu", "memory"] {
-            let (request, limit) =
-                (parse_nonzero(&resources["requests"][resource]), parse_nonzero(&resources["limits"][resource]));
+            let (request, limit) = (
+                parse_nonzero(&resources["requests"][resource]),
+                parse_nonzero(&resources["limits"][resource]),
+            );
             any |= request.is_some() || limit.is_some();
             all &= limit.is_some() && (request.is_none() || are_equal(request, limit));
         }
@@ -62,7 +69,10 @@ mod tests {
             let spec = json!({"containers": [{"name": "a", "resources": resources}]});
             assert_eq!(qos_class(&spec), want, "{spec}");
         }
-        let spec = json!({"resources": {"limits": both("1"), "requests": both("1")}, "containers": [{"name": "a"}]});
+        let spec = json!({
+            "resources": {"limits": both("1"), "requests": both("1")},
+            "containers": [{"name": "a"}],
+        });
         assert_eq!(qos_class(&spec), "Guaranteed");
     }
 }

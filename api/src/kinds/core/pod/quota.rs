@@ -29,7 +29,8 @@ fn usage(value: &Value, total: &mut Amounts) {
     let mut requests = resources::requests(spec);
     resources::add(&mut requests, &overhead);
     for (name, amount) in requests {
-        let plain = matches!(name.as_str(), "cpu" | "memory" | "ephemeral-storage") || name.starts_with("hugepages-");
+        let plain = matches!(name.as_str(), "cpu" | "memory" | "ephemeral-storage")
+            || name.starts_with("hugepages-");
         if plain || name.contains('/') {
             total.insert(format!("requests.{name}"), amount);
         }
@@ -47,13 +48,14 @@ fn usage(value: &Value, total: &mut Amounts) {
     }
 }
 
-/// Lists the required resources that containers omit: `limits.cpu for: a,b; memory for: a`. The text is empty if none
-/// is omitted or if the pod has pod-level resources.
+/// Lists the required resources that containers omit: `limits.cpu for: a,b; memory for: a`. The
+/// text is empty if none is omitted or if the pod has pod-level resources.
 fn missing_resources(hard: &Amounts, pod: &Value) -> String {
     if resources::has_pod_level(&pod["spec"]) {
         return String::new();
     }
-    let wanted: Vec<&str> = REQUIRED_RESOURCES.into_iter().filter(|name| hard.contains_key(*name)).collect();
+    let wanted: Vec<&str> =
+        REQUIRED_RESOURCES.into_iter().filter(|name| hard.contains_key(*name)).collect();
     let mut missing: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for member in ["containers", "initContainers"] {
         for container in pod["spec"][member].as_array().into_iter().flatten() {
@@ -64,14 +66,17 @@ fn missing_resources(hard: &Amounts, pod: &Value) -> String {
                     None => requests.contains_key(name.strip_prefix("requests.").unwrap_or(name)),
                 };
                 if !specified {
-                    missing.entry(name).or_default().insert(container["name"].as_str().unwrap_or_default());
+                    missing
+                        .entry(name)
+                        .or_default()
+                        .insert(container["name"].as_str().unwrap_or_default());
                 }
             }
         }
     }
-    let messages = missing
-        .into_iter()
-        .map(|(name, containers)| format!("{name} for: {}", containers.into_iter().collect::<Vec<_>>().join(",")));
+    let messages = missing.into_iter().map(|(name, containers)| {
+        format!("{name} for: {}", containers.into_iter().collect::<Vec<_>>().join(","))
+    });
     messages.collect::<Vec<_>>().join("; ")
 }
 
@@ -103,11 +108,13 @@ fn matches_scope(scope: &Scope, pod: &Value) -> bool {
 /// Whether a pod affinity or anti-affinity term selects other namespaces.
 fn has_cross_namespace_affinity(affinity: &Value) -> bool {
     let looks = |term: &Value| {
-        term["namespaces"].as_array().is_some_and(|list| !list.is_empty()) || !term["namespaceSelector"].is_null()
+        term["namespaces"].as_array().is_some_and(|list| !list.is_empty())
+            || !term["namespaceSelector"].is_null()
     };
     ["podAffinity", "podAntiAffinity"].iter().any(|side| {
         let terms = |way: &str| affinity[side][way].as_array().into_iter().flatten();
         terms("requiredDuringSchedulingIgnoredDuringExecution").any(looks)
-            || terms("preferredDuringSchedulingIgnoredDuringExecution").any(|one| looks(&one["podAffinityTerm"]))
+            || terms("preferredDuringSchedulingIgnoredDuringExecution")
+                .any(|one| looks(&one["podAffinityTerm"]))
     })
 }

@@ -1,7 +1,8 @@
-//! The objects that a pod refers to, all in its own namespace (Kubernetes: `VisitPodSecretNames` and its relatives).
+//! The objects that a pod refers to, all in its own namespace (Kubernetes: `VisitPodSecretNames`
+//! and its relatives).
 //!
-//! The node authorizer, the objects sent to a node, admission, the scheduler and storage protection all use these
-//! lists. A name is returned once for each reference.
+//! The node authorizer, the objects sent to a node, admission, the scheduler and storage protection
+//! all use these lists. A name is returned once for each reference.
 use model::object::key::Key;
 use serde_json::Value;
 use std::borrow::Cow;
@@ -18,13 +19,15 @@ pub struct VolumeClaim<'a> {
     pub ephemeral: bool,
 }
 
-/// A node can create mirror pods itself, so their references must never give it access to an object.
+/// A node can create mirror pods itself, so their references must never give it access to an
+/// object.
 #[must_use]
 pub fn is_mirror(pod: &Value) -> bool {
     pod["metadata"]["annotations"].get(MIRROR).is_some()
 }
 
-/// Returns the Secrets, ConfigMaps and PersistentVolumeClaims that the pod's node needs and may read.
+/// Returns the Secrets, ConfigMaps and PersistentVolumeClaims that the pod's node needs and may
+/// read.
 #[must_use]
 pub fn needed_by_node(pod: &Value) -> BTreeSet<Key> {
     if is_mirror(pod) {
@@ -33,7 +36,8 @@ pub fn needed_by_node(pod: &Value) -> BTreeSet<Key> {
     let namespace = pod["metadata"]["namespace"].as_str().unwrap_or_default();
     let secrets = secrets(pod).map(|name| Key::new("secrets", namespace, name));
     let config_maps = config_maps(pod).map(|name| Key::new("configmaps", namespace, name));
-    let claims = volume_claims(pod).map(|claim| Key::new("persistentvolumeclaims", namespace, &claim.name));
+    let claims =
+        volume_claims(pod).map(|claim| Key::new("persistentvolumeclaims", namespace, &claim.name));
     secrets.chain(config_maps).chain(claims).collect()
 }
 
@@ -43,7 +47,9 @@ pub fn secrets(pod: &Value) -> impl Iterator<Item = &str> {
     let mounted = sources.filter_map(|(source_type, source)| match source_type.as_str() {
         "secret" | "azureFile" => non_empty(&source["secretName"]),
         "csi" => name(&source["nodePublishSecretRef"]),
-        "cephfs" | "cinder" | "flexVolume" | "iscsi" | "rbd" | "scaleIO" | "storageos" => name(&source["secretRef"]),
+        "cephfs" | "cinder" | "flexVolume" | "iscsi" | "rbd" | "scaleIO" | "storageos" => {
+            name(&source["secretRef"])
+        }
         _ => None,
     });
     let projected = projected_sources(pod).map(|source| &source["secret"]);
@@ -69,11 +75,15 @@ pub fn volume_claims(pod: &Value) -> impl Iterator<Item = VolumeClaim<'_>> {
     })
 }
 
-/// Returns the names of the ResourceClaims in the spec, and of the generated ones that the status records.
+/// Returns the names of the ResourceClaims in the spec, and of the generated ones that the status
+/// records.
 pub fn resource_claims(pod: &Value) -> impl Iterator<Item = &str> {
     let status = &pod["status"];
-    let claims = items(&pod["spec"]["resourceClaims"]).chain(items(&status["resourceClaimStatuses"]));
-    claims.chain([&status["extendedResourceClaimStatus"]]).filter_map(|claim| non_empty(&claim["resourceClaimName"]))
+    let claims =
+        items(&pod["spec"]["resourceClaims"]).chain(items(&status["resourceClaimStatuses"]));
+    claims
+        .chain([&status["extendedResourceClaimStatus"]])
+        .filter_map(|claim| non_empty(&claim["resourceClaimName"]))
 }
 
 /// Whether a projected volume refers to ClusterTrustBundles, by name or by selector.
@@ -82,12 +92,18 @@ pub fn uses_cluster_trust_bundles(pod: &Value) -> bool {
     projected_sources(pod).any(|source| source["clusterTrustBundle"].is_object())
 }
 
-/// Returns the field `env_from` of each `envFrom` item and `value_from` of each variable, in all containers.
-fn environment<'a>(pod: &'a Value, env_from: &'a str, value_from: &'a str) -> impl Iterator<Item = &'a Value> {
+/// Returns the field `env_from` of each `envFrom` item and `value_from` of each variable, in all
+/// containers.
+fn environment<'a>(
+    pod: &'a Value,
+    env_from: &'a str,
+    value_from: &'a str,
+) -> impl Iterator<Item = &'a Value> {
     let lists = ["initContainers", "containers", "ephemeralContainers"];
     lists.into_iter().flat_map(move |list| items(&pod["spec"][list])).flat_map(move |container| {
         let sources = items(&container["envFrom"]).map(move |source| &source[env_from]);
-        sources.chain(items(&container["env"]).map(move |variable| &variable["valueFrom"][value_from]))
+        sources
+            .chain(items(&container["env"]).map(move |variable| &variable["valueFrom"][value_from]))
     })
 }
 
@@ -118,18 +134,39 @@ mod tests {
 
     #[test]
     fn every_way_to_name_something() {
-        let pod = json!({"metadata": {"namespace": "ns", "name": "p"}, "spec": {
-            "initContainers": [{"envFrom": [{"configMapRef": {"name": "c1"}}, {"secretRef": {"name": "s1"}}]}],
-            "containers": [{"env": [
-                {"name": "A", "valueFrom": {"configMapKeyRef": {"name": "c2", "key": "k"}}},
-                {"name": "B", "valueFrom": {"secretKeyRef": {"name": "s2", "key": "k"}}},
-                {"name": "C", "value": "plain"}]}],
-            "ephemeralContainers": [{"envFrom": [{"configMapRef": {"name": "c3"}}]}],
-            "volumes": [
-                {"name": "a", "configMap": {"name": "c4"}}, {"name": "b", "secret": {"secretName": "s3"}},
-                {"name": "c", "projected": {"sources": [{"configMap": {"name": "c5"}}, {"secret": {"name": "s4"}}, {"serviceAccountToken": {}}]}},
-                {"name": "d", "persistentVolumeClaim": {"claimName": "v1"}}, {"name": "e", "emptyDir": {}}],
-            "imagePullSecrets": [{"name": "s5"}, {}]}});
+        let pod = json!({
+            "metadata": {"namespace": "ns", "name": "p"},
+            "spec": {
+                "initContainers": [{
+                    "envFrom": [{"configMapRef": {"name": "c1"}}, {"secretRef": {"name": "s1"}}]
+                }],
+                "containers": [{
+                    "env": [
+                        {"name": "A", "valueFrom": {"configMapKeyRef": {"name": "c2", "key": "k"}}},
+                        {"name": "B", "valueFrom": {"secretKeyRef": {"name": "s2", "key": "k"}}},
+                        {"name": "C", "value": "plain"},
+                    ]
+                }],
+                "ephemeralContainers": [{"envFrom": [{"configMapRef": {"name": "c3"}}]}],
+                "volumes": [
+                    {"name": "a", "configMap": {"name": "c4"}},
+                    {"name": "b", "secret": {"secretName": "s3"}},
+                    {
+                        "name": "c",
+                        "projected": {
+                            "sources": [
+                                {"configMap": {"name": "c5"}},
+                                {"secret": {"name": "s4"}},
+                                {"serviceAccountToken": {}},
+                            ]
+                        },
+                    },
+                    {"name": "d", "persistentVolumeClaim": {"claimName": "v1"}},
+                    {"name": "e", "emptyDir": {}},
+                ],
+                "imagePullSecrets": [{"name": "s5"}, {}],
+            },
+        });
         let named: Vec<String> = needed_by_node(&pod).iter().map(ToString::to_string).collect();
         let expected = [
             "configmaps/ns/c1",
@@ -149,7 +186,11 @@ mod tests {
 
     #[test]
     fn a_damaged_pod_names_nothing() {
-        for pod in [json!(null), json!({"spec": 7}), json!({"spec": {"containers": {"a": 1}, "volumes": [3]}})] {
+        for pod in [
+            json!(null),
+            json!({"spec": 7}),
+            json!({"spec": {"containers": {"a": 1}, "volumes": [3]}}),
+        ] {
             assert!(needed_by_node(&pod).is_empty());
         }
     }
@@ -164,7 +205,12 @@ mod tests {
         let needed: Vec<String> = needed_by_node(&pod).iter().map(ToString::to_string).collect();
         assert_eq!(
             needed,
-            ["persistentvolumeclaims/ns/p-scratch", "secrets/ns/azure", "secrets/ns/csi", "secrets/ns/rbd"]
+            [
+                "persistentvolumeclaims/ns/p-scratch",
+                "secrets/ns/azure",
+                "secrets/ns/csi",
+                "secrets/ns/rbd"
+            ]
         );
         pod["metadata"]["annotations"] = json!({MIRROR: ""});
         assert!(needed_by_node(&pod).is_empty());

@@ -1,5 +1,5 @@
-//! The resource requests and limits of a pod: aggregated over its containers (KEP-753 for sidecars), or set at pod
-//! level (KEP-2837).
+//! The resource requests and limits of a pod: aggregated over its containers (KEP-753 for
+//! sidecars), or set at pod level (KEP-2837).
 use crate::quantity::{Amounts, Quantity};
 use serde_json::Value;
 
@@ -43,7 +43,9 @@ pub fn limits(spec: &Value) -> Amounts {
 /// Whether the pod has pod-level requests or limits.
 #[must_use]
 pub fn has_pod_level(spec: &Value) -> bool {
-    ["requests", "limits"].iter().any(|part| spec["resources"][part].as_object().is_some_and(|list| !list.is_empty()))
+    ["requests", "limits"]
+        .iter()
+        .any(|part| spec["resources"][part].as_object().is_some_and(|list| !list.is_empty()))
 }
 
 #[must_use]
@@ -53,11 +55,16 @@ pub fn is_supported_at_pod_level(name: &str) -> bool {
 
 /// Pod-level amounts replace the total of the containers.
 fn with_pod_level(spec: &Value, part: &str, mut total: Amounts) -> Amounts {
-    total.extend(amounts(&spec["resources"][part]).into_iter().filter(|(name, _)| is_supported_at_pod_level(name)));
+    total.extend(
+        amounts(&spec["resources"][part])
+            .into_iter()
+            .filter(|(name, _)| is_supported_at_pod_level(name)),
+    );
     total
 }
 
-/// Returns the sum over containers and sidecars, or the peak during initialization if that is larger.
+/// Returns the sum over containers and sidecars, or the peak during initialization if that is
+/// larger.
 #[must_use]
 pub fn aggregate_containers(spec: &Value, side: fn(&Value) -> Amounts) -> Amounts {
     let (mut total, mut sidecars, mut peak) = (Amounts::new(), Amounts::new(), Amounts::new());
@@ -114,12 +121,18 @@ mod tests {
 
     #[test]
     fn a_pod_that_says_what_it_needs_is_believed() {
-        let container = json!({"resources": {"requests": {"cpu": "1", "memory": "1Gi", "example.com/gpu": "1"}}});
+        let container = json!({
+            "resources": {"requests": {"cpu": "1", "memory": "1Gi", "example.com/gpu": "1"}}
+        });
         let mut spec = json!({"containers": [container, container]});
         let cpu = |spec: &Value| requests(spec)["cpu"].canonical();
         assert_eq!((cpu(&spec).as_str(), has_pod_level(&spec)), ("2", false));
-        spec["resources"] = json!({"requests": {"cpu": "3"}, "limits": {"cpu": "4", "example.com/gpu": "9"}});
+        spec["resources"] =
+            json!({"requests": {"cpu": "3"}, "limits": {"cpu": "4", "example.com/gpu": "9"}});
         assert_eq!((cpu(&spec).as_str(), has_pod_level(&spec)), ("3", true));
-        assert_eq!((requests(&spec)["memory"].canonical().as_str(), limits(&spec).len()), ("2Gi", 1));
+        assert_eq!(
+            (requests(&spec)["memory"].canonical().as_str(), limits(&spec).len()),
+            ("2Gi", 1)
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! Validates security contexts and sysctls. Pod security admission decides whether they are permitted.
+//! Validates security contexts and sysctls. Pod security admission decides whether they are
+//! permitted.
 use crate::kinds::core::pod::volumes;
 use crate::validation::checks::{child_path, items, optional_one_of, text};
 use crate::validation::errors::FieldErrors;
@@ -45,7 +46,10 @@ fn validate_profiles(context: &Value, path: &str, errors: &mut FieldErrors) {
         let file = text(profile, "localhostProfile");
         let field = child_path(&path, "localhostProfile");
         match text(profile, "type") {
-            "" => errors.required(child_path(&path, "type"), &format!("type is required when {member} is set")),
+            "" => errors.required(
+                child_path(&path, "type"),
+                &format!("type is required when {member} is set"),
+            ),
             "Localhost" if file.is_empty() => {
                 errors.required(field, &format!("must be set when {what} type is Localhost"));
             }
@@ -54,7 +58,13 @@ fn validate_profiles(context: &Value, path: &str, errors: &mut FieldErrors) {
                 let detail = format!("can only be set when {what} type is Localhost");
                 errors.invalid_text(field, file, &detail);
             }
-            _ => optional_one_of(profile, "type", &path, &["Localhost", "RuntimeDefault", "Unconfined"], errors),
+            _ => optional_one_of(
+                profile,
+                "type",
+                &path,
+                &["Localhost", "RuntimeDefault", "Unconfined"],
+                errors,
+            ),
         }
     }
 }
@@ -74,9 +84,15 @@ fn validate_sysctls(spec: &Value, context: &Value, path: &str, errors: &mut Fiel
         }
         let dotted = name.replace('/', ".");
         if spec["hostNetwork"] == true && dotted.starts_with("net.") {
-            errors.invalid_text(field.as_str(), name, "may not be specified when 'hostNetwork' is true");
+            errors.invalid_text(
+                field.as_str(),
+                name,
+                "may not be specified when 'hostNetwork' is true",
+            );
         }
-        let shared = ["kernel.shm", "kernel.msg", "fs.mqueue."].iter().any(|prefix| dotted.starts_with(prefix));
+        let shared = ["kernel.shm", "kernel.msg", "fs.mqueue."]
+            .iter()
+            .any(|prefix| dotted.starts_with(prefix));
         if spec["hostIPC"] == true && (shared || dotted == "kernel.sem") {
             errors.invalid_text(field, name, "may not be specified when 'hostIPC' is true");
         }
@@ -86,7 +102,9 @@ fn validate_sysctls(spec: &Value, context: &Value, path: &str, errors: &mut Fiel
 fn is_sysctl_name(name: &str) -> bool {
     name.split(['.', '/']).all(|part| {
         let plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
-        part.starts_with(plain) && part.ends_with(plain) && part.chars().all(|c| plain(c) || matches!(c, '-' | '_'))
+        part.starts_with(plain)
+            && part.ends_with(plain)
+            && part.chars().all(|c| plain(c) || matches!(c, '-' | '_'))
     })
 }
 
@@ -105,8 +123,12 @@ pub(crate) fn validate_container(context: &Value, path: &str, errors: &mut Field
             let detail = "cannot set `allowPrivilegeEscalation` to false and `privileged` to true";
             errors.invalid(path, context, detail);
         }
-        if items(&context["capabilities"], "add").iter().any(|capability| capability == "CAP_SYS_ADMIN") {
-            let detail = "cannot set `allowPrivilegeEscalation` to false and `capabilities.Add` CAP_SYS_ADMIN";
+        if items(&context["capabilities"], "add")
+            .iter()
+            .any(|capability| capability == "CAP_SYS_ADMIN")
+        {
+            let detail = "cannot set `allowPrivilegeEscalation` to false and `capabilities.Add` \
+                CAP_SYS_ADMIN";
             errors.invalid(path, context, detail);
         }
     }

@@ -44,7 +44,8 @@ fn validate_ips(status: &Value, list: &str, errors: &mut FieldErrors) {
         let detail = "may specify no more than one IP for each IP family";
         errors.invalid(child_path("status", list), &status[list], detail);
     } else if ips.len() == 2 {
-        let families: Vec<bool> = ips.iter().filter_map(|ip| ip::parse(ip)).map(|ip| ip.is_ipv4()).collect();
+        let families: Vec<bool> =
+            ips.iter().filter_map(|ip| ip::parse(ip)).map(|ip| ip.is_ipv4()).collect();
         if families.len() == 2 && families[0] == families[1] {
             let detail = "may specify no more than one IP for each IP family";
             errors.invalid(child_path("status", list), &status[list], detail);
@@ -70,9 +71,12 @@ fn validate_container_state_transitions(
         let is_final = end.is_object()
             && (text(&pod["spec"], "restartPolicy") == "Never" || number(end, "exitCode") == 0)
             && !sidecar(name);
-        let restarts = items(&pod["spec"], if list == "containerStatuses" { "containers" } else { "initContainers" })
-            .iter()
-            .any(|container| container["name"] == name && !container["restartPolicy"].is_null());
+        let restarts = items(
+            &pod["spec"],
+            if list == "containerStatuses" { "containers" } else { "initContainers" },
+        )
+        .iter()
+        .any(|container| container["name"] == name && !container["restartPolicy"].is_null());
         let now = items(after, list).iter().position(|status| status["name"] == name);
         if let Some(index) = now.filter(|_| is_final && !restarts)
             && !items(after, list)[index]["state"]["terminated"].is_object()

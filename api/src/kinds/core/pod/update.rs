@@ -9,10 +9,12 @@ use std::collections::BTreeSet;
 
 const MAY_CHANGE: &str = "pod updates may not change fields other than `spec.containers[*].image`,\
                           `spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.tolerations` (only additions \
-                          to existing tolerations),`spec.terminationGracePeriodSeconds` (allow it to be set to 1 if it was \
+                          to existing tolerations),`spec.terminationGracePeriodSeconds` (allow it \
+                          to be set to 1 if it was \
                           previously negative)";
 /// Values that admission adds. A client that sends its original pod again may omit them.
-const ADMISSION_TOLERATIONS: [&str; 2] = ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"];
+const ADMISSION_TOLERATIONS: [&str; 2] =
+    ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"];
 const ADMISSION_FIELDS: [&str; 3] = ["priority", "preemptionPolicy", "tolerations"];
 const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
 
@@ -22,14 +24,16 @@ pub(crate) fn validate(old: &Value, new: &Value, errors: &mut FieldErrors) {
     }
     for list in ["containers", "initContainers"] {
         if items(old, list).len() != items(new, list).len() {
-            errors.forbidden(format!("spec.{list}"), "pod updates may not add or remove containers");
+            errors
+                .forbidden(format!("spec.{list}"), "pod updates may not add or remove containers");
             return;
         }
     }
     validate_deadline(&old["activeDeadlineSeconds"], &new["activeDeadlineSeconds"], errors);
     validate_tolerations(old, new, errors);
     validate_scheduling_gates(old, new, errors);
-    let (mut before, mut after) = (with_mutable_fields_of(old, new), with_mutable_fields_of(new, new));
+    let (mut before, mut after) =
+        (with_mutable_fields_of(old, new), with_mutable_fields_of(new, new));
     if !items(old, "schedulingGates").is_empty() {
         validate_narrowed_nodes(old, new, errors);
         [&mut before, &mut after].into_iter().for_each(remove_choice_of_nodes);
@@ -48,7 +52,9 @@ fn validate_deadline(old: &Value, new: &Value, errors: &mut FieldErrors) {
         (Some(before), Some(after)) if after > before => {
             errors.invalid(path, new, "must be less than or equal to previous value");
         }
-        (Some(_), None) => errors.invalid(path, new, "must not update from a positive integer to nil value"),
+        (Some(_), None) => {
+            errors.invalid(path, new, "must not update from a positive integer to nil value")
+        }
         _ => {}
     }
 }
@@ -57,9 +63,11 @@ fn validate_deadline(old: &Value, new: &Value, errors: &mut FieldErrors) {
 fn validate_tolerations(old: &Value, new: &Value, errors: &mut FieldErrors) {
     let after = items(new, "tolerations");
     let same = |a: &Value, b: &Value| {
-        let operator =
-            |toleration| Some(text(toleration, "operator")).filter(|word| !word.is_empty()).unwrap_or("Equal");
-        operator(a) == operator(b) && ["key", "value", "effect"].iter().all(|member| text(a, member) == text(b, member))
+        let operator = |toleration| {
+            Some(text(toleration, "operator")).filter(|word| !word.is_empty()).unwrap_or("Equal")
+        };
+        operator(a) == operator(b)
+            && ["key", "value", "effect"].iter().all(|member| text(a, member) == text(b, member))
     };
     for toleration in items(old, "tolerations") {
         let given = ADMISSION_TOLERATIONS.contains(&text(toleration, "key"));
@@ -72,32 +80,41 @@ fn validate_tolerations(old: &Value, new: &Value, errors: &mut FieldErrors) {
 }
 
 fn validate_scheduling_gates(old: &Value, new: &Value, errors: &mut FieldErrors) {
-    let known: BTreeSet<&str> = items(old, "schedulingGates").iter().map(|gate| text(gate, "name")).collect();
+    let known: BTreeSet<&str> =
+        items(old, "schedulingGates").iter().map(|gate| text(gate, "name")).collect();
     for (index, gate) in items(new, "schedulingGates").iter().enumerate() {
         let name = text(gate, "name");
         if !known.contains(name) {
-            let detail = format!("only deletion is allowed, but found new scheduling gate '{name}'");
+            let detail =
+                format!("only deletion is allowed, but found new scheduling gate '{name}'");
             errors.forbidden(format!("spec.schedulingGates[{index}]"), &detail);
         }
     }
 }
 
-/// While a pod has scheduling gates, an update may narrow its choice of nodes, but never widen it (KEP-3838).
+/// While a pod has scheduling gates, an update may narrow its choice of nodes, but never widen it
+/// (KEP-3838).
 fn validate_narrowed_nodes(old: &Value, new: &Value, errors: &mut FieldErrors) {
     let selector = &new["nodeSelector"];
-    if old["nodeSelector"].as_object().into_iter().flatten().any(|(key, value)| selector[key] != *value) {
+    if old["nodeSelector"]
+        .as_object()
+        .into_iter()
+        .flatten()
+        .any(|(key, value)| selector[key] != *value)
+    {
         let detail = "only additions to spec.nodeSelector are allowed (no mutations or deletions)";
         errors.invalid("spec.nodeSelector", selector, detail);
     }
-    let [before, after] =
-        [old, new].map(|spec| items(&spec["affinity"]["nodeAffinity"][REQUIRED], "nodeSelectorTerms"));
+    let [before, after] = [old, new]
+        .map(|spec| items(&spec["affinity"]["nodeAffinity"][REQUIRED], "nodeSelectorTerms"));
     let path = format!("spec.affinity.nodeAffinity.{REQUIRED}.nodeSelectorTerms");
     if !before.is_empty() && before.len() != after.len() {
         let detail = "no additions/deletions to non-empty NodeSelectorTerms list are allowed";
         return errors.invalid(path, &after.into(), detail);
     }
     for (index, terms) in before.iter().zip(after).enumerate() {
-        let lists = ["matchExpressions", "matchFields"].map(|list| (items(terms.0, list), items(terms.1, list)));
+        let lists = ["matchExpressions", "matchFields"]
+            .map(|list| (items(terms.0, list), items(terms.1, list)));
         // An empty term matches no node, so any addition would widen it.
         let was_empty = lists.iter().all(|(old, _)| old.is_empty());
         if !lists.iter().all(|(old, new)| new.starts_with(old) && (!was_empty || new.is_empty())) {
@@ -147,7 +164,9 @@ fn with_mutable_fields_of(spec: &Value, new: &Value) -> Value {
 
 /// Formats the differences for the error message.
 fn format_diff(before: &Value, after: &Value) -> String {
-    let (Some(before), Some(after)) = (before.as_object(), after.as_object()) else { return String::new() };
+    let (Some(before), Some(after)) = (before.as_object(), after.as_object()) else {
+        return String::new();
+    };
     let names: BTreeSet<&String> = before.keys().chain(after.keys()).collect();
     let mut lines = Vec::new();
     for name in names.into_iter().filter(|name| before.get(*name) != after.get(*name)) {
@@ -214,7 +233,10 @@ pub(crate) fn validate_resize(old: &Value, new: &Value, errors: &mut FieldErrors
         for (index, (previous, now)) in had.iter().zip(have).enumerate() {
             let path = format!("spec.{list}[{index}]");
             if previous["name"] != now["name"] {
-                let detail = format!("{} may not be renamed or reordered on resize", describe_container_list(list));
+                let detail = format!(
+                    "{} may not be renamed or reordered on resize",
+                    describe_container_list(list)
+                );
                 errors.forbidden(path, &detail);
                 continue;
             }
@@ -230,7 +252,8 @@ pub(crate) fn validate_resize(old: &Value, new: &Value, errors: &mut FieldErrors
     }
     let (before, after) = (without_resizable_fields(before), without_resizable_fields(after));
     if before != after {
-        let detail = format!("only cpu and memory resources are mutable\n{}", format_diff(&before, &after));
+        let detail =
+            format!("only cpu and memory resources are mutable\n{}", format_diff(&before, &after));
         errors.forbidden("spec", &detail);
     }
 }
@@ -242,7 +265,9 @@ fn describe_container_list(list: &str) -> &'static str {
 /// A resize may change a request or limit, but not remove it.
 fn validate_not_removed(old: &Value, new: &Value, path: &str, errors: &mut FieldErrors) {
     for (part, what) in [("requests", "requests"), ("limits", "limits")] {
-        let removed = ["cpu", "memory"].into_iter().any(|name| !old[part][name].is_null() && new[part][name].is_null());
+        let removed = ["cpu", "memory"]
+            .into_iter()
+            .any(|name| !old[part][name].is_null() && new[part][name].is_null());
         if removed {
             let detail = format!("resource {what} cannot be removed");
             errors.forbidden(format!("{path}.resources.{part}"), &detail);
@@ -255,13 +280,18 @@ fn without_resizable_fields(spec: &Value) -> Value {
     let mut spec = spec.clone();
     for list in ["containers", "initContainers"] {
         for container in spec.get_mut(list).and_then(Value::as_array_mut).into_iter().flatten() {
-            let Some(resources) = container.get_mut("resources").and_then(Value::as_object_mut) else { continue };
+            let Some(resources) = container.get_mut("resources").and_then(Value::as_object_mut)
+            else {
+                continue;
+            };
             for part in ["requests", "limits"] {
                 if let Some(amounts) = resources.get_mut(part).and_then(Value::as_object_mut) {
                     amounts.retain(|name, _| !matches!(name.as_str(), "cpu" | "memory"));
                 }
             }
-            resources.retain(|_, part| !part.is_null() && !part.as_object().is_some_and(serde_json::Map::is_empty));
+            resources.retain(|_, part| {
+                !part.is_null() && !part.as_object().is_some_and(serde_json::Map::is_empty)
+            });
         }
     }
     spec

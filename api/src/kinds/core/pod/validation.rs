@@ -1,7 +1,8 @@
 //! Validates pod specs and pod templates.
 use crate::kinds::core::pod::{affinity, containers, os, security_context, volumes};
 use crate::validation::checks::{
-    child_path, invalid_each, items, one_of, optional_name, optional_one_of, require_text, text, texts,
+    child_path, invalid_each, items, one_of, optional_name, optional_one_of, require_text, text,
+    texts,
 };
 use crate::validation::errors::FieldErrors;
 use crate::validation::{ip, labels, names, resources};
@@ -30,7 +31,10 @@ pub(crate) fn validate_create(spec: &Value, errors: &mut FieldErrors) {
         errors.forbidden("spec.ephemeralContainers", "cannot be set on create");
     }
     if !text(spec, "nodeName").is_empty() && !items(spec, "schedulingGates").is_empty() {
-        errors.forbidden("spec.nodeName", "cannot be set until all schedulingGates have been cleared");
+        errors.forbidden(
+            "spec.nodeName",
+            "cannot be set until all schedulingGates have been cleared",
+        );
     }
 }
 
@@ -38,7 +42,12 @@ pub(crate) fn validate_spec(spec: &Value, path: &str, errors: &mut FieldErrors) 
     let volumes = volumes::validate(spec, path, errors);
     let claims = validate_resource_claims(spec, path, errors);
     containers::validate(spec, path, &containers::PodScope { volumes, claims }, errors);
-    one_of(&child_path(path, "restartPolicy"), text(spec, "restartPolicy"), &["Always", "OnFailure", "Never"], errors);
+    one_of(
+        &child_path(path, "restartPolicy"),
+        text(spec, "restartPolicy"),
+        &["Always", "OnFailure", "Never"],
+        errors,
+    );
     let policies = ["ClusterFirstWithHostNet", "ClusterFirst", "Default", "None"];
     one_of(&child_path(path, "dnsPolicy"), text(spec, "dnsPolicy"), &policies, errors);
     labels::validate(spec, "nodeSelector", &child_path(path, "nodeSelector"), errors);
@@ -49,7 +58,12 @@ pub(crate) fn validate_spec(spec: &Value, path: &str, errors: &mut FieldErrors) 
     validate_dns_config(spec, path, errors);
     for (index, gate) in items(spec, "readinessGates").iter().enumerate() {
         let name = text(gate, "conditionType");
-        invalid_each(&format!("{path}.readinessGates[{index}].conditionType"), name, names::qualified(name), errors);
+        invalid_each(
+            &format!("{path}.readinessGates[{index}].conditionType"),
+            name,
+            names::qualified(name),
+            errors,
+        );
     }
     affinity::validate_topology_spread(spec, path, errors);
     for (member, check) in [
@@ -89,7 +103,10 @@ pub(crate) fn validate_spec(spec: &Value, path: &str, errors: &mut FieldErrors) 
     os::validate(spec, path, errors);
     validate_scheduling_gates(spec, path, errors);
     if spec["schedulingGroup"].is_object() {
-        let (name, path) = (&spec["schedulingGroup"]["podGroupName"], child_path(path, "schedulingGroup.podGroupName"));
+        let (name, path) = (
+            &spec["schedulingGroup"]["podGroupName"],
+            child_path(path, "schedulingGroup.podGroupName"),
+        );
         match name.as_str() {
             Some(name) => invalid_each(&path, name, names::subdomain(name), errors),
             None => errors.invalid(path, name, "must specify one of: `podGroupName`"),
@@ -98,7 +115,11 @@ pub(crate) fn validate_spec(spec: &Value, path: &str, errors: &mut FieldErrors) 
 }
 
 /// Validates `spec.resourceClaims` and returns their names.
-fn validate_resource_claims<'a>(spec: &'a Value, path: &str, errors: &mut FieldErrors) -> BTreeSet<&'a str> {
+fn validate_resource_claims<'a>(
+    spec: &'a Value,
+    path: &str,
+    errors: &mut FieldErrors,
+) -> BTreeSet<&'a str> {
     let mut seen = BTreeSet::new();
     for (index, claim) in items(spec, "resourceClaims").iter().enumerate() {
         let path = format!("{path}.resourceClaims[{index}]");
@@ -112,12 +133,14 @@ fn validate_resource_claims<'a>(spec: &'a Value, path: &str, errors: &mut FieldE
         let sources = ["resourceClaimName", "resourceClaimTemplateName"];
         match sources.iter().filter(|member| claim[**member].is_string()).count() {
             0 => {
-                let detail = "must specify one of: `resourceClaimName`, `resourceClaimTemplateName`";
+                let detail =
+                    "must specify one of: `resourceClaimName`, `resourceClaimTemplateName`";
                 errors.invalid(path.as_str(), claim, detail);
             }
             1 => {}
             _ => {
-                let detail = "at most one of `resourceClaimName` or `resourceClaimTemplateName` may be specified";
+                let detail = "at most one of `resourceClaimName` or `resourceClaimTemplateName` \
+                    may be specified";
                 errors.invalid(path.as_str(), claim, detail);
             }
         }
@@ -154,8 +177,10 @@ fn validate_dns_config(spec: &Value, path: &str, errors: &mut FieldErrors) {
         errors.invalid(child_path(&path, "searches"), &config["searches"], &detail);
     }
     if searches.join(" ").len() > SEARCH_BYTES_MAX {
-        let detail =
-            format!("must not have more than {SEARCH_BYTES_MAX} characters (including spaces) in the search list");
+        let detail = format!(
+            "must not have more than {SEARCH_BYTES_MAX} characters (including spaces) in the \
+             search list"
+        );
         errors.invalid(child_path(&path, "searches"), &config["searches"], &detail);
     }
     for (index, search) in searches.into_iter().enumerate() {

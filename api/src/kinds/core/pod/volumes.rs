@@ -3,7 +3,8 @@ use crate::kinds::core::persistent_volume_claim::validate_template;
 use crate::kinds::core::pod::environment;
 use crate::quantity::Quantity;
 use crate::validation::checks::{
-    child_path, invalid_each, items, number, optional_one_of, require_text, text, validate_driver_name,
+    child_path, invalid_each, items, number, optional_one_of, require_text, text,
+    validate_driver_name,
 };
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
@@ -43,8 +44,16 @@ const SOURCES: [(&str, &[&str]); 30] = [
     ("ephemeral", &[]),
     ("image", &[]),
 ];
-const HOST_PATHS: [&str; 8] =
-    ["", "BlockDevice", "CharDevice", "Directory", "DirectoryOrCreate", "File", "FileOrCreate", "Socket"];
+const HOST_PATHS: [&str; 8] = [
+    "",
+    "BlockDevice",
+    "CharDevice",
+    "Directory",
+    "DirectoryOrCreate",
+    "File",
+    "FileOrCreate",
+    "Socket",
+];
 const MODE_RANGE: &str = "must be a number between 0 and 0777 (octal), both inclusive";
 
 /// Whether a field name is a volume source.
@@ -68,7 +77,13 @@ fn validate_volume(volume: &Value, path: &str, errors: &mut FieldErrors) {
     }
 }
 
-fn validate_source(kind: &str, source: &Value, needed: &[&str], path: &str, errors: &mut FieldErrors) {
+fn validate_source(
+    kind: &str,
+    source: &Value,
+    needed: &[&str],
+    path: &str,
+    errors: &mut FieldErrors,
+) {
     for member in needed {
         require_text(source, member, path, errors);
     }
@@ -84,11 +99,19 @@ fn validate_source(kind: &str, source: &Value, needed: &[&str], path: &str, erro
             validate_no_backsteps(text(source, "path"), &child_path(path, "path"), errors);
             optional_one_of(source, "type", path, &HOST_PATHS, errors);
         }
-        "gitRepo" => validate_descending_path(text(source, "directory"), &child_path(path, "directory"), errors),
+        "gitRepo" => validate_descending_path(
+            text(source, "directory"),
+            &child_path(path, "directory"),
+            errors,
+        ),
         "nfs" => {
             let file_path = text(source, "path");
             if !file_path.is_empty() && !file_path.starts_with('/') {
-                errors.invalid_text(child_path(path, "path"), file_path, "must be an absolute path");
+                errors.invalid_text(
+                    child_path(path, "path"),
+                    file_path,
+                    "must be an absolute path",
+                );
             }
         }
         "gcePersistentDisk" | "awsElasticBlockStore" => {
@@ -109,11 +132,21 @@ fn validate_source(kind: &str, source: &Value, needed: &[&str], path: &str, erro
             if source["volumeClaimTemplate"].is_null() {
                 errors.required(child_path(path, "volumeClaimTemplate"), "");
             } else {
-                validate_template(&source["volumeClaimTemplate"], &child_path(path, "volumeClaimTemplate"), errors);
+                validate_template(
+                    &source["volumeClaimTemplate"],
+                    &child_path(path, "volumeClaimTemplate"),
+                    errors,
+                );
             }
         }
         "csi" => validate_driver_name(text(source, "driver"), &child_path(path, "driver"), errors),
-        "image" => optional_one_of(source, "pullPolicy", path, &["Always", "IfNotPresent", "Never"], errors),
+        "image" => optional_one_of(
+            source,
+            "pullPolicy",
+            path,
+            &["Always", "IfNotPresent", "Never"],
+            errors,
+        ),
         _ => {}
     }
 }
@@ -152,7 +185,11 @@ fn validate_downward_api_file(item: &Value, path: &str, errors: &mut FieldErrors
         if text(resource, "containerName").is_empty() {
             errors.required(child_path(&child_path(path, "resourceFieldRef"), "containerName"), "");
         } else {
-            environment::validate_resource_field_ref(resource, &child_path(path, "resourceFieldRef"), errors);
+            environment::validate_resource_field_ref(
+                resource,
+                &child_path(path, "resourceFieldRef"),
+                errors,
+            );
         }
     } else {
         errors.required(path, "one of fieldRef and resourceFieldRef is required");
@@ -164,7 +201,8 @@ fn validate_projected(source: &Value, path: &str, errors: &mut FieldErrors) {
     let mut paths = BTreeSet::new();
     for (index, part) in items(source, "sources").iter().enumerate() {
         let path = format!("{path}.sources[{index}]");
-        let kinds = ["secret", "configMap", "downwardAPI", "serviceAccountToken", "clusterTrustBundle"];
+        let kinds =
+            ["secret", "configMap", "downwardAPI", "serviceAccountToken", "clusterTrustBundle"];
         for (nth, kind) in kinds.into_iter().filter(|kind| part[*kind].is_object()).enumerate() {
             let (inner, path) = (&part[kind], child_path(&path, kind));
             if nth > 0 {
@@ -173,7 +211,9 @@ fn validate_projected(source: &Value, path: &str, errors: &mut FieldErrors) {
             }
             match kind {
                 "serviceAccountToken" => validate_token(inner, &path, errors),
-                "clusterTrustBundle" => validate_file_path(text(inner, "path"), &child_path(&path, "path"), errors),
+                "clusterTrustBundle" => {
+                    validate_file_path(text(inner, "path"), &child_path(&path, "path"), errors)
+                }
                 _ => {
                     if kind != "downwardAPI" {
                         require_text(inner, "name", &path, errors);
@@ -181,7 +221,8 @@ fn validate_projected(source: &Value, path: &str, errors: &mut FieldErrors) {
                     validate_files(kind, inner, &path, errors);
                 }
             }
-            let file_path = std::iter::once(inner).chain(items(inner, "items")).map(|item| text(item, "path"));
+            let file_path =
+                std::iter::once(inner).chain(items(inner, "items")).map(|item| text(item, "path"));
             for file_path in file_path.filter(|file_path| !file_path.is_empty()) {
                 if !paths.insert(file_path) {
                     let detail = "conflicting duplicate paths";
@@ -249,7 +290,9 @@ pub(crate) fn validate_persistent_source(spec: &Value, path: &str, errors: &mut 
                 | "image"
         )
     };
-    for (source, needed) in SOURCES.iter().filter(|(source, _)| durable(source) && spec[*source].is_object()) {
+    for (source, needed) in
+        SOURCES.iter().filter(|(source, _)| durable(source) && spec[*source].is_object())
+    {
         found += 1;
         if found > 1 {
             errors.forbidden(child_path(path, source), "may not specify more than 1 volume type");
@@ -269,7 +312,8 @@ pub(crate) fn validate_persistent_source(spec: &Value, path: &str, errors: &mut 
         let file_path = require_text(local, "path", &child_path(path, "local"), errors);
         validate_no_backsteps(file_path, &format!("{path}.local.path"), errors);
         if spec["nodeAffinity"].is_null() {
-            errors.required(child_path(path, "nodeAffinity"), "Local volume requires node affinity");
+            errors
+                .required(child_path(path, "nodeAffinity"), "Local volume requires node affinity");
         }
     }
     if found == 0 {
@@ -282,7 +326,11 @@ pub(crate) fn validate_persistent_source(spec: &Value, path: &str, errors: &mut 
 }
 
 /// Validates a pod's volumes and returns their names, which must be unique.
-pub(crate) fn validate<'a>(spec: &'a Value, path: &str, errors: &mut FieldErrors) -> BTreeSet<&'a str> {
+pub(crate) fn validate<'a>(
+    spec: &'a Value,
+    path: &str,
+    errors: &mut FieldErrors,
+) -> BTreeSet<&'a str> {
     let mut names = BTreeSet::new();
     for (index, volume) in items(spec, "volumes").iter().enumerate() {
         let (path, name) = (format!("{path}.volumes[{index}]"), text(volume, "name"));

@@ -1,5 +1,6 @@
-//! Allocates the cluster IPs and node ports of Services. Each is recorded by an object of its own, which the Service's
-//! command creates on the condition that it does not exist. So concurrent requests cannot get the same address.
+//! Allocates the cluster IPs and node ports of Services. Each is recorded by an object of its own,
+//! which the Service's command creates on the condition that it does not exist. So concurrent
+//! requests cannot get the same address.
 use crate::admission::request::AdmissionRequest;
 use crate::kinds::field_setters::object_mut;
 use crate::kinds::strategy::Allocation;
@@ -14,8 +15,8 @@ use std::collections::BTreeMap;
 
 /// The resource that records allocated addresses, as in Kubernetes (KEP-1880).
 const ADDRESSES: &str = "ipaddresses.networking.k8s.io";
-/// The resource that records the ports that Services hold on nodes: node ports and the ports of the built-in load balancer.
-/// Kubernetes has no such kind, so clients cannot see it.
+/// The resource that records the ports that Services hold on nodes: node ports and the ports of the
+/// built-in load balancer. Kubernetes has no such kind, so clients cannot see it.
 pub const PORTS: &str = "nodeports.rutter.dev";
 /// The cluster's service network: 10.96.0.0/16.
 pub const NETWORK: Ipv4Addr = Ipv4Addr::new(10, 96, 0, 0);
@@ -24,15 +25,17 @@ const NETWORK_SIZE: u32 = 1 << 16;
 const KUBERNETES: Ipv4Addr = Ipv4Addr::new(10, 96, 0, 1);
 /// The address of the Service `kube-system/kube-dns`, which a controller creates.
 const CLUSTER_DNS: Ipv4Addr = Ipv4Addr::new(10, 96, 0, 10);
-/// The number of addresses at the start of the network that are allocated only on request, as in Kubernetes.
+/// The number of addresses at the start of the network that are allocated only on request, as in
+/// Kubernetes.
 const STATIC_BAND: u32 = 256;
 /// The range from which node ports are allocated.
 pub const NODE_PORTS: std::ops::Range<u16> = 30_000..32_768;
 /// The field that errors about an address name.
 const ADDRESS_FIELD: &str = "spec.clusterIPs";
 
-/// Fills in the cluster IP and the node ports, and returns those that the stored Service does not have.
-/// Fails with 422 for a requested value outside its range, and with 500 if a range is exhausted.
+/// Fills in the cluster IP and the node ports, and returns those that the stored Service does not
+/// have. Fails with 422 for a requested value outside its range, and with 500 if a range is
+/// exhausted.
 pub(super) fn allocate(
     request: &AdmissionRequest<'_>,
     service: &mut Value,
@@ -48,8 +51,9 @@ pub(super) fn allocate(
     let mut drawn = Vec::new();
     allocate_cluster_ip(request, &mut service["spec"], random, &mut drawn)?;
     allocate_node_ports(request.cluster, service, random, &mut drawn)?;
-    let added =
-        allocated(service).into_iter().filter(|(key, _)| !before.contains_key(key) && !injected(Bug::ClaimsNothing));
+    let added = allocated(service)
+        .into_iter()
+        .filter(|(key, _)| !before.contains_key(key) && !injected(Bug::ClaimsNothing));
     let allocation = |(key, field): (Key, String)| Allocation {
         object: record(&key, request.namespace, request.name),
         random: drawn.contains(&key),
@@ -63,15 +67,21 @@ pub(super) fn allocate(
 pub(super) fn allocated(service: &Value) -> BTreeMap<Key, String> {
     let spec = &service["spec"];
     let mut keys = BTreeMap::new();
-    if let Some(address) = spec["clusterIP"].as_str().filter(|address| address.parse::<Ipv4Addr>().is_ok()) {
+    if let Some(address) =
+        spec["clusterIP"].as_str().filter(|address| address.parse::<Ipv4Addr>().is_ok())
+    {
         keys.insert(Key::new(ADDRESSES, "", address), ADDRESS_FIELD.to_owned());
     }
     for (number, port) in spec["ports"].as_array().into_iter().flatten().enumerate() {
         if let Some(node_port) = port["nodePort"].as_u64().filter(|node_port| *node_port > 0) {
-            keys.insert(port_key(node_port, protocol(port)), format!("spec.ports[{number}].nodePort"));
+            keys.insert(
+                port_key(node_port, protocol(port)),
+                format!("spec.ports[{number}].nodePort"),
+            );
         }
     }
-    if let Some(node_port) = spec["healthCheckNodePort"].as_u64().filter(|node_port| *node_port > 0) {
+    if let Some(node_port) = spec["healthCheckNodePort"].as_u64().filter(|node_port| *node_port > 0)
+    {
         keys.insert(port_key(node_port, "TCP"), "spec.healthCheckNodePort".to_owned());
     }
     keys
@@ -82,11 +92,21 @@ pub(super) fn allocated(service: &Value) -> BTreeMap<Key, String> {
 pub fn record(key: &Key, namespace: &str, name: &str) -> Value {
     let parent = json!({"group": "", "resource": "services", "namespace": namespace, "name": name});
     if &*key.resource == ADDRESSES {
-        let labels = json!({"ipaddress.kubernetes.io/ip-family": "IPv4", "ipaddress.kubernetes.io/managed-by": "ipallocator.k8s.io"});
-        json!({"apiVersion": "networking.k8s.io/v1", "kind": "IPAddress", "metadata": {"name": &*key.name, "labels": labels},
-            "spec": {"parentRef": parent}})
+        let labels = json!({
+            "ipaddress.kubernetes.io/ip-family": "IPv4",
+            "ipaddress.kubernetes.io/managed-by": "ipallocator.k8s.io",
+        });
+        json!({
+            "apiVersion": "networking.k8s.io/v1", "kind": "IPAddress",
+            "metadata": {"name": &*key.name, "labels": labels},
+            "spec": {"parentRef": parent},
+        })
     } else {
-        json!({"apiVersion": "rutter.dev/v1", "kind": "NodePort", "metadata": {"name": &*key.name}, "spec": {"parentRef": parent}})
+        json!({
+            "apiVersion": "rutter.dev/v1", "kind": "NodePort",
+            "metadata": {"name": &*key.name},
+            "spec": {"parentRef": parent},
+        })
     }
 }
 
@@ -102,7 +122,10 @@ fn keep_allocated(old: &Value, new: &mut Value) {
             }
         }
     }
-    if needs_health_check(new) && is_unset(&new["healthCheckNodePort"]) && !is_unset(&old["healthCheckNodePort"]) {
+    if needs_health_check(new)
+        && is_unset(&new["healthCheckNodePort"])
+        && !is_unset(&old["healthCheckNodePort"])
+    {
         new["healthCheckNodePort"] = old["healthCheckNodePort"].clone();
     }
     if !needs_node_ports(new) {
@@ -120,7 +143,9 @@ fn keep_allocated(old: &Value, new: &mut Value) {
     let known: Vec<Value> = old["ports"].as_array().cloned().unwrap_or_default();
     for port in list_mut(new, "ports") {
         let open = is_unset(&port["nodePort"]);
-        let same = |old_port: &&Value| old_port["port"] == port["port"] && protocol(old_port) == protocol(port);
+        let same = |old_port: &&Value| {
+            old_port["port"] == port["port"] && protocol(old_port) == protocol(port)
+        };
         if let (true, Some(old_port)) = (open, known.iter().find(same))
             && old_port["nodePort"].as_u64().is_some()
         {
@@ -129,11 +154,13 @@ fn keep_allocated(old: &Value, new: &mut Value) {
     }
 }
 
-/// The cluster has only IPv4, so a Service may not start to require IPv6 or dual stack. A headless Service without a
-/// selector may name any family, because its endpoints are written by clients.
+/// The cluster has only IPv4, so a Service may not start to require IPv6 or dual stack. A headless
+/// Service without a selector may name any family, because its endpoints are written by clients.
 fn check_ip_families(request: &AdmissionRequest<'_>, service: &Value) -> Result<(), Status> {
     let spec = &service["spec"];
-    let same = |old: &Value| ["ipFamilyPolicy", "ipFamilies"].iter().all(|field| old["spec"][*field] == spec[*field]);
+    let same = |old: &Value| {
+        ["ipFamilyPolicy", "ipFamilies"].iter().all(|field| old["spec"][*field] == spec[*field])
+    };
     let headless = spec["clusterIP"] == "None" || spec["clusterIPs"][0] == "None";
     let selectorless = headless && spec["selector"].as_object().is_none_or(Map::is_empty);
     if spec["type"] == "ExternalName" || selectorless || request.old.is_some_and(same) {
@@ -156,19 +183,24 @@ fn check_ip_families(request: &AdmissionRequest<'_>, service: &Value) -> Result<
     if causes.is_empty() { Ok(()) } else { Err(invalid(request.kind, request.name, causes)) }
 }
 
-/// Checks that requested node ports are in the node port range. Ports that the Service already has are not checked.
+/// Checks that requested node ports are in the node port range. Ports that the Service already has
+/// are not checked.
 fn check_node_port_range(
     request: &AdmissionRequest<'_>,
     before: &BTreeMap<Key, String>,
     new: &Value,
 ) -> Result<(), Status> {
     let mut causes = Vec::new();
-    for (key, field) in allocated(new).iter().filter(|(key, _)| &*key.resource == PORTS && !before.contains_key(key)) {
+    for (key, field) in allocated(new)
+        .iter()
+        .filter(|(key, _)| &*key.resource == PORTS && !before.contains_key(key))
+    {
         let port = key.name.split('-').next().unwrap_or_default();
         if !port.parse().is_ok_and(|port| NODE_PORTS.contains(&port)) {
             let (first, last) = (NODE_PORTS.start, NODE_PORTS.end - 1);
             let message = format!(
-                "Invalid value: {port}: provided port is not in the valid range. The range of valid ports is {first}-{last}"
+                "Invalid value: {port}: provided port is not in the valid range. The range of \
+                 valid ports is {first}-{last}"
             );
             causes.push(Cause { reason: "FieldValueInvalid", message, field: field.clone() });
         }
@@ -187,7 +219,8 @@ fn allocate_cluster_ip(
         ("kube-system", "kube-dns") => Some(CLUSTER_DNS),
         _ => None,
     };
-    let reserved = |address: Ipv4Addr| name != Some(address) && [KUBERNETES, CLUSTER_DNS].contains(&address);
+    let reserved =
+        |address: Ipv4Addr| name != Some(address) && [KUBERNETES, CLUSTER_DNS].contains(&address);
     if service_type(spec) == "ExternalName" {
         if let Some(spec) = spec.as_object_mut() {
             spec.remove("clusterIP");
@@ -199,9 +232,9 @@ fn allocate_cluster_ip(
         "" => spec["clusterIPs"][0].as_str().unwrap_or_default().to_owned(),
         address => address.to_owned(),
     };
-    if let Some(name) =
-        name.filter(|name| requested.is_empty() && request.cluster.get(ADDRESSES, "", &name.to_string()).is_none())
-    {
+    if let Some(name) = name.filter(|name| {
+        requested.is_empty() && request.cluster.get(ADDRESSES, "", &name.to_string()).is_none()
+    }) {
         requested = name.to_string();
     }
     let address = match requested.as_str() {
@@ -212,7 +245,10 @@ fn allocate_cluster_ip(
             address
         }
         text => match text.parse::<Ipv4Addr>() {
-            Ok(address) if !reserved(address) && u32::from(address) & !(NETWORK_SIZE - 1) == u32::from(NETWORK) => {
+            Ok(address)
+                if !reserved(address)
+                    && u32::from(address) & !(NETWORK_SIZE - 1) == u32::from(NETWORK) =>
+            {
                 address.to_string()
             }
             _ => {
@@ -220,18 +256,23 @@ fn allocate_cluster_ip(
                     "provided IP is already allocated".to_owned()
                 } else {
                     format!(
-                        "the provided IP ({text}) is not in the valid range. The range of valid IPs is {NETWORK}/16"
+                        "the provided IP ({text}) is not in the valid range. The range of valid \
+                         IPs is {NETWORK}/16"
                     )
                 };
-                let message = format!("Invalid value: [{text:?}]: failed to allocate IP {text}: {reason}");
-                let cause = Cause { reason: "FieldValueInvalid", message, field: ADDRESS_FIELD.into() };
+                let message =
+                    format!("Invalid value: [{text:?}]: failed to allocate IP {text}: {reason}");
+                let cause =
+                    Cause { reason: "FieldValueInvalid", message, field: ADDRESS_FIELD.into() };
                 return Err(invalid(request.kind, request.name, vec![cause]));
             }
         },
     };
     spec["clusterIP"] = address.as_str().into();
     spec["clusterIPs"] = json!([address]);
-    for (field, value) in [("ipFamilies", json!(["IPv4"])), ("ipFamilyPolicy", json!("SingleStack"))] {
+    for (field, value) in
+        [("ipFamilies", json!(["IPv4"])), ("ipFamilyPolicy", json!("SingleStack"))]
+    {
         if spec.get(field).is_none_or(Value::is_null) {
             spec[field] = value;
         }
@@ -249,7 +290,9 @@ fn free_address(cluster: &dyn ObjectReader, random: fn() -> u64) -> Result<Strin
         .map(|host| Ipv4Addr::from(u32::from(NETWORK) + host).to_string());
     let mut free = candidates.filter(|address| cluster.get(ADDRESSES, "", address).is_none());
     free.next().ok_or_else(|| {
-        Status::internal(format!("the service network {NETWORK}/16 has no free address; delete unused Services"))
+        Status::internal(format!(
+            "the service network {NETWORK}/16 has no free address; delete unused Services"
+        ))
     })
 }
 
@@ -266,11 +309,15 @@ fn allocate_node_ports(
         let start = random() % span;
         let free = |number: &u64| {
             let key = port_key(*number, protocol);
-            cluster.get(PORTS, "", &key.name).is_none() && !drawn.contains(&key) && !requested.contains_key(&key)
+            cluster.get(PORTS, "", &key.name).is_none()
+                && !drawn.contains(&key)
+                && !requested.contains_key(&key)
         };
-        let found = (0..span).map(|step| u64::from(NODE_PORTS.start) + (start + step) % span).find(free);
-        let number =
-            found.ok_or_else(|| Status::internal("no node port is free; delete unused Services of type NodePort"))?;
+        let found =
+            (0..span).map(|step| u64::from(NODE_PORTS.start) + (start + step) % span).find(free);
+        let number = found.ok_or_else(|| {
+            Status::internal("no node port is free; delete unused Services of type NodePort")
+        })?;
         drawn.push(port_key(number, protocol));
         Ok(number.into())
     };
@@ -293,7 +340,10 @@ fn is_unset(port: &Value) -> bool {
 fn already_allocated(key: &Key, field: String) -> Cause {
     let value = &*key.name;
     let message = if &*key.resource == ADDRESSES {
-        format!("Invalid value: [{value:?}]: failed to allocate IP {value}: provided IP is already allocated")
+        format!(
+            "Invalid value: [{value:?}]: failed to allocate IP {value}: provided IP is already \
+             allocated"
+        )
     } else {
         let port = value.split('-').next().unwrap_or_default();
         format!("Invalid value: {port}: provided port is already allocated")
@@ -303,7 +353,12 @@ fn already_allocated(key: &Key, field: String) -> Cause {
 
 /// The objects in a list field; none if the field is not a list.
 fn list_mut<'a>(value: &'a mut Value, field: &str) -> impl Iterator<Item = &'a mut Value> {
-    value.get_mut(field).and_then(Value::as_array_mut).into_iter().flatten().filter(|item| item.is_object())
+    value
+        .get_mut(field)
+        .and_then(Value::as_array_mut)
+        .into_iter()
+        .flatten()
+        .filter(|item| item.is_object())
 }
 
 /// The key of the object that records a port, such as `80-tcp`.

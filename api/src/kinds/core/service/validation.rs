@@ -1,6 +1,7 @@
 //! Validates Services. Allocation checks whether their addresses and ports are free.
 use crate::validation::checks::{
-    duplicate_formatted, invalid_each, items, number, one_of, optional_name, optional_one_of, text, texts,
+    duplicate_formatted, invalid_each, items, number, one_of, optional_name, optional_one_of, text,
+    texts,
 };
 use crate::validation::errors::FieldErrors;
 use crate::validation::{ip, labels, names};
@@ -98,7 +99,8 @@ fn validate_external_access(spec: &Value, kind: &str, errors: &mut FieldErrors) 
     }
     let probe = &spec["healthCheckNodePort"];
     if number(spec, "healthCheckNodePort") != 0 && !(balanced && policy == "Local") {
-        let detail = "may only be set when `type` is 'LoadBalancer' and `externalTrafficPolicy` is 'Local'";
+        let detail =
+            "may only be set when `type` is 'LoadBalancer' and `externalTrafficPolicy` is 'Local'";
         errors.invalid("spec.healthCheckNodePort", probe, detail);
     }
     if !spec["allocateLoadBalancerNodePorts"].is_null() && !balanced {
@@ -107,7 +109,8 @@ fn validate_external_access(spec: &Value, kind: &str, errors: &mut FieldErrors) 
     }
     let class = &spec["loadBalancerClass"];
     if !class.is_null() && !balanced {
-        errors.forbidden("spec.loadBalancerClass", "may only be used when `type` is 'LoadBalancer'");
+        errors
+            .forbidden("spec.loadBalancerClass", "may only be used when `type` is 'LoadBalancer'");
     }
     optional_name(spec, "loadBalancerClass", "spec", names::qualified, errors);
     for (index, range) in texts(spec, "loadBalancerSourceRanges").into_iter().enumerate() {
@@ -201,17 +204,24 @@ fn validate_target_port(target: &Value, path: &str, errors: &mut FieldErrors) {
     }
 }
 
-/// Rejects node ports in a new ClusterIP Service. On a type change, they are removed before validation.
+/// Rejects node ports in a new ClusterIP Service. On a type change, they are removed before
+/// validation.
 pub(crate) fn validate_create(spec: &Value, errors: &mut FieldErrors) {
     if text(spec, "type") != "ClusterIP" {
         return;
     }
-    for (index, _) in items(spec, "ports").iter().enumerate().filter(|(_, port)| number(port, "nodePort") != 0) {
-        errors.forbidden(format!("spec.ports[{index}].nodePort"), "may not be used when `type` is 'ClusterIP'");
+    for (index, _) in
+        items(spec, "ports").iter().enumerate().filter(|(_, port)| number(port, "nodePort") != 0)
+    {
+        errors.forbidden(
+            format!("spec.ports[{index}].nodePort"),
+            "may not be used when `type` is 'ClusterIP'",
+        );
     }
 }
 
-/// The cluster IP, the health check port and a load balancer's class are immutable. An omitted address or port is kept.
+/// The cluster IP, the health check port and a load balancer's class are immutable. An omitted
+/// address or port is kept.
 pub(crate) fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
     let (before, after) = (text(old, "clusterIP"), text(new, "clusterIP"));
     let external = text(old, "type") == "ExternalName" || text(new, "type") == "ExternalName";
@@ -224,7 +234,11 @@ pub(crate) fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors
     }
     let balanced = old["type"] == "LoadBalancer" && new["type"] == "LoadBalancer";
     if balanced && old["loadBalancerClass"] != new["loadBalancerClass"] {
-        errors.invalid("spec.loadBalancerClass", &new["loadBalancerClass"], "may not change once set");
+        errors.invalid(
+            "spec.loadBalancerClass",
+            &new["loadBalancerClass"],
+            "may not change once set",
+        );
     }
 }
 
@@ -239,7 +253,11 @@ pub(crate) fn validate_load_balancer_status(status: &Value, errors: &mut FieldEr
         if !hostname.is_empty() {
             invalid_each(&format!("{path}.hostname"), hostname, names::subdomain(hostname), errors);
             if ip::parse(hostname).is_some() {
-                errors.invalid_text(format!("{path}.hostname"), hostname, "must be a DNS name, not an IP address");
+                errors.invalid_text(
+                    format!("{path}.hostname"),
+                    hostname,
+                    "must be a DNS name, not an IP address",
+                );
             }
         }
     }

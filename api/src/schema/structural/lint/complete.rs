@@ -1,4 +1,5 @@
-//! Checks that each field used inside `allOf`, `anyOf`, `oneOf` or `not` is also declared outside of them.
+//! Checks that each field used inside `allOf`, `anyOf`, `oneOf` or `not` is also declared outside
+//! of them.
 use crate::validation::errors::FieldErrors;
 use serde_json::Value;
 
@@ -6,8 +7,15 @@ pub(super) fn check(schema: &Value, path: &str, errors: &mut FieldErrors) {
     check_subschemas(schema, schema, path, path, errors);
 }
 
-/// `limits` is the subschema at `there`. `schema` is the structural schema of the same value, at `path`.
-fn check_subschemas(limits: &Value, schema: &Value, path: &str, there: &str, errors: &mut FieldErrors) {
+/// `limits` is the subschema at `there`. `schema` is the structural schema of the same value, at
+/// `path`.
+fn check_subschemas(
+    limits: &Value,
+    schema: &Value,
+    path: &str,
+    there: &str,
+    errors: &mut FieldErrors,
+) {
     if limits["not"].is_object() {
         nested(&limits["not"], schema, path, &format!("{there}.not"), errors);
     }
@@ -25,12 +33,19 @@ fn nested(limits: &Value, schema: &Value, path: &str, there: &str, errors: &mut 
         check_declared(&limits["items"], &schema["items"], &path, &there, errors);
     }
     for (name, inner) in limits["properties"].as_object().into_iter().flatten() {
-        let (path, there) = (format!("{path}.properties[{name}]"), format!("{there}.properties[{name}]"));
+        let (path, there) =
+            (format!("{path}.properties[{name}]"), format!("{there}.properties[{name}]"));
         check_declared(inner, &schema["properties"][name.as_str()], &path, &there, errors);
     }
 }
 
-fn check_declared(limits: &Value, schema: &Value, path: &str, there: &str, errors: &mut FieldErrors) {
+fn check_declared(
+    limits: &Value,
+    schema: &Value,
+    path: &str,
+    there: &str,
+    errors: &mut FieldErrors,
+) {
     if schema.is_null() {
         errors.required(path, &format!("because it is defined in {there}"));
     } else {

@@ -1,4 +1,5 @@
-//! Checks that schemas inside `allOf`, `anyOf`, `oneOf` and `not` only constrain values and declare no structure.
+//! Checks that schemas inside `allOf`, `anyOf`, `oneOf` and `not` only constrain values and declare
+//! no structure.
 use crate::schema::structural::node::pattern;
 use crate::validation::errors::FieldErrors;
 use serde_json::{Value, json};
@@ -89,7 +90,10 @@ fn nested(schema: &Value, path: &str, pair: bool, errors: &mut FieldErrors) {
         }
     }
     if !schema["properties"]["metadata"].is_null() {
-        errors.forbidden(format!("{path}.properties[metadata]"), "must not be specified in a nested context");
+        errors.forbidden(
+            format!("{path}.properties[metadata]"),
+            "must not be specified in a nested context",
+        );
     }
 }
 

@@ -1,4 +1,5 @@
-//! Checks that a schema uses only the supported parts of OpenAPI v3, and consistent `x-kubernetes-*` extensions.
+//! Checks that a schema uses only the supported parts of OpenAPI v3, and consistent
+//! `x-kubernetes-*` extensions.
 use crate::validation::errors::FieldErrors;
 use serde_json::Value;
 
@@ -19,7 +20,12 @@ pub(super) fn check(schema: &Value, path: &str, errors: &mut FieldErrors) {
     check_schema(schema, Restrictions { root: true, meta: false, no_default: None }, path, errors);
 }
 
-fn check_schema(schema: &Value, restrictions: Restrictions<'_>, path: &str, errors: &mut FieldErrors) {
+fn check_schema(
+    schema: &Value,
+    restrictions: Restrictions<'_>,
+    path: &str,
+    errors: &mut FieldErrors,
+) {
     check_unsupported(schema, restrictions, path, errors);
     let inner = Restrictions { root: false, ..restrictions };
     let additional = &schema["additionalProperties"];
@@ -29,7 +35,8 @@ fn check_schema(schema: &Value, restrictions: Restrictions<'_>, path: &str, erro
             let detail = "additionalProperties and properties are mutual exclusive";
             errors.forbidden(format!("{path}.additionalProperties"), detail);
         }
-        let detail = restrictions.meta.then_some("inside additionalProperties applying to object metadata");
+        let detail =
+            restrictions.meta.then_some("inside additionalProperties applying to object metadata");
         let inner = Restrictions { no_default: detail.or(restrictions.no_default), ..inner };
         check_schema(additional, inner, &format!("{path}.additionalProperties"), errors);
     }
@@ -37,7 +44,8 @@ fn check_schema(schema: &Value, restrictions: Restrictions<'_>, path: &str, erro
     for (name, field) in schema["properties"].as_object().into_iter().flatten() {
         let meta = object && META.contains(&name.as_str());
         let detail = format!("in top-level {name}");
-        let no_default = if meta && restrictions.root { Some(detail.as_str()) } else { restrictions.no_default };
+        let no_default =
+            if meta && restrictions.root { Some(detail.as_str()) } else { restrictions.no_default };
         let inner = Restrictions { meta: restrictions.meta || meta, no_default, ..inner };
         check_schema(field, inner, &format!("{path}.properties[{name}]"), errors);
     }
@@ -56,7 +64,12 @@ fn check_schema(schema: &Value, restrictions: Restrictions<'_>, path: &str, erro
 }
 
 /// Rejects OpenAPI features that Kubernetes does not support.
-fn check_unsupported(schema: &Value, restrictions: Restrictions<'_>, path: &str, errors: &mut FieldErrors) {
+fn check_unsupported(
+    schema: &Value,
+    restrictions: Restrictions<'_>,
+    path: &str,
+    errors: &mut FieldErrors,
+) {
     let kind = schema["type"].as_str().unwrap_or_default();
     if !kind.is_empty() && !TYPES.contains(&kind) {
         errors.unsupported(format!("{path}.type"), &schema["type"], &TYPES);
@@ -64,7 +77,9 @@ fn check_unsupported(schema: &Value, restrictions: Restrictions<'_>, path: &str,
     if let (Some(detail), false) = (restrictions.no_default, schema["default"].is_null()) {
         errors.forbidden(format!("{path}.default"), &format!("must not be set {detail}"));
     }
-    for field in ["id", "additionalItems", "patternProperties", "definitions", "dependencies", "$ref"] {
+    for field in
+        ["id", "additionalItems", "patternProperties", "definitions", "dependencies", "$ref"]
+    {
         if !schema[field].is_null() {
             errors.forbidden(format!("{path}.{field}"), &format!("{field} is not supported"));
         }
@@ -81,7 +96,8 @@ fn check_unsupported(schema: &Value, restrictions: Restrictions<'_>, path: &str,
         errors.forbidden(format!("{path}.x-kubernetes-embedded-resource"), detail);
     }
     if schema["uniqueItems"] == true {
-        let detail = "uniqueItems cannot be set to true since the runtime complexity becomes quadratic";
+        let detail =
+            "uniqueItems cannot be set to true since the runtime complexity becomes quadratic";
         errors.forbidden(format!("{path}.uniqueItems"), detail);
     }
 }
@@ -91,17 +107,24 @@ fn extensions(schema: &Value, path: &str, errors: &mut FieldErrors) {
         let at = format!("{path}.x-kubernetes-preserve-unknown-fields");
         errors.invalid(at, &false.into(), "must be true or undefined");
     }
-    for (field, want) in [("x-kubernetes-map-type", "object"), ("x-kubernetes-list-type", "array")] {
+    for (field, want) in [("x-kubernetes-map-type", "object"), ("x-kubernetes-list-type", "array")]
+    {
         let kind = schema["type"].as_str().unwrap_or_default();
         if schema[field].is_null() || kind == want {
             continue;
         }
-        let (at, detail) = (format!("{path}.type"), format!("must be {want} if {field} is specified"));
-        if kind.is_empty() { errors.required(at, &detail) } else { errors.invalid_text(at, kind, &detail) }
+        let (at, detail) =
+            (format!("{path}.type"), format!("must be {want} if {field} is specified"));
+        if kind.is_empty() {
+            errors.required(at, &detail)
+        } else {
+            errors.invalid_text(at, kind, &detail)
+        }
     }
-    for (field, known) in
-        [("x-kubernetes-map-type", &["atomic", "granular"][..]), ("x-kubernetes-list-type", &["atomic", "set", "map"])]
-    {
+    for (field, known) in [
+        ("x-kubernetes-map-type", &["atomic", "granular"][..]),
+        ("x-kubernetes-list-type", &["atomic", "set", "map"]),
+    ] {
         let value = &schema[field];
         if !value.is_null() && value.as_str().is_none_or(|word| !known.contains(&word)) {
             errors.unsupported_unsorted(format!("{path}.{field}"), value, known);
@@ -114,8 +137,12 @@ fn extensions(schema: &Value, path: &str, errors: &mut FieldErrors) {
 /// Checks lists of the types `set` and `map`.
 fn lists(schema: &Value, path: &str, errors: &mut FieldErrors) {
     let (kind, items) = (schema["x-kubernetes-list-type"].as_str(), &schema["items"]);
-    let keys: Vec<&str> =
-        schema["x-kubernetes-list-map-keys"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
+    let keys: Vec<&str> = schema["x-kubernetes-list-map-keys"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter_map(Value::as_str)
+        .collect();
     if kind == Some("set") && items.is_object() {
         for (of, field, fine) in [
             ("array", "x-kubernetes-list-type", items["x-kubernetes-list-type"].is_null()),
@@ -128,8 +155,10 @@ fn lists(schema: &Value, path: &str, errors: &mut FieldErrors) {
         }
     }
     if !keys.is_empty() && kind != Some("map") {
-        let (at, detail) =
-            (format!("{path}.x-kubernetes-list-type"), "must be map if x-kubernetes-list-map-keys is non-empty");
+        let (at, detail) = (
+            format!("{path}.x-kubernetes-list-type"),
+            "must be map if x-kubernetes-list-map-keys is non-empty",
+        );
         match kind {
             None => errors.required(at, detail),
             Some(kind) => errors.invalid_text(at, kind, detail),
@@ -138,7 +167,9 @@ fn lists(schema: &Value, path: &str, errors: &mut FieldErrors) {
     if kind == Some("map") {
         map(schema, &keys, path, errors);
     }
-    if let Some(kind) = kind.filter(|kind| matches!(*kind, "set" | "map") && items["nullable"] == true) {
+    if let Some(kind) =
+        kind.filter(|kind| matches!(*kind, "set" | "map") && items["nullable"] == true)
+    {
         errors.forbidden(
             format!("{path}.items.nullable"),
             &format!("cannot be nullable when x-kubernetes-list-type is {kind}"),
@@ -153,7 +184,10 @@ fn map(schema: &Value, keys: &[&str], path: &str, errors: &mut FieldErrors) {
         errors.required(at.as_str(), "must not be empty if x-kubernetes-list-type is map");
     }
     if items.is_null() {
-        errors.required(format!("{path}.items"), "must have a schema if x-kubernetes-list-type is map");
+        errors.required(
+            format!("{path}.items"),
+            "must have a schema if x-kubernetes-list-type is map",
+        );
         return;
     }
     if items["type"] != "object" {
@@ -163,9 +197,14 @@ fn map(schema: &Value, keys: &[&str], path: &str, errors: &mut FieldErrors) {
         return;
     }
     for (number, key) in keys.iter().enumerate() {
-        let (inner, place) = (&items["properties"][*key], format!("{path}.items.properties[{key}]"));
+        let (inner, place) =
+            (&items["properties"][*key], format!("{path}.items.properties[{key}]"));
         if keys[..number].contains(key) {
-            errors.invalid(at.as_str(), &schema["x-kubernetes-list-map-keys"], "must not contain duplicate entries");
+            errors.invalid(
+                at.as_str(),
+                &schema["x-kubernetes-list-map-keys"],
+                "must not contain duplicate entries",
+            );
         }
         if inner.is_null() {
             let detail = "entries must all be names of item properties";
@@ -176,10 +215,11 @@ fn map(schema: &Value, keys: &[&str], path: &str, errors: &mut FieldErrors) {
             let detail = "must be a scalar type if parent array's x-kubernetes-list-type is map";
             errors.invalid(format!("{place}.type"), &items["type"], detail);
         }
-        let required = items["required"].as_array().is_some_and(|list| list.iter().any(|name| name == key));
+        let required =
+            items["required"].as_array().is_some_and(|list| list.iter().any(|name| name == key));
         if !required && inner["default"].is_null() {
-            let detail =
-                "this property is in x-kubernetes-list-map-keys, so it must have a default or be a required property";
+            let detail = "this property is in x-kubernetes-list-map-keys, so it must have a \
+                default or be a required property";
             errors.required(format!("{place}.default"), detail);
         }
         if inner["nullable"] == true {

@@ -2,7 +2,8 @@
 use crate::validation::errors::FieldErrors;
 use serde_json::Value;
 
-/// The keywords allowed at the root if the version has a status subresource, with their Go names for the error message.
+/// The keywords allowed at the root if the version has a status subresource, with their Go names
+/// for the error message.
 const ALLOWED: [(&str, &str); 22] = [
     ("description", "Description"),
     ("type", "Type"),
@@ -40,8 +41,8 @@ pub(super) fn check(schema: &Value, status: bool, path: &str, errors: &mut Field
 fn with_status(schema: &Value, path: &str, errors: &mut FieldErrors) {
     let kind = schema["type"].as_str().unwrap_or_default();
     if !kind.is_empty() && kind != "object" {
-        let detail =
-            "only \"object\" is allowed as the type at the root of the schema if the status subresource is enabled";
+        let detail = "only \"object\" is allowed as the type at the root of the schema if the \
+            status subresource is enabled";
         errors.invalid_text(format!("{path}.type"), kind, detail);
     }
     let said = |value: &Value| !matches!(value, Value::Null | Value::Bool(false));
@@ -49,7 +50,8 @@ fn with_status(schema: &Value, path: &str, errors: &mut FieldErrors) {
     if schema.as_object().into_iter().flatten().any(|(name, value)| said(value) && foreign(name)) {
         let known: Vec<&str> = ALLOWED.iter().map(|(_, name)| *name).collect();
         let detail = format!(
-            "only [{}] fields are allowed at the root of the schema if the status subresource is enabled",
+            "only [{}] fields are allowed at the root of the schema if the status subresource is \
+             enabled",
             known.join(" ")
         );
         errors.invalid(path, schema, &detail);

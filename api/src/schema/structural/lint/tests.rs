@@ -26,27 +26,49 @@ fn every_rule_of_a_property() {
             ".items.type: Required value: must not be empty for specified array items",
         ),
         (json!({"x-kubernetes-int-or-string": true}), ""),
-        (json!({"x-kubernetes-int-or-string": true, "anyOf": [{"type": "integer"}, {"type": "string"}]}), ""),
         (
-            json!({"x-kubernetes-int-or-string": true, "allOf": [{"anyOf": [{"type": "integer"}, {"type": "string"}]}]}),
+            json!({
+                "x-kubernetes-int-or-string": true,
+                "anyOf": [{"type": "integer"}, {"type": "string"}],
+            }),
+            "",
+        ),
+        (
+            json!({
+                "x-kubernetes-int-or-string": true,
+                "allOf": [{"anyOf": [{"type": "integer"}, {"type": "string"}]}],
+            }),
             "",
         ),
         (json!({"x-kubernetes-preserve-unknown-fields": true}), ""),
         (
-            json!({"x-kubernetes-int-or-string": true, "x-kubernetes-preserve-unknown-fields": true}),
-            ".x-kubernetes-preserve-unknown-fields: Invalid value: true: must be false if x-kubernetes-int-or-string is true",
+            json!({
+                "x-kubernetes-int-or-string": true, "x-kubernetes-preserve-unknown-fields": true,
+            }),
+            ".x-kubernetes-preserve-unknown-fields: Invalid value: true: must be false if \
+             x-kubernetes-int-or-string is true",
         ),
         (
-            json!({"x-kubernetes-embedded-resource": true, "type": "string", "x-kubernetes-preserve-unknown-fields": true}),
-            ".type: Invalid value: \"string\": must be object if x-kubernetes-embedded-resource is true",
+            json!({
+                "x-kubernetes-embedded-resource": true, "type": "string",
+                "x-kubernetes-preserve-unknown-fields": true,
+            }),
+            ".type: Invalid value: \"string\": must be object if x-kubernetes-embedded-resource is \
+             true",
         ),
         (
             json!({"x-kubernetes-embedded-resource": true, "type": "object"}),
-            ".properties: Required value: must not be empty if x-kubernetes-embedded-resource is true without x-kubernetes-preserve-unknown-fields",
+            ".properties: Required value: must not be empty if x-kubernetes-embedded-resource is \
+             true without x-kubernetes-preserve-unknown-fields",
         ),
         (
-            json!({"type": "object", "properties": {"b": {"type": "string"}}, "additionalProperties": {"type": "string"}}),
-            ".additionalProperties: Forbidden: additionalProperties and properties are mutual exclusive",
+            json!({
+                "type": "object",
+                "properties": {"b": {"type": "string"}},
+                "additionalProperties": {"type": "string"},
+            }),
+            ".additionalProperties: Forbidden: additionalProperties and properties are mutual \
+             exclusive",
         ),
         (json!({"type": "object", "additionalProperties": {"type": "string"}}), ""),
         (
@@ -59,33 +81,54 @@ fn every_rule_of_a_property() {
         ),
         (
             json!({"type": "array", "uniqueItems": true, "items": {"type": "string"}}),
-            ".uniqueItems: Forbidden: uniqueItems cannot be set to true since the runtime complexity becomes quadratic",
+            ".uniqueItems: Forbidden: uniqueItems cannot be set to true since the runtime \
+             complexity becomes quadratic",
         ),
         (
             json!({"type": "object", "x-kubernetes-list-type": "set"}),
-            ".type: Invalid value: \"object\": must be array if x-kubernetes-list-type is specified",
+            ".type: Invalid value: \"object\": must be array if x-kubernetes-list-type is \
+             specified",
         ),
         (
             json!({"type": "object", "x-kubernetes-map-type": "odd"}),
-            ".x-kubernetes-map-type: Unsupported value: \"odd\": supported values: \"atomic\", \"granular\"",
+            ".x-kubernetes-map-type: Unsupported value: \"odd\": supported values: \"atomic\", \
+             \"granular\"",
         ),
         (
             json!({"type": "array", "x-kubernetes-list-type": "set", "items": {"type": "object"}}),
-            ".items.x-kubernetes-map-type: Invalid value: null: must be atomic as item of a list with x-kubernetes-list-type=set",
+            ".items.x-kubernetes-map-type: Invalid value: null: must be atomic as item of a list \
+             with x-kubernetes-list-type=set",
         ),
         (
-            json!({"type": "array", "x-kubernetes-list-map-keys": ["k"], "items": {"type": "string"}}),
-            ".x-kubernetes-list-type: Required value: must be map if x-kubernetes-list-map-keys is non-empty",
+            json!({
+                "type": "array",
+                "x-kubernetes-list-map-keys": ["k"],
+                "items": {"type": "string"},
+            }),
+            ".x-kubernetes-list-type: Required value: must be map if x-kubernetes-list-map-keys is \
+             non-empty",
         ),
         (
-            json!({"type": "array", "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["k"],
-                "items": {"type": "object", "properties": {"k": {"type": "string"}}}}),
-            ".items.properties[k].default: Required value: this property is in x-kubernetes-list-map-keys, so it must have a default or be a required property",
+            json!({
+                "type": "array", "x-kubernetes-list-type": "map",
+                "x-kubernetes-list-map-keys": ["k"],
+                "items": {"type": "object", "properties": {"k": {"type": "string"}}},
+            }),
+            ".items.properties[k].default: Required value: this property is in \
+             x-kubernetes-list-map-keys, so it must have a default or be a required property",
         ),
         (
-            json!({"type": "array", "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["k"],
-                "items": {"type": "object", "required": ["k"], "properties": {"l": {"type": "string"}}}}),
-            ".x-kubernetes-list-map-keys: Invalid value: [\"k\"]: entries must all be names of item properties",
+            json!({
+                "type": "array", "x-kubernetes-list-type": "map",
+                "x-kubernetes-list-map-keys": ["k"],
+                "items": {
+                    "type": "object",
+                    "required": ["k"],
+                    "properties": {"l": {"type": "string"}},
+                },
+            }),
+            ".x-kubernetes-list-map-keys: Invalid value: [\"k\"]: entries must all be names of \
+             item properties",
         ),
         (json!({"type": "string", "$ref": "#/a"}), ".$ref: Forbidden: $ref is not supported"),
         (json!({"type": "string", "default": "x", "enum": ["x", "y"]}), ""),
@@ -94,15 +137,21 @@ fn every_rule_of_a_property() {
             ".default: Unsupported value: \"z\": supported values: \"x\", \"y\"",
         ),
         (
-            json!({"type": "object", "default": {"b": 1, "c": 2}, "properties": {"b": {"type": "integer"}}}),
+            json!({
+                "type": "object",
+                "default": {"b": 1, "c": 2},
+                "properties": {"b": {"type": "integer"}},
+            }),
             ".default: Invalid value: {\"b\":1,\"c\":2}: must not have unknown fields",
         ),
         (
             json!({"type": "object", "x-kubernetes-preserve-unknown-fields": false}),
-            ".x-kubernetes-preserve-unknown-fields: Invalid value: false: must be true or undefined",
+            ".x-kubernetes-preserve-unknown-fields: Invalid value: false: must be true or \
+             undefined",
         ),
     ] {
-        let want: Vec<String> = if want.is_empty() { Vec::new() } else { vec![format!("{at}{want}")] };
+        let want: Vec<String> =
+            if want.is_empty() { Vec::new() } else { vec![format!("{at}{want}")] };
         let got = messages(&with(&schema), false);
         assert_eq!(got, want, "{schema}");
     }
@@ -114,7 +163,11 @@ fn every_rule_of_the_root() {
     for (schema, status, want) in [
         (json!({"type": "object"}), true, &[][..]),
         (json!({}), false, &["s.type: Required value: must not be empty at the root"]),
-        (json!({"type": "string"}), false, &["s.type: Invalid value: \"string\": must be object at the root"]),
+        (
+            json!({"type": "string"}),
+            false,
+            &["s.type: Invalid value: \"string\": must be object at the root"],
+        ),
         (
             json!({"type": "object", "nullable": true}),
             false,
@@ -126,16 +179,23 @@ fn every_rule_of_the_root() {
             &["s.additionalProperties: Forbidden: must not be used at the root"],
         ),
         (
-            json!({"type": "object", "properties": {"metadata": {"type": "object", "properties": {"name": text}}}}),
+            json!({
+                "type": "object",
+                "properties": {"metadata": {"type": "object", "properties": {"name": text}}},
+            }),
             false,
             &[],
         ),
         (
-            json!({"type": "object", "properties": {"metadata": {"type": "object", "properties": {"labels": {"type": "object"}}}}}),
+            json!({
+                "type": "object",
+                "properties": {
+                    "metadata": {"type": "object", "properties": {"labels": {"type": "object"}}}
+                },
+            }),
             false,
-            &[
-                "s.properties[metadata]: Forbidden: must not specify anything other than name and generateName, but metadata is implicitly specified",
-            ],
+            &["s.properties[metadata]: Forbidden: must not specify anything other than name and \
+                 generateName, but metadata is implicitly specified"],
         ),
         (
             json!({"type": "object", "properties": {"kind": {"type": "integer"}}}),
@@ -159,6 +219,9 @@ fn every_rule_of_the_root() {
     let above = messages(&json!({"type": "object", "anyOf": [{"required": ["a"]}]}), true);
     assert!(above[0].contains("only [Description Type Format"), "{above:?}");
     let bad = messages(&with(&json!({"type": "string", "pattern": "("})), false);
-    assert!(bad[0].contains("must be a valid regular expression, but isn't: error parsing regexp: "), "{bad:?}");
+    assert!(
+        bad[0].contains("must be a valid regular expression, but isn't: error parsing regexp: "),
+        "{bad:?}"
+    );
     assert_eq!(bad.len(), 1);
 }

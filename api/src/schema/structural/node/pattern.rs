@@ -1,5 +1,5 @@
-//! Compiles patterns with the RE2 syntax that Kubernetes uses: `\d`, `\w`, `\s` and `\b` are ASCII-only, and character
-//! classes have no set operators.
+//! Compiles patterns with the RE2 syntax that Kubernetes uses: `\d`, `\w`, `\s` and `\b` are
+//! ASCII-only, and character classes have no set operators.
 use regex::{Regex, RegexBuilder};
 
 /// Bytes a compiled pattern may take.
@@ -8,11 +8,13 @@ const PATTERN_BYTES_MAX: usize = 1 << 20;
 /// # Errors
 /// If the pattern is invalid or too large.
 pub fn compile(pattern: &str) -> Result<Regex, String> {
-    RegexBuilder::new(&translate_re2(pattern)).size_limit(PATTERN_BYTES_MAX).build().map_err(|error| {
-        let error = error.to_string();
-        let last = error.lines().last().unwrap_or_default();
-        format!("error parsing regexp: {}: `{pattern}`", last.trim_start_matches("error: "))
-    })
+    RegexBuilder::new(&translate_re2(pattern)).size_limit(PATTERN_BYTES_MAX).build().map_err(
+        |error| {
+            let error = error.to_string();
+            let last = error.lines().last().unwrap_or_default();
+            format!("error parsing regexp: {}: `{pattern}`", last.trim_start_matches("error: "))
+        },
+    )
 }
 
 fn translate_re2(pattern: &str) -> String {

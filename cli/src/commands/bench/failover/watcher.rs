@@ -1,4 +1,5 @@
-//! The watcher of the failover benchmark. It resumes from its last revision on any available member.
+//! The watcher of the failover benchmark. It resumes from its last revision on any available
+//! member.
 use crate::client::{ApiClient, Connection};
 use crate::commands::bench::failover::settings::{NAMESPACE, REQUEST_WAIT, RETRY};
 use crate::commands::bench::operation::collection;
@@ -31,11 +32,19 @@ pub(super) async fn watch(members: &[ApiClient], stop: &AtomicBool) -> Vec<Recei
 
 const QUIET_ROUNDS: u32 = 3;
 
-async fn follow(mut connection: Connection, from: u64, seen: &mut Vec<ReceivedEvent>, stop: &AtomicBool) -> u64 {
+async fn follow(
+    mut connection: Connection,
+    from: u64,
+    seen: &mut Vec<ReceivedEvent>,
+    stop: &AtomicBool,
+) -> u64 {
     // Revision 0 would start with the current state; revision 1 replays the history.
     let start = from.max(1);
-    let path = format!("{}?watch=true&resourceVersion={start}&timeoutSeconds=2", collection(NAMESPACE));
-    let Some(Ok(response)) = rt::timeout(REQUEST_WAIT, connection.open(Method::GET, &path, None)).await else {
+    let path =
+        format!("{}?watch=true&resourceVersion={start}&timeoutSeconds=2", collection(NAMESPACE));
+    let Some(Ok(response)) =
+        rt::timeout(REQUEST_WAIT, connection.open(Method::GET, &path, None)).await
+    else {
         return from;
     };
     let mut body = response.into_body();
@@ -46,8 +55,12 @@ async fn follow(mut connection: Connection, from: u64, seen: &mut Vec<ReceivedEv
         while let Some(end) = rest.iter().position(|byte| *byte == b'\n') {
             let event: Value = serde_json::from_slice(&rest[..end]).unwrap_or_default();
             rest.drain(..=end);
-            let text = |path: &str| event.pointer(path).and_then(Value::as_str).unwrap_or_default().to_owned();
-            let Ok(revision) = text("/object/metadata/resourceVersion").parse::<u64>() else { continue };
+            let text = |path: &str| {
+                event.pointer(path).and_then(Value::as_str).unwrap_or_default().to_owned()
+            };
+            let Ok(revision) = text("/object/metadata/resourceVersion").parse::<u64>() else {
+                continue;
+            };
             last = last.max(revision);
             seen.push((revision, text("/type"), text("/object/metadata/name")));
         }

@@ -1,5 +1,5 @@
-//! A writer of the failover benchmark: creates objects, increments its own counter, and records the responses. A write
-//! without a response counts as unknown until a later response resolves it.
+//! A writer of the failover benchmark: creates objects, increments its own counter, and records the
+//! responses. A write without a response counts as unknown until a later response resolves it.
 use crate::client::{ApiClient, Connection};
 use crate::commands::bench::failover::settings::{NAMESPACE, REQUEST_WAIT, RETRY};
 use crate::commands::bench::operation::{collection, config_map};
@@ -44,8 +44,11 @@ impl Writer<'_> {
     pub(super) async fn run(self) -> WriterResults {
         let mut results = WriterResults::default();
         results.counter.name = format!("count-{}", self.number);
-        let mut connection =
-            FailoverConnection { members: self.members, at: self.number % self.members.len(), connection: None };
+        let mut connection = FailoverConnection {
+            members: self.members,
+            at: self.number % self.members.len(),
+            connection: None,
+        };
         let mut iteration = 0;
         while !self.stop.load(Ordering::Relaxed) {
             iteration += 1;
@@ -69,7 +72,12 @@ struct FailoverConnection<'a> {
 
 impl FailoverConnection<'_> {
     /// Sends one request; `None` if the response was lost.
-    async fn send(&mut self, method: Method, path: &str, body: Option<Bytes>) -> Option<(u16, Value)> {
+    async fn send(
+        &mut self,
+        method: Method,
+        path: &str,
+        body: Option<Bytes>,
+    ) -> Option<(u16, Value)> {
         let request = async {
             if self.connection.is_none() {
                 self.connection = self.members[self.at].connect().await.ok();
@@ -96,11 +104,16 @@ async fn create(
 ) {
     let mut lost = false;
     while !stop.load(Ordering::Relaxed) {
-        match connection.send(Method::POST, &collection(NAMESPACE), Some(config_map(name, size, 0))).await {
+        match connection
+            .send(Method::POST, &collection(NAMESPACE), Some(config_map(name, size, 0)))
+            .await
+        {
             Some((201, _)) => return results.created.push((name.to_owned(), rt::now())),
             // An earlier attempt succeeded, but its response was lost.
             Some((409, _)) if lost => return results.resolved.push(name.to_owned()),
-            Some((409, _)) => return results.impossible.push(format!("{name} existed before it was created")),
+            Some((409, _)) => {
+                return results.impossible.push(format!("{name} existed before it was created"));
+            }
             // 503 means that the write was not applied. After other errors it may have been.
             Some((503, _)) => {}
             _ => lost = true,
@@ -126,7 +139,11 @@ async fn increment(connection: &mut FailoverConnection<'_>, results: &mut Writer
     }
     let fresh = counter.unknown == 0;
     let next = value + 1;
-    let mut body = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": counter.name}, "data": {"value": next.to_string()}});
+    let mut body = json!({
+        "apiVersion": "v1", "kind": "ConfigMap",
+        "metadata": {"name": counter.name},
+        "data": {"value": next.to_string()},
+    });
     let (method, url) = if status == 404 {
         (Method::POST, collection(NAMESPACE))
     } else {
@@ -137,7 +154,9 @@ async fn increment(connection: &mut FailoverConnection<'_>, results: &mut Writer
         Some((200 | 201, _)) => (counter.acknowledged, counter.unknown) = (next, 0),
         // Only this writer changes the counter, so a delayed earlier attempt caused the conflict.
         Some((409, _)) if !fresh => {}
-        Some((409, _)) => results.impossible.push(format!("{} had a conflict without a competing write", counter.name)),
+        Some((409, _)) => results
+            .impossible
+            .push(format!("{} had a conflict without a competing write", counter.name)),
         Some((503, _)) => {}
         _ => counter.unknown += 1,
     }
@@ -145,5 +164,9 @@ async fn increment(connection: &mut FailoverConnection<'_>, results: &mut Writer
 
 /// The counter's value in an object.
 pub(super) fn value(object: &Value) -> u64 {
-    object.pointer("/data/value").and_then(Value::as_str).and_then(|text| text.parse().ok()).unwrap_or(0)
+    object
+        .pointer("/data/value")
+        .and_then(Value::as_str)
+        .and_then(|text| text.parse().ok())
+        .unwrap_or(0)
 }

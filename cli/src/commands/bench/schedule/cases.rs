@@ -1,12 +1,14 @@
-//! The cases of the scheduling benchmark. Those with a threshold have the names, sizes and constraints of the largest
-//! gated workloads in Kubernetes 1.36's `test/integration/scheduler_perf`.
+//! The cases of the scheduling benchmark. Those with a threshold have the names, sizes and
+//! constraints of the largest gated workloads in Kubernetes 1.36's
+//! `test/integration/scheduler_perf`.
 use super::objects::Shape;
 
 pub(super) const PODS_PER_NODE: usize = 110;
 
 pub(super) struct Case {
     pub(super) name: &'static str,
-    /// The pods a second that Kubernetes' CI requires of kube-scheduler, while the pods are being created.
+    /// The pods a second that Kubernetes' CI requires of kube-scheduler, while the pods are being
+    /// created.
     pub(super) threshold: Option<u32>,
     pub(super) nodes: usize,
     pub(super) tainted_nodes: usize,
@@ -14,7 +16,8 @@ pub(super) struct Case {
     pub(super) zones: usize,
     /// The first node's capacity for pods.
     pub(super) first_node_pods: usize,
-    /// The pods that exist before the measurement. Unless they are gated, they are spread evenly over the nodes.
+    /// The pods that exist before the measurement. Unless they are gated, they are spread evenly
+    /// over the nodes.
     pub(super) existing: &'static [(Shape, usize)],
     /// The number of namespaces of the existing pods.
     pub(super) namespaces: usize,
@@ -57,7 +60,12 @@ const BASE: Case = Case {
 };
 
 pub(super) const CASES: &[Case] = &[
-    Case { name: "SchedulingBasic", threshold: Some(270), existing: &[(Shape::Plain, 1_000)], ..BASE },
+    Case {
+        name: "SchedulingBasic",
+        threshold: Some(270),
+        existing: &[(Shape::Plain, 1_000)],
+        ..BASE
+    },
     Case {
         name: "SchedulingDaemonset",
         threshold: Some(390),
@@ -174,7 +182,13 @@ pub(super) const CASES: &[Case] = &[
         churn: Some(Churn::Delete(Shape::Light)),
         ..BASE
     },
-    Case { name: "NewDeployment", measured: (Shape::Plain, 1_000), zones: 3, method: Method::Deployment, ..BASE },
+    Case {
+        name: "NewDeployment",
+        measured: (Shape::Plain, 1_000),
+        zones: 3,
+        method: Method::Deployment,
+        ..BASE
+    },
     Case { name: "AllDifferent", measured: (Shape::Different, 10_000), ..BASE },
     Case { name: "Nodes1000", nodes: 1_000, ..BASE },
     Case { name: "Nodes10000", nodes: 10_000, ..BASE },

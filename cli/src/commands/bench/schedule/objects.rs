@@ -53,26 +53,40 @@ impl Shape {
             Self::Oversized => json!({"cpu": "9", "memory": "500Mi"}),
             _ => json!({"cpu": "100m", "memory": "500Mi"}),
         };
-        spec["containers"] = json!([{"name": "app", "image": "rutter.dev/hello", "ports": [{"containerPort": 80}],
-            "resources": {"requests": amounts, "limits": amounts}}]);
+        spec["containers"] = json!([{
+            "name": "app", "image": "rutter.dev/hello",
+            "ports": [{"containerPort": 80}],
+            "resources": {"requests": amounts, "limits": amounts},
+        }]);
         // No agent confirms that a deleted pod has stopped.
         spec["terminationGracePeriodSeconds"] = 0.into();
         json!({"metadata": {"name": format!("{name}-{number}"), "labels": labels}, "spec": spec})
     }
 
     fn constraints(self, selector: &Value) -> Value {
-        let term =
-            |key| json!({"labelSelector": selector, "topologyKey": key, "namespaces": [namespace_name(0), MEASURED]});
+        let term = |key| {
+            json!({
+                "labelSelector": selector, "topologyKey": key,
+                "namespaces": [namespace_name(0), MEASURED],
+            })
+        };
         let required = |sort: &str, term| json!({"affinity": {sort: {REQUIRED: [term]}}});
-        let preferred =
-            |sort: &str| json!({"affinity": {sort: {PREFERRED: [{"weight": 1, "podAffinityTerm": term(HOST)}]}}});
+        let preferred = |sort: &str| {
+            json!({
+                "affinity": {sort: {PREFERRED: [{"weight": 1, "podAffinityTerm": term(HOST)}]}}
+            })
+        };
         let nodes = |by: &str, key: &str, value: &str| {
             let terms = json!([{by: [{"key": key, "operator": "In", "values": [value]}]}]);
             json!({"affinity": {"nodeAffinity": {REQUIRED: {"nodeSelectorTerms": terms}}}})
         };
         let spread = |key, skew, otherwise, taints| {
-            json!({"topologySpreadConstraints": [{"labelSelector": selector, "topologyKey": key, "maxSkew": skew,
-                "whenUnsatisfiable": otherwise, "nodeTaintsPolicy": taints}]})
+            json!({
+                "topologySpreadConstraints": [{
+                    "labelSelector": selector, "topologyKey": key, "maxSkew": skew,
+                    "whenUnsatisfiable": otherwise, "nodeTaintsPolicy": taints,
+                }]
+            })
         };
         match self {
             Self::Plain | Self::Light | Self::Different | Self::Victim => json!({}),
@@ -84,7 +98,10 @@ impl Shape {
             Self::AntiAffinity => required("podAntiAffinity", term(HOST)),
             Self::AntiAffinityByNamespaceSelector => required(
                 "podAntiAffinity",
-                json!({"labelSelector": selector, "topologyKey": HOST, "namespaceSelector": {"matchLabels": {"use": "benchmark"}}}),
+                json!({
+                    "labelSelector": selector, "topologyKey": HOST,
+                    "namespaceSelector": {"matchLabels": {"use": "benchmark"}},
+                }),
             ),
             Self::PreferredAffinity => preferred("podAffinity"),
             Self::PreferredAntiAffinity => preferred("podAntiAffinity"),
@@ -108,11 +125,15 @@ pub(super) fn namespace(name: &str) -> Value {
     json!({"metadata": {"name": name, "labels": {"use": "benchmark"}}})
 }
 
-/// Builds a node. It stays Ready, because members monitor only the nodes that an agent has registered. It brings its
-/// own pod CIDR, because the default range is too small for the large cases.
+/// Builds a node. It stays Ready, because members monitor only the nodes that an agent has
+/// registered. It brings its own pod CIDR, because the default range is too small for the large
+/// cases.
 pub(super) fn node(number: usize, zone: Option<usize>, pods: usize, tainted: bool) -> Value {
     let name = node_name(number);
-    let range = format!("{}/27", Ipv4Addr::from_bits(Ipv4Addr::new(100, 64, 0, 0).to_bits() + 32 * number as u32));
+    let range = format!(
+        "{}/27",
+        Ipv4Addr::from_bits(Ipv4Addr::new(100, 64, 0, 0).to_bits() + 32 * number as u32)
+    );
     let mut node = json!({"metadata": {"name": name, "labels": {HOST: name}},
         "spec": {"podCIDR": range, "podCIDRs": [range]},
         "status": {"capacity": {"cpu": "4", "memory": "32Gi", "pods": pods.to_string()},
@@ -129,13 +150,24 @@ pub(super) fn node(number: usize, zone: Option<usize>, pods: usize, tainted: boo
 pub(super) fn deployment(shape: Shape, replicas: usize) -> Value {
     let pod = shape.pod(0);
     let labels = &pod["metadata"]["labels"];
-    json!({"metadata": {"name": MEASURED}, "spec": {"replicas": replicas, "selector": {"matchLabels": labels},
-        "template": {"metadata": {"labels": labels}, "spec": pod["spec"]}}})
+    json!({
+        "metadata": {"name": MEASURED},
+        "spec": {
+            "replicas": replicas,
+            "selector": {"matchLabels": labels},
+            "template": {"metadata": {"labels": labels}, "spec": pod["spec"]},
+        },
+    })
 }
 
 /// The scheduler's ConfigMap, with the profile of the measured pods.
 pub(super) fn profiles() -> Value {
-    let configuration = json!({"apiVersion": "kubescheduler.config.k8s.io/v1", "kind": "KubeSchedulerConfiguration",
-        "profiles": [{"schedulerName": "default-scheduler"}, {"schedulerName": MEASURED}]});
-    json!({"metadata": {"name": "kube-scheduler"}, "data": {"config.yaml": configuration.to_string()}})
+    let configuration = json!({
+        "apiVersion": "kubescheduler.config.k8s.io/v1", "kind": "KubeSchedulerConfiguration",
+        "profiles": [{"schedulerName": "default-scheduler"}, {"schedulerName": MEASURED}],
+    });
+    json!({
+        "metadata": {"name": "kube-scheduler"},
+        "data": {"config.yaml": configuration.to_string()},
+    })
 }

@@ -24,7 +24,11 @@ pub(super) fn pods_path(namespace: &str) -> String {
     format!("/api/v1/namespaces/{namespace}/pods")
 }
 
-pub(super) async fn create(connection: &mut Connection, path: &str, object: &Value) -> Result<(), Failure> {
+pub(super) async fn create(
+    connection: &mut Connection,
+    path: &str,
+    object: &Value,
+) -> Result<(), Failure> {
     match connection.call(Method::POST, path, Some(object.to_string().into())).await? {
         (201, _) => Ok(()),
         (_, body) => Err(Failure::new(
@@ -90,7 +94,10 @@ pub(super) async fn churn(client: &ApiClient, churn: Option<Churn>) -> Result<In
 pub(super) struct BoundPods(Incoming);
 
 impl BoundPods {
-    pub(super) async fn watch(connection: &mut Connection, namespace: &str) -> Result<Self, Failure> {
+    pub(super) async fn watch(
+        connection: &mut Connection,
+        namespace: &str,
+    ) -> Result<Self, Failure> {
         let path = format!("{}?watch=true&fieldSelector=spec.nodeName%21%3D", pods_path(namespace));
         Ok(Self(connection.open(Method::GET, &path, None).await?.into_body()))
     }
@@ -107,7 +114,8 @@ impl BoundPods {
             };
             text += &String::from_utf8_lossy(&frame.into_data().unwrap_or_default());
             let whole = text.rfind('\n').map_or(0, |end| end + 1);
-            bound += text[..whole].lines().filter(|line| line.starts_with(r#"{"type":"ADDED""#)).count();
+            bound +=
+                text[..whole].lines().filter(|line| line.starts_with(r#"{"type":"ADDED""#)).count();
             text.drain(..whole);
         }
         Ok(())

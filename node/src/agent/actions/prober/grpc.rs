@@ -29,8 +29,10 @@ const METHOD: &str = "/grpc.health.v1.Health/Check";
 /// The reason for the failure, as shown in the `Unhealthy` Event.
 pub(super) async fn check_health(host: &str, port: u16, service: &str) -> Result<(), String> {
     let failed = |error: &dyn std::fmt::Display| format!("gRPC probe of {host}:{port}: {error}");
-    let endpoint = Endpoint::from_shared(format!("http://{host}:{port}")).map_err(|error| failed(&error))?;
-    let channel = endpoint.connect().await.map_err(|error| format!("dial tcp {host}:{port}: {error}"))?;
+    let endpoint =
+        Endpoint::from_shared(format!("http://{host}:{port}")).map_err(|error| failed(&error))?;
+    let channel =
+        endpoint.connect().await.map_err(|error| format!("dial tcp {host}:{port}: {error}"))?;
     let mut grpc = Grpc::new(channel);
     grpc.ready().await.map_err(|error| failed(&error))?;
     let check = Request::new(HealthCheckRequest { service: service.to_owned() });
@@ -45,7 +47,8 @@ pub(super) async fn check_health(host: &str, port: u16, service: &str) -> Result
         Ok(SERVING) => Ok(()),
         Ok(status) => Err(format!("service unhealthy (responded with status {status})")),
         Err(error) if error.code() == Code::Unimplemented => {
-            Err("this server does not implement the grpc health protocol (grpc.health.v1.Health)".into())
+            Err("this server does not implement the grpc health protocol (grpc.health.v1.Health)"
+                .into())
         }
         Err(error) => Err(failed(&error.message())),
     }
@@ -61,11 +64,14 @@ mod tests {
     use hyper_util::rt::{TokioExecutor, TokioIo};
     use prost::Message as _;
 
-    /// A gRPC health server: `ships` is serving, `unknown` is not found, other services are not serving.
+    /// A gRPC health server: `ships` is serving, `unknown` is not found, other services are not
+    /// serving.
     async fn answer(
         request: hyper::Request<Incoming>,
-    ) -> Result<hyper::Response<impl hyper::body::Body<Data = Bytes, Error = std::convert::Infallible>>, hyper::Error>
-    {
+    ) -> Result<
+        hyper::Response<impl hyper::body::Body<Data = Bytes, Error = std::convert::Infallible>>,
+        hyper::Error,
+    > {
         let right = request.uri().path() == METHOD;
         let body = request.into_body().collect().await?.to_bytes();
         let check = HealthCheckRequest::decode(&body[5..]).unwrap_or_default();
@@ -74,13 +80,20 @@ mod tests {
             (true, "unknown") => "5",
             (true, _) => "0",
         };
-        let health = HealthCheckResponse { status: if check.service == "ships" { SERVING } else { 2 } }.encode_to_vec();
+        let health =
+            HealthCheckResponse { status: if check.service == "ships" { SERVING } else { 2 } }
+                .encode_to_vec();
         let mut message = vec![0, 0, 0, 0, u8::try_from(health.len()).expect("short")];
         message.extend_from_slice(&health);
-        let trailers = [("grpc-status".parse().expect("a name"), code.parse().expect("a value"))].into_iter().collect();
+        let trailers = [("grpc-status".parse().expect("a name"), code.parse().expect("a value"))]
+            .into_iter()
+            .collect();
         let data = Full::new(Bytes::from(message)).into_data_stream();
         let frames = futures::StreamExt::map(data, |data| data.map(Frame::data));
-        let frames = futures::StreamExt::chain(frames, futures::stream::iter([Ok(Frame::trailers(trailers))]));
+        let frames = futures::StreamExt::chain(
+            frames,
+            futures::stream::iter([Ok(Frame::trailers(trailers))]),
+        );
         Ok(hyper::Response::builder()
             .header("content-type", "application/grpc")
             .body(StreamBody::new(frames))
@@ -102,6 +115,10 @@ mod tests {
         let unhealthy = check_health("127.0.0.1", port, "").await.expect_err("it does not serve");
         assert_eq!(unhealthy, "service unhealthy (responded with status 2)");
         assert!(check_health("127.0.0.1", port, "unknown").await.is_err());
-        assert!(check_health("127.0.0.1", 1, "").await.is_err_and(|error| error.starts_with("dial tcp 127.0.0.1:1")));
+        assert!(
+            check_health("127.0.0.1", 1, "")
+                .await
+                .is_err_and(|error| error.starts_with("dial tcp 127.0.0.1:1"))
+        );
     }
 }

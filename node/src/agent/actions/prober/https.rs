@@ -1,5 +1,5 @@
-//! TLS for HTTPS probes. Like the kubelet, it does not verify certificates: the address identifies the pod, and no
-//! secret is sent.
+//! TLS for HTTPS probes. Like the kubelet, it does not verify certificates: the address identifies
+//! the pod, and no secret is sent.
 use link::insecure_tls::NoServerVerification;
 use rustls::ClientConfig;
 use rustls::crypto::ring;
@@ -12,8 +12,11 @@ use tokio_rustls::client::TlsStream;
 /// The configuration that all probes share.
 static CONFIG: LazyLock<Arc<ClientConfig>> = LazyLock::new(|| {
     let builder = ClientConfig::builder_with_provider(Arc::new(ring::default_provider()));
-    let builder = builder.with_safe_default_protocol_versions().expect("the provider has the default versions");
-    let builder = builder.dangerous().with_custom_certificate_verifier(NoServerVerification::verifier());
+    let builder = builder
+        .with_safe_default_protocol_versions()
+        .expect("the provider has the default versions");
+    let builder =
+        builder.dangerous().with_custom_certificate_verifier(NoServerVerification::verifier());
     Arc::new(builder.with_no_client_auth())
 });
 
@@ -21,9 +24,15 @@ static CONFIG: LazyLock<Arc<ClientConfig>> = LazyLock::new(|| {
 ///
 /// # Errors
 /// If the name is invalid or the handshake fails.
-pub(super) async fn handshake(host: &str, stream: TcpStream) -> Result<TlsStream<TcpStream>, String> {
+pub(super) async fn handshake(
+    host: &str,
+    stream: TcpStream,
+) -> Result<TlsStream<TcpStream>, String> {
     let name = ServerName::try_from(host.to_owned()).map_err(|error| error.to_string())?;
-    TlsConnector::from(CONFIG.clone()).connect(name, stream).await.map_err(|error| error.to_string())
+    TlsConnector::from(CONFIG.clone())
+        .connect(name, stream)
+        .await
+        .map_err(|error| error.to_string())
 }
 
 #[cfg(test)]
@@ -35,9 +44,11 @@ mod tests {
     #[tokio::test]
     async fn any_certificate_is_accepted_but_tls_is_required() {
         let authority =
-            link::authority::Authority::generate("c1", model::revision::Millis(rt::wall())).expect("founds");
+            link::authority::Authority::generate("c1", model::revision::Millis(rt::wall()))
+                .expect("founds");
         let holder = link::authority::CertificateSubject::ApiServer { names: Vec::new() };
-        let own = authority.issue(&holder, model::revision::Millis(rt::wall())).expect("a certificate");
+        let own =
+            authority.issue(&holder, model::revision::Millis(rt::wall())).expect("a certificate");
         let pem = |text: &str| {
             use rustls::pki_types::pem::PemObject;
             (
@@ -46,12 +57,13 @@ mod tests {
             )
         };
         let (certificate, key) = pem(&own.certificate_pem);
-        let config = rustls::ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
-            .with_safe_default_protocol_versions()
-            .expect("versions")
-            .with_no_client_auth()
-            .with_single_cert(vec![certificate.expect("a certificate")], key.expect("a key"))
-            .expect("an identity");
+        let config =
+            rustls::ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
+                .with_safe_default_protocol_versions()
+                .expect("versions")
+                .with_no_client_auth()
+                .with_single_cert(vec![certificate.expect("a certificate")], key.expect("a key"))
+                .expect("an identity");
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("binds");
         let address = listener.local_addr().expect("an address");
         drop(rt::spawn("server", async move {

@@ -10,7 +10,10 @@ fn begin(cluster: &TestCluster, kind: &str) -> PlannedFault {
 }
 
 fn serves_load_balancer(cluster: &TestCluster) -> bool {
-    cluster.harness.services()["n1"].applied().iter().any(|port| !port.balancer_addresses.is_empty())
+    cluster.harness.services()["n1"]
+        .applied()
+        .iter()
+        .any(|port| !port.balancer_addresses.is_empty())
 }
 
 fn has_event(cluster: &TestCluster, reason: &str) -> bool {
@@ -21,12 +24,14 @@ fn has_event(cluster: &TestCluster, reason: &str) -> bool {
 #[test]
 fn a_load_balancer_is_served_again_after_each_fault() {
     simulate(|mut cluster| async move {
-        let [broken, taken] = ["no-network-updates", "port-taken"].map(|kind| begin(&cluster, kind));
+        let [broken, taken] =
+            ["no-network-updates", "port-taken"].map(|kind| begin(&cluster, kind));
         let spec = json!({"type": "LoadBalancer", "ports": [{"port": TAKEN_PORT}]});
         cluster.send("POST", "services", json!({"metadata": {"name": "web"}, "spec": spec})).await;
         sleep(2).await;
         let statuses = |cluster: &TestCluster| {
-            ["DNSUnavailable", "NetworkUnavailable"].map(|kind| cluster.condition(kind)["status"].clone())
+            ["DNSUnavailable", "NetworkUnavailable"]
+                .map(|kind| cluster.condition(kind)["status"].clone())
         };
         assert_eq!(statuses(&cluster), ["True"; 2]);
         assert!(has_event(&cluster, "ServicesImpaired"));

@@ -1,4 +1,5 @@
-//! Tests the production agent while no member answers, and with a state file that is outdated, damaged or unwritable.
+//! Tests the production agent while no member answers, and with a state file that is outdated,
+//! damaged or unwritable.
 use super::{TestCluster, simulate, sleep};
 use crate::adapters::state_file::SimulatedStateFile;
 use crate::faults::{AGENTS, FaultTarget as _};
@@ -9,18 +10,36 @@ use std::collections::BTreeMap;
 const N1: Node = Node(AGENTS + 1);
 
 impl TestCluster {
-    /// Starts a pod on `n1` that needs its own Secret, a token and the registry. Its container has the pod's name.
+    /// Starts a pod on `n1` that needs its own Secret, a token and the registry. Its container has
+    /// the pod's name.
     async fn start_pod(&mut self, name: &str, command: &str) {
-        self.send("POST", "secrets", json!({"metadata": {"name": name}, "stringData": {"key": "value"}})).await;
+        self.send(
+            "POST",
+            "secrets",
+            json!({"metadata": {"name": name}, "stringData": {"key": "value"}}),
+        )
+        .await;
         let command: Vec<&str> = command.split(' ').collect();
-        let container = json!({"name": name, "image": "app", "imagePullPolicy": "Always", "command": command});
+        let container =
+            json!({"name": name, "image": "app", "imagePullPolicy": "Always", "command": command});
         let volumes = [
             json!({"name": "secret", "secret": {"secretName": name}}),
-            json!({"name": "token", "projected": {"sources": [{"serviceAccountToken": {"path": "token"}}]}}),
+            json!({
+                "name": "token",
+                "projected": {"sources": [{"serviceAccountToken": {"path": "token"}}]},
+            }),
         ];
-        let spec = json!({"nodeName": "n1", "restartPolicy": "OnFailure", "terminationGracePeriodSeconds": 2,
-            "containers": [container], "volumes": volumes});
-        self.send("POST", "pods", json!({"metadata": {"name": name, "labels": {"app": name}}, "spec": spec})).await;
+        let spec = json!({
+            "nodeName": "n1", "restartPolicy": "OnFailure", "terminationGracePeriodSeconds": 2,
+            "containers": [container],
+            "volumes": volumes,
+        });
+        self.send(
+            "POST",
+            "pods",
+            json!({"metadata": {"name": name, "labels": {"app": name}}, "spec": spec}),
+        )
+        .await;
         sleep(3).await;
     }
 
@@ -46,7 +65,8 @@ impl TestCluster {
     }
 
     fn file_mentions(&self, text: &str) -> bool {
-        String::from_utf8_lossy(self.file().lock().content.as_deref().unwrap_or_default()).contains(text)
+        String::from_utf8_lossy(self.file().lock().content.as_deref().unwrap_or_default())
+            .contains(text)
     }
 
     fn starts(&self, pod: &str) -> usize {
@@ -54,7 +74,12 @@ impl TestCluster {
     }
 
     fn addresses(&self) -> BTreeMap<String, Vec<String>> {
-        self.machine.views(None).into_iter().filter(|view| view.ready).map(|view| (view.name, view.ips)).collect()
+        self.machine
+            .views(None)
+            .into_iter()
+            .filter(|view| view.ready)
+            .map(|view| (view.name, view.ips))
+            .collect()
     }
 
     fn has_event(&self, text: &str) -> bool {
@@ -73,7 +98,12 @@ fn pods_and_their_network_return_after_a_reboot_during_ten_minutes_without_membe
         let network = |cluster: &TestCluster| {
             let harness = &cluster.harness;
             let rules = harness.services()["n1"].applied();
-            format!("{:?} {rules:?} {:?} {:?}", cluster.addresses(), harness.routes()["n1"], harness.names()["n1"])
+            format!(
+                "{:?} {rules:?} {:?} {:?}",
+                cluster.addresses(),
+                harness.routes()["n1"],
+                harness.names()["n1"]
+            )
         };
         let before = network(&cluster);
         cluster.start_pod("finishing", "exit 0 30000").await;
@@ -81,7 +111,10 @@ fn pods_and_their_network_return_after_a_reboot_during_ten_minutes_without_membe
         cluster.machine.faults().lock().no_registry = true;
         sleep(100).await;
         assert_eq!((network(&cluster), cluster.starts("crashing")), (before.clone(), 2));
-        assert!(cluster.file_mentions("crashing") && !cluster.file_mentions("finishing"), "neither pod nor Secret");
+        assert!(
+            cluster.file_mentions("crashing") && !cluster.file_mentions("finishing"),
+            "neither pod nor Secret"
+        );
         let changes = cluster.file().lock().changes;
         for boots in [2, 3] {
             cluster.reboot_without_members().await;
@@ -90,10 +123,17 @@ fn pods_and_their_network_return_after_a_reboot_during_ten_minutes_without_membe
             sleep(240).await;
             assert!(cluster.starts("crashing") > crashes);
         }
-        assert_eq!(cluster.file().lock().changes, changes, "an unchanged state is not written again");
+        assert_eq!(
+            cluster.file().lock().changes,
+            changes,
+            "an unchanged state is not written again"
+        );
         cluster.harness.heal();
         sleep(30).await;
-        assert_eq!(cluster.get("pods", "default", "web")["status"]["containerStatuses"][0]["restartCount"], 2);
+        assert_eq!(
+            cluster.get("pods", "default", "web")["status"]["containerStatuses"][0]["restartCount"],
+            2
+        );
         assert_eq!(cluster.get("pods", "default", "finishing")["status"]["phase"], "Succeeded");
         assert_eq!(["web", "finishing"].map(|pod| cluster.starts(pod)), [3, 1]);
     });
@@ -117,7 +157,11 @@ fn a_pod_that_was_deleted_by_force_returns_only_while_no_leader_answers() {
             sleep(14).await;
             cluster.harness.heal();
             sleep(30).await;
-            assert_eq!((cluster.starts(pod), cluster.machine.views(None).len()), (starts, 0), "{pod}");
+            assert_eq!(
+                (cluster.starts(pod), cluster.machine.views(None).len()),
+                (starts, 0),
+                "{pod}"
+            );
         }
     });
 }
@@ -130,13 +174,21 @@ fn the_end_of_a_pod_is_reported_only_when_the_file_cannot_start_it() {
         cluster.file().lock().read_only = true;
         cluster.send("DELETE", "pods/deleted", Value::Null).await;
         sleep(10).await;
-        assert!(cluster.addresses().is_empty() && cluster.is_running("deleted") && cluster.is_running("finishing"));
+        assert!(
+            cluster.addresses().is_empty()
+                && cluster.is_running("deleted")
+                && cluster.is_running("finishing")
+        );
         assert!(cluster.has_event("make its disk writable"));
         cluster.file().heal();
         cluster.file().lock().full = true;
         sleep(20).await;
-        assert!(cluster.get("pods", "default", "deleted").is_null() && !cluster.is_running("finishing"));
-        assert!(cluster.file().lock().content.is_none() && cluster.has_event("No space left on device"));
+        assert!(
+            cluster.get("pods", "default", "deleted").is_null() && !cluster.is_running("finishing")
+        );
+        assert!(
+            cluster.file().lock().content.is_none() && cluster.has_event("No space left on device")
+        );
         cluster.start_pod("newest", "run").await;
         assert!(cluster.is_running("newest"));
         cluster.file().heal();
@@ -148,7 +200,8 @@ fn the_end_of_a_pod_is_reported_only_when_the_file_cannot_start_it() {
 #[test]
 fn a_file_that_lost_synced_writes_neither_starts_ended_pods_nor_removes_newer_ones() {
     simulate(|mut cluster| async move {
-        for (pod, command) in [("staying", "run"), ("deleted", "run"), ("finishing", "exit 0 5000")] {
+        for (pod, command) in [("staying", "run"), ("deleted", "run"), ("finishing", "exit 0 5000")]
+        {
             cluster.start_pod(pod, command).await;
         }
         let outdated = cluster.file().lock().content.clone();
@@ -183,7 +236,10 @@ fn the_switch_removes_the_file_and_brings_it_back() {
         cluster.start_pod("web", "run").await;
         for (choice, saved) in [("off", false), ("builtin", true)] {
             let patch = json!({"data": {"state-file": choice}});
-            cluster.client.ask("PATCH", "/api/v1/namespaces/kube-system/configmaps/parts", patch).await;
+            cluster
+                .client
+                .ask("PATCH", "/api/v1/namespaces/kube-system/configmaps/parts", patch)
+                .await;
             sleep(2).await;
             assert_eq!(cluster.file().lock().content.is_some(), saved);
         }
@@ -208,6 +264,9 @@ fn a_pod_that_must_pull_never_gets_the_image_of_another_pod() {
         cluster.machine.faults().lock().no_registry = true;
         cluster.start_pod("other", "run").await;
         cluster.reboot_without_members().await;
-        assert_eq!((cluster.addresses().len(), cluster.starts("owner"), cluster.starts("other")), (2, 2, 0));
+        assert_eq!(
+            (cluster.addresses().len(), cluster.starts("owner"), cluster.starts("other")),
+            (2, 2, 0)
+        );
     });
 }

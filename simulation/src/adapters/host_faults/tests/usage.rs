@@ -1,4 +1,5 @@
-//! Follows a simulated load through the runtime, the agent, the leader, `metrics.k8s.io` and the autoscaler.
+//! Follows a simulated load through the runtime, the agent, the leader, `metrics.k8s.io` and the
+//! autoscaler.
 #[path = "../../../../../node/tests/usage_contract.rs"]
 mod contract;
 
@@ -29,9 +30,14 @@ impl TestCluster {
     async fn switch_metrics(&mut self, choice: &str) {
         let path = "/api/v1/namespaces/kube-system/configmaps";
         self.client
-            .ask("POST", path, json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "parts"}}))
+            .ask(
+                "POST",
+                path,
+                json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "parts"}}),
+            )
             .await;
-        self.expect(200, "PATCH", &format!("{path}/parts"), json!({"data": {"metrics": choice}})).await;
+        self.expect(200, "PATCH", &format!("{path}/parts"), json!({"data": {"metrics": choice}}))
+            .await;
         sleep(5).await;
     }
 
@@ -52,11 +58,17 @@ fn the_simulated_runtime_meets_the_usage_contract() {
     simulate(|cluster| async move {
         // The agent would remove a sandbox without a pod.
         cluster.harness.down(Node(crate::faults::AGENTS + 1), false);
-        let runtime = SimulatedRuntime::new(&cluster.machine, Arc::new(SimulatedPodNetwork::default()));
+        let runtime =
+            SimulatedRuntime::new(&cluster.machine, Arc::new(SimulatedPodNetwork::default()));
         let sandbox = SandboxSpec { uid: "u".into(), host_network: true, ..SandboxSpec::default() };
         runtime.pull("app", None).await.expect("pulls");
-        let idle = ContainerSpec { name: "idle".into(), image: "app".into(), ..ContainerSpec::default() };
-        let busy = ContainerSpec { name: "busy".into(), command: vec!["serve".into(), "1000".into()], ..idle.clone() };
+        let idle =
+            ContainerSpec { name: "idle".into(), image: "app".into(), ..ContainerSpec::default() };
+        let busy = ContainerSpec {
+            name: "busy".into(),
+            command: vec!["serve".into(), "1000".into()],
+            ..idle.clone()
+        };
         contract::check(&runtime, sandbox, busy, idle).await;
     });
 }
@@ -72,13 +84,21 @@ fn every_member_serves_usage_soon_after_a_start_and_only_while_it_is_recent() {
             assert_eq!(list(&cluster.metrics(200, "nodes").await, "/items").len(), 2);
             let selected = cluster.metrics(200, "pods?labelSelector=app%3Dbusy").await;
             let [busy] = list(&selected, "/items") else { panic!("{selected}") };
-            assert!((30..=31).contains(&thousandths(text(busy, "/containers/0/usage/cpu"))), "{busy}");
+            assert!(
+                (30..=31).contains(&thousandths(text(busy, "/containers/0/usage/cpu"))),
+                "{busy}"
+            );
             assert_eq!(busy["containers"][0]["usage"]["memory"], "16384Ki");
-            assert_eq!(list(&cluster.metrics(200, "namespaces/default/pods/idle").await, "/containers").len(), 2);
+            assert_eq!(
+                list(&cluster.metrics(200, "namespaces/default/pods/idle").await, "/containers")
+                    .len(),
+                2
+            );
         }
         assert_eq!(cluster.metrics(200, "namespaces/other/pods").await["items"], json!([]));
         assert_eq!(
-            cluster.metrics(200, "nodes?fieldSelector=metadata.name%3Dn2").await["items"][0]["metadata"]["name"],
+            cluster.metrics(200, "nodes?fieldSelector=metadata.name%3Dn2").await["items"][0]["metadata"]
+                ["name"],
             "n2"
         );
         cluster.metrics(400, "pods?fieldSelector=unknown%3D1").await;
@@ -111,6 +131,10 @@ fn a_steady_load_causes_no_oscillation_and_no_writes_even_without_a_window() {
         let leader = cluster.harness.leader().expect("a leader").id();
         cluster.harness.down(Node(u16::try_from(leader).expect("a small id")), false);
         sleep(45).await;
-        assert_eq!(cluster.get(RESOURCE, "default", "busy"), steady, "a new leader waits for its first samples");
+        assert_eq!(
+            cluster.get(RESOURCE, "default", "busy"),
+            steady,
+            "a new leader waits for its first samples"
+        );
     });
 }

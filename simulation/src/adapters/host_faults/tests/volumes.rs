@@ -11,13 +11,22 @@ const N1: Node = Node(AGENTS + 1);
 impl TestCluster {
     async fn create_claim(&mut self, name: &str, mode: &str) {
         let spec = json!({"accessModes": [mode], "resources": {"requests": {"storage": "1Gi"}}});
-        self.send("POST", "persistentvolumeclaims", json!({"metadata": {"name": name}, "spec": spec})).await;
+        self.send(
+            "POST",
+            "persistentvolumeclaims",
+            json!({"metadata": {"name": name}, "spec": spec}),
+        )
+        .await;
     }
 
     /// Creates a pod that bypasses the scheduler, and gives it time to start.
     async fn use_claim(&mut self, pod: &str, claim: &str, node: &str) {
-        let spec = json!({"nodeName": node, "containers": [{"name": "c", "image": "i"}], "terminationGracePeriodSeconds": 1,
-            "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": claim}}]});
+        let spec = json!({
+            "nodeName": node,
+            "containers": [{"name": "c", "image": "i"}],
+            "terminationGracePeriodSeconds": 1,
+            "volumes": [{"name": "data", "persistentVolumeClaim": {"claimName": claim}}],
+        });
         self.send("POST", "pods", json!({"metadata": {"name": pod}, "spec": spec})).await;
         sleep(3).await;
     }
@@ -29,7 +38,10 @@ impl TestCluster {
             .map(|event| event.value())
             .map(|event| format!("{} {}", event["reason"], event["message"]))
             .collect();
-        assert!(events.iter().any(|event| event.contains(reason) && event.contains(words)), "{words}: {events:#?}");
+        assert!(
+            events.iter().any(|event| event.contains(reason) && event.contains(words)),
+            "{words}: {events:#?}"
+        );
     }
 }
 
@@ -46,11 +58,15 @@ fn data_survives_a_reboot_and_the_node_enforces_affinity_and_access_mode() {
         cluster.harness.reboot(N1);
         cluster.harness.up(N1);
         sleep(10).await;
-        assert_eq!(["first", "second", "elsewhere"].map(|pod| cluster.is_running(pod)), [true, false, false]);
+        assert_eq!(
+            ["first", "second", "elsewhere"].map(|pod| cluster.is_running(pod)),
+            [true, false, false]
+        );
         cluster.send("DELETE", "pods/first", Value::Null).await;
         sleep(25).await;
         assert!(cluster.is_running("second"));
-        let found: Vec<usize> = cluster.harness.volumes()["n1"].uses().iter().map(|used| used.found.len()).collect();
+        let found: Vec<usize> =
+            cluster.harness.volumes()["n1"].uses().iter().map(|used| used.found.len()).collect();
         assert_eq!(found, [0, 1, 2]);
     });
 }
@@ -58,9 +74,11 @@ fn data_survives_a_reboot_and_the_node_enforces_affinity_and_access_mode() {
 #[test]
 fn a_full_disk_and_a_hanging_mount_get_events_and_the_pods_start_afterwards() {
     simulate(|mut cluster| async move {
-        for (name, fault, seconds) in
-            [("old", None, 0), ("full", Some(VolumeFault::Full), 20), ("hung", Some(VolumeFault::Hung), 70)]
-        {
+        for (name, fault, seconds) in [
+            ("old", None, 0),
+            ("full", Some(VolumeFault::Full), 20),
+            ("hung", Some(VolumeFault::Hung), 70),
+        ] {
             cluster.harness.break_volumes(N1, fault);
             cluster.create_claim(name, "ReadWriteOnce").await;
             cluster.use_claim(name, name, "n1").await;
@@ -69,7 +87,11 @@ fn a_full_disk_and_a_hanging_mount_get_events_and_the_pods_start_afterwards() {
         }
         cluster.assert_event("full", "FailedMount", "the disk is full: delete files");
         cluster.assert_event("old", "VolumeConditionAbnormal", "the disk is full: delete files");
-        cluster.assert_event("hung", "FailedMount", "has not answered for more than 30 s: check its disk");
+        cluster.assert_event(
+            "hung",
+            "FailedMount",
+            "has not answered for more than 30 s: check its disk",
+        );
         cluster.assert_event("old", "VolumeConditionAbnormal", "has not answered");
         assert!(cluster.condition("Ready")["status"] == "True" && cluster.is_running("old"));
         cluster.harness.break_volumes(N1, None);
@@ -93,8 +115,14 @@ fn a_failed_deletion_is_retried_unless_the_user_cancels_it_during_a_partition() 
         cluster.send("DELETE", "persistentvolumeclaims", Value::Null).await;
         sleep(5).await;
         cluster.assert_event(kept, "VolumeFailedDelete", "does not answer");
-        assert!(convergence::check(&cluster.harness, 2).is_err_and(|found| found.contains("is not reclaimed")));
-        cluster.harness.change_links(&|one, other| one == N1 || other == N1, crate::adapters::network::Network::cut);
+        assert!(
+            convergence::check(&cluster.harness, 2)
+                .is_err_and(|found| found.contains("is not reclaimed"))
+        );
+        cluster.harness.change_links(
+            &|one, other| one == N1 || other == N1,
+            crate::adapters::network::Network::cut,
+        );
         sleep(40).await;
         let retain = json!({"spec": {"persistentVolumeReclaimPolicy": "Retain"}});
         cluster.client.ask("PATCH", &format!("/api/v1/persistentvolumes/{kept}"), retain).await;
