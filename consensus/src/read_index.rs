@@ -47,7 +47,7 @@ impl ReadIndexClient {
 
     /// The newest view, once it holds everything that was acknowledged before the call.
     pub(crate) async fn linearizable(&self) -> Result<Arc<View>, Unavailable> {
-        if injected(Bug::ReadsLocally) {
+        if injected(Bug::ReadIndexSkipped) {
             return Ok(self.shared.published.view());
         }
         let deadline = rt::now().after(READ_TIMEOUT);
@@ -116,7 +116,9 @@ async fn rounds(
 async fn round(me: u64, shared: &MemberState, raft: &Raft, peers: &Peers) -> Result<u64, String> {
     let lead = shared.leadership();
     match lead.leader {
-        _ if lead.here && injected(Bug::LeaderReadsAlone) => Ok(shared.published.view().index()),
+        _ if lead.here && injected(Bug::LeadershipNotConfirmed) => {
+            Ok(shared.published.view().index())
+        }
         _ if lead.here => {
             let confirmed = raft.get_read_linearizer(ReadPolicy::ReadIndex);
             match rt::timeout(READ_ROUND_MAX, confirmed).await {

@@ -32,7 +32,7 @@ async fn twice(member: &Member) {
 async fn differing(leads: bool) -> (Network, Vec<Member>, Vec<MemoryDisk>) {
     let network = Network::default();
     let wrong = Setup {
-        tuning: Tuning { bug: Some(Bug::FoldsTwice), ..Tuning::default() },
+        tuning: Tuning { bug: Some(Bug::CommandAppliedTwice), ..Tuning::default() },
         ..Setup::default()
     };
     let (members, disks) = network.three_with(&[Setup::default(), Setup::default(), wrong]).await;
@@ -85,7 +85,7 @@ async fn a_member_that_differs_stops_for_good_whether_it_leads_or_not() -> Test 
 async fn without_a_majority_nobody_is_condemned() -> Test {
     let network = Network::default();
     let wrong = Setup {
-        tuning: Tuning { bug: Some(Bug::FoldsTwice), ..Tuning::default() },
+        tuning: Tuning { bug: Some(Bug::CommandAppliedTwice), ..Tuning::default() },
         ..Setup::default()
     };
     let (members, disks) = network.three_with(&[Setup::default(), Setup::default(), wrong]).await;

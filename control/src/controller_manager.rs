@@ -169,7 +169,7 @@ fn prepare(mut reconcilers: Vec<Reconciler>, view: &View) -> (Vec<Reconciler>, W
         for key in
             catch_panic(reconciler.name(), "all", || reconciler.all_keys(view)).unwrap_or_default()
         {
-            if !injected(Bug::LeaderBeginsWithoutAll) {
+            if !injected(Bug::InitialSyncSkipped) {
                 queue.enqueue((number, key), view.revision());
             }
         }

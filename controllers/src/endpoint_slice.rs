@@ -120,7 +120,7 @@ fn reconcile(
             let contents = list(&slice.value(), "/endpoints")
                 .iter()
                 .filter_map(|old| {
-                    let stale = injected(Bug::KeepsGoneEndpoints).then(|| old.clone());
+                    let stale = injected(Bug::EndpointsNotRemoved).then(|| old.clone());
                     left.remove(text(old, "/targetRef/uid")).or(stale)
                 })
                 .collect();

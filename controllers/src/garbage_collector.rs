@@ -145,7 +145,7 @@ fn collect_dependent(view: &View, object: &Arc<Object>, now: Millis) -> Decision
                 waiting.push(uid)
             }
             OwnerLookup::Found(owner)
-                if injected(Bug::CollectsYoung) && owner.created.0 + 1_000 > now.0 =>
+                if injected(Bug::NewOwnerIgnored) && owner.created.0 + 1_000 > now.0 =>
             {
                 deleted.push(uid)
             }

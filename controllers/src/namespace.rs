@@ -76,7 +76,7 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
     let mut left: Vec<(&str, usize)> =
         view.resources().map(|resource| (resource, view.count(resource, Some(name)))).collect();
     left.retain(|(resource, count)| {
-        *count > 0 && (!injected(Bug::EndsNamespaceEarly) || *resource == "pods")
+        *count > 0 && (!injected(Bug::NamespaceRemovedEarly) || *resource == "pods")
     });
     if left.is_empty() {
         return finish(object);

@@ -95,7 +95,7 @@ fn allocate(view: &View) -> Decision {
     let taken = BTreeSet::from_iter(taken);
     let mut free = SECOND
         .flat_map(|second| (0..=255).map(move |third| format!("10.{second}.{third}.0/24")))
-        .filter(|range| injected(Bug::GivesRangesTwice) || !taken.contains(range.as_bytes()));
+        .filter(|range| injected(Bug::PodCidrAssignedTwice) || !taken.contains(range.as_bytes()));
     let allocated: Vec<String> = free.by_ref().take(waiting.len()).collect();
     let mut decision = Decision::default();
     // Scarce CIDRs go to the last names. Clients delete nodes in the order of names, and would pass

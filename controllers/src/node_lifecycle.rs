@@ -157,7 +157,7 @@ fn update_taints(node: &mut Value, now: Millis) {
     };
     let mut taints = list(node, "/spec/taints").to_vec();
     taints.retain(|taint| {
-        injected(Bug::KeepsTaints)
+        injected(Bug::TaintsNotRemoved)
             || !ours(taint)
             || wanted.iter().any(|(key, effect)| is(taint, key, effect))
     });

@@ -217,8 +217,9 @@ impl ReplicaSetSync<'_> {
                 return Decision::one(self.writes, "adopt a batch of pods");
             }
         }
-        let counts =
-            |pod: &Pod| pod.active() && !(injected(Bug::CountsBoundOnly) && pod.node.is_empty());
+        let counts = |pod: &Pod| {
+            pod.active() && !(injected(Bug::UnboundPodsNotCounted) && pod.node.is_empty())
+        };
         let failed = pods.iter().filter(|pod| pod.phase == "Failed");
         let last = failed
             .map(|pod| {

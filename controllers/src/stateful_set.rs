@@ -291,7 +291,7 @@ impl<'a> StatefulSetSync<'a> {
                 continue;
             }
             if pod.object.facet.deleting.is_some() {
-                if injected(Bug::MakesAgainEarly) {
+                if injected(Bug::PodRecreatedEarly) {
                     self.put(Some(remove(&pod.object)));
                 }
             } else {

@@ -216,7 +216,7 @@ impl<'a> Pass<'a> {
                 self.commands
                     .decision
                     .push(volumes.writes, writes::note("node", Some(node.name())));
-                if !injected(Bug::ForgetsAssumed) {
+                if !injected(Bug::AssumedPodsIgnored) {
                     self.planner.assume(pod, node.id, Presence::Assumed);
                 }
                 Progress::Wrote

@@ -42,7 +42,7 @@ impl NodeRules {
     pub(crate) fn blocking_taint<'a>(&self, node: &'a NodeInfo) -> Option<&'a Taint> {
         node.taints.iter().find(|taint| {
             matches!(&*taint.effect, "NoSchedule" | "NoExecute")
-                && !(injected(Bug::SchedulesOnCordoned) && taint.key == UNSCHEDULABLE)
+                && !(injected(Bug::CordonIgnored) && taint.key == UNSCHEDULABLE)
                 && !tolerated(&self.template.tolerations, taint)
         })
     }

@@ -20,12 +20,12 @@ pub struct Detection {
 #[must_use]
 pub fn scenario_for(bug: Bug) -> ScenarioFile {
     let text = match bug {
-        Bug::SkipsSync
-        | Bug::ForgetsVotes
-        | Bug::FoldsTwice
-        | Bug::TrustsUnfinishedCheckpoints
-        | Bug::ReadsLocally => "nodes 0\nfor 10s",
-        Bug::AcknowledgesBeforeFlush => include_str!("../scenarios/log-power-loss.txt"),
+        Bug::SegmentNotSynced
+        | Bug::VoteNotSaved
+        | Bug::CommandAppliedTwice
+        | Bug::LogPurgedEarly
+        | Bug::ReadIndexSkipped => "nodes 0\nfor 10s",
+        Bug::AcknowledgedBeforeFlush => include_str!("../scenarios/log-power-loss.txt"),
         _ => "",
     };
     let mut settings = ScenarioFile::read(text).expect("the built-in scenarios are valid");

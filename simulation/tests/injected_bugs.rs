@@ -24,11 +24,11 @@ fn seed(page: &str, bug: Bug) -> Option<u64> {
 #[test]
 fn the_log_workload_finds_the_bugs_of_consensus() {
     for bug in [
-        Bug::AcknowledgesBeforeFlush,
-        Bug::SkipsSync,
-        Bug::ForgetsVotes,
-        Bug::FoldsTwice,
-        Bug::ReadsLocally,
+        Bug::AcknowledgedBeforeFlush,
+        Bug::SegmentNotSynced,
+        Bug::VoteNotSaved,
+        Bug::CommandAppliedTwice,
+        Bug::ReadIndexSkipped,
     ] {
         let (settings, start) = (scenario_for(bug), rt::now());
         let found = find(Some(bug), &settings, 1, SEEDS, 1)

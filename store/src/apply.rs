@@ -114,10 +114,12 @@ fn check(state: &State, command: &Command) -> Result<Vec<Option<Arc<Object>>>, (
         }
         let current = state.view.get_key(&write.key);
         let refusal = match (write.condition, current) {
-            (Condition::Absent, Some(_)) if !injected(Bug::CreatesOver) => Some(Refusal::Exists),
+            (Condition::Absent, Some(_)) if !injected(Bug::CreateOverwrites) => {
+                Some(Refusal::Exists)
+            }
             (Condition::Exists | Condition::Revision(_), None) => Some(Refusal::NotFound),
             (Condition::Revision(wanted), Some(object))
-                if object.revision != wanted && !injected(Bug::IgnoresRevision) =>
+                if object.revision != wanted && !injected(Bug::RevisionConditionIgnored) =>
             {
                 Some(Refusal::Conflict { current: object.revision })
             }
@@ -196,7 +198,7 @@ fn unchanged(before: &Object, write: &Write) -> bool {
 /// Derives a UUID (RFC 9562, version 8) from the log position, so that it is the same on every
 /// member and in every replay.
 fn uid(time: Millis, index: u64, number: usize, position: usize) -> Uid {
-    let index = if injected(Bug::UidsByTime) { 0 } else { index };
+    let index = if injected(Bug::UidNotUnique) { 0 } else { index };
     let mut hasher = blake3::Hasher::new();
     for part in [time.0, index, number as u64, position as u64] {
         hasher.update(&part.to_le_bytes());

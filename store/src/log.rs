@@ -265,7 +265,7 @@ impl Log {
             && bytes + size <= self.options.segment_bytes
         {
             self.reader.disk.append(name, &batch.bytes)?;
-            if !injected(Bug::SkipsSync) {
+            if !injected(Bug::SegmentNotSynced) {
                 self.reader.disk.sync(name)?;
             }
             self.reader.log_index().flushed(batch, *bytes, self.options.cache_bytes);

@@ -142,7 +142,7 @@ impl Ring {
         while gone(self) {
             let Some(event) = self.events.pop_front() else { return };
             self.bytes -= event.object.bytes.len();
-            if !injected(Bug::RingForgetsItsStart) {
+            if !injected(Bug::WatchGapSkipped) {
                 self.after = event.revision;
             }
         }
@@ -203,7 +203,7 @@ impl Hub {
                 let mut state = lock(&topic.state);
                 state.ring.push(event.clone());
                 state.ring.drop_up_to(registry.recent.after);
-                if injected(Bug::WakesOne) {
+                if injected(Bug::WatchesNotWoken) {
                     woken.extend(state.waiting.pop_first().map(|(_, waker)| waker));
                     continue;
                 }
@@ -271,7 +271,7 @@ impl Registry {
             let end = state.ring.after;
             let lacking = self.recent.after(from).take_while(|event| event.revision <= end);
             let lacking: Vec<_> = lacking.filter(|event| filter.matches(event)).cloned().collect();
-            if !injected(Bug::WatchBeginsLate) {
+            if !injected(Bug::WatchStartsLate) {
                 lacking.into_iter().rev().for_each(|event| state.ring.push_before(event));
             }
             state.ring.after = from;
@@ -370,7 +370,7 @@ impl Watcher {
             state.waiting.insert(self.id, context.waker().clone());
             return Poll::Pending;
         }
-        if injected(Bug::GivesTwice) && events.len() > 1 {
+        if injected(Bug::WatchEventRepeated) && events.len() > 1 {
             self.cursor = events[events.len() - 2].revision;
         }
         Poll::Ready(Ok(Batch { events, through }))

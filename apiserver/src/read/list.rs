@@ -244,7 +244,7 @@ impl ContinueToken {
     /// Tokens expire long before history does, so that a client that pauses for minutes sees
     /// current data.
     async fn view(&self, request: &ResourceRequest) -> Result<Arc<View>, Status> {
-        let revision = self.revision.filter(|_| !injected(Bug::PagesFromPresent));
+        let revision = self.revision.filter(|_| !injected(Bug::ListRevisionIgnored));
         let Some(revision) = revision else { return consistency::newest(&request.state).await };
         let fresh = rt::wall().saturating_sub(self.issued) <= CONTINUE_MILLIS_MAX;
         let view = if fresh { history::exact_view(request, revision).await? } else { None };

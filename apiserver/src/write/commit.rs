@@ -174,7 +174,7 @@ pub(super) async fn update(
         return Ok(Some(Written::NotStored(new)));
     }
     let key = current.key.clone();
-    let condition = if injected(Bug::PatchesBlindly) {
+    let condition = if injected(Bug::PatchConflictIgnored) {
         Condition::Exists
     } else {
         Condition::Revision(current.revision)

@@ -127,7 +127,8 @@ pub fn plan(
     );
     let has_finalizers =
         meta.get("finalizers").and_then(Value::as_array).is_some_and(|list| !list.is_empty());
-    let blocked = (has_finalizers || (strategy.is_blocked)(&old)) && !injected(Bug::DeletesHeld);
+    let blocked =
+        (has_finalizers || (strategy.is_blocked)(&old)) && !injected(Bug::FinalizersIgnored);
     let grace_seconds =
         strategy.grace_seconds.map_or(0, |seconds| seconds(&old, options.grace_seconds));
     if grace_seconds == 0 && !blocked {

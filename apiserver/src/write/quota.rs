@@ -65,7 +65,7 @@ pub async fn recount(request: &ResourceRequest, view: &View) -> Result<bool, Sta
 /// list is empty unless that bug is injected.
 #[must_use]
 pub fn split(charges: Vec<Write>) -> (Vec<Write>, Vec<Write>) {
-    if injected(Bug::ChargesLater) { (Vec::new(), charges) } else { (charges, Vec::new()) }
+    if injected(Bug::QuotaChargedLate) { (Vec::new(), charges) } else { (charges, Vec::new()) }
 }
 
 /// The error after `QUOTA_ATTEMPTS` conflicts on a quota.

@@ -192,7 +192,7 @@ impl RaftLogStorage<Types> for LogStorage {
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
-        if self.tuning.injected(Bug::ForgetsVotes) {
+        if self.tuning.injected(Bug::VoteNotSaved) {
             return Ok(());
         }
         vote::save(&self.inner, &self.queue.0, vote).await
@@ -222,7 +222,7 @@ impl RaftLogStorage<Types> for LogStorage {
             self.inner.purge(before, None).map_err(io_error)?;
         }
         self.inner.append(&frames).map_err(io_error)?;
-        if self.tuning.injected(Bug::AcknowledgesBeforeFlush) {
+        if self.tuning.injected(Bug::AcknowledgedBeforeFlush) {
             callback.io_completed(Ok(()));
             wait(&self.queue.0, FlushWaiter::NoCaller);
         } else {

@@ -111,7 +111,7 @@ impl SnapshotStore {
                 );
             }
         });
-        if self.tuning.injected(Bug::TrustsUnfinishedCheckpoints) {
+        if self.tuning.injected(Bug::LogPurgedEarly) {
             rt::spawn("unfinished checkpoint", saving);
         } else {
             saving.await;
@@ -136,7 +136,7 @@ impl SnapshotStore {
                 io::Error::other("the task that saves the received snapshot was stopped")
             })?
         };
-        if self.tuning.injected(Bug::TrustsUnfinishedCheckpoints) {
+        if self.tuning.injected(Bug::LogPurgedEarly) {
             rt::spawn("unfinished checkpoint", saving.map(drop));
         } else {
             saving.await?;
@@ -250,7 +250,7 @@ impl StateMachine {
                 self.shared.mark_unhealthy(Health::Disk(error.clone()));
                 io::Error::new(io::ErrorKind::InvalidData, error)
             })?;
-        if self.snapshots.tuning.injected(Bug::FoldsTwice) {
+        if self.snapshots.tuning.injected(Bug::CommandAppliedTwice) {
             self.state.forget_outcomes();
         }
         self.note(&applied.events);
@@ -297,7 +297,7 @@ impl StateMachine {
         // The last applied entry is in the log. If the log cannot be read, other code reports that.
         let chain = self.snapshots.log.reader().chain_at(index).ok().flatten().unwrap_or_default();
         let more = |id: LogId| log_id(term_of(&id), id.index + 1);
-        let last = if self.snapshots.tuning.injected(Bug::CheckpointSaysMore) {
+        let last = if self.snapshots.tuning.injected(Bug::CheckpointIndexTooHigh) {
             self.applied.map(more)
         } else {
             self.applied

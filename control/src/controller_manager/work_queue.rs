@@ -68,7 +68,7 @@ impl WorkQueue {
         let state = self.items.entry(item.clone()).or_default();
         state.cause = state.cause.max(cause);
         if state.running {
-            state.dirty = !injected(Bug::MissesWhileBusy);
+            state.dirty = !injected(Bug::DirtyKeyNotRequeued);
         } else if !state.queued && !state.backing_off {
             state.queued = true;
             self.ready.push_back(item);
@@ -126,7 +126,7 @@ impl WorkQueue {
         self.in_flight -= 1;
         let dirty = std::mem::take(&mut state.dirty);
         let mut wake = wake_at;
-        let result = if injected(Bug::NeverTriesAgain) { SubmitResult::Applied } else { result };
+        let result = if injected(Bug::DecisionNotRetried) { SubmitResult::Applied } else { result };
         match result {
             SubmitResult::Applied => state.failures = 0,
             SubmitResult::Conflict | SubmitResult::Failed => {

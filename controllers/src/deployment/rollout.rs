@@ -79,7 +79,7 @@ pub(crate) fn roll(limits: RolloutLimits, new: &mut SetSize, old: &mut [SetSize]
         new.wanted = limits.desired;
     } else if new.wanted < limits.desired {
         let budget = (limits.desired + limits.surge - total(old, new)).max(0);
-        let budget = if injected(Bug::Surges) { limits.desired } else { budget };
+        let budget = if injected(Bug::MaxSurgeIgnored) { limits.desired } else { budget };
         new.wanted += budget.min(limits.desired - new.wanted);
     }
     // Unavailable pods of the new set reduce how far the old sets may be scaled down.

@@ -32,58 +32,84 @@ macro_rules! bugs {
 }
 
 bugs! {
-    AcknowledgesBeforeFlush "acknowledges-before-flush" "a member acknowledges entries before they \
-        are flushed",
-    SkipsSync "skips-sync" "the log appends to a segment without syncing it",
-    ForgetsVotes "forgets-votes" "a member does not save its vote, and can vote twice in a term \
-        after a restart",
-    FoldsTwice "folds-twice" "a retried command is applied twice",
-    TrustsUnfinishedCheckpoints "trusts-unfinished-checkpoints" "a member drops log entries before \
-        the checkpoint that replaces them is on disk",
-    CheckpointSaysMore "checkpoint-says-more" "a checkpoint claims one entry more than it contains",
-    ReadsLocally "reads-locally" "a member serves reads from its own state without asking the \
-        leader",
-    LeaderReadsAlone "leader-reads-alone" "a leader serves reads without confirming its leadership \
-        with a majority",
-    IgnoresRevision "ignores-revision" "a write succeeds although its revision condition fails",
-    CreatesOver "creates-over" "a create overwrites an existing object",
-    UidsByTime "uids-by-time" "two objects created in the same millisecond get the same uid",
-    WatchBeginsLate "watch-begins-late" "a watch misses the events between its start revision and \
-        its creation",
-    WakesOne "wakes-one" "an event wakes only the first of the watches that wait for it",
-    GivesTwice "gives-twice" "a watch receives the last event of a batch twice",
-    RingForgetsItsStart "ring-forgets-its-start" "a watch that falls behind the in-memory events \
-        skips the gap",
-    PatchesBlindly "patches-blindly" "a patch overwrites concurrent changes",
-    DeletesHeld "deletes-held" "a delete ignores finalizers",
-    PagesFromPresent "pages-from-present" "later pages of a list are read at the current revision",
-    ClaimsNothing "claims-nothing" "a Service gets the lowest free cluster IP without reserving it",
-    Surges "surges" "a rolling update starts all new pods at once",
-    CollectsYoung "collects-young" "the garbage collector deletes dependents of an owner that is \
-        less than a second old",
-    EndsNamespaceEarly "ends-namespace-early" "a namespace is removed as soon as it has no pods",
-    KeepsGoneEndpoints "keeps-gone-endpoints" "endpoints of deleted pods stay in their \
-        EndpointSlices",
-    KeepsTaints "keeps-taints" "a node that has recovered keeps its taints",
-    CountsBoundOnly "counts-bound-only" "a ReplicaSet counts only bound pods, and creates too many",
-    GivesRangesTwice "gives-ranges-twice" "two nodes get the same pod address range",
-    ForgetsAssumed "forgets-assumed" "the scheduler ignores the pods that it placed earlier in the \
-        same decision",
-    SchedulesOnCordoned "schedules-on-cordoned" "the scheduler places pods on cordoned nodes",
-    BindsBlindly "binds-blindly" "the scheduler binds a pod that is already bound",
-    MissesWhileBusy "misses-while-busy" "a key that changes while its controller runs is not \
-        queued again",
-    NeverTriesAgain "never-tries-again" "a decision that did not reach the log is not retried",
-    LeaderBeginsWithoutAll "leader-begins-without-all" "a new leader reconciles only objects that \
-        change after its election",
-    NeverSweeps "never-sweeps" "an agent does not remove pods that were deleted while it was down",
-    SaysOnce "says-once" "an agent does not resend a pod status that was lost with its session",
-    AnswersItself "answers-itself" "an agent registers again on every change of its Node",
-    StartsTwice "starts-twice" "an agent starts a container that is already starting",
-    ForgetsTheDead "forgets-the-dead" "an agent does not notice that a container has exited",
-    MakesAgainEarly "makes-again-early" "a StatefulSet recreates a pod while the old pod of that \
-        name may still run",
-    ChargesLater "charges-later" "a create charges its quota in a separate, later command",
+    AcknowledgedBeforeFlush "acknowledged-before-flush"
+        "a member acknowledges entries before they are flushed",
+    SegmentNotSynced "segment-not-synced"
+        "the log appends to a segment without syncing it",
+    VoteNotSaved "vote-not-saved"
+        "a member does not save its vote, and can vote twice in a term after a restart",
+    CommandAppliedTwice "command-applied-twice"
+        "a retried command is applied twice",
+    LogPurgedEarly "log-purged-early"
+        "a member drops log entries before the checkpoint that replaces them is on disk",
+    CheckpointIndexTooHigh "checkpoint-index-too-high"
+        "a checkpoint claims one entry more than it contains",
+    ReadIndexSkipped "read-index-skipped"
+        "a member serves reads from its own state without asking the leader",
+    LeadershipNotConfirmed "leadership-not-confirmed"
+        "a leader serves reads without confirming its leadership with a majority",
+    RevisionConditionIgnored "revision-condition-ignored"
+        "a write succeeds although its revision condition fails",
+    CreateOverwrites "create-overwrites"
+        "a create overwrites an existing object",
+    UidNotUnique "uid-not-unique"
+        "two objects created in the same millisecond get the same uid",
+    WatchStartsLate "watch-starts-late"
+        "a watch misses the events between its start revision and its creation",
+    WatchesNotWoken "watches-not-woken"
+        "an event wakes only the first of the watches that wait for it",
+    WatchEventRepeated "watch-event-repeated"
+        "a watch receives the last event of a batch twice",
+    WatchGapSkipped "watch-gap-skipped"
+        "a watch that falls behind the in-memory events skips the gap",
+    PatchConflictIgnored "patch-conflict-ignored"
+        "a patch overwrites concurrent changes",
+    FinalizersIgnored "finalizers-ignored"
+        "a delete ignores finalizers",
+    ListRevisionIgnored "list-revision-ignored"
+        "later pages of a list are read at the current revision",
+    ClusterIpNotReserved "cluster-ip-not-reserved"
+        "a Service gets the lowest free cluster IP without reserving it",
+    MaxSurgeIgnored "max-surge-ignored"
+        "a rolling update starts all new pods at once",
+    NewOwnerIgnored "new-owner-ignored"
+        "the garbage collector deletes dependents of an owner that is less than a second old",
+    NamespaceRemovedEarly "namespace-removed-early"
+        "a namespace is removed as soon as it has no pods",
+    EndpointsNotRemoved "endpoints-not-removed"
+        "endpoints of deleted pods stay in their EndpointSlices",
+    TaintsNotRemoved "taints-not-removed"
+        "a node that has recovered keeps its taints",
+    UnboundPodsNotCounted "unbound-pods-not-counted"
+        "a ReplicaSet counts only bound pods, and creates too many",
+    PodCidrAssignedTwice "pod-cidr-assigned-twice"
+        "two nodes get the same pod address range",
+    AssumedPodsIgnored "assumed-pods-ignored"
+        "the scheduler ignores the pods that it placed earlier in the same decision",
+    CordonIgnored "cordon-ignored"
+        "the scheduler places pods on cordoned nodes",
+    PodBoundTwice "pod-bound-twice"
+        "the scheduler binds a pod that is already bound",
+    DirtyKeyNotRequeued "dirty-key-not-requeued"
+        "a key that changes while its controller runs is not queued again",
+    DecisionNotRetried "decision-not-retried"
+        "a decision that did not reach the log is not retried",
+    InitialSyncSkipped "initial-sync-skipped"
+        "a new leader reconciles only objects that change after its election",
+    OrphansNotRemoved "orphans-not-removed"
+        "an agent does not remove pods that were deleted while it was down",
+    StatusNotResent "status-not-resent"
+        "an agent does not resend a pod status that was lost with its session",
+    RegistrationRepeated "registration-repeated"
+        "an agent registers again on every change of its Node",
+    ContainerStartedTwice "container-started-twice"
+        "an agent starts a container that is already starting",
+    ExitNotNoticed "exit-not-noticed"
+        "an agent does not notice that a container has exited",
+    PodRecreatedEarly "pod-recreated-early"
+        "a StatefulSet recreates a pod while the old pod of that name may still run",
+    QuotaChargedLate "quota-charged-late"
+        "a create charges its quota in a separate, later command",
 }
 
 thread_local! {

@@ -31,7 +31,7 @@ pub(crate) fn apply_listing(observed: &mut Observed, views: &[SandboxView], host
         }
     }
     containers.values_mut().for_each(|attempts| attempts.sort_by_key(|attempt| attempt.attempt));
-    if injected(Bug::ForgetsTheDead) {
+    if injected(Bug::ExitNotNoticed) {
         let ran = |name: &str| {
             observed
                 .containers

@@ -416,7 +416,7 @@ impl PodState {
     pub(crate) fn should_report(&self, status: Option<&Value>, now: u64) -> bool {
         match &self.sent {
             Some((_, sent, at)) if sent.as_ref() == status => {
-                now >= at + REPORT_AGAIN_AFTER && !injected(Bug::SaysOnce)
+                now >= at + REPORT_AGAIN_AFTER && !injected(Bug::StatusNotResent)
             }
             _ if self.refused.as_ref().is_some_and(|refused| {
                 refused.status.as_ref() == status && now < refused.until

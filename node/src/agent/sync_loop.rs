@@ -232,7 +232,8 @@ impl SyncLoop {
                 );
             }
         }
-        if self.cache_synced && self.orphans.begin_search(now) && !injected(Bug::NeverSweeps) {
+        if self.cache_synced && self.orphans.begin_search(now) && !injected(Bug::OrphansNotRemoved)
+        {
             self.list_orphans();
         }
         for uid in self.select_pods(|state| state.sync_at <= now) {
@@ -294,7 +295,7 @@ impl SyncLoop {
                 self.defaults.domain = cluster_domain;
                 self.cache.begin_session(full);
                 self.new_session = true;
-                if !injected(Bug::SaysOnce) {
+                if !injected(Bug::StatusNotResent) {
                     self.pods.values_mut().for_each(PodState::send_again);
                 }
                 self.pods.values_mut().for_each(|state| state.tokens.forget_requests());
@@ -423,7 +424,7 @@ impl SyncLoop {
             // Answering every change would never end: two updates with different timestamps would
             // trigger each other.
             outdated |= node_object::is_ready(node) != Some(self.not_ready_message().is_none());
-            outdated |= injected(Bug::AnswersItself);
+            outdated |= injected(Bug::RegistrationRepeated);
         }
         if outdated {
             self.register_at = Some(0);

@@ -497,7 +497,7 @@ fn start_container(
     plan: &mut Plan,
 ) {
     let name = &container.name;
-    if observed.busy.contains(&format!("start/{name}")) && !injected(Bug::StartsTwice) {
+    if observed.busy.contains(&format!("start/{name}")) && !injected(Bug::ContainerStartedTwice) {
         return;
     }
     if let Some(failure) = observed.failure(&format!("container/{name}")) {

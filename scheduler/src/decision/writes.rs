@@ -30,7 +30,7 @@ pub(super) fn bind(context: Context<'_>, pod: &PodInfo, node: &NodeInfo) -> Opti
 }
 
 fn blind_if_injected(write: Write) -> Write {
-    if injected(Bug::BindsBlindly) {
+    if injected(Bug::PodBoundTwice) {
         Write { condition: Condition::Exists, ..write }
     } else {
         write

@@ -37,7 +37,7 @@ pub(super) fn filter<E>(
 fn tolerates_cordon(class: &Class) -> bool {
     let cordon =
         Taint { key: UNSCHEDULABLE.into(), value: String::new(), effect: "NoSchedule".into() };
-    injected(Bug::SchedulesOnCordoned) || tolerated(&class.template.tolerations, &cordon)
+    injected(Bug::CordonIgnored) || tolerated(&class.template.tolerations, &cordon)
 }
 
 pub(crate) fn raw_scores(class: &Class, node: &NodeInfo) -> NodeScores {

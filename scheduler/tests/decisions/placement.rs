@@ -678,7 +678,7 @@ fn each_injected_bug_changes_the_decision() {
         (binds, commands[0].writes[0].condition == model::command::Condition::Exists)
     };
     let bugs =
-        [Some(Bug::ForgetsAssumed), Some(Bug::SchedulesOnCordoned), Some(Bug::BindsBlindly), None];
+        [Some(Bug::AssumedPodsIgnored), Some(Bug::CordonIgnored), Some(Bug::PodBoundTwice), None];
     assert_eq!(bugs.map(decide), [(2, false), (2, false), (1, true), (1, false)]);
 }
 

@@ -53,7 +53,7 @@ pub(super) fn allocate(
     allocate_node_ports(request.cluster, service, random, &mut drawn)?;
     let added = allocated(service)
         .into_iter()
-        .filter(|(key, _)| !before.contains_key(key) && !injected(Bug::ClaimsNothing));
+        .filter(|(key, _)| !before.contains_key(key) && !injected(Bug::ClusterIpNotReserved));
     let allocation = |(key, field): (Key, String)| Allocation {
         object: record(&key, request.namespace, request.name),
         random: drawn.contains(&key),
@@ -283,7 +283,7 @@ fn allocate_cluster_ip(
 fn free_address(cluster: &dyn ObjectReader, random: fn() -> u64) -> Result<String, Status> {
     let span = NETWORK_SIZE - STATIC_BAND - 1;
     let drawn = u32::try_from(random() % u64::from(span)).unwrap_or_default();
-    let start = if injected(Bug::ClaimsNothing) { 0 } else { drawn };
+    let start = if injected(Bug::ClusterIpNotReserved) { 0 } else { drawn };
     // A scan from a random start also detects a full network.
     let candidates = (0..span)
         .map(|step| STATIC_BAND + (start + step) % span)
