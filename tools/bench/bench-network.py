@@ -1,8 +1,15 @@
 #!/usr/bin/env python3
-"""Measures throughput and latency between pods on two hosts, compared with a plain veth pair in the same run. The hosts are
-network namespaces on one switch, with a node each and a member on a third. Needs root, ip and nft. Prints one JSON object.
-Usage: bench-network.py RUTTER"""
-import json, os, socket, subprocess, sys, tempfile, time
+"""Measures throughput and latency between pods on two hosts, compared with a plain veth pair in the
+same run. The hosts are network namespaces on one switch, with a node each and a member on a third.
+Needs root, ip and nft. Prints one JSON object. Usage: bench-network.py RUTTER"""
+
+import json
+import os
+import socket
+import subprocess
+import sys
+import tempfile
+import time
 
 BYTES, ECHOES, ROUNDS = 400 << 20, 5_000, 5
 
@@ -18,8 +25,8 @@ def serve():
             for _ in range(BYTES >> 20):
                 client.sendall(block)
         else:
-            while word := client.recv(64):
-                client.sendall(word)
+            while data := client.recv(64):
+                client.sendall(data)
         client.close()
 
 
@@ -44,12 +51,12 @@ def ask(address):
     print(json.dumps([rate, took[len(took) // 2], took[len(took) * 99 // 100]]))
 
 
-def must(*words, **more):
-    return subprocess.run(words, check=True, capture_output=True, text=True, **more).stdout
+def must(*arguments, **more):
+    return subprocess.run(arguments, check=True, capture_output=True, text=True, **more).stdout
 
 
-def within(namespace, *words):
-    return ["nsenter", f"--net={namespace}", *words]
+def within(namespace, *arguments):
+    return ["nsenter", f"--net={namespace}", *arguments]
 
 
 def until(what, check):
@@ -61,21 +68,52 @@ def until(what, check):
 
 
 def hosts():
-    """Creates the hosts and returns their namespace paths by name. They are removed when this process exits."""
+    """Creates the hosts and returns their namespace paths by name. They are removed when this
+    process exits."""
     os.makedirs("/run/netns", exist_ok=True)
     must("mount", "-t", "tmpfs", "hosts", "/run/netns")
-    namespaces = {name: f"/run/netns/{name}" for name in ["switch", "m1", "n1", "n2", "plain1", "plain2"]}
+    namespaces = {
+        name: f"/run/netns/{name}" for name in ["switch", "m1", "n1", "n2", "plain1", "plain2"]
+    }
     for name in namespaces:
         must("ip", "netns", "add", name)
         must("ip", "-n", name, "link", "set", "lo", "up")
     must("ip", "-n", "switch", "link", "add", "lan", "type", "bridge")
     must("ip", "-n", "switch", "link", "set", "lan", "up")
     for number, name in enumerate(["m1", "n1", "n2"], 1):
-        must("ip", "-n", "switch", "link", "add", name, "type", "veth", "peer", "name", "eth0", "netns", name)
+        must(
+            "ip",
+            "-n",
+            "switch",
+            "link",
+            "add",
+            name,
+            "type",
+            "veth",
+            "peer",
+            "name",
+            "eth0",
+            "netns",
+            name,
+        )
         must("ip", "-n", "switch", "link", "set", name, "master", "lan", "up")
         must("ip", "-n", name, "address", "add", f"10.201.0.{number}/24", "dev", "eth0")
         must("ip", "-n", name, "link", "set", "eth0", "up")
-    must("ip", "-n", "plain1", "link", "add", "eth0", "type", "veth", "peer", "name", "eth0", "netns", "plain2")
+    must(
+        "ip",
+        "-n",
+        "plain1",
+        "link",
+        "add",
+        "eth0",
+        "type",
+        "veth",
+        "peer",
+        "name",
+        "eth0",
+        "netns",
+        "plain2",
+    )
     for number in [1, 2]:
         must("ip", "-n", f"plain{number}", "address", "add", f"10.202.0.{number}/24", "dev", "eth0")
         must("ip", "-n", f"plain{number}", "link", "set", "eth0", "up")
@@ -84,42 +122,86 @@ def hosts():
 
 def pods(namespaces, rutter, folder):
     """Runs a pod on each node and returns their network namespaces and addresses."""
-    def start(name, *words):
+
+    def start(name, *arguments):
         log = open(f"{folder}/{name}.log", "w")
-        command = within(namespaces[name], rutter, *words, "--name", name, "--dir", f"{folder}/{name}")
+        command = within(
+            namespaces[name], rutter, *arguments, "--name", name, "--dir", f"{folder}/{name}"
+        )
         subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
-        until(name, lambda: any(word in open(log.name).read() for word in ["serves the API", "runs pods"]))
+        until(
+            name,
+            lambda: any(text in open(log.name).read() for text in ["serves the API", "runs pods"]),
+        )
 
     start("m1", "control", "--api", "10.201.0.1:6443", "--link", "10.201.0.1:6543", "--found")
     config = ["--kubeconfig", f"{folder}/m1/admin.kubeconfig"]
-    kubectl = within(namespaces["m1"], os.path.join(os.path.dirname(rutter), "../tools/kubectl-1.35"), *config)
+    kubectl = within(
+        namespaces["m1"], os.path.join(os.path.dirname(rutter), "../tools/kubectl-1.35"), *config
+    )
     found = []
     for name in ["n1", "n2"]:
         token = must(*within(namespaces["m1"], rutter, "token", "--role", "node", *config))
         with open(f"{folder}/{name}.token", "w") as file:
             file.write(token)
         start(name, "node", "--join", "10.201.0.1:6543", "--token-file", file.name)
-        pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": {"nodeName": name, "containers": [{"name": "c", "image": "rutter.dev/hello"}]}}
-        until(name, lambda: subprocess.run([*kubectl, "create", "-f", "-"], input=json.dumps(pod), text=True, capture_output=True).returncode == 0)
+        pod = {
+            "apiVersion": "v1",
+            "kind": "Pod",
+            "metadata": {"name": name},
+            "spec": {"nodeName": name, "containers": [{"name": "c", "image": "rutter.dev/hello"}]},
+        }
+        until(
+            name,
+            lambda: (
+                subprocess.run(
+                    [*kubectl, "create", "-f", "-"],
+                    input=json.dumps(pod),
+                    text=True,
+                    capture_output=True,
+                ).returncode
+                == 0
+            ),
+        )
         must(*kubectl, "wait", "--for=condition=Ready", f"pod/{name}", "--timeout=60s")
         inside = f"{folder}/{name}/network/netns"
-        found.append((f"{inside}/{os.listdir(inside)[0]}", must(*kubectl, "get", "pod", name, "-o", "jsonpath={.status.podIP}")))
+        found.append(
+            (
+                f"{inside}/{os.listdir(inside)[0]}",
+                must(*kubectl, "get", "pod", name, "-o", "jsonpath={.status.podIP}"),
+            )
+        )
     return found
 
 
 def measure(rutter, folder):
     namespaces = hosts()
     (client, _), (server, address) = pods(namespaces, rutter, folder)
-    kinds = {"pods of two hosts": (client, server, address), "a plain veth pair": (namespaces["plain1"], namespaces["plain2"], "10.202.0.2")}
+    kinds = {
+        "pods of two hosts": (client, server, address),
+        "a plain veth pair": (namespaces["plain1"], namespaces["plain2"], "10.202.0.2"),
+    }
     results = {name: [] for name in kinds}
     for _, server, _ in kinds.values():
         subprocess.Popen(within(server, sys.executable, __file__, "serve"))
     time.sleep(0.5)
     for _ in range(ROUNDS):
         for name, (client, _, address) in kinds.items():
-            results[name].append(json.loads(must(*within(client, sys.executable, __file__, "ask", address))))
-    medians = {name: [sorted(column)[ROUNDS // 2] for column in zip(*rounds)] for name, rounds in results.items()}
-    print(json.dumps({name: dict(zip(["mb_per_s", "p50_us", "p99_us"], found)) for name, found in medians.items()}))
+            results[name].append(
+                json.loads(must(*within(client, sys.executable, __file__, "ask", address)))
+            )
+    medians = {
+        name: [sorted(column)[ROUNDS // 2] for column in zip(*rounds)]
+        for name, rounds in results.items()
+    }
+    print(
+        json.dumps(
+            {
+                name: dict(zip(["mb_per_s", "p50_us", "p99_us"], found))
+                for name, found in medians.items()
+            }
+        )
+    )
 
 
 match sys.argv[1:]:
@@ -133,7 +215,9 @@ match sys.argv[1:]:
         # These namespaces guarantee that all processes and mounts are cleaned up.
         apart = ["unshare", "--mount", "--net", "--pid", "--fork", "--kill-child", "--mount-proc"]
         with tempfile.TemporaryDirectory() as folder:
-            measured = subprocess.run([*apart, sys.executable, __file__, "measure", os.path.abspath(rutter), folder])
+            measured = subprocess.run(
+                [*apart, sys.executable, __file__, "measure", os.path.abspath(rutter), folder]
+            )
         sys.exit(measured.returncode)
     case _:
         sys.exit(__doc__)

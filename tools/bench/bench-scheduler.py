@@ -1,23 +1,36 @@
 #!/usr/bin/env python3
-"""Prints the scheduler's section of docs/benchmarks.md. Usage: bench-scheduler.py RUTTER [FLAGS OF `rutter bench schedule`]"""
+"""Prints the scheduler's section of docs/benchmarks.md.
+Usage: bench-scheduler.py RUTTER [FLAGS OF `rutter bench schedule`]"""
+
 import json
 import subprocess
 import sys
 
 INTRODUCTION = """## Scheduler
 
-`rutter bench schedule --case all`, one run. Each case has a new cluster of three members. Its nodes are objects without agents, so no figure includes node sessions or status reports.
-The pods are created for a profile that does not exist yet. Binding is measured from the write that adds the profile until a watcher has seen the last bind; the Deployment, from its creation.
-CPU time is summed over the members. The time of a decision is elapsed time, so it includes waiting for a core; with fewer than 100 decisions, p99 is the slowest one.
+`rutter bench schedule --case all`, one run. Each case has a new cluster of three members. Its nodes
+are objects without agents, so no figure includes node sessions or status reports. The pods are
+created for a profile that does not exist yet. Binding is measured from the write that adds the
+profile until a watcher has seen the last bind; the Deployment, from its creation. CPU time is
+summed over the members. The time of a decision is elapsed time, so it includes waiting for a core;
+with fewer than 100 decisions, p99 is the slowest one.
 
-A threshold is the rate that Kubernetes 1.36's CI requires of kube-scheduler in the case of that name. It is a lower limit on other machines, and includes creation: compare it with the column before it.
+A threshold is the rate that Kubernetes 1.36's CI requires of kube-scheduler in the case of that
+name. It is a lower limit on other machines, and includes creation: compare it with the column
+before it.
 
-| case | nodes | pods before / measured | binds a second | CPU µs a bind | µs a pod in decisions | decision p50 / p99, ms | CPU µs a create | created and bound a second | threshold |
+| case | nodes | pods before / measured | binds a second | CPU µs a bind | \
+µs a pod in decisions | decision p50 / p99, ms | CPU µs a create | created and bound a second | \
+threshold |
 |---|---|---|---|---|---|---|---|---|---|"""
 
 
 def overall_rate(case):
-    return 1000 * case["pods"] / sum(case[phase]["milliseconds"] for phase in ("creation", "binding") if phase in case)
+    return (
+        1000
+        * case["pods"]
+        / sum(case[phase]["milliseconds"] for phase in ("creation", "binding") if phase in case)
+    )
 
 
 def row(name, case):
@@ -40,30 +53,78 @@ def row(name, case):
 def goals(cases):
     """Yields each goal whose cases ran: its text, the measured number, and whether it is met."""
     if basic := cases.get("SchedulingBasic"):
-        rate, cpu, p99 = basic["binding"]["pods_per_second"], basic["binding"]["cpu_us_per_pod"], basic["decisions"]["p99_us"] / 1000
+        rate, cpu, p99 = (
+            basic["binding"]["pods_per_second"],
+            basic["binding"]["cpu_us_per_pod"],
+            basic["decisions"]["p99_us"] / 1000,
+        )
         yield "SchedulingBasic: 5,000 binds a second", rate, rate >= 5000
         yield "SchedulingBasic: 100 µs of CPU a bind", cpu, cpu <= 100
         yield "SchedulingBasic: p99 of a decision under 5 ms", p99, p99 < 5
-    constrained = [name for name in cases if any(word in name for word in ("Affinity", "Spreading", "Inclusion"))]
+    constrained = [
+        name
+        for name in cases
+        if any(word in name for word in ("Affinity", "Spreading", "Inclusion"))
+    ]
     if constrained:
-        factor, name = min((cases[name]["binding"]["pods_per_second"] / cases[name]["upstream_threshold"], name) for name in constrained)
-        yield f"affinity and spreading: binds at 30 times the threshold (lowest: {name})", factor, factor >= 30
-        factor, name = min((overall_rate(cases[name]) / cases[name]["upstream_threshold"], name) for name in constrained)
-        yield f"the same including creation, as the threshold does (lowest: {name})", factor, factor >= 30
+        factor, name = min(
+            (cases[name]["binding"]["pods_per_second"] / cases[name]["upstream_threshold"], name)
+            for name in constrained
+        )
+        yield (
+            f"affinity and spreading: binds at 30 times the threshold (lowest: {name})",
+            factor,
+            factor >= 30,
+        )
+        factor, name = min(
+            (overall_rate(cases[name]) / cases[name]["upstream_threshold"], name)
+            for name in constrained
+        )
+        yield (
+            f"the same including creation, as the threshold does (lowest: {name})",
+            factor,
+            factor >= 30,
+        )
     if "Nodes1000" in cases and "Nodes100000" in cases:
-        growth = cases["Nodes100000"]["binding"]["cpu_us_per_pod"] / cases["Nodes1000"]["binding"]["cpu_us_per_pod"]
-        yield "CPU a bind grows at most with the logarithm of the nodes: 1.67 times from 1,000 to 100,000", growth, growth <= 5 / 3
+        growth = (
+            cases["Nodes100000"]["binding"]["cpu_us_per_pod"]
+            / cases["Nodes1000"]["binding"]["cpu_us_per_pod"]
+        )
+        yield (
+            "CPU a bind grows at most with the logarithm of the nodes: 1.67 times from 1,000 to "
+            "100,000",
+            growth,
+            growth <= 5 / 3,
+        )
     if deployment := cases.get("NewDeployment"):
         took = deployment["binding"]["milliseconds"]
-        yield f"a Deployment of {deployment['pods']:,} pods is bound within 500 ms", took, took <= 500
+        yield (
+            f"a Deployment of {deployment['pods']:,} pods is bound within 500 ms",
+            took,
+            took <= 500,
+        )
     if idle := cases.get("Idle"):
-        for field, who in ("busiest_member_percent", "the busiest member"), ("all_members_percent", "all three members"):
-            size, used = f"{idle['nodes']:,} nodes and {idle['existing_pods']:,} pods", idle["full"][field]
-            yield f"idle with {size}, {who}: under 3 % of a core (empty: {idle['empty'][field]} %)", used, used < 3
+        for field, who in (
+            ("busiest_member_percent", "the busiest member"),
+            ("all_members_percent", "all three members"),
+        ):
+            size, used = (
+                f"{idle['nodes']:,} nodes and {idle['existing_pods']:,} pods",
+                idle["full"][field],
+            )
+            yield (
+                f"idle with {size}, {who}: under 3 % of a core (empty: {idle['empty'][field]} %)",
+                used,
+                used < 3,
+            )
 
 
 def main(rutter, *flags):
-    results = json.loads(subprocess.check_output([rutter, "bench", "schedule", "--output", "json", *(flags or ["--case", "all"])]))
+    results = json.loads(
+        subprocess.check_output(
+            [rutter, "bench", "schedule", "--output", "json", *(flags or ["--case", "all"])]
+        )
+    )
     cases = {name: case for name, case in results.items() if "error" not in case}
     print(INTRODUCTION)
     for name in sorted(cases, key=lambda name: "upstream_threshold" not in cases[name]):

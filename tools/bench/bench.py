@@ -1,8 +1,11 @@
 #!/usr/bin/env python3
-"""bench.py RUTTER PAGE [SECTION...]: runs the benchmarks and writes the page. Stops at the first benchmark that fails.
-With SECTIONs it runs only those, and keeps the rest of the page. If PAGE is -, it prints them instead.
+"""bench.py RUTTER PAGE [SECTION...]: runs the benchmarks and writes the page. Stops at the first
+benchmark that fails. With SECTIONs it runs only those, and keeps the rest of the page. If PAGE is
+-, it prints them instead.
 
-To add a section, add a function to SECTIONS, or an executable bench-NAME.py that takes RUTTER and prints the section."""
+To add a section, add a function to SECTIONS, or an executable bench-NAME.py that takes RUTTER and
+prints the section."""
+
 import functools
 import glob
 import json
@@ -14,6 +17,7 @@ import signal
 import subprocess
 import sys
 import tempfile
+import textwrap
 import time
 
 if len(sys.argv) < 3:
@@ -24,7 +28,9 @@ PORT = 8443
 
 def run(*arguments):
     print("rutter", " ".join(arguments), flush=True)
-    done = subprocess.run([RUTTER, *arguments, "--output", "json"], stdout=subprocess.PIPE, text=True)
+    done = subprocess.run(
+        [RUTTER, *arguments, "--output", "json"], stdout=subprocess.PIPE, text=True
+    )
     if done.returncode != 0:
         sys.exit(f"rutter {' '.join(arguments)} failed; nothing is written")
     return json.loads(done.stdout)
@@ -41,18 +47,28 @@ def table(head, rows):
 def spread(found, name):
     """The median over the rounds, with minimum and maximum."""
     middle, least, most = found[name], found.get(name + "_min"), found.get(name + "_max")
-    return f"{middle:,}" if least is None or middle is None else f"{middle:,} ({least:,} to {most:,})"
+    return (
+        f"{middle:,}" if least is None or middle is None else f"{middle:,} ({least:,} to {most:,})"
+    )
 
 
-def aim(words, value, met):
-    return f"{words}: {'met' if met else 'missed'}" if value is not None else f"{words}: not measured"
+def aim(label, value, met):
+    return (
+        f"{label}: {'met' if met else 'missed'}" if value is not None else f"{label}: not measured"
+    )
 
 
 COLUMNS = ["ops/s", "p50 us", "p99 us", "CPU us/op", "aim"]
 
 
 def cells(found, verdict=""):
-    return [spread(found, "ops_per_second"), f"{found['p50_us']:,}", spread(found, "p99_us"), spread(found, "cpu_us_per_op"), verdict]
+    return [
+        spread(found, "ops_per_second"),
+        f"{found['p50_us']:,}",
+        spread(found, "p99_us"),
+        spread(found, "cpu_us_per_op"),
+        verdict,
+    ]
 
 
 def log_rows():
@@ -61,7 +77,13 @@ def log_rows():
         found = run("bench", "log", "--peer", "etcd", "--clients", str(clients), "--size", "1024")
         rows += [[clients, system, *cells(found[system])] for system in ("rutter", "etcd")]
         cpu, p99 = found["cpu_ratio"], found["p99_ratio"]
-        verdict = "; ".join([aim("a tenth of etcd's CPU", cpu, cpu >= 10), aim("p99 no worse", p99, p99 >= 1)]) if clients == 64 else ""
+        verdict = (
+            "; ".join(
+                [aim("a tenth of etcd's CPU", cpu, cpu >= 10), aim("p99 no worse", p99, p99 >= 1)]
+            )
+            if clients == 64
+            else ""
+        )
         rows.append([clients, "ratio", found["throughput_ratio"], "", p99, cpu, verdict])
     return rows
 
@@ -74,8 +96,22 @@ class Cluster:
         home = os.path.join(self.dir.name, "home")
         policy = os.path.join(self.dir.name, "audit.yaml")
         with open(policy, "w") as file:
-            file.write("apiVersion: audit.k8s.io/v1\nkind: Policy\nomitStages: [RequestReceived]\nrules: [{level: Metadata}]\n")
-        command = [RUTTER, "up", "--dir", home, "--nodes", "0", "--api-port", str(PORT), "--audit-policy-file", policy]
+            file.write(
+                "apiVersion: audit.k8s.io/v1\nkind: Policy\nomitStages: [RequestReceived]\n"
+                "rules: [{level: Metadata}]\n"
+            )
+        command = [
+            RUTTER,
+            "up",
+            "--dir",
+            home,
+            "--nodes",
+            "0",
+            "--api-port",
+            str(PORT),
+            "--audit-policy-file",
+            policy,
+        ]
         self.up = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
         if not any("The cluster is up" in line for line in self.up.stdout):
             self.__exit__()
@@ -92,7 +128,8 @@ class Cluster:
         return run("bench", "api", *arguments, "--kubeconfig", self.kubeconfig)
 
 
-# The operations measured with 64 clients, and the target for all members' CPU microseconds per operation.
+# The operations measured with 64 clients, and the target for all members' CPU microseconds per
+# operation.
 LOADS = [
     ("create", "create 1 KiB", 130),
     ("update", "update 1 KiB", None),
@@ -110,42 +147,106 @@ def api_rows(cluster):
         found = cluster.bench("--operation", "create", "--clients", str(clients))["create"]
         rows.append([f"create 1 KiB, {clients} clients", *cells(found)])
     loads = cluster.bench("--operation", ",".join(name for name, _, _ in LOADS), "--clients", "64")
-    for name, words, most in LOADS:
+    for name, label, most in LOADS:
         cpu = loads[name]["cpu_us_per_op"]
-        rows.append([f"{words}, 64 clients", *cells(loads[name], aim(f"under {most} us", cpu, cpu and cpu < most) if most else "")])
+        rows.append(
+            [
+                f"{label}, 64 clients",
+                *cells(
+                    loads[name], aim(f"under {most} us", cpu, cpu and cpu < most) if most else ""
+                ),
+            ]
+        )
     found = cluster.bench("--operation", "list", "--clients", "1", "--objects", "10000")["list"]
     cpu = found["cpu_us_per_op"]
-    rows.append(["list 10,000 x 1 KiB, 1 client", *cells(found, aim("20 ms of CPU", cpu, cpu and cpu <= 20_000))])
-    pages = [(objects, cluster.bench("--operation", "page", "--clients", "1", "--objects", str(objects))["page"]) for objects in (1_000, 10_000, 100_000)]
+    rows.append(
+        [
+            "list 10,000 x 1 KiB, 1 client",
+            *cells(found, aim("20 ms of CPU", cpu, cpu and cpu <= 20_000)),
+        ]
+    )
+    pages = [
+        (
+            objects,
+            cluster.bench("--operation", "page", "--clients", "1", "--objects", str(objects))[
+                "page"
+            ],
+        )
+        for objects in (1_000, 10_000, 100_000)
+    ]
     for objects, found in pages:
-        flat = found["cpu_us_per_op"] and found["cpu_us_per_op"] <= 1.3 * pages[0][1]["cpu_us_per_op"]
-        rows.append([f"`limit=500` of {objects:,}, 1 client", *cells(found, aim("flat", found["cpu_us_per_op"], flat))])
+        flat = (
+            found["cpu_us_per_op"] and found["cpu_us_per_op"] <= 1.3 * pages[0][1]["cpu_us_per_op"]
+        )
+        rows.append(
+            [
+                f"`limit=500` of {objects:,}, 1 client",
+                *cells(found, aim("flat", found["cpu_us_per_op"], flat)),
+            ]
+        )
     shared = cluster.bench("--operation", "create,get", "--clients", "64", "--http", "2")
-    rows += [[f"{name} 1 KiB, 64 clients on 8 HTTP/2 connections", *cells(found)] for name, found in shared.items()]
+    rows += [
+        [f"{name} 1 KiB, 64 clients on 8 HTTP/2 connections", *cells(found)]
+        for name, found in shared.items()
+    ]
     return rows
 
 
 def watch_rows(cluster):
-    """Must run first: later the members reuse freed memory, and an idle watcher would appear to need none."""
-    own, shared = (cluster.bench("--operation", "watch", "--watchers", "1000", "--rate", "20", "--http", http)["watch"] for http in "12")
+    """Must run first: later the members reuse freed memory, and an idle watcher would appear to
+    need none."""
+    own, shared = (
+        cluster.bench("--operation", "watch", "--watchers", "1000", "--rate", "20", "--http", http)[
+            "watch"
+        ]
+        for http in "12"
+    )
     cpu, p99, each = shared["cpu_us_per_op"], own["p99_us"], own["resident_per_watcher_bytes"]
-    verdict = "; ".join([aim("p99 under 250 ms", p99, p99 < 250_000), aim(f"an idle watcher under 48 KiB ({each / 1024:.0f})", each, each < 48 * 1024)])
+    verdict = "; ".join(
+        [
+            aim("p99 under 250 ms", p99, p99 < 250_000),
+            aim(f"an idle watcher under 48 KiB ({each / 1024:.0f})", each, each < 48 * 1024),
+        ]
+    )
     return [
         ["1,000 watchers, 20 changes/s (an operation is a delivered event)", *cells(own, verdict)],
-        ["the same on 8 HTTP/2 connections", *cells(shared, "; ".join(aim(f"{most} us an event", cpu, cpu and cpu <= most) for most in (9, 5)))],
+        [
+            "the same on 8 HTTP/2 connections",
+            *cells(
+                shared,
+                "; ".join(aim(f"{most} us an event", cpu, cpu and cpu <= most) for most in (9, 5)),
+            ),
+        ],
     ]
 
 
 def dns_rows():
-    return [["Rutter, 5,000 Services, 32 clients", *cells(run("bench", "dns")["dns"])[:-1]],
-            ["CoreDNS, as published", "33,669", "2,608 (mean)", "not published", "56 (from 1.9 cores)"]]
+    return [
+        ["Rutter, 5,000 Services, 32 clients", *cells(run("bench", "dns")["dns"])[:-1]],
+        ["CoreDNS, as published", "33,669", "2,608 (mean)", "not published", "56 (from 1.9 cores)"],
+    ]
 
 
 def failover_rows():
     found = run("bench", "failover", "--kills", "10")
     wrong = found["events_missed"] + found["events_twice"]
-    verdict = "; ".join([aim("nothing lost, nothing twice", wrong, wrong + found["lost"] == 0), aim("longest gap under 500 ms", found["gap_ms_longest"], found["gap_ms_longest"] < 500)])
-    return [[found["kills"], f"{found['acknowledged']:,}", found["lost"], wrong, found["gap_ms_median"], found["gap_ms_longest"], verdict]]
+    verdict = "; ".join(
+        [
+            aim("nothing lost, nothing twice", wrong, wrong + found["lost"] == 0),
+            aim("longest gap under 500 ms", found["gap_ms_longest"], found["gap_ms_longest"] < 500),
+        ]
+    )
+    return [
+        [
+            found["kills"],
+            f"{found['acknowledged']:,}",
+            found["lost"],
+            wrong,
+            found["gap_ms_median"],
+            found["gap_ms_longest"],
+            verdict,
+        ]
+    ]
 
 
 def state_rows():
@@ -155,7 +256,11 @@ def state_rows():
     return [
         ["resident, empty", f"{empty:.1f} MiB", aim("40 MiB", empty, empty <= 40)],
         ["resident per object", f"{each:,} bytes", aim("under 2.5 KiB", each, each < 2560)],
-        ["resident per object after a restart", f"{found['resident_after_restart_bytes_per_object']:,} bytes", ""],
+        [
+            "resident per object after a restart",
+            f"{found['resident_after_restart_bytes_per_object']:,} bytes",
+            "",
+        ],
         ["written to disk per byte logged", found["written_per_logged_byte"], ""],
         ["on disk per byte logged", found["disk_per_logged_byte"], ""],
         ["kill -9 to ready again", f"{restart} ms", aim("under 1 s", restart, restart < 1000)],
@@ -167,8 +272,13 @@ def network_rows():
     if os.geteuid() != 0:
         return []
     script = os.path.join(os.path.dirname(os.path.abspath(__file__)), "bench-network.py")
-    found = json.loads(subprocess.run([script, RUTTER], check=True, capture_output=True, text=True).stdout)
-    return [[name, f"{one['mb_per_s']:,.0f}", f"{one['p50_us']:,.0f}", f"{one['p99_us']:,.0f}"] for name, one in found.items()]
+    found = json.loads(
+        subprocess.run([script, RUTTER], check=True, capture_output=True, text=True).stdout
+    )
+    return [
+        [name, f"{one['mb_per_s']:,.0f}", f"{one['p50_us']:,.0f}", f"{one['p99_us']:,.0f}"]
+        for name, one in found.items()
+    ]
 
 
 def first_line(*command):
@@ -181,9 +291,19 @@ def first_line(*command):
 def machine():
     cpu = re.search(r"model name\s*:\s*(.*)", open("/proc/cpuinfo").read())
     memory = re.search(r"MemTotal:\s*(\d+)", open("/proc/meminfo").read())
-    hardware = f"{os.cpu_count()} cores ({cpu.group(1) if cpu else 'unknown'}), {int(memory.group(1)) // 2**20} GiB"
-    versions = [first_line(RUTTER, "--version"), first_line("rustc", "--version"), first_line("etcd", "--version")]
-    return f"{hardware}, {platform.system()} {platform.release()}; {', '.join(versions)}; load {os.getloadavg()[0]:.1f} at the start"
+    hardware = (
+        f"{os.cpu_count()} cores ({cpu.group(1) if cpu else 'unknown'}), "
+        f"{int(memory.group(1)) // 2**20} GiB"
+    )
+    versions = [
+        first_line(RUTTER, "--version"),
+        first_line("rustc", "--version"),
+        first_line("etcd", "--version"),
+    ]
+    return (
+        f"{hardware}, {platform.system()} {platform.release()}; {', '.join(versions)}; load "
+        f"{os.getloadavg()[0]:.1f} at the start"
+    )
 
 
 def simulated(*arguments):
@@ -202,8 +322,16 @@ def simulation_rows():
         ("mostly idle, 10 nodes", ["--scenario", quiet, "--runs", "1"], 300),
         ("all faults, 10 nodes", ["--scenario", storm, "--runs", "6"], 60),
         ("the standard scenario, 3 nodes", ["--runs", "20"], None),
-        ("mostly idle, 100 nodes", ["--scenario", quiet, "--nodes", "100", "--for", "1m", "--runs", "1"], None),
-        ("mostly idle, 1,000 nodes", ["--scenario", quiet, "--nodes", "1000", "--for", "1m", "--runs", "1"], None),
+        (
+            "mostly idle, 100 nodes",
+            ["--scenario", quiet, "--nodes", "100", "--for", "1m", "--runs", "1"],
+            None,
+        ),
+        (
+            "mostly idle, 1,000 nodes",
+            ["--scenario", quiet, "--nodes", "1000", "--for", "1m", "--runs", "1"],
+            None,
+        ),
     ]
     for name, arguments, wanted in kinds:
         seconds, runs, steps, cpu = simulated(*arguments)
@@ -211,24 +339,58 @@ def simulation_rows():
         verdict = aim(f"{wanted} virtual s a second", speed, speed >= wanted) if wanted else ""
         if name.startswith("the standard"):
             verdict = aim("60 runs a minute", minute, minute >= 60)
-        rows.append([name, runs, round(seconds), f"{steps:,}", f"{cpu:.1f}", f"{speed:,.0f}", f"{minute:,.0f}", verdict])
+        rows.append(
+            [
+                name,
+                runs,
+                round(seconds),
+                f"{steps:,}",
+                f"{cpu:.1f}",
+                f"{speed:,.0f}",
+                f"{minute:,.0f}",
+                verdict,
+            ]
+        )
     return rows
 
 
 def log():
-    text = "## Through the log: three members, fsync on, 1 KiB, without HTTP\n\nEach write is a new key, sent to the leader. Rutter's load runs inside the leader's process (so its own cost is counted as Rutter's); etcd's comes over gRPC.\n\n"
+    text = (
+        "## Through the log: three members, fsync on, 1 KiB, without HTTP\n\n"
+        "Each write is a new key, sent to the leader. Rutter's load runs inside the leader's "
+        "process (so its own cost is counted as Rutter's); etcd's comes over gRPC.\n\n"
+    )
     return text + table(["clients", "system", *COLUMNS], log_rows())
 
 
 def api():
-    text = "## Over HTTPS: three members, requests to the leader\n\nClients use the token of a service account with minimal RBAC permissions. Every request is audited at level Metadata. Each client has its own HTTP/1.1 connection unless the row says otherwise.\n\n"
+    text = (
+        "## Over HTTPS: three members, requests to the leader\n\n"
+        "Clients use the token of a service account with minimal RBAC permissions. Every request "
+        "is audited at level Metadata. Each client has its own HTTP/1.1 connection unless the "
+        "row says otherwise.\n\n"
+    )
     with Cluster() as cluster:
         return text + table(["load", *COLUMNS], watch_rows(cluster) + api_rows(cluster))
 
 
 def failover():
-    text = "## Leader killed (kill -9) under 16 writers, three members\n\nA gap is the longest time between two acknowledgements around a kill.\n\n"
-    return text + table(["kills", "acknowledged", "lost", "events twice or missed", "median gap ms", "longest gap ms", "aim"], failover_rows())
+    text = (
+        "## Leader killed (kill -9) under 16 writers, three members\n\n"
+        "A gap is the longest time between two acknowledgements around a kill.\n\n"
+    )
+    return text + table(
+        [
+            "kills",
+            "acknowledged",
+            "lost",
+            "events twice or missed",
+            "median gap ms",
+            "longest gap ms",
+            "aim",
+        ],
+        failover_rows(),
+    )
 
 
 def state():
@@ -237,18 +399,40 @@ def state():
 
 
 def dns():
-    text = "## Names of Services\n\nOne node's DNS server, queried over UDP on loopback. CoreDNS was not run here: its figures are those of `Scaling_CoreDNS.md` in coredns/deployment, measured over a network on an older machine with two cores (n1-standard-2).\n\n"
+    text = (
+        "## Names of Services\n\n"
+        "One node's DNS server, queried over UDP on loopback. CoreDNS was not run here: its "
+        "figures are those of `Scaling_CoreDNS.md` in coredns/deployment, measured over a "
+        "network on an older machine with two cores (n1-standard-2).\n\n"
+    )
     return text + table(["server", *COLUMNS[:-1]], dns_rows())
 
 
 def network():
-    text = "## Between pods of two hosts\n\nOne stream of 400 MB, then echoes of one byte, through the tunnel; the hosts are network namespaces on one switch.\n\n"
+    text = (
+        "## Between pods of two hosts\n\n"
+        "One stream of 400 MB, then echoes of one byte, through the tunnel; the hosts are "
+        "network namespaces on one switch.\n\n"
+    )
     return text + table(["between", "MB/s", "echo p50 us", "echo p99 us"], network_rows())
 
 
 def simulation():
-    head = ["three members and", "runs", "virtual s", "steps", "CPU s", "virtual s a CPU s", "runs a CPU minute", "aim"]
-    return "## Simulated clusters, one core\n\n`rutter simulate`: see [simulation.md](simulation.md).\n\n" + table(head, simulation_rows())
+    head = [
+        "three members and",
+        "runs",
+        "virtual s",
+        "steps",
+        "CPU s",
+        "virtual s a CPU s",
+        "runs a CPU minute",
+        "aim",
+    ]
+    return (
+        "## Simulated clusters, one core\n\n"
+        "`rutter simulate`: see [simulation.md](simulation.md).\n\n"
+        + table(head, simulation_rows())
+    )
 
 
 def from_script(path):
@@ -258,17 +442,45 @@ def from_script(path):
     return done.stdout
 
 
-SECTIONS = {section.__name__: section for section in (log, api, failover, state, dns, network, simulation)}
-for path in sorted(glob.glob(os.path.join(os.path.dirname(os.path.abspath(__file__)), "bench-*.py"))):
-    SECTIONS.setdefault(os.path.basename(path).removeprefix("bench-").removesuffix(".py"), functools.partial(from_script, path))
+SECTIONS = {
+    section.__name__: section for section in (log, api, failover, state, dns, network, simulation)
+}
+for path in sorted(
+    glob.glob(os.path.join(os.path.dirname(os.path.abspath(__file__)), "bench-*.py"))
+):
+    SECTIONS.setdefault(
+        os.path.basename(path).removeprefix("bench-").removesuffix(".py"),
+        functools.partial(from_script, path),
+    )
 
-INTRODUCTION = "Servers, load generator and disk share these cores, so rates vary between runs. The stable figure is CPU time per operation, summed over all server processes. Rounds of Rutter and etcd alternate within one run, in changing order. Figures are medians over the rounds, with minimum and maximum in brackets. A ratio above 1 favours Rutter. [profile.md](profile.md) explains the missed aims.\n\n"
+INTRODUCTION = (
+    "Servers, load generator and disk share these cores, so rates vary between runs. The stable "
+    "figure is CPU time per operation, summed over all server processes. Rounds of Rutter and "
+    "etcd alternate within one run, in changing order. Figures are medians over the rounds, with "
+    "minimum and maximum in brackets. A ratio above 1 favours Rutter. [profile.md](profile.md) "
+    "explains the missed aims.\n\n"
+)
+
+
+def wrap(page):
+    """Breaks prose at 100 columns. Headings, table rows, links and code spans stay whole."""
+
+    def fill(paragraph):
+        text = " ".join(paragraph[0].split())
+        text = re.sub(r"\[[^\]]*\]\(|`[^`]*`", lambda span: span[0].replace(" ", "\0"), text)
+        lines = textwrap.wrap(text, 100, break_long_words=False, break_on_hyphens=False)
+        return "\n".join(lines).replace("\0", " ") + "\n"
+
+    return re.sub(r"^(?:[^#|\n].*\n)+", fill, page, flags=re.MULTILINE)
 
 
 def merge(page, sections):
     """Replaces each section of the page that has the same heading, and appends the others."""
-    by_heading = {text.partition("\n")[0]: text.strip() for text in re.split(r"^(?=## )", page, flags=re.MULTILINE) + sections}
-    return "\n\n".join(by_heading.values()).strip() + "\n"
+    by_heading = {
+        text.partition("\n")[0]: text.strip()
+        for text in re.split(r"^(?=## )", page, flags=re.MULTILINE) + sections
+    }
+    return wrap("\n\n".join(by_heading.values()).strip() + "\n")
 
 
 def main():
@@ -279,7 +491,11 @@ def main():
     sections = [SECTIONS[name]().strip() + note for name in CHOSEN or SECTIONS]
     if PAGE == "-":
         return print(merge("", sections), end="")
-    old = open(PAGE).read() if CHOSEN else f"# Benchmarks\n\n`make bench` wrote this page on {when}.\n\n{INTRODUCTION}"
+    old = (
+        open(PAGE).read()
+        if CHOSEN
+        else f"# Benchmarks\n\n`make bench` wrote this page on {when}.\n\n{INTRODUCTION}"
+    )
     with open(PAGE, "w") as page:
         page.write(merge(old, sections))
     print(f"wrote {PAGE}")

@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
-"""Runs the suites in sequence against one cluster and prints a summary. A suite prints `ok STEP` and `not ok STEP`; a step that is
-listed in expected.tsv may fail, and must be removed from it once it passes. Standard library only."""
+"""Runs the suites in sequence against one cluster and prints a summary. A suite prints `ok STEP`
+and `not ok STEP`; a step that is listed in expected.tsv may fail, and must be removed from it once
+it passes. Standard library only."""
+
 import argparse
 import json
 import os
@@ -42,7 +44,16 @@ class Cluster:
         self.home = tempfile.TemporaryDirectory(prefix="rutter-compat-")
         self.dir = Path(self.home.name) / "cluster"
         self.output = Path(self.home.name) / "output"
-        line = [self.rutter, "up", "--dir", str(self.dir), "--members", "1", "--api-port", str(arguments.port)]
+        line = [
+            self.rutter,
+            "up",
+            "--dir",
+            str(self.dir),
+            "--members",
+            "1",
+            "--api-port",
+            str(arguments.port),
+        ]
         with self.output.open("w") as out:
             self.up = subprocess.Popen(line, stdin=subprocess.DEVNULL, stdout=out, stderr=out)
         self.kubeconfig = str(self.dir / "kubeconfig")
@@ -59,22 +70,42 @@ class Cluster:
         if self.up:
             self.up.send_signal(signal.SIGINT)
             self.up.wait()
-            subprocess.run([self.rutter, "purge", "--dir", str(self.dir)], check=False, stdout=subprocess.DEVNULL)
+            subprocess.run(
+                [self.rutter, "purge", "--dir", str(self.dir)],
+                check=False,
+                stdout=subprocess.DEVNULL,
+            )
             self.home.cleanup()
 
 
 def expected():
     """{(suite, step): reason}"""
-    rows = (line.split("\t") for line in (HERE / "expected.tsv").read_text().splitlines() if line and not line.startswith("#"))
+    rows = (
+        line.split("\t")
+        for line in (HERE / "expected.tsv").read_text().splitlines()
+        if line and not line.startswith("#")
+    )
     return {(suite, step): reason for suite, step, reason in rows}
 
 
 def run(name, kubeconfig, known):
-    """Runs a suite and relays its output. Returns [(step, "ok" | "failed" | "expected" | "unexpected" | "skipped")]."""
-    environment = os.environ | {"KUBECONFIG": kubeconfig, "PYTHONUNBUFFERED": "1", "PYTHONDONTWRITEBYTECODE": "1"}
+    """Runs a suite and relays its output. Returns [(step, "ok" | "failed" | "expected" |
+    "unexpected" | "skipped")]."""
+    environment = os.environ | {
+        "KUBECONFIG": kubeconfig,
+        "PYTHONUNBUFFERED": "1",
+        "PYTHONDONTWRITEBYTECODE": "1",
+    }
     line = ["timeout", str(SUITE_TIMEOUT), *SUITES[name]]
-    process = subprocess.Popen(line, env=environment, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-                               text=True, errors="replace")
+    process = subprocess.Popen(
+        line,
+        env=environment,
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+        errors="replace",
+    )
     steps = []
     for line in process.stdout:
         line = line.rstrip("\n")
@@ -88,10 +119,15 @@ def run(name, kubeconfig, known):
         reason = known.get((name, step))
         outcome = ("unexpected" if fine else "expected") if reason else ("ok" if fine else "failed")
         steps.append((step, outcome))
-        mark = {"expected": f" # expected: {reason}", "unexpected": " # passes: remove it from expected.tsv"}.get(outcome, "")
+        mark = {
+            "expected": f" # expected: {reason}",
+            "unexpected": " # passes: remove it from expected.tsv",
+        }.get(outcome, "")
         print(line + mark, flush=True)
     code = process.wait()
-    if code not in (0, 1) or (code == 1 and not any(outcome in ("failed", "expected") for _, outcome in steps)):
+    if code not in (0, 1) or (
+        code == 1 and not any(outcome in ("failed", "expected") for _, outcome in steps)
+    ):
         print(f"not ok the suite itself\n#   it exited with {code}")
         steps.append(("the suite itself", "failed"))
     return steps
@@ -99,9 +135,13 @@ def run(name, kubeconfig, known):
 
 def main():
     """Runs the named suites, or all of them."""
-    parser = argparse.ArgumentParser(prog="tools/scripts/compat", description="Stock clients against a cluster.")
+    parser = argparse.ArgumentParser(
+        prog="tools/scripts/compat", description="Stock clients against a cluster."
+    )
     parser.add_argument("suites", nargs="*", metavar="SUITE", help=", ".join(SUITES))
-    parser.add_argument("--json", metavar="FILE", help="write the results to FILE (- for standard output)")
+    parser.add_argument(
+        "--json", metavar="FILE", help="write the results to FILE (- for standard output)"
+    )
     parser.add_argument("--kubeconfig", help="use this existing cluster instead of starting one")
     parser.add_argument("--port", type=int, default=23443, help="API port of the temporary cluster")
     arguments = parser.parse_args()
@@ -114,16 +154,24 @@ def main():
             print(f"== {name}", flush=True)
             began = time.monotonic()
             steps = run(name, cluster.kubeconfig, known)
-            results[name] = {"seconds": round(time.monotonic() - began, 1), "steps": [{"step": step, "outcome": outcome} for step, outcome in steps]}
+            results[name] = {
+                "seconds": round(time.monotonic() - began, 1),
+                "steps": [{"step": step, "outcome": outcome} for step, outcome in steps],
+            }
     finally:
         cluster.stop()
     print("== summary")
     bad = 0
     for name, result in results.items():
-        counts = {outcome: sum(step["outcome"] == outcome for step in result["steps"]) for outcome in ("ok", "failed", "expected", "unexpected", "skipped")}
+        counts = {
+            outcome: sum(step["outcome"] == outcome for step in result["steps"])
+            for outcome in ("ok", "failed", "expected", "unexpected", "skipped")
+        }
         result |= counts
         bad += counts["failed"] + counts["unexpected"] + (not result["steps"])
-        text = ", ".join(f"{count} {outcome}" for outcome, count in counts.items() if count or outcome == "ok")
+        text = ", ".join(
+            f"{count} {outcome}" for outcome, count in counts.items() if count or outcome == "ok"
+        )
         print(f"{name}: {text} ({result['seconds']:.0f} s)")
     if arguments.json == "-":
         print(json.dumps(results))

@@ -1,5 +1,6 @@
-"""The output format of all suites: one line per step, `ok NAME` or `not ok NAME` followed by `#` lines with the reason. Exits with 1 if any
-step failed. Standard library only."""
+"""The output format of all suites: one line per step, `ok NAME` or `not ok NAME` followed by `#`
+lines with the reason. Exits with 1 if any step failed. Standard library only."""
+
 import contextlib
 import os
 import sys
@@ -10,7 +11,7 @@ HERE = os.path.dirname(os.path.abspath(__file__)) + "/"
 FAILED = []
 
 
-def say(name, why=None):
+def report(name, why=None):
     """Reports one step. `why` is the reason if it failed."""
     print(f"not ok {name}" if why else f"ok {name}")
     if why:
@@ -25,13 +26,21 @@ def step(name):
     """Any exception fails the step, and the suite continues."""
     try:
         yield
-    except Exception as problem:  # noqa: BLE001: a failed step must not end the suite
+    except Exception as problem:  # noqa: BLE001 (a failed step must not end the suite)
         last = traceback.extract_tb(problem.__traceback__)[-1]
-        mine = [frame for frame in traceback.extract_tb(problem.__traceback__) if frame.filename.startswith(HERE) and frame.filename != __file__]
+        mine = [
+            frame
+            for frame in traceback.extract_tb(problem.__traceback__)
+            if frame.filename.startswith(HERE) and frame.filename != __file__
+        ]
         where = mine[-1] if mine else last
-        say(name, f"{type(problem).__name__}: {problem}\nat {where.filename.rsplit('/', 1)[-1]}:{where.lineno}: {where.line}")
+        report(
+            name,
+            f"{type(problem).__name__}: {problem}\nat "
+            f"{where.filename.rsplit('/', 1)[-1]}:{where.lineno}: {where.line}",
+        )
     else:
-        say(name)
+        report(name)
 
 
 def equal(got, wanted):

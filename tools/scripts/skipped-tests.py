@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
-"""skipped-tests.py JUNIT: copies nextest's output from standard input, and inserts before its summary the tests that this
-machine could not run. Such a test passes and prints `SKIPPED: reason`, or `SKIPPED what: reason` if it leaves out one step."""
+"""skipped-tests.py JUNIT: copies nextest's output from standard input, and inserts before its
+summary the tests that this machine could not run. Such a test passes and prints `SKIPPED: reason`,
+or `SKIPPED what: reason` if it leaves out one step."""
+
 import os
 import re
 import sys
@@ -24,7 +26,13 @@ def main():
             print(line, end="", flush=True)
     if os.path.exists(sys.argv[1]):
         lines = sorted(skipped(sys.argv[1]))
-        print("This machine could not run these tests, which count as passed below:" if lines else "This machine could run every test.", *lines, sep="\n")
+        print(
+            "This machine could not run these tests, which count as passed below:"
+            if lines
+            else "This machine could run every test.",
+            *lines,
+            sep="\n",
+        )
     print(summary, end="")
 
 

@@ -1,11 +1,14 @@
-"""A machine that a test can reboot: process, mount and network namespaces on the host's disk. When its first process ends, the kernel
-kills all others and drops their mounts, links and rules. Unlike a power loss, this loses no unsynced write."""
+"""A machine that a test can reboot: process, mount and network namespaces on the host's disk. When
+its first process ends, the kernel kills all others and drops their mounts, links and rules. Unlike
+a power loss, this loses no unsynced write."""
+
 import contextlib
 import subprocess
 from pathlib import Path
 
 ADDRESS = "192.0.2.2"
-# The first process reaps orphans. It ends with its standard input, so the machine never outlives the test.
+# The first process reaps orphans. It ends with its standard input, so the machine never outlives
+# the test.
 INIT = f"""
 ip link set lo up
 ip link add eth0 type veth peer name eth1
@@ -31,7 +34,14 @@ class Machine:
     def boot(self):
         """Starts the machine with one address and no other process."""
         line = ["unshare", *NAMESPACES, "--mount-proc", "--fork", "bash", "-ec", INIT]
-        self.unshare = subprocess.Popen(line, cwd=self.home, env=self.environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        self.unshare = subprocess.Popen(
+            line,
+            cwd=self.home,
+            env=self.environment,
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            text=True,
+        )
         assert self.unshare.stdout.readline() == "up\n", "the machine does not boot"
 
     def power_off(self):
@@ -44,12 +54,28 @@ class Machine:
         self.boot()
 
     def run(self, script, check=True):
-        """Returns the script's output. If it fails, raises an error with `check`, and otherwise returns None."""
-        enter = ["nsenter", f"--target={self.unshare.pid}", f"--pid=/proc/{self.unshare.pid}/ns/pid_for_children", "--mount", "--net", "--wd"]
-        process = subprocess.run([*enter, "timeout", str(COMMAND_TIMEOUT), "bash", "-eo", "pipefail", "-c", script], env=self.environment,
-                                 stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
+        """Returns the script's output. If it fails, raises an error with `check`, and otherwise
+        returns None."""
+        enter = [
+            "nsenter",
+            f"--target={self.unshare.pid}",
+            f"--pid=/proc/{self.unshare.pid}/ns/pid_for_children",
+            "--mount",
+            "--net",
+            "--wd",
+        ]
+        process = subprocess.run(
+            [*enter, "timeout", str(COMMAND_TIMEOUT), "bash", "-eo", "pipefail", "-c", script],
+            env=self.environment,
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            text=True,
+            check=False,
+        )
         if process.returncode and check:
-            raise AssertionError(f"exit code {process.returncode}\n{process.stdout[-1000:]}{process.stderr[-1000:]}")
+            raise AssertionError(
+                f"exit code {process.returncode}\n{process.stdout[-1000:]}{process.stderr[-1000:]}"
+            )
         return None if process.returncode else process.stdout
 
     def start(self, command, log):
@@ -57,7 +83,8 @@ class Machine:
         self.run(f"setsid --fork {command} >{log} 2>&1")
 
     def processes(self, program, argument):
-        """Returns {process id on the machine: command line} for this program and first argument, in containers too."""
+        """Returns {process id on the machine: command line} for this program and first argument, in
+        containers too."""
         found = {}
         for process in Path(f"/proc/{self.unshare.pid}/root/proc").glob("[0-9]*"):
             with contextlib.suppress(OSError):

@@ -1,6 +1,8 @@
 #!/usr/bin/env python3
-"""Runs the commands of README's section "A real application" on a cluster of its own. Then it kills every member, breaks the containers,
-and reboots the node. OUTAGE_SECONDS sets how long every request must succeed without members before that. Standard library only."""
+"""Runs the commands of README's section "A real application" on a cluster of its own. Then it kills
+every member, breaks the containers, and reboots the node. OUTAGE_SECONDS sets how long every
+request must succeed without members before that. Standard library only."""
+
 import contextlib
 import os
 import re
@@ -13,14 +15,16 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[3]
 sys.path.insert(0, str(ROOT / "tools/compat"))
-from machine import NAMESPACES, Machine  # noqa: E402: the path must be set first
+from machine import NAMESPACES, Machine  # noqa: E402 (the path must be set first)
 from tap import FAILED, done, equal, eventually, step  # noqa: E402
 
 TOOLS = Path(os.environ["COMPAT_TOOLS"])
 OUTAGE_SECONDS = int(os.environ.get("OUTAGE_SECONDS", "5"))
 PATIENCE = 90
 SECTION = (ROOT / "README.md").read_text().split("\n## A real application\n")[1].split("\n## ")[0]
-INSTALL, DEFINE, WRITE, AFTER_REBOOT = (block.splitlines() for block in re.findall(r"```bash\n(.*?)```", SECTION, re.S))
+INSTALL, DEFINE, WRITE, AFTER_REBOOT = (
+    block.splitlines() for block in re.findall(r"```bash\n(.*?)```", SECTION, re.S)
+)
 # The members of `rutter up` listen on the ports after its own.
 KUBECTL = "kubectl --server=https://127.0.0.1:6444 --request-timeout=2s"
 PODS = KUBECTL + " get pods --all-namespaces --no-headers -o custom-columns="
@@ -47,7 +51,9 @@ class Guestbook:
 
     def define(self):
         """Runs README's definitions, and keeps them for later shells."""
-        self.function = self.machine.run("\n".join([*DEFINE, "declare -p address", "declare -f guestbook"]))
+        self.function = self.machine.run(
+            "\n".join([*DEFINE, "declare -p address", "declare -f guestbook"])
+        )
 
     def transcript(self, lines):
         """Runs each line as a step, and returns the outputs."""
@@ -60,10 +66,15 @@ class Guestbook:
     def up(self):
         """Does what `make up` does after the build."""
         self.machine.start("rutter up", "up.log")
-        eventually("the cluster is up", lambda: "The cluster is up" in (self.machine.home / "up.log").read_text(), PATIENCE)
+        eventually(
+            "the cluster is up",
+            lambda: "The cluster is up" in (self.machine.home / "up.log").read_text(),
+            PATIENCE,
+        )
 
     def add(self, row):
-        """One request needs the ingress proxy, its certificate, the name server, the database's Service and its volume."""
+        """One request needs the ingress proxy, its certificate, the name server, the database's
+        Service and its volume."""
         self.rows += row + "\n"
         equal(self.run(f"guestbook --data {shlex.quote(row)}"), self.rows)
 
@@ -90,9 +101,15 @@ def readme(book):
     with required("the rows survive the reboot"):
         equal(rows, book.rows)
     with required("kubectl top shows the memory of both pods"):
+
         def both(text):
-            return re.search(r"guestbook-database-0 +\d+m +[1-9]\d*Mi", text) and re.search(r"guestbook-web-\S+ +\d+m +\d+Mi", text)
-        eventually("both pods are measured", lambda: both(top) or both(book.run("kubectl top pods")))
+            return re.search(r"guestbook-database-0 +\d+m +[1-9]\d*Mi", text) and re.search(
+                r"guestbook-web-\S+ +\d+m +\d+Mi", text
+            )
+
+        eventually(
+            "both pods are measured", lambda: both(top) or both(book.run("kubectl top pods"))
+        )
 
 
 def without_members(book):
@@ -113,7 +130,10 @@ def without_members(book):
         while (left := end - time.monotonic()) > 0:
             book.add(f"{left:.1f} s left")
             time.sleep(0.5)
-    with required("without members, the killed database and ingress proxy restart, and a liveness probe restarts a frozen web server"):
+    with required(
+        "without members, the killed database and ingress proxy restart, and a liveness probe "
+        "restarts a frozen web server"
+    ):
         machine.signal("KILL", "postgres", "-D")
         machine.signal("KILL", "rutter", "ingress")
         machine.signal("STOP", "httpd", "-f")
@@ -131,6 +151,7 @@ def without_members(book):
         def reported():
             now = book.run(PODS + ":status.containerStatuses[0].containerID", check=False)
             return now and set(now.split()).isdisjoint(containers)
+
         eventually("the node reports its new containers", reported, PATIENCE)
         equal(book.run(PODS + ":metadata.uid,:status.podIP"), addresses)
         book.recovers()
@@ -144,14 +165,26 @@ def standalone(line):
 def main(home):
     """`home` stands in for the reader's clone."""
     (home / "bin").mkdir()
-    links = {"bin/rutter": os.environ["RUTTER"], "bin/kubectl": TOOLS / "kubectl-1.35", "bin/helm": TOOLS / "helm-for-1.35",
-             "tools": ROOT / "tools", "docs": ROOT / "docs"}
+    links = {
+        "bin/rutter": os.environ["RUTTER"],
+        "bin/kubectl": TOOLS / "kubectl-1.35",
+        "bin/helm": TOOLS / "helm-for-1.35",
+        "tools": ROOT / "tools",
+        "docs": ROOT / "docs",
+    }
     for name, target in links.items():
         (home / name).symlink_to(Path(target).resolve())
     # The machine has no route to Debian's mirrors.
     subprocess.run([ROOT / "tools/scripts/postgresql-image"], check=True, stdout=subprocess.DEVNULL)
-    machine = Machine(home, {"PATH": f"{home}/bin:{os.environ['PATH']}:/usr/sbin", "HOME": str(home),
-                             "KUBECONFIG": f"{home}/.rutter/kubeconfig", "CARGO_TARGET_DIR": str(TOOLS.parent)})
+    machine = Machine(
+        home,
+        {
+            "PATH": f"{home}/bin:{os.environ['PATH']}:/usr/sbin",
+            "HOME": str(home),
+            "KUBECONFIG": f"{home}/.rutter/kubeconfig",
+            "CARGO_TARGET_DIR": str(TOOLS.parent),
+        },
+    )
     state_file = home / ".rutter/nodes/n1/state"
     try:
         book = Guestbook(machine)
@@ -162,7 +195,9 @@ def main(home):
     finally:
         if FAILED:
             logs = "up.log agent.log .rutter/n1.log .rutter/nodes/n1/logs/*/*/*"
-            for line in machine.run(f"{KUBECTL} get pods,services,events -A -o wide || true; tail -n 15 {logs} || true").splitlines():
+            for line in machine.run(
+                f"{KUBECTL} get pods,services,events -A -o wide || true; tail -n 15 {logs} || true"
+            ).splitlines():
                 print(f"#   {line}")
         with step("purge removes the state file"):
             machine.reboot()
@@ -171,7 +206,10 @@ def main(home):
         machine.power_off()
 
 
-if os.geteuid() != 0 or subprocess.run(["unshare", *NAMESPACES, "--fork", "true"], check=False).returncode:
+if (
+    os.geteuid() != 0
+    or subprocess.run(["unshare", *NAMESPACES, "--fork", "true"], check=False).returncode
+):
     print("SKIPPED application: containers and namespaces need root")
 else:
     with tempfile.TemporaryDirectory(prefix="rutter-application-") as directory:

@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
-"""Stock helm, new and old: one release from install to uninstall, with a hook of each kind, written by server-side apply and without.
-Standard library only."""
+"""Stock helm, new and old: one release from install to uninstall, with a hook of each kind, written
+by server-side apply and without. Standard library only."""
+
 import json
 import os
 import subprocess
@@ -10,7 +11,7 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE.parent))
-from tap import done, equal, eventually, step  # noqa: E402: the path must be set first
+from tap import done, equal, eventually, step  # noqa: E402 (the path must be set first)
 
 TOOLS = Path(os.environ["COMPAT_TOOLS"])
 KUBECTL = TOOLS / "kubectl-1.35"
@@ -20,10 +21,19 @@ PATIENCE = 90
 
 def run(*line, fails=False):
     """Returns the command's output. An error includes stdout and stderr."""
-    process = subprocess.run(["timeout", str(PATIENCE), *map(str, line)], env=os.environ | {"HOME": HOME.name}, stdin=subprocess.DEVNULL,
-                             capture_output=True, text=True, check=False)
+    process = subprocess.run(
+        ["timeout", str(PATIENCE), *map(str, line)],
+        env=os.environ | {"HOME": HOME.name},
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        text=True,
+        check=False,
+    )
     if (process.returncode != 0) != fails:
-        raise AssertionError(f"{' '.join(map(str, line[1:]))}: ended with {process.returncode}\n{process.stdout}{process.stderr}")
+        raise AssertionError(
+            f"{' '.join(map(str, line[1:]))}: ended with {process.returncode}\n"
+            f"{process.stdout}{process.stderr}"
+        )
     return process.stdout + (process.stderr if fails else "")
 
 
@@ -43,13 +53,21 @@ class Release:
 
     def hooks(self):
         """The hooks' jobs that completed."""
-        jobs = json.loads(self.kubectl("get", "jobs", "-l", f"hooks-of={self.name}", "-o", "json"))["items"]
-        return sorted(job["metadata"]["name"].removeprefix(f"{self.name}-") for job in jobs if job.get("status", {}).get("succeeded") == 1)
+        jobs = json.loads(self.kubectl("get", "jobs", "-l", f"hooks-of={self.name}", "-o", "json"))[
+            "items"
+        ]
+        return sorted(
+            job["metadata"]["name"].removeprefix(f"{self.name}-")
+            for job in jobs
+            if job.get("status", {}).get("succeeded") == 1
+        )
 
     def deployment(self):
         """(ready, greeting) of the deployment."""
         spec = json.loads(self.kubectl("get", "deployment", self.name, "-o", "json"))
-        return spec["status"].get("readyReplicas"), spec["spec"]["template"]["spec"]["containers"][0]["env"][1]["value"]
+        return spec["status"].get("readyReplicas"), spec["spec"]["template"]["spec"]["containers"][
+            0
+        ]["env"][1]["value"]
 
 
 def life(title, release):
@@ -65,22 +83,39 @@ def life(title, release):
         equal(release.hooks(), ["post-install", "pre-install"])
     with step(f"{title}: install again is refused"):
         text = release.do(f"install {name} {chart}", *more, fails=True)
-        assert "cannot reuse a name that is still in use" in text or "cannot re-use a name that is still in use" in text, text
+        assert (
+            "cannot reuse a name that is still in use" in text
+            or "cannot re-use a name that is still in use" in text
+        ), text
     with step(f"{title}: upgrade, waiting; its hooks ran"):
-        release.do(f"upgrade {name} {chart} --set replicas=2,greeting=hello --wait --timeout 60s", *more)
+        release.do(
+            f"upgrade {name} {chart} --set replicas=2,greeting=hello --wait --timeout 60s", *more
+        )
         equal(release.deployment(), (2, "hello"))
         equal(release.hooks(), ["post-install", "post-upgrade", "pre-install", "pre-upgrade"])
     with step(f"{title}: a failed upgrade is rolled back automatically"):
-        flag = "--rollback-on-failure" if "v4" in run(release.helm, "version", "--short") else "--atomic"
-        release.do(f"upgrade {name} {chart} --set broken=true {flag} --timeout 8s", *more, fails=True)
+        flag = (
+            "--rollback-on-failure"
+            if "v4" in run(release.helm, "version", "--short")
+            else "--atomic"
+        )
+        release.do(
+            f"upgrade {name} {chart} --set broken=true {flag} --timeout 8s", *more, fails=True
+        )
         eventually("as before", lambda: release.deployment() == (2, "hello"))
     with step(f"{title}: get values, manifest, notes, hooks, metadata"):
-        equal(json.loads(release.do(f"get values {name} -o json")), {"greeting": "hello", "replicas": 2})
+        equal(
+            json.loads(release.do(f"get values {name} -o json")),
+            {"greeting": "hello", "replicas": 2},
+        )
         assert "kind: RoleBinding" in release.do(f"get manifest {name}")
         assert "helm.sh/hook: test" in release.do(f"get hooks {name}")
         assert "says hello" in release.do(f"get notes {name}")
     with step(f"{title}: status with its resources"):
-        text = release.do(f"status {name}" + ("" if "v4" in run(release.helm, "version", "--short") else " --show-resources"))
+        text = release.do(
+            f"status {name}"
+            + ("" if "v4" in run(release.helm, "version", "--short") else " --show-resources")
+        )
         assert "STATUS: deployed" in text and "==> v1/Deployment" in text, text
     with step(f"{title}: rollback, waiting"):
         release.do(f"rollback {name} 1 --wait --timeout 60s", *more)
@@ -95,9 +130,28 @@ def life(title, release):
         assert "Succeeded" in text and "rutter " in text, text
     with step(f"{title}: uninstall, waiting"):
         release.do(f"uninstall {name} --wait --timeout 60s")
-        equal(release.kubectl("get", "deployments,services,configmaps,pdb,roles,serviceaccounts", "-l", "app.kubernetes.io/managed-by=Helm", "-o", "name"), "")
+        equal(
+            release.kubectl(
+                "get",
+                "deployments,services,configmaps,pdb,roles,serviceaccounts",
+                "-l",
+                "app.kubernetes.io/managed-by=Helm",
+                "-o",
+                "name",
+            ),
+            "",
+        )
         equal(release.kubectl("get", "deployments", "-o", "name"), "")
-        equal(json.loads(release.do("list -a -o json" if "v3" in run(release.helm, "version", "--short") else "list -o json")), [])
+        equal(
+            json.loads(
+                release.do(
+                    "list -a -o json"
+                    if "v3" in run(release.helm, "version", "--short")
+                    else "list -o json"
+                )
+            ),
+            [],
+        )
         run(KUBECTL, "delete", "namespace", release.namespace, "--timeout=60s")
 
 

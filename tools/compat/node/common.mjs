@@ -1,8 +1,9 @@
 // Shared by this suite: the client, step reporting in the common format, and polling.
-import assert from 'node:assert/strict';
-import { pathToFileURL } from 'node:url';
+import assert from "node:assert/strict";
+import { pathToFileURL } from "node:url";
 
-const installed = `${process.env.COMPAT_WORK}/node/node_modules/@kubernetes/client-node/dist/index.js`;
+const modules = `${process.env.COMPAT_WORK}/node/node_modules`;
+const installed = `${modules}/@kubernetes/client-node/dist/index.js`;
 export const k8s = await import(pathToFileURL(installed).href);
 export const config = new k8s.KubeConfig();
 config.loadFromDefault();
@@ -16,13 +17,18 @@ let failed = false;
 export async function step(name, work) {
   try {
     let timer;
-    const late = new Promise((_, reject) => { timer = setTimeout(() => reject(new Error('not within 60 s')), 60_000); });
+    const late = new Promise((_, reject) => {
+      timer = setTimeout(() => reject(new Error("not within 60 s")), 60_000);
+    });
     await Promise.race([work(), late]).finally(() => clearTimeout(timer));
     console.log(`ok ${name}`);
   } catch (problem) {
     failed = true;
     console.log(`not ok ${name}`);
-    for (const line of String(problem?.stack ?? problem?.message ?? JSON.stringify(problem)).split('\n').slice(0, 12)) console.log(`#   ${line}`);
+    for (const line of String(problem?.stack ?? problem?.message ?? JSON.stringify(problem))
+      .split("\n")
+      .slice(0, 12))
+      console.log(`#   ${line}`);
   }
 }
 
@@ -50,13 +56,19 @@ export async function refused(code, call) {
     await call();
   } catch (problem) {
     equal(problem.code, code, `${problem}`);
-    return typeof problem.body === 'string' ? JSON.parse(problem.body) : problem.body;
+    return typeof problem.body === "string" ? JSON.parse(problem.body) : problem.body;
   }
   throw new Error(`it was not refused; wanted ${code}`);
 }
 
 /** Deletes a namespace of an earlier run and waits. */
 export async function namespaceGone(name) {
-  await core.deleteNamespace({ name }).catch((problem) => { if (problem.code !== 404) throw problem; });
-  await eventually(`namespace ${name} is gone`, async () => !(await core.listNamespace()).items.some((one) => one.metadata.name === name), 60);
+  await core.deleteNamespace({ name }).catch((problem) => {
+    if (problem.code !== 404) throw problem;
+  });
+  await eventually(
+    `namespace ${name} is deleted`,
+    async () => !(await core.listNamespace()).items.some((one) => one.metadata.name === name),
+    60,
+  );
 }

@@ -1,5 +1,7 @@
 #!/usr/bin/env python3
-"""The stock Python client: writes, reads, watches, streams, the dynamic client and leader election."""
+"""The stock Python client: writes, reads, watches, streams, the dynamic client and leader
+election."""
+
 import common
 import dynamic
 import reads

@@ -1,13 +1,14 @@
 """Shared by the Python suites: namespaces, test objects and expected errors."""
+
 import json
 import sys
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
-from tap import eventually  # noqa: E402: the path is set first
+from tap import eventually  # noqa: E402 (the path is set first)
 
-from kubernetes import client, config  # noqa: E402: the path is set first
+from kubernetes import client, config  # noqa: E402 (the path is set first)
 from kubernetes.client.rest import ApiException  # noqa: E402
 
 IMAGE = "rutter.dev/hello"
@@ -38,8 +39,16 @@ def pod(name, command=None):
     container = {"name": "c", "image": IMAGE, "ports": [{"containerPort": 8080}]}
     if command:
         container["command"] = command
-    return {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, "labels": {"app": name}},
-            "spec": {"terminationGracePeriodSeconds": 1, "restartPolicy": "Never", "containers": [container]}}
+    return {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"name": name, "labels": {"app": name}},
+        "spec": {
+            "terminationGracePeriodSeconds": 1,
+            "restartPolicy": "Never",
+            "containers": [container],
+        },
+    }
 
 
 def raw(method, path, body=None, **headers):
@@ -47,7 +56,13 @@ def raw(method, path, body=None, **headers):
     pool = core.api_client.rest_client.pool_manager
     url = core.api_client.configuration.host + path
     headers = {name.replace("_", "-"): text for name, text in headers.items()}
-    answer = pool.request(method, url, body=json.dumps(body) if isinstance(body, (dict, list)) else body, headers=headers, timeout=20)
+    answer = pool.request(
+        method,
+        url,
+        body=json.dumps(body) if isinstance(body, (dict, list)) else body,
+        headers=headers,
+        timeout=20,
+    )
     text = answer.data.decode()
     try:
         return answer.status, answer.headers, json.loads(text)
@@ -62,4 +77,8 @@ def namespace_gone(name):
     except ApiException as problem:
         if problem.status != 404:
             raise
-    eventually(f"namespace {name} is gone", lambda: name not in [one.metadata.name for one in core.list_namespace().items], 60)
+    eventually(
+        f"namespace {name} is deleted",
+        lambda: name not in [one.metadata.name for one in core.list_namespace().items],
+        60,
+    )

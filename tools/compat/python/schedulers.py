@@ -1,5 +1,7 @@
 #!/usr/bin/env python3
-"""The two example schedulers bind their own pods through the API, and Rutter's scheduler leaves those pods alone."""
+"""The two example schedulers bind their own pods through the API, and Rutter's scheduler leaves
+those pods alone."""
+
 import os
 import subprocess
 import sys
@@ -10,7 +12,10 @@ from tap import done, equal, eventually, step
 
 NAMESPACE = "compat-schedulers"
 SCHEDULERS = {
-    "fewest-pods": [sys.executable, Path(__file__).resolve().parents[3] / "docs/examples/schedulers/fewest_pods.py"],
+    "fewest-pods": [
+        sys.executable,
+        Path(__file__).resolve().parents[3] / "docs/examples/schedulers/fewest_pods.py",
+    ],
     "round-robin": [Path(os.environ["COMPAT_WORK"]) / "kube-rs/debug/round-robin"],
 }
 
@@ -24,7 +29,9 @@ def create(name, scheduler):
 
 def runs(name):
     """Waits until the pod runs."""
-    eventually(f"{name} runs", lambda: core.read_namespaced_pod(name, NAMESPACE).status.phase == "Running")
+    eventually(
+        f"{name} runs", lambda: core.read_namespaced_pod(name, NAMESPACE).status.phase == "Running"
+    )
 
 
 namespace_gone(NAMESPACE)
@@ -37,7 +44,10 @@ for scheduler, command in SCHEDULERS.items():
     with step(f"no other scheduler touches the pod of {scheduler}"):
         waiting = core.read_namespaced_pod(scheduler, NAMESPACE)
         equal((waiting.spec.node_name, waiting.status.conditions), (None, None))
-    with step(f"{scheduler} binds a waiting pod and a new one"), subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
+    with (
+        step(f"{scheduler} binds a waiting pod and a new one"),
+        subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process,
+    ):
         try:
             runs(scheduler)
             create(f"{scheduler}-later", scheduler)

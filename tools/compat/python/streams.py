@@ -1,4 +1,5 @@
 """Logs, exec, attach and forwarding by the client's WebSockets."""
+
 import json
 
 from common import ApiException, core, pod, refused
@@ -11,7 +12,9 @@ def run(ns):
     """Runs all steps of this module."""
     with step("a pod runs"):
         core.create_namespaced_pod(ns, pod("s"))
-        eventually("it is ready", lambda: core.read_namespaced_pod("s", ns).status.phase == "Running", 60)
+        eventually(
+            "it is ready", lambda: core.read_namespaced_pod("s", ns).status.phase == "Running", 60
+        )
     logs(ns)
     commands(ns)
     forwarding(ns)
@@ -26,7 +29,9 @@ def logs(ns):
         equal(len(core.read_namespaced_pod_log("s", ns, limit_bytes=5)), 5)
     with step("log that is followed"):
         follow = watch.Watch()
-        for line in follow.stream(core.read_namespaced_pod_log, name="s", namespace=ns, follow=True):
+        for line in follow.stream(
+            core.read_namespaced_pod_log, name="s", namespace=ns, follow=True
+        ):
             assert line.startswith("hello"), line
             follow.stop()
     with step("log of a container that does not exist"):
@@ -38,14 +43,46 @@ def commands(ns):
     """exec."""
     connect = core.connect_get_namespaced_pod_exec
     with step("exec"):
-        said = stream(connect, "s", ns, command=["rutter", "--version"], stdout=True, stderr=True, stdin=False, tty=False)
-        assert said.startswith("rutter "), said
+        output = stream(
+            connect,
+            "s",
+            ns,
+            command=["rutter", "--version"],
+            stdout=True,
+            stderr=True,
+            stdin=False,
+            tty=False,
+        )
+        assert output.startswith("rutter "), output
     with step("exec: the exit code"):
-        run_ = stream(connect, "s", ns, command=["rutter", "no-such-verb"], stdout=True, stderr=True, stdin=False, tty=False, _preload_content=False)
+        run_ = stream(
+            connect,
+            "s",
+            ns,
+            command=["rutter", "no-such-verb"],
+            stdout=True,
+            stderr=True,
+            stdin=False,
+            tty=False,
+            _preload_content=False,
+        )
         run_.run_forever(timeout=20)
-        assert run_.returncode not in (0, None) and "no-such-verb" in run_.read_stderr(), (run_.returncode, run_.read_all())
+        assert run_.returncode not in (0, None) and "no-such-verb" in run_.read_stderr(), (
+            run_.returncode,
+            run_.read_all(),
+        )
     with step("exec: no such command"):
-        run_ = stream(connect, "s", ns, command=["none"], stdout=True, stderr=True, stdin=False, tty=False, _preload_content=False)
+        run_ = stream(
+            connect,
+            "s",
+            ns,
+            command=["none"],
+            stdout=True,
+            stderr=True,
+            stdin=False,
+            tty=False,
+            _preload_content=False,
+        )
         run_.run_forever(timeout=20)
         equal(json.loads(run_.read_channel(3) or "{}").get("status", "Failure"), "Failure")
     with step("exec in a pod that does not exist"):

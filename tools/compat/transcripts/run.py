@@ -1,7 +1,9 @@
 #!/usr/bin/env python3
-"""Replays recorded sessions of kubectl 1.32 and 1.35: runs each command with the real kubectl against the cluster of KUBECONFIG, and
-compares its exit code and the status class of every request with the recording. differences.tsv lists each accepted difference with its
-reason. Standard library only."""
+"""Replays recorded sessions of kubectl 1.32 and 1.35: runs each command with the real kubectl
+against the cluster of KUBECONFIG, and compares its exit code and the status class of every request
+with the recording. differences.tsv lists each accepted difference with its reason. Standard library
+only."""
+
 import os
 import re
 import shutil
@@ -13,7 +15,7 @@ from urllib.parse import parse_qs, urlsplit
 
 HERE = Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE.parent))
-from tap import say, done  # noqa: E402: the path must be set first
+from tap import report, done  # noqa: E402 (the path must be set first)
 
 TOOLS = Path(os.environ["COMPAT_TOOLS"])
 # Seconds after which a command that never exits is killed, as in the recording.
@@ -35,7 +37,8 @@ NEW = re.compile(r'"Response" verb="(\w+)" url="([^"]+)" status="(\d{3})')
 
 
 def recording(path):
-    """[(command, exit code, [request])] of a recorded session; a request is (method and path, status)."""
+    """[(command, exit code, [request])] of a recorded session; a request is (method and path,
+    status)."""
     commands = []
     for line in path.read_text().splitlines():
         if line.startswith("$ "):
@@ -78,7 +81,7 @@ def request(method, url):
     return f"{method} {path}{mark}"
 
 
-def words(line):
+def split_arguments(line):
     """Split at spaces, but a cron schedule and a patch are one word."""
     if "--schedule=" in line:
         start, schedule = line.split(" --schedule=")
@@ -88,12 +91,22 @@ def words(line):
 
 def run(kubectl, command, home):
     """(exit code, both outputs); 124 on timeout."""
-    line = IMAGES.sub(lambda match: f"rutter.dev/hello{match[2] or ''}", command).replace("p1:FILE", "p1:/tmp/x")
+    line = IMAGES.sub(lambda match: f"rutter.dev/hello{match[2] or ''}", command).replace(
+        "p1:FILE", "p1:/tmp/x"
+    )
     line = line.replace("exec p1 -- ls", "exec p1 -- rutter --version").replace("8080:80", "0:8080")
     environment = os.environ | {"HOME": str(home), "KUBE_EDITOR": "true"}
     timeout = ENDLESS if NEVER_EXITS.match(line) else TIMEOUT
-    process = subprocess.run(["timeout", str(timeout), str(kubectl), "-v=6", *words(line)], cwd=home, env=environment, text=True,
-                             stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, errors="replace")
+    process = subprocess.run(
+        ["timeout", str(timeout), str(kubectl), "-v=6", *split_arguments(line)],
+        cwd=home,
+        env=environment,
+        text=True,
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        errors="replace",
+    )
     return process.returncode, process.stdout
 
 
@@ -103,16 +116,25 @@ def compare(wanted_code, wanted, code, got, may):
     if code not in codes:
         yield f"it exited with {code}, recorded {wanted_code}"
     may_lack = {what[2:] for what in may if what.startswith("- ")}
-    otherwise = {what.rsplit(" ", 1)[0]: what.rsplit(" ", 1)[1] for what in may if not what.startswith(("- ", "exit "))}
+    otherwise = {
+        what.rsplit(" ", 1)[0]: what.rsplit(" ", 1)[1]
+        for what in may
+        if not what.startswith(("- ", "exit "))
+    }
     answers = {}
     for name, status in got:
         answers.setdefault(name, set()).add(status[0].replace("3", "2"))
-    # The recorded server rejected streaming lists, so kubectl fell back to list and watch. Rutter supports them.
+    # The recorded server rejected streaming lists, so kubectl fell back to list and watch. Rutter
+    # supports them.
     streamed = {name for name, _ in wanted if name.endswith(" +stream")}
     fallback = {name.replace(" +stream", more) for name in streamed for more in ("", " +watch")}
     # After a delete, kubectl either gets 404 at once or watches for the deletion.
-    deleted = {name.replace("DELETE ", "GET ") for name, _ in [*wanted, *got] if name.startswith("DELETE ")}
-    watched = {name.rsplit("/", 1)[0] + more for name in deleted for more in ("", " +stream", " +watch")}
+    deleted = {
+        name.replace("DELETE ", "GET ") for name, _ in [*wanted, *got] if name.startswith("DELETE ")
+    }
+    watched = {
+        name.rsplit("/", 1)[0] + more for name in deleted for more in ("", " +stream", " +watch")
+    }
     known = set()
     for name, status in wanted:
         known.add(name)
@@ -120,7 +142,9 @@ def compare(wanted_code, wanted, code, got, may):
             continue
         if name in streamed:
             status = "200"
-        may_be = {one[0].replace("3", "2") for one in [status, *otherwise.get(name, "").split("|")] if one}
+        may_be = {
+            one[0].replace("3", "2") for one in [status, *otherwise.get(name, "").split("|")] if one
+        }
         if name not in answers:
             if not CACHED.match(name):
                 yield f"not requested: {name} {status}"
@@ -128,7 +152,12 @@ def compare(wanted_code, wanted, code, got, may):
             yield f"{name}: answered {'xx '.join(sorted(answers[name]))}xx, recorded {status}"
     for name, status in got:
         gone = name in deleted and status == "404"
-        if (name not in known or name in deleted) and status[0] in "45" and not gone and status not in otherwise.get(name, "").split("|"):
+        if (
+            (name not in known or name in deleted)
+            and status[0] in "45"
+            and not gone
+            and status not in otherwise.get(name, "").split("|")
+        ):
             yield f"not in the recording: {name} {status}"
 
 
@@ -141,20 +170,30 @@ def replay(minor):
         for command, code, wanted in recording(HERE / f"kubectl-1.{minor}.txt"):
             got_code, output = run(kubectl, command, home)
             if "(Conflict)" in output and "the object has been modified" in output:
-                # A controller wrote the status between kubectl's read and write. This can happen with any API server.
+                # A controller wrote the status between kubectl's read and write. This can happen
+                # with any API server.
                 got_code, output = run(kubectl, command, home)
             got = list(requests(output))
             wrong = list(compare(code, wanted, got_code, got, may.get(command, [])))
             noise = re.compile(r"^[IE]\d{4} ")
-            tail = [line for line in output.splitlines() if line.strip() and not noise.match(line)][-6:]
-            say(f"kubectl-1.{minor} {command}", "\n".join(wrong + ["output:", *tail]) if wrong else None)
+            tail = [line for line in output.splitlines() if line.strip() and not noise.match(line)][
+                -6:
+            ]
+            report(
+                f"kubectl-1.{minor} {command}",
+                "\n".join(wrong + ["output:", *tail]) if wrong else None,
+            )
             if wrong and os.environ.get("COMPAT_VERBOSE"):
                 print(output)
 
 
 def switch_ingress(setting):
     patch = '{"data": {"ingress": "%s"}}' % setting
-    subprocess.run([TOOLS / "kubectl-1.35", "-n", "kube-system", "patch", "configmap", "parts", "-p", patch], check=True, stdout=subprocess.DEVNULL)
+    subprocess.run(
+        [TOOLS / "kubectl-1.35", "-n", "kube-system", "patch", "configmap", "parts", "-p", patch],
+        check=True,
+        stdout=subprocess.DEVNULL,
+    )
 
 
 # The recorded cluster had no ingress proxy, whose emptyDir would stop the recorded drain.

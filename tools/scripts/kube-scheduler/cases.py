@@ -3,6 +3,7 @@
 
 Usage: cases.py [SEED...]
 """
+
 import gzip
 import json
 import pathlib
@@ -26,7 +27,10 @@ def main(seeds):
                 continue
             cluster = json.dumps(clusters.draw(recorded["seed"]))
             if checksum(cluster) != recorded["checksum"]:
-                sys.exit(f"seed {recorded['seed']} no longer gives the recorded cluster: run record.py again")
+                sys.exit(
+                    f"seed {recorded['seed']} no longer gives the recorded cluster: run record.py "
+                    "again"
+                )
             print(f'{{"cluster": {cluster}, "recorded": {line.strip()}}}')
 
 

@@ -3,10 +3,11 @@
 
 Usage: record.py KUBE_SCHEDULER [CLUSTERS]
 
-Each cluster gets its own kube-scheduler process and a small API server that never changes an object, so all pending
-pods meet the same cluster. The server is also an extender that agrees with everything: that shows it the feasible
-nodes and the victims. The scores come from the process's log.
-"""
+Each cluster gets its own kube-scheduler process and a small API server that never changes an
+object, so all pending pods meet the same cluster. The server is also an extender that agrees with
+everything: that shows it the feasible nodes and the victims. The scores come from the process's
+log."""
+
 import concurrent.futures
 import gzip
 import http.server
@@ -27,7 +28,9 @@ CLUSTERS = 500
 TIMEOUT_SECONDS = 120
 # kube-scheduler starts at a random node and stops after this many candidates for preemption.
 CANDIDATE_LIMIT = 100
-SCORE = re.compile(r'"Plugin scored node for pod".* pod="(\S+)" plugin="(\w+)" node="(\w+)" score=(-?\d+)')
+SCORE = re.compile(
+    r'"Plugin scored node for pod".* pod="(\S+)" plugin="(\w+)" node="(\w+)" score=(-?\d+)'
+)
 
 
 def key(item):
@@ -55,7 +58,11 @@ class Handler(http.server.BaseHTTPRequestHandler):
         if "watch=true" not in query:
             items = self.server.objects.get(resource, [])
             # kube-scheduler's field selector leaves out finished pods.
-            items = [stored(item) for item in items if item.get("status", {}).get("phase") not in ("Succeeded", "Failed")]
+            items = [
+                stored(item)
+                for item in items
+                if item.get("status", {}).get("phase") not in ("Succeeded", "Failed")
+            ]
             return self.reply({"metadata": {"resourceVersion": "1"}, "items": items})
         self.reply(None)
         while resource == "pods" and (event := self.server.pod_events.get()):
@@ -71,7 +78,9 @@ class Handler(http.server.BaseHTTPRequestHandler):
             self.server.candidates[key(body["Pod"])] = body["NodeNameToMetaVictims"]
             return self.reply({"NodeNameToMetaVictims": body["NodeNameToMetaVictims"]})
         if self.command not in ("PATCH", "DELETE"):
-            return self.reply({"apiVersion": "v1", "kind": "Status", "status": "Failure", "code": 403}, 403)
+            return self.reply(
+                {"apiVersion": "v1", "kind": "Status", "status": "Failure", "code": 403}, 403
+            )
         # Binding is refused, so every attempt ends with this condition.
         status = body.get("status") or {}
         if any(condition["type"] == "PodScheduled" for condition in status.get("conditions", [])):
@@ -97,7 +106,8 @@ class Server(http.server.ThreadingHTTPServer):
             super().handle_error(*request)
 
     def ask(self, pod):
-        """Shows the pod to kube-scheduler for one attempt, and returns the answer without scores."""
+        """Shows the pod to kube-scheduler for one attempt, and returns the answer without
+        scores."""
         self.pod_events.put({"type": "ADDED", "object": stored(pod)})
         name = None
         while name != pod["metadata"]["name"]:
@@ -109,7 +119,12 @@ class Server(http.server.ThreadingHTTPServer):
         candidates = self.candidates.get(key(pod), {})
         if len(candidates) < CANDIDATE_LIMIT:
             node = status.get("nominatedNodeName")
-            answer["preemption"] = {"node": node, "victims": sorted(victim["UID"] for victim in candidates[node]["Pods"]) if node else []}
+            answer["preemption"] = {
+                "node": node,
+                "victims": sorted(victim["UID"] for victim in candidates[node]["Pods"])
+                if node
+                else [],
+            }
         return answer
 
 
@@ -122,10 +137,25 @@ def command(binary, configuration, url, directory):
         "podMaxBackoffSeconds": 3600,
         "leaderElection": {"leaderElect": False},
         "clientConnection": {"contentType": "application/json"},
-        "extenders": [{"urlPrefix": url, "filterVerb": "filter", "preemptVerb": "preempt", "nodeCacheCapable": True, "httpTimeout": f"{TIMEOUT_SECONDS}s"}],
+        "extenders": [
+            {
+                "urlPrefix": url,
+                "filterVerb": "filter",
+                "preemptVerb": "preempt",
+                "nodeCacheCapable": True,
+                "httpTimeout": f"{TIMEOUT_SECONDS}s",
+            }
+        ],
     }
     path.write_text(json.dumps(configuration | settings))
-    return [binary, f"--config={path}", f"--master={url}", "--secure-port=0", "--vmodule=schedule_one=10", "--feature-gates=WatchListClient=false"]
+    return [
+        binary,
+        f"--config={path}",
+        f"--master={url}",
+        "--secure-port=0",
+        "--vmodule=schedule_one=10",
+        "--feature-gates=WatchListClient=false",
+    ]
 
 
 def record(binary, seed):
@@ -133,8 +163,15 @@ def record(binary, seed):
     with Server(cluster["objects"]) as server, tempfile.TemporaryDirectory() as directory:
         log = pathlib.Path(directory, "log")
         with log.open("w") as output:
-            arguments = command(binary, cluster["configuration"], f"http://127.0.0.1:{server.server_port}", log.parent)
-            process = subprocess.Popen(arguments, stderr=output, env={"GOGC": "off", "GOMAXPROCS": "1"})
+            arguments = command(
+                binary,
+                cluster["configuration"],
+                f"http://127.0.0.1:{server.server_port}",
+                log.parent,
+            )
+            process = subprocess.Popen(
+                arguments, stderr=output, env={"GOGC": "off", "GOMAXPROCS": "1"}
+            )
         try:
             answers = {key(pod): server.ask(pod) for pod in cluster["pending"]}
         except queue.Empty:
@@ -147,7 +184,11 @@ def record(binary, seed):
         # Each plugin's scores are in the order of the feasible nodes.
         for pod, plugin, _, score in sorted(SCORE.findall(log.read_text())):
             answers[pod].setdefault("scores", {}).setdefault(plugin, []).append(int(score))
-    return {"seed": seed, "checksum": cases.checksum(json.dumps(cluster)), "answers": list(answers.values())}
+    return {
+        "seed": seed,
+        "checksum": cases.checksum(json.dumps(cluster)),
+        "answers": list(answers.values()),
+    }
 
 
 def main(binary, count=CLUSTERS):

@@ -68,5 +68,5 @@ async fn main() -> Answer {
     controller::run(&client).await;
     streams::run(&client).await;
     step("delete the namespace", namespace_gone(&client)).await;
-    std::process::exit(i32::from(!step::well()));
+    std::process::exit(i32::from(!step::all_passed()));
 }

@@ -217,7 +217,7 @@ async fn workloads(client: &Client) {
 
 async fn lease(client: &Client) -> Answer {
     let leases: Api<Lease> = Api::namespaced(client.clone(), NAMESPACE);
-    let held = |by: &str| Lease {
+    let lease_of = |by: &str| Lease {
         metadata: ObjectMeta { name: Some("lead".into()), ..ObjectMeta::default() },
         spec: Some(LeaseSpec {
             holder_identity: Some(by.into()),
@@ -226,7 +226,7 @@ async fn lease(client: &Client) -> Answer {
             ..LeaseSpec::default()
         }),
     };
-    let mut lease = leases.create(&PostParams::default(), &held("one")).await?;
+    let mut lease = leases.create(&PostParams::default(), &lease_of("one")).await?;
     let stale = lease.clone();
     let renewed = Timestamp::now();
     lease.spec.as_mut().expect("it was made with one").renew_time = Some(MicroTime(renewed));
@@ -269,9 +269,9 @@ async fn events(client: &Client, maps: &Api<ConfigMap>) -> Answer {
         .list(&ListParams::default().fields("involvedObject.name=a,reason=Seen"))
         .await?
         .items;
-    let told: Vec<_> = found
+    let reported: Vec<_> = found
         .iter()
         .map(|one| (one.message.as_deref(), one.series.as_ref().and_then(|series| series.count)))
         .collect();
-    equal(told, vec![(Some("it is seen"), Some(2))])
+    equal(reported, vec![(Some("it is seen"), Some(2))])
 }

@@ -30,7 +30,7 @@ pub async fn step(name: &str, work: impl Future<Output = Answer>) {
 }
 
 /// True if no step failed.
-pub fn well() -> bool {
+pub fn all_passed() -> bool {
     !FAILED.load(Ordering::Relaxed)
 }
 

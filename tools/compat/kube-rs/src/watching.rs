@@ -29,8 +29,8 @@ pub async fn run(client: &Client) {
         let metadata: Api<PartialObjectMeta<ConfigMap>> =
             Api::namespaced(client.clone(), NAMESPACE);
         let config = watcher::Config::default().labels("set=metadata").streaming_lists();
-        let mut told = pin!(kube::runtime::watcher(metadata, config).applied_objects());
-        equal(told.try_next().await?.map(|one| one.name_any()), Some("m".to_owned()))
+        let mut updates = pin!(kube::runtime::watcher(metadata, config).applied_objects());
+        equal(updates.try_next().await?.map(|one| one.name_any()), Some("m".to_owned()))
     })
     .await;
     step("watcher of one object, until its deletion", one(&maps)).await;
@@ -45,7 +45,7 @@ pub async fn run(client: &Client) {
 }
 
 /// Describes a watcher event.
-fn told(event: Event<ConfigMap>) -> Option<String> {
+fn describe(event: Event<ConfigMap>) -> Option<String> {
     match event {
         Event::Init => Some("init".into()),
         Event::InitDone => Some("done".into()),
@@ -61,7 +61,7 @@ async fn next(
     let event = tokio::time::timeout(Duration::from_secs(10), stream.next())
         .await
         .map_err(|_| "no event for 10 s")?;
-    told(event.ok_or("it ended")??).ok_or_else(|| "nothing".into())
+    describe(event.ok_or("the stream ended")??).ok_or_else(|| "nothing".into())
 }
 
 async fn follows(maps: &Api<ConfigMap>, config: watcher::Config) -> Answer {
@@ -90,10 +90,10 @@ async fn follows(maps: &Api<ConfigMap>, config: watcher::Config) -> Answer {
 async fn one(maps: &Api<ConfigMap>) -> Answer {
     let mut stream = pin!(kube::runtime::watcher::watch_object(maps.clone(), "w1"));
     let mut next = async || -> Answer<Option<String>> {
-        let told = tokio::time::timeout(Duration::from_secs(10), stream.next())
+        let next = tokio::time::timeout(Duration::from_secs(10), stream.next())
             .await
             .map_err(|_| "no event for 10 s")?;
-        Ok(told.ok_or("it ended")??.map(|one| one.data.unwrap_or_default()["k"].clone()))
+        Ok(next.ok_or("the stream ended")??.map(|one| one.data.unwrap_or_default()["k"].clone()))
     };
     equal(next().await?, None)?;
     maps.create(&PostParams::default(), &config_map("w1", "one", "1")).await?;
