@@ -30,6 +30,7 @@ pub mod certificates_v1;
 pub mod coordination_v1;
 pub mod core_v1;
 pub mod discovery_v1;
+pub mod flowcontrol_v1;
 pub mod meta_v1;
 pub mod networking_v1;
 pub mod policy_v1;

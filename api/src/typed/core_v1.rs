@@ -3,6 +3,14 @@
 use super::prelude::*;
 
 view! {
+    AWSElasticBlockStoreVolumeSource;
+    volume_id "volumeID": &'a str,
+    fs_type "fsType": &'a str,
+    partition "partition": Option<i64>,
+    read_only "readOnly": bool,
+}
+
+view! {
     Affinity;
     node_affinity "nodeAffinity": NodeAffinity<'a>,
     pod_affinity "podAffinity": PodAffinity<'a>,
@@ -414,6 +422,14 @@ view! {
 }
 
 view! {
+    GCEPersistentDiskVolumeSource;
+    pd_name "pdName": &'a str,
+    fs_type "fsType": &'a str,
+    partition "partition": Option<i64>,
+    read_only "readOnly": bool,
+}
+
+view! {
     GRPCAction;
     port "port": Option<i64>,
     service "service": &'a str,
@@ -449,6 +465,36 @@ view! {
     HostPathVolumeSource;
     path "path": &'a str,
     r#type "type": &'a str,
+}
+
+view! {
+    ISCSIPersistentVolumeSource;
+    target_portal "targetPortal": &'a str,
+    iqn "iqn": &'a str,
+    lun "lun": Option<i64>,
+    iscsi_interface "iscsiInterface": &'a str,
+    fs_type "fsType": &'a str,
+    read_only "readOnly": bool,
+    portals "portals": List<'a, &'a str>,
+    chap_auth_discovery "chapAuthDiscovery": bool,
+    secret_ref "secretRef": SecretReference<'a>,
+    chap_auth_session "chapAuthSession": bool,
+    initiator_name "initiatorName": &'a str,
+}
+
+view! {
+    ISCSIVolumeSource;
+    target_portal "targetPortal": &'a str,
+    iqn "iqn": &'a str,
+    lun "lun": Option<i64>,
+    iscsi_interface "iscsiInterface": &'a str,
+    fs_type "fsType": &'a str,
+    read_only "readOnly": bool,
+    portals "portals": List<'a, &'a str>,
+    chap_auth_discovery "chapAuthDiscovery": bool,
+    secret_ref "secretRef": LocalObjectReference<'a>,
+    chap_auth_session "chapAuthSession": bool,
+    initiator_name "initiatorName": &'a str,
 }
 
 view! {
@@ -779,13 +825,13 @@ view! {
 view! {
     PersistentVolumeSpec;
     capacity "capacity": Map<'a, Amount<'a>>,
-    gce_persistent_disk "gcePersistentDisk": &'a Value,
-    aws_elastic_block_store "awsElasticBlockStore": &'a Value,
+    gce_persistent_disk "gcePersistentDisk": GCEPersistentDiskVolumeSource<'a>,
+    aws_elastic_block_store "awsElasticBlockStore": AWSElasticBlockStoreVolumeSource<'a>,
     host_path "hostPath": HostPathVolumeSource<'a>,
     glusterfs "glusterfs": &'a Value,
     nfs "nfs": NFSVolumeSource<'a>,
-    rbd "rbd": &'a Value,
-    iscsi "iscsi": &'a Value,
+    rbd "rbd": RBDPersistentVolumeSource<'a>,
+    iscsi "iscsi": ISCSIPersistentVolumeSource<'a>,
     cinder "cinder": &'a Value,
     cephfs "cephfs": &'a Value,
     fc "fc": &'a Value,
@@ -1062,6 +1108,30 @@ view! {
     ProjectedVolumeSource;
     sources "sources": List<'a, VolumeProjection<'a>>,
     default_mode "defaultMode": Option<i64>,
+}
+
+view! {
+    RBDPersistentVolumeSource;
+    monitors "monitors": List<'a, &'a str>,
+    image "image": &'a str,
+    fs_type "fsType": &'a str,
+    pool "pool": &'a str,
+    user "user": &'a str,
+    keyring "keyring": &'a str,
+    secret_ref "secretRef": SecretReference<'a>,
+    read_only "readOnly": bool,
+}
+
+view! {
+    RBDVolumeSource;
+    monitors "monitors": List<'a, &'a str>,
+    image "image": &'a str,
+    fs_type "fsType": &'a str,
+    pool "pool": &'a str,
+    user "user": &'a str,
+    keyring "keyring": &'a str,
+    secret_ref "secretRef": LocalObjectReference<'a>,
+    read_only "readOnly": bool,
 }
 
 view! {
@@ -1400,15 +1470,15 @@ view! {
     name "name": &'a str,
     host_path "hostPath": HostPathVolumeSource<'a>,
     empty_dir "emptyDir": EmptyDirVolumeSource<'a>,
-    gce_persistent_disk "gcePersistentDisk": &'a Value,
-    aws_elastic_block_store "awsElasticBlockStore": &'a Value,
+    gce_persistent_disk "gcePersistentDisk": GCEPersistentDiskVolumeSource<'a>,
+    aws_elastic_block_store "awsElasticBlockStore": AWSElasticBlockStoreVolumeSource<'a>,
     git_repo "gitRepo": &'a Value,
     secret "secret": SecretVolumeSource<'a>,
     nfs "nfs": NFSVolumeSource<'a>,
-    iscsi "iscsi": &'a Value,
+    iscsi "iscsi": ISCSIVolumeSource<'a>,
     glusterfs "glusterfs": &'a Value,
     persistent_volume_claim "persistentVolumeClaim": PersistentVolumeClaimVolumeSource<'a>,
-    rbd "rbd": &'a Value,
+    rbd "rbd": RBDVolumeSource<'a>,
     flex_volume "flexVolume": FlexVolumeSource<'a>,
     cinder "cinder": &'a Value,
     cephfs "cephfs": &'a Value,

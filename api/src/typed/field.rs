@@ -77,6 +77,11 @@ impl<T> Field<List<'_, T>> {
         self.json_mut(message).and_then(Value::as_array_mut).map_or(&mut [], Vec::as_mut_slice)
     }
 
+    /// Sets the list, or removes it if `items` is empty.
+    pub fn set_items(self, message: &mut Value, items: Vec<Value>) {
+        self.set_or_remove(message, (!items.is_empty()).then_some(items));
+    }
+
     /// Appends an item, and creates the list if it is missing.
     pub fn push(self, message: &mut Value, item: impl Into<Value>) {
         match self.json_mut(message).and_then(Value::as_array_mut) {

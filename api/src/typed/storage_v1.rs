@@ -3,6 +3,29 @@
 use super::prelude::*;
 
 view! {
+    CSINode;
+    metadata "metadata": meta_v1::ObjectMeta<'a>,
+    spec "spec": CSINodeSpec<'a>,
+}
+kind! {
+    CSINode, "storage.k8s.io/v1",
+    "csinodes.storage.k8s.io"
+}
+
+view! {
+    CSINodeDriver;
+    name "name": &'a str,
+    node_id "nodeID": &'a str,
+    topology_keys "topologyKeys": List<'a, &'a str>,
+    allocatable "allocatable": VolumeNodeResources<'a>,
+}
+
+view! {
+    CSINodeSpec;
+    drivers "drivers": List<'a, CSINodeDriver<'a>>,
+}
+
+view! {
     StorageClass;
     metadata "metadata": meta_v1::ObjectMeta<'a>,
     provisioner "provisioner": &'a str,
@@ -16,4 +39,9 @@ view! {
 kind! {
     StorageClass, "storage.k8s.io/v1",
     "storageclasses.storage.k8s.io"
+}
+
+view! {
+    VolumeNodeResources;
+    count "count": Option<i64>,
 }

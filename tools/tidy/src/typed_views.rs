@@ -17,18 +17,18 @@ const KINDS: &[(&str, &str)] = &[
     ("core_v1", "PersistentVolume PersistentVolumeClaim ResourceQuota"),
     ("core_v1", "Secret Service ServiceAccount"),
     ("discovery_v1", "EndpointSlice"),
+    ("flowcontrol_v1", "FlowSchema"),
     ("networking_v1", "Ingress IngressClass IPAddress"),
     ("policy_v1", "PodDisruptionBudget"),
     ("rbac_v1", "ClusterRole ClusterRoleBinding Role RoleBinding"),
     ("scheduling_v1", "PriorityClass"),
     ("scheduling_v1alpha2", "PodGroup"),
-    ("storage_v1", "StorageClass"),
+    ("storage_v1", "CSINode StorageClass"),
 ];
 
 /// Messages with these prefixes get no view, because no code reads their fields.
-const UNUSED: &str = "AWS Azure CephFS Cinder FC Flocker GCE GitRepo Glusterfs ISCSI Photon \
-    Portworx \
-    Quobyte RBD ScaleIO StorageOS Vsphere Windows NodeConfig ManagedFields RawExtension";
+const UNUSED: &str = "Azure CephFS Cinder FC Flocker GitRepo Glusterfs Photon Portworx Quobyte \
+    ScaleIO StorageOS Vsphere Windows NodeConfig ManagedFields RawExtension";
 
 /// The enums of `api/src/typed/enums.rs`, and the string fields that have each type. `*` stands for
 /// the start of a message's name.
