@@ -86,7 +86,8 @@ fn copy_badly(context: Context<'_>, of: &Key) -> Decision {
     copy(context, of)
 }
 
-const COPIER: Controller = Controller { name: "copier", keys, all, decide: copy };
+const COPIER: Controller =
+    Controller { name: "copier", keys, all, decide: |context, key| Ok(copy(context, key)) };
 
 async fn copied(member: &Member, name: &str, data: &Value) -> u64 {
     let began = rt::now();
@@ -174,7 +175,7 @@ async fn under_contention_the_last_word_is_copied() {
 #[tokio::test]
 async fn a_defect_in_one_decision_leaves_the_others_alone() {
     let (member, stop) = (Member::standalone(), Stop::default());
-    let clumsy = Controller { decide: copy_badly, ..COPIER };
+    let clumsy = Controller { decide: |context, key| Ok(copy_badly(context, key)), ..COPIER };
     let running = rt::spawn(
         "decide",
         controller_manager::run(

@@ -3,6 +3,7 @@
 //! It never changes existing objects. The Service `kubernetes` is not created here, because it
 //! needs an allocated address and the list of members.
 use crate::framework::controller::Controller;
+use crate::framework::objects::EncodeError;
 use crate::framework::writes::create;
 use api::kinds::core::service_account::{DEFAULT, default_account};
 use model::decision::Decision;
@@ -35,13 +36,13 @@ fn all(_view: &View) -> Vec<Key> {
     vec![key()]
 }
 
-fn decide(Context { view, .. }: Context<'_>, _key: &Key) -> Decision {
+fn decide(Context { view, .. }: Context<'_>, _key: &Key) -> Result<Decision, EncodeError> {
     let mut writes = Vec::new();
     for name in NAMESPACES {
         if view.get("namespaces", "", name).is_none() {
-            writes.extend(create("namespaces", &namespace(name)));
+            writes.push(create("namespaces", &namespace(name))?);
             if view.get("serviceaccounts", name, DEFAULT).is_none() {
-                writes.extend(create("serviceaccounts", &default_account(name)));
+                writes.push(create("serviceaccounts", &default_account(name))?);
             }
         }
     }
@@ -49,10 +50,10 @@ fn decide(Context { view, .. }: Context<'_>, _key: &Key) -> Decision {
         [("system-cluster-critical", 2_000_000_000), ("system-node-critical", 2_000_001_000)]
     {
         if view.get(CLASSES, "", name).is_none() {
-            writes.extend(create(CLASSES, &priority_class(name, value)));
+            writes.push(create(CLASSES, &priority_class(name, value))?);
         }
     }
-    Decision::one(writes, "")
+    Ok(Decision::one(writes, ""))
 }
 
 fn namespace(name: &str) -> Value {

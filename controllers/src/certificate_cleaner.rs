@@ -15,8 +15,12 @@ use store::view::View;
 const RESOURCE: &str = "certificatesigningrequests.certificates.k8s.io";
 
 /// One key covers all requests, because there are few.
-pub(crate) const CONTROLLER: Controller =
-    Controller { name: "certificate_cleaner", keys, all, decide };
+pub(crate) const CONTROLLER: Controller = Controller {
+    name: "certificate_cleaner",
+    keys,
+    all,
+    decide: |context, key| Ok(decide(context, key)),
+};
 
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     if &*event.object.key.resource == RESOURCE && event.event_type != EventType::Deleted {

@@ -4,7 +4,7 @@
 //! controller no longer provides endpoints. While the part `dns` is not `builtin`, it deletes its
 //! Service, so that a user can create another.
 use crate::framework::controller::Controller;
-use crate::framework::objects::admit;
+use crate::framework::objects::{EncodeError, admit};
 use crate::framework::writes::{begin_deletion, create, remove, replace};
 use api::kinds::core::service::allocation;
 use api::parts::{self, Choice, Part};
@@ -93,12 +93,12 @@ fn all(view: &View) -> Vec<Key> {
     [service()].into_iter().chain(nodes).chain(left).collect()
 }
 
-fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
+fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
     if view
         .get("namespaces", "", NAMESPACE)
         .is_none_or(|namespace| namespace.facet.deleting.is_some())
     {
-        return Decision::idle();
+        return Ok(Decision::idle());
     }
     if Part::Dns.choice(view.get_key(&parts::key())) != Choice::Builtin {
         let own = if *key == service() {
@@ -106,12 +106,12 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
         } else {
             view.get(SLICES, NAMESPACE, &slice_name(key)).filter(|slice| node_of(slice).is_some())
         };
-        let deletion = own.and_then(|object| begin_deletion(object, "", now));
-        return Decision::one(deletion.into_iter().collect(), "the built-in DNS server is off");
+        let deletion = own.map_or(Ok(None), |object| begin_deletion(object, "", now))?;
+        return Ok(Decision::one(deletion.into_iter().collect(), "the built-in DNS server is off"));
     }
     let writes =
-        if *key == service() { found(view) } else { endpoint(view, key).into_iter().collect() };
-    Decision::one(writes, "")
+        if *key == service() { found(view)? } else { endpoint(view, key)?.into_iter().collect() };
+    Ok(Decision::one(writes, ""))
 }
 
 fn has_selector(service: &Value) -> bool {
@@ -125,12 +125,12 @@ fn is_own(service: &Value) -> bool {
 
 /// Creates the Service and its IPAddress, unless the Service exists or another Service has the
 /// address.
-fn found(view: &View) -> Vec<Write> {
+fn found(view: &View) -> Result<Vec<Write>, EncodeError> {
     let claim = view.get(ADDRESSES, "", ADDRESS).map(|claim| claim.value());
     let parent = json!({"group": "", "resource": SERVICES, "namespace": NAMESPACE, "name": NAME});
     let others = claim.as_ref().is_some_and(|claim| *at(claim, "/spec/parentRef") != parent);
     if others || view.get_key(&service()).is_some() {
-        return Vec::new();
+        return Ok(Vec::new());
     }
     let port = |name: &str, protocol: &str| {
         json!({
@@ -152,16 +152,16 @@ fn found(view: &View) -> Vec<Write> {
         "status": {"loadBalancer": {}},
     });
     if admit(view, SERVICES, NAME, &mut value).is_err() {
-        return Vec::new();
+        return Ok(Vec::new());
     }
     let address = allocation::record(&Key::new(ADDRESSES, "", ADDRESS), NAMESPACE, NAME);
-    let claimed = if claim.is_none() { create(ADDRESSES, &address) } else { None };
-    claimed.into_iter().chain(create(SERVICES, &value)).collect()
+    let claimed = if claim.is_none() { Some(create(ADDRESSES, &address)?) } else { None };
+    Ok(claimed.into_iter().chain([create(SERVICES, &value)?]).collect())
 }
 
 /// Reconciles the slice of one node. With a slice for each node, adding or removing a node changes
 /// one small object.
-fn endpoint(view: &View, key: &Key) -> Option<Write> {
+fn endpoint(view: &View, key: &Key) -> Result<Option<Write>, EncodeError> {
     let name = slice_name(key);
     let known = view.get(SLICES, NAMESPACE, &name);
     let ours = view
@@ -174,11 +174,11 @@ fn endpoint(view: &View, key: &Key) -> Option<Write> {
     let node = view
         .get_key(key)
         .filter(|node| ours && node.facet.deleting.is_none() && name.len() <= NAME_MAX);
-    match (node.and_then(|node| first(&node.value())), known) {
+    Ok(match (node.and_then(|node| first(&node.value())), known) {
         (None, known) => known.filter(|known| node_of(known).is_some()).map(|known| remove(known)),
-        (Some(address), None) => create(SLICES, &slice(&name, &key.name, address)),
-        (Some(address), Some(known)) => replace(known, &slice(&name, &key.name, address)),
-    }
+        (Some(address), None) => Some(create(SLICES, &slice(&name, &key.name, address))?),
+        (Some(address), Some(known)) => replace(known, &slice(&name, &key.name, address))?,
+    })
 }
 
 /// Returns the first address of the node's pod CIDR, where its DNS server listens.

@@ -1,6 +1,7 @@
 //! Sets the rules of each ClusterRole that has an `aggregationRule` to the union of the selected
 //! roles' rules (upstream: `clusterroleaggregation`).
 use crate::framework::controller::Controller;
+use crate::framework::objects::EncodeError;
 use crate::framework::writes::replace;
 use api::rbac::CLUSTER_ROLES;
 use api::rbac::aggregation::{selectors, union};
@@ -27,18 +28,18 @@ fn all(view: &View) -> Vec<Key> {
     view.list(CLUSTER_ROLES, None).filter(aggregates).map(|role| role.key.clone()).collect()
 }
 
-fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Decision {
-    let Some(role) = view.get_key(key) else { return Decision::idle() };
+fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+    let Some(role) = view.get_key(key) else { return Ok(Decision::idle()) };
     let mut value = role.value();
-    let Some(selectors) = selectors(&value) else { return Decision::idle() };
+    let Some(selectors) = selectors(&value) else { return Ok(Decision::idle()) };
     let selected = selectors.iter().flat_map(|selector| {
         let others = view.list(CLUSTER_ROLES, None).filter(|other| other.key != *key);
         others.filter(|other| selector.matches(&other.facet)).map(|other| other.value())
     });
     let rules = union(selected);
     if list(&value, "/rules") == rules {
-        return Decision::idle();
+        return Ok(Decision::idle());
     }
     set(&mut value, &["rules"], rules);
-    Decision::one(replace(role, &value).into_iter().collect(), "")
+    Ok(Decision::one(replace(role, &value)?.into_iter().collect(), ""))
 }

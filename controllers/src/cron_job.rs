@@ -3,6 +3,7 @@
 
 use crate::framework::controller::Controller;
 use crate::framework::events;
+use crate::framework::objects::EncodeError;
 use crate::framework::owner_references::{controlled, controller_key, controller_reference};
 use crate::framework::writes::{begin_deletion, create, replace};
 use api::event_recorder::KubernetesEvent;
@@ -41,9 +42,9 @@ fn all(view: &View) -> Vec<Key> {
     view.list(RESOURCE, None).map(|object| object.key.clone()).collect()
 }
 
-fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
+fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
     let Some(object) = view.get_key(key).filter(|object| object.facet.deleting.is_none()) else {
-        return Decision::idle();
+        return Ok(Decision::idle());
     };
     let value = object.value();
     CronJobSync { view, object, next: value.clone(), value, now, writes: Vec::new(), wake_at: None }
@@ -63,7 +64,7 @@ struct CronJobSync<'a> {
 }
 
 impl CronJobSync<'_> {
-    fn decide(mut self) -> Decision {
+    fn decide(mut self) -> Result<Decision, EncodeError> {
         let jobs: Vec<(Arc<Object>, Value)> = controlled(self.view, JOBS, self.object)
             .into_iter()
             .map(|job| (job.clone(), job.value()))
@@ -76,17 +77,17 @@ impl CronJobSync<'_> {
             "successfulJobsHistoryLimit",
             3,
             done.iter().filter(|(_, job)| ended(job, "Complete")),
-        );
+        )?;
         self.prune_history(
             "failedJobsHistoryLimit",
             1,
             done.iter().filter(|(_, job)| ended(job, "Failed")),
-        );
+        )?;
         if !flag(&self.value, "/spec/suspend") {
-            self.schedule(&active);
+            self.schedule(&active)?;
         }
-        self.writes.extend(replace(self.object, &self.next));
-        Decision { wake_at: self.wake_at, ..Decision::one(self.writes, "") }
+        self.writes.extend(replace(self.object, &self.next)?);
+        Ok(Decision { wake_at: self.wake_at, ..Decision::one(self.writes, "") })
     }
 
     /// Updates `status.active` and `status.lastSuccessfulTime`, and records an Event for each Job
@@ -129,7 +130,7 @@ impl CronJobSync<'_> {
         member: &str,
         default: i64,
         jobs: impl Iterator<Item = &'b (Arc<Object>, Value)>,
-    ) {
+    ) -> Result<(), EncodeError> {
         let limit =
             usize::try_from(number(&self.value, &format!("/spec/{member}")).unwrap_or(default))
                 .unwrap_or(0);
@@ -137,34 +138,38 @@ impl CronJobSync<'_> {
         jobs.sort_by_key(|job| (job.created, job.key.clone()));
         let surplus = jobs.len().saturating_sub(limit);
         for job in &jobs[..surplus] {
-            self.delete_job(job);
+            self.delete_job(job)?;
         }
+        Ok(())
     }
 
-    fn delete_job(&mut self, job: &Object) {
-        if let Some(write) = begin_deletion(job, "", self.now) {
+    fn delete_job(&mut self, job: &Object) -> Result<(), EncodeError> {
+        if let Some(write) = begin_deletion(job, "", self.now)? {
             self.writes.push(write);
             self.record_event(false, "SuccessfulDelete", &format!("Deleted job {}", job.key.name));
         }
+        Ok(())
     }
 
     /// Creates the Job that is due, if any, and sets a timer for the next one.
-    fn schedule(&mut self, active: &[(Arc<Object>, Value)]) {
+    fn schedule(&mut self, active: &[(Arc<Object>, Value)]) -> Result<(), EncodeError> {
         let zone = text(&self.value, "/spec/timeZone").to_owned();
         let Some(zone) = schedule::zone(if zone.is_empty() { "UTC" } else { &zone }) else {
-            return self.warn_once(
+            self.warn_once(
                 "UnknownTimeZone",
                 &format!("invalid timezone: {zone:?}: unknown time zone {zone}"),
             );
+            return Ok(());
         };
         let text_of = text(&self.value, "/spec/schedule").to_owned();
         let schedule = match CronSchedule::parse(&text_of) {
             Ok(schedule) => schedule.in_zone(zone),
             Err(error) => {
-                return self.warn_once(
+                self.warn_once(
                     "UnparseableSchedule",
                     &format!("unparseable schedule: {text_of:?} : {error}"),
                 );
+                return Ok(());
             }
         };
         let since = Millis::parse(text(&self.value, "/status/lastScheduleTime"))
@@ -173,31 +178,39 @@ impl CronJobSync<'_> {
             .and_then(|late| u64::try_from(late).ok());
         let late = late.map_or(0, |late| self.now.0.saturating_sub(late.saturating_mul(1_000)));
         self.wake_at = schedule.next(since, self.now);
-        let Some(due) = schedule.last(since, self.now).filter(|due| due.0 > late) else { return };
+        let Some(due) = schedule.last(since, self.now).filter(|due| due.0 > late) else {
+            return Ok(());
+        };
         match text(&self.value, "/spec/concurrencyPolicy") {
-            "Forbid" if !active.is_empty() => return,
-            "Replace" => active.iter().for_each(|(job, _)| self.delete_job(job)),
+            "Forbid" if !active.is_empty() => return Ok(()),
+            "Replace" => {
+                for (job, _) in active {
+                    self.delete_job(job)?;
+                }
+            }
             _ => {}
         }
-        self.create_job(due, &schedule.format_local(due));
+        self.create_job(due, &schedule.format_local(due))?;
+        Ok(())
     }
 
-    fn create_job(&mut self, due: Millis, shown: &str) {
+    fn create_job(&mut self, due: Millis, shown: &str) -> Result<(), EncodeError> {
         let namespace = &*self.object.key.namespace;
         if self
             .view
             .get("namespaces", "", namespace)
             .is_some_and(|namespace| namespace.facet.deleting.is_some())
         {
-            return;
+            return Ok(());
         }
         let name = format!("{}-{}", self.object.key.name, due.0 / 60_000);
         if self.view.get(JOBS, namespace, &name).is_none() {
             let job = self.job(&name, shown);
-            self.writes.extend(create(JOBS, &job));
+            self.writes.push(create(JOBS, &job)?);
             self.record_event(false, "SuccessfulCreate", &format!("Created job {name}"));
         }
         set(&mut self.next, &["status", "lastScheduleTime"], due.rfc3339());
+        Ok(())
     }
 
     /// Builds the Job for the time `due` from the template, with defaults.

@@ -4,6 +4,7 @@
 //! The custom resources are deleted first, then the definition. A definition that waits for a name
 //! gets it when the name becomes free.
 use crate::framework::controller::Controller;
+use crate::framework::objects::{EncodeError, or_warning};
 use crate::framework::writes::{batch, begin_deletion, drop_finalizer, replace};
 use crate::limits::SWEEP_COMMANDS;
 use api::kinds::apiextensions::custom_resource_definition::FINALIZER;
@@ -56,8 +57,8 @@ fn all(view: &View) -> Vec<Key> {
         .collect()
 }
 
-fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
-    let Some(definition) = view.get_key(key) else { return Decision::idle() };
+fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+    let Some(definition) = view.get_key(key) else { return Ok(Decision::idle()) };
     if !is_finalizing(&definition) {
         return accept_names(view, definition, now);
     }
@@ -67,24 +68,30 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
     let builtin = api::kinds::builtin().iter().any(|kind| *kind.resource == *resource);
     if builtin || view.count(resource, None) == 0 {
         let write = drop_finalizer(definition, FINALIZER);
-        return Decision::one(write.into_iter().collect(), "no objects of its kind are left");
+        return Ok(Decision::one(write.into_iter().collect(), "no objects of its kind are left"));
     }
     let mut decision = Decision::default();
-    let mut writes = view.list(resource, None).filter_map(|object| begin_deletion(object, "", now));
+    let mut writes = view
+        .list(resource, None)
+        .filter_map(|object| or_warning(view, now, begin_deletion(object, "", now)));
     for _ in 0..SWEEP_COMMANDS {
         decision.push(
             batch(&mut writes),
             format!("the CustomResourceDefinition {resource} is being deleted"),
         );
     }
-    decision
+    Ok(decision)
 }
 
 /// Accepts the requested names that are free now.
-fn accept_names(view: &View, definition: &Arc<Object>, now: Millis) -> Decision {
+fn accept_names(
+    view: &View,
+    definition: &Arc<Object>,
+    now: Millis,
+) -> Result<Decision, EncodeError> {
     let before = definition.value();
     if names::accepted(&before) || definition.facet.deleting.is_some() {
-        return Decision::idle();
+        return Ok(Decision::idle());
     }
     let (mut after, mut taken) = (before.clone(), AcceptedNames::default());
     for other in view.list(RESOURCE, None) {
@@ -92,7 +99,10 @@ fn accept_names(view: &View, definition: &Arc<Object>, now: Millis) -> Decision 
     }
     names::update_status(&mut after, &taken, now);
     if before == after {
-        return Decision::idle();
+        return Ok(Decision::idle());
     }
-    Decision::one(replace(definition, &after).into_iter().collect(), "update the accepted names")
+    Ok(Decision::one(
+        replace(definition, &after)?.into_iter().collect(),
+        "update the accepted names",
+    ))
 }

@@ -12,6 +12,7 @@ mod template;
 use crate::framework::binds;
 use crate::framework::controller::Controller;
 use crate::framework::controller_revisions::{self, History};
+use crate::framework::objects::EncodeError;
 use crate::framework::owner_references::{
     adoptable, controlled, controller_key, controller_reference, orphans, with_owner,
     without_owners,
@@ -116,14 +117,14 @@ fn all(view: &View) -> Vec<Key> {
     view.list(RESOURCE, None).chain(orphans).map(|object| object.key.clone()).collect()
 }
 
-fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
-    let Some(object) = view.get_key(key) else { return Decision::idle() };
+fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+    let Some(object) = view.get_key(key) else { return Ok(Decision::idle()) };
     let ending = view
         .get("namespaces", "", &key.namespace)
         .is_some_and(|namespace| namespace.facet.deleting.is_some());
     if object.facet.deleting.is_some() || ending {
         // The garbage collector or the namespace controller handles its dependents.
-        return Decision::idle();
+        return Ok(Decision::idle());
     }
     if &*key.resource == "pods" {
         return adopt_one(view, object);
@@ -133,7 +134,7 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
     let own = |selector: &LabelSelector| {
         selector.matches_map(at(&value, "/spec/template/metadata/labels"))
     };
-    let Some(selector) = labels::selector(&value).filter(own) else { return Decision::idle() };
+    let Some(selector) = labels::selector(&value).filter(own) else { return Ok(Decision::idle()) };
     DaemonSetSync {
         view,
         object,
@@ -150,16 +151,16 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
 }
 
 /// Gives an orphaned pod to the oldest DaemonSet that selects it.
-fn adopt_one(view: &View, pod: &Arc<Object>) -> Decision {
+fn adopt_one(view: &View, pod: &Arc<Object>) -> Result<Decision, EncodeError> {
     let sets =
         view.list(RESOURCE, Some(&pod.key.namespace)).filter(|set| set.facet.deleting.is_none());
     let takes = |set: &&Arc<Object>| {
         labels::selector(&set.value()).is_some_and(|selector| selector.matches(&pod.facet))
     };
     let oldest = sets.filter(takes).min_by_key(|set| (set.created, set.key.clone()));
-    let Some(set) = oldest.filter(|_| adoptable(pod)) else { return Decision::idle() };
-    let write = replace(pod, &with_owner(pod, owner(set)));
-    Decision::one(write.into_iter().collect(), format!("adopted by {}", set.key.name))
+    let Some(set) = oldest.filter(|_| adoptable(pod)) else { return Ok(Decision::idle()) };
+    let write = replace(pod, &with_owner(pod, owner(set)))?;
+    Ok(Decision::one(write.into_iter().collect(), format!("adopted by {}", set.key.name)))
 }
 
 /// Returns the owner reference for the set's pods.
@@ -202,13 +203,13 @@ impl DaemonSetSync<'_> {
         self.bytes >= COMMAND_BYTES || self.writes.len() >= 2 * BURST_DAEMONS
     }
 
-    fn decide(mut self) -> Decision {
-        let pods = self.claim_pods();
+    fn decide(mut self) -> Result<Decision, EncodeError> {
+        let pods = self.claim_pods()?;
         let mut history = History::read(self.view, self.object, &self.selector, &REVISION_OWNER);
         history.choose(self.view, self.object, &mut self.value);
-        self.relabel_pods(&pods, &history);
+        self.relabel_pods(&pods, &history)?;
         if self.is_full() {
-            return Decision::one(self.writes, "adopt, release or relabel a batch of pods");
+            return Ok(Decision::one(self.writes, "adopt, release or relabel a batch of pods"));
         }
         let rules = UpdateStrategy::read(&self.value, history.update_hash(), self.now);
         let template = template::build(&self.value, &rules.hash);
@@ -218,7 +219,7 @@ impl DaemonSetSync<'_> {
         if plan.is_empty() && self.written.is_empty() && rules.rolls() {
             plan = rolling_update::plan(&nodes, &rules);
         }
-        self.delete(&plan);
+        self.delete(&plan)?;
         self.create_pods(&plan, &template);
         let live = pods
             .iter()
@@ -226,29 +227,29 @@ impl DaemonSetSync<'_> {
             .map(str::to_owned)
             .collect();
         let writes =
-            history.writes(&live, number(&self.value, "/spec/revisionHistoryLimit"), self.now);
+            history.writes(&live, number(&self.value, "/spec/revisionHistoryLimit"), self.now)?;
         writes.into_iter().for_each(|write| _ = self.put(Some(write)));
         let mut value = self.value.clone();
         status::put(&mut value, &nodes, &rules);
-        self.put(replace(self.object, &value));
+        self.put(replace(self.object, &value)?);
         let available = pods
             .iter()
             .filter_map(|pod| pod.available_at(rules.min_ready_seconds))
             .filter(|at| *at > self.now);
         let wake_at = available.chain(self.retry_at).chain(wake).min();
-        Decision { wake_at, ..Decision::one(self.writes, self.notes.join(", ")) }
+        Ok(Decision { wake_at, ..Decision::one(self.writes, self.notes.join(", ")) })
     }
 
     /// Returns the set's pods and releases those that no longer match. A new set also adopts
     /// matching orphans.
-    fn claim_pods(&mut self) -> Vec<Pod> {
+    fn claim_pods(&mut self) -> Result<Vec<Pod>, EncodeError> {
         let mut pods = Vec::new();
         let uid = self.object.uid.to_string();
         for pod in controlled(self.view, "pods", self.object) {
             if self.selector.matches(&pod.facet) {
                 pods.push(Pod::read(pod));
             } else if pod.facet.deleting.is_none() && !self.is_full() {
-                self.put(replace(pod, &without_owners(pod, |owner| owner == uid)));
+                self.put(replace(pod, &without_owners(pod, |owner| owner == uid))?);
             }
         }
         if number(&self.value, "/status/observedGeneration").is_none() {
@@ -256,32 +257,33 @@ impl DaemonSetSync<'_> {
                 if self.is_full() {
                     break;
                 }
-                self.put(replace(pod, &with_owner(pod, owner(self.object))));
+                self.put(replace(pod, &with_owner(pod, owner(self.object)))?);
                 pods.push(Pod::read(pod));
             }
         }
-        pods
+        Ok(pods)
     }
 
     /// Relabels pods that have the current template under the hash of a duplicate revision.
-    fn relabel_pods(&mut self, pods: &[Pod], history: &History) {
+    fn relabel_pods(&mut self, pods: &[Pod], history: &History) -> Result<(), EncodeError> {
         let aliases = history.aliases();
         for pod in pods.iter().filter(|pod| pod.object.facet.deleting.is_none()) {
             if !self.is_full() && aliases.contains(labels::hash(&pod.object)) {
                 let mut value = pod.object.value();
                 set(&mut value, &["metadata", "labels", HASH], history.update_hash());
-                self.put(replace(&pod.object, &value));
+                self.put(replace(&pod.object, &value)?);
             }
         }
+        Ok(())
     }
 
-    fn delete(&mut self, plan: &PodChanges) {
+    fn delete(&mut self, plan: &PodChanges) -> Result<(), EncodeError> {
         let mut names = Vec::new();
         for pod in plan.delete.iter().take(BURST_DAEMONS) {
             if self.bytes >= COMMAND_BYTES {
                 break;
             }
-            if !self.put(begin_deletion(&pod.object, "", self.now)) {
+            if !self.put(begin_deletion(&pod.object, "", self.now)?) {
                 continue;
             }
             names.push(pod.object.key.name.to_string());
@@ -306,6 +308,7 @@ impl DaemonSetSync<'_> {
         if !names.is_empty() {
             self.notes.push(format!("delete {}", names.len()));
         }
+        Ok(())
     }
 
     /// Creates as many of the planned pods as the quotas and the size of a command allow.
@@ -355,7 +358,13 @@ impl DaemonSetSync<'_> {
                     break;
                 }
             }
-            self.put(create("pods", &pod));
+            match create("pods", &pod) {
+                Ok(write) => self.put(Some(write)),
+                Err(error) => {
+                    self.retry_later(&error.to_string(), ADMISSION_RETRY_MILLIS);
+                    break;
+                }
+            };
             names.push(text(&pod, "/metadata/name").to_owned());
         }
         self.record_pod_events("SuccessfulCreate", "Created pod", &names);

@@ -5,6 +5,7 @@ mod rollout;
 mod status;
 
 use crate::framework::controller::Controller;
+use crate::framework::objects::EncodeError;
 use crate::framework::owner_references::{
     controlled, controller_key, controller_reference, orphans, with_owner, without_owners,
 };
@@ -14,6 +15,7 @@ use crate::framework::{events, selectors};
 use crate::limits::REVISION_HISTORY;
 use api::event_recorder::KubernetesEvent;
 use api::selector::LabelSelector;
+use api::typed::apps_v1::Deployment;
 use api::unstructured::{annotation, at, bump_generation, flag, number, set};
 use model::command::Write;
 use model::decision::Decision;
@@ -55,7 +57,7 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
 /// The Deployments that would adopt this ReplicaSet.
 fn adopters(view: &View, set: &Object) -> Vec<Key> {
     let claims = |deployment: &&Arc<Object>| {
-        selectors::read(at(&deployment.value(), "/spec/selector"))
+        selectors::read(Deployment::new(&deployment.value()).spec().selector())
             .is_some_and(|selector| selector.matches(&set.facet))
     };
     view.list(RESOURCE, Some(&set.key.namespace))
@@ -68,13 +70,13 @@ fn all(view: &View) -> Vec<Key> {
     view.list(RESOURCE, None).map(|object| object.key.clone()).collect()
 }
 
-fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
+fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
     let Some(object) = view.get_key(key).filter(|object| object.facet.deleting.is_none()) else {
-        return Decision::idle();
+        return Ok(Decision::idle());
     };
     let value = object.value();
-    let Some(selector) = selectors::read(at(&value, "/spec/selector")) else {
-        return Decision::idle();
+    let Some(selector) = selectors::read(Deployment::new(&value).spec().selector()) else {
+        return Ok(Decision::idle());
     };
     let limits = RolloutLimits::read(&value);
     let mut sync = DeploymentSync {
@@ -87,7 +89,7 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
         writes: Vec::new(),
         note: String::new(),
     };
-    sync.claim(&selector);
+    sync.claim(&selector)?;
     sync.decide()
 }
 
@@ -128,13 +130,13 @@ impl OwnedSet {
 impl DeploymentSync<'_> {
     /// Collects the Deployment's ReplicaSets, adopts matching orphans, and releases sets that no
     /// longer match.
-    fn claim(&mut self, selector: &LabelSelector) {
+    fn claim(&mut self, selector: &LabelSelector) -> Result<(), EncodeError> {
         for set in controlled(self.view, SETS, self.object) {
             if selector.matches(&set.facet) {
                 self.sets.push(OwnedSet::new(set, set.value()));
             } else if set.facet.deleting.is_none() {
                 let uid = self.object.uid.to_string();
-                self.writes.extend(replace(set, &without_owners(set, |owner| owner == uid)));
+                self.writes.extend(replace(set, &without_owners(set, |owner| owner == uid))?);
             }
         }
         for set in orphans(self.view, SETS, &self.object.key.namespace, selector) {
@@ -142,9 +144,10 @@ impl DeploymentSync<'_> {
             self.sets.push(OwnedSet::new(set, with_owner(set, owner)));
         }
         self.sets.sort_by_cached_key(|set| (set.object.created, set.object.key.clone()));
+        Ok(())
     }
 
-    fn decide(mut self) -> Decision {
+    fn decide(mut self) -> Result<Decision, EncodeError> {
         let template = history::without_hash(at(&self.value, "/spec/template"));
         let new = self
             .sets
@@ -164,18 +167,18 @@ impl DeploymentSync<'_> {
                 set.numbers = numbers;
             }
         } else {
-            created = self.roll(new);
+            created = self.roll(new)?;
         }
         if let Some(new) = new.filter(|_| !paused) {
             self.mark_newest(new);
         }
-        let wake_at = self.write_all(new, created, rescaled || paused);
-        Decision { wake_at, ..Decision::one(self.writes, self.note) }
+        let wake_at = self.write_all(new, created, rescaled || paused)?;
+        Ok(Decision { wake_at, ..Decision::one(self.writes, self.note) })
     }
 
     /// Advances the rollout by one step. Returns the name of the ReplicaSet that it created, if
     /// any.
-    fn roll(&mut self, new: Option<usize>) -> Option<String> {
+    fn roll(&mut self, new: Option<usize>) -> Result<Option<String>, EncodeError> {
         if self.limits.recreate {
             let mut waiting = false;
             for (at, set) in self.sets.iter_mut().enumerate() {
@@ -184,14 +187,14 @@ impl DeploymentSync<'_> {
                     set.numbers.wanted = 0;
                 }
             }
-            return match new {
+            return Ok(match new {
                 _ if waiting => None,
                 Some(new) => {
                     self.sets[new].numbers.wanted = self.limits.desired;
                     None
                 }
-                None => self.create_replica_set(),
-            };
+                None => self.create_replica_set()?,
+            });
         }
         let Some(new) = new else { return self.create_replica_set() };
         let mut newest = self.sets[new].numbers.clone();
@@ -203,18 +206,18 @@ impl DeploymentSync<'_> {
         for (at, numbers) in others.into_iter().zip(old) {
             self.sets[at].numbers = numbers;
         }
-        None
+        Ok(None)
     }
 
     /// Creates a ReplicaSet for the current template and returns its name.
-    fn create_replica_set(&mut self) -> Option<String> {
+    fn create_replica_set(&mut self) -> Result<Option<String>, EncodeError> {
         let namespace = &*self.object.key.namespace;
         if self
             .view
             .get("namespaces", "", namespace)
             .is_some_and(|namespace| namespace.facet.deleting.is_some())
         {
-            return None;
+            return Ok(None);
         }
         let mut collisions = number(&self.value, "/status/collisionCount").unwrap_or(0);
         let (name, hash) = loop {
@@ -238,10 +241,10 @@ impl DeploymentSync<'_> {
             self.sets.iter().map(|set| history::revision(&set.value)).max().unwrap_or(0) + 1;
         history::set_revision(&mut new, revision);
         history::set_revision_of_deployment(&mut self.value, revision);
-        self.writes.extend(create(SETS, &new));
+        self.writes.push(create(SETS, &new)?);
         self.record_scaling(&name, 0, replicas);
         self.note = format!("new {name} of {replicas}");
-        Some(name)
+        Ok(Some(name))
     }
 
     /// Gives the new ReplicaSet the highest revision, and the Deployment's annotations and
@@ -268,13 +271,13 @@ impl DeploymentSync<'_> {
         new: Option<usize>,
         created: Option<String>,
         resize: bool,
-    ) -> Option<Millis> {
+    ) -> Result<Option<Millis>, EncodeError> {
         let counts = self.counts(new);
         for at in 0..self.sets.len() {
-            self.write_set(at, Some(at) == new, resize);
+            self.write_set(at, Some(at) == new, resize)?;
         }
         if complete(self.limits, counts) && created.is_none() {
-            self.prune_history(new);
+            self.prune_history(new)?;
         }
         let newest = match (created, new) {
             (Some(name), _) => NewReplicaSet::Created(name),
@@ -283,8 +286,8 @@ impl DeploymentSync<'_> {
         };
         let mut value = self.value.clone();
         let wake_at = put_status(&mut value, self.limits, counts, &newest, self.now);
-        self.writes.extend(replace(self.object, &value));
-        wake_at
+        self.writes.extend(replace(self.object, &value)?);
+        Ok(wake_at)
     }
 
     fn counts(&self, new: Option<usize>) -> DeploymentCounts {
@@ -301,7 +304,7 @@ impl DeploymentSync<'_> {
         }
     }
 
-    fn write_set(&mut self, at: usize, newest: bool, resize: bool) {
+    fn write_set(&mut self, at: usize, newest: bool, resize: bool) -> Result<(), EncodeError> {
         let set = &mut self.sets[at];
         let was = number(&set.value, "/spec/replicas").unwrap_or(1);
         let wanted = set.numbers.wanted;
@@ -313,12 +316,13 @@ impl DeploymentSync<'_> {
             history::record_size(&mut set.value, self.limits.desired, self.limits.max_pods());
         }
         let name = set.object.key.name.to_string();
-        self.writes.extend(replace(&set.object, &set.value));
+        self.writes.extend(replace(&set.object, &set.value)?);
         if wanted != was {
             self.record_scaling(&name, was, wanted);
             let space = if self.note.is_empty() { "" } else { ", " };
             self.note = format!("{}{space}{name} {was}->{wanted}", self.note);
         }
+        Ok(())
     }
 
     fn record_scaling(&mut self, name: &str, was: i64, wanted: i64) {
@@ -334,7 +338,7 @@ impl DeploymentSync<'_> {
     }
 
     /// Deletes the oldest empty ReplicaSets beyond the history limit.
-    fn prune_history(&mut self, new: Option<usize>) {
+    fn prune_history(&mut self, new: Option<usize>) -> Result<(), EncodeError> {
         let limit = number(&self.value, "/spec/revisionHistoryLimit")
             .and_then(|limit| usize::try_from(limit).ok());
         let mut old: Vec<&OwnedSet> =
@@ -348,9 +352,10 @@ impl DeploymentSync<'_> {
             // written now.
             let written = self.writes.iter().any(|write| write.key == set.object.key);
             if count("/spec/replicas") == 0 && count("/status/replicas") == 0 && seen && !written {
-                self.writes.extend(begin_deletion(&set.object, "", self.now));
+                self.writes.extend(begin_deletion(&set.object, "", self.now)?);
             }
         }
+        Ok(())
     }
 }
 

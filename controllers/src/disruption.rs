@@ -5,6 +5,7 @@ mod scale;
 use crate::framework::binds;
 use crate::framework::controller::Controller;
 use crate::framework::events;
+use crate::framework::objects::EncodeError;
 use crate::framework::pods::Pod;
 use crate::framework::writes::replace;
 use crate::limits::DISRUPTED_MILLIS;
@@ -67,9 +68,9 @@ fn selector(selector: &Value) -> LabelSelector {
     LabelSelector::of(selector).unwrap_or_else(|_| LabelSelector::of_map(&Value::Null))
 }
 
-fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
+fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
     let Some(object) = view.get_key(key).filter(|object| object.facet.deleting.is_none()) else {
-        return Decision::idle();
+        return Ok(Decision::idle());
     };
     let value = object.value();
     let selector = selector(at(&value, "/spec/selector"));
@@ -98,7 +99,7 @@ struct DisruptedPods {
 }
 
 impl BudgetSync<'_> {
-    fn decide(mut self) -> Decision {
+    fn decide(mut self) -> Result<Decision, EncodeError> {
         let mut value = self.value.clone();
         let (note, wake_at) = match self.expected() {
             Ok((expected, desired)) => {
@@ -114,11 +115,11 @@ impl BudgetSync<'_> {
                 (error, None)
             }
         };
-        if let Some(write) = replace(self.object, &value) {
+        if let Some(write) = replace(self.object, &value)? {
             self.record_event(&value);
             self.writes.push(write);
         }
-        Decision { wake_at, ..Decision::one(self.writes, note) }
+        Ok(Decision { wake_at, ..Decision::one(self.writes, note) })
     }
 
     /// Returns `expectedPods` and `desiredHealthy`.

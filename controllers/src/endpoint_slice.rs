@@ -1,6 +1,7 @@
 //! The EndpointSlice controller: lists the pods and ports of each Service that has a selector. It
 //! ignores slices of other managers.
 use crate::framework::controller::Controller;
+use crate::framework::objects::EncodeError;
 use crate::framework::owner_references::{controlled, controller_key, controller_reference};
 use crate::framework::pods::generate_name;
 use crate::framework::selectors::of_labels;
@@ -9,6 +10,8 @@ use crate::framework::writes::{create, remove, replace};
 use crate::limits::SLICE_ENDPOINTS;
 use api::kinds::conditions::{find, is_true};
 use api::kinds::core::pod::conditions::POD_READY;
+use api::typed::core_v1::Service;
+use api::typed::{self, FromJson};
 use api::unstructured::{at, flag, list, number, text};
 use model::command::Write;
 use model::decision::Decision;
@@ -46,7 +49,9 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
             }
             let services = view.list(RESOURCE, Some(&object.key.namespace));
             let selects = |service: &&Arc<Object>| {
-                let selector = of_labels(&service.value_at(&["spec", "selector"]));
+                let selector = of_labels(typed::Map::from_json(
+                    &Service::FIELD.spec().selector().decode(service),
+                ));
                 selector.is_some_and(|selector| states().any(|pod| selector.matches(&pod.facet)))
             };
             services.filter(selects).map(|service| service.key.clone()).collect()
@@ -59,15 +64,17 @@ fn all(view: &View) -> Vec<Key> {
     view.list(RESOURCE, None).map(|object| object.key.clone()).collect()
 }
 
-fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Decision {
+fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
     let Some(object) = view.get_key(key).filter(|object| object.facet.deleting.is_none()) else {
-        return Decision::idle();
+        return Ok(Decision::idle());
     };
     let service = object.value();
     if text(&service, "/spec/type") == "ExternalName" {
-        return Decision::idle();
+        return Ok(Decision::idle());
     }
-    let Some(selector) = of_labels(at(&service, "/spec/selector")) else { return Decision::idle() };
+    let Some(selector) = of_labels(Service::new(&service).spec().selector()) else {
+        return Ok(Decision::idle());
+    };
     let pods = view.list("pods", Some(&key.namespace)).filter(|pod| selector.matches(&pod.facet));
     // A named target port can differ between pods. Each set of port numbers has its own slices.
     let mut groups: BTreeMap<String, (Vec<Value>, Vec<Value>)> = BTreeMap::new();
@@ -90,8 +97,8 @@ fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Decision {
             slice.facet.label(MANAGER_LABEL) == Some(MANAGER) && slice.facet.deleting.is_none()
         })
         .collect();
-    let writes = reconcile(view, object, &service, groups, &slices);
-    Decision::one(writes, "")
+    let writes = reconcile(view, object, &service, groups, &slices)?;
+    Ok(Decision::one(writes, ""))
 }
 
 /// Puts each group's endpoints into slices of at most `SLICE_ENDPOINTS`, changing as few slices as
@@ -102,7 +109,7 @@ fn reconcile(
     service: &Value,
     groups: BTreeMap<String, (Vec<Value>, Vec<Value>)>,
     slices: &[&Arc<Object>],
-) -> Vec<Write> {
+) -> Result<Vec<Write>, EncodeError> {
     let mut writes = Vec::new();
     let mut spare: Vec<&Arc<Object>> = slices.to_vec();
     let mut count = 0;
@@ -142,7 +149,7 @@ fn reconcile(
                 writes.extend(replace(
                     slice,
                     &slice_value(object, service, &name, &ports, contents, Some(&slice.value())),
-                ));
+                )?);
             }
         }
         loop {
@@ -154,17 +161,17 @@ fn reconcile(
             let name =
                 generate_name(view, SLICES, &object.key.namespace, &prefix, object.uid, &mut count);
             let more = !contents.is_empty();
-            writes.extend(create(
+            writes.push(create(
                 SLICES,
                 &slice_value(object, service, &name, &ports, &contents, None),
-            ));
+            )?);
             if !more || new.len() == 0 {
                 break;
             }
         }
     }
     writes.extend(spare.into_iter().map(|slice| remove(slice)));
-    writes
+    Ok(writes)
 }
 
 fn slice_value(

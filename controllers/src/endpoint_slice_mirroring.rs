@@ -2,6 +2,7 @@
 //! route to them (KEP-752). It honours the label `skip-mirror` and ignores slices of other
 //! managers.
 use crate::framework::controller::Controller;
+use crate::framework::objects::EncodeError;
 use crate::framework::owner_references::{controlled, controller_key, controller_reference};
 use crate::framework::pods::generate_name;
 use crate::framework::writes::{create, remove, replace};
@@ -48,10 +49,10 @@ fn all(view: &View) -> Vec<Key> {
     view.list(RESOURCE, None).map(|object| object.key.clone()).collect()
 }
 
-fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Decision {
+fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
     // The garbage collector deletes the slices of deleted Endpoints.
     let Some(object) = view.get_key(key).filter(|object| object.facet.deleting.is_none()) else {
-        return Decision::idle();
+        return Ok(Decision::idle());
     };
     let value = object.value();
     let mut spare: Vec<&Arc<Object>> = controlled(view, SLICES, object)
@@ -77,18 +78,18 @@ fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Decision {
                 let changed = list(&old, "/endpoints") != endpoints;
                 let generation =
                     number(&old, "/metadata/generation").unwrap_or(1) + i64::from(changed);
-                writes.extend(replace(known, &make(&known.key.name, generation)));
+                writes.extend(replace(known, &make(&known.key.name, generation))?);
             }
             None => {
                 let prefix = format!("{}-", key.name);
                 let name =
                     generate_name(view, SLICES, &key.namespace, &prefix, object.uid, &mut count);
-                writes.extend(create(SLICES, &make(&name, 1)));
+                writes.push(create(SLICES, &make(&name, 1))?);
             }
         }
     }
     writes.extend(spare.into_iter().map(|slice| remove(slice)));
-    Decision::one(writes, "")
+    Ok(Decision::one(writes, ""))
 }
 
 fn mirrored(view: &View, key: &Key, object: &Object, value: &Value) -> bool {

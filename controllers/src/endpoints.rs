@@ -1,6 +1,7 @@
 //! The Endpoints controller: maintains the Endpoints of each Service that has a selector, for
 //! clients that do not read EndpointSlices.
 use crate::framework::controller::Controller;
+use crate::framework::objects::EncodeError;
 use crate::framework::owner_references::controller_key;
 use crate::framework::selectors::of_labels;
 use crate::framework::service_endpoints::target;
@@ -8,6 +9,7 @@ use crate::framework::writes::{create, remove, replace};
 use crate::limits::ENDPOINTS_ADDRESSES;
 use api::kinds::conditions::{find, is_true};
 use api::kinds::core::pod::conditions::POD_READY;
+use api::typed::core_v1::Service;
 use api::unstructured::{at, flag, list, set, text, unset};
 use model::command::Write;
 use model::decision::Decision;
@@ -59,34 +61,40 @@ fn all(view: &View) -> Vec<Key> {
     services.chain(left.filter(|key| view.get_key(key).is_none())).collect()
 }
 
-fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Decision {
+fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
     let known = view.get(RESOURCE, &key.namespace, &key.name);
     let Some(object) = view.get_key(key) else {
         let left =
             known.filter(|known| at(&known.value(), "/metadata/annotations").get(LEADER).is_none());
-        return Decision::one(
+        return Ok(Decision::one(
             left.map(|left| remove(left)).into_iter().collect(),
             "the Service was deleted",
-        );
+        ));
     };
     let service = object.value();
     if object.facet.deleting.is_some() || text(&service, "/spec/type") == "ExternalName" {
-        return Decision::idle();
+        return Ok(Decision::idle());
     }
-    let Some(selector) = of_labels(at(&service, "/spec/selector")) else { return Decision::idle() };
+    let Some(selector) = of_labels(Service::new(&service).spec().selector()) else {
+        return Ok(Decision::idle());
+    };
     let namespace = view.get("namespaces", "", &key.namespace);
     if known.is_none() && namespace.is_some_and(|namespace| namespace.facet.deleting.is_some()) {
-        return Decision::idle();
+        return Ok(Decision::idle());
     }
     let pods: Vec<Value> = view
         .list("pods", Some(&key.namespace))
         .filter(|pod| selector.matches(&pod.facet))
         .map(|pod| pod.value())
         .collect();
-    Decision::one(reconcile(known, &service, &pods).into_iter().collect(), "")
+    Ok(Decision::one(reconcile(known, &service, &pods)?.into_iter().collect(), ""))
 }
 
-fn reconcile(known: Option<&Arc<Object>>, service: &Value, pods: &[Value]) -> Option<Write> {
+fn reconcile(
+    known: Option<&Arc<Object>>,
+    service: &Value,
+    pods: &[Value],
+) -> Result<Option<Write>, EncodeError> {
     let mut subsets = subsets(service, pods);
     let over = truncate(&mut subsets);
     let labels = labels(service);
@@ -96,7 +104,7 @@ fn reconcile(known: Option<&Arc<Object>>, service: &Value, pods: &[Value]) -> Op
         && at(old, "/metadata/labels").as_object() == Some(&labels)
         && at(old, "/metadata/annotations").get(OVER_CAPACITY).is_some() == over
     {
-        return None;
+        return Ok(None);
     }
     let mut value = old.clone().unwrap_or_else(|| {
         json!({
@@ -126,10 +134,10 @@ fn reconcile(known: Option<&Arc<Object>>, service: &Value, pods: &[Value]) -> Op
     } else {
         set(&mut value, &["subsets"], subsets);
     }
-    match known {
-        Some(known) => replace(known, &value),
-        None => create(RESOURCE, &value),
-    }
+    Ok(match known {
+        Some(known) => replace(known, &value)?,
+        None => Some(create(RESOURCE, &value)?),
+    })
 }
 
 fn put(value: &mut Value, path: &[&str], new: Option<String>) {

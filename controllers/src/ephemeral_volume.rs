@@ -21,8 +21,12 @@ use store::context::Context;
 use store::view::View;
 
 /// Keys are pods.
-pub(crate) const CONTROLLER: Controller =
-    Controller { name: "ephemeral_volume", keys, all, decide };
+pub(crate) const CONTROLLER: Controller = Controller {
+    name: "ephemeral_volume",
+    keys,
+    all,
+    decide: |context, key| Ok(decide(context, key)),
+};
 
 fn keys(event: &WatchEvent, _view: &View) -> Vec<Key> {
     let object = &event.object;
@@ -90,5 +94,5 @@ fn ensure_claim(
         }
     }
     admit(view, CLAIMS, name, &mut claim)?;
-    Ok(create(CLAIMS, &claim))
+    create(CLAIMS, &claim).map(Some).map_err(|error| error.to_string())
 }

@@ -14,7 +14,12 @@ use store::view::View;
 
 const RESOURCE: &str = "events";
 
-pub(crate) const CONTROLLER: Controller = Controller { name: "event_retention", keys, all, decide };
+pub(crate) const CONTROLLER: Controller = Controller {
+    name: "event_retention",
+    keys,
+    all,
+    decide: |context, key| Ok(decide(context, key)),
+};
 
 /// Only timers drive this controller: each sweep schedules the next.
 fn keys(_event: &WatchEvent, _view: &View) -> Vec<Key> {

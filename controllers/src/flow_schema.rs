@@ -1,6 +1,7 @@
 //! Sets the condition `Dangling` of each FlowSchema, which is true if its
 //! PriorityLevelConfiguration is missing.
 use crate::framework::controller::Controller;
+use crate::framework::objects::EncodeError;
 use crate::framework::writes::replace;
 use api::flow_control::{LEVELS, SCHEMAS};
 use api::kinds::conditions::{StatusCondition, put};
@@ -27,8 +28,8 @@ fn all(view: &View) -> Vec<Key> {
     view.list(SCHEMAS, None).map(|schema| schema.key.clone()).collect()
 }
 
-fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
-    let Some(schema) = view.get_key(key) else { return Decision::idle() };
+fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+    let Some(schema) = view.get_key(key) else { return Ok(Decision::idle()) };
     let before = schema.value();
     let level = text(&before, "/spec/priorityLevelConfiguration/name").to_owned();
     let there = view.get(LEVELS, "", &level).is_some();
@@ -48,7 +49,7 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
         false,
     );
     if before == after {
-        return Decision::idle();
+        return Ok(Decision::idle());
     }
-    Decision::one(replace(schema, &after).into_iter().collect(), "")
+    Ok(Decision::one(replace(schema, &after)?.into_iter().collect(), ""))
 }

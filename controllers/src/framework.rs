@@ -5,7 +5,7 @@ pub mod controller;
 pub(crate) mod controller_revisions;
 pub(crate) mod events;
 pub(crate) mod failure_backoff;
-pub(crate) mod objects;
+pub mod objects;
 pub(crate) mod owner_lookup;
 pub(crate) mod owner_references;
 pub(crate) mod pods;

@@ -5,11 +5,13 @@
 //! namespaced owner.
 use crate::framework::controller::Controller;
 use crate::framework::events;
+use crate::framework::objects::{EncodeError, or_warning};
 use crate::framework::owner_lookup::{self, OwnerLookup};
 use crate::framework::owner_references::without_owners;
 use crate::framework::writes::{batch, begin_deletion, drop_finalizer, replace};
 use crate::limits::SWEEP_COMMANDS;
 use api::event_recorder::KubernetesEvent;
+use api::typed::meta_v1::OwnerReference;
 use api::unstructured::{list, set, text};
 use model::command::{Change, Write};
 use model::decision::Decision;
@@ -50,10 +52,9 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     {
         let value = before.value_at(&["metadata", "ownerReferences"]);
         let references = value.as_array().into_iter().flatten();
-        keys.extend(
-            references
-                .filter_map(|reference| owner_lookup::key(view, &before.key.namespace, reference)),
-        );
+        keys.extend(references.filter_map(|reference| {
+            owner_lookup::key(view, &before.key.namespace, OwnerReference::new(reference))
+        }));
     }
     keys.retain(|key| {
         view.get_key(key).is_some_and(|object| !object.facet.owners.is_empty() || ending(object))
@@ -69,16 +70,16 @@ fn all(view: &View) -> Vec<Key> {
     view.all().filter(concerned).map(|object| object.key.clone()).collect()
 }
 
-fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
-    let Some(object) = view.get_key(key) else { return Decision::idle() };
+fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+    let Some(object) = view.get_key(key) else { return Ok(Decision::idle()) };
     if object.facet.deleting.is_some() {
-        return finalize_owner(view, object);
+        return Ok(finalize_owner(view, object, now));
     }
-    if object.facet.owners.is_empty() {
+    Ok(if object.facet.owners.is_empty() {
         Decision::idle()
     } else {
-        collect_dependent(view, object, now)
-    }
+        collect_dependent(view, object, now)?
+    })
 }
 
 fn has_finalizer(object: &Object, name: &str) -> bool {
@@ -87,11 +88,15 @@ fn has_finalizer(object: &Object, name: &str) -> bool {
 }
 
 /// Handles the finalizers `orphan` and `foregroundDeletion` of an object that is being deleted.
-fn finalize_owner(view: &View, object: &Arc<Object>) -> Decision {
+fn finalize_owner(view: &View, object: &Arc<Object>, now: Millis) -> Decision {
     if has_finalizer(object, ORPHAN) {
         let uid = object.uid.to_string();
         let released = |dependent: &Arc<Object>| {
-            replace(dependent, &without_owners(dependent, |owner| owner == uid))
+            or_warning(
+                view,
+                now,
+                replace(dependent, &without_owners(dependent, |owner| owner == uid)),
+            )
         };
         let mut writes = view.list_by_owner(object.uid).filter_map(released).peekable();
         if writes.peek().is_none() {
@@ -119,22 +124,26 @@ fn finalize_owner(view: &View, object: &Arc<Object>) -> Decision {
 }
 
 /// Deletes a dependent that has no live owner. Otherwise removes its references to deleted owners.
-fn collect_dependent(view: &View, object: &Arc<Object>, now: Millis) -> Decision {
+fn collect_dependent(
+    view: &View,
+    object: &Arc<Object>,
+    now: Millis,
+) -> Result<Decision, EncodeError> {
     let references = object.value_at(&["metadata", "ownerReferences"]);
     let (mut live, mut deleted, mut waiting, mut events) = (0, Vec::new(), Vec::new(), Vec::new());
     for reference in references.as_array().into_iter().flatten() {
         let uid = text(reference, "/uid").to_owned();
-        match owner_lookup::find(view, &object.key.namespace, reference) {
-            OwnerLookup::Unknown => return Decision::idle(),
+        match owner_lookup::find(view, &object.key.namespace, OwnerReference::new(reference)) {
+            OwnerLookup::Unknown => return Ok(Decision::idle()),
             OwnerLookup::Invalid => {
                 let event = invalid_namespace(view, &object.value(), reference, now);
-                return Decision::one(
+                return Ok(Decision::one(
                     event.into_iter().collect(),
                     "a cluster-scoped object has a namespaced owner",
-                );
+                ));
             }
             OwnerLookup::NotFound => {
-                if owner_lookup::anywhere(view, reference) {
+                if owner_lookup::anywhere(view, OwnerReference::new(reference)) {
                     events.extend(invalid_namespace(view, &object.value(), reference, now));
                 }
                 deleted.push(uid);
@@ -154,23 +163,23 @@ fn collect_dependent(view: &View, object: &Arc<Object>, now: Millis) -> Decision
     }
     if live > 0 {
         if deleted.is_empty() && waiting.is_empty() {
-            return Decision::idle();
+            return Ok(Decision::idle());
         }
         let left = without_owners(object, |uid| {
             deleted.iter().chain(&waiting).any(|deleted| deleted == uid)
         });
-        return Decision::one(
-            replace(object, &left).into_iter().chain(events).collect(),
+        return Ok(Decision::one(
+            replace(object, &left)?.into_iter().chain(events).collect(),
             "some owners were deleted",
-        );
+        ));
     }
     let mut dependents = view.list_by_owner(object.uid).peekable();
     if waiting.is_empty() || dependents.peek().is_none() {
-        let deletion = begin_deletion(object, "", now);
-        return Decision::one(
+        let deletion = begin_deletion(object, "", now)?;
+        return Ok(Decision::one(
             deletion.into_iter().chain(events).collect(),
             "all owners were deleted",
-        );
+        ));
     }
     // Delete this object in the foreground too. If one of its dependents is already in foreground
     // deletion, the owner references may form a cycle. To break it, this object stops blocking its
@@ -178,9 +187,12 @@ fn collect_dependent(view: &View, object: &Arc<Object>, now: Millis) -> Decision
     let cycle = dependents.any(|dependent| {
         dependent.facet.deleting.is_some() && has_finalizer(dependent, FOREGROUND)
     });
-    let write = begin_deletion(object, FOREGROUND, now);
-    let write = if cycle { write.and_then(|write| unblocked(object, &write)) } else { write };
-    Decision::one(write.into_iter().collect(), "foreground deletion of the owner")
+    let write = begin_deletion(object, FOREGROUND, now)?;
+    let write = match write {
+        Some(write) if cycle => unblocked(object, &write)?,
+        write => write,
+    };
+    Ok(Decision::one(write.into_iter().collect(), "foreground deletion of the owner"))
 }
 
 /// Returns the Event `OwnerRefInvalidNamespace` for `value`, unless it already exists.
@@ -209,9 +221,9 @@ fn invalid_namespace(view: &View, value: &Value, reference: &Value, now: Millis)
 }
 
 /// Returns the same write with `blockOwnerDeletion: false` on all owner references.
-fn unblocked(object: &Object, write: &Write) -> Option<Write> {
-    let Change::Put(body) = &write.change else { return Some(write.clone()) };
-    let mut value: Value = model::json::value(&body.text)?;
+fn unblocked(object: &Object, write: &Write) -> Result<Option<Write>, EncodeError> {
+    let Change::Put(body) = &write.change else { return Ok(Some(write.clone())) };
+    let mut value: Value = model::json::value(&body.text).expect("an encoded object is valid JSON");
     let mut owners = list(&value, "/metadata/ownerReferences").to_vec();
     for owner in &mut owners {
         owner["blockOwnerDeletion"] = false.into();

@@ -12,6 +12,7 @@ mod reconcile;
 mod target;
 
 use crate::framework::controller::Controller;
+use crate::framework::objects::EncodeError;
 use api::kinds::autoscaling::horizontal_pod_autoscaler::RESOURCE;
 use api::unstructured::text;
 use model::decision::Decision;
@@ -59,7 +60,7 @@ fn all(view: &View) -> Vec<Key> {
     view.list(RESOURCE, None).map(|autoscaler| autoscaler.key.clone()).collect()
 }
 
-fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
-    reconcile::active(view, key)
-        .map_or_else(Decision::idle, |object| reconcile::decide(view, object, object.value(), now))
+fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+    let Some(object) = reconcile::active(view, key) else { return Ok(Decision::idle()) };
+    reconcile::decide(view, object, object.value(), now)
 }

@@ -8,6 +8,7 @@ mod table;
 
 use crate::framework::controller::Controller;
 use crate::framework::events;
+use crate::framework::objects::{EncodeError, or_warning};
 use crate::framework::writes::{batch, begin_deletion, create, replace};
 use api::event_recorder::KubernetesEvent;
 use api::kinds::networking::ingress::route_table::{
@@ -33,7 +34,8 @@ const CLASS_CONTROLLER: &str = "rutter.dev/ingress";
 const DEFAULT_CLASS: &str = "ingressclass.kubernetes.io/is-default-class";
 
 /// There is one key, because Ingresses compete for hosts and paths.
-pub(crate) const CONTROLLER: Controller = Controller { name: "ingress", keys, all, decide };
+pub(crate) const CONTROLLER: Controller =
+    Controller { name: "ingress", keys, all, decide: |context, key| Ok(decide(context, key)) };
 
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let key = &event.object.key;
@@ -64,7 +66,7 @@ fn decide(context: Context<'_>, _key: &Key) -> Decision {
     }
     let chosen = proxy::chosen(view);
     let enabled = chosen.is_some();
-    if let Some(write) = reconcile_class(context, enabled) {
+    if let Some(write) = or_warning(view, now, reconcile_class(context, enabled)) {
         return Decision::one(vec![write], "");
     }
     let mut ingresses = if enabled { served_ingresses(view) } else { Vec::new() };
@@ -105,8 +107,9 @@ fn decide(context: Context<'_>, _key: &Key) -> Decision {
         ingresses.iter_mut().for_each(|ingress| ingress.warn(reason, message.clone()));
     }
     let listed = ingresses.iter().filter(|ingress| table.ingresses.contains_key(&ingress.name()));
-    let mut statuses =
-        listed.filter_map(|ingress| set_addresses(ingress.object, &ingress.value, &addresses));
+    let mut statuses = listed.filter_map(|ingress| {
+        or_warning(view, now, set_addresses(ingress.object, &ingress.value, &addresses))
+    });
     decision.push(batch(&mut statuses), "");
     if enabled {
         ingresses.extend(ingresses_without_class(view));
@@ -144,9 +147,12 @@ fn is_default_class(class: &Value) -> bool {
 
 /// Creates or deletes the class. It becomes the default unless another class is, and users may
 /// change that.
-fn reconcile_class(Context { view, now, .. }: Context<'_>, enabled: bool) -> Option<Write> {
-    match view.get(CLASSES, "", CLASS) {
-        Some(class) if !enabled && is_own_class(&class.value()) => begin_deletion(class, "", now),
+fn reconcile_class(
+    Context { view, now, .. }: Context<'_>,
+    enabled: bool,
+) -> Result<Option<Write>, EncodeError> {
+    Ok(match view.get(CLASSES, "", CLASS) {
+        Some(class) if !enabled && is_own_class(&class.value()) => begin_deletion(class, "", now)?,
         None if enabled => {
             let default = !view.list(CLASSES, None).any(|class| is_default_class(&class.value()));
             let class = json!({
@@ -157,10 +163,10 @@ fn reconcile_class(Context { view, now, .. }: Context<'_>, enabled: bool) -> Opt
                 },
                 "spec": {"controller": CLASS_CONTROLLER},
             });
-            create(CLASSES, &class)
+            Some(create(CLASSES, &class)?)
         }
         _ => None,
-    }
+    })
 }
 
 /// Returns the Ingresses of this controller's classes, oldest first. One without a class belongs to
@@ -218,7 +224,7 @@ fn clear_addresses(view: &View, table: &mut RouteTable, addresses: &[Value]) -> 
         };
         let value = ingress.value();
         if list(&value, "/status/loadBalancer/ingress") == addresses
-            && let Some(write) = set_addresses(ingress, &value, &[])
+            && let Some(write) = or_warning(view, view.time(), set_addresses(ingress, &value, &[]))
         {
             writes.push(write);
             table.ingresses.insert(name, uid);
@@ -227,9 +233,13 @@ fn clear_addresses(view: &View, table: &mut RouteTable, addresses: &[Value]) -> 
     batch(&mut writes.into_iter())
 }
 
-fn set_addresses(ingress: &Object, value: &Value, addresses: &[Value]) -> Option<Write> {
+fn set_addresses(
+    ingress: &Object,
+    value: &Value,
+    addresses: &[Value],
+) -> Result<Option<Write>, EncodeError> {
     if list(value, "/status/loadBalancer/ingress") == addresses {
-        return None;
+        return Ok(None);
     }
     let mut value = value.clone();
     let status = if addresses.is_empty() { json!({}) } else { json!({"ingress": addresses}) };

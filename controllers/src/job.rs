@@ -18,6 +18,7 @@ mod success_policy;
 
 use crate::framework::binds;
 use crate::framework::controller::Controller;
+use crate::framework::objects::EncodeError;
 use crate::framework::owner_references::{
     adoptable, controller_key, controller_reference, with_owner,
 };
@@ -81,16 +82,16 @@ fn all(view: &View) -> Vec<Key> {
     view.list(RESOURCE, None).chain(pods).map(|object| object.key.clone()).collect()
 }
 
-fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
-    let Some(object) = view.get_key(key) else { return Decision::idle() };
+fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+    let Some(object) = view.get_key(key) else { return Ok(Decision::idle()) };
     if &*key.resource != "pods" {
         return decide::decide(view, object, now);
     }
     if has_finalizers_without_job(view, object) && tracked(object) {
         let write = drop_finalizer(object, TRACKING);
-        return Decision::one(write.into_iter().collect(), "no Job tracks the pod");
+        return Ok(Decision::one(write.into_iter().collect(), "no Job tracks the pod"));
     }
-    if may_be_adopted(view, object) { adopt(view, object) } else { Decision::idle() }
+    Ok(if may_be_adopted(view, object) { adopt(view, object)? } else { Decision::idle() })
 }
 
 /// Returns the Job that controls `pod`, if it exists.
@@ -113,20 +114,20 @@ fn may_be_adopted(view: &View, pod: &Object) -> bool {
 
 /// Gives an orphaned pod to the oldest Job that selects it. A finished pod is not adopted, because
 /// another Job may have counted it.
-fn adopt(view: &View, pod: &Arc<Object>) -> Decision {
+fn adopt(view: &View, pod: &Arc<Object>) -> Result<Decision, EncodeError> {
     if Pod::read(pod).finished() {
-        return Decision::idle();
+        return Ok(Decision::idle());
     }
     let jobs =
         view.list(RESOURCE, Some(&pod.key.namespace)).filter(|job| job.facet.deleting.is_none());
     let takes = |job: &&Arc<Object>| decide::would_adopt(&job.value(), pod);
     let Some(job) = jobs.filter(takes).min_by_key(|job| (job.created, job.key.clone())) else {
-        return Decision::idle();
+        return Ok(Decision::idle());
     };
     let mut value = with_owner(pod, controller_reference("batch/v1", "Job", job));
     pods::track(&mut value);
-    Decision::one(
-        replace(pod, &value).into_iter().collect(),
+    Ok(Decision::one(
+        replace(pod, &value)?.into_iter().collect(),
         format!("adopted by {}", job.key.name),
-    )
+    ))
 }

@@ -66,6 +66,8 @@ pub const QUOTA_RETRY_MILLIS: u64 = 10 * 1_000;
 pub const PROVISION_RETRY_MILLIS: u64 = 15_000;
 /// The longest delay before retrying a pod that admission rejected.
 pub const ADMISSION_RETRY_MILLIS: u64 = 30_000;
+/// The longest delay before retrying a decision with an object that cannot be encoded.
+pub const ENCODING_RETRY_MILLIS: u64 = 60_000;
 /// How long an answered and an unanswered CertificateSigningRequest are kept (Kubernetes'
 /// `csrcleaner`).
 pub const REQUEST_ANSWERED_MILLIS: u64 = 3_600_000;

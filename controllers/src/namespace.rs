@@ -1,6 +1,7 @@
 //! The namespace controller: deletes the content of a terminating namespace, pods first (KEP-5080),
 //! and then the namespace. It also deletes objects whose namespace no longer exists.
 use crate::framework::controller::Controller;
+use crate::framework::objects::{EncodeError, or_warning};
 use crate::framework::writes::{batch, begin_deletion, remove, replace};
 use crate::limits::{MISSING_NAMESPACE_MILLIS, SWEEP_COMMANDS};
 use api::kinds::conditions::{StatusCondition, put};
@@ -67,10 +68,10 @@ fn all(view: &View) -> Vec<Key> {
     ending.chain(deleted.map(|name| Key::new(RESOURCE, "", name))).collect()
 }
 
-fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
-    let Some(object) = view.get_key(key) else { return delete_leftovers(view, &key.name, now) };
+fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+    let Some(object) = view.get_key(key) else { return Ok(delete_leftovers(view, &key.name, now)) };
     if object.facet.deleting.is_none() {
-        return Decision::idle();
+        return Ok(Decision::idle());
     }
     let name = &*object.key.name;
     let mut left: Vec<(&str, usize)> =
@@ -84,17 +85,18 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
     let mut value = object.value();
     set_conditions(view, &mut value, name, &left, now);
     let mut decision = Decision::default();
-    decision.push(replace(object, &value).into_iter().collect(), "");
+    decision.push(replace(object, &value)?.into_iter().collect(), "");
     // Delete pods first, because the objects that they use must outlive them.
     let pods = view.count("pods", Some(name)) > 0;
     let resources =
         left.iter().map(|(resource, _)| *resource).filter(|resource| !pods || *resource == "pods");
     let content = resources.flat_map(|resource| view.list(resource, Some(name)));
-    let mut writes = content.filter_map(|object| begin_deletion(object, "", now));
+    let mut writes =
+        content.filter_map(|object| or_warning(view, now, begin_deletion(object, "", now)));
     for _ in 0..SWEEP_COMMANDS {
         decision.push(batch(&mut writes), format!("content of {name}"));
     }
-    decision
+    Ok(decision)
 }
 
 /// Deletes objects in a missing namespace. A create that raced with the namespace's deletion can
@@ -107,7 +109,9 @@ fn delete_leftovers(view: &View, name: &str, now: Millis) -> Decision {
     let (late, young): (Vec<_>, Vec<_>) = content.partition(|object| due(object) <= now);
     let mut decision = Decision::default();
     young.into_iter().for_each(|object| decision.wake(due(object)));
-    let mut writes = late.into_iter().filter_map(|object| begin_deletion(object, "", now));
+    let mut writes = late
+        .into_iter()
+        .filter_map(|object| or_warning(view, now, begin_deletion(object, "", now)));
     for _ in 0..SWEEP_COMMANDS {
         decision.push(batch(&mut writes), format!("the namespace {name} does not exist"));
     }
@@ -116,7 +120,7 @@ fn delete_leftovers(view: &View, name: &str, now: Millis) -> Decision {
 
 /// Removes the finalizer of an empty namespace, or the namespace itself if no other finalizer
 /// remains.
-fn finish(object: &Arc<Object>) -> Decision {
+fn finish(object: &Arc<Object>) -> Result<Decision, EncodeError> {
     let mut value = object.value();
     let left: Vec<Value> = list(&value, "/spec/finalizers")
         .iter()
@@ -124,14 +128,14 @@ fn finish(object: &Arc<Object>) -> Decision {
         .cloned()
         .collect();
     if left.is_empty() && !object.facet.finalizers {
-        return Decision::one(vec![remove(object)], "the namespace is empty");
+        return Ok(Decision::one(vec![remove(object)], "the namespace is empty"));
     }
     if left.is_empty() {
         unset(&mut value, &["spec", "finalizers"]);
     } else {
         set(&mut value, &["spec", "finalizers"], left);
     }
-    Decision::one(replace(object, &value).into_iter().collect(), "the namespace is empty")
+    Ok(Decision::one(replace(object, &value)?.into_iter().collect(), "the namespace is empty"))
 }
 
 /// Sets the conditions that list the remaining resources and finalizers.

@@ -6,6 +6,7 @@
 //! gets an Event, under the node's own key.
 use crate::framework::controller::Controller;
 use crate::framework::events;
+use crate::framework::objects::{EncodeError, or_warning};
 use crate::framework::writes::{create, remove, replace};
 use api::event_recorder::{KubernetesEvent, reference};
 use api::unstructured::set;
@@ -13,6 +14,7 @@ use model::decision::Decision;
 use model::injected_bugs::{Bug, injected};
 use model::object::key::Key;
 use model::object::{Object, raw};
+use model::revision::Millis;
 use model::watch_event::{EventType, WatchEvent};
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -72,18 +74,18 @@ fn all(view: &View) -> Vec<Key> {
     [allocator()].into_iter().chain(waiting.map(|node| node.key.clone())).collect()
 }
 
-fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
+fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
     if *key == allocator() {
-        return allocate(view);
+        return allocate(view, now);
     }
     let node = view.get_key(key).filter(|node| waits(node) && exhausted(view).is_some());
     let event = node.and_then(|node| {
         events::write_once(view, &reference("v1", "Node", node), NOT_AVAILABLE, now)
     });
-    Decision::one(event.into_iter().collect(), "no pod CIDR is free")
+    Ok(Decision::one(event.into_iter().collect(), "no pod CIDR is free"))
 }
 
-fn allocate(view: &View) -> Decision {
+fn allocate(view: &View, now: Millis) -> Result<Decision, EncodeError> {
     let (mut taken, mut waiting) = (Vec::new(), Vec::new());
     for node in view.list(RESOURCE, None) {
         let known = taken.len();
@@ -104,7 +106,7 @@ fn allocate(view: &View) -> Decision {
         let mut value = object.value();
         set(&mut value, &["spec", "podCIDRs"], json!([range]));
         set(&mut value, &["spec", "podCIDR"], range.as_str());
-        decision.push(replace(object, &value).into_iter().collect(), range);
+        decision.push(or_warning(view, now, replace(object, &value)).into_iter().collect(), range);
     }
     match (free.next(), exhausted(view)) {
         (Some(_), Some(config_map)) => {
@@ -116,14 +118,11 @@ fn allocate(view: &View) -> Decision {
                 "data": {"message": NOT_AVAILABLE.message},
                 "metadata": {"namespace": EXHAUSTED.0, "name": EXHAUSTED.1},
             });
-            decision.push(
-                create("configmaps", &config_map).into_iter().collect(),
-                "no pod CIDR is free",
-            );
+            decision.push(vec![create("configmaps", &config_map)?], "no pod CIDR is free");
         }
         _ => {}
     }
-    decision
+    Ok(decision)
 }
 
 fn waits(node: &Object) -> bool {

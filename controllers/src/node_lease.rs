@@ -3,6 +3,7 @@
 //! The Lease has a holder but no timestamps. Liveness comes from the node's session, which is not
 //! in the log, and a stale `renewTime` would make the node look dead.
 use crate::framework::controller::Controller;
+use crate::framework::objects::EncodeError;
 use crate::framework::writes::create;
 use model::decision::Decision;
 use model::object::key::Key;
@@ -33,14 +34,14 @@ fn all(view: &View) -> Vec<Key> {
     view.list(NODES, None).map(|object| object.key.clone()).collect()
 }
 
-fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Decision {
+fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
     let namespace = view
         .get("namespaces", "", NAMESPACE)
         .filter(|namespace| namespace.facet.deleting.is_none());
     let node = view.get_key(key).filter(|node| node.facet.deleting.is_none());
     let (Some(node), Some(_), None) = (node, namespace, view.get(LEASES, NAMESPACE, &key.name))
     else {
-        return Decision::idle();
+        return Ok(Decision::idle());
     };
     let owner = json!({
         "apiVersion": "v1", "kind": "Node", "name": &*key.name, "uid": node.uid.to_string(),
@@ -48,5 +49,5 @@ fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Decision {
     let lease = json!({"apiVersion": "coordination.k8s.io/v1", "kind": "Lease",
         "metadata": {"name": &*key.name, "namespace": NAMESPACE, "ownerReferences": [owner]},
         "spec": {"holderIdentity": &*key.name}});
-    Decision::one(create(LEASES, &lease).into_iter().collect(), "")
+    Ok(Decision::one(vec![create(LEASES, &lease)?], ""))
 }

@@ -4,6 +4,7 @@
 //! It does not detect node failures; `control` does that and writes the conditions.
 use crate::framework::controller::Controller;
 use crate::framework::events;
+use crate::framework::objects::or_warning;
 use crate::framework::writes::{begin_deletion_as, replace};
 use crate::limits::{EVICTION_SECONDS, PAUSED_EVICTION_MILLIS};
 use api::event_recorder::KubernetesEvent;
@@ -36,7 +37,12 @@ const PRESSURES: [(&str, &str); 4] = [
 ];
 const CORDONED: &str = "node.kubernetes.io/unschedulable";
 
-pub(crate) const CONTROLLER: Controller = Controller { name: "node_lifecycle", keys, all, decide };
+pub(crate) const CONTROLLER: Controller = Controller {
+    name: "node_lifecycle",
+    keys,
+    all,
+    decide: |context, key| Ok(decide(context, key)),
+};
 
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let object = &event.object;
@@ -71,7 +77,7 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
     let mut node = before.clone();
     update_taints(&mut node, now);
     let mut decision = Decision::default();
-    let mut writes: Vec<_> = replace(object, &node).into_iter().collect();
+    let mut writes: Vec<_> = or_warning(view, now, replace(object, &node)).into_iter().collect();
     let had =
         |key: &str| list(&before, "/spec/taints").iter().any(|taint| is(taint, key, "NoExecute"));
     let has =
@@ -236,7 +242,7 @@ fn evict(view: &View, pod: &Arc<Object>, value: &Value, now: Millis, decision: &
         "Taint manager: deleting due to NoExecute taint",
         now,
     );
-    let writes = begin_deletion_as(pod, disrupted, now)
+    let writes = or_warning(view, now, begin_deletion_as(pod, disrupted, now))
         .into_iter()
         .chain(events::write(view, value, report, now));
     decision
@@ -284,7 +290,7 @@ fn mark_ready(
         return;
     }
     decision.push(
-        replace(pod, &value).into_iter().chain(event).collect(),
+        or_warning(view, now, replace(pod, &value)).into_iter().chain(event).collect(),
         "the node's readiness changed",
     );
 }

@@ -9,6 +9,7 @@ mod report;
 mod volume;
 
 use crate::framework::controller::Controller;
+use crate::framework::objects::EncodeError;
 use crate::framework::writes::{begin_deletion, create};
 use api::admission::default_storage_class::default_class;
 use api::kinds::core::persistent_volume::CLAIM_FIELD;
@@ -107,19 +108,24 @@ fn all(view: &View) -> Vec<Key> {
         .collect()
 }
 
-fn decide(context: Context<'_>, key: &Key) -> Decision {
+fn decide(context: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
     let enabled = is_enabled(context.view);
-    match (&*key.resource, context.view.get_key(key).cloned()) {
+    Ok(match (&*key.resource, context.view.get_key(key).cloned()) {
         (CLASSES, class) => Decision::one(
-            reconcile_class(context, class.as_deref(), enabled).into_iter().collect(),
+            reconcile_class(context, class.as_deref(), enabled)?.into_iter().collect(),
             "",
         ),
-        (CLAIMS, Some(object)) if enabled => claim::decide(context, &Claim::new(object)),
-        (VOLUMES, Some(object)) => Some(Volume::new(object))
-            .filter(|volume| enabled || local_path::node_of(&volume.value).is_some())
-            .map_or_else(Decision::idle, |volume| volume::decide(context, &volume)),
+        (CLAIMS, Some(object)) if enabled => claim::decide(context, &Claim::new(object))?,
+        (VOLUMES, Some(object)) => {
+            let volume = Volume::new(object);
+            if enabled || local_path::node_of(&volume.value).is_some() {
+                volume::decide(context, &volume)?
+            } else {
+                Decision::idle()
+            }
+        }
         _ => Decision::idle(),
-    }
+    })
 }
 
 /// Creates or deletes the class. It never changes an existing class, and never replaces the user's
@@ -128,11 +134,11 @@ fn reconcile_class(
     Context { view, now, .. }: Context<'_>,
     class: Option<&Object>,
     enabled: bool,
-) -> Option<Write> {
+) -> Result<Option<Write>, EncodeError> {
     let (label, manager) = MANAGED_BY;
-    match class {
+    Ok(match class {
         Some(class) if !enabled && class.facet.label(label) == Some(manager) => {
-            begin_deletion(class, "", now)
+            begin_deletion(class, "", now)?
         }
         None if enabled => {
             let class = json!({
@@ -145,8 +151,8 @@ fn reconcile_class(
                 "provisioner": LOCAL_PATH_PROVISIONER, "reclaimPolicy": "Delete",
                 "allowVolumeExpansion": true, "volumeBindingMode": "WaitForFirstConsumer",
             });
-            create(CLASSES, &class)
+            Some(create(CLASSES, &class)?)
         }
         _ => None,
-    }
+    })
 }

@@ -4,6 +4,7 @@
 //! A terminating pod on an unreachable node may still be running. It is kept unless the node has
 //! the taint `out-of-service`.
 use crate::framework::controller::Controller;
+use crate::framework::objects::{EncodeError, or_warning};
 use crate::framework::writes::{batch, begin_deletion, remove, replace};
 use crate::limits::{FINISHED_PODS_KEPT, MISSING_NODE_MILLIS, SWEEP_COMMANDS};
 use api::kinds::conditions::is_true;
@@ -83,20 +84,20 @@ fn all(view: &View) -> Vec<Key> {
     stranded.chain([limit_key()]).collect()
 }
 
-fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
+fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
     if key.name.is_empty() {
-        return delete_oldest_finished(view, now);
+        return Ok(delete_oldest_finished(view, now));
     }
     let Some(pod) = view.get_key(key).filter(|pod| stranded(view, pod)) else {
-        return Decision::idle();
+        return Ok(Decision::idle());
     };
     // A node may register after the first pods were bound to it.
     let due = Millis(pod.created.0.saturating_add(MISSING_NODE_MILLIS));
     if !node(pod).is_empty() && pod.facet.deleting.is_none() && due > now {
-        return Decision { wake_at: Some(due), ..Decision::default() };
+        return Ok(Decision { wake_at: Some(due), ..Decision::default() });
     }
     if !pod.facet.finalizers {
-        return Decision::one(vec![remove(pod)], "no node will terminate the pod");
+        return Ok(Decision::one(vec![remove(pod)], "no node will terminate the pod"));
     }
     // The owners of the finalizers need to see a terminal phase.
     let mut value = pod.value();
@@ -113,7 +114,7 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
     if text(&value, "/status/reason").is_empty() {
         set(&mut value, &["status", "reason"], "NodeLost");
     }
-    Decision::one(replace(pod, &value).into_iter().collect(), "no node will terminate the pod")
+    Ok(Decision::one(replace(pod, &value)?.into_iter().collect(), "no node will terminate the pod"))
 }
 
 /// Deletes the oldest finished pods beyond `FINISHED_PODS_KEPT`.
@@ -126,7 +127,9 @@ fn delete_oldest_finished(view: &View, now: Millis) -> Decision {
     let mut pods: Vec<&Arc<Object>> = view.list(RESOURCE, None).filter(ended).collect();
     let surplus = pods.len().saturating_sub(FINISHED_PODS_KEPT);
     pods.sort_by_key(|pod| pod.created);
-    let mut writes = pods[..surplus].iter().filter_map(|pod| begin_deletion(pod, "", now));
+    let mut writes = pods[..surplus]
+        .iter()
+        .filter_map(|pod| or_warning(view, now, begin_deletion(pod, "", now)));
     for _ in 0..SWEEP_COMMANDS {
         decision.push(batch(&mut writes), "too many finished pods");
     }

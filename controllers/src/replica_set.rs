@@ -1,6 +1,7 @@
 //! The ReplicaSet and ReplicationController controllers: create, adopt, release and delete pods to
 //! match `spec.replicas`.
 use crate::framework::controller::Controller;
+use crate::framework::objects::EncodeError;
 use crate::framework::owner_references::{
     adoptable, controlled, controller_key, controller_reference, orphans, with_owner,
     without_owners,
@@ -13,6 +14,8 @@ use crate::limits::{BURST_PODS, COMMAND_BYTES, POD_EVENTS_MAX};
 use api::event_recorder::KubernetesEvent;
 use api::kinds::conditions::{self, StatusCondition, put};
 use api::selector::LabelSelector;
+use api::typed::apps_v1::ReplicaSet;
+use api::typed::core_v1::ReplicationController;
 use api::unstructured::{at, list, number, set, unset};
 use model::command::Write;
 use model::decision::Decision;
@@ -43,7 +46,7 @@ static REPLICA_SETS: SetKind = SetKind {
     kind: "ReplicaSet",
     api_version: "apps/v1",
     component: "replicaset-controller",
-    selector: |set| selectors::read(at(set, "/spec/selector")),
+    selector: |set| selectors::read(ReplicaSet::new(set).spec().selector()),
 };
 
 static REPLICATION_CONTROLLERS: SetKind = SetKind {
@@ -51,7 +54,7 @@ static REPLICATION_CONTROLLERS: SetKind = SetKind {
     kind: "ReplicationController",
     api_version: "v1",
     component: "replication-controller",
-    selector: |set| selectors::of_labels(at(set, "/spec/selector")),
+    selector: |set| selectors::of_labels(ReplicationController::new(set).spec().selector()),
 };
 
 /// The condition of a set whose pods were rejected.
@@ -118,13 +121,17 @@ impl SetKind {
         view.list(self.resource, None).chain(orphans).map(|object| object.key.clone()).collect()
     }
 
-    fn decide(&'static self, Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
-        let Some(object) = view.get_key(key) else { return Decision::idle() };
+    fn decide(
+        &'static self,
+        Context { view, now, .. }: Context<'_>,
+        key: &Key,
+    ) -> Result<Decision, EncodeError> {
+        let Some(object) = view.get_key(key) else { return Ok(Decision::idle()) };
         if &*key.resource == "pods" {
             return self.adopt_one(view, object);
         }
         let value = object.value();
-        let Some(selector) = (self.selector)(&value) else { return Decision::idle() };
+        let Some(selector) = (self.selector)(&value) else { return Ok(Decision::idle()) };
         ReplicaSetSync {
             sets: self,
             view,
@@ -140,9 +147,9 @@ impl SetKind {
     }
 
     /// Gives an orphaned pod to the oldest set that selects it.
-    fn adopt_one(&self, view: &View, pod: &Arc<Object>) -> Decision {
+    fn adopt_one(&self, view: &View, pod: &Arc<Object>) -> Result<Decision, EncodeError> {
         if !adoptable(pod) || Pod::read(pod).finished() {
-            return Decision::idle();
+            return Ok(Decision::idle());
         }
         let sets = view
             .list(self.resource, Some(&pod.key.namespace))
@@ -151,10 +158,10 @@ impl SetKind {
             (self.selector)(&set.value()).is_some_and(|selector| selector.matches(&pod.facet))
         };
         let Some(set) = sets.filter(takes).min_by_key(|set| (set.created, set.key.clone())) else {
-            return Decision::idle();
+            return Ok(Decision::idle());
         };
-        let write = replace(pod, &with_owner(pod, self.owner(set)));
-        Decision::one(write.into_iter().collect(), format!("adopted by {}", set.key.name))
+        let write = replace(pod, &with_owner(pod, self.owner(set)))?;
+        Ok(Decision::one(write.into_iter().collect(), format!("adopted by {}", set.key.name)))
     }
 
     /// Returns the owner reference for the set's pods.
@@ -196,25 +203,25 @@ impl ReplicaSetSync<'_> {
         self.bytes >= COMMAND_BYTES || self.writes.len() >= 2 * BURST_PODS
     }
 
-    fn decide(mut self) -> Decision {
+    fn decide(mut self) -> Result<Decision, EncodeError> {
         let mut pods = Vec::new();
         for pod in controlled(self.view, "pods", self.object) {
             if self.selector.matches(&pod.facet) {
                 pods.push(Pod::read(pod));
             } else if pod.facet.deleting.is_none() {
                 let uid = self.object.uid.to_string();
-                self.put(replace(pod, &without_owners(pod, |owner| owner == uid)));
+                self.put(replace(pod, &without_owners(pod, |owner| owner == uid))?);
             }
             if self.is_full() {
-                return Decision::one(self.writes, "release a batch of pods");
+                return Ok(Decision::one(self.writes, "release a batch of pods"));
             }
         }
         let deleting = self.object.facet.deleting.is_some();
         if !deleting && number(&self.value, "/status/observedGeneration").is_none() {
-            self.adopt(&mut pods);
+            self.adopt(&mut pods)?;
             if self.is_full() {
                 // Write no status yet: `observedGeneration` would end the initial adoption.
-                return Decision::one(self.writes, "adopt a batch of pods");
+                return Ok(Decision::one(self.writes, "adopt a batch of pods"));
             }
         }
         let counts = |pod: &Pod| {
@@ -244,28 +251,29 @@ impl ReplicaSetSync<'_> {
             note = format!("create {} of {wanted}", self.create_pods(count, failures));
         } else if !deleting && active.len() > wanted {
             let count = (active.len() - wanted).min(BURST_PODS);
-            let deleted = self.scale_down(&active, count);
+            let deleted = self.scale_down(&active, count)?;
             note = format!("delete {}, keep {wanted}", deleted.len());
             // The status must not count the deleted pods, or a Deployment would treat them as
             // available.
             active.retain(|pod| !deleted.contains(&*pod.object.key.name));
         }
-        let wake_at = self.update_status(&active).into_iter().chain(retry_at).min();
-        Decision { wake_at, ..Decision::one(self.writes, note) }
+        let wake_at = self.update_status(&active)?.into_iter().chain(retry_at).min();
+        Ok(Decision { wake_at, ..Decision::one(self.writes, note) })
     }
 
     /// Adopts all matching orphans for a new set. Later orphans are adopted under their own keys.
-    fn adopt(&mut self, pods: &mut Vec<Pod>) {
+    fn adopt(&mut self, pods: &mut Vec<Pod>) -> Result<(), EncodeError> {
         for pod in orphans(self.view, "pods", &self.object.key.namespace, &self.selector) {
             let seen = Pod::read(pod);
             if !seen.finished() {
-                self.put(replace(pod, &with_owner(pod, self.sets.owner(self.object))));
+                self.put(replace(pod, &with_owner(pod, self.sets.owner(self.object)))?);
                 pods.push(seen);
             }
             if self.is_full() {
-                return;
+                return Ok(());
             }
         }
+        Ok(())
     }
 
     /// Creates up to `count` pods, annotated with the number of consecutive `failures`. Returns the
@@ -308,7 +316,13 @@ impl ReplicaSetSync<'_> {
         };
         let (count, error) = allowed_count(view, "pods", &pod, count);
         self.refused = error.map(|error| format!("pods {prefix:?} is forbidden: {error}"));
-        let Some(prototype) = Prototype::new(&template, &pod) else { return 0 };
+        let prototype = match Prototype::new(&template, &pod) {
+            Ok(prototype) => prototype,
+            Err(error) => {
+                self.refused = Some(error.to_string());
+                return 0;
+            }
+        };
         let mut names = Vec::with_capacity(count);
         for name in unique.take(count) {
             self.put(prototype.replica(&name));
@@ -355,17 +369,21 @@ impl ReplicaSetSync<'_> {
     }
 
     /// Deletes up to `count` pods, limited by the size of a command. Returns their names.
-    fn scale_down(&mut self, active: &[Pod], count: usize) -> BTreeSet<String> {
+    fn scale_down(
+        &mut self,
+        active: &[Pod],
+        count: usize,
+    ) -> Result<BTreeSet<String>, EncodeError> {
         let mut names = Vec::with_capacity(count);
         for pod in deletion_order(active, self.now).into_iter().take(count) {
-            self.put(begin_deletion(&pod.object, "", self.now));
+            self.put(begin_deletion(&pod.object, "", self.now)?);
             names.push(pod.object.key.name.to_string());
             if self.bytes >= COMMAND_BYTES {
                 break;
             }
         }
         self.record_pod_events("SuccessfulDelete", "Deleted pod", &names);
-        names.into_iter().collect()
+        Ok(names.into_iter().collect())
     }
 
     fn record_pod_events(&mut self, reason: &str, what: &str, names: &[String]) {
@@ -388,9 +406,9 @@ impl ReplicaSetSync<'_> {
     }
 
     /// Writes the status. Returns when the next pod will have been ready for `minReadySeconds`.
-    fn update_status(&mut self, active: &[Pod]) -> Option<Millis> {
+    fn update_status(&mut self, active: &[Pod]) -> Result<Option<Millis>, EncodeError> {
         let wait = number(&self.value, "/spec/minReadySeconds").unwrap_or(0);
-        let labels = at(&self.value, "/spec/template/metadata/labels");
+        let labels = ReplicaSet::new(&self.value).spec().template().metadata().labels();
         let template = selectors::of_labels(labels);
         let labeled = active.iter().filter(|pod| {
             template.as_ref().is_some_and(|labels| labels.matches(&pod.object.facet))
@@ -411,8 +429,8 @@ impl ReplicaSetSync<'_> {
         let mut value = self.value.clone();
         set(&mut value, &["status"], status);
         self.set_replica_failure(&mut value);
-        self.writes.extend(replace(self.object, &value));
-        active.iter().filter_map(available_at).filter(|at| *at > self.now).min()
+        self.writes.extend(replace(self.object, &value)?);
+        Ok(active.iter().filter_map(available_at).filter(|at| *at > self.now).min())
     }
 }
 

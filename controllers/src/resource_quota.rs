@@ -5,6 +5,7 @@
 //! revision.
 use crate::framework::binds;
 use crate::framework::controller::Controller;
+use crate::framework::objects::EncodeError;
 use crate::framework::writes::replace;
 use api::quota::{Quota, RESOURCE, set_status};
 use model::decision::Decision;
@@ -45,11 +46,11 @@ fn all(view: &View) -> Vec<Key> {
     view.list(RESOURCE, None).map(|quota| quota.key.clone()).collect()
 }
 
-fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Decision {
-    let Some(object) = view.get_key(key) else { return Decision::idle() };
+fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+    let Some(object) = view.get_key(key) else { return Ok(Decision::idle()) };
     let mut value = object.value();
     let list = |resource: &str| view.list(resource, Some(&key.namespace)).cloned().collect();
     let used = Quota::read(&value).compute_usage(&list);
     set_status(&mut value, &used);
-    Decision::one(replace(object, &value).into_iter().collect(), "recount the usage")
+    Ok(Decision::one(replace(object, &value)?.into_iter().collect(), "recount the usage"))
 }

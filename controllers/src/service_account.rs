@@ -4,6 +4,7 @@
 //! Both are created with the namespace. This controller recreates them after a deletion, and copies
 //! the certificate from the ConfigMap `kube-system/cluster-ca`.
 use crate::framework::controller::Controller;
+use crate::framework::objects::{EncodeError, or_warning};
 use crate::framework::writes::{create, replace};
 use api::kinds::core::service_account::{AUTHORITY, DEFAULT, ROOT_CA, default_account, root_ca};
 use api::unstructured::{set, text};
@@ -35,28 +36,27 @@ fn all(view: &View) -> Vec<Key> {
     view.list(RESOURCE, None).map(|object| object.key.clone()).collect()
 }
 
-fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Decision {
+fn decide(Context { view, now }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
     let live = |object: &&Arc<Object>| object.facet.deleting.is_none();
     let Some(namespace) = view.get_key(key).filter(live).map(|object| &*object.key.name) else {
-        return Decision::idle();
+        return Ok(Decision::idle());
     };
     let mut decision = Decision::default();
     if view.get("serviceaccounts", namespace, DEFAULT).is_none() {
-        decision
-            .push(create("serviceaccounts", &default_account(namespace)).into_iter().collect(), "");
+        decision.push(vec![create("serviceaccounts", &default_account(namespace))?], "");
     }
     let source = view.get("configmaps", AUTHORITY.0, AUTHORITY.1).map(|object| object.value());
     let authority =
         source.as_ref().map(|value| text(value, "/data/ca.crt")).filter(|text| !text.is_empty());
-    let Some(authority) = authority else { return decision };
+    let Some(authority) = authority else { return Ok(decision) };
     let write = match view.get("configmaps", namespace, ROOT_CA) {
-        None => create("configmaps", &root_ca(namespace, authority)),
+        None => Some(create("configmaps", &root_ca(namespace, authority))?),
         Some(object) => {
             let mut value = object.value();
             set(&mut value, &["data"], json!({"ca.crt": authority}));
-            replace(object, &value)
+            or_warning(view, now, replace(object, &value))
         }
     };
     decision.push(write.into_iter().collect(), "");
-    decision
+    Ok(decision)
 }

@@ -1,6 +1,7 @@
 //! Deletes service account token Secrets whose ServiceAccount is missing or has another uid. The
 //! API server fills in the tokens, because it has the signing key.
 use crate::framework::controller::Controller;
+use crate::framework::objects::EncodeError;
 use crate::framework::writes::begin_deletion;
 use api::kinds::core::service_account::{ACCOUNT_NAME, ACCOUNT_UID, TOKEN_SECRET};
 use model::decision::Decision;
@@ -41,9 +42,9 @@ fn all(view: &View) -> Vec<Key> {
         .collect()
 }
 
-fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
+fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
     let Some(secret) = view.get_key(key).filter(|secret| holds_token(secret)) else {
-        return Decision::idle();
+        return Ok(Decision::idle());
     };
     let value = secret.value();
     let annotation =
@@ -51,10 +52,10 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
     let account = view.get("serviceaccounts", &key.namespace, annotation(ACCOUNT_NAME));
     let uid = annotation(ACCOUNT_UID);
     if account.is_some_and(|account| uid.is_empty() || account.uid.to_string() == uid) {
-        return Decision::idle();
+        return Ok(Decision::idle());
     }
-    Decision::one(
-        begin_deletion(secret, "", now).into_iter().collect(),
+    Ok(Decision::one(
+        begin_deletion(secret, "", now)?.into_iter().collect(),
         "the ServiceAccount does not exist",
-    )
+    ))
 }

@@ -9,6 +9,7 @@ pub mod ports;
 
 use crate::framework::controller::Controller;
 use crate::framework::events;
+use crate::framework::objects::EncodeError;
 use crate::framework::writes::{remove, replace};
 use api::event_recorder::KubernetesEvent;
 use api::kinds::conditions::{self, StatusCondition};
@@ -86,25 +87,25 @@ fn all(view: &View) -> Vec<Key> {
     load_balancers(view).into_iter().chain(ports::holders(view)).collect()
 }
 
-fn decide(context: Context<'_>, key: &Key) -> Decision {
+fn decide(context: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
     let view = context.view;
     let release = || ports::claims(view, key).map(remove);
     let Some(object) = view.get_key(key) else {
-        return Decision::one(release().collect(), "the Service was deleted");
+        return Ok(Decision::one(release().collect(), "the Service was deleted"));
     };
     let service = object.value();
-    match reason_to_ignore(view, object, &service) {
-        None => serve(context, object, service),
+    Ok(match reason_to_ignore(view, object, &service) {
+        None => serve(context, object, service)?,
         Some(_)
             if conditions::find(&service, CONDITION).is_none() && release().next().is_none() =>
         {
             Decision::idle()
         }
         Some(reason) => Decision::one(
-            clear_status(object, service).into_iter().chain(release()).collect(),
+            clear_status(object, service)?.into_iter().chain(release()).collect(),
             reason,
         ),
-    }
+    })
 }
 
 fn reason_to_ignore(view: &View, object: &Object, service: &Value) -> Option<&'static str> {
@@ -134,8 +135,12 @@ fn is_own_entry(entry: &Value) -> bool {
     entry["ipMode"] == "Proxy" && entry["ports"].is_array()
 }
 
-fn serve(Context { view, now, .. }: Context<'_>, object: &Object, mut service: Value) -> Decision {
-    let assignment = ports::assign(view, &object.key, &service);
+fn serve(
+    Context { view, now, .. }: Context<'_>,
+    object: &Object,
+    mut service: Value,
+) -> Result<Decision, EncodeError> {
+    let assignment = ports::assign(view, &object.key, &service)?;
     let addresses = if assignment.status.is_empty() {
         Vec::new()
     } else {
@@ -169,7 +174,7 @@ fn serve(Context { view, now, .. }: Context<'_>, object: &Object, mut service: V
         false,
     );
     let mut writes: Vec<Write> =
-        replace(object, &service).into_iter().chain(assignment.writes).collect();
+        replace(object, &service)?.into_iter().chain(assignment.writes).collect();
     if !assignment.refusals.is_empty() && !repeated {
         let event = KubernetesEvent {
             component: "service-controller",
@@ -179,11 +184,11 @@ fn serve(Context { view, now, .. }: Context<'_>, object: &Object, mut service: V
         };
         writes.extend(events::write(view, &service, event, now));
     }
-    Decision::one(writes, message)
+    Ok(Decision::one(writes, message))
 }
 
 /// Removes this controller's addresses and its condition.
-fn clear_status(object: &Object, mut service: Value) -> Option<Write> {
+fn clear_status(object: &Object, mut service: Value) -> Result<Option<Write>, EncodeError> {
     let others = entries(&service).iter().filter(|entry| !is_own_entry(entry)).cloned().collect();
     set_list(&mut service, &INGRESS, others);
     let others = list(&service, "/status/conditions")

@@ -10,6 +10,7 @@ mod status;
 use crate::framework::binds;
 use crate::framework::controller::Controller;
 use crate::framework::controller_revisions::{self, History};
+use crate::framework::objects::EncodeError;
 use crate::framework::owner_references::{
     adoptable, controlled, controller_key, controller_reference, orphans, with_owner,
     without_owners,
@@ -20,7 +21,8 @@ use crate::framework::{events, failure_backoff, retry_rejected, selectors};
 use crate::limits::{ADMISSION_RETRY_MILLIS, BURST_PODS, COMMAND_BYTES};
 use api::event_recorder::KubernetesEvent;
 use api::selector::LabelSelector;
-use api::unstructured::{at, number, text};
+use api::typed::apps_v1::StatefulSet;
+use api::unstructured::{number, text};
 use claims::ClaimTemplates;
 use identity::{KIND, RESOURCE, REVISION_OWNER};
 use model::command::Write;
@@ -83,34 +85,34 @@ fn set_by_pod_name(view: &View, pod: &Object) -> Option<Key> {
     view.get_key(&key).map(|_| key)
 }
 
-fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
-    let Some(object) = view.get_key(key) else { return Decision::idle() };
+fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
+    let Some(object) = view.get_key(key) else { return Ok(Decision::idle()) };
     if &*key.resource == "pods" {
         return adopt_one(view, object);
     }
     let value = object.value();
-    let Some(selector) = selectors::read(at(&value, "/spec/selector")) else {
-        return Decision::idle();
+    let Some(selector) = selectors::read(StatefulSet::new(&value).spec().selector()) else {
+        return Ok(Decision::idle());
     };
     StatefulSetSync::new(view, object, value, selector, now).decide()
 }
 
 /// Gives an orphaned pod to the StatefulSet that it is named after, if the selector matches.
-fn adopt_one(view: &View, pod: &Arc<Object>) -> Decision {
+fn adopt_one(view: &View, pod: &Arc<Object>) -> Result<Decision, EncodeError> {
     let set = set_by_pod_name(view, pod)
         .and_then(|key| view.get_key(&key))
         .filter(|set| set.facet.deleting.is_none());
     let Some(set) = set.filter(|_| adoptable(pod) && !Pod::read(pod).finished()) else {
-        return Decision::idle();
+        return Ok(Decision::idle());
     };
     let value = set.value();
-    if !selectors::read(at(&value, "/spec/selector"))
+    if !selectors::read(StatefulSet::new(&value).spec().selector())
         .is_some_and(|selector| selector.matches(&pod.facet))
     {
-        return Decision::idle();
+        return Ok(Decision::idle());
     }
-    let write = replace(pod, &with_owner(pod, controller_reference("apps/v1", KIND, set)));
-    Decision::one(write.into_iter().collect(), format!("adopted by {}", set.key.name))
+    let write = replace(pod, &with_owner(pod, controller_reference("apps/v1", KIND, set)))?;
+    Ok(Decision::one(write.into_iter().collect(), format!("adopted by {}", set.key.name)))
 }
 
 /// One decision about one StatefulSet.
@@ -186,48 +188,50 @@ impl<'a> StatefulSetSync<'a> {
         self.bytes >= COMMAND_BYTES || self.writes.len() >= 2 * BURST_PODS
     }
 
-    fn decide(mut self) -> Decision {
-        self.claim_pods();
+    fn decide(mut self) -> Result<Decision, EncodeError> {
+        self.claim_pods()?;
         if self.is_full() {
-            return Decision::one(self.writes, "adopt or release a batch of pods");
+            return Ok(Decision::one(self.writes, "adopt or release a batch of pods"));
         }
         let mut history = History::read(self.view, self.object, &self.selector, &REVISION_OWNER);
         if self.object.facet.deleting.is_none() {
             history.choose(self.view, self.object, &mut self.value);
             // A step runs only if the previous step is not waiting for a pod.
-            _ = self.create_missing(&history) && self.scale_down() && self.roll(&history);
+            if self.create_missing(&history)? && self.scale_down()? {
+                self.roll(&history)?;
+            }
         }
         let live =
             self.pods.values().map(|pod| identity::revision(&pod.object).to_owned()).collect();
         let writes =
-            history.writes(&live, number(&self.value, "/spec/revisionHistoryLimit"), self.now);
+            history.writes(&live, number(&self.value, "/spec/revisionHistoryLimit"), self.now)?;
         writes.into_iter().for_each(|write| _ = self.put(Some(write)));
-        self.update_status(&history);
+        self.update_status(&history)?;
         let wake_at = self.next_available().into_iter().chain(self.retry_at).min();
-        Decision { wake_at, ..Decision::one(self.writes, self.notes.join(", ")) }
+        Ok(Decision { wake_at, ..Decision::one(self.writes, self.notes.join(", ")) })
     }
 
     /// Collects the set's pods and releases those that no longer match. A new set also adopts
     /// matching orphans.
-    fn claim_pods(&mut self) {
+    fn claim_pods(&mut self) -> Result<(), EncodeError> {
         let uid = self.object.uid.to_string();
         for pod in controlled(self.view, "pods", self.object) {
             match self.ordinal(pod).filter(|_| self.selector.matches(&pod.facet)) {
                 Some(ordinal) => _ = self.pods.insert(ordinal, Pod::read(pod)),
                 None if pod.facet.deleting.is_none() => {
-                    let released = replace(pod, &without_owners(pod, |owner| owner == uid));
+                    let released = replace(pod, &without_owners(pod, |owner| owner == uid))?;
                     self.put(released);
                 }
                 None => {}
             }
             if self.is_full() {
-                return;
+                return Ok(());
             }
         }
         if self.object.facet.deleting.is_some()
             || number(&self.value, "/status/observedGeneration").is_some()
         {
-            return;
+            return Ok(());
         }
         for pod in orphans(self.view, "pods", &self.object.key.namespace, &self.selector) {
             let seen = Pod::read(pod);
@@ -235,13 +239,14 @@ impl<'a> StatefulSetSync<'a> {
                 self.put(replace(
                     pod,
                     &with_owner(pod, controller_reference("apps/v1", KIND, self.object)),
-                ));
+                )?);
                 self.pods.insert(ordinal, seen);
             }
             if self.is_full() {
-                return;
+                return Ok(());
             }
         }
+        Ok(())
     }
 
     /// The pod's ordinal, if its name is one of this set's.
@@ -265,28 +270,28 @@ impl<'a> StatefulSetSync<'a> {
     }
 
     /// Creates missing pods and replaces finished ones. Returns true if the next step may run.
-    fn create_missing(&mut self, history: &History) -> bool {
+    fn create_missing(&mut self, history: &History) -> Result<bool, EncodeError> {
         for ordinal in self.wanted_ordinals() {
             let Some(pod) = self.pods.get(&ordinal).cloned() else {
                 self.create_pod(ordinal, history);
                 if self.ordered || self.is_full() {
-                    return false;
+                    return Ok(false);
                 }
                 continue;
             };
             if pod.finished() && pod.object.facet.deleting.is_none() {
                 if !self.may_replace(ordinal, &pod) {
                     if self.ordered {
-                        return false;
+                        return Ok(false);
                     }
                     continue;
                 }
                 let message =
                     format!("pod {} has {}; recreating it", pod.object.key.name, pod.phase);
                 self.record_event(true, "RecreatingFailedPod", &message);
-                self.delete(&pod);
+                self.delete(&pod)?;
                 if self.ordered {
-                    return false;
+                    return Ok(false);
                 }
                 continue;
             }
@@ -295,13 +300,13 @@ impl<'a> StatefulSetSync<'a> {
                     self.put(Some(remove(&pod.object)));
                 }
             } else {
-                self.repair(ordinal, &pod);
+                self.repair(ordinal, &pod)?;
             }
             if (self.ordered && !self.healthy(&pod)) || self.is_full() {
-                return false;
+                return Ok(false);
             }
         }
-        true
+        Ok(true)
     }
 
     /// Whether a finished pod may be replaced now. Repeated failures increase the delay.
@@ -320,7 +325,7 @@ impl<'a> StatefulSetSync<'a> {
     }
 
     /// Repairs the labels and claims of an existing pod.
-    fn repair(&mut self, ordinal: u64, pod: &Pod) {
+    fn repair(&mut self, ordinal: u64, pod: &Pod) -> Result<(), EncodeError> {
         for claim in self.claims.wanted(self.object, &self.value, ordinal) {
             let existing = self.view.get(
                 claims::RESOURCE,
@@ -329,21 +334,22 @@ impl<'a> StatefulSetSync<'a> {
             );
             let write = match existing {
                 None => match claims::admit_and_create(self.view, claim) {
-                    Ok(write) => write,
+                    Ok(write) => Some(write),
                     Err(error) => {
                         self.retry_later(&pod.object.key.name, &error);
                         None
                     }
                 },
                 Some(existing) => {
-                    self.claims.update_owners(existing, self.object, &pod.object, false)
+                    self.claims.update_owners(existing, self.object, &pod.object, false)?
                 }
             };
             self.put(write);
         }
         if let Some(repaired) = identity::repaired(&pod.object, ordinal) {
-            self.put(replace(&pod.object, &repaired));
+            self.put(replace(&pod.object, &repaired)?);
         }
+        Ok(())
     }
 
     /// Creates the pod of this ordinal and its claims, if the name is free.
@@ -389,12 +395,16 @@ impl<'a> StatefulSetSync<'a> {
                 Ok(write) => write,
                 Err(error) => return self.retry_later(&name, &error),
             };
-            if self.put(write) {
+            if self.put(Some(write)) {
                 self.record_event(false, "SuccessfulCreate", &message);
             }
         }
         failure_backoff::record(&mut pod, failed::count(&self.value, ordinal));
-        if self.put(create("pods", &pod)) {
+        let write = match create("pods", &pod) {
+            Ok(write) => write,
+            Err(error) => return self.retry_later(&name, &error.to_string()),
+        };
+        if self.put(Some(write)) {
             failed::record(&mut self.value, ordinal, 0);
             self.record_event(false, "SuccessfulCreate", &format!("created pod {name}"));
             self.notes.push(format!("create {name}"));
@@ -424,7 +434,7 @@ impl<'a> StatefulSetSync<'a> {
     }
 
     /// Deletes surplus pods, highest ordinal first. Returns true if the next step may run.
-    fn scale_down(&mut self) -> bool {
+    fn scale_down(&mut self) -> Result<bool, EncodeError> {
         let wanted = self.wanted_ordinals();
         let condemned: Vec<(u64, Pod)> = self
             .pods
@@ -435,7 +445,7 @@ impl<'a> StatefulSetSync<'a> {
             .collect();
         // Only one surplus pod may terminate at a time, even if a user deleted it.
         if self.ordered && condemned.iter().any(|(_, pod)| pod.object.facet.deleting.is_some()) {
-            return false;
+            return Ok(false);
         }
         // The lowest unhealthy pod may be deleted, or a pod that never becomes ready would block
         // the scale-down.
@@ -449,47 +459,51 @@ impl<'a> StatefulSetSync<'a> {
                     let name = text(&claim, "/metadata/name");
                     let existing =
                         self.view.get(claims::RESOURCE, &self.object.key.namespace, name);
-                    let write = existing.and_then(|existing| {
-                        self.claims.update_owners(existing, self.object, &pod.object, true)
-                    });
-                    self.put(write);
+                    if let Some(existing) = existing {
+                        self.put(self.claims.update_owners(
+                            existing,
+                            self.object,
+                            &pod.object,
+                            true,
+                        )?);
+                    }
                 }
-                self.delete(&pod);
+                self.delete(&pod)?;
             }
             if self.ordered || self.is_full() {
-                return false;
+                return Ok(false);
             }
         }
-        true
+        Ok(true)
     }
 
     /// Deletes the outdated pod with the highest ordinal, once all pods above it are healthy.
-    fn roll(&mut self, history: &History) -> bool {
+    fn roll(&mut self, history: &History) -> Result<(), EncodeError> {
         if !self.rolls() {
-            return true;
+            return Ok(());
         }
         let wanted = self.wanted_ordinals();
         for ordinal in (wanted.start.saturating_add(self.partition())..wanted.end).rev() {
-            let Some(pod) = self.pods.get(&ordinal).cloned() else { return false };
+            let Some(pod) = self.pods.get(&ordinal).cloned() else { break };
             if pod.object.facet.deleting.is_none()
                 && identity::revision(&pod.object) != history.update()
             {
-                self.delete(&pod);
-                return false;
+                return self.delete(&pod);
             }
             if !self.healthy(&pod) {
-                return false;
+                break;
             }
         }
-        true
+        Ok(())
     }
 
-    fn delete(&mut self, pod: &Pod) {
+    fn delete(&mut self, pod: &Pod) -> Result<(), EncodeError> {
         let name = &pod.object.key.name;
-        if self.put(begin_deletion(&pod.object, "", self.now)) {
+        if self.put(begin_deletion(&pod.object, "", self.now)?) {
             self.record_event(false, "SuccessfulDelete", &format!("deleted pod {name}"));
             self.notes.push(format!("delete {name}"));
         }
+        Ok(())
     }
 
     /// Records a `FailedCreate` Event only once, because every change causes a retry.
@@ -518,7 +532,7 @@ impl<'a> StatefulSetSync<'a> {
         self.put(write);
     }
 
-    fn update_status(&mut self, history: &History) {
+    fn update_status(&mut self, history: &History) -> Result<(), EncodeError> {
         let available =
             self.pods.values().filter(|pod| pod.phase == "Running" && self.available(pod)).count();
         let of = |revision: &str| {
@@ -541,7 +555,8 @@ impl<'a> StatefulSetSync<'a> {
         };
         let mut value = self.value.clone();
         status::put(&mut value, counts, history, self.rolls());
-        self.put(replace(self.object, &value));
+        self.put(replace(self.object, &value)?);
+        Ok(())
     }
 
     /// Returns when the next pod will have been ready for `minReadySeconds`.

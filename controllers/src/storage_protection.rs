@@ -19,8 +19,12 @@ const CLAIMS: &str = "persistentvolumeclaims";
 const VOLUMES: &str = "persistentvolumes";
 
 /// Keys are claims and volumes that are being deleted.
-pub(crate) const CONTROLLER: Controller =
-    Controller { name: "storage_protection", keys, all, decide };
+pub(crate) const CONTROLLER: Controller = Controller {
+    name: "storage_protection",
+    keys,
+    all,
+    decide: |context, key| Ok(decide(context, key)),
+};
 
 fn going(object: &Object) -> bool {
     object.facet.deleting.is_some() && object.facet.finalizers

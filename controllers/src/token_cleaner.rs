@@ -15,7 +15,12 @@ use store::view::View;
 const NAMESPACE: &str = "kube-system";
 
 /// One key covers all tokens, because there are few.
-pub(crate) const CONTROLLER: Controller = Controller { name: "token_cleaner", keys, all, decide };
+pub(crate) const CONTROLLER: Controller = Controller {
+    name: "token_cleaner",
+    keys,
+    all,
+    decide: |context, key| Ok(decide(context, key)),
+};
 
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     if event.event_type != EventType::Deleted && is_token(&event.object) {

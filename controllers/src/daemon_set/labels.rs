@@ -2,7 +2,8 @@
 use crate::framework::controller_revisions::RevisionOwner;
 use crate::framework::selectors;
 use api::selector::LabelSelector;
-use api::unstructured::at;
+use api::typed::apps_v1::DaemonSet;
+
 use model::object::Object;
 use serde_json::Value;
 
@@ -16,7 +17,7 @@ pub(super) static REVISION_OWNER: RevisionOwner =
     RevisionOwner { kind: KIND, hash: HASH, counts_used: true };
 
 pub(super) fn selector(set: &Value) -> Option<LabelSelector> {
-    selectors::read(at(set, "/spec/selector"))
+    selectors::read(DaemonSet::new(set).spec().selector())
 }
 
 /// Returns the pod's template hash, or an empty string if the label is missing.

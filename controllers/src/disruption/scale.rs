@@ -1,6 +1,7 @@
 //! Computes a budget's expected pod count from the scale of the pods' controllers.
 use crate::framework::owner_lookup::{OwnerLookup, find};
 use crate::framework::pods::Pod;
+use api::typed::meta_v1::OwnerReference;
 use api::unstructured::{at, list, number, text};
 use model::object::Object;
 use serde_json::{Value, json};
@@ -25,7 +26,9 @@ pub(super) fn expected(view: &View, pods: &[Pod]) -> Result<i64, String> {
         }
         seen.push(controller.uid);
         let owner = controller_of(&pod.object.value());
-        let OwnerLookup::Found(object) = find(view, &pod.object.key.namespace, &owner) else {
+        let OwnerLookup::Found(object) =
+            find(view, &pod.object.key.namespace, OwnerReference::new(&owner))
+        else {
             return Err(format!("found no controllers for pod {:?}", &*pod.object.key.name));
         };
         let object = deployment_of(view, object);
@@ -46,7 +49,7 @@ fn deployment_of<'a>(view: &'a View, object: &'a Object) -> &'a Object {
     if !of_deployment {
         return object;
     }
-    match find(view, &object.key.namespace, &controller_of(&object.value())) {
+    match find(view, &object.key.namespace, OwnerReference::new(&controller_of(&object.value()))) {
         OwnerLookup::Found(deployment) => deployment,
         _ => object,
     }

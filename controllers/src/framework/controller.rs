@@ -1,6 +1,10 @@
 //! The interface of a controller: a name and three pure functions.
+use crate::framework::objects::EncodeError;
+use crate::framework::{allocations, quota};
+use crate::limits::ENCODING_RETRY_MILLIS;
 use model::decision::Decision;
 use model::object::key::Key;
+use model::revision::Millis;
 use model::watch_event::WatchEvent;
 use store::context::Context;
 use store::view::View;
@@ -17,16 +21,20 @@ pub struct Controller {
     /// Returns all keys that may need a decision. A new leader starts with them.
     pub all: fn(&View) -> Vec<Key>,
     /// Returns the writes that reconcile a key. Equal arguments give equal decisions.
-    pub decide: fn(Context<'_>, &Key) -> Decision,
+    pub decide: fn(Context<'_>, &Key) -> Result<Decision, EncodeError>,
 }
 
 impl Controller {
     /// Calls `decide`, releases the allocations of deleted objects, and charges created objects to
-    /// their resource quotas. The result is ready to submit.
+    /// their resource quotas. The result is ready to submit. If an object cannot be encoded, the
+    /// decision only records a Warning Event, once, and is retried later.
     #[must_use]
     pub fn decision(&self, context: Context<'_>, key: &Key) -> Decision {
-        let decision =
-            crate::framework::allocations::add_releases(context.view, (self.decide)(context, key));
-        crate::framework::quota::add_charges(context, key, decision)
+        let Context { view, now } = context;
+        let decision = (self.decide)(context, key).unwrap_or_else(|error| Decision {
+            wake_at: Some(Millis(now.0.saturating_add(ENCODING_RETRY_MILLIS))),
+            ..Decision::one(error.warning(view, now).into_iter().collect(), error.to_string())
+        });
+        quota::add_charges(context, key, allocations::add_releases(view, decision))
     }
 }

@@ -1,5 +1,6 @@
 //! Stores the template history of StatefulSets and DaemonSets as ControllerRevisions. Each holds
 //! the patch that `kubectl rollout undo` applies.
+use crate::framework::objects::EncodeError;
 use crate::framework::owner_references::{controlled, controller_reference, orphans, with_owner};
 use crate::framework::pods::hash_suffix;
 use crate::framework::writes::{begin_deletion, create, replace};
@@ -171,14 +172,14 @@ impl History {
         live: &BTreeSet<String>,
         limit: Option<i64>,
         now: Millis,
-    ) -> Vec<Write> {
+    ) -> Result<Vec<Write>, EncodeError> {
         let mut writes = Vec::new();
         let mut old = Vec::new();
         let mut counted = 0;
         for one in &self.entries {
             let write = match &one.object {
-                None => create(RESOURCE, &one.value),
-                Some(object) => replace(object, &one.value),
+                None => Some(create(RESOURCE, &one.value)?),
+                Some(object) => replace(object, &one.value)?,
             };
             let name = one.name();
             let used = name == self.current || name == self.update || live.contains(name);
@@ -195,8 +196,10 @@ impl History {
         let limit = limit.and_then(|limit| usize::try_from(limit).ok()).unwrap_or(REVISION_HISTORY);
         let surplus = counted.saturating_sub(limit);
         let ended = old.into_iter().take(surplus).filter(|(_, written)| !written);
-        writes.extend(ended.filter_map(|(object, _)| begin_deletion(object, "", now)));
-        writes
+        for (object, _) in ended {
+            writes.extend(begin_deletion(object, "", now)?);
+        }
+        Ok(writes)
     }
 }
 

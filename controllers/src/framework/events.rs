@@ -1,5 +1,5 @@
 //! Builds the writes for the Kubernetes Events that controllers record.
-use crate::framework::objects::body;
+
 use api::event_recorder::KubernetesEvent;
 use model::command::{Change, Condition, Write};
 use model::revision::Millis;
@@ -20,7 +20,9 @@ pub(crate) fn write(
     let old = view.get_key(&key);
     let condition = old.map_or(Condition::Absent, |old| Condition::Revision(old.revision));
     let value = report.value(about, old.map(AsRef::as_ref), now);
-    Some(Write { key, condition, change: Change::Put(body("events", &value)?) })
+    // An Event that cannot be encoded is left out, because only another Event could report that.
+    let body = api::kinds::body("events", &value).ok()?;
+    Some(Write { key, condition, change: Change::Put(body) })
 }
 
 /// Like [`write`], for a state that lasts: it returns `None` if the Event exists.

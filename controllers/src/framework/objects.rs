@@ -1,12 +1,67 @@
 //! Encoding and admission of the objects that controllers write.
-use model::object::Body;
-use serde_json::Value;
+use crate::framework::events;
+use api::event_recorder::{KubernetesEvent, reference};
+use api::typed::AnyObject;
+use model::command::Write;
+use model::object::{BodyError, Object};
+use model::revision::Millis;
+use serde_json::{Value, json};
 use store::view::View;
 
-/// Encodes an object of `resource`. Returns `None` if it is too large; the caller then skips the
-/// write.
-pub(crate) fn body(resource: &str, value: &Value) -> Option<Body> {
-    api::kinds::body(resource, value).ok()
+/// A controller built an object that cannot be stored, usually because it is too large.
+#[derive(Debug, thiserror::Error)]
+#[error("cannot {action}: {source}")]
+pub struct EncodeError {
+    /// It has no generated name, so that each retry reports the same Event.
+    action: String,
+    /// The object that the Event is about.
+    about: Value,
+    source: BodyError,
+}
+
+impl EncodeError {
+    /// An error about a new object. Its controller, if it has one, gets the Event.
+    pub(super) fn of_create(new: AnyObject<'_>, source: BodyError) -> Self {
+        let metadata = new.metadata();
+        let mut owners = metadata.owner_references().iter();
+        let (api_version, kind, name, uid) =
+            match owners.find(|owner| owner.controller() == Some(true)) {
+                Some(owner) => (owner.api_version(), owner.kind(), owner.name(), owner.uid()),
+                None => (new.api_version(), new.kind(), metadata.name(), ""),
+            };
+        let about = json!({
+            "apiVersion": api_version, "kind": kind,
+            "metadata": {"name": name, "namespace": metadata.namespace(), "uid": uid},
+        });
+        Self { action: format!("create the {}", new.kind()), about, source }
+    }
+
+    /// An error about the next value of `object`.
+    pub(super) fn of_update(object: &Object, new: AnyObject<'_>, source: BodyError) -> Self {
+        let about = reference(new.api_version(), new.kind(), object);
+        Self { action: format!("update the {}", new.kind()), about, source }
+    }
+
+    /// Returns the write of the Warning Event, unless the Event exists.
+    pub(crate) fn warning(&self, view: &View, now: Millis) -> Option<Write> {
+        let event = KubernetesEvent {
+            component: "controllermanager",
+            warning: true,
+            reason: "FailedEncode",
+            message: &self.to_string(),
+        };
+        events::write_once(view, &self.about, event, now)
+    }
+}
+
+/// Returns the write, or the Warning Event in its place. A decision about unrelated objects uses
+/// this instead of `?`, so that one oversized object does not block the others.
+pub(crate) fn or_warning(
+    view: &View,
+    now: Millis,
+    write: Result<impl Into<Option<Write>>, EncodeError>,
+) -> Option<Write> {
+    write.map_or_else(|error| error.warning(view, now), Into::into)
 }
 
 /// Runs defaulting and admission on a new object of `resource`. Error messages use the name

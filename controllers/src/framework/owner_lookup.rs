@@ -1,9 +1,9 @@
 //! Resolves owner references to objects, for built-in and custom kinds.
 use crate::limits::OWNER_NAMESPACES;
+use api::typed::meta_v1::OwnerReference;
 use api::unstructured::text;
 use model::object::Object;
 use model::object::key::Key;
-use serde_json::Value;
 use std::sync::Arc;
 use store::view::View;
 
@@ -18,45 +18,45 @@ pub(crate) enum OwnerLookup<'a> {
 }
 
 /// Resolves an owner reference of an object in `namespace`.
-pub(crate) fn find<'a>(view: &'a View, namespace: &str, reference: &Value) -> OwnerLookup<'a> {
+pub(crate) fn find<'a>(
+    view: &'a View,
+    namespace: &str,
+    reference: OwnerReference<'_>,
+) -> OwnerLookup<'a> {
     let Some((resource, namespaced)) = resource(view, reference) else {
         return OwnerLookup::Unknown;
     };
     if namespaced && namespace.is_empty() {
         return OwnerLookup::Invalid;
     }
-    let there =
-        view.get(&resource, if namespaced { namespace } else { "" }, text(reference, "/name"));
+    let there = view.get(&resource, if namespaced { namespace } else { "" }, reference.name());
     there.filter(|object| is(object, reference)).map_or(OwnerLookup::NotFound, OwnerLookup::Found)
 }
 
 /// Returns the owner's key, whether or not the owner exists.
-pub(crate) fn key(view: &View, namespace: &str, reference: &Value) -> Option<Key> {
+pub(crate) fn key(view: &View, namespace: &str, reference: OwnerReference<'_>) -> Option<Key> {
     let (resource, namespaced) = resource(view, reference)?;
     let valid = !namespaced || !namespace.is_empty();
-    valid.then(|| {
-        Key::new(&resource, if namespaced { namespace } else { "" }, text(reference, "/name"))
-    })
+    valid.then(|| Key::new(&resource, if namespaced { namespace } else { "" }, reference.name()))
 }
 
 /// Whether the owner exists in any namespace. Searches at most `OWNER_NAMESPACES` namespaces.
-pub(crate) fn anywhere(view: &View, reference: &Value) -> bool {
+pub(crate) fn anywhere(view: &View, reference: OwnerReference<'_>) -> bool {
     let Some((resource, true)) = resource(view, reference) else { return false };
     let mut namespaces = view.namespaces(&resource).take(OWNER_NAMESPACES);
     namespaces.any(|namespace| {
-        view.get(&resource, namespace, text(reference, "/name"))
-            .is_some_and(|object| is(object, reference))
+        view.get(&resource, namespace, reference.name()).is_some_and(|object| is(object, reference))
     })
 }
 
-fn is(object: &Object, reference: &Value) -> bool {
-    object.uid.to_string() == text(reference, "/uid")
+fn is(object: &Object, reference: OwnerReference<'_>) -> bool {
+    object.uid.to_string() == reference.uid()
 }
 
 /// Returns the resource of the owner's kind, and whether it is namespaced.
-fn resource(view: &View, reference: &Value) -> Option<(String, bool)> {
-    let group = text(reference, "/apiVersion").split_once('/').map_or("", |(group, _)| group);
-    let kind = text(reference, "/kind");
+fn resource(view: &View, reference: OwnerReference<'_>) -> Option<(String, bool)> {
+    let group = reference.api_version().split_once('/').map_or("", |(group, _)| group);
+    let kind = reference.kind();
     if let Some(known) =
         api::kinds::builtin().iter().find(|known| *known.group == *group && *known.kind == *kind)
     {

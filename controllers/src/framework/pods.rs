@@ -1,5 +1,5 @@
 //! Reads the pod fields that controllers need, generates names, and builds pods from templates.
-use crate::framework::objects::admit;
+use crate::framework::objects::{EncodeError, admit};
 use crate::framework::writes::create;
 use api::kinds::core::pod::conditions::POD_READY;
 use api::unstructured::{at, list, set};
@@ -214,28 +214,30 @@ pub(crate) struct Prototype {
 }
 
 impl Prototype {
-    /// `pod` was built from `template`, with a name from `generate_name`. Returns `None` if it
-    /// cannot be encoded.
-    pub(crate) fn new(template: &Value, pod: &Value) -> Option<Self> {
+    /// `pod` was built from `template`, with a name from `generate_name`.
+    pub(crate) fn new(template: &Value, pod: &Value) -> Result<Self, EncodeError> {
         let write = create("pods", pod)?;
-        let Change::Put(body) = &write.change else { return None };
-        let json = str::from_utf8(&body.text).ok()?;
+        let Change::Put(body) = &write.change else { unreachable!("a create has a body") };
+        let json = str::from_utf8(&body.text).expect("JSON is UTF-8");
         let name_field = |named: &Value| format!("\"name\":{}", named["name"]);
         let suffix_of =
             |(start, field): (usize, &str)| start + field.len() - "\"".len() - SUFFIX_BYTES;
-        let mut suffixes =
-            vec![suffix_of(json.match_indices(&name_field(&pod["metadata"])).next()?)];
+        let mut suffixes = vec![suffix_of(
+            json.match_indices(&name_field(&pod["metadata"]))
+                .next()
+                .expect("an encoded pod has its name"),
+        )];
         // The token volume is the only volume that admission appends. A volume of the template
         // keeps its name.
         if let Some(token) = list(pod, "/spec/volumes").get(list(template, "/spec/volumes").len()) {
-            let spec = json.find("\"spec\":{")?;
+            let spec = json.find("\"spec\":{").expect("a pod with volumes has a spec");
             suffixes.extend(
                 json.match_indices(&name_field(token))
                     .map(suffix_of)
                     .filter(|offset| *offset > spec),
             );
         }
-        Some(Self { write, suffixes })
+        Ok(Self { write, suffixes })
     }
 
     /// Creates a replica. `name` was generated from the same prefix as the prototype's name.

@@ -1,10 +1,11 @@
 //! Builds the writes of controllers. Each is conditional on the revision that was read. Deletions
 //! respect grace periods and finalizers, as in the API server.
-use crate::framework::objects::body;
+use crate::framework::objects::EncodeError;
 use crate::limits::{COMMAND_BYTES, SWEEP_WRITES};
 use api::kinds::deletion::mark_deleted;
 use api::kinds::strategy::GraceSeconds;
-use api::unstructured::{list, number, set, text, unset};
+use api::typed::AnyObject;
+use api::unstructured::{list, number, set, unset};
 use model::command::{Change, Condition, Write};
 use model::object::Object;
 use model::object::key::Key;
@@ -12,19 +13,24 @@ use model::record::write_size;
 use model::revision::Millis;
 use serde_json::Value;
 
-/// Creates an object under the namespace and name in `value`. Returns `None` if it cannot be
-/// encoded.
-pub(crate) fn create(resource: &str, value: &Value) -> Option<Write> {
-    let key = Key::new(resource, text(value, "/metadata/namespace"), text(value, "/metadata/name"));
-    Some(Write { key, condition: Condition::Absent, change: Change::Put(body(resource, value)?) })
+/// Creates an object under the namespace and name in `value`.
+pub(crate) fn create(resource: &str, value: &Value) -> Result<Write, EncodeError> {
+    let new = AnyObject::new(value);
+    let body =
+        api::kinds::body(resource, value).map_err(|error| EncodeError::of_create(new, error))?;
+    let key = Key::new(resource, new.metadata().namespace(), new.metadata().name());
+    Ok(Write { key, condition: Condition::Absent, change: Change::Put(body) })
 }
 
-/// Replaces `object` with `value`. Returns `None` if nothing changes or `value` cannot be encoded.
-pub(crate) fn replace(object: &Object, value: &Value) -> Option<Write> {
-    let body = body(&object.key.resource, value)?;
-    let unchanged = body.text == object.body().text;
+/// Replaces `object` with `value`. Returns `None` if nothing changes.
+pub(crate) fn replace(object: &Object, value: &Value) -> Result<Option<Write>, EncodeError> {
+    let body = api::kinds::body(&object.key.resource, value)
+        .map_err(|error| EncodeError::of_update(object, AnyObject::new(value), error))?;
+    if object.has_text(&body.text) {
+        return Ok(None);
+    }
     let condition = Condition::Revision(object.revision);
-    (!unchanged).then(|| Write { key: object.key.clone(), condition, change: Change::Put(body) })
+    Ok(Some(Write { key: object.key.clone(), condition, change: Change::Put(body) }))
 }
 
 /// Takes as many writes as one command of a sweep may hold.
@@ -49,9 +55,13 @@ pub(crate) fn remove(object: &Object) -> Write {
 
 /// Deletes `object` as a client's DELETE would. `finalizer` is one to add first
 /// (`foregroundDeletion`), or empty. `None` if its deletion has already begun.
-pub(crate) fn begin_deletion(object: &Object, finalizer: &str, now: Millis) -> Option<Write> {
+pub(crate) fn begin_deletion(
+    object: &Object,
+    finalizer: &str,
+    now: Millis,
+) -> Result<Option<Write>, EncodeError> {
     if grace_seconds(object).is_none() && !object.facet.finalizers && finalizer.is_empty() {
-        return object.facet.deleting.is_none().then(|| remove(object));
+        return Ok(object.facet.deleting.is_none().then(|| remove(object)));
     }
     begin(object, object.value(), finalizer, now)
 }
@@ -61,12 +71,16 @@ pub(crate) fn begin_deletion_without(
     object: &Object,
     finalizer: &str,
     now: Millis,
-) -> Option<Write> {
+) -> Result<Option<Write>, EncodeError> {
     begin(object, without_finalizer(object.value(), finalizer), "", now)
 }
 
 /// Like `begin_deletion`, and replaces the object with `value` in the same write.
-pub(crate) fn begin_deletion_as(object: &Object, value: Value, now: Millis) -> Option<Write> {
+pub(crate) fn begin_deletion_as(
+    object: &Object,
+    value: Value,
+    now: Millis,
+) -> Result<Option<Write>, EncodeError> {
     begin(object, value, "", now)
 }
 
@@ -74,9 +88,14 @@ fn grace_seconds(object: &Object) -> Option<GraceSeconds> {
     api::kinds::strategy_of(&object.key.resource).delete.grace_seconds
 }
 
-fn begin(object: &Object, mut value: Value, finalizer: &str, now: Millis) -> Option<Write> {
+fn begin(
+    object: &Object,
+    mut value: Value,
+    finalizer: &str,
+    now: Millis,
+) -> Result<Option<Write>, EncodeError> {
     if object.facet.deleting.is_some() {
-        return None;
+        return Ok(None);
     }
     if !finalizer.is_empty() {
         let mut finalizers = list(&value, "/metadata/finalizers").to_vec();
@@ -86,7 +105,7 @@ fn begin(object: &Object, mut value: Value, finalizer: &str, now: Millis) -> Opt
     if mark_deleted(object, &mut value, now) {
         replace(object, &value)
     } else {
-        Some(remove(object))
+        Ok(Some(remove(object)))
     }
 }
 
@@ -99,7 +118,8 @@ pub(crate) fn drop_finalizer(object: &Object, finalizer: &str) -> Option<Write> 
     if !held && object.facet.deleting.is_some() && !(graceful && grace_seconds(object).is_some()) {
         return Some(remove(object));
     }
-    replace(object, &value)
+    // The stored object was encoded, so one with a finalizer less can be encoded too.
+    replace(object, &value).ok().flatten()
 }
 
 /// `value` without that finalizer.

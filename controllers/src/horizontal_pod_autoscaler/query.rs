@@ -63,9 +63,16 @@ impl<'a> Query<'a> {
         let shown: Value =
             metrics.map(|(metric, totals)| metric.status(totals.as_ref().ok())).collect();
         set(&mut new, &["status", "currentMetrics"], shown);
-        let write = replace(self.object, &new)?;
+        let write = match replace(self.object, &new) {
+            Ok(write) => write?,
+            Err(error) => {
+                let writes = vec![error.warning(self.view, now)?];
+                return Some(ProposedCommand { writes, note: error.to_string() });
+            }
+        };
         let matters = self.has_moved(&measurement)
-            || !reconcile::decide(self.view, self.object, new, now).commands.is_empty();
+            || !reconcile::decide(self.view, self.object, new, now)
+                .is_ok_and(|decision| decision.commands.is_empty());
         matters.then(|| ProposedCommand {
             writes: vec![write],
             note: describe(&self.value, &measurement),

@@ -5,6 +5,7 @@ use super::measurement::Measurement;
 use super::metric::{Metric, describe};
 use super::target::Target;
 use crate::framework::events;
+use crate::framework::objects::EncodeError;
 use crate::framework::writes::replace;
 use api::event_recorder::KubernetesEvent;
 use api::kinds::conditions::{self, StatusCondition};
@@ -35,7 +36,12 @@ pub(super) fn active<'a>(view: &'a View, key: &Key) -> Option<&'a Object> {
 }
 
 /// Decides as if the autoscaler `object` had the value `old`.
-pub(super) fn decide(view: &View, object: &Object, old: Value, now: Millis) -> Decision {
+pub(super) fn decide(
+    view: &View,
+    object: &Object,
+    old: Value,
+    now: Millis,
+) -> Result<Decision, EncodeError> {
     let bound = |pointer| {
         at(&old, pointer).as_u64().and_then(|bound| u32::try_from(bound).ok()).unwrap_or(1)
     };
@@ -64,12 +70,13 @@ pub(super) fn decide(view: &View, object: &Object, old: Value, now: Millis) -> D
     let AutoscalerSync { mut new, behavior, mut writes, note, wake_at, .. } = sync;
     set(&mut new, &["status", "observedGeneration"], object.facet.generation);
     behavior.write(&mut new);
-    match (new != old).then(|| replace(object, &new)).flatten() {
+    let write = if new == old { None } else { replace(object, &new)? };
+    match write {
         Some(write) => writes.push(write),
         // A scaling without its history would escape the rate limits.
         None => writes.clear(),
     }
-    Decision { wake_at, ..Decision::one(writes, note) }
+    Ok(Decision { wake_at, ..Decision::one(writes, note) })
 }
 
 struct AutoscalerSync<'a> {

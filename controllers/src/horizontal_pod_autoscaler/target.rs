@@ -7,6 +7,8 @@ use api::kinds::autoscaling::horizontal_pod_autoscaler::RESOURCE;
 use api::selector::LabelSelector;
 use api::server_side_apply::schema_path::SchemaPath;
 use api::server_side_apply::{FieldManager, record_update};
+use api::typed::meta_v1::{self, OwnerReference};
+use api::typed::{FromJson, Map};
 use api::unstructured::{at, bump_generation, set, text};
 use model::command::Write;
 use model::object::Object;
@@ -36,10 +38,14 @@ impl<'a> Target<'a> {
     pub(super) fn find(view: &'a View, autoscaler: &Value) -> Result<Self, String> {
         let reference = at(autoscaler, "/spec/scaleTargetRef");
         let api_version = text(reference, "/apiVersion");
-        let key = owner_lookup::key(view, text(autoscaler, "/metadata/namespace"), reference)
-            .ok_or_else(|| {
-                format!("no matches for kind {} in version {api_version:?}", reference["kind"])
-            })?;
+        let key = owner_lookup::key(
+            view,
+            text(autoscaler, "/metadata/namespace"),
+            OwnerReference::new(reference),
+        )
+        .ok_or_else(|| {
+            format!("no matches for kind {} in version {api_version:?}", reference["kind"])
+        })?;
         let kind = scalable_kind(view, &key.resource, api_version).ok_or_else(|| {
             format!("{} is not a namespaced resource with a scale subresource", key.resource)
         })?;
@@ -58,7 +64,8 @@ impl<'a> Target<'a> {
         let Some(paths) = &self.kind.scale else {
             // A ReplicationController has a plain map of labels.
             let selector = at(&self.value, "/spec/selector");
-            return selectors::read(selector).or_else(|| selectors::of_labels(selector));
+            return selectors::read(meta_v1::LabelSelector::new(selector))
+                .or_else(|| selectors::of_labels(Map::from_json(selector)));
         };
         let selector = text(&self.value, &paths.label_selector.as_ref()?.replace('.', "/"));
         LabelSelector::parse(selector).ok().filter(|selector| !selector.requirements.is_empty())
@@ -72,7 +79,7 @@ impl<'a> Target<'a> {
             let target = owner_lookup::key(
                 view,
                 &key.namespace,
-                at(&autoscaler.value(), "/spec/scaleTargetRef"),
+                OwnerReference::new(at(&autoscaler.value(), "/spec/scaleTargetRef")),
             );
             autoscaler.facet.deleting.is_none() && target.as_ref() == Some(key)
         };
@@ -101,7 +108,8 @@ impl<'a> Target<'a> {
         };
         record_update(SchemaPath::of(&self.kind), Some(&self.value), &mut new, manager);
         bump_generation(&mut new);
-        replace(self.object, &new).ok_or_else(|| format!("{} is too large", self.object.key))
+        let write = replace(self.object, &new).map_err(|error| error.to_string())?;
+        Ok(write.expect("a new generation changes the object"))
     }
 }
 

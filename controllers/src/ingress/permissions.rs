@@ -1,5 +1,6 @@
 //! The proxy's ServiceAccount and roles. It may read its table, EndpointSlices, and the Secrets
 //! that the table names.
+use crate::framework::objects::or_warning;
 use crate::framework::writes::{create, remove, replace};
 use api::kinds::networking::ingress::route_table::{PROXY_NAME, PROXY_NAMESPACE, RouteTable};
 use model::command::Write;
@@ -22,13 +23,13 @@ pub(super) fn ensure(
     let Some(mut desired) = desired else { return existing.map(|existing| remove(existing)) };
     if let Some(existing) = existing {
         desired["metadata"] = existing.value()["metadata"].take();
-        return replace(existing, &desired);
+        return or_warning(view, view.time(), replace(existing, &desired));
     }
     desired["metadata"] = json!({"name": name});
     if !namespace.is_empty() {
         desired["metadata"]["namespace"] = namespace.into();
     }
-    create(resource, &desired)
+    or_warning(view, view.time(), create(resource, &desired))
 }
 
 /// Returns the writes for the ServiceAccount and for its access to the table and to EndpointSlices.

@@ -1,6 +1,6 @@
 //! The proxy's Deployment and Service. Users may edit both: only another program or image replaces
 //! the containers.
-use crate::framework::objects::admit;
+use crate::framework::objects::{admit, or_warning};
 use crate::framework::writes::{begin_deletion, create, replace};
 use api::admission::request::{AdmissionRequest, Operation};
 use api::kinds::core::service;
@@ -57,8 +57,8 @@ pub(super) fn run(context: Context<'_>, program: &str, image: &str) -> Result<Ve
         "status": {},
     });
     admit(view, DEPLOYMENTS, PROXY_NAME, &mut desired)?;
-    writes.extend(match existing {
-        None => create(DEPLOYMENTS, &desired),
+    let write = match existing {
+        None => create(DEPLOYMENTS, &desired).map(Some),
         Some((object, mut value)) => {
             if let Some(spec) = value["spec"]["template"]["spec"].as_object_mut() {
                 for field in ["containers", "initContainers"] {
@@ -74,14 +74,20 @@ pub(super) fn run(context: Context<'_>, program: &str, image: &str) -> Result<Ve
             bump_generation(&mut value);
             replace(object, &value)
         }
-    });
+    };
+    writes.extend(write.map_err(|error| error.to_string())?);
     Ok(writes)
 }
 
 /// Returns the writes that delete the proxy.
 pub(super) fn stop(Context { view, now, .. }: Context<'_>) -> Vec<Write> {
-    let delete =
-        |resource| begin_deletion(view.get(resource, PROXY_NAMESPACE, PROXY_NAME)?, "", now);
+    let delete = |resource| {
+        or_warning(
+            view,
+            now,
+            begin_deletion(view.get(resource, PROXY_NAMESPACE, PROXY_NAME)?, "", now),
+        )
+    };
     delete(DEPLOYMENTS).into_iter().chain(delete(SERVICES)).collect()
 }
 
@@ -275,8 +281,10 @@ fn create_service(Context { view, now, .. }: Context<'_>) -> Result<Vec<Write>, 
     let allocate = service::STRATEGY.allocate.expect("Services have an allocator");
     let allocations = allocate(&request, &mut value, || ALLOCATION_OFFSET)
         .map_err(|status| status.message.clone())?;
-    let records = allocations
-        .iter()
-        .filter_map(|allocation| create(&allocation.key.resource, &allocation.object));
-    Ok(records.chain(create(SERVICES, &value)).collect())
+    let records =
+        allocations.iter().map(|allocation| create(&allocation.key.resource, &allocation.object));
+    records
+        .chain([create(SERVICES, &value)])
+        .collect::<Result<_, _>>()
+        .map_err(|error| error.to_string())
 }

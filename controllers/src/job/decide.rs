@@ -4,9 +4,11 @@ use super::failure_policy::{FailureAction, action_for};
 use super::reconcile::JobSync;
 use super::spec::{managed_elsewhere, with_generated_selector};
 use super::{failure_policy, finish, running, success_policy};
+use crate::framework::objects::EncodeError;
 use crate::framework::selectors;
 use crate::framework::writes::replace;
-use api::unstructured::at;
+use api::typed::batch_v1::Job;
+
 use model::decision::Decision;
 use model::object::Object;
 use model::revision::Millis;
@@ -17,28 +19,32 @@ use store::view::View;
 /// Whether the Job would adopt this orphaned pod.
 pub(super) fn would_adopt(job: &Value, pod: &Object) -> bool {
     let selects = || {
-        selectors::read(at(job, "/spec/selector"))
+        selectors::read(Job::new(job).spec().selector())
             .is_some_and(|selector| selector.matches(&pod.facet))
     };
     !managed_elsewhere(job) && !finish::finished(job) && selects()
 }
 
-pub(super) fn decide(view: &View, object: &Arc<Object>, now: Millis) -> Decision {
+pub(super) fn decide(
+    view: &View,
+    object: &Arc<Object>,
+    now: Millis,
+) -> Result<Decision, EncodeError> {
     let mut sync = JobSync::new(view, object, now);
     let deleting = object.facet.deleting.is_some();
     if let Some(completed) = with_generated_selector(object).filter(|_| !deleting) {
-        return Decision::one(
-            replace(object, &completed).into_iter().collect(),
+        return Ok(Decision::one(
+            replace(object, &completed)?.into_iter().collect(),
             "generate the selector and pod labels",
-        );
+        ));
     }
     if managed_elsewhere(&sync.next) {
         return finish::expire(&sync);
     }
-    let Some(selector) = selectors::read(at(&sync.next, "/spec/selector")) else {
-        return Decision::idle();
+    let Some(selector) = selectors::read(Job::new(&sync.next).spec().selector()) else {
+        return Ok(Decision::idle());
     };
-    let pods = sync.claim_pods(&selector);
+    let pods = sync.claim_pods(&selector)?;
     if finish::finished(&sync.next) {
         return finish::clean_up(sync, &pods);
     }
@@ -55,23 +61,23 @@ pub(super) fn decide(view: &View, object: &Arc<Object>, now: Millis) -> Decision
         return sync.finish("count the pods of a Job that is being deleted");
     }
     if let Some((reason, message)) = finish::failing(&sync.next) {
-        finish::fail(&mut sync, &reason, &message);
+        finish::fail(&mut sync, &reason, &message)?;
         return sync.finish(reason);
     }
     if let Some((reason, message)) = finish::succeeding(&sync.next) {
-        finish::succeed(&mut sync, &reason, &message);
+        finish::succeed(&mut sync, &reason, &message)?;
         return sync.finish(reason);
     }
     running::start(&mut sync);
     if let Some((reason, message)) = failure(&mut sync) {
-        finish::fail(&mut sync, reason, message);
+        finish::fail(&mut sync, reason, message)?;
         return sync.finish(reason);
     }
     if let Some((reason, message)) = success(&sync) {
-        finish::succeed(&mut sync, reason, &message);
+        finish::succeed(&mut sync, reason, &message)?;
         return sync.finish(reason);
     }
-    let note = running::manage_pods(&mut sync);
+    let note = running::manage_pods(&mut sync)?;
     sync.finish(note)
 }
 

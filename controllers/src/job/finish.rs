@@ -5,6 +5,7 @@
 //! that.
 use super::pods::{JobPod, TRACKING};
 use super::reconcile::JobSync;
+use crate::framework::objects::EncodeError;
 use crate::framework::writes::{begin_deletion, drop_finalizer};
 use api::kinds::conditions::{StatusCondition, find, is_true, put};
 use api::unstructured::{set, text};
@@ -51,23 +52,29 @@ pub(super) fn set_failure_target(sync: &mut JobSync<'_>, reason: &str, message: 
 }
 
 /// Deletes the active pods and counts them as failed. Sets `Failed` when all have terminated.
-pub(super) fn fail(sync: &mut JobSync<'_>, reason: &str, message: &str) {
+pub(super) fn fail(sync: &mut JobSync<'_>, reason: &str, message: &str) -> Result<(), EncodeError> {
     set_condition(sync, TARGET, reason, message);
-    if delete_active_pods(sync, true) {
+    if delete_active_pods(sync, true)? {
         set_condition(sync, "Failed", reason, message);
         sync.record_event(true, reason, message);
     }
+    Ok(())
 }
 
 /// Deletes the active pods without counting them. Sets `Complete` when all have terminated.
-pub(super) fn succeed(sync: &mut JobSync<'_>, reason: &str, message: &str) {
+pub(super) fn succeed(
+    sync: &mut JobSync<'_>,
+    reason: &str,
+    message: &str,
+) -> Result<(), EncodeError> {
     set_condition(sync, MET, reason, message);
-    if delete_active_pods(sync, false) {
+    if delete_active_pods(sync, false)? {
         set_condition(sync, "Complete", reason, message);
         let now = sync.now.rfc3339();
         set(&mut sync.next, &["status", "completionTime"], now);
         sync.record_event(false, "Completed", "Job completed");
     }
+    Ok(())
 }
 
 fn set_condition(sync: &mut JobSync<'_>, kind: &str, reason: &str, message: &str) {
@@ -75,20 +82,20 @@ fn set_condition(sync: &mut JobSync<'_>, kind: &str, reason: &str, message: &str
 }
 
 /// Deletes the active pods. Returns true if no pod can still be running.
-fn delete_active_pods(sync: &mut JobSync<'_>, failed: bool) -> bool {
+fn delete_active_pods(sync: &mut JobSync<'_>, failed: bool) -> Result<bool, EncodeError> {
     sync.count_waiting();
     let mut names = Vec::new();
     while !sync.is_full() {
         let Some(job_pod) = sync.active.pop() else { break };
-        sync.delete_pod(&job_pod, failed);
+        sync.delete_pod(&job_pod, failed)?;
         names.push(job_pod.pod.object.key.name.to_string());
     }
     sync.record_pod_events("SuccessfulDelete", "Deleted pod", &names);
-    sync.active.is_empty() && sync.terminating.is_empty() && sync.waiting.is_empty()
+    Ok(sync.active.is_empty() && sync.terminating.is_empty() && sync.waiting.is_empty())
 }
 
 /// Removes the tracking finalizers from the pods of a finished Job, then applies its TTL.
-pub(super) fn clean_up(mut sync: JobSync<'_>, pods: &[JobPod]) -> Decision {
+pub(super) fn clean_up(mut sync: JobSync<'_>, pods: &[JobPod]) -> Result<Decision, EncodeError> {
     for job_pod in pods.iter().filter(|job_pod| job_pod.tracked) {
         sync.put(drop_finalizer(&job_pod.pod.object, TRACKING));
         if sync.is_full() {
@@ -96,28 +103,28 @@ pub(super) fn clean_up(mut sync: JobSync<'_>, pods: &[JobPod]) -> Decision {
         }
     }
     if sync.has_writes() {
-        return sync.finish_without_status("the Job has finished");
+        return Ok(sync.finish_without_status("the Job has finished"));
     }
     expire(&sync)
 }
 
 /// Deletes a finished Job after its TTL, even if another controller manages it.
-pub(super) fn expire(sync: &JobSync<'_>) -> Decision {
+pub(super) fn expire(sync: &JobSync<'_>) -> Result<Decision, EncodeError> {
     let (object, kept) = (sync.object, sync.spec.ttl_seconds);
     if object.facet.deleting.is_some() {
-        return Decision::idle();
+        return Ok(Decision::idle());
     }
     let since =
         ended(&sync.next).and_then(|ended| Millis::parse(text(ended, "/lastTransitionTime")));
-    let (Some(since), Some(kept)) = (since, kept) else { return Decision::idle() };
+    let (Some(since), Some(kept)) = (since, kept) else { return Ok(Decision::idle()) };
     let due = Millis(since.0.saturating_add(kept.saturating_mul(1_000)));
     if due > sync.now {
-        return Decision { wake_at: Some(due), ..Decision::idle() };
+        return Ok(Decision { wake_at: Some(due), ..Decision::idle() });
     }
     // Foreground deletion, as in Kubernetes: a later Job with the same name finds none of the old
     // pods.
-    Decision::one(
-        begin_deletion(object, FOREGROUND, sync.now).into_iter().collect(),
+    Ok(Decision::one(
+        begin_deletion(object, FOREGROUND, sync.now)?.into_iter().collect(),
         "ttlSecondsAfterFinished has passed",
-    )
+    ))
 }

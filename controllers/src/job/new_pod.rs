@@ -5,7 +5,9 @@ use super::indexes::INDEX;
 use super::pods;
 use crate::framework::owner_references::controller_reference;
 use crate::framework::pods::{from_template, generate_name};
+use crate::framework::writes::create;
 use api::unstructured::{at, list, set};
+use model::command::Write;
 use model::object::Object;
 use serde_json::{Value, json};
 use store::view::View;
@@ -13,18 +15,18 @@ use store::view::View;
 /// The maximum length of a generated name's prefix.
 const PREFIX_MAX: usize = 58;
 
-/// Returns the name and value of a new pod. `index` is its completion index with the earlier
-/// failures. `count` numbers the names generated in one decision.
+/// Returns the name of a new pod and the write that creates it. `index` is its completion index
+/// with the earlier failures. `count` numbers the names generated in one decision.
 ///
 /// # Errors
-/// Admission rejected the pod.
-pub(super) fn pod(
+/// Admission rejected the pod, or it cannot be encoded.
+pub(super) fn write(
     view: &View,
     job: &Object,
     value: &Value,
     index: Option<(usize, Option<IndexFailures>)>,
     count: &mut u64,
-) -> Result<(String, Value), String> {
+) -> Result<(String, Write), String> {
     let mut template = at(value, "/spec/template").clone();
     pods::track(&mut template);
     let name = &*job.key.name;
@@ -38,7 +40,7 @@ pub(super) fn pod(
     let owner = controller_reference("batch/v1", "Job", job);
     let pod =
         from_template(view, &template, namespace, &pod_name, &prefix, &format!("{name}-"), owner)?;
-    Ok((pod_name, pod))
+    Ok((pod_name, create("pods", &pod).map_err(|error| error.to_string())?))
 }
 
 /// Adds the index to the template and returns the prefix of the pod's name.

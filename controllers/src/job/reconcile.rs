@@ -6,6 +6,7 @@ use super::indexes;
 use super::pods::{JobPod, TRACKING, tracked};
 use super::spec::JobSpec;
 use crate::framework::events;
+use crate::framework::objects::EncodeError;
 use crate::framework::owner_references::{controlled, without_owners};
 use crate::framework::writes::{
     begin_deletion_without, drop_finalizer, replace, without_finalizer,
@@ -114,7 +115,10 @@ impl<'a> JobSync<'a> {
     }
 
     /// Returns the Job's pods. Pods that no longer match are released without being counted.
-    pub(super) fn claim_pods(&mut self, selector: &LabelSelector) -> Vec<JobPod> {
+    pub(super) fn claim_pods(
+        &mut self,
+        selector: &LabelSelector,
+    ) -> Result<Vec<JobPod>, EncodeError> {
         let mut pods = Vec::new();
         for pod in controlled(self.view, "pods", self.object) {
             if selector.matches(&pod.facet) {
@@ -122,12 +126,12 @@ impl<'a> JobSync<'a> {
             } else if pod.facet.deleting.is_none() {
                 let uid = self.object.uid.to_string();
                 let value = without_finalizer(without_owners(pod, |owner| owner == uid), TRACKING);
-                self.put(replace(pod, &value));
+                self.put(replace(pod, &value)?);
             } else if tracked(pod) {
                 self.put(drop_finalizer(pod, TRACKING));
             }
         }
-        pods
+        Ok(pods)
     }
 
     /// Counts the finished pods, except those that wait for a replacement. Returns false if they do
@@ -205,8 +209,8 @@ impl<'a> JobSync<'a> {
 
     /// Deletes an active pod and removes its finalizer. It counts as failed if `failed`, and
     /// otherwise not at all, regardless of how its containers exit.
-    pub(super) fn delete_pod(&mut self, job_pod: &JobPod, failed: bool) {
-        let write = begin_deletion_without(&job_pod.pod.object, TRACKING, self.now);
+    pub(super) fn delete_pod(&mut self, job_pod: &JobPod, failed: bool) -> Result<(), EncodeError> {
+        let write = begin_deletion_without(&job_pod.pod.object, TRACKING, self.now)?;
         if write.as_ref().is_some_and(|write| write.change != Change::Delete) {
             self.terminating.push(job_pod.index);
         }
@@ -214,6 +218,7 @@ impl<'a> JobSync<'a> {
         if failed && job_pod.tracked {
             self.add(job_pod, true);
         }
+        Ok(())
     }
 
     /// Records a `FailedCreate` Event once, and schedules a retry.
@@ -252,7 +257,7 @@ impl<'a> JobSync<'a> {
     }
 
     /// Writes the counts into the status and returns the decision.
-    pub(super) fn finish(mut self, note: impl Into<String>) -> Decision {
+    pub(super) fn finish(mut self, note: impl Into<String>) -> Result<Decision, EncodeError> {
         let ready = self.active.iter().filter(|job_pod| job_pod.pod.ready.is_some()).count();
         let mut status = at(&self.next, "/status").as_object().cloned().unwrap_or_default();
         for (member, count) in [
@@ -280,7 +285,7 @@ impl<'a> JobSync<'a> {
             status.remove("failedIndexes");
         }
         self.next["status"] = status.into();
-        self.writes.extend(replace(self.object, &self.next));
-        Decision { wake_at: self.wake_at, ..Decision::one(self.writes, note) }
+        self.writes.extend(replace(self.object, &self.next)?);
+        Ok(Decision { wake_at: self.wake_at, ..Decision::one(self.writes, note) })
     }
 }

@@ -5,7 +5,8 @@ use super::backoff_limit_per_index::{self, IndexFailures};
 use super::new_pod;
 use super::pods::JobPod;
 use super::reconcile::JobSync;
-use crate::framework::writes::{create, replace};
+use crate::framework::objects::EncodeError;
+use crate::framework::writes::replace;
 use crate::limits::BURST_PODS;
 use api::kinds::conditions::{StatusCondition, is_true, put};
 use api::unstructured::{set, text};
@@ -44,8 +45,8 @@ pub(super) fn deadline(sync: &JobSync<'_>) -> Option<Millis> {
 }
 
 /// Creates or deletes pods to reach the desired number of active pods. Returns the command's note.
-pub(super) fn manage_pods(sync: &mut JobSync<'_>) -> String {
-    record_failure_times(sync);
+pub(super) fn manage_pods(sync: &mut JobSync<'_>) -> Result<String, EncodeError> {
+    record_failure_times(sync)?;
     if sync.spec.suspended {
         let wanted = StatusCondition {
             kind: SUSPENDED,
@@ -66,39 +67,40 @@ pub(super) fn manage_pods(sync: &mut JobSync<'_>) -> String {
         None if sync.succeeded > 0 => sync.active.len().min(parallelism),
         None => parallelism,
     };
-    let ended = delete_surplus(sync, wanted);
+    let ended = delete_surplus(sync, wanted)?;
     let there = sync.active.len() + if sync.spec.only_failed { sync.terminating.len() } else { 0 };
     if !ended.is_empty() || there >= wanted {
-        return ended;
+        return Ok(ended);
     }
     // With `backoffLimitPerIndex`, each index has its own backoff.
-    match backoff::due(&sync.next).filter(|_| sync.spec.per_index.is_none()) {
+    Ok(match backoff::due(&sync.next).filter(|_| sync.spec.per_index.is_none()) {
         Some(due) if due > sync.now => {
             sync.wake(due);
             String::new()
         }
         _ => format!("create {} of {wanted}", create_pods(sync, (wanted - there).min(BURST_PODS))),
-    }
+    })
 }
 
 /// Records the failure time on newly failed pods, which starts the backoff of their indexes.
-fn record_failure_times(sync: &mut JobSync<'_>) {
-    let noted: Vec<_> = sync
-        .waiting
-        .values()
-        .filter_map(|job_pod| {
-            replace(
-                &job_pod.pod.object,
-                &backoff_limit_per_index::with_failure_time(job_pod, sync.now)?,
-            )
-        })
-        .take(BURST_PODS)
-        .collect();
-    noted.into_iter().for_each(|write| sync.put(Some(write)));
+fn record_failure_times(sync: &mut JobSync<'_>) -> Result<(), EncodeError> {
+    let mut writes = Vec::new();
+    for job_pod in sync.waiting.values() {
+        if writes.len() == BURST_PODS {
+            break;
+        }
+        if let Some(value) = backoff_limit_per_index::with_failure_time(job_pod, sync.now) {
+            writes.extend(replace(&job_pod.pod.object, &value)?);
+        }
+    }
+    for write in writes {
+        sync.put(Some(write));
+    }
+    Ok(())
 }
 
 /// Deletes the pods beyond `wanted`, and pods with a duplicate, finished or invalid index.
-fn delete_surplus(sync: &mut JobSync<'_>, wanted: usize) -> String {
+fn delete_surplus(sync: &mut JobSync<'_>, wanted: usize) -> Result<String, EncodeError> {
     let mut pods = std::mem::take(&mut sync.active);
     pods.sort_by_cached_key(|job_pod| std::cmp::Reverse(job_pod.deletion_rank()));
     let mut taken = BTreeSet::new();
@@ -109,12 +111,16 @@ fn delete_surplus(sync: &mut JobSync<'_>, wanted: usize) -> String {
         if (useful && sync.active.len() < wanted) || sync.is_full() {
             sync.active.push(job_pod);
         } else {
-            sync.delete_pod(&job_pod, false);
+            sync.delete_pod(&job_pod, false)?;
             names.push(job_pod.pod.object.key.name.to_string());
         }
     }
     sync.record_pod_events("SuccessfulDelete", "Deleted pod", &names);
-    if names.is_empty() { String::new() } else { format!("delete {}, keep {wanted}", names.len()) }
+    Ok(if names.is_empty() {
+        String::new()
+    } else {
+        format!("delete {}, keep {wanted}", names.len())
+    })
 }
 
 fn useful(sync: &JobSync<'_>, job_pod: &JobPod) -> bool {
@@ -148,16 +154,16 @@ fn create_pods(sync: &mut JobSync<'_>, count: usize) -> usize {
             .unwrap_or_default();
         let tries = sync.spec.per_index.map(|_| tries);
         let index = index.map(|index| (index, tries));
-        let (name, pod) = match new_pod::pod(sync.view, sync.object, &sync.next, index, &mut number)
-        {
-            Ok(created) => created,
-            Err(error) => {
-                sync.retry_later(&error);
-                break;
-            }
-        };
+        let (name, write) =
+            match new_pod::write(sync.view, sync.object, &sync.next, index, &mut number) {
+                Ok(created) => created,
+                Err(error) => {
+                    sync.retry_later(&error);
+                    break;
+                }
+            };
         if !names.contains(&name) {
-            sync.put(create("pods", &pod));
+            sync.put(Some(write));
             if let Some(replaced) = replaced {
                 sync.count_replaced(&replaced);
             }

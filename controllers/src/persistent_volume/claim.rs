@@ -1,6 +1,7 @@
 //! Reconciles one claim: finds or provisions its volume, notices a lost volume, and expands the
 //! volume.
 use super::report::{normal, report, warning};
+use crate::framework::objects::EncodeError;
 use crate::framework::writes::replace;
 use crate::limits::PROVISION_RETRY_MILLIS;
 use api::admission::default_storage_class::default_class;
@@ -21,11 +22,13 @@ use std::sync::Arc;
 use store::context::Context;
 use store::view::View;
 
+const TOO_LARGE: &str = "the claim or the volume would be too large to store";
+
 /// The annotations by which an external provisioner recognizes its claims.
 const PROVISIONER: [&str; 2] =
     ["volume.kubernetes.io/storage-provisioner", "volume.beta.kubernetes.io/storage-provisioner"];
 
-pub(super) fn decide(context: Context<'_>, claim: &Claim) -> Decision {
+pub(super) fn decide(context: Context<'_>, claim: &Claim) -> Result<Decision, EncodeError> {
     let name = claim.volume_name();
     let was_bound = !annotation(&claim.value, BIND_COMPLETED).is_empty();
     let refuse =
@@ -33,78 +36,77 @@ pub(super) fn decide(context: Context<'_>, claim: &Claim) -> Decision {
     let lose = |reason, message| {
         let mut value = claim.value.clone();
         set(&mut value, &["status"], serde_json::json!({"phase": "Lost"}));
-        report(context, &value, warning(reason, message), replace(&claim.object, &value))
+        Ok(report(context, &value, warning(reason, message), replace(&claim.object, &value)?))
     };
-    match context.view.get(VOLUMES, "", name).cloned().map(Volume::new) {
-        Some(volume) if volume.belongs_to(&claim.object) => bind(context, claim, &volume),
+    Ok(match context.view.get(VOLUMES, "", name).cloned().map(Volume::new) {
+        Some(volume) if volume.belongs_to(&claim.object) => bind(context, claim, &volume)?,
         Some(volume) if !volume.is_claimed() => match claim.check_volume(&volume) {
             // A bound claim keeps its volume when somebody removes the `claimRef`.
             Err(error) if claim.phase() != "Bound" => refuse(
                 "VolumeMismatch",
                 format!("Cannot bind to requested volume {name:?}: {error}"),
             ),
-            _ => bind(context, claim, &volume),
+            _ => bind(context, claim, &volume)?,
         },
         Some(_) if was_bound => lose(
             "ClaimMisbound",
             "Two claims are bound to the same volume, this one is bound incorrectly",
-        ),
+        )?,
         Some(_) => {
             refuse("FailedBinding", format!("volume {name:?} already bound to a different claim."))
         }
         None if was_bound => lose(
             "ClaimLost",
             "Bound claim has lost its PersistentVolume. Data on the volume is lost!",
-        ),
+        )?,
         None if !name.is_empty() => {
             refuse("FailedBinding", format!("volume {name:?} does not exist yet"))
         }
         None if claim.object.facet.deleting.is_some() => Decision::idle(),
-        None => find_volume(context, claim),
-    }
+        None => find_volume(context, claim)?,
+    })
 }
 
-fn bind(context: Context<'_>, claim: &Claim, volume: &Volume) -> Decision {
-    match claim.bind(Some(&volume.object), volume.value.clone(), context.now) {
-        Some(writes) if writes.is_empty() => expand(context, claim, volume),
-        writes => Decision::one(
-            writes.unwrap_or_default(),
-            format!("bound to {}", volume.object.key.name),
-        ),
-    }
+fn bind(context: Context<'_>, claim: &Claim, volume: &Volume) -> Result<Decision, EncodeError> {
+    Ok(match claim.bind(Some(&volume.object), volume.value.clone(), context.now) {
+        Some(writes) if writes.is_empty() => expand(context, claim, volume)?,
+        Some(writes) => Decision::one(writes, format!("bound to {}", volume.object.key.name)),
+        None => report(context, &claim.value, warning("FailedBinding", TOO_LARGE), None),
+    })
 }
 
 /// A directory has no size of its own, so its expansion is one command. Other volumes have external
 /// resizers.
-fn expand(context: Context<'_>, claim: &Claim, volume: &Volume) -> Decision {
+fn expand(context: Context<'_>, claim: &Claim, volume: &Volume) -> Result<Decision, EncodeError> {
     let (mut new_claim, mut new_volume) = (claim.value.clone(), volume.value.clone());
     if claim.request().exceeds(&volume.capacity()) {
         if local_path::node_of(&volume.value).is_none() {
             let message = "waiting for an external controller to expand this PVC; for a static \
                 volume, raise its capacity";
-            return report(context, &claim.value, normal("ExternalExpanding", message), None);
+            return Ok(report(context, &claim.value, normal("ExternalExpanding", message), None));
         }
         let request = text(&claim.value, "/spec/resources/requests/storage");
         set(&mut new_volume, &["spec", "capacity", "storage"], request);
     }
     set(&mut new_claim, &["status", "capacity"], at(&new_volume, "/spec/capacity").clone());
     if new_claim == claim.value || !matches!(source_name(&volume.value), "hostPath" | "local") {
-        return Decision::idle();
+        return Ok(Decision::idle());
     }
     let message = format!(
         "volume {} now has {}",
         volume.object.key.name,
         text(&new_volume, "/spec/capacity/storage")
     );
-    let writes =
-        replace(&volume.object, &new_volume).into_iter().chain(replace(&claim.object, &new_claim));
-    report(context, &claim.value, normal("VolumeResizeSuccessful", &message), writes)
+    let writes = replace(&volume.object, &new_volume)?
+        .into_iter()
+        .chain(replace(&claim.object, &new_claim)?);
+    Ok(report(context, &claim.value, normal("VolumeResizeSuccessful", &message), writes))
 }
 
-fn find_volume(context: Context<'_>, claim: &Claim) -> Decision {
+fn find_volume(context: Context<'_>, claim: &Claim) -> Result<Decision, EncodeError> {
     let (view, mut value) = (context.view, claim.value.clone());
     let update = |value: &Value, note| {
-        Decision::one(replace(&claim.object, value).into_iter().collect(), note)
+        Ok(Decision::one(replace(&claim.object, value)?.into_iter().collect(), note))
     };
     let class = Class::read(view, claim.class_name());
     let waits = class.as_ref().is_some_and(Class::waits_for_consumer);
@@ -126,8 +128,8 @@ fn find_volume(context: Context<'_>, claim: &Claim) -> Decision {
         set(&mut value, &["spec", "storageClassName"], name);
         return update(&value, "the default class");
     }
-    match class {
-        Some(class) => provision(context, claim, &class, node),
+    Ok(match class {
+        Some(class) => provision(context, claim, &class, node)?,
         None if claim.class_name().is_empty() => {
             let message =
                 "no persistent volumes available for this claim and no storage class is set";
@@ -137,7 +139,7 @@ fn find_volume(context: Context<'_>, claim: &Claim) -> Decision {
             let message = format!("storageclass.storage.k8s.io {:?} not found", claim.class_name());
             report(context, &value, warning("ProvisioningFailed", &message), None)
         }
-    }
+    })
 }
 
 /// Returns the node of a pod that uses the claim, but got its node without the claim being bound.
@@ -161,7 +163,7 @@ fn provision(
     claim: &Claim,
     class: &Class,
     node: Option<&Object>,
-) -> Decision {
+) -> Result<Decision, EncodeError> {
     let (mut value, provisioner) = (claim.value.clone(), class.provisioner());
     let fail = |error: &str| {
         let message = format!(
@@ -171,14 +173,16 @@ fn provision(
         report(context, &claim.value, warning("ProvisioningFailed", &message), None)
     };
     if let (true, Err(error)) = (class.builtin, local_path::check(claim)) {
-        return fail(error);
+        return Ok(fail(error));
     }
     if class.waits_for_consumer() && node.is_none() {
         let message = "waiting for first consumer to be created before binding";
-        return report(context, &value, normal("WaitForFirstConsumer", message), None);
+        return Ok(report(context, &value, normal("WaitForFirstConsumer", message), None));
     }
     if !class.has_provisioner() {
-        return fail("the class has no provisioner; create a PersistentVolume that fits the claim");
+        return Ok(fail(
+            "the class has no provisioner; create a PersistentVolume that fits the claim",
+        ));
     }
     if !class.builtin {
         let annotations = PROVISIONER.map(|name| (name, provisioner)).into_iter();
@@ -189,30 +193,31 @@ fn provision(
             "waiting for the external provisioner {provisioner:?} to create a volume; check that \
              it runs"
         );
-        return report(
+        return Ok(report(
             context,
             &value,
             normal("ExternalProvisioning", &message),
-            replace(&claim.object, &value),
-        );
+            replace(&claim.object, &value)?,
+        ));
     }
     let Some(node) =
         node.or_else(|| any_node(context.view, claim, class)).filter(|node| class.allows(node))
     else {
         let wake_at = Some(Millis(context.now.0.saturating_add(PROVISION_RETRY_MILLIS)));
-        return Decision {
+        return Ok(Decision {
             wake_at,
             ..fail("no node is available that the allowedTopologies of the class permit")
-        };
+        });
     };
     let name = local_path::volume_name(claim);
     if context.view.get(VOLUMES, "", &name).is_some() {
-        return fail(&format!("a volume named {name} exists and does not fit; delete it"));
+        return Ok(fail(&format!("a volume named {name} exists and does not fit; delete it")));
     }
     let message = format!("Successfully provisioned volume {name} on node {}", node.key.name);
     let writes = claim.bind(None, local_path::new_volume(claim, class, node), context.now);
-    writes.map_or_else(Decision::idle, |writes| {
-        report(context, &value, normal("ProvisioningSucceeded", &message), writes)
+    Ok(match writes {
+        Some(writes) => report(context, &value, normal("ProvisioningSucceeded", &message), writes),
+        None => fail(TOO_LARGE),
     })
 }
 

@@ -4,6 +4,7 @@
 //! that it has removed the data, and this controller deletes the volume or makes it available
 //! again.
 use super::report::{normal, report, warning};
+use crate::framework::objects::EncodeError;
 use crate::framework::writes::{begin_deletion_as, drop_finalizer, replace, without_finalizer};
 use api::admission::storage_object_in_use_protection::VOLUME;
 use api::kinds::core::persistent_volume::{RECLAIM_NODE, RECLAIMED, bound_claim, source_name};
@@ -19,7 +20,7 @@ use serde_json::Value;
 use store::context::Context;
 use store::view::View;
 
-pub(super) fn decide(context: Context<'_>, volume: &Volume) -> Decision {
+pub(super) fn decide(context: Context<'_>, volume: &Volume) -> Result<Decision, EncodeError> {
     let Context { view, now, .. } = context;
     let claim = bound_claim(&volume.value).and_then(|key| view.get_key(&key).cloned());
     let claim = claim.filter(|claim| volume.belongs_to(claim)).map(Claim::new);
@@ -27,7 +28,7 @@ pub(super) fn decide(context: Context<'_>, volume: &Volume) -> Decision {
     let own = |claim: &Claim| ["", &*volume.object.key.name].contains(&claim.volume_name());
     if was_bound && claim.as_ref().is_some_and(own) {
         // The claim's decision binds both.
-        return Decision::idle();
+        return Ok(Decision::idle());
     }
     let deletes = was_bound && policy(volume) == "Delete";
     let node = local_path::node_of(&volume.value).and_then(|node| view.get("nodes", "", node));
@@ -36,17 +37,17 @@ pub(super) fn decide(context: Context<'_>, volume: &Volume) -> Decision {
         && !waits_for_node
         && let Some(write) = drop_finalizer(&volume.object, FINALIZER)
     {
-        return Decision::one(vec![write], "no node has data to delete");
+        return Ok(Decision::one(vec![write], "no node has data to delete"));
     }
     // If the claim got another volume, only a volume that was provisioned for it is reclaimed.
     let provisioned = deletes && !annotation(&volume.value, PROVISIONED_BY).is_empty();
     if was_bound && (claim.is_none() || provisioned) {
         return reclaim(context, volume);
     }
-    Decision::one(
-        replace(&volume.object, &available(volume, now)).into_iter().collect(),
+    Ok(Decision::one(
+        replace(&volume.object, &available(volume, now))?.into_iter().collect(),
         "available",
-    )
+    ))
 }
 
 fn policy(volume: &Volume) -> &str {
@@ -71,7 +72,7 @@ fn available(volume: &Volume, now: Millis) -> Value {
     value
 }
 
-fn reclaim(context: Context<'_>, volume: &Volume) -> Decision {
+fn reclaim(context: Context<'_>, volume: &Volume) -> Result<Decision, EncodeError> {
     let (Context { view, now, .. }, mut value) = (context, volume.value.clone());
     let external = match annotation(&value, PROVISIONED_BY) {
         "" => source_name(&value) == "csi",
@@ -83,22 +84,22 @@ fn reclaim(context: Context<'_>, volume: &Volume) -> Decision {
                 &volume.object,
                 [FINALIZER, VOLUME].into_iter().fold(value, without_finalizer),
                 now,
-            );
-            return Decision::one(write.into_iter().collect(), "the node has deleted the data");
+            )?;
+            return Ok(Decision::one(write.into_iter().collect(), "the node has deleted the data"));
         }
         ("Recycle", true) => {
-            let write = replace(&volume.object, &available(volume, now));
-            return report(context, &value, normal("VolumeRecycled", "Volume recycled"), write);
+            let write = replace(&volume.object, &available(volume, now))?;
+            return Ok(report(context, &value, normal("VolumeRecycled", "Volume recycled"), write));
         }
         ("Delete", false) if !external => "VolumeFailedDelete",
         ("Recycle", false) => "VolumeFailedRecycle",
         _ => {
             remove_annotation(&mut value, RECLAIM_NODE);
             set_phase(&mut value, "Released", now);
-            return Decision::one(
-                replace(&volume.object, &value).into_iter().collect(),
+            return Ok(Decision::one(
+                replace(&volume.object, &value)?.into_iter().collect(),
                 "released",
-            );
+            ));
         }
     };
     match node_with_data(view, volume) {
@@ -109,10 +110,10 @@ fn reclaim(context: Context<'_>, volume: &Volume) -> Decision {
         Ok(node) => {
             set(&mut value, &["metadata", "annotations", RECLAIM_NODE], node);
             set_phase(&mut value, "Released", now);
-            return Decision::one(
-                replace(&volume.object, &value).into_iter().collect(),
+            return Ok(Decision::one(
+                replace(&volume.object, &value)?.into_iter().collect(),
                 "released",
-            );
+            ));
         }
         Err(message) => {
             remove_annotation(&mut value, RECLAIM_NODE);
@@ -120,12 +121,12 @@ fn reclaim(context: Context<'_>, volume: &Volume) -> Decision {
             set(&mut value, &["status", "message"], message);
         }
     }
-    report(
+    Ok(report(
         context,
         &value,
         warning(reason, text(&value, "/status/message")),
-        replace(&volume.object, &value),
-    )
+        replace(&volume.object, &value)?,
+    ))
 }
 
 /// Returns the node that can apply the reclaim policy, or a message that tells the user what to do.

@@ -1,4 +1,5 @@
 //! Claims the ports of load balancers. A claim has the same form as the record of a node port.
+use crate::framework::objects::EncodeError;
 use crate::framework::writes::{create, remove};
 use crate::limits::LOAD_BALANCER_PORTS;
 use api::kinds::core::service::allocation::{self, NODE_PORTS, PORTS};
@@ -44,7 +45,7 @@ pub(super) fn claims<'a>(view: &'a View, service: &'a Key) -> impl Iterator<Item
 
 /// A new Service gets all its ports or none. A Service that is already served keeps its ports if an
 /// added one is refused.
-pub(super) fn assign(view: &View, key: &Key, service: &Value) -> Assignment {
+pub(super) fn assign(view: &View, key: &Key, service: &Value) -> Result<Assignment, EncodeError> {
     let members = view
         .get("endpoints", "default", "kubernetes")
         .map(|object| object.value())
@@ -84,7 +85,7 @@ pub(super) fn assign(view: &View, key: &Key, service: &Value) -> Assignment {
         granted.clear();
         assignment.status.clear();
     }
-    let added = granted.iter().filter(|claim| view.get_key(claim).is_none()).filter_map(|claim| {
+    let added = granted.iter().filter(|claim| view.get_key(claim).is_none()).map(|claim| {
         let mut record = allocation::record(claim, &key.namespace, &key.name);
         set(
             &mut record,
@@ -93,8 +94,9 @@ pub(super) fn assign(view: &View, key: &Key, service: &Value) -> Assignment {
         );
         create(PORTS, &record)
     });
-    assignment.writes = added.chain(released.into_iter().map(remove)).collect();
-    assignment
+    assignment.writes =
+        added.chain(released.into_iter().map(remove).map(Ok)).collect::<Result<_, _>>()?;
+    Ok(assignment)
 }
 
 /// A rule for one of these ports would cut a machine off, even if its program is only restarting.

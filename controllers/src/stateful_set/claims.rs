@@ -2,7 +2,7 @@
 //!
 //! The retention policy determines their owner references. The garbage collector deletes them.
 use super::identity::{KIND, RESOURCE as SETS};
-use crate::framework::objects::admit;
+use crate::framework::objects::{EncodeError, admit};
 use crate::framework::owner_references::controller_reference;
 use crate::framework::writes::{create, replace};
 use api::unstructured::{at, list, set, text, unset};
@@ -97,15 +97,15 @@ impl ClaimTemplates {
         owner: &Object,
         pod: &Object,
         condemned: bool,
-    ) -> Option<Write> {
+    ) -> Result<Option<Write>, EncodeError> {
         if claim.facet.deleting.is_some() {
-            return None;
+            return Ok(None);
         }
         let to_pod = self.delete_with_pod && condemned;
         let to_set = self.delete_with_set && !to_pod;
         let has = |uid: u128| claim.facet.owners.iter().any(|owner| owner.uid == uid);
         if has(owner.uid.0) == to_set && has(pod.uid.0) == to_pod {
-            return None;
+            return Ok(None);
         }
         let mut value = claim.value();
         let ours = [owner.uid.to_string(), pod.uid.to_string()];
@@ -129,11 +129,11 @@ impl ClaimTemplates {
 /// Runs admission on a claim and returns the write that creates it.
 ///
 /// # Errors
-/// Admission rejected the claim.
-pub(super) fn admit_and_create(view: &View, mut claim: Value) -> Result<Option<Write>, String> {
+/// Admission rejected the claim, or it cannot be encoded.
+pub(super) fn admit_and_create(view: &View, mut claim: Value) -> Result<Write, String> {
     let name = text(&claim, "/metadata/name").to_owned();
     admit(view, RESOURCE, &name, &mut claim)?;
-    Ok(create(RESOURCE, &claim))
+    create(RESOURCE, &claim).map_err(|error| error.to_string())
 }
 
 fn name(template: &Value, owner: &Object, ordinal: u64) -> String {

@@ -100,20 +100,25 @@ mod tests {
     use super::*;
     use crate::invariants::api_example::{LogBuilder, pod};
     use controllers::framework::controller::Controller;
+    use controllers::framework::objects::EncodeError;
     use model::decision::Decision;
 
-    fn nothing(_: Context<'_>, _: &Key) -> Decision {
-        Decision::idle()
+    fn nothing(_: Context<'_>, _: &Key) -> Result<Decision, EncodeError> {
+        Ok(Decision::idle())
     }
 
     /// Reproduces the write of the test's second command.
-    fn same(Context { view, .. }: Context<'_>, key: &Key) -> Decision {
+    fn same(Context { view, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
         let change = model::command::Change::Put(
             api::kinds::body("pods", &pod("p", "n1", 1)).expect("a body"),
         );
         let write =
             Write { key: key.clone(), condition: model::command::Condition::Exists, change };
-        if view.get_key(key).is_some() { Decision::one(vec![write], "") } else { Decision::idle() }
+        Ok(if view.get_key(key).is_some() {
+            Decision::one(vec![write], "")
+        } else {
+            Decision::idle()
+        })
     }
 
     #[test]
