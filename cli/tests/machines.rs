@@ -1,25 +1,16 @@
-//! Runs the README's section "More machines" line by line. Each machine is a loopback address with
-//! its own directory.
+//! Runs `docs/machines.md` line by line. Each machine is a loopback address with its own
+//! directory.
 
 use crate::cluster::{eventually, rutter, text};
 use serde_json::Value;
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
-/// The section's lines, without comments.
+/// The lines of the page's first block, without comments.
 fn lines() -> Vec<String> {
-    let readme =
-        std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../README.md"))
-            .expect("README.md");
-    let section = readme
-        .split("## More machines")
-        .nth(1)
-        .expect("the section")
-        .split("\n## ")
-        .next()
-        .expect("its end");
-    let block = section.split("```").nth(1).expect("a block of commands");
+    let block =
+        include_str!("../../docs/machines.md").split("```").nth(1).expect("a block of commands");
     block
         .lines()
         .map(str::trim)
@@ -35,7 +26,7 @@ struct Machines {
     kubeconfig: PathBuf,
 }
 
-/// The addresses for the section's placeholders.
+/// The addresses for the page's placeholders.
 const ADDRESSES: &[(&str, &str)] = &[
     ("FIRST", "127.0.71.1"),
     ("SECOND", "127.0.71.2"),

@@ -381,7 +381,7 @@ fn pods_of_all_hosts_share_one_network() {
 }
 
 #[test]
-fn the_application_of_the_readme_answers_from_two_machines() {
+fn the_documented_application_answers_from_two_machines() {
     let Some(mut machines) = Hosts::new() else { return };
     machines.node("n1", "n1");
     machines.node("n2", "n2");
@@ -389,9 +389,8 @@ fn the_application_of_the_readme_answers_from_two_machines() {
     eventually("both nodes take pods", || {
         machines.kubectl(taints).filter(|taints| !taints.contains("key"))
     });
-    let section =
-        include_str!("../../README.md").split("## More machines").nth(1).expect("the section");
-    let block = section.split("```").nth(3).expect("its second block");
+    let block =
+        include_str!("../../docs/machines.md").split("```").nth(3).expect("its second block");
     let lines: Vec<&str> =
         block.lines().filter_map(|line| line.strip_prefix("kubectl ")?.split('#').next()).collect();
     let (ask, before) = lines.split_last().expect("commands");

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
-"""Runs the commands of README's section "A real application" on a cluster of its own. Then it kills
-every member, breaks the containers, and reboots the node. OUTAGE_SECONDS sets how long every
-request must succeed without members before that. Standard library only."""
+"""Runs the commands of docs/application.md on a cluster of its own. Then it kills every member,
+breaks the containers, and reboots the node. OUTAGE_SECONDS sets how long every request must succeed
+without members before that. Standard library only."""
 
 import contextlib
 import os
@@ -21,9 +21,9 @@ from tap import FAILED, done, equal, eventually, step  # noqa: E402
 TOOLS = Path(os.environ["COMPAT_TOOLS"])
 OUTAGE_SECONDS = int(os.environ.get("OUTAGE_SECONDS", "5"))
 PATIENCE = 90
-SECTION = (ROOT / "README.md").read_text().split("\n## A real application\n")[1].split("\n## ")[0]
+PAGE = (ROOT / "docs/application.md").read_text()
 INSTALL, DEFINE, WRITE, AFTER_REBOOT = (
-    block.splitlines() for block in re.findall(r"```bash\n(.*?)```", SECTION, re.S)
+    block.splitlines() for block in re.findall(r"```bash\n(.*?)```", PAGE, re.S)
 )
 # The members of `rutter up` listen on the ports after its own.
 KUBECTL = "kubectl --server=https://127.0.0.1:6444 --request-timeout=2s"
@@ -46,11 +46,11 @@ class Guestbook:
         self.machine, self.function, self.rows = machine, "", "Ada was here\nSo was Grace\n"
 
     def run(self, line, check=True):
-        """Runs a line in a shell that has README's function."""
+        """Runs a line in a shell that has the page's function."""
         return self.machine.run(self.function + line, check)
 
     def define(self):
-        """Runs README's definitions, and keeps them for later shells."""
+        """Runs the page's definitions, and keeps them for later shells."""
         self.function = self.machine.run(
             "\n".join([*DEFINE, "declare -p address", "declare -f guestbook"])
         )
@@ -84,7 +84,7 @@ class Guestbook:
         self.add("it's back")
 
 
-def readme(book):
+def follow_the_page(book):
     """The commands that a reader types."""
     with required("the cluster starts"):
         book.up()
@@ -188,7 +188,7 @@ def main(home):
     state_file = home / ".rutter/nodes/n1/state"
     try:
         book = Guestbook(machine)
-        readme(book)
+        follow_the_page(book)
         without_members(book)
         with step("the state file has mode 0600"):
             equal(state_file.stat().st_mode & 0o777, 0o600)

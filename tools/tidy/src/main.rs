@@ -3,6 +3,8 @@
 #[cfg(test)]
 mod cycles;
 #[cfg(test)]
+mod documents;
+#[cfg(test)]
 mod kind_names;
 #[cfg(test)]
 mod layers;

@@ -1,0 +1,39 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.workflow }}-${{ github.ref }}
+  cancel-in-progress: true
+
+jobs:
+  ci:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    container:
+      # Debian 12 with Rust. The tests of containers and networks need root and a /tmp that is not
+      # an overlay file system.
+      image: rust:1.95-bookworm
+      options: --privileged --init
+      volumes: [/tmp]
+    env:
+      CARGO_TARGET_DIR: /var/cache/rutter-target
+    steps:
+      - uses: actions/checkout@v4
+      - run: rustup component add clippy rustfmt
+      - uses: actions/cache@v4
+        with:
+          path: |
+            /usr/local/cargo/bin/cargo-deny
+            /usr/local/cargo/bin/cargo-nextest
+            /usr/local/cargo/registry
+            /var/cache/rutter-target
+          key: rust-1.95-${{ hashFiles('Cargo.lock', 'Cargo.toml') }}
+          restore-keys: rust-1.95-
+      - run: .ci/run
