@@ -15,34 +15,13 @@ impl AsOf {
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         if let Some(ago) = text.strip_prefix('-') {
-            return duration_millis(ago).map(Self::Ago);
+            return model::duration::parse(ago)?.as_millis().try_into().ok().map(Self::Ago);
         }
         if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) {
             return text.parse().ok().map(Self::Revision);
         }
         Millis::parse(text).map(|millis| Self::At(millis.0))
     }
-}
-
-/// `90s`, `15m`, `1h30m`, `2d`.
-fn duration_millis(text: &str) -> Option<u64> {
-    let (mut total, mut number) = (0_u64, String::new());
-    for c in text.chars() {
-        let unit = match c {
-            '0'..='9' => {
-                number.push(c);
-                continue;
-            }
-            's' => 1_000,
-            'm' => 60_000,
-            'h' => 3_600_000,
-            'd' => 86_400_000,
-            _ => return None,
-        };
-        total = total.checked_add(number.parse::<u64>().ok()?.checked_mul(unit)?)?;
-        number.clear();
-    }
-    (number.is_empty() && !text.is_empty()).then_some(total)
 }
 
 #[cfg(test)]

@@ -99,8 +99,12 @@ impl Agent {
             }
             ToNode::Gone { resource, name, .. } => format!("gone {resource} {name}"),
             ToNode::Through { .. } => "through".into(),
-            ToNode::Reported { id, error, .. } => format!("reported {id} {error}"),
-            ToNode::Token { id, error, .. } => format!("token {id} {error}"),
+            ToNode::Reported { id, result, .. } => {
+                format!("reported {id} {}", result.err().unwrap_or_default())
+            }
+            ToNode::Token { id, result } => {
+                format!("token {id} {}", result.err().unwrap_or_default())
+            }
             ToNode::Elsewhere { leader } => format!("elsewhere {leader:?}"),
             ToNode::Pong { sent } => format!("pong {sent}"),
         }

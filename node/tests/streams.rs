@@ -337,7 +337,7 @@ fn echo(what: String, stream: DuplexStream) {
                 count => buffer.extend_from_slice(&piece[..count]),
             }
         }
-        let exit = serde_json::to_vec(&ExecExit { code: 7, error: String::new() }).expect("writes");
+        let exit = serde_json::to_vec(&ExecExit(Ok(7))).expect("writes");
         to.write_all(&frame(3, &exit)).await.expect("writes");
         to.shutdown().await.expect("ends");
     });
@@ -353,7 +353,7 @@ async fn channels(mut receiver: Receiver) -> (String, String, Option<i32>) {
         match channel {
             1 => out += &String::from_utf8_lossy(&bytes),
             2 => error += &String::from_utf8_lossy(&bytes),
-            3 => exit = Some(serde_json::from_slice::<ExecExit>(&bytes).expect("an exit").code),
+            3 => exit = serde_json::from_slice::<ExecExit>(&bytes).expect("an exit").0.ok(),
             other => panic!("channel {other}"),
         }
     }

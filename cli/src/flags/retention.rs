@@ -44,9 +44,12 @@ impl RetentionFlags {
 }
 
 fn parse_age(text: &str) -> Result<Limit, String> {
-    let units = [("d", 86_400), ("h", 3_600), ("m", 60), ("s", 1)];
-    parse_limit(text, "forever", &units, 1)
-        .ok_or_else(|| "expected a duration such as 30d, 12h or 90m, or `forever`".into())
+    let typed = text.to_owned();
+    match model::duration::parse(text).map(|age| age.as_secs()) {
+        Some(seconds @ 1..) => Ok(Limit { typed, value: Some(seconds) }),
+        None if text == "forever" => Ok(Limit { typed, value: None }),
+        _ => Err("expected a duration such as 30d, 12h or 90m, or `forever`".into()),
+    }
 }
 
 fn parse_bytes(text: &str) -> Result<Limit, String> {

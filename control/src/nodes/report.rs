@@ -159,7 +159,7 @@ pub(crate) fn reclaimed(
     node: &str,
     name: &str,
     revision: Revision,
-    error: &str,
+    result: &Result<(), String>,
     now: Millis,
 ) -> Result<Option<Write>, Rejection> {
     // A later revision may have been released by another claim, whose data is still there.
@@ -169,10 +169,9 @@ pub(crate) fn reclaimed(
     if reclaim_node(&new) != Some(node) {
         return Err(format!("node {node} was not asked to reclaim volume {name}"));
     }
-    let (phase, field, text) = if error.is_empty() {
-        ("Released", "reason", RECLAIMED)
-    } else {
-        ("Failed", "message", error)
+    let (phase, field, text) = match result {
+        Ok(()) => ("Released", "reason", RECLAIMED),
+        Err(error) => ("Failed", "message", error.as_str()),
     };
     set_phase(&mut new, phase, now);
     new["status"][field] = text.into();
@@ -458,21 +457,21 @@ mod tests {
             (VOLUMES, volume)
         };
         let (view, _) = view(&[volume("Delete"), volume("Retain")]);
-        let report = |node, name, revision, error| {
-            reclaimed(&view, node, name, Revision(revision), error, Millis(0))
+        let report = |node, name, revision, result| {
+            reclaimed(&view, node, name, Revision(revision), &result, Millis(0))
         };
         assert_eq!(
-            text(report("n1", "Delete", 1, "").expect("allowed"))["status"]["reason"],
+            text(report("n1", "Delete", 1, Ok(())).expect("allowed"))["status"]["reason"],
             RECLAIMED
         );
         assert_eq!(
-            text(report("n1", "Delete", 1, "busy").expect("allowed"))["status"]["phase"],
+            text(report("n1", "Delete", 1, Err("busy".into())).expect("allowed"))["status"]["phase"],
             "Failed"
         );
         for (node, name, revision) in
             [("n2", "Delete", 1), ("n1", "Delete", 2), ("n1", "Retain", 2)]
         {
-            assert!(report(node, name, revision, "").is_err(), "{node} {name} {revision}");
+            assert!(report(node, name, revision, Ok(())).is_err(), "{node} {name} {revision}");
         }
     }
 

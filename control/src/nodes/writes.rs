@@ -4,12 +4,13 @@ use crate::limits::REPORT_RETRIES;
 use crate::nodes::report::{self, Rejection};
 use crate::nodes::tokens::{self, TokenRequest};
 use crate::submit::{Actor, submit};
+use api::typed::core_v1::{Node, Pod};
 use apiserver::admission::node_restriction::addresses;
 use apiserver::authentication::signer::Signer;
 use bytes::Bytes;
 use consensus::Member;
 use link::error::LinkError;
-use link::message::{FromNode, ToNode};
+use link::message::{FromNode, IssuedToken, ToNode};
 use link::session::Session;
 use model::command::{Outcome, Write};
 use model::object::key::Key;
@@ -67,109 +68,91 @@ impl ReportWriter {
     async fn handle(&self, report: FromNode) -> Option<ToNode> {
         let node = self.node.as_str();
         match report {
-            FromNode::Register { object } => {
-                let given = parsed(&object).and_then(|given| self.check_addresses(given, "status"));
-                let done = self.write(|view| self.register(view, given.clone()?)).await;
-                match done {
-                    // If the Node is deleted later, registering again needs a new token.
-                    Ok(_) => self.may_register.store(false, Ordering::Relaxed),
-                    Err(why) => tracing::warn!(
-                        node,
-                        error = why,
-                        "cannot create or update the Node object from its agent's report"
-                    ),
-                }
-                None
-            }
-            FromNode::Event { object } => {
-                let given = parsed(&object);
-                let done = self
-                    .write(|view| report::event(view, node, given.as_ref().map_err(Clone::clone)?))
-                    .await;
-                if let Err(why) = done {
-                    tracing::debug!(
-                        node,
-                        error = why,
-                        "cannot record an Event from a node; dropping it"
-                    );
-                }
-                None
+            FromNode::Register { object } => self.register(&object).await,
+            FromNode::Event { object } => self.record_event(&object).await,
+            FromNode::Reclaimed { name, revision, result } => {
+                self.record_reclaim(&name, Revision(revision), &result).await;
             }
             FromNode::Status { id, resource, namespace, name, uid, status } => {
                 let key = Key::new(&resource, &namespace, &name);
-                let given = parsed(&status).and_then(|given| self.check_addresses(given, ""));
-                Some(reported(
-                    id,
-                    self.write(|view| {
-                        report::update_status(view, node, &key, &uid, given.clone()?)
-                    })
-                    .await,
-                ))
+                let status = parsed(&status)
+                    .and_then(|status| self.check_addresses(&status).map(|()| status));
+                let update =
+                    |view: &View| report::update_status(view, node, &key, &uid, status.clone()?);
+                return Some(reported(id, self.write(update).await));
             }
             FromNode::Removed { id, namespace, name, uid } => {
-                let key = Key::new("pods", &namespace, &name);
-                Some(reported(
-                    id,
-                    self.write(|view| report::remove_pod(view, node, &key, &uid)).await,
-                ))
+                let key = Key::new(Pod::RESOURCE, &namespace, &name);
+                let remove = |view: &View| report::remove_pod(view, node, &key, &uid);
+                return Some(reported(id, self.write(remove).await));
             }
-            FromNode::Reclaimed { name, revision, error } => {
-                let (revision, now) = (Revision(revision), Millis(rt::wall()));
-                if let Err(error) = self
-                    .write(|view| report::reclaimed(view, node, &name, revision, &error, now))
-                    .await
-                {
-                    tracing::debug!(
-                        node,
-                        error,
-                        "cannot record that a node has reclaimed a volume; the node will retry"
-                    );
-                }
-                None
+            FromNode::Token { id, ref namespace, ref pod, ref uid, ref audience, seconds } => {
+                let request = TokenRequest { namespace, pod, uid, audience, seconds };
+                return Some(ToNode::Token { id, result: self.issue_token(&request) });
             }
-            FromNode::Token { id, namespace, pod, uid, audience, seconds } => {
-                let request = TokenRequest {
-                    namespace: &namespace,
-                    pod: &pod,
-                    uid: &uid,
-                    audience: &audience,
-                    seconds,
-                };
-                let (view, now) = (self.member.view(), Millis(rt::wall()));
-                Some(
-                    match tokens::for_pod(&view, &self.signer, node, &request, now, rt::unique()) {
-                        Ok(issued) => ToNode::Token {
-                            id,
-                            token: issued.token,
-                            expires: issued.expires.0,
-                            error: String::new(),
-                        },
-                        Err(error) => ToNode::Token { id, token: String::new(), expires: 0, error },
-                    },
-                )
-            }
-            FromNode::Hello { .. } | FromNode::Ping { .. } | FromNode::Usage(_) => None,
+            FromNode::Hello { .. } | FromNode::Ping { .. } | FromNode::Usage(_) => {}
         }
+        None
     }
 
-    fn register(&self, view: &View, given: Value) -> Result<Option<Write>, Rejection> {
+    async fn register(&self, object: &RawValue) {
         let node = self.node.as_str();
-        if view.get("nodes", "", node).is_none() && !self.may_register.load(Ordering::Relaxed) {
-            return Err(format!(
-                "Node {node} was deleted: its machine must join again with a new token"
-            ));
+        let object = parsed(object).and_then(|object| {
+            self.check_addresses(Node::new(&object).status().json())?;
+            Ok(object)
+        });
+        let register = |view: &View| {
+            let object = object.clone()?;
+            if view.get(Node::RESOURCE, "", node).is_none()
+                && !self.may_register.load(Ordering::Relaxed)
+            {
+                return Err(format!(
+                    "Node {node} was deleted: its machine must join again with a new token"
+                ));
+            }
+            report::register(view, node, object)
+        };
+
+        match self.write(register).await {
+            // If the Node is deleted later, registering again needs a new token.
+            Ok(_) => self.may_register.store(false, Ordering::Relaxed),
+            Err(error) => tracing::warn!(
+                node,
+                error,
+                "cannot create or update the Node object from its agent's report"
+            ),
         }
-        report::register(view, node, given)
     }
 
-    /// Checks the addresses in the status at the field `member`, or in `given` itself if `member`
-    /// is empty.
-    fn check_addresses(&self, given: Value, member: &str) -> Result<Value, Rejection> {
-        let status = if member.is_empty() { &given } else { &given[member] };
-        match addresses::check_status(status, self.local) {
-            Some(error) => Err(error),
-            None => Ok(given),
+    async fn record_event(&self, event: &RawValue) {
+        let (node, event) = (self.node.as_str(), parsed(event));
+        let record = |view: &View| report::event(view, node, event.as_ref().map_err(Clone::clone)?);
+        if let Err(error) = self.write(record).await {
+            tracing::debug!(node, error, "cannot record an Event from a node; dropping it");
         }
+    }
+
+    async fn record_reclaim(&self, volume: &str, revision: Revision, result: &Result<(), String>) {
+        let (node, now) = (self.node.as_str(), Millis(rt::wall()));
+        let record = |view: &View| report::reclaimed(view, node, volume, revision, result, now);
+        if let Err(error) = self.write(record).await {
+            tracing::debug!(
+                node,
+                error,
+                "cannot record that a node has reclaimed a volume; the node will retry"
+            );
+        }
+    }
+
+    fn issue_token(&self, request: &TokenRequest<'_>) -> Result<IssuedToken, Rejection> {
+        let (view, now) = (self.member.view(), Millis(rt::wall()));
+        let issued = tokens::for_pod(&view, &self.signer, &self.node, request, now, rt::unique())?;
+        Ok(IssuedToken { token: issued.token, expires: issued.expires })
+    }
+
+    /// Checks the addresses in the status of a Node or a Pod.
+    fn check_addresses(&self, status: &Value) -> Result<(), Rejection> {
+        addresses::check_status(status, self.local).map_or(Ok(()), Err)
     }
 
     /// Computes a write from the newest view and submits it, retrying after conflicts.
@@ -182,14 +165,8 @@ impl ReportWriter {
             let Some(write) = make(&view)? else { return Ok(view.revision()) };
             let agent = format!("rutter-node/{}", self.version);
             let actor = format!("system:node:{}", self.node);
-            match submit(
-                &self.member,
-                Actor { actor: &actor, agent: &agent },
-                view.revision(),
-                vec![write],
-            )
-            .await
-            {
+            let by = Actor { actor: &actor, agent: &agent };
+            match submit(&self.member, by, view.revision(), vec![write]).await {
                 Ok(Outcome::Done { last, .. }) => return Ok(last),
                 Ok(Outcome::Refused { .. }) => {}
                 Err(error) => return Err(format!("cannot commit the report: {error:?}")),
@@ -205,8 +182,6 @@ fn parsed(raw: &RawValue) -> Result<Value, Rejection> {
 }
 
 fn reported(id: u64, done: Result<Revision, Rejection>) -> ToNode {
-    match done {
-        Ok(revision) => ToNode::Reported { id, revision: revision.0, error: String::new() },
-        Err(error) => ToNode::Reported { id, revision: 0, error },
-    }
+    let revision = done.as_ref().map_or(0, |revision| revision.0);
+    ToNode::Reported { id, revision, result: done.map(drop) }
 }

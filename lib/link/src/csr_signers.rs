@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn each_signer_demands_what_kubernetes_does() {
+    fn each_signer_validates_requests_as_kubernetes_does() {
         let client = ["digital signature", "client auth"];
         let table: [(&str, Signer, String, &[&str], Option<&str>); 10] = [
             (
@@ -355,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn all_groups_stay() {
+    fn a_certificate_keeps_all_groups_of_the_request() {
         let authority = Authority::generate("c", Millis(1_000_000_000_000)).expect("founded");
         let (usages, now) = (["client auth", "digital signature"], Millis(1_800_000_000_000));
         let read = |pem: &str| {
@@ -391,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_is_what_was_granted_and_no_more() {
+    fn a_certificate_contains_only_what_the_signer_granted() {
         let authority = Authority::generate("c", Millis(1_000_000_000_000)).expect("founded");
         let pem = request("bob", "devs", &["a.b"]);
         let (usages, now) = (["client auth", "digital signature"], Millis(1_800_000_000_000));

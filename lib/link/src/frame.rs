@@ -1,7 +1,6 @@
 //! Splits a byte stream into frames: a length (u32, big endian), then the body. Lengths are
 //! limited, and so is the memory for bytes that a peer has only announced.
 use bytes::{Buf, Bytes, BytesMut};
-use std::fmt;
 
 /// Bytes before the body of a frame.
 pub const HEAD_BYTES: usize = 4;
@@ -10,31 +9,18 @@ const RESERVE_BYTES: usize = 4 * 1024;
 /// Bytes that are reserved for the part of a frame that has not arrived.
 const RESERVE_BYTES_MAX: usize = 512 * 1024;
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// Why a frame cannot be sent or read.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FrameError {
     /// The length exceeds the limit. The rest of the stream cannot be read.
+    #[error("a frame has {length} bytes; the limit is {max}")]
     TooLong { length: usize, max: usize },
-    /// The stream ended inside a frame.
+    #[error("the stream ended inside a frame, after {have} bytes of it")]
     Truncated { have: usize },
     /// The body is not what was expected.
+    #[error("a frame cannot be read: {0}")]
     Malformed(String),
 }
-
-impl fmt::Display for FrameError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::TooLong { length, max } => {
-                write!(f, "a frame has {length} bytes; the limit is {max}")
-            }
-            Self::Truncated { have } => {
-                write!(f, "the stream ended inside a frame, after {have} bytes of it")
-            }
-            Self::Malformed(why) => write!(f, "a frame cannot be read: {why}"),
-        }
-    }
-}
-
-impl std::error::Error for FrameError {}
 
 /// Encodes the header for a body of `length` bytes.
 ///
@@ -125,7 +111,10 @@ mod tests {
     proptest! {
         /// However the stream is cut into pieces, the same frames come out.
         #[test]
-        fn pieces_do_not_matter(bodies in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..300), 0..8), step in 1usize..50) {
+        fn frames_do_not_depend_on_chunk_boundaries(
+            bodies in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..300), 0..8),
+            step in 1usize..50,
+        ) {
             let mut frames = FrameBuffer::default();
             let mut seen = Vec::new();
             for piece in encode(&bodies).chunks(step) {
@@ -141,7 +130,9 @@ mod tests {
         /// Arbitrary input causes no panic, and a large announced length reserves only limited
         /// memory.
         #[test]
-        fn garbage_is_bounded(bytes in prop::collection::vec(any::<u8>(), 0..2_000)) {
+        fn arbitrary_input_reserves_limited_memory(
+            bytes in prop::collection::vec(any::<u8>(), 0..2_000),
+        ) {
             let mut frames = FrameBuffer::default();
             frames.reserve().extend_from_slice(&bytes);
             while let Ok(Some(_)) = frames.next(1_000) {}
@@ -150,7 +141,10 @@ mod tests {
 
         /// A stream that ends inside a frame is an error.
         #[test]
-        fn a_cut_is_seen(body in prop::collection::vec(any::<u8>(), 1..100), lost in 1usize..100) {
+        fn a_truncated_frame_is_an_error(
+            body in prop::collection::vec(any::<u8>(), 1..100),
+            lost in 1usize..100,
+        ) {
             let bytes = encode(&[body]);
             let received = bytes.len().saturating_sub(lost).max(1);
             let mut frames = FrameBuffer::default();
@@ -179,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn too_long_is_refused_on_both_sides() {
+    fn sender_and_receiver_reject_an_oversized_frame() {
         assert_eq!(head(5, 4), Err(FrameError::TooLong { length: 5, max: 4 }));
         let mut frames = FrameBuffer::default();
         frames.reserve().extend_from_slice(&[0xff; 4]);

@@ -15,8 +15,8 @@ pub fn pair(left: Peer, right: Peer) -> (Session, Session) {
     let wire = |send, receive| {
         Arc::new(MemoryTransport { send, receive: AsyncMutex::new(receive), end: end.clone() })
     };
-    let (held_by_left, held_by_right) = (wire(to_right, from_right), wire(to_left, from_left));
-    (Session::new(right, "memory", held_by_left), Session::new(left, "memory", held_by_right))
+    let (left_end, right_end) = (wire(to_right, from_right), wire(to_left, from_left));
+    (Session::new(right, "memory", left_end), Session::new(left, "memory", right_end))
 }
 
 type Halves = (Writer, Reader);
@@ -84,16 +84,9 @@ impl SessionTransport for MemoryTransport {
     fn accept(&self) -> BoxFuture<'_, Result<Halves, LinkError>> {
         Box::pin(async move {
             let mut receive = self.receive.lock().await;
-            let mut next = std::pin::pin!(receive.recv());
-            let mut end = std::pin::pin!(self.end.wait());
-            std::future::poll_fn(|context| {
-                if let std::task::Poll::Ready(why) = end.as_mut().poll(context) {
-                    return std::task::Poll::Ready(Err(why));
-                }
-                let gone = || LinkError::Closed("the peer disconnected".into());
-                next.as_mut().poll(context).map(|halves| halves.ok_or_else(gone))
-            })
-            .await
+            let ended = async { Err(self.end.wait().await) };
+            let disconnected = || LinkError::Closed("the peer disconnected".into());
+            rt::race(ended, async { receive.recv().await.ok_or_else(disconnected) }).await
         })
     }
 

@@ -1,5 +1,8 @@
 //! The messages between a node and a member, and the headers of streams. Each message is one frame
 //! of JSON; objects are embedded unchanged.
+mod error_field;
+
+use model::revision::Millis;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
@@ -25,9 +28,14 @@ pub enum FromNode {
     /// The pod's containers were removed, so the terminating pod can be deleted.
     Removed { id: u64, namespace: String, name: String, uid: String },
     /// The node has applied the reclaim policy of a released PersistentVolume as it was at
-    /// `revision`. `error` is empty on success. There is no answer: the node repeats the work while
+    /// `revision`. There is no answer: the node repeats the work while
     /// the volume asks for it.
-    Reclaimed { name: String, revision: u64, error: String },
+    Reclaimed {
+        name: String,
+        revision: u64,
+        #[serde(rename = "error", with = "error_field")]
+        result: Result<(), String>,
+    },
     /// A Kubernetes Event to be recorded.
     Event { object: Box<RawValue> },
     /// Requests a service account token bound to a pod on this node, for a volume. An empty
@@ -90,22 +98,29 @@ pub enum ToNode {
     Through {
         revision: u64,
     },
-    /// The result of a `Status` or `Removed`. `error` is empty on success.
+    /// The result of a `Status` or `Removed`. `revision` is 0 after an error.
     Reported {
         id: u64,
         revision: u64,
-        error: String,
+        #[serde(rename = "error", with = "error_field")]
+        result: Result<(), String>,
     },
-    /// The requested token and its expiry (milliseconds since the epoch), or an error.
+    /// The requested token, or why it was refused.
     Token {
         id: u64,
-        token: String,
-        expires: u64,
-        error: String,
+        #[serde(flatten, with = "error_field::token")]
+        result: Result<IssuedToken, String>,
     },
     Pong {
         sent: u64,
     },
+}
+
+/// A service account token for a pod's volume.
+#[derive(Debug, PartialEq, Eq)]
+pub struct IssuedToken {
+    pub token: String,
+    pub expires: Millis,
 }
 
 /// The first frame of a stream that a member opens to a node. It selects the protocol of the
@@ -166,10 +181,6 @@ pub enum StreamReply {
     },
 }
 
-/// How an exec ended.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub struct ExecExit {
-    pub code: i32,
-    /// Why it could not run at all; empty if it ran.
-    pub error: String,
-}
+/// How an exec ended: the command's exit code, or why it could not run at all.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ExecExit(#[serde(with = "error_field::exit")] pub Result<i32, String>);

@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names() {
+    fn peer_names_must_be_dns_subdomains() {
         for good in ["a", "n1", "node-1.zone-a", "0"] {
             assert_eq!(check_name(good), Ok(()));
         }

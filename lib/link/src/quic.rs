@@ -384,7 +384,7 @@ mod tests {
     /// Unfinished handshakes, as from spoofed packets, do not block other peers: those pass address
     /// validation first.
     #[tokio::test(flavor = "multi_thread")]
-    async fn where_many_arrive_addresses_are_proved() {
+    async fn many_concurrent_handshakes_require_address_validation() {
         let authority = Authority::generate("c1", Millis(rt::wall())).expect("founds");
         let identity = |holder: CertificateSubject| {
             authority.issue(&holder, Millis(rt::wall())).expect("issues")
@@ -400,12 +400,12 @@ mod tests {
             let (dialling, address) = (dialling.clone(), address.clone());
             rt::spawn("dial", async move { dialling.connect(&address).await })
         };
-        let mut held = Vec::new();
+        let mut connections = Vec::new();
         for _ in 0..UNVALIDATED_HANDSHAKES_MAX {
             let _never = dial();
             let connection = serving.accept().await.expect("open");
             assert!(!connection.incoming.remote_address_validated());
-            held.push(connection);
+            connections.push(connection);
         }
         let dialled = dial();
         let connection = serving.accept().await.expect("open");
@@ -413,7 +413,7 @@ mod tests {
         let session = connection.session().await.expect("accepts");
         assert_eq!(session.peer(), &Peer::Node("n1".into()));
         assert!(dialled.await.expect("no panic").is_ok());
-        drop(held);
+        drop(connections);
         let _again = dial();
         assert!(
             !serving.accept().await.expect("open").incoming.remote_address_validated(),

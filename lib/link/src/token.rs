@@ -79,8 +79,8 @@ impl Token {
     #[must_use]
     pub fn new(role: Role, secret: u128, id: u64, expires: Millis, pin: AuthorityPin) -> Self {
         const LETTERS: &[u8; 36] = b"0123456789abcdefghijklmnopqrstuvwxyz";
-        let digit = |place: u32| {
-            char::from(LETTERS[usize::try_from(id / 36u64.pow(place) % 36).unwrap_or(0)])
+        let digit = |position: u32| {
+            char::from(LETTERS[usize::try_from(id / 36u64.pow(position) % 36).unwrap_or(0)])
         };
         // Whole seconds, as printed.
         let expires = Millis(expires.0 / 1_000 * 1_000);
@@ -198,35 +198,42 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_printed_token_reads_back(secret: u128, id: u64, seconds in 0u64..1 << 40, pin: [u8; 32], member: bool) {
+        fn a_printed_token_reads_back(
+            secret: u128,
+            id: u64,
+            seconds in 0u64..1 << 40,
+            pin: [u8; 32],
+            member: bool,
+        ) {
             let role = if member { Role::Member } else { Role::Node };
             let token = Token::new(role, secret, id, Millis(seconds * 1_000), pin);
             prop_assert_eq!(Token::parse(&token.to_string()), Ok(token));
         }
 
         #[test]
-        fn any_text_gives_an_answer(text in ".{0,200}") {
+        fn parsing_arbitrary_text_never_panics(text in ".{0,200}") {
             let _ = Token::parse(&text);
             let _ = Token::parse(&format!("rutter.{text}"));
         }
 
         /// A token with one changed character fails parsing, verification or the pin check.
         #[test]
-        fn no_character_can_be_changed(at in 0usize..200, to in "[a-zA-Z0-9._-]") {
+        fn an_altered_token_is_rejected(at in 0usize..200, to in "[a-zA-Z0-9._-]") {
             let good = token().to_string();
             let at = at % good.len();
             let mut bad = good.clone();
             bad.replace_range(at..=at, &to);
             prop_assume!(bad != good);
             if let Ok(bad) = Token::parse(&bad) {
-                let refused = bad.check(Some(&token().to_stored(&KEY, None)), &KEY, Role::Node, Millis(0)).is_err();
+                let stored = token().to_stored(&KEY, None);
+                let refused = bad.check(Some(&stored), &KEY, Role::Node, Millis(0)).is_err();
                 prop_assert!(refused || bad.pin != token().pin || bad == token());
             }
         }
     }
 
     #[test]
-    fn a_token_holds_for_its_role_until_its_time() {
+    fn a_token_is_valid_for_its_role_until_it_expires() {
         let (token, stored) = (token(), token().to_stored(&KEY, None));
         assert_eq!(token.check(Some(&stored), &KEY, Role::Node, Millis(1_999_999_999)), Ok(()));
         let refused = |stored: Option<&StoredToken>, role, now| match token.check(

@@ -37,10 +37,10 @@ pub(crate) fn encode(user: &str, groups: &[String]) -> Vec<u8> {
 /// if parsing or signing fails.
 pub(crate) fn replace_subject(certificate: &[u8], subject: &[u8], key: &KeyPair) -> Option<String> {
     // Version, serial number, algorithm, issuer, validity, subject.
-    let place = |fields: &[Element<'_>]| {
+    let subject_index = |fields: &[Element<'_>]| {
         if fields.first().is_some_and(|first| first.tag == VERSION) { 5 } else { 4 }
     };
-    Some(pem("CERTIFICATE", &replace_and_sign(certificate, place, subject, key)?))
+    Some(pem("CERTIFICATE", &replace_and_sign(certificate, subject_index, subject, key)?))
 }
 
 /// Replaces the subject of a certificate request.
@@ -57,14 +57,14 @@ pub(crate) fn replace_request_subject(
 /// signs the data again.
 fn replace_and_sign(
     der: &[u8],
-    place: impl Fn(&[Element<'_>]) -> usize,
+    subject_index: impl Fn(&[Element<'_>]) -> usize,
     subject: &[u8],
     key: &KeyPair,
 ) -> Option<Vec<u8>> {
     let [thing, algorithm, _] = elements(elements(der)?.first()?.content)?[..] else { return None };
     let fields = elements(thing.content)?;
     let mut parts: Vec<&[u8]> = fields.iter().map(|field| field.whole).collect();
-    *parts.get_mut(place(&fields))? = subject;
+    *parts.get_mut(subject_index(&fields))? = subject;
     let thing = encode_element(SEQUENCE, &parts.concat());
     let signature = encode_element(BIT_STRING, &[&[0][..], &key.sign(&thing).ok()?].concat());
     Some(encode_element(SEQUENCE, &[&thing, algorithm.whole, &signature].concat()))

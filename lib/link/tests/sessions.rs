@@ -105,7 +105,7 @@ async fn sessions_in_memory() {
 }
 
 #[tokio::test]
-async fn a_stream_goes_on_raw_behind_its_frames() {
+async fn a_stream_carries_unframed_bytes_after_its_frames() {
     let (left, right) = link::memory::pair(Peer::Node("n1".into()), Peer::Member("m1".into()));
     let (mut sender, _keep) = left.open().await.expect("opens");
     let (_, mut receiver) = right.accept().await.expect("accepts");
@@ -119,7 +119,7 @@ async fn a_stream_goes_on_raw_behind_its_frames() {
 }
 
 #[tokio::test]
-async fn a_cut_frame_is_an_error() {
+async fn a_stream_that_ends_inside_a_frame_is_an_error() {
     let (left, right) = link::memory::pair(Peer::Node("n1".into()), Peer::Member("m1".into()));
     let (mut sender, _keep) = left.open().await.expect("opens");
     let (_, mut receiver) = right.accept().await.expect("accepts");
@@ -129,7 +129,7 @@ async fn a_cut_frame_is_an_error() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn another_cluster_stays_outside() {
+async fn a_peer_of_another_cluster_is_rejected() {
     let ours = Authority::generate("c1", now()).expect("founds");
     let theirs = Authority::generate("c2", now()).expect("founds");
     let (serving, address) = serve(&member(&ours, "m1"));
@@ -196,13 +196,13 @@ async fn only_members_are_dialled() {
     let pin = authority.pin().expect("a pin");
     for dialling in [Endpoint::dial(&node(&authority, "n1")), Endpoint::join(pin)] {
         let (_, dialled) = connect_pair(&serving, &dialling.expect("dials"), &address).await;
-        let message = dialled.expect_err("it is no member").to_string();
+        let message = dialled.expect_err("the peer is not a member").to_string();
         assert!(message.contains("node n2, not a member"), "{message}");
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_expired_certificate_stays_outside() {
+async fn an_expired_certificate_is_rejected() {
     let authority = Authority::generate("c1", now()).expect("founds");
     let (serving, address) = serve(&member(&authority, "m1"));
     let old = authority
@@ -246,7 +246,7 @@ async fn joining_pins_the_authority() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn garbage_on_the_port_harms_nobody() {
+async fn invalid_datagrams_do_not_disturb_sessions() {
     let authority = Authority::generate("c1", now()).expect("founds");
     let (serving, address) = serve(&member(&authority, "m1"));
     let socket = tokio::net::UdpSocket::bind("127.0.0.1:0").await.expect("binds");
@@ -275,13 +275,13 @@ async fn a_dead_peer_is_noticed() {
     let dialled = machine
         .spawn(async move { Endpoint::dial(&identity).expect("dials").connect(&address).await });
     let accepted = serving.accept().await.expect("open").session().await.expect("accepts");
-    let held = dialled.await.expect("no panic").expect("connects");
+    let open_session = dialled.await.expect("no panic").expect("connects");
     // The client's keep-alives keep the idle session open.
     assert!(rt::timeout(IDLE_MAX + Duration::from_secs(1), accepted.closed()).await.is_none());
     machine.shutdown_background();
     let end = rt::timeout(IDLE_MAX + Duration::from_secs(2), accepted.closed()).await;
     assert!(matches!(end, Some(LinkError::Closed(_))), "{end:?}");
-    drop(held);
+    drop(open_session);
 }
 
 /// After a crash and restart, a member resets its old sessions at once.
@@ -309,10 +309,10 @@ async fn sessions_from_before_a_restart_end_at_the_first_packet() {
     let (serving, address, accepted) = started.await.expect("no panic");
     let dialling = Endpoint::dial(&node(&authority, "n1")).expect("dials");
     let session = dialling.connect(&address.to_string()).await.expect("connects");
-    let held = accepted.await.expect("no panic").expect("accepts");
+    let open_session = accepted.await.expect("no panic").expect("accepts");
     // Crash without sending a close. Dropping the endpoint closes the socket.
     first_runtime.shutdown_background();
-    drop((serving, held));
+    drop((serving, open_session));
     let again = loop {
         match Endpoint::serve(address, &identity, secret) {
             Ok(again) => break again,
@@ -328,13 +328,13 @@ async fn sessions_from_before_a_restart_end_at_the_first_packet() {
 }
 
 #[tokio::test]
-async fn nobody_there_and_no_such_address() {
+async fn unreachable_and_invalid_addresses_are_errors() {
     let authority = Authority::generate("c1", now()).expect("founds");
     let dialling = Endpoint::dial(&node(&authority, "n1")).expect("dials");
     let socket = std::net::UdpSocket::bind("127.0.0.1:0").expect("binds");
     let address = socket.local_addr().expect("an address");
-    let nobody = dialling.connect(&address.to_string()).await;
-    assert!(matches!(nobody, Err(LinkError::Unreachable { .. })), "{nobody:?}");
+    let unanswered = dialling.connect(&address.to_string()).await;
+    assert!(matches!(unanswered, Err(LinkError::Unreachable { .. })), "{unanswered:?}");
     assert!(matches!(dialling.connect("no-port").await, Err(LinkError::Address { .. })));
     let taken = Endpoint::serve(address, &member(&authority, "m1"), authority.reset_secret("m1"));
     assert!(matches!(taken, Err(LinkError::AddressInUse { .. })));

@@ -6,6 +6,7 @@ use crate::revision::Millis;
 /// The writes of one atomic command.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ProposedCommand {
+    /// All of them happen, or none.
     pub writes: Vec<Write>,
     /// The reason to record in the log, as compact JSON or a few words; may be empty.
     pub note: String,
@@ -15,6 +16,7 @@ pub struct ProposedCommand {
 /// refused, the key is reconciled again on a newer view.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Decision {
+    /// In the order in which they are submitted.
     pub commands: Vec<ProposedCommand>,
     /// Reconcile the key again at this time, even if nothing changes.
     pub wake_at: Option<Millis>,

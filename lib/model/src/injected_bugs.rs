@@ -15,8 +15,10 @@ macro_rules! bugs {
         }
 
         impl Bug {
+            /// Every bug, in the order of the documentation.
             pub const ALL: &[Self] = &[$(Self::$variant),*];
 
+            /// The name in flags and reports, such as `skips-sync`.
             #[must_use]
             pub fn name(self) -> &'static str {
                 match self { $(Self::$variant => $name,)* }

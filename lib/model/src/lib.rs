@@ -1,9 +1,11 @@
 //! The data that the log holds: objects, commands, records, revisions and watch events. This crate
 //! knows no kind, so a change of a kind does not rebuild store, consensus or link. It uses no
 //! clock, random numbers or I/O.
+#![warn(missing_docs)]
 pub mod backoff;
 pub mod command;
 pub mod decision;
+pub mod duration;
 pub mod field_path;
 pub mod injected_bugs;
 pub mod json;

@@ -7,6 +7,8 @@ pub mod raw;
 pub mod reader;
 pub mod uid;
 
+use crate::json::depth::LEVELS_MAX;
+use crate::limits::OBJECT_BYTES_MAX;
 use crate::object::facet::Facet;
 use crate::object::key::Key;
 pub use crate::object::uid::Uid;
@@ -22,22 +24,30 @@ use std::sync::Arc;
 /// `"name":…`, so at least one field follows the hole.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Body {
+    /// The JSON without the fields that the fold inserts.
     pub text: Bytes,
+    /// The byte offset in `text` at which the fold inserts them.
     pub hole: u32,
+    /// Computed from the same value as `text`.
     pub facet: Arc<Facet>,
 }
 
 /// An object at one revision. Its bytes are shared by every get, list and watcher.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Object {
+    /// Its namespace and name equal those in the metadata.
     pub key: Key,
+    /// `metadata.uid`. It stays the same until the object is deleted.
     pub uid: Uid,
+    /// The time of the entry that created the object. The JSON has it in whole seconds.
     pub created: Millis,
+    /// `metadata.resourceVersion`: the revision of the last change.
     pub revision: Revision,
     /// The whole object as JSON.
     pub bytes: Bytes,
     /// The range of `bytes` that the fold inserted. The rest is the submitted body.
     pub hole: (u32, u32),
+    /// The parts that can be read without decoding `bytes`.
     pub facet: Arc<Facet>,
     /// The object's part of the state hash: [`hash`] of key and bytes. Cached, so that replacing
     /// the object does not hash it again.
@@ -60,41 +70,24 @@ pub fn hash(key: &Key, bytes: &[u8]) -> u128 {
 }
 
 /// Why a value cannot be an object.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BodyError {
+    /// The value or its `metadata` is not a JSON object.
+    #[error("an object must be a JSON object with metadata")]
     NotAnObject,
+    /// `apiVersion` or `kind` is missing or not a string.
+    #[error("an object needs apiVersion and kind")]
     NoKind,
+    /// `metadata.name` is missing or not a string.
+    #[error("an object needs metadata.name")]
     NoName,
+    /// The JSON has this many bytes, which exceeds the limit.
+    #[error("an object may have at most {OBJECT_BYTES_MAX} bytes, but has {0}")]
     TooLarge(usize),
     /// It nests more deeply than the JSON parser accepts.
+    #[error("the object is nested deeper than {LEVELS_MAX} levels")]
     TooDeep,
 }
-
-impl std::fmt::Display for BodyError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::NotAnObject => f.write_str("an object must be a JSON object with metadata"),
-            Self::NoKind => f.write_str("an object needs apiVersion and kind"),
-            Self::NoName => f.write_str("an object needs metadata.name"),
-            Self::TooLarge(size) => {
-                write!(
-                    f,
-                    "an object may have at most {} bytes, but has {size}",
-                    crate::limits::OBJECT_BYTES_MAX
-                )
-            }
-            Self::TooDeep => {
-                write!(
-                    f,
-                    "the object is nested deeper than {} levels",
-                    crate::json::depth::LEVELS_MAX
-                )
-            }
-        }
-    }
-}
-
-impl std::error::Error for BodyError {}
 
 impl Body {
     /// Builds the canonical JSON: apiVersion, kind and metadata first, then the other fields
@@ -124,17 +117,17 @@ impl Body {
                 field.as_str(),
                 "name" | "creationTimestamp" | "resourceVersion" | "uid" | "selfLink"
             ) {
-                member_to(&mut text, field, value);
+                push_field(&mut text, field, value);
             }
         }
         text.push(b'}');
         for (field, value) in top {
             if !matches!(field.as_str(), "apiVersion" | "kind" | "metadata") {
-                member_to(&mut text, field, value);
+                push_field(&mut text, field, value);
             }
         }
         text.push(b'}');
-        if text.len() > crate::limits::OBJECT_BYTES_MAX {
+        if text.len() > OBJECT_BYTES_MAX {
             return Err(BodyError::TooLarge(text.len()));
         }
         let hole = u32::try_from(hole).map_err(|_| BodyError::TooLarge(hole))?;
@@ -227,7 +220,7 @@ fn fill(head: &[u8], tail: &[u8], uid: Uid, created: Millis, revision: Revision)
     (bytes.into(), u32::try_from(end).unwrap_or(u32::MAX))
 }
 
-fn member_to(text: &mut Vec<u8>, field: &str, value: &Value) {
+fn push_field(text: &mut Vec<u8>, field: &str, value: &Value) {
     text.push(b',');
     push(text, field);
     text.push(b':');
@@ -251,13 +244,18 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn hole_is_filled_and_taken_out_again() {
+    fn joining_inserts_the_folds_fields_and_body_removes_them() {
         let value = json!({"kind": "ConfigMap", "apiVersion": "v1", "data": {"b": "2", "a": "1"},
             "metadata": {"namespace": "n", "name": "x", "uid": "no", "resourceVersion": "9"}});
         let body = Body::new(&value, Facet::default()).expect("a config map");
         let object =
             body.join(Key::new("configmaps", "n", "x"), Uid(7), Millis(1_000), Revision(12));
-        let text = r#"{"apiVersion":"v1","kind":"ConfigMap","metadata":{"creationTimestamp":"1970-01-01T00:00:01Z","resourceVersion":"12","uid":"00000000-0000-0000-0000-000000000007","name":"x","namespace":"n"},"data":{"a":"1","b":"2"}}"#;
+        let text = concat!(
+            r#"{"apiVersion":"v1","kind":"ConfigMap","metadata":{"#,
+            r#""creationTimestamp":"1970-01-01T00:00:01Z","resourceVersion":"12","#,
+            r#""uid":"00000000-0000-0000-0000-000000000007","name":"x","namespace":"n"},"#,
+            r#""data":{"a":"1","b":"2"}}"#,
+        );
         assert_eq!(object.bytes, text);
         assert_eq!(object.body(), body);
         assert_eq!(object.at(Revision(13)).bytes, text.replace("\"12\"", "\"13\""));
@@ -265,13 +263,14 @@ mod tests {
     }
 
     #[test]
-    fn a_thing_without_name_is_no_object() {
+    fn a_value_without_a_name_is_rejected() {
         let value = json!({"kind": "ConfigMap", "apiVersion": "v1", "metadata": {}});
         assert_eq!(Body::new(&value, Facet::default()), Err(BodyError::NoName));
     }
+
     #[test]
-    fn what_could_not_be_read_back_is_no_object() {
-        const LEVELS: usize = crate::json::depth::LEVELS_MAX - 1;
+    fn a_value_that_nests_too_deeply_is_rejected() {
+        const LEVELS: usize = LEVELS_MAX - 1;
         let nested = |levels| (0..levels).fold(json!(1), |value, _| json!([value]));
         let value = |levels| {
             json!({
@@ -280,7 +279,7 @@ mod tests {
                 "spec": nested(levels),
             })
         };
-        let body = Body::new(&value(LEVELS), Facet::default()).expect("as deep as can be");
+        let body = Body::new(&value(LEVELS), Facet::default()).expect("the depth is at the limit");
         assert_eq!(
             body.join(Key::new("boats", "n", "x"), Uid(7), Millis(1), Revision(1)).value()["spec"],
             nested(LEVELS)

@@ -97,27 +97,18 @@ struct OwnerV1<'a> {
 }
 
 /// Why a record cannot be encoded or decoded.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RecordError {
+    /// Even the version byte is missing.
+    #[error("the record is empty")]
     Empty,
     /// Written by a later Rutter.
+    #[error("the record has version {0}, this binary reads up to {VERSION}")]
     Version(u8),
+    /// The archive is invalid or too large.
+    #[error("the record is damaged: {0}")]
     Damaged(String),
 }
-
-impl std::fmt::Display for RecordError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Empty => f.write_str("the record is empty"),
-            Self::Version(version) => {
-                write!(f, "the record has version {version}, this binary reads up to {VERSION}")
-            }
-            Self::Damaged(error) => write!(f, "the record is damaged: {error}"),
-        }
-    }
-}
-
-impl std::error::Error for RecordError {}
 
 /// Encodes an entry.
 ///
@@ -203,6 +194,8 @@ pub fn encode_facet(facet: &Facet) -> Result<Vec<u8>, RecordError> {
     archive.map(|bytes| bytes.to_vec()).map_err(|error| RecordError::Damaged(error.to_string()))
 }
 
+/// The inverse of [`encode_facet`].
+///
 /// # Errors
 /// If the bytes fail rkyv's check.
 pub fn decode_facet(bytes: &[u8]) -> Result<Facet, RecordError> {

@@ -5,9 +5,9 @@
 pub const MEMBER_PREFIX: &str = "system:rutter:member:";
 /// The TLS server name of every member on link sessions.
 pub const MEMBER_SERVER_NAME: &str = "member.rutter";
-/// A join token's Secret in kube-system is named with this prefix and the token's id. Its hash is
-/// under the key `JOIN_TOKEN_HASH`.
+/// A join token's Secret in kube-system is named with this prefix and the token's id.
 pub const JOIN_TOKEN_PREFIX: &str = "bootstrap-token-";
+/// The key of the token's hash in that Secret's data.
 pub const JOIN_TOKEN_HASH: &str = "secret-hash";
 /// The extended key usage of certificates that node agents get over link. A
 /// CertificateSigningRequest cannot request it. Such a certificate cannot create a Node over HTTPS;

@@ -5,7 +5,8 @@ use std::fmt;
 macro_rules! number {
     ($(#[$doc:meta])* $name:ident) => {
         $(#[$doc])*
-        #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+        #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        #[derive(Serialize, Deserialize)]
         pub struct $name(pub u64);
 
         impl fmt::Display for $name {
@@ -96,7 +97,7 @@ mod tests {
     use super::Millis;
 
     #[test]
-    fn stamps_read_back() {
+    fn timestamps_round_trip() {
         for text in [
             "1970-01-01T00:00:00Z",
             "2000-02-29T23:59:59Z",

@@ -19,6 +19,7 @@ pub struct Usage {
 pub struct Sample {
     /// The length of the window in milliseconds.
     pub window: u64,
+    /// The usage of the whole node or pod.
     pub total: Usage,
     /// A pod's running containers by name. A node has none.
     pub containers: Vec<(String, Usage)>,
@@ -27,7 +28,9 @@ pub struct Sample {
 /// A sample, and the end of its window.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TimedSample {
+    /// When the member received the sample, by the member's clock.
     pub time: Millis,
+    /// The sample as the node reported it.
     pub sample: Sample,
 }
 
@@ -35,6 +38,7 @@ pub struct TimedSample {
 /// does no harm.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UsageReport {
+    /// The usage of the whole machine, if it was measured.
     pub node: Option<Sample>,
     /// By uid.
     pub pods: BTreeMap<String, Sample>,
@@ -44,8 +48,18 @@ pub struct UsageReport {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum UsageSubject {
-    Node { name: String },
-    Pod { namespace: String, name: String },
+    /// A whole machine.
+    Node {
+        /// The name of the Node object.
+        name: String,
+    },
+    /// A pod with its containers.
+    Pod {
+        /// The namespace of the Pod object.
+        namespace: String,
+        /// The name of the Pod object.
+        name: String,
+    },
 }
 
 impl UsageSubject {

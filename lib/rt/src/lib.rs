@@ -1,8 +1,11 @@
 //! Clock, random numbers and task spawning. In production they come from tokio and the operating
 //! system; in a simulation, from the current thread's `World`. Other crates must use these
 //! functions, so that simulations are deterministic.
+#![warn(missing_docs)]
 pub mod process;
+mod race;
 mod runtime;
+pub use race::race;
 pub use runtime::{
     Instant, JoinError, JoinHandle, Sleep, World, blocking, enter, from_std, now, random, sleep,
     sleep_until, spawn, spawn_may_block, spawn_thread, timeout, to_std, unique, wall,

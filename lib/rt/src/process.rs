@@ -10,8 +10,11 @@ const TICKS_PER_SECOND: u64 = 100;
 pub struct Usage {
     /// User and system time of all threads.
     pub cpu_micros: u64,
+    /// Memory that is in RAM (`VmRSS`).
     pub resident_bytes: u64,
+    /// The size of the address space.
     pub virtual_bytes: u64,
+    /// Open file descriptors, including sockets.
     pub open_files: u64,
     /// Seconds since the Unix epoch.
     pub started: u64,
@@ -55,7 +58,7 @@ mod tests {
     use super::{Usage, read, usage};
 
     #[test]
-    fn the_fields_of_proc_are_found() {
+    fn usage_is_parsed_from_proc_files() {
         let stat =
             "7 (a) b) S 1 7 7 0 -1 4194560 1 0 0 0 150 50 0 0 20 0 4 0 12345 1000000 200 1 1 1";
         let found = read(stat, "Name:\tx\nVmRSS:\t     12 kB\n", 1000).expect("a reading");
@@ -71,7 +74,7 @@ mod tests {
     }
 
     #[test]
-    fn this_process_uses_something() {
+    fn usage_of_this_process_is_plausible() {
         let found = usage().expect("a reading");
         assert!(
             found.resident_bytes > 100_000 && found.open_files > 0 && found.started > 1_600_000_000,

@@ -16,11 +16,13 @@ use std::time::Duration;
 pub struct Instant(pub u64);
 
 impl Instant {
+    /// Adds `duration`, and saturates instead of overflowing.
     #[must_use]
     pub fn after(self, duration: Duration) -> Self {
         Self(self.0.saturating_add(u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)))
     }
 
+    /// Returns the time from `earlier` to this instant; zero if `earlier` is later.
     #[must_use]
     pub fn since(self, earlier: Self) -> Duration {
         Duration::from_nanos(self.0.saturating_sub(earlier.0))
@@ -29,9 +31,11 @@ impl Instant {
 
 /// A simulated runtime. Each method refers to the simulated machine whose task is running.
 pub trait World {
+    /// The machine's monotonic clock.
     fn now(&self) -> Instant;
     /// Milliseconds since the Unix epoch, by the machine's own clock.
     fn wall(&self) -> u64;
+    /// The next 64 bits of the stream that the seed determines.
     fn random(&self) -> u64;
     /// Starts a task that is paused and killed together with the machine.
     fn spawn(&self, name: &'static str, task: Pin<Box<dyn Future<Output = ()> + Send>>);
@@ -351,7 +355,7 @@ mod tests {
     }
 
     #[test]
-    fn inside_a_world_everything_is_the_worlds() {
+    fn a_simulation_provides_clock_random_numbers_and_timers() {
         let still = Rc::new(ManualWorld::default());
         enter(still.clone(), || {
             assert_eq!((now(), wall(), unique()), (Instant(0), 7, (7 << 64) | 3));
@@ -376,7 +380,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn outside_a_world_it_is_tokio() {
+    async fn without_a_simulation_tasks_and_timers_run_on_tokio() {
         let before = now();
         assert_eq!(from_std(to_std(before)), before);
         let mut sooner = sleep(Duration::from_secs(3_600));

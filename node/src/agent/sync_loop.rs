@@ -312,16 +312,14 @@ impl SyncLoop {
                 self.handle_change(&key);
             }
             ToNode::Through { revision } => self.handle_bookmark(revision),
-            ToNode::Reported { id, error, .. } => {
-                let now = rt::wall();
+            ToNode::Reported { id, result, .. } => {
+                let (now, error) = (rt::wall(), result.err().unwrap_or_default());
                 self.pods.values_mut().for_each(|state| state.handle_response(id, &error, now));
             }
-            ToNode::Token { id, token, expires, error } => {
-                self.handle_token(
-                    id,
-                    if error.is_empty() { Ok((token, expires)) } else { Err(&error) },
-                );
-            }
+            ToNode::Token { id, result } => match result {
+                Ok(issued) => self.handle_token(id, Ok((issued.token, issued.expires.0))),
+                Err(error) => self.handle_token(id, Err(&error)),
+            },
             ToNode::Pong { .. } | ToNode::Elsewhere { .. } => {}
         }
     }

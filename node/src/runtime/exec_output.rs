@@ -43,12 +43,9 @@ pub async fn collect(mut stream: BoxDuplex) -> Result<ExecOutput, String> {
             1 => keep(&mut collected.stdout),
             2 => keep(&mut collected.stderr),
             3 => {
-                let exit: ExecExit = serde_json::from_slice(&bytes)
+                let ExecExit(exit) = serde_json::from_slice(&bytes)
                     .map_err(|error| format!("invalid exec exit status: {error}"))?;
-                if !exit.error.is_empty() {
-                    return Err(exit.error);
-                }
-                collected.code = exit.code;
+                collected.code = exit?;
                 return Ok(collected);
             }
             _ => {}

@@ -640,8 +640,7 @@ impl EventLoop {
         match child.role {
             Role::Exec { session } => {
                 if let Some(session) = self.sessions.get_mut(&session) {
-                    let exit = serde_json::to_vec(&ExecExit { code, error: String::new() })
-                        .unwrap_or_default();
+                    let exit = serde_json::to_vec(&ExecExit(Ok(code))).unwrap_or_default();
                     session.output.extend_from_slice(&frame(3, &exit));
                     session.state = SessionState::Closing;
                 }
@@ -668,8 +667,7 @@ impl EventLoop {
                     &dir.join(STATE_FILE),
                     &StateRecord { started, end: Some(end), ..StateRecord::default() },
                 );
-                let exit = serde_json::to_vec(&ExecExit { code, error: String::new() })
-                    .unwrap_or_default();
+                let exit = serde_json::to_vec(&ExecExit(Ok(code))).unwrap_or_default();
                 for session in self.sessions.values_mut() {
                     if matches!(
                         &session.state,

@@ -3,19 +3,13 @@
 /// The longest accepted duration: one year, so that sums cannot overflow.
 pub const SPAN_MAX: u64 = 366 * 24 * 3_600_000;
 
-const UNITS: [(&str, u64); 4] = [("ms", 1), ("h", 3_600_000), ("m", 60_000), ("s", 1_000)];
-
 /// Parses `500ms`, `3s`, `2m` or `1h` into milliseconds.
 ///
 /// # Errors
 /// If the text is not a duration, or exceeds `SPAN_MAX`.
 pub fn millis(word: &str) -> Result<u64, String> {
     let wrong = || format!("`{word}` is not a duration: use a value such as 500ms, 30s, 2m or 1h");
-    let found = UNITS.iter().find_map(|(unit, size)| Some((word.strip_suffix(unit)?, size)));
-    let (digits, size) = found
-        .filter(|(digits, _)| digits.bytes().all(|byte| byte.is_ascii_digit()))
-        .ok_or_else(wrong)?;
-    let millis = digits.parse::<u64>().ok().and_then(|number| number.checked_mul(*size));
+    let millis = model::duration::parse(word).and_then(|span| span.as_millis().try_into().ok());
     millis.filter(|millis| *millis <= SPAN_MAX).ok_or_else(wrong)
 }
 

@@ -15,7 +15,7 @@ pub fn measure(value: &Value) -> (usize, usize) {
     };
     match value {
         Value::Array(items) => children(&mut items.iter()),
-        Value::Object(members) => children(&mut members.values()),
+        Value::Object(fields) => children(&mut fields.values()),
         _ => (0, 1),
     }
 }
@@ -29,7 +29,7 @@ pub fn readable(value: &Value) -> bool {
 fn within(value: &Value, left: usize) -> bool {
     match value {
         Value::Array(items) => left > 0 && items.iter().all(|item| within(item, left - 1)),
-        Value::Object(members) => left > 0 && members.values().all(|field| within(field, left - 1)),
+        Value::Object(fields) => left > 0 && fields.values().all(|field| within(field, left - 1)),
         _ => true,
     }
 }
@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn readable_is_what_the_reader_reads() {
+    fn readable_agrees_with_the_parsers_depth_limit() {
         for levels in [0, 1, LEVELS_MAX, LEVELS_MAX + 1, 600] {
             let value = (0..levels).fold(Value::Null, |value, _| Value::Array(vec![value]));
             let reads = crate::json::value(value.to_string().as_bytes()).is_some();

@@ -8,8 +8,10 @@ use serde_json::value::RawValue;
 use serde_json::{Map, Number, Value};
 use std::fmt;
 
+/// A decoded document, with what strict field validation needs to know about it.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Parsed {
+    /// Of duplicate fields, it has the last.
     pub value: Value,
     /// The paths of the first duplicate fields, in document order: `spec.ports[0].name`.
     pub duplicates: Vec<String>,
@@ -34,6 +36,7 @@ impl<'de> Deserialize<'de> for Parsed {
 /// Deserializes JSON up to `levels` deep. `serde_json` stops at 128 levels, so deeper values get a
 /// new deserializer.
 pub struct DocumentSeed {
+    /// The deepest nesting of objects and arrays that is accepted.
     pub levels: usize,
 }
 
@@ -158,7 +161,7 @@ impl<'de> Visitor<'de> for ValueSeed {
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<ParsedValue, A::Error> {
-        let (inner, mut members, mut duplicates) = (self.inner()?, Map::new(), Vec::new());
+        let (inner, mut fields, mut duplicates) = (self.inner()?, Map::new(), Vec::new());
         while let Some(name) = map.next_key::<String>()? {
             let ParsedValue(field) = map.next_value_seed(inner)?;
             let capacity = STRICT_ERRORS_MAX - duplicates.len();
@@ -169,11 +172,11 @@ impl<'de> Visitor<'de> for ValueSeed {
                     .take(capacity)
                     .map(|path| truncate(format!(".{name}{path}"))),
             );
-            if members.contains_key(&name) && duplicates.len() < STRICT_ERRORS_MAX {
+            if fields.contains_key(&name) && duplicates.len() < STRICT_ERRORS_MAX {
                 duplicates.push(truncate(format!(".{name}")));
             }
-            members.insert(name, field.value);
+            fields.insert(name, field.value);
         }
-        Ok(ParsedValue(Parsed { value: Value::Object(members), duplicates }))
+        Ok(ParsedValue(Parsed { value: Value::Object(fields), duplicates }))
     }
 }

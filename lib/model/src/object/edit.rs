@@ -7,6 +7,7 @@ use crate::object::raw::{take_name, take_value};
 pub enum Edit<'a> {
     /// Sets the field to a string.
     Text(&'a str),
+    /// Removes the field, if it exists.
     Remove,
     /// Changes fields of an object, which is created if the field holds none. An empty list changes
     /// nothing.

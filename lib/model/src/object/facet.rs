@@ -9,7 +9,9 @@ use serde_json::Value;
 /// Labels, fields and amounts are sorted by key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Facet {
+    /// `metadata.labels`.
     pub labels: Vec<(Box<str>, Box<str>)>,
+    /// `metadata.ownerReferences` in their order, without those whose uid is not a UUID.
     pub owners: Vec<Owner>,
     /// Values that field selectors may name, as declared by the kind: `spec.nodeName`,
     /// `status.phase`.
@@ -20,16 +22,22 @@ pub struct Facet {
     pub deleting: Option<u64>,
     /// `metadata.finalizers` is not empty.
     pub finalizers: bool,
+    /// `metadata.generation`; 0 if the object has none.
     pub generation: u64,
 }
 
 /// One `metadata.ownerReferences` entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Owner {
+    /// The owner's uid, as the number in a [`Uid`].
     pub uid: u128,
+    /// Whether this owner manages the object. At most one does.
     pub controller: bool,
+    /// `blockOwnerDeletion`: a foreground deletion of the owner waits for this object.
     pub block: bool,
+    /// The owner's kind, without its API group.
     pub kind: Box<str>,
+    /// The owner's name. The owner is in the object's namespace, or is cluster-scoped.
     pub name: Box<str>,
 }
 
@@ -53,11 +61,13 @@ impl Facet {
         }
     }
 
+    /// Returns the label's value, or `None` if the object lacks the label.
     #[must_use]
     pub fn label(&self, key: &str) -> Option<&str> {
         find(&self.labels, key)
     }
 
+    /// Returns the value of a selectable field such as `spec.nodeName`, if the facet has it.
     #[must_use]
     pub fn field(&self, path: &str) -> Option<&str> {
         find(&self.fields, path)
@@ -69,11 +79,13 @@ impl Facet {
         self.amounts.iter().find(|(name, _)| &**name == resource).map_or(0, |(_, amount)| *amount)
     }
 
+    /// Returns the owner that manages the object (upstream: `GetControllerOf`).
     #[must_use]
     pub fn controller(&self) -> Option<&Owner> {
         self.owners.iter().find(|owner| owner.controller)
     }
 
+    /// Returns `metadata.deletionTimestamp`, or `None` if deletion has not begun.
     #[must_use]
     pub fn deleting(&self) -> Option<Millis> {
         self.deleting.map(Millis)
@@ -87,8 +99,8 @@ fn find<'a>(list: &'a [(Box<str>, Box<str>)], key: &str) -> Option<&'a str> {
 /// A map of strings as a sorted list.
 #[must_use]
 pub fn labels(map: &Value) -> Vec<(Box<str>, Box<str>)> {
-    let members = map.as_object().into_iter().flatten();
-    members.filter_map(|(key, value)| Some((key.as_str().into(), value.as_str()?.into()))).collect()
+    let entries = map.as_object().into_iter().flatten();
+    entries.filter_map(|(key, value)| Some((key.as_str().into(), value.as_str()?.into()))).collect()
 }
 
 fn owner(reference: &Value) -> Option<Owner> {

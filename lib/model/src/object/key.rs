@@ -10,10 +10,12 @@ pub struct Key {
     pub resource: Arc<str>,
     /// Empty for cluster-scoped objects.
     pub namespace: Arc<str>,
+    /// `metadata.name`, unique within the resource and the namespace.
     pub name: Arc<str>,
 }
 
 impl Key {
+    /// Copies the three parts. It validates none of them.
     #[must_use]
     pub fn new(resource: &str, namespace: &str, name: &str) -> Self {
         Self { resource: resource.into(), namespace: namespace.into(), name: name.into() }

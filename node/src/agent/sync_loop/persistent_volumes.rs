@@ -104,11 +104,7 @@ impl SyncLoop {
         }
         let revision = text(volume, "/metadata/resourceVersion").parse().unwrap_or(0);
         // If the outbox is full, the next attempt sends the report.
-        let _ = self.outbox.try_send(FromNode::Reclaimed {
-            name,
-            revision,
-            error: result.err().unwrap_or_default(),
-        });
+        let _ = self.outbox.try_send(FromNode::Reclaimed { name, revision, result });
     }
 
     /// Runs every `MEASURE_EVERY`.

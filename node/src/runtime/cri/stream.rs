@@ -80,9 +80,9 @@ async fn run(
                     out.write_all(&frame(channel, piece)).await?;
                 }
             }
-            ExecExit { code: result.exit_code, error: String::new() }
+            ExecExit(Ok(result.exit_code))
         }
-        Err(error) => ExecExit { code: 0, error: error.to_string() },
+        Err(error) => ExecExit(Err(error.to_string())),
     };
     out.write_all(&frame(3, &serde_json::to_vec(&exit)?)).await
 }
