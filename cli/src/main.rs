@@ -90,9 +90,9 @@ fn main() -> ExitCode {
     // These internal commands run without the tokio runtime: the shim forks, the DNS server starts
     // its own, and `hello` needs none.
     let code = match arguments.first().map(String::as_str) {
-        Some("pod-shim") => Some(::node::shim::main(&arguments[1..])),
-        Some("node-dns") => Some(::node::dns::server::main(&arguments[1..])),
-        Some("hello") => Some(::node::hello_server::main(arguments.get(1).map(String::as_str))),
+        Some("pod-shim") => Some(node_linux::shim::main(&arguments[1..])),
+        Some("node-dns") => Some(node_linux::dns::server::main(&arguments[1..])),
+        Some("hello") => Some(node_linux::hello_server::main(arguments.get(1).map(String::as_str))),
         _ => None,
     };
     if let Some(code) = code {

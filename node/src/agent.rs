@@ -23,111 +23,39 @@ mod sync_loop;
 mod tokens;
 mod usage;
 
-use crate::dns::supervisor::{self, DnsSupervisor};
-use crate::dns::{ClusterDns, NoDns};
-use crate::image::endpoint;
-use crate::image::store::ImageStore;
+pub use actions::PodInterfaces;
+pub use session::identity::NodeIdentity;
+pub use session::renewal::{Renewal, join_cluster};
+
+use crate::dns::ClusterDns;
 use crate::limits::{
     MESSAGE_QUEUE_MAX, RECONNECT_WAIT_FIRST, RECONNECT_WAIT_MAX, REDIRECT_WAIT_FIRST,
     REDIRECT_WAIT_MAX,
 };
 use crate::network::PodNetwork;
-use crate::network::bridge::Bridge;
-use crate::network::cni::{Cni, CniPaths};
-use crate::network::kernel::{self, KernelRoutes, RoutingMode};
-use crate::network::routes::{NoRoutes, Routes};
+use crate::network::routes::Routes;
 use crate::pod::backoff::doubling;
-use crate::runtime::cri::Cri;
-use crate::runtime::embedded::Embedded;
-use crate::runtime::{Runtime, RuntimeInfo, oci, process};
+use crate::runtime::Runtime;
 use crate::service_proxy::ServiceProxy;
-use crate::service_proxy::nftables::Nftables;
-use crate::service_proxy::userspace::Userspace;
-use crate::shim::protocol::Engine;
-use crate::state_file::{DiskStateFile, StateFile};
+use crate::state_file::StateFile;
+use crate::volume::Volumes;
 use crate::volume::driver::VolumeDriver;
-use crate::volume::local::LocalDriver;
-use crate::volume::{Directory, Volumes};
-use actions::PodInterfaces;
 use futures::future::BoxFuture;
-use link::authority::pin;
 use link::error::LinkError;
 use link::message::{FromNode, ToNode};
-use link::quic::Endpoint;
-use link::renewal::expires;
 use link::sessions::Sessions;
-use link::token::Token;
 use machine::Machine;
 use network_sync::NetworkInterfaces;
 use offline::OfflineEvent;
-use pressure::{HostMeter, ResourceMeter};
+use pressure::ResourceMeter;
 use session::dial::dial;
-use session::identity::NodeIdentity;
-use session::renewal::{Renewal, join_cluster};
 use session::{SessionEnd, run_session};
-use std::collections::BTreeMap;
-use std::os::unix::fs::PermissionsExt as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use sync_loop::{LoopEvent, SyncLoop};
 use tokio::sync::mpsc::{self, UnboundedSender};
-
-/// The host's resolver configuration.
-const RESOLVER: &str = "/etc/resolv.conf";
-
-/// Which runtime runs the pods.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum RuntimeChoice {
-    /// `Oci` if the agent runs as root, otherwise `Process`.
-    Auto,
-    Oci,
-    Process,
-    /// The socket of a runtime that speaks CRI.
-    Cri(PathBuf),
-}
-
-impl std::str::FromStr for RuntimeChoice {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        match text.split_once('=') {
-            None if text == "oci" => Ok(Self::Oci),
-            None if text == "process" => Ok(Self::Process),
-            Some(("cri", socket)) if !socket.is_empty() => Ok(Self::Cri(socket.into())),
-            _ => Err(format!("unknown runtime {text:?}: choose oci, process or cri=SOCKET")),
-        }
-    }
-}
-
-impl std::fmt::Display for RuntimeChoice {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Auto => f.write_str("chosen automatically"),
-            Self::Oci => f.write_str("oci"),
-            Self::Process => f.write_str("process"),
-            Self::Cri(socket) => write!(f, "cri={}", socket.display()),
-        }
-    }
-}
-
-#[derive(Clone, Debug)]
-pub struct Config {
-    pub name: String,
-    pub dir: PathBuf,
-    /// Link addresses of members.
-    pub join: Vec<String>,
-    /// The join token. Only the first start needs it.
-    pub token: Option<String>,
-    pub runtime: RuntimeChoice,
-    /// How packets reach the pods of other nodes.
-    pub pod_routes: RoutingMode,
-    /// Registry mirrors, and registries that use plain HTTP.
-    pub registries: Vec<endpoint::RegistryEndpoint>,
-    /// The binary that runs as `pod-shim` and that the built-in image contains.
-    pub binary: PathBuf,
-}
 
 /// The settings and interfaces from which [`Agent::new`] builds an agent.
 pub struct AgentParts {
@@ -154,10 +82,6 @@ pub struct AgentParts {
 
 /// An agent that is ready to connect.
 pub struct Agent {
-    /// Locks the agent's directory: two agents in one directory would undo each other's work.
-    _lock: Option<std::fs::File>,
-    /// Shows the machine's other agents that this one runs.
-    _presence: Option<std::os::unix::net::UnixDatagram>,
     members: Vec<String>,
     sessions: Arc<dyn Sessions>,
     state_file: Arc<dyn StateFile>,
@@ -172,74 +96,6 @@ pub struct Agent {
 }
 
 impl Agent {
-    /// Joins the cluster unless the directory already has an identity, then opens the runtime, the
-    /// network and the volumes.
-    ///
-    /// # Errors
-    /// One line that tells the operator what to fix.
-    pub fn open(config: &Config) -> BoxFuture<'_, Result<Self, String>> {
-        Box::pin(async move {
-            create_private_dir(&config.dir)?;
-            let dir = config
-                .dir
-                .canonicalize()
-                .map_err(|error| format!("{}: {error}", config.dir.display()))?;
-            let lock = lock_dir(&dir)?;
-            let presence = crate::service_proxy::presence::announce(&config.name);
-            let identity = load_or_join(config, &dir).await?;
-            let endpoint =
-                Endpoint::dial(&identity.identity()).map_err(|error| error.to_string())?;
-            let towards = match identity.members.first() {
-                Some(address) => {
-                    tokio::net::lookup_host(address).await.ok().and_then(|mut found| found.next())
-                }
-                None => None,
-            };
-            let machine = Machine::detect(towards, &dir);
-            let pods = pod_network(&identity.node, &dir)
-                .with_mtu(kernel::mtu(&machine.ip, config.pod_routes).await);
-            let OpenedRuntime { runtime, network, cni } =
-                open_runtime(pods, &config.runtime, &dir, &config.binary, &config.registries)
-                    .await?;
-            if network.is_some() {
-                // nftables rules exist before the first pod does. This directory tells `purge` to
-                // remove them.
-                create_private_dir(&dir.join("network"))?;
-            }
-            let (network, routes) =
-                open_network(network, cni, &identity, &dir, &machine.ip, config.pod_routes);
-            let services = open_service_proxy(
-                &identity.node,
-                &dir,
-                network.is_some(),
-                nix::unistd::geteuid().is_root(),
-            );
-            let names = open_dns(&identity.node, &dir, &config.binary, &runtime.info());
-            let agent = Self::new(AgentParts {
-                node: identity.node.clone(),
-                members: identity.members.clone(),
-                sessions: Arc::new(endpoint.clone()),
-                state_file: Arc::new(DiskStateFile::new(&dir)),
-                machine,
-                meter: Arc::new(HostMeter { dir: dir.clone() }),
-                runtime,
-                network,
-                services,
-                routes,
-                names,
-                volumes: Arc::new(Directory::new(&dir.join("volumes"))),
-                drivers: volume_drivers(&dir),
-                logs: dir.join("logs"),
-            });
-            for lack in agent.interfaces.runtime.info().limitations {
-                tracing::warn!("{lack}");
-            }
-            let renewal =
-                Some(Arc::new(Renewal::new(&dir, endpoint, identity, config.token.clone())));
-            Ok(Self { _lock: Some(lock), _presence: presence, renewal, ..agent })
-        })
-    }
-
     /// Builds an agent that does its I/O through the given interfaces. Production and the simulator
     /// both call it.
     #[must_use]
@@ -265,8 +121,6 @@ impl Agent {
         let network =
             NetworkInterfaces { network: interfaces.network.clone(), services, routes, names };
         Self {
-            _lock: None,
-            _presence: None,
             members,
             sessions,
             state_file,
@@ -277,6 +131,12 @@ impl Agent {
             meter,
             machine,
         }
+    }
+
+    /// Makes the agent renew the node's certificate.
+    #[must_use]
+    pub fn with_renewal(self, renewal: Renewal) -> Self {
+        Self { renewal: Some(Arc::new(renewal)), ..self }
     }
 
     #[must_use]
@@ -407,304 +267,5 @@ impl Agent {
                 wait = (wait * 2).min(RECONNECT_WAIT_MAX);
             }
         }
-    }
-}
-
-/// Creates the agent's directory with mode 0700, because it holds the pods' Secrets and root file
-/// systems.
-fn create_private_dir(dir: &Path) -> Result<(), String> {
-    let made = std::fs::create_dir_all(dir)
-        .and_then(|()| std::fs::set_permissions(dir, std::fs::Permissions::from_mode(0o700)));
-    made.map_err(|error| format!("{}: {error}", dir.display()))
-}
-
-/// Locks the directory against a second agent.
-fn lock_dir(dir: &Path) -> Result<std::fs::File, String> {
-    let path = dir.join("agent.lock");
-    let opened = std::fs::OpenOptions::new().create(true).append(true).open(&path);
-    let file = opened.map_err(|error| format!("{}: {error}", path.display()))?;
-    match file.try_lock() {
-        Ok(()) => Ok(file),
-        Err(_) => Err(format!(
-            "{} is in use by another agent: stop that one, or choose another --dir",
-            dir.display()
-        )),
-    }
-}
-
-/// Loads the node's identity. Joins with the token if there is no identity or its certificate has
-/// expired.
-async fn load_or_join(config: &Config, dir: &Path) -> Result<NodeIdentity, String> {
-    let before = NodeIdentity::read(dir)?;
-    let expired = |identity: &NodeIdentity| {
-        expires(&identity.certificate).is_none_or(|end| end.0 <= rt::wall())
-    };
-    if let Some(mut identity) = before.clone() {
-        if identity.node != config.name {
-            return Err(format!(
-                "{} is the directory of node {}, not of {}; choose another --dir",
-                dir.display(),
-                identity.node,
-                config.name
-            ));
-        }
-        if let Some(token) = &config.token {
-            let token = Token::parse(token).map_err(|error| error.to_string())?;
-            if token.pin != pin(&identity.authority).map_err(|error| error.to_string())? {
-                return Err(format!(
-                    "{} is the directory of a node of cluster {}, but the token belongs to another \
-                     cluster; choose another --dir",
-                    dir.display(),
-                    identity.cluster
-                ));
-            }
-        }
-        for address in &config.join {
-            if !identity.members.contains(address) {
-                identity.members.push(address.clone());
-            }
-        }
-        if !expired(&identity) {
-            return Ok(identity);
-        }
-    }
-    let Some(token) = &config.token else {
-        let error = if before.is_some() {
-            "was offline for too long: its certificate has expired"
-        } else {
-            "has not joined a cluster"
-        };
-        return Err(format!(
-            "{} {error}; give --join and --token-file (make a token with `rutter token --role \
-             node`)",
-            dir.display()
-        ));
-    };
-    let token = Token::parse(token).map_err(|error| error.to_string())?;
-    let mut members = config.join.clone();
-    members.extend(
-        before
-            .into_iter()
-            .flat_map(|identity| identity.members)
-            .filter(|member| !config.join.contains(member)),
-    );
-    // The saved objects belong to an earlier identity, perhaps of another cluster.
-    DiskStateFile::new(dir).remove().await?;
-    join_cluster(dir, &config.name, &members, &token, &config.runtime.to_string()).await
-}
-
-/// A short id for the names of this agent's bridges, links and nftables tables. Several agents may
-/// share a host.
-fn agent_id(node: &str, dir: &Path) -> String {
-    let digest = crate::image::digest_of(format!("{node} {}", dir.display()).as_bytes());
-    digest["sha256:".len()..][..8].to_owned()
-}
-
-fn pod_network(node: &str, dir: &Path) -> Bridge {
-    let id = agent_id(node, dir);
-    Bridge::new(dir, &id, &format!("rub{id}"))
-}
-
-fn volume_drivers(dir: &Path) -> Vec<Arc<dyn VolumeDriver>> {
-    vec![Arc::new(LocalDriver::new(dir))]
-}
-
-struct OpenedRuntime {
-    runtime: Arc<dyn Runtime>,
-    /// `None` if pods share the host network, or if the agent does not manage their network.
-    network: Option<Arc<Bridge>>,
-    /// The runtime's CNI directories, if the runtime sets up pod networks itself.
-    cni: Option<CniPaths>,
-}
-
-async fn open_runtime(
-    pods: Bridge,
-    choice: &RuntimeChoice,
-    dir: &Path,
-    binary: &Path,
-    registries: &[endpoint::RegistryEndpoint],
-) -> Result<OpenedRuntime, String> {
-    let root = nix::unistd::geteuid().is_root();
-    let (engine, reason) = match choice {
-        RuntimeChoice::Cri(_) if !registries.is_empty() => {
-            return Err(
-                "--registry has no effect on a CRI runtime: name mirrors in the runtime's own \
-                 configuration"
-                    .into(),
-            );
-        }
-        RuntimeChoice::Cri(socket) => {
-            let opened = Cri::open(socket).await.map_err(|error| {
-                format!(
-                    "{}: {error}; check that the runtime listens on this socket",
-                    socket.display()
-                )
-            })?;
-            let (cni, network) = (opened.cni.clone(), Arc::new(pods));
-            return Ok(OpenedRuntime {
-                runtime: Arc::new(opened),
-                network: root.then_some(network),
-                cni: Some(cni),
-            });
-        }
-        RuntimeChoice::Oci if !root => {
-            return Err("--runtime oci needs root; run as root, or choose --runtime process".into());
-        }
-        RuntimeChoice::Oci => (Engine::Oci, ""),
-        RuntimeChoice::Process => (Engine::Process, "--runtime process"),
-        RuntimeChoice::Auto if root => (Engine::Oci, ""),
-        RuntimeChoice::Auto => (Engine::Process, "this agent does not run as root"),
-    };
-    let limitations =
-        if engine == Engine::Process { process::limitations(reason) } else { Vec::new() };
-    let images = Arc::new(
-        ImageStore::open(&dir.join("images"), binary)?.with_endpoints(registries.to_vec()),
-    );
-    let network = Arc::new(pods);
-    let opened = Embedded::open(dir, binary, engine, images, network.clone(), limitations)
-        .await
-        .map_err(|error| error.to_string())?;
-    Ok(OpenedRuntime {
-        runtime: Arc::new(opened),
-        network: (engine == Engine::Oci).then_some(network),
-        cni: None,
-    })
-}
-
-type OpenedNetwork = (Option<Arc<dyn PodNetwork>>, Arc<dyn Routes>);
-
-/// Opens the local pod network and the routes to other nodes. `ip` is the host's address.
-fn open_network(
-    network: Option<Arc<Bridge>>,
-    cni: Option<CniPaths>,
-    identity: &NodeIdentity,
-    dir: &Path,
-    ip: &str,
-    means: RoutingMode,
-) -> OpenedNetwork {
-    let Some(bridge) = network else { return (None, Arc::new(NoRoutes)) };
-    // A CRI runtime may attach pods to another link than the agent's bridge.
-    let link = cni.is_none().then(|| bridge.name().to_owned());
-    let others = Arc::new(KernelRoutes::new(
-        &identity.cluster,
-        &agent_id(&identity.node, dir),
-        ip,
-        means,
-        link,
-    ));
-    match cni {
-        Some(place) => {
-            let cni = Arc::new(Cni::new(place, dir, bridge, others));
-            (Some(cni.clone()), cni)
-        }
-        None => (Some(bridge), others),
-    }
-}
-
-/// Chooses the Service proxy. nftables needs root and a pod network: on the host network a
-/// Service's rule would apply to every program.
-fn open_service_proxy(node: &str, dir: &Path, network: bool, root: bool) -> Arc<dyn ServiceProxy> {
-    if network && root {
-        Arc::new(Nftables::new(&agent_id(node, dir)))
-    } else {
-        Arc::new(Userspace::new())
-    }
-}
-
-/// Chooses the DNS server. It needs a pod network, and root to listen on port 53.
-fn open_dns(node: &str, dir: &Path, binary: &Path, runtime: &RuntimeInfo) -> Arc<dyn ClusterDns> {
-    if !runtime.pod_network || !nix::unistd::geteuid().is_root() {
-        return Arc::new(NoDns);
-    }
-    // A CRI runtime may take pod addresses from a range outside the node's podCIDR.
-    Arc::new(name_server(node, dir, binary, runtime.name == "cri"))
-}
-
-fn name_server(node: &str, dir: &Path, binary: &Path, foreign_pods: bool) -> DnsSupervisor {
-    DnsSupervisor::new(dir, binary, Path::new(RESOLVER), &agent_id(node, dir), foreign_pods)
-}
-
-/// Stops all pods of the agent in `dir` and removes its state file, shims, namespaces, links, rules
-/// and mounts. The agent must not be running. Returns the names of the removed pods.
-///
-/// # Errors
-/// If something could not be removed.
-pub fn purge<'a>(dir: &'a Path, binary: &'a Path) -> BoxFuture<'a, Result<Vec<String>, String>> {
-    Box::pin(async move {
-        let dir = dir.canonicalize().map_err(|error| format!("{}: {error}", dir.display()))?;
-        let Some(identity) = NodeIdentity::read(&dir)? else { return Ok(Vec::new()) };
-        let _lock = lock_dir(&dir)?;
-        DiskStateFile::new(&dir).remove().await?;
-        let choice = match identity.runtime.parse() {
-            Ok(choice @ RuntimeChoice::Cri(_)) => choice,
-            _ if dir.join("network").exists() => RuntimeChoice::Oci,
-            _ => RuntimeChoice::Process,
-        };
-        let OpenedRuntime { runtime, network, cni } =
-            open_runtime(pod_network(&identity.node, &dir), &choice, &dir, binary, &[]).await?;
-        let (network, routes) = open_network(network, cni, &identity, &dir, "", RoutingMode::None);
-        let services = open_service_proxy(
-            &identity.node,
-            &dir,
-            network.is_some(),
-            nix::unistd::geteuid().is_root(),
-        );
-        let volumes = Directory::new(&dir.join("volumes"));
-        let interfaces = PodInterfaces {
-            node: identity.node.clone(),
-            runtime,
-            network: network.clone(),
-            volumes: Arc::new(volumes.clone()),
-            drivers: volume_drivers(&dir),
-            logs: dir.join("logs"),
-        };
-        let views = interfaces.runtime.list(None).await.map_err(|error| error.to_string())?;
-        // A pod may have more than one sandbox.
-        let pods =
-            views.into_iter().map(|view| (view.uid, format!("{}/{}", view.namespace, view.name)));
-        let pods: BTreeMap<String, String> = pods.collect();
-        for uid in pods.keys() {
-            actions::remove(&interfaces, uid, None).await?;
-        }
-        for uid in interfaces.pods_with_volumes() {
-            actions::remove(&interfaces, &uid, None).await?;
-        }
-        volumes.release()?;
-        services.remove().await?;
-        routes.remove().await?;
-        if dir.join(supervisor::DIR).exists() {
-            name_server(&identity.node, &dir, binary, false).remove().await?;
-        }
-        if let Some(network) = network {
-            network.purge().await;
-            oci::remove_empty_cgroups();
-        }
-        Ok(pods.into_values().collect())
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::shim::protocol::write_file;
-
-    #[test]
-    fn root_writes_rules_for_pods_of_any_runtime() {
-        let name = |network, root| open_service_proxy("n", Path::new("/"), network, root).name();
-        assert_eq!([name(true, true), name(true, false)], ["nftables", "userspace"]);
-        assert_eq!([name(false, true), name(false, false)], ["userspace", "userspace"]);
-    }
-
-    #[test]
-    fn the_directory_is_private() {
-        let dir = tempfile::tempdir().expect("a directory");
-        let (own, file) = (dir.path().join("node"), dir.path().join("node/container.json"));
-        let mode =
-            |path: &Path| std::fs::metadata(path).expect("is there").permissions().mode() & 0o777;
-        std::fs::create_dir(&own).expect("made by an earlier version");
-        std::fs::set_permissions(&own, std::fs::Permissions::from_mode(0o755)).expect("sets");
-        create_private_dir(&own).expect("restricts");
-        write_file(&file, &"secret").expect("writes");
-        assert_eq!((mode(&own), mode(&file)), (0o700, 0o600));
     }
 }

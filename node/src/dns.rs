@@ -1,10 +1,6 @@
 //! Cluster DNS on this node: the interface through which pods resolve Services and other pods. It
 //! must keep working while no member is reachable and while the agent restarts.
-pub mod answer;
 pub mod config;
-mod forward;
-pub mod server;
-pub mod supervisor;
 pub mod zone;
 
 use crate::network::NetworkFuture;

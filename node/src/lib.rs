@@ -1,18 +1,14 @@
 //! The node agent, Rutter's kubelet: a pure plan for each pod, and the interfaces that carry it out
 //! (runtime, volumes, network, Services, DNS). It never reads the store and does not schedule pods.
 pub mod agent;
-mod disk_usage;
 pub mod dns;
-pub mod hello_server;
 pub mod image;
 pub mod ingress;
 pub mod limits;
 pub mod network;
-mod nft;
 pub mod pod;
 pub mod runtime;
 pub mod service_proxy;
-pub mod shim;
 pub mod state_file;
 pub mod streams;
 pub mod volume;

@@ -1,15 +1,7 @@
 //! The pod network interface, which gives each pod of a node a network namespace and an IP address.
 pub mod address;
-pub mod bridge;
-pub mod cni;
-pub mod kernel;
-mod links;
-mod netns;
-mod ping;
 pub mod plan;
 pub mod routes;
-mod routing_table;
-mod vxlan;
 
 use crate::runtime::SandboxSpec;
 use std::future::Future;

@@ -1,6 +1,7 @@
 //! The pure logic of one pod: its spec, its observed state, the next actions, and its status. These
 //! modules do no I/O.
 pub mod admission;
+pub mod api_servers;
 pub mod backoff;
 pub mod env;
 #[cfg(test)]

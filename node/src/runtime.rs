@@ -1,16 +1,6 @@
 //! The container runtime interface and its types, modeled on the CRI.
-pub(crate) mod cgroup;
 pub mod container_log;
-pub mod cri;
-mod devices;
-pub mod embedded;
 pub mod exec_output;
-pub mod oci;
-pub mod process;
-mod seccomp;
-pub(crate) mod stats;
-mod termination;
-pub mod user;
 
 use crate::pod::resources::Limits;
 use serde::{Deserialize, Serialize};
@@ -219,7 +209,7 @@ impl ContainerSpec {
     ///
     /// # Errors
     /// `Config` if it is not running.
-    pub(crate) fn target_in<'a>(
+    pub fn target_in<'a>(
         &self,
         view: &'a SandboxView,
     ) -> Result<Option<&'a ContainerView>, RuntimeError> {

@@ -25,7 +25,7 @@ pub(crate) async fn run(flags: &Ingress, output: Output) -> Result<(), Failure> 
             .map_err(|error| Failure::new(error, next));
     };
     std::env::current_exe()
-        .and_then(|binary| node::image::builtin::install(dir, &binary))
+        .and_then(|binary| node_linux::image::builtin::install(dir, &binary))
         .map_err(|error| {
             Failure::new(
                 format!("cannot install into {}: {error}", dir.display()),

@@ -1,9 +1,9 @@
 //! `rutter node`: runs one node agent until it is stopped. Its pods keep running.
 use crate::failure::{Failure, Output};
 use crate::flags::join_token::TokenFlag;
-use node::agent::{Agent, Config, RuntimeChoice};
-use node::image::endpoint::RegistryEndpoint;
-use node::network::kernel::RoutingMode;
+use node_linux::agent::{Config, LinuxAgent, RuntimeChoice};
+use node_linux::image::endpoint::RegistryEndpoint;
+use node_linux::network::kernel::RoutingMode;
 use serde_json::json;
 use std::path::PathBuf;
 
@@ -56,9 +56,10 @@ pub(crate) async fn run(flags: &Node, output: Output) -> Result<(), Failure> {
         registries: flags.registries.clone(),
         binary,
     };
-    let agent = Agent::open(&config).await.map_err(|error| {
+    let opened = LinuxAgent::open(&config).await.map_err(|error| {
         Failure::new(error, "see `rutter help node`; tokens come from `rutter token --role node`")
     })?;
+    let agent = &opened.agent;
     match output {
         Output::Text => {
             println!("node {} runs pods with the runtime {}", agent.name(), agent.runtime)
@@ -69,7 +70,7 @@ pub(crate) async fn run(flags: &Node, output: Output) -> Result<(), Failure> {
         ),
     }
     let stopped = std::pin::pin!(crate::stopped());
-    let running = std::pin::pin!(agent.run());
+    let running = std::pin::pin!(opened.run());
     futures::future::select(stopped, running).await;
     Ok(())
 }

@@ -30,7 +30,7 @@ pub(crate) async fn run(flags: &Purge, output: Output) -> Result<(), Failure> {
         )
     })?;
     for node in nodes(&flags.dir) {
-        let purged = ::node::agent::purge(&node, &binary).await;
+        let purged = node_linux::agent::purge(&node, &binary).await;
         removed.extend(purged.map_err(|error| {
             Failure::new(
                 format!("{}: {error}", node.display()),

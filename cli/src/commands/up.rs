@@ -22,7 +22,7 @@ use crate::operator;
 use layout::{Layout, POLL};
 use lock::lock;
 use members::READY_WAIT;
-use node::image::endpoint::RegistryEndpoint;
+use node_linux::image::endpoint::RegistryEndpoint;
 use process::{ChildProcess, ProcessSpec};
 use serde_json::json;
 use std::net::SocketAddr;

@@ -1,6 +1,6 @@
 //! Hosts as network namespaces on one bridge, with nftables rules for partitions. They are isolated
 //! from the machine's own network and from other tests.
-#[path = "../../../node/tests/test_network/netns.rs"]
+#[path = "../../../node/linux/tests/test_network/netns.rs"]
 pub(crate) mod netns;
 
 use netns::{NetworkNamespace, is_supported, must};

@@ -32,6 +32,18 @@ pub fn is_member_host(name: &str) -> bool {
         || name.strip_prefix('*') == MEMBER_SERVER_NAME.strip_prefix("member")
 }
 
+/// The variable that lists the API servers as `host:port,...` for a container that runs as a plain
+/// process, because cluster IPs do not work there.
+pub const API_SERVERS_VARIABLE: &str = "RUTTER_API_SERVERS";
+
+/// Returns the variable that names the directory of the volume with the mount path `target`, for a
+/// container that runs as a plain process.
+#[must_use]
+pub fn mount_variable(target: &str) -> String {
+    let name = target.trim_matches('/').replace(|c: char| !c.is_ascii_alphanumeric(), "_");
+    format!("RUTTER_MOUNT_{}", name.to_ascii_uppercase())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

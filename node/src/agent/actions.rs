@@ -9,15 +9,17 @@ use super::resolver::{self, PodDefaults};
 use crate::image::reference::Reference;
 use crate::limits::STOP_GRACE_MIN;
 use crate::network::PodNetwork;
+use crate::pod::api_servers::api_servers;
 use crate::pod::env::{self, Sources};
 use crate::pod::plan::Action;
 use crate::pod::probe::{self, ProbeKind};
 use crate::pod::spec::{Container, Pod};
 use crate::pod::storage::DiskUsage;
 use crate::pod::unsupported::{NodeFeatures, find_unsupported};
-use crate::runtime::{ImageInfo, Runtime, RuntimeError, SandboxSpec, process};
+use crate::runtime::{ImageInfo, Runtime, RuntimeError, SandboxSpec};
 use crate::volume::Volumes;
 use crate::volume::driver::{self, VolumeDriver};
+use model::reserved_names::API_SERVERS_VARIABLE;
 use runtime_spec::{StartOptions, log_dir};
 use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
@@ -27,17 +29,38 @@ use std::time::Duration;
 use tokio::sync::mpsc::UnboundedSender;
 
 /// The interfaces that run pods.
-pub(crate) struct PodInterfaces {
-    pub(crate) node: String,
-    pub(crate) runtime: Arc<dyn Runtime>,
+pub struct PodInterfaces {
+    pub node: String,
+    pub runtime: Arc<dyn Runtime>,
     /// `None` if pods share the host network.
-    pub(crate) network: Option<Arc<dyn PodNetwork>>,
-    pub(crate) volumes: Arc<dyn Volumes>,
-    pub(crate) drivers: Vec<Arc<dyn VolumeDriver>>,
-    pub(crate) logs: PathBuf,
+    pub network: Option<Arc<dyn PodNetwork>>,
+    pub volumes: Arc<dyn Volumes>,
+    pub drivers: Vec<Arc<dyn VolumeDriver>>,
+    pub logs: PathBuf,
 }
 
 impl PodInterfaces {
+    /// Stops and removes all pods with their volumes, and returns their names as `namespace/name`.
+    ///
+    /// # Errors
+    /// If something could not be removed.
+    pub async fn remove_all_pods(&self) -> Result<Vec<String>, String> {
+        let views = self.runtime.list(None).await.map_err(|error| error.to_string())?;
+        // A pod may have more than one sandbox.
+        let pods: BTreeMap<String, String> = views
+            .into_iter()
+            .map(|view| (view.uid, format!("{}/{}", view.namespace, view.name)))
+            .collect();
+
+        for uid in pods.keys() {
+            remove(self, uid, None).await?;
+        }
+        for uid in self.pods_with_volumes() {
+            remove(self, &uid, None).await?;
+        }
+        Ok(pods.into_values().collect())
+    }
+
     /// The uids of the pods that have volumes on this node, perhaps with repetitions. May block.
     pub(crate) fn pods_with_volumes(&self) -> Vec<String> {
         self.drivers.iter().flat_map(|driver| driver.pods()).chain(self.volumes.uids()).collect()
@@ -488,10 +511,7 @@ async fn create_and_start(
     let mut env =
         env::resolve(&request.pod, container, &request.sources).map_err(RuntimeError::Config)?;
     if interfaces.runtime.info().name == "process" {
-        env.push((
-            process::API_SERVERS_VARIABLE.into(),
-            process::api_servers(&request.sources.api_slices),
-        ));
+        env.push((API_SERVERS_VARIABLE.into(), api_servers(&request.sources.api_slices)));
     }
     if Reference::parse(&container.image).is_ok_and(|reference| reference.is_builtin()) {
         // The built-in image's web page shows the names of its pod and node.

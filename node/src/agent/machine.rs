@@ -1,7 +1,6 @@
-//! Reads static facts about the host: cores, memory, kernel, address and resolver (kubelet:
+//! Static facts about the host: cores, memory, kernel, address and resolver (kubelet:
 //! `MachineInfo`).
 use crate::runtime::Dns;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 #[derive(Clone, Debug, Default)]
 pub struct Machine {
@@ -17,98 +16,4 @@ pub struct Machine {
     /// The address at which other nodes reach this host.
     pub ip: String,
     pub resolver: Dns,
-}
-
-impl Machine {
-    /// Reads the facts. The host's address is the source address for `towards`, a member. The disk
-    /// is the one that holds `dir`.
-    #[must_use]
-    pub fn detect(towards: Option<SocketAddr>, dir: &std::path::Path) -> Self {
-        let text = |path: &str| std::fs::read_to_string(path).unwrap_or_default().trim().to_owned();
-        let release = text("/etc/os-release");
-        let pretty =
-            release.lines().find_map(|line| line.strip_prefix("PRETTY_NAME=")).unwrap_or("Linux");
-        Self {
-            cores: std::thread::available_parallelism().map_or(1, |cores| cores.get() as u64),
-            memory_bytes: meminfo_bytes(&text("/proc/meminfo"), "MemTotal:").unwrap_or(0),
-            disk_bytes: nix::sys::statvfs::statvfs(dir)
-                .map_or(0, |disk| disk.blocks() * disk.fragment_size()),
-            storage_dir: dir.join(crate::volume::local::DIR).display().to_string(),
-            kernel: text("/proc/sys/kernel/osrelease"),
-            system: pretty.trim_matches('"').to_owned(),
-            machine_id: text("/etc/machine-id"),
-            boot_id: text("/proc/sys/kernel/random/boot_id"),
-            ip: source_address(towards).to_string(),
-            resolver: parse_resolv_conf(&text("/etc/resolv.conf")),
-        }
-    }
-}
-
-/// The value of the line of `/proc/meminfo` that starts with `label`.
-pub(super) fn meminfo_bytes(text: &str, label: &str) -> Option<u64> {
-    let line = text.lines().find_map(|line| line.strip_prefix(label));
-    let kib = line
-        .and_then(|line| line.split_whitespace().next())
-        .and_then(|number| number.parse::<u64>().ok());
-    Some(kib? * 1_024)
-}
-
-/// The source address for `towards`. If that is a loopback address, returns one that pods can reach
-/// instead.
-fn source_address(towards: Option<SocketAddr>) -> IpAddr {
-    let from = |to: SocketAddr| {
-        let socket = std::net::UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0)).ok()?;
-        socket.connect(to).ok()?;
-        Some(socket.local_addr().ok()?.ip())
-    };
-    let found = towards.and_then(from).filter(|ip| !ip.is_loopback());
-    found.or_else(interface_address).unwrap_or(IpAddr::V4(Ipv4Addr::LOCALHOST))
-}
-
-/// The first IPv4 address of an interface that is neither the loopback nor a container bridge.
-fn interface_address() -> Option<IpAddr> {
-    let all = nix::ifaddrs::getifaddrs().ok()?;
-    // The loopback interface also has the node's address in the podCIDR.
-    let ours = |name: &str| {
-        name.starts_with("lo")
-            || name.starts_with("ru")
-            || name.starts_with("br-")
-            || name.starts_with("docker")
-    };
-    all.filter(|one| !ours(&one.interface_name))
-        .filter_map(|one| Some(one.address?.as_sockaddr_in()?.ip()))
-        .find(|ip| !ip.is_loopback() && !ip.is_link_local())
-        .map(IpAddr::V4)
-}
-
-fn parse_resolv_conf(text: &str) -> Dns {
-    let mut dns = Dns::default();
-    for line in text.lines() {
-        let mut words = line.split_whitespace();
-        let into = match words.next() {
-            Some("nameserver") => &mut dns.servers,
-            Some("search") => &mut dns.searches,
-            Some("options") => &mut dns.options,
-            _ => continue,
-        };
-        into.extend(words.map(str::to_owned));
-    }
-    dns
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn files_of_the_machine_are_read() {
-        assert_eq!(
-            meminfo_bytes("MemTotal:       1024 kB\nMemFree: 1 kB", "MemTotal:"),
-            Some(1 << 20)
-        );
-        let dns =
-            parse_resolv_conf("# x\nnameserver 10.0.0.1\nsearch a.b c\noptions ndots:5 edns0\n");
-        assert_eq!((dns.servers.len(), dns.searches.len(), dns.options.len()), (1, 2, 2));
-        assert_eq!(meminfo_bytes("nothing", "MemTotal:"), None);
-    }
 }

@@ -1,14 +1,12 @@
 //! Measures free memory, disk space, inodes and PIDs for the Node's pressure conditions (kubelet:
 //! the signals of `pkg/kubelet/eviction`). The node lifecycle controller turns the conditions into
 //! taints that keep new pods away. Running pods are not evicted.
-use super::machine::meminfo_bytes;
 use crate::limits::{
     DISK_FREE_BYTES_ENOUGH, DISK_FREE_PERCENT_MIN, INODES_FREE_ENOUGH, INODES_FREE_PERCENT_MIN,
     MEMORY_FREE_BYTES_MIN, PIDS_FREE_PERCENT_MIN, PRESSURE_TRANSITION_PERIOD,
 };
-use crate::runtime::{Counters, stats};
+use crate::runtime::Counters;
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 
 /// Measures the node's free and used resources.
 pub trait ResourceMeter: Send + Sync {
@@ -32,40 +30,6 @@ pub struct FreeResources {
 pub struct Availability {
     pub free: u64,
     pub total: u64,
-}
-
-/// Measures the host through `/proc`, and the file system that holds `dir`.
-pub struct HostMeter {
-    pub dir: PathBuf,
-}
-
-impl ResourceMeter for HostMeter {
-    fn measure(&self) -> FreeResources {
-        let read = |path: &str| std::fs::read_to_string(path).unwrap_or_default();
-        let disk = nix::sys::statvfs::statvfs(&self.dir).ok();
-        let limits = [read("/proc/sys/kernel/pid_max"), read("/proc/sys/kernel/threads-max")];
-        FreeResources {
-            memory_bytes: meminfo_bytes(&read("/proc/meminfo"), "MemAvailable:"),
-            disk_bytes: disk.map(|disk| Availability {
-                free: disk.blocks_available().saturating_mul(disk.fragment_size()),
-                total: disk.blocks().saturating_mul(disk.fragment_size()),
-            }),
-            inodes: disk
-                .map(|disk| Availability { free: disk.files_available(), total: disk.files() }),
-            pids: parse_pids(&read("/proc/loadavg"), &limits),
-        }
-    }
-
-    fn counters(&self) -> Option<Counters> {
-        stats::of_machine()
-    }
-}
-
-/// The fourth field of `loadavg` is `runnable/existing` threads. Each thread uses a PID.
-fn parse_pids(loadavg: &str, limits: &[String]) -> Option<Availability> {
-    let used: u64 = loadavg.split_whitespace().nth(3)?.split_once('/')?.1.parse().ok()?;
-    let total: u64 = limits.iter().filter_map(|limit| limit.trim().parse().ok()).min()?;
-    Some(Availability { free: total.saturating_sub(used), total })
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -192,16 +156,5 @@ mod tests {
             assert_eq!((met(enough), met(low)), (vec![], vec![pressure]), "{low:?}");
         }
         assert!(met(inodes(0, 0)).is_empty(), "btrfs has no fixed number of inodes");
-    }
-
-    #[test]
-    fn the_host_is_measured() {
-        let free = HostMeter { dir: std::env::temp_dir() }.measure();
-        assert!(free.memory_bytes.is_some_and(|bytes| bytes > 0), "{free:?}");
-        for measured in [free.disk_bytes, free.pids] {
-            assert!(measured.is_some_and(|one| 0 < one.free && one.free <= one.total), "{free:?}");
-        }
-        let pids = parse_pids("0.1 0.2 0.3 2/300 77\n", &["4000\n".into(), "1000\n".into()]);
-        assert_eq!(pids, Some(Availability { free: 700, total: 1_000 }));
     }
 }

@@ -129,7 +129,7 @@ impl Upstreams {
     }
 
     /// The IPv4 addresses that reach this server.
-    pub(super) fn own(&self) -> impl Iterator<Item = &IpAddr> {
+    pub fn own(&self) -> impl Iterator<Item = &IpAddr> {
         self.own.iter().filter(|address| address.is_ipv4())
     }
 

@@ -7,11 +7,11 @@ use std::net::Ipv4Addr;
 
 /// A network in the host's routing table.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct HostNetwork {
-    pub(super) range: Cidr,
-    pub(super) link: String,
+pub struct HostNetwork {
+    pub range: Cidr,
+    pub link: String,
     /// Directly connected, not behind a gateway.
-    pub(super) connected: bool,
+    pub connected: bool,
 }
 
 impl HostNetwork {
@@ -29,19 +29,19 @@ impl HostNetwork {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct RoutePlan {
+pub struct RoutePlan {
     /// This node's pod CIDR.
-    pub(super) own: Cidr,
+    pub own: Cidr,
     /// All reachable pod CIDRs, including those on this host.
-    pub(super) pods: BTreeSet<Cidr>,
+    pub pods: BTreeSet<Cidr>,
     /// Name and address of the remote node for each pod CIDR.
-    pub(super) routes: BTreeMap<Cidr, (String, Ipv4Addr)>,
+    pub routes: BTreeMap<Cidr, (String, Ipv4Addr)>,
     /// Warnings about rejected or doubtful routes, each with a remedy.
-    pub(super) warnings: Vec<String>,
+    pub warnings: Vec<String>,
 }
 
 /// `ip` is this host's address; `networks` are its other networks.
-pub(super) fn plan(
+pub fn plan(
     own: Cidr,
     others: &[Route],
     ip: Option<Ipv4Addr>,
@@ -146,7 +146,7 @@ fn address_problem(address: Ipv4Addr, pods: &BTreeSet<Cidr>) -> Option<&'static 
 
 /// Returns an error message if this node's pod CIDR conflicts with another network of the host.
 /// `pods` is the pod bridge.
-pub(super) fn own_cidr_conflict(
+pub fn own_cidr_conflict(
     own: Cidr,
     pods: Option<&str>,
     networks: &[HostNetwork],

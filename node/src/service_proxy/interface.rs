@@ -46,12 +46,7 @@ pub struct UnservedPort {
 }
 
 impl UnservedPort {
-    pub(super) fn new(
-        service: &str,
-        protocol: Protocol,
-        address: SocketAddrV4,
-        error: &Error,
-    ) -> Self {
+    pub fn new(service: &str, protocol: Protocol, address: SocketAddrV4, error: &Error) -> Self {
         let reason = match error.kind() {
             ErrorKind::AddrInUse => {
                 "another process uses it; stop that process, or choose another port".into()

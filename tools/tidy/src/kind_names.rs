@@ -140,7 +140,7 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
         Service",
         "dispatches the objects that the node receives"),
     ("node/src/agent/sync_loop/save_and_restore.rs", "Pod Secret", "saves only running pods and their Secrets"),
-    ("node/src/dns/supervisor.rs", "Pod", "`pods` is the name of an nftables chain"),
+    ("node/linux/src/dns/supervisor.rs", "Pod", "`pods` is the name of an nftables chain"),
     ("node/src/pod/env.rs", "Secret", "the values of a Secret are base64, unlike those of a \
         ConfigMap"),
     ("node/src/pod/volume_files.rs", "Secret", "the values of a Secret are base64, unlike those of \

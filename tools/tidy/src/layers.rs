@@ -17,13 +17,14 @@ const MAY_IMPORT: &[(&str, &str)] = &[
     ("scheduler", "model api store"),
     ("controllers", "model api store"),
     ("node", "model api rt link"),
+    ("node/linux", "model api rt link node"),
     ("apiserver", "model api rt store consensus"),
     ("control", "model api rt store link consensus apiserver scheduler controllers"),
     (
         "simulation",
         "model api rt store link consensus apiserver control node scheduler controllers",
     ),
-    ("cli", "model api rt store link control node simulation"),
+    ("cli", "model api rt store link control node node-linux simulation"),
 ];
 
 /// Libraries without I/O that every pure crate may use.
@@ -72,9 +73,9 @@ const LIBRARY_OWNERS: [(&str, &[&str]); 8] = [
     ("openraft", &["consensus"]),
     ("rocksdb", &["store"]),
     ("quinn", &["lib/link"]),
-    ("libcontainer", &["node"]),
-    ("rtnetlink", &["node"]),
-    ("tonic", &["node"]),
+    ("libcontainer", &["node/linux"]),
+    ("rtnetlink", &["node/linux"]),
+    ("tonic", &["node", "node/linux"]),
     ("dashmap", &["apiserver"]),
     ("loom", &["store"]),
 ];
@@ -167,6 +168,17 @@ fn each_io_library_has_one_crate() {
                 "{tool} belongs to {owners:?}, not {name}"
             );
         }
+    }
+}
+
+/// Development dependencies count too, because they delay the simulation's tests.
+#[test]
+fn simulation_is_built_without_libcontainer_and_rtnetlink() {
+    let own = dependency_lines(&root().join("simulation/Cargo.toml"), true);
+    let mut pending: Vec<String> = own.into_iter().map(|(name, _)| name).collect();
+    while let Some(name) = pending.pop() {
+        assert!(name != "libcontainer" && name != "rtnetlink", "simulation depends on {name}");
+        pending.extend(folder_of(&name).into_iter().flat_map(dependencies));
     }
 }
 

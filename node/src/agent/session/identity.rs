@@ -13,22 +13,22 @@ const JOINING: &str = "joining.key";
 /// The content of `agent.json`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(crate) struct NodeIdentity {
-    pub(crate) node: String,
-    pub(crate) cluster: String,
+pub struct NodeIdentity {
+    pub node: String,
+    pub cluster: String,
     /// In PEM, like the node's certificate and key below: the CA's certificate.
-    pub(crate) authority: String,
-    pub(crate) certificate: String,
-    pub(crate) key: String,
+    pub authority: String,
+    pub certificate: String,
+    pub key: String,
     /// The last known link addresses of members.
-    pub(crate) members: Vec<String>,
+    pub members: Vec<String>,
     /// The `--runtime` choice at the time of joining. `purge` opens the same runtime.
-    pub(crate) runtime: String,
+    pub runtime: String,
 }
 
 impl NodeIdentity {
     #[must_use]
-    pub(crate) fn identity(&self) -> Identity {
+    pub fn identity(&self) -> Identity {
         Identity {
             authority_pem: self.authority.clone(),
             certificate_pem: self.certificate.clone(),
@@ -40,7 +40,7 @@ impl NodeIdentity {
     ///
     /// # Errors
     /// If the file is unreadable or damaged.
-    pub(crate) fn read(dir: &Path) -> Result<Option<Self>, String> {
+    pub fn read(dir: &Path) -> Result<Option<Self>, String> {
         let path = dir.join(FILE);
         let text = match std::fs::read(&path) {
             Ok(text) => text,

@@ -21,7 +21,7 @@ use tokio::sync::Mutex;
 ///
 /// # Errors
 /// One line that tells the operator what to fix.
-pub(crate) async fn join_cluster(
+pub async fn join_cluster(
     dir: &Path,
     node: &str,
     members: &[String],
@@ -46,7 +46,8 @@ pub(crate) async fn join_cluster(
     Ok(identity)
 }
 
-pub(crate) struct Renewal {
+/// Renews the node's certificate while a session lasts.
+pub struct Renewal {
     dir: PathBuf,
     endpoint: Endpoint,
     state: Mutex<RenewalState>,
@@ -61,7 +62,7 @@ struct RenewalState {
 }
 
 impl Renewal {
-    pub(crate) fn new(
+    pub fn new(
         dir: &Path,
         endpoint: Endpoint,
         identity: NodeIdentity,

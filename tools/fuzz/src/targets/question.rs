@@ -1,11 +1,11 @@
 //! Fuzzes the DNS server with queries from pods and responses from upstream servers. The node tests
 //! replay the corpus.
 use node::dns::DnsInputs;
-use node::dns::answer::{
+use node::dns::zone::Zone;
+use node_linux::dns::answer::{
     QueryAction, answer, cache_ttl, is_response_to, merge_response, query_for_target,
     server_failure,
 };
-use node::dns::zone::Zone;
 use serde_json::{Value, json};
 use std::sync::LazyLock;
 

@@ -1,0 +1,170 @@
+//! The built-in image `rutter.dev/hello`, made of the running binary and its shared libraries. It
+//! needs no registry.
+use super::{Image, ImageConfig};
+use node::image::reference::Reference;
+use std::path::{Path, PathBuf};
+
+/// Returns the same image for every tag.
+///
+/// # Errors
+/// If the binary or its libraries cannot be linked or copied.
+pub fn image(dir: &Path, binary: &Path, reference: &Reference) -> Result<Image, String> {
+    let meta = std::fs::metadata(binary)
+        .map_err(|error| format!("cannot read the binary {}: {error}", binary.display()))?;
+    let stamp = meta
+        .modified()
+        .ok()
+        .and_then(|time| time.duration_since(std::time::UNIX_EPOCH).ok())
+        .unwrap_or_default();
+    let mark = node::image::digest_of(
+        format!("{} {} {}", binary.display(), meta.len(), stamp.as_nanos()).as_bytes(),
+    );
+    let layer_dir = dir.join("layers").join(format!("builtin-{}", &mark["sha256:".len()..][..16]));
+    if !layer_dir.is_dir() {
+        let temporary = dir.join("coming").join(format!("{:016x}.builtin", rt::random()));
+        fill(&temporary, binary)
+            .map_err(|error| format!("cannot create the built-in image: {error}"))?;
+        if std::fs::rename(&temporary, &layer_dir).is_err() {
+            // Another pull was faster.
+            let _ = std::fs::remove_dir_all(&temporary);
+        }
+    }
+    let config = ImageConfig {
+        entrypoint: Some(vec!["/rutter".into(), "hello".into()]),
+        env: Some(vec!["LD_LIBRARY_PATH=/lib".into(), "PATH=/:/bin".into()]),
+        working_dir: "/".into(),
+        ..ImageConfig::default()
+    };
+    Ok(Image {
+        id: format!("{}@{mark}", reference.repository()),
+        names: vec![reference.to_string()],
+        bytes: meta.len(),
+        config,
+        lowers: vec![layer_dir],
+        builtin: true,
+    })
+}
+
+/// Copies the image's files to `root`, unless it has them already. In a container of any image,
+/// `ROOT/loader --library-path ROOT/lib ROOT/rutter` then runs the binary.
+///
+/// # Errors
+/// If `root` holds other files, or the binary or its libraries cannot be copied.
+pub fn install(root: &Path, binary: &Path) -> std::io::Result<()> {
+    if root.join("loader").exists() {
+        return Ok(());
+    }
+    let temporary = root.with_extension(format!("{:016x}", rt::random()));
+    let installed = fill(&temporary, binary).and_then(|()| {
+        // After a power loss, `root` must be complete or absent.
+        nix::unistd::syncfs(std::fs::File::open(&temporary)?)?;
+        std::fs::rename(&temporary, root)
+    });
+    installed.inspect_err(|_| _ = std::fs::remove_dir_all(&temporary))
+}
+
+fn fill(root: &Path, binary: &Path) -> std::io::Result<()> {
+    for part in ["lib", "tmp", "etc", "proc", "sys", "dev"] {
+        std::fs::create_dir_all(root.join(part))?;
+    }
+    let program = root.join("rutter");
+    std::fs::hard_link(std::fs::canonicalize(binary)?, &program)
+        .or_else(|_| copy_durably(binary, &program))?;
+    let Some(loader) = interpreter(&std::fs::read(binary)?) else { return Ok(()) };
+    // Ask the dynamic loader for the libraries, as `ldd` does.
+    let listing =
+        std::process::Command::new(binary).env("LD_TRACE_LOADED_OBJECTS", "1").output()?;
+    for path in libraries(&String::from_utf8_lossy(&listing.stdout)) {
+        if let Some(name) = path.file_name() {
+            copy_durably(&path, &root.join("lib").join(name))?;
+        }
+    }
+    let target = root.join(loader.strip_prefix("/").unwrap_or(&loader));
+    if let Some(parent) = target.parent() {
+        std::fs::create_dir_all(parent)?;
+    }
+    if !target.exists() {
+        copy_durably(&loader, &target)?;
+    }
+    copy_durably(&loader, &root.join("loader"))
+}
+
+/// Libraries are never hard links, because `chown -R` on the node's directory would then change the
+/// machine's own.
+fn copy_durably(from: &Path, to: &Path) -> std::io::Result<()> {
+    std::fs::copy(from, to)?;
+    std::fs::File::open(to)?.sync_all()
+}
+
+/// Paths in the loader's own listing: `libc.so.6 => /lib/libc.so.6 (0x…)`.
+fn libraries(listing: &str) -> Vec<PathBuf> {
+    let path = |line: &str| {
+        line.split_once("=> ")
+            .and_then(|(_, rest)| rest.split(' ').next())
+            .filter(|path| path.starts_with('/'))
+            .map(PathBuf::from)
+    };
+    listing.lines().filter_map(path).collect()
+}
+
+/// The loader that an ELF file asks for (System V ABI: program header `PT_INTERP`, 3); `None` if it
+/// is static.
+fn interpreter(elf: &[u8]) -> Option<PathBuf> {
+    let number = |at: usize, length: usize| -> Option<usize> {
+        let bytes = elf.get(at..at.checked_add(length)?)?;
+        bytes
+            .iter()
+            .rev()
+            .try_fold(0_usize, |sum, byte| sum.checked_mul(256)?.checked_add(usize::from(*byte)))
+    };
+    if elf.get(..5)? != b"\x7fELF\x02" {
+        return None;
+    }
+    let (start, size, count) = (number(32, 8)?, number(54, 2)?, number(56, 2)?);
+    (0..count).find_map(|at| {
+        let head = start.checked_add(at.checked_mul(size)?)?;
+        (number(head, 4)? == 3).then_some(())?;
+        let (offset, length) = (number(head + 8, 8)?, number(head + 32, 8)?);
+        let text = elf.get(offset..offset.checked_add(length)?)?;
+        Some(PathBuf::from(std::str::from_utf8(text).ok()?.trim_end_matches('\0')))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_loader_is_found_and_damage_is_none() {
+        let elf = std::fs::read("/proc/self/exe").expect("ourselves");
+        assert!(interpreter(&elf).is_none_or(|path| path.is_absolute()));
+        for cut in [0, 3, 5, 40, 60, 64, 100] {
+            let _ = interpreter(&elf[..cut]);
+        }
+        let mut wild = elf[..200].to_vec();
+        wild[32..64].fill(0xff);
+        assert_eq!(interpreter(&wild), None);
+    }
+
+    #[test]
+    fn an_image_shares_no_library_with_the_machine() {
+        use std::os::unix::fs::MetadataExt as _;
+        let root = tempfile::tempdir().expect("a directory");
+        fill(root.path(), &std::env::current_exe().expect("ourselves"))
+            .expect("the files are copied");
+        for file in ["loader", "lib/libc.so.6"] {
+            assert_eq!(
+                std::fs::metadata(root.path().join(file)).expect("it exists").nlink(),
+                1,
+                "{file}"
+            );
+        }
+    }
+
+    #[test]
+    fn the_loaders_listing_is_read() {
+        let listing =
+            "\tlinux-vdso.so.1 (0x1)\n\tlibc.so.6 => /lib/libc.so.6 (0x2)\n\t/lib64/ld.so (0x3)\n";
+        assert_eq!(libraries(listing), [PathBuf::from("/lib/libc.so.6")]);
+    }
+}

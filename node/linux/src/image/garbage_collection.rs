@@ -1,0 +1,165 @@
+//! Garbage collection of layers and blobs that no image or container uses, for example after a tag
+//! has moved.
+use super::store::ImageStore;
+use super::{Image, Manifest};
+use node::image::hex;
+use std::collections::BTreeSet;
+use std::fs::{File, TryLockError};
+use std::path::{Path, PathBuf};
+
+impl ImageStore {
+    /// Takes a shared lock that blocks garbage collection in all processes. Hold it while adding an
+    /// image or creating a container.
+    ///
+    /// # Errors
+    /// On an I/O error.
+    pub fn hold(&self) -> Result<File, String> {
+        let file = self.lock_file()?;
+        file.lock_shared().map_err(|error| format!("cannot lock the image store: {error}"))?;
+        Ok(file)
+    }
+
+    fn lock_file(&self) -> Result<File, String> {
+        let opened = File::options().create(true).append(true).open(self.dir.join("lock"));
+        opened.map_err(|error| format!("cannot lock the image store: {error}"))
+    }
+
+    /// Removes the temporary files of interrupted loads and pulls. Does nothing while the store is
+    /// locked.
+    pub(super) fn remove_unfinished(&self) {
+        let Some(_lock) = self.lock_file().ok().filter(|lock| lock.try_lock().is_ok()) else {
+            return;
+        };
+        // The built-in image is made without the lock, under a name with an extension.
+        let left = files(&self.dir.join("coming")).unwrap_or_default();
+        for path in left.iter().filter(|path| path.extension().is_none()) {
+            if let Err(error) = remove(path) {
+                tracing::warn!(
+                    error,
+                    "cannot remove a part of an unfinished image; the next start tries again"
+                );
+            }
+        }
+    }
+
+    /// Removes layers and blobs that no image refers to, except the layers `used` by containers,
+    /// and returns their number. Does nothing while the store is locked.
+    ///
+    /// # Errors
+    /// If the store cannot be read or changed.
+    pub fn remove_unused(&self, used: &BTreeSet<PathBuf>) -> Result<usize, String> {
+        let lock = self.lock_file()?;
+        match lock.try_lock() {
+            Ok(()) => {}
+            Err(TryLockError::WouldBlock) => return Ok(0),
+            Err(TryLockError::Error(error)) => {
+                return Err(format!("cannot lock the image store: {error}"));
+            }
+        }
+        let file_name =
+            |path: &PathBuf| path.file_name().map(|name| name.to_string_lossy().into_owned());
+        let mut layers: BTreeSet<String> = used.iter().filter_map(file_name).collect();
+        let mut blobs = BTreeSet::new();
+        // Image volumes mount layers too.
+        let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
+        for name in files(&self.dir.join("names"))? {
+            let bytes = std::fs::read(&name)
+                .map_err(|error| format!("cannot read {}: {error}", name.display()))?;
+            let image: Image = serde_json::from_slice(&bytes)
+                .map_err(|error| format!("{}: {error}", name.display()))?;
+            layers.extend(image.lowers.iter().filter_map(file_name));
+            let Some((_, digest)) = image.id.split_once('@') else { continue };
+            let manifest: Manifest = self.read_json(digest)?;
+            let content =
+                manifest.layers.iter().chain([&manifest.config]).map(|blob| blob.digest.as_str());
+            for digest in content.chain([digest]) {
+                blobs.insert(hex(digest)?.to_owned());
+            }
+        }
+        let mut unlinked = Vec::new();
+        for (dir, needed) in
+            [(self.dir.join("layers"), &layers), (self.dir.join("blobs/sha256"), &blobs)]
+        {
+            // Only layers of the built-in image are not named by a digest.
+            let ours = |name: &String| hex(&format!("sha256:{name}")).is_ok();
+            let unused = |path: &PathBuf| {
+                file_name(path).is_some_and(|name| {
+                    ours(&name) && !needed.contains(&name) && !mounts.contains(&name)
+                })
+            };
+            for path in files(&dir)?.into_iter().filter(unused) {
+                // Deleting is slow, so only rename while the lock is held.
+                let temporary = self.temporary_path();
+                std::fs::rename(&path, &temporary)
+                    .map_err(|error| format!("cannot remove {}: {error}", path.display()))?;
+                unlinked.push(temporary);
+            }
+        }
+        drop(lock);
+        unlinked.iter().try_for_each(|path| remove(path))?;
+        Ok(unlinked.len())
+    }
+}
+
+fn remove(path: &Path) -> Result<(), String> {
+    match if path.is_dir() { std::fs::remove_dir_all(path) } else { std::fs::remove_file(path) } {
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+            Err(format!("cannot remove {}: {error}", path.display()))
+        }
+        _ => Ok(()),
+    }
+}
+
+fn files(dir: &Path) -> Result<Vec<PathBuf>, String> {
+    let entries = std::fs::read_dir(dir)
+        .map_err(|error| format!("cannot list {}: {error}", dir.display()))?;
+    entries
+        .map(|entry| {
+            entry.map(|entry| entry.path()).map_err(|error| format!("{}: {error}", dir.display()))
+        })
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use node::image::digest_of;
+    use serde_json::json;
+
+    #[test]
+    fn layers_stay_while_an_image_or_a_container_needs_them() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let images = ImageStore::open(dir.path(), Path::new("/none")).expect("opens");
+        let [named, held, old] = ["named", "held", "old"].map(|text| digest_of(text.as_bytes()));
+        let layer = |digest: &str| dir.path().join("layers").join(&digest["sha256:".len()..]);
+        for digest in [&named, &held, &old] {
+            std::fs::create_dir_all(layer(digest).join("etc")).expect("a layer");
+        }
+        let builtin = dir.path().join("layers/builtin");
+        std::fs::create_dir(&builtin).expect("a layer");
+        for text in ["named", "old"] {
+            images.put(&digest_of(text.as_bytes()), text.as_bytes()).expect("content");
+        }
+        let manifest =
+            json!({"config": {"digest": named}, "layers": [{"digest": named}]}).to_string();
+        let digest = digest_of(manifest.as_bytes());
+        images.put(&digest, manifest.as_bytes()).expect("a manifest");
+        let image =
+            Image { id: format!("r@{digest}"), lowers: vec![layer(&named)], ..Image::default() };
+        std::fs::write(dir.path().join("names/r"), serde_json::to_vec(&image).expect("JSON"))
+            .expect("a name");
+        let used = BTreeSet::from([layer(&held)]);
+        let temporary = images.hold().expect("holds");
+        assert_eq!(images.remove_unused(&used), Ok(0), "an image comes in");
+        drop(temporary);
+        assert_eq!(images.remove_unused(&used), Ok(2), "a layer and a blob");
+        assert!(
+            layer(&named).is_dir()
+                && layer(&held).is_dir()
+                && builtin.is_dir()
+                && !layer(&old).exists()
+        );
+        let blob = |digest: &str| images.blob(digest).expect("a digest").exists();
+        assert!(blob(&named) && blob(&digest) && !blob(&old));
+    }
+}

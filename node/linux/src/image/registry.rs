@@ -1,0 +1,428 @@
+//! Pulls images by the OCI distribution specification v1.1, anonymously or with credentials.
+//! Content that is requested by digest is verified against it.
+use super::endpoint::RegistryEndpoint;
+use super::http::HttpClient;
+use super::store::ImageStore;
+use super::{Descriptor, Image, Index, Manifest};
+use crate::limits::{
+    LAYER_BYTES_MAX, MANIFEST_BYTES_MAX, PULL_TIME_MAX, REDIRECTS_MAX, REGISTRY_WAIT,
+};
+use base64::Engine as _;
+use bytes::Bytes;
+use http_body_util::{BodyExt as _, Empty};
+use hyper::header::{ACCEPT, AUTHORIZATION, LOCATION, WWW_AUTHENTICATE};
+use hyper::{Request, Response, StatusCode, Uri, body::Incoming};
+use node::image::reference::Reference;
+use node::image::{digest_of, digest_text};
+use node::runtime::{Credentials, RuntimeError};
+use sha2::{Digest as _, Sha256};
+use std::io::Write as _;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+const MANIFEST_TYPES: &str = "application/vnd.oci.image.manifest.v1+json, \
+    application/vnd.oci.image.index.v1+json, \
+    application/vnd.docker.distribution.manifest.v2+json, \
+    application/vnd.docker.distribution.manifest.list.v2+json";
+
+struct Registry<'a> {
+    http: &'a HttpClient,
+    endpoint: RegistryEndpoint,
+    reference: &'a Reference,
+    credentials: Option<Credentials>,
+    /// The `Authorization` header, once the registry has sent a challenge.
+    authorization: Option<String>,
+}
+
+/// Pulls the image even if it is present. Blobs that are present are not downloaded again.
+///
+/// # Errors
+/// `InvalidImage` for invalid content, `Pull` if the download fails.
+pub async fn pull(
+    images: &Arc<ImageStore>,
+    name: &str,
+    credentials: Option<Credentials>,
+) -> Result<Image, RuntimeError> {
+    let reference = Reference::parse(name).map_err(RuntimeError::InvalidImage)?;
+    if reference.is_builtin() {
+        let found = find(images, name).await?;
+        return found.ok_or_else(|| RuntimeError::Failed("the built-in image is missing".into()));
+    }
+    let _lock = images.fetching.hold(&reference.to_string()).await;
+    let _held = images.hold().map_err(RuntimeError::Failed)?;
+    let fetched =
+        rt::timeout(Duration::from_millis(PULL_TIME_MAX), fetch(images, &reference, credentials))
+            .await;
+    let manifest = fetched.ok_or_else(|| {
+        RuntimeError::Pull(format!(
+            "failed to pull {reference}: it took longer than {} minutes",
+            PULL_TIME_MAX / 60_000
+        ))
+    })??;
+    let store = images.clone();
+    let _permit = images.unpacking.acquire().await;
+    // Unpacking blocks on the disk.
+    let kept = rt::blocking("image-keep", move || store.register(&reference, &manifest)).await;
+    kept.map_err(|_| RuntimeError::Failed("the task that unpacks the image was aborted".into()))?
+        .map_err(RuntimeError::InvalidImage)
+}
+
+/// Looks up a local image. The first lookup of the built-in image creates it.
+///
+/// # Errors
+/// `Failed` if the image's metadata cannot be read.
+pub async fn find(images: &Arc<ImageStore>, name: &str) -> Result<Option<Image>, RuntimeError> {
+    let (store, name) = (images.clone(), name.to_owned());
+    let found = rt::blocking("image-find", move || store.find(&name)).await;
+    found
+        .map_err(|_| RuntimeError::Failed("the image lookup task was aborted".into()))?
+        .map_err(RuntimeError::Failed)
+}
+
+/// Downloads the image from the first endpoint that has it, and returns the manifest's digest.
+async fn fetch(
+    images: &ImageStore,
+    reference: &Reference,
+    credentials: Option<Credentials>,
+) -> Result<String, RuntimeError> {
+    let http = HttpClient::open();
+    let mut failures = Vec::new();
+    for endpoint in RegistryEndpoint::of(&reference.registry, &images.endpoints) {
+        let origin = endpoint.origin.clone();
+        let credentials = credentials.clone();
+        let mut registry =
+            Registry { http: &http, endpoint, reference, credentials, authorization: None };
+        match registry.fetch(images).await {
+            Ok(digest) => return Ok(digest),
+            Err(error) => failures.push((origin, error)),
+        }
+    }
+    match failures.pop() {
+        Some((_, only)) if failures.is_empty() => Err(only),
+        last => {
+            let all = failures
+                .into_iter()
+                .chain(last)
+                .map(|(origin, error)| format!("{origin}: {error}"));
+            Err(RuntimeError::Pull(all.collect::<Vec<_>>().join("; ")))
+        }
+    }
+}
+
+impl Registry<'_> {
+    async fn fetch(&mut self, images: &ImageStore) -> Result<String, RuntimeError> {
+        let reference = self.reference;
+        let (mut digest, mut bytes) = self.manifest(reference.version()).await?;
+        if let Ok(index) = serde_json::from_slice::<Index>(&bytes) {
+            let chosen = index.choose().ok_or_else(|| {
+                RuntimeError::InvalidImage(format!(
+                    "{reference} has no manifest for linux/{}",
+                    node::image::architecture()
+                ))
+            })?;
+            (digest, bytes) = self.manifest(&chosen.digest).await?;
+        }
+        let manifest: Manifest = serde_json::from_slice(&bytes).map_err(|error| {
+            RuntimeError::InvalidImage(format!(
+                "the manifest of {reference} cannot be read: {error}"
+            ))
+        })?;
+        images.put(&digest, &bytes).map_err(RuntimeError::InvalidImage)?;
+        for blob in std::iter::once(&manifest.config).chain(&manifest.layers) {
+            self.blob(images, blob).await?;
+        }
+        Ok(digest)
+    }
+
+    fn address(&self, rest: &str) -> String {
+        format!(
+            "{}/v2/{}/{rest}",
+            self.endpoint.origin,
+            self.endpoint.repository(&self.reference.path)
+        )
+    }
+
+    async fn manifest(&mut self, version: &str) -> Result<(String, Bytes), RuntimeError> {
+        let response = self.get(&self.address(&format!("manifests/{version}"))).await?;
+        let bytes = read_body(response).await?;
+        let digest = digest_of(&bytes);
+        if version.starts_with("sha256:") && digest != version {
+            return Err(RuntimeError::InvalidImage(format!(
+                "the registry sent a manifest with digest {digest} for {version}"
+            )));
+        }
+        Ok((digest, bytes))
+    }
+
+    async fn blob(
+        &mut self,
+        images: &ImageStore,
+        descriptor: &Descriptor,
+    ) -> Result<(), RuntimeError> {
+        let path = images.blob(&descriptor.digest).map_err(RuntimeError::InvalidImage)?;
+        // Images share layers.
+        let _lock = images.fetching.hold(&descriptor.digest).await;
+        if path.is_file() {
+            return Ok(());
+        }
+        if descriptor.size > LAYER_BYTES_MAX {
+            return Err(RuntimeError::InvalidImage(format!(
+                "a layer has {} bytes; the limit is {LAYER_BYTES_MAX}",
+                descriptor.size
+            )));
+        }
+        let response = self.get(&self.address(&format!("blobs/{}", descriptor.digest))).await?;
+        let temporary = TemporaryFile(images.temporary_path());
+        let digest = download(response, &temporary.0).await?;
+        match digest == descriptor.digest {
+            true => images.commit_blob(&temporary.0, &digest).map_err(RuntimeError::Failed),
+            false => Err(RuntimeError::InvalidImage(format!(
+                "the registry sent content with digest {digest} for {}",
+                descriptor.digest
+            ))),
+        }
+    }
+
+    /// Sends a GET request, authenticates on a challenge, and follows redirects.
+    async fn get(&mut self, address: &str) -> Result<Response<Incoming>, RuntimeError> {
+        let (mut address, mut authorized) = (address.to_owned(), true);
+        let first = origin_of(&address);
+        let mut tried = false;
+        for _ in 0..REDIRECTS_MAX + 2 {
+            // Never send the token to another host after a redirect.
+            authorized &= origin_of(&address) == first;
+            let response =
+                self.send(&address, self.authorization.as_deref().filter(|_| authorized)).await?;
+            match response.status() {
+                StatusCode::OK => return Ok(response),
+                StatusCode::UNAUTHORIZED if !tried && authorized => {
+                    tried = true;
+                    let challenge = response
+                        .headers()
+                        .get(WWW_AUTHENTICATE)
+                        .and_then(|value| value.to_str().ok())
+                        .unwrap_or_default()
+                        .to_owned();
+                    self.authorization = Some(self.authorize(&challenge).await?);
+                }
+                status if status.is_redirection() => {
+                    let next =
+                        response.headers().get(LOCATION).and_then(|value| value.to_str().ok());
+                    let next = next.ok_or_else(|| {
+                        RuntimeError::Pull(format!(
+                            "{address} sent a redirect without a Location header"
+                        ))
+                    })?;
+                    address = if next.starts_with('/') {
+                        format!("{first}{next}")
+                    } else {
+                        next.to_owned()
+                    };
+                }
+                status => {
+                    let words = read_body(response)
+                        .await
+                        .map(|bytes| error_message(&bytes))
+                        .unwrap_or_default();
+                    let what = match status {
+                        StatusCode::NOT_FOUND => "not found",
+                        StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {
+                            "access denied, or it does not exist"
+                        }
+                        _ => "the registry returned an error",
+                    };
+                    return Err(RuntimeError::Pull(format!(
+                        "failed to pull {}: {what} ({status}{words})",
+                        self.reference
+                    )));
+                }
+            }
+        }
+        Err(RuntimeError::Pull(format!("failed to pull {}: too many redirects", self.reference)))
+    }
+
+    async fn send(
+        &self,
+        address: &str,
+        authorization: Option<&str>,
+    ) -> Result<Response<Incoming>, RuntimeError> {
+        let uri: Uri = address
+            .parse()
+            .map_err(|error| RuntimeError::Pull(format!("invalid URL {address:?}: {error}")))?;
+        let mut request = Request::get(uri)
+            .header(ACCEPT, MANIFEST_TYPES)
+            .header("user-agent", concat!("rutter/", env!("CARGO_PKG_VERSION")));
+        if let Some(authorization) = authorization {
+            request = request.header(AUTHORIZATION, authorization);
+        }
+        let request =
+            request.body(Empty::new()).map_err(|error| RuntimeError::Pull(error.to_string()))?;
+        match rt::timeout(Duration::from_millis(REGISTRY_WAIT), self.http.request(request)).await {
+            Some(Ok(response)) => Ok(response),
+            Some(Err(error)) => {
+                let cause = std::error::Error::source(&error)
+                    .map(|cause| format!(": {cause}"))
+                    .unwrap_or_default();
+                Err(RuntimeError::Pull(format!(
+                    "failed to pull {}: {address}: {error}{cause}",
+                    self.reference
+                )))
+            }
+            None => Err(RuntimeError::Pull(format!(
+                "failed to pull {}: {address} did not answer in time",
+                self.reference
+            ))),
+        }
+    }
+
+    /// Returns the `Authorization` header for a challenge.
+    async fn authorize(&self, challenge: &str) -> Result<String, RuntimeError> {
+        let basic = self.credentials.as_ref().map(|credentials| {
+            let pair = format!("{}:{}", credentials.user, credentials.password);
+            format!("Basic {}", base64::engine::general_purpose::STANDARD.encode(pair))
+        });
+        let Some(parameters) =
+            challenge.strip_prefix("Bearer ").or_else(|| challenge.strip_prefix("bearer "))
+        else {
+            return basic.ok_or_else(|| {
+                RuntimeError::Pull(format!(
+                    "{} requires a user name and a password; add an imagePullSecret",
+                    self.reference.registry
+                ))
+            });
+        };
+        let find = |name: &str| parameter(parameters, name);
+        let realm = find("realm").ok_or_else(|| {
+            RuntimeError::Pull("the registry's authentication challenge has no realm".into())
+        })?;
+        let scope = find("scope").unwrap_or_else(|| {
+            format!("repository:{}:pull", self.endpoint.repository(&self.reference.path))
+        });
+        let mut address = format!(
+            "{realm}{}scope={}",
+            if realm.contains('?') { "&" } else { "?" },
+            escape(&scope)
+        );
+        if let Some(service) = find("service") {
+            address.push_str(&format!("&service={}", escape(&service)));
+        }
+        let response = self.send(&address, basic.as_deref()).await?;
+        if response.status() != StatusCode::OK {
+            return Err(RuntimeError::Pull(format!(
+                "token request to {realm} failed ({})",
+                response.status()
+            )));
+        }
+        let answer: serde_json::Value = serde_json::from_slice(&read_body(response).await?)
+            .map_err(|error| {
+                RuntimeError::Pull(format!("invalid token response from {realm}: {error}"))
+            })?;
+        let token = answer["token"].as_str().or_else(|| answer["access_token"].as_str());
+        token
+            .map(|token| format!("Bearer {token}"))
+            .ok_or_else(|| RuntimeError::Pull(format!("{realm} sent no token")))
+    }
+}
+
+/// A temporary file that is removed on drop, because a pull can be cancelled at any time.
+struct TemporaryFile(PathBuf);
+
+impl Drop for TemporaryFile {
+    fn drop(&mut self) {
+        let _ = std::fs::remove_file(&self.0);
+    }
+}
+
+/// Scheme and host of an address.
+fn origin_of(address: &str) -> String {
+    let from = address.find("://").map_or(0, |at| at + 3);
+    let end = address[from..].find('/').map_or(address.len(), |at| from + at);
+    address[..end].to_owned()
+}
+
+/// The value of `name="…"` in a challenge.
+fn parameter(text: &str, name: &str) -> Option<String> {
+    let start = text.find(&format!("{name}=\""))? + name.len() + 2;
+    text[start..].split('"').next().map(str::to_owned)
+}
+
+fn escape(text: &str) -> String {
+    use std::fmt::Write as _;
+    text.bytes().fold(String::new(), |mut out, byte| {
+        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
+            out.push(char::from(byte));
+        } else {
+            let _ = write!(out, "%{byte:02X}");
+        }
+        out
+    })
+}
+
+/// The message in the registry's error response.
+fn error_message(bytes: &[u8]) -> String {
+    let value: serde_json::Value = serde_json::from_slice(bytes).unwrap_or_default();
+    value["errors"][0]["message"]
+        .as_str()
+        .map(|text| format!(": {}", text.chars().take(200).collect::<String>()))
+        .unwrap_or_default()
+}
+
+/// Reads a small body into memory.
+async fn read_body(response: Response<Incoming>) -> Result<Bytes, RuntimeError> {
+    let body = http_body_util::Limited::new(response.into_body(), MANIFEST_BYTES_MAX);
+    match rt::timeout(Duration::from_millis(REGISTRY_WAIT), body.collect()).await {
+        Some(Ok(body)) => Ok(body.to_bytes()),
+        Some(Err(error)) => Err(RuntimeError::Pull(format!(
+            "the registry's response is incomplete or too large: {error}"
+        ))),
+        None => Err(RuntimeError::Pull("timed out reading the registry's response".into())),
+    }
+}
+
+/// Streams a body into a file and returns its digest.
+async fn download(
+    response: Response<Incoming>,
+    into: &std::path::Path,
+) -> Result<String, RuntimeError> {
+    let words =
+        |error: std::io::Error| RuntimeError::Failed(format!("cannot write a layer: {error}"));
+    let mut file = std::fs::File::create(into).map_err(words)?;
+    let (mut digest, mut size, mut body) = (Sha256::new(), 0_u64, response.into_body());
+    loop {
+        let frame = rt::timeout(Duration::from_millis(REGISTRY_WAIT), body.frame()).await;
+        let frame =
+            frame.ok_or_else(|| RuntimeError::Pull("the download of a layer stalled".into()))?;
+        let Some(frame) = frame else { break };
+        let frame = frame.map_err(|error| {
+            RuntimeError::Pull(format!("the download of a layer failed: {error}"))
+        })?;
+        let Some(bytes) = frame.data_ref() else { continue };
+        size += bytes.len() as u64;
+        if size > LAYER_BYTES_MAX {
+            return Err(RuntimeError::InvalidImage(format!(
+                "a layer is larger than {LAYER_BYTES_MAX} bytes"
+            )));
+        }
+        digest.update(bytes);
+        file.write_all(bytes).map_err(words)?;
+    }
+    Ok(digest_text(&digest.finalize()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn challenges_and_addresses() {
+        let challenge = r#"realm="https://auth.example/token",service="registry.example",scope="repository:a/b:pull""#;
+        assert_eq!(parameter(challenge, "service").as_deref(), Some("registry.example"));
+        assert_eq!(parameter("realm=", "realm"), None);
+        assert_eq!(origin_of("https://a.example:1/x/y"), "https://a.example:1");
+        assert_eq!(origin_of("odd"), "odd");
+        assert_eq!(escape("a:b/c d"), "a%3Ab%2Fc%20d");
+        assert_eq!(error_message(br#"{"errors":[{"message":"no"}]}"#), ": no");
+        assert_eq!(error_message(b"<html>"), "");
+    }
+}

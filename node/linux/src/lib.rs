@@ -1,0 +1,16 @@
+//! Implements the agent's interfaces on Linux: runtimes and their shim, images, the pod network,
+//! Service proxies, the DNS server and volumes. It takes no decisions about pods.
+pub mod agent;
+mod disk_usage;
+pub mod dns;
+pub mod hello_server;
+pub mod host;
+pub mod image;
+pub mod limits;
+pub mod network;
+mod nft;
+pub mod runtime;
+pub mod service_proxy;
+pub mod shim;
+pub mod state_file;
+pub mod volume;

@@ -1,0 +1,306 @@
+//! Writes the CNI configuration (bridge and pod CIDR) for runtimes that call CNI plug-ins
+//! themselves, such as containerd. It never changes another program's configuration.
+use super::bridge::Bridge;
+use node::network::address::Cidr;
+use node::network::routes::{DesiredRoutes, Routes};
+use node::network::{Attachment, NetworkFuture, PodNetwork};
+use node::runtime::SandboxSpec;
+use serde_json::{Value, json};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// Sorts last, so that other configurations win: the runtime uses the first file.
+const FILE: &str = "99-rutter.conflist";
+/// The plug-ins that Rutter's configuration needs.
+const PLUGINS: [&str; 3] = ["bridge", "host-local", "portmap"];
+
+/// Where a runtime looks for configurations and plug-ins.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CniPaths {
+    pub configurations: PathBuf,
+    pub plugins: Vec<PathBuf>,
+}
+
+impl Default for CniPaths {
+    fn default() -> Self {
+        let plugins =
+            ["/opt/cni/bin", "/usr/lib/cni", "/usr/libexec/cni"].map(PathBuf::from).to_vec();
+        Self { configurations: "/etc/cni/net.d".into(), plugins }
+    }
+}
+
+impl CniPaths {
+    /// Parses `cniconfig` of containerd's status. Missing fields get the default paths.
+    #[must_use]
+    pub fn read(status: &Value) -> Self {
+        let defaults = Self::default();
+        let plugins =
+            status["PluginDirs"].as_array().into_iter().flatten().filter_map(Value::as_str);
+        let plugins: Vec<PathBuf> = plugins.map(PathBuf::from).collect();
+        Self {
+            configurations: status["PluginConfDir"]
+                .as_str()
+                .map_or(defaults.configurations, PathBuf::from),
+            plugins: if plugins.is_empty() { defaults.plugins } else { plugins },
+        }
+    }
+
+    /// The first configuration of another program, if there is one.
+    fn foreign_configuration(&self) -> Option<PathBuf> {
+        let entries = std::fs::read_dir(&self.configurations).into_iter().flatten().flatten();
+        let mut files: Vec<PathBuf> =
+            entries.map(|entry| entry.path()).filter(|path| is_configuration(path)).collect();
+        files.sort();
+        files.into_iter().find(|path| {
+            let read = std::fs::read(path).ok().and_then(|text| serde_json::from_slice(&text).ok());
+            // An unreadable file counts too, because the runtime fails on it.
+            read.is_none_or(|read: Value| !only_loopback(&read))
+        })
+    }
+
+    /// The first required plug-in that is not installed.
+    fn missing_plugin(&self) -> Option<&'static str> {
+        PLUGINS.into_iter().find(|name| !self.plugins.iter().any(|dir| dir.join(name).exists()))
+    }
+}
+
+/// Whether the runtime reads this file and Rutter did not write it.
+fn is_configuration(path: &Path) -> bool {
+    let kind = path.extension().and_then(|extension| extension.to_str());
+    matches!(kind, Some("conf" | "conflist" | "json"))
+        && path.file_name().is_some_and(|name| name != FILE)
+}
+
+/// CRI-O's package installs a loopback-only file beside its network configuration.
+fn only_loopback(configuration: &Value) -> bool {
+    let one = std::slice::from_ref(configuration);
+    configuration["plugins"]
+        .as_array()
+        .map_or(one, Vec::as_slice)
+        .iter()
+        .all(|plugin| plugin["type"] == "loopback")
+}
+
+/// All subnets in a configuration. Some plug-ins list none and get them elsewhere.
+fn subnets(configuration: &Value) -> Vec<&str> {
+    match configuration {
+        Value::Array(all) => all.iter().flat_map(subnets).collect(),
+        Value::Object(members) => {
+            let own = members.get("subnet").and_then(Value::as_str);
+            own.into_iter().chain(members.values().flat_map(subnets)).collect()
+        }
+        _ => Vec::new(),
+    }
+}
+
+/// Returns a warning if another program's configuration is invalid or does not match the pod CIDR.
+fn check_foreign(file: &Path, text: &[u8], range: Cidr) -> Option<String> {
+    let file = file.display();
+    let read: Value = match serde_json::from_slice(text) {
+        Ok(read) => read,
+        Err(error) => {
+            return Some(format!(
+                "{file} is not a valid CNI configuration ({error}): correct or remove it"
+            ));
+        }
+    };
+    let subnets = subnets(&read);
+    let fits = subnets.is_empty() || subnets.iter().any(|subnet| Cidr::parse(subnet) == Ok(range));
+    (!fits).then(|| {
+        format!(
+            "{file} assigns pod addresses from {}, but this node's podCIDR is {range}: remove that \
+             file, or set its subnet to {range}",
+            subnets.join(", ")
+        )
+    })
+}
+
+/// Wraps `Routes`, and writes the CNI configuration first, so that pods get addresses from the
+/// routed CIDR.
+pub struct Cni {
+    paths: CniPaths,
+    bridge: Arc<Bridge>,
+    /// The data directory of the `host-local` plug-in.
+    addresses: PathBuf,
+    routes: Arc<dyn Routes>,
+}
+
+impl Cni {
+    /// `dir` is the agent's directory. Pods attach to `bridge`; `routes` connects them to other
+    /// nodes.
+    #[must_use]
+    pub fn new(paths: CniPaths, dir: &Path, bridge: Arc<Bridge>, routes: Arc<dyn Routes>) -> Self {
+        Self { paths, bridge, addresses: dir.join("cni"), routes }
+    }
+
+    fn own_file(&self) -> PathBuf {
+        self.paths.configurations.join(FILE)
+    }
+
+    async fn write(&self, desired: &DesiredRoutes) -> Result<Option<String>, String> {
+        let own = match desired.own {
+            Some(range) => self.configure(range).await?,
+            None => None,
+        };
+        let others = self.routes.apply(desired).await?;
+        let both: Vec<String> = own.into_iter().chain(others).collect();
+        Ok(Some(both.join("; ")).filter(|text| !text.is_empty()))
+    }
+
+    async fn configure(&self, range: Cidr) -> Result<Option<String>, String> {
+        self.bridge.set_pod_cidr(&range.to_string())?;
+        let ours = self.own_file();
+        if let Some(file) = self.paths.foreign_configuration() {
+            remove(&ours)?;
+            self.bridge.write_rules().await?;
+            return Ok(check_foreign(&file, &std::fs::read(&file).unwrap_or_default(), range));
+        }
+        if let Some(name) = self.paths.missing_plugin() {
+            let dirs: Vec<String> =
+                self.paths.plugins.iter().map(|dir| dir.display().to_string()).collect();
+            return Err(format!(
+                "cannot assign pod addresses: the CNI plug-in {name} is not in {}; install \
+                 containernetworking-plugins, or set `bin_dir` in containerd's configuration",
+                dirs.join(", ")
+            ));
+        }
+        self.bridge.ensure().await?;
+        let text = format!("{:#}\n", self.configuration(range));
+        if std::fs::read_to_string(&ours).is_ok_and(|before| before == text) {
+            return Ok(None);
+        }
+        // The runtime reloads the directory on a rename, and must never read a partial file.
+        let new = ours.with_extension("new");
+        let written = std::fs::create_dir_all(&self.paths.configurations)
+            .and_then(|()| std::fs::write(&new, &text))
+            .and_then(|()| std::fs::rename(&new, &ours));
+        written.map(|()| None).map_err(|error| format!("cannot write {}: {error}", ours.display()))
+    }
+
+    /// Uses CNI 0.4.0, which old and new plug-ins support. `ipMasq` is off, because only Rutter
+    /// knows the CIDRs of other nodes.
+    fn configuration(&self, range: Cidr) -> Value {
+        let ipam = json!({
+            "type": "host-local", "dataDir": self.addresses,
+            "ranges": [[{"subnet": range.to_string()}]],
+        });
+        let mut bridge = json!({
+            "type": "bridge", "bridge": self.bridge.name(), "isDefaultGateway": true,
+            "forceAddress": true, "hairpinMode": true, "ipMasq": false, "ipam": ipam,
+        });
+        if let Some(mtu) = self.bridge.mtu() {
+            bridge["mtu"] = mtu.into();
+        }
+        json!({"cniVersion": "0.4.0", "name": "rutter",
+            "plugins": [bridge, {"type": "portmap", "capabilities": {"portMappings": true}}]})
+    }
+
+    async fn clear(&self) -> Result<(), String> {
+        remove(&self.own_file())?;
+        let _ = std::fs::remove_dir_all(&self.addresses);
+        self.routes.remove().await
+    }
+}
+
+impl Routes for Cni {
+    fn apply<'a>(
+        &'a self,
+        desired: &'a DesiredRoutes,
+    ) -> NetworkFuture<'a, Result<Option<String>, String>> {
+        Box::pin(self.write(desired))
+    }
+
+    fn remove(&self) -> NetworkFuture<'_, Result<(), String>> {
+        Box::pin(self.clear())
+    }
+}
+
+impl PodNetwork for Cni {
+    /// Deletes a configuration for another CIDR at once, so that the runtime starts no pods until
+    /// `apply` writes the new one.
+    fn set_pod_cidr(&self, cidr: &str) -> Result<(), String> {
+        self.bridge.set_pod_cidr(cidr)?;
+        let text = format!("{:#}\n", self.configuration(Cidr::parse(cidr)?));
+        match std::fs::read_to_string(self.own_file()) {
+            Ok(before) if before != text => remove(&self.own_file()),
+            _ => Ok(()),
+        }
+    }
+
+    fn attach<'a>(
+        &'a self,
+        id: &'a str,
+        spec: &'a SandboxSpec,
+    ) -> NetworkFuture<'a, Result<Attachment, String>> {
+        self.bridge.attach(id, spec)
+    }
+
+    fn detach<'a>(&'a self, id: &'a str) -> NetworkFuture<'a, ()> {
+        self.bridge.detach(id)
+    }
+
+    fn restore(&self) -> NetworkFuture<'_, Result<(), String>> {
+        self.bridge.restore()
+    }
+
+    fn purge(&self) -> NetworkFuture<'_, ()> {
+        self.bridge.purge()
+    }
+}
+
+fn remove(file: &Path) -> Result<(), String> {
+    match std::fs::remove_file(file) {
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+            Err(format!("cannot remove {}: {error}", file.display()))
+        }
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_configuration_of_somebody_else_is_found_and_judged() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let paths = CniPaths { configurations: dir.path().into(), plugins: Vec::new() };
+        let write = |name: &str, text: &Value| {
+            std::fs::write(dir.path().join(name), text.to_string()).expect("writes")
+        };
+        assert_eq!((paths.foreign_configuration(), paths.missing_plugin()), (None, Some("bridge")));
+        write(FILE, &json!({"plugins": [{"type": "bridge"}]}));
+        write("200-loopback.conf", &json!({"type": "loopback"}));
+        write("readme.txt", &json!({}));
+        assert_eq!(paths.foreign_configuration(), None);
+        write("87-podman.conflist", &json!({"plugins": [{"type": "bridge"}]}));
+        write("10-flannel.conflist", &json!({"plugins": [{"type": "flannel"}]}));
+        assert_eq!(paths.foreign_configuration(), Some(dir.path().join("10-flannel.conflist")));
+        let range = Cidr::parse("10.244.3.0/24").expect("a range");
+        let checked = |text: &str| check_foreign(Path::new("/f"), text.as_bytes(), range);
+        assert_eq!(checked(r#"{"plugins": [{"type": "flannel"}]}"#), None, "the subnet is unknown");
+        assert_eq!(
+            checked(r#"{"plugins": [{"ipam": {"ranges": [[{"subnet": "10.244.3.0/24"}]]}}]}"#),
+            None
+        );
+        let error =
+            checked(r#"{"type": "bridge", "ipam": {"subnet": "10.88.0.0/16"}}"#).expect("a remark");
+        assert!(
+            error.contains("10.88.0.0/16")
+                && error.contains("/f")
+                && error.contains("10.244.3.0/24"),
+            "{error}"
+        );
+        assert!(checked("{").is_some_and(|error| error.contains("not a valid CNI configuration")));
+    }
+
+    #[test]
+    fn places_are_read_or_the_usual_ones() {
+        let status = json!({"PluginDirs": ["/p"], "PluginConfDir": "/c"});
+        assert_eq!(
+            CniPaths::read(&status),
+            CniPaths { configurations: "/c".into(), plugins: vec!["/p".into()] }
+        );
+        assert_eq!(CniPaths::read(&Value::Null), CniPaths::default());
+    }
+}

@@ -1,0 +1,276 @@
+//! Kernel routes to the pods of other nodes, through a VXLAN tunnel or directly. Each update reads
+//! the kernel's state and changes only the difference, so a restart of the agent does not disturb
+//! traffic. Agents on one host share the tunnel; each has its own routes, rules and address.
+use super::routing_table::{PodRoute, RoutingTable, TUNNEL};
+use super::vxlan::{self, Device, OVERHEAD, PORT};
+use super::{links, ping};
+use crate::limits::ROUTES_SILENT;
+use crate::nft;
+use node::network::NetworkFuture;
+use node::network::address::Cidr;
+use node::network::plan::{RoutePlan, own_cidr_conflict, plan};
+use node::network::routes::{DesiredRoutes, Routes};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::{self, Write as _};
+use std::net::Ipv4Addr;
+use std::time::Duration;
+
+/// How many peers each connectivity check samples.
+const PEERS_SAMPLED: usize = 3;
+/// The default MTU.
+const MTU: u32 = 1_500;
+
+/// How packets get to the pods of other machines.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum RoutingMode {
+    /// Through a VXLAN tunnel, over any IP network.
+    #[default]
+    Vxlan,
+    /// Without encapsulation: the network between the nodes must forward pod traffic.
+    Direct,
+    /// Routes are managed elsewhere, for example in a cloud provider's route table.
+    None,
+}
+
+impl std::str::FromStr for RoutingMode {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        match text {
+            "vxlan" => Ok(Self::Vxlan),
+            "direct" => Ok(Self::Direct),
+            "none" => Ok(Self::None),
+            _ => Err(format!("unknown routing mode {text:?}: choose vxlan, direct or none")),
+        }
+    }
+}
+
+impl fmt::Display for RoutingMode {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Vxlan => "vxlan",
+            Self::Direct => "direct",
+            Self::None => "none",
+        })
+    }
+}
+
+pub struct KernelRoutes {
+    mode: RoutingMode,
+    /// This machine's own address.
+    ip: Option<Ipv4Addr>,
+    /// The pod bridge, if the agent manages it.
+    bridge: Option<String>,
+    table: String,
+    label: String,
+    /// The route priority (metric) that identifies this agent's routes.
+    agent: u32,
+    device: String,
+    vni: u32,
+    /// Since when the pods of each peer have been unreachable. The lock serializes updates.
+    unreachable_since: tokio::sync::Mutex<BTreeMap<String, rt::Instant>>,
+}
+
+impl KernelRoutes {
+    /// `agent` distinguishes the agents of one host. `bridge` is the pod bridge, if the agent
+    /// manages it.
+    #[must_use]
+    pub fn new(
+        cluster: &str,
+        agent: &str,
+        ip: &str,
+        mode: RoutingMode,
+        bridge: Option<String>,
+    ) -> Self {
+        let (cluster, mark) = (short_hash(cluster), short_hash(agent));
+        Self {
+            mode,
+            ip: ip.parse().ok(),
+            bridge,
+            table: nft::table("rutter_routes", agent),
+            label: format!("lo:{mark:08x}"),
+            agent: mark.max(1),
+            device: format!("{TUNNEL}{cluster:08x}"),
+            vni: (cluster >> 8).max(1),
+            unreachable_since: tokio::sync::Mutex::default(),
+        }
+    }
+
+    async fn write(&self, desired: &DesiredRoutes) -> Result<Option<String>, String> {
+        // A node without a pod CIDR needs no routes.
+        let Some(own) = desired.own else { return Ok(None) };
+        let mut unreachable_since = self.unreachable_since.lock().await;
+        let table = RoutingTable::read().await?;
+        let mut networks = table.networks();
+        networks.retain(|network| network.link != self.device);
+        if let Some(clash) = own_cidr_conflict(own, self.bridge.as_deref(), &networks) {
+            return Err(clash);
+        }
+        let plan = plan(own, &desired.others, self.ip, &networks);
+        // Add the address first: cleanup uses it to detect that this agent has changed anything.
+        table.address(&self.label, Some(own.gateway()), self.bridge.as_deref()).await?;
+        nft::apply(&self.rules(&plan)).await?;
+        let device = self.ensure_tunnel(&table, &plan).await?;
+        let pod_route = |(range, (_, via)): (&Cidr, &(String, Ipv4Addr))| PodRoute {
+            range: *range,
+            via: *via,
+            device,
+            source: own.gateway(),
+        };
+        let routes = plan.routes.iter().map(pod_route);
+        let routes: BTreeSet<PodRoute> =
+            routes.filter(|_| self.mode != RoutingMode::None).collect();
+        table.write(self.agent, &routes).await?;
+        if self.mode == RoutingMode::Vxlan && routes.is_empty() {
+            self.remove_unused_tunnel(&table).await?;
+        }
+        let mut warnings = plan.warnings.clone();
+        warnings.extend(self.check_peers(&plan, &mut unreachable_since).await?);
+        Ok(Some(warnings.join("; ")).filter(|text| !text.is_empty()))
+    }
+
+    /// Sets up the tunnel and its peers, if there are any, and returns its link index.
+    async fn ensure_tunnel(
+        &self,
+        table: &RoutingTable,
+        plan: &RoutePlan,
+    ) -> Result<Option<u32>, String> {
+        if self.mode != RoutingMode::Vxlan || plan.routes.is_empty() {
+            return Ok(None);
+        }
+        let local = self.ip.ok_or(
+            "the VXLAN tunnel needs an IPv4 node address, but this node does not reach the \
+                members over IPv4",
+        )?;
+        let mtu = table.mtu(local).unwrap_or(MTU) - OVERHEAD;
+        let device =
+            Device { name: self.device.clone(), vni: self.vni, local, mtu }.ensure().await?;
+        let mut machines = table.gateways_of_others(self.agent, device);
+        machines.extend(plan.routes.values().map(|(_, address)| *address));
+        vxlan::set_peers(device, &machines).await?;
+        Ok(Some(device))
+    }
+
+    /// Removes the tunnel if no other agent uses it.
+    async fn remove_unused_tunnel(&self, table: &RoutingTable) -> Result<(), String> {
+        match table.device(&self.device) {
+            Some(device) if table.gateways_of_others(self.agent, device).is_empty() => {
+                links::remove(&self.device).await
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// The nftables table: masquerades traffic that leaves the pod network, and drops VXLAN packets
+    /// from unknown hosts.
+    fn rules(&self, plan: &RoutePlan) -> String {
+        let (Self { table, vni, .. }, own) = (self, plan.own);
+        let pods: Vec<String> = plan.pods.iter().map(Cidr::to_string).collect();
+        let mut text = format!(
+            "add table ip {table}\ndelete table ip {table}\nadd table ip {table}\n\
+             add set ip {table} pods {{ type ipv4_addr; flags interval; elements = {{ {} }}; }}\n\
+             add chain ip {table} post {{ type nat hook postrouting priority srcnat; }}\n\
+             add rule ip {table} post ip saddr {own} ip daddr != @pods masquerade\n",
+            pods.join(", ")
+        );
+        let machines: BTreeSet<String> =
+            plan.routes.values().map(|(_, address)| address.to_string()).collect();
+        if self.mode == RoutingMode::Vxlan && !machines.is_empty() {
+            let machines = machines.into_iter().collect::<Vec<_>>().join(", ");
+            let _ = write!(
+                text,
+                "add set ip {table} machines {{ type ipv4_addr; elements = {{ {machines} }}; }}\n\
+                 add chain ip {table} tunnel {{ type filter hook input priority filter; }}\n\
+                 add rule ip {table} tunnel udp dport {PORT} @th,96,24 {vni} ip saddr != @machines \
+                 drop\n"
+            );
+        }
+        text
+    }
+
+    /// Pings some peers, and returns a warning for each whose host responds while its pod gateway
+    /// does not. A host that does not respond may just be down.
+    async fn check_peers(
+        &self,
+        plan: &RoutePlan,
+        unreachable_since: &mut BTreeMap<String, rt::Instant>,
+    ) -> Result<Vec<String>, String> {
+        unreachable_since.retain(|node, _| plan.routes.values().any(|(known, _)| known == node));
+        let all: Vec<(&Cidr, &(String, Ipv4Addr))> = plan.routes.iter().collect();
+        let start = usize::try_from(rt::random()).unwrap_or_default() % all.len().max(1);
+        let some = all.iter().cycle().skip(start).take(PEERS_SAMPLED.min(all.len()));
+        let probed =
+            some.chain(all.iter().filter(|(_, (node, _))| unreachable_since.contains_key(node)));
+        let probed: BTreeMap<&str, (Ipv4Addr, Ipv4Addr)> = probed
+            .map(|(range, (node, address))| (node.as_str(), (range.gateway(), *address)))
+            .collect();
+        let replied =
+            ping::reachable(&probed.values().flat_map(|(pod, machine)| [*pod, *machine]).collect())
+                .await?;
+        let mut warnings = Vec::new();
+        for (node, (pod, machine)) in probed {
+            if replied.contains(&pod) || !replied.contains(&machine) {
+                unreachable_since.remove(node);
+                continue;
+            }
+            // The peer may not have its route to this node yet.
+            let since = *unreachable_since.entry(node.to_owned()).or_insert_with(rt::now);
+            if rt::now().since(since) >= Duration::from_millis(ROUTES_SILENT) {
+                warnings.push(self.unreachable_message(node, machine));
+            }
+        }
+        Ok(warnings)
+    }
+
+    fn unreachable_message(&self, node: &str, machine: Ipv4Addr) -> String {
+        let remedy = match self.mode {
+            RoutingMode::Vxlan => {
+                format!("open port {PORT}/udp between the machines, in both directions")
+            }
+            RoutingMode::Direct => {
+                "the network between the nodes drops pod traffic; allow it, or choose --pod-routes \
+                 vxlan"
+                    .into()
+            }
+            RoutingMode::None => "check that the provider routes the podCIDR to that node".into(),
+        };
+        format!("the pods of node {node} ({machine}) cannot be reached: {remedy}")
+    }
+
+    async fn clear(&self) -> Result<(), String> {
+        let _lock = self.unreachable_since.lock().await;
+        let table = RoutingTable::read().await?;
+        if !table.labelled(&self.label) {
+            return Ok(());
+        }
+        table.write(self.agent, &BTreeSet::new()).await?;
+        self.remove_unused_tunnel(&table).await?;
+        nft::apply(&format!("add table ip {0}\ndelete table ip {0}\n", self.table)).await?;
+        table.address(&self.label, None, None).await
+    }
+}
+
+impl Routes for KernelRoutes {
+    fn apply<'a>(
+        &'a self,
+        desired: &'a DesiredRoutes,
+    ) -> NetworkFuture<'a, Result<Option<String>, String>> {
+        Box::pin(self.write(desired))
+    }
+
+    fn remove(&self) -> NetworkFuture<'_, Result<(), String>> {
+        Box::pin(self.clear())
+    }
+}
+
+/// The pods' MTU, allowing for the tunnel's overhead; `None` for the default.
+pub async fn mtu(ip: &str, mode: RoutingMode) -> Option<u32> {
+    let ip: Ipv4Addr = ip.parse().ok().filter(|ip: &Ipv4Addr| !ip.is_loopback())?;
+    let whole = RoutingTable::read().await.ok()?.mtu(ip)?;
+    Some(if mode == RoutingMode::Vxlan { whole - OVERHEAD } else { whole })
+}
+
+fn short_hash(text: &str) -> u32 {
+    let digest = node::image::digest_of(text.as_bytes());
+    u32::from_str_radix(&digest["sha256:".len()..][..8], 16).unwrap_or_default()
+}

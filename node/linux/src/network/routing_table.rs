@@ -1,0 +1,230 @@
+//! Reads and changes the host's routing table and the node's pod gateway address with rtnetlink.
+use super::links::{context, open};
+use futures::TryStreamExt as _;
+use node::network::address::Cidr;
+use node::network::plan::HostNetwork;
+use rtnetlink::packet_route::address::{AddressAttribute, AddressMessage};
+use rtnetlink::packet_route::link::LinkAttribute;
+use rtnetlink::packet_route::route::{
+    RouteAddress, RouteAttribute, RouteHeader, RouteMessage, RouteProtocol, RouteType,
+};
+use rtnetlink::{Handle, RouteMessageBuilder};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr};
+
+/// The routing protocol number that marks Rutter's routes.
+const PROTOCOL: RouteProtocol = RouteProtocol::Other(114);
+
+/// The name prefix of VXLAN devices.
+pub(super) const TUNNEL: &str = "ruv";
+
+/// A route to a pod CIDR.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct PodRoute {
+    pub(super) range: Cidr,
+    pub(super) via: Ipv4Addr,
+    /// The tunnel's link index, if the route uses it.
+    pub(super) device: Option<u32>,
+    /// The preferred source address for local processes.
+    pub(super) source: Ipv4Addr,
+}
+
+/// A snapshot of the main routing table, the links and their addresses.
+pub(super) struct RoutingTable {
+    handle: Handle,
+    entries: Vec<RouteEntry>,
+    links: BTreeMap<u32, Link>,
+    addresses: Vec<AddressMessage>,
+}
+
+#[derive(Default)]
+struct Link {
+    name: String,
+    mtu: u32,
+}
+
+struct RouteEntry {
+    range: Cidr,
+    via: Option<Ipv4Addr>,
+    device: u32,
+    source: Option<Ipv4Addr>,
+    priority: u32,
+    message: RouteMessage,
+}
+
+impl RouteEntry {
+    fn read(message: RouteMessage) -> Option<Self> {
+        let header = &message.header;
+        if header.table != RouteHeader::RT_TABLE_MAIN || header.kind != RouteType::Unicast {
+            return None;
+        }
+        let (mut to, mut via, mut device, mut source, mut priority) =
+            (Ipv4Addr::UNSPECIFIED, None, 0, None, 0);
+        for attribute in &message.attributes {
+            match attribute {
+                RouteAttribute::Destination(RouteAddress::Inet(ip)) => to = *ip,
+                RouteAttribute::Gateway(RouteAddress::Inet(ip)) => via = Some(*ip),
+                RouteAttribute::PrefSource(RouteAddress::Inet(ip)) => source = Some(*ip),
+                RouteAttribute::Oif(index) => device = *index,
+                RouteAttribute::Priority(value) => priority = *value,
+                _ => {}
+            }
+        }
+        let range = Cidr::around(to, header.destination_prefix_length);
+        Some(Self { range, via, device, source, priority, message })
+    }
+
+    fn matches(&self, pod_route: &PodRoute) -> bool {
+        (self.range, self.via, self.source)
+            == (pod_route.range, Some(pod_route.via), Some(pod_route.source))
+            && pod_route.device.is_none_or(|device| device == self.device)
+    }
+}
+
+impl RoutingTable {
+    pub(super) async fn read() -> Result<Self, String> {
+        let handle = open()?;
+        let failed = context("cannot read the routing table");
+        let all = handle.route().get(RouteMessageBuilder::<Ipv4Addr>::new().build()).execute();
+        let entries = all
+            .try_collect::<Vec<_>>()
+            .await
+            .map_err(&failed)?
+            .into_iter()
+            .filter_map(RouteEntry::read)
+            .collect();
+        let mut links = BTreeMap::new();
+        for link in handle.link().get().execute().try_collect::<Vec<_>>().await.map_err(&failed)? {
+            let mut read = Link::default();
+            for attribute in link.attributes {
+                match attribute {
+                    LinkAttribute::IfName(name) => read.name = name,
+                    LinkAttribute::Mtu(mtu) => read.mtu = mtu,
+                    _ => {}
+                }
+            }
+            links.insert(link.header.index, read);
+        }
+        let addresses = handle.address().get().execute().try_collect().await.map_err(&failed)?;
+        Ok(Self { handle, entries, links, addresses })
+    }
+
+    /// The host's networks, without Rutter's routes and the default route.
+    pub(super) fn networks(&self) -> Vec<HostNetwork> {
+        let foreign = self
+            .entries
+            .iter()
+            .filter(|entry| entry.message.header.protocol != PROTOCOL && entry.range.length > 0);
+        let network = |entry: &RouteEntry| HostNetwork {
+            range: entry.range,
+            link: self.links.get(&entry.device).map(|link| link.name.clone()).unwrap_or_default(),
+            connected: entry.via.is_none(),
+        };
+        foreign.map(network).collect()
+    }
+
+    /// The MTU of the link with this address.
+    pub(super) fn mtu(&self, ip: Ipv4Addr) -> Option<u32> {
+        let one = self.addresses.iter().find(|one| local(one) == Some(ip))?;
+        self.links.get(&one.header.index).map(|link| link.mtu)
+    }
+
+    /// Replaces the routes of `agent`.
+    pub(super) async fn write(
+        &self,
+        agent: u32,
+        routes: &BTreeSet<PodRoute>,
+    ) -> Result<(), String> {
+        let ours = |entry: &&RouteEntry| {
+            entry.message.header.protocol == PROTOCOL && entry.priority == agent
+        };
+        // A direct route replaces an old route through a tunnel.
+        let tunnel = |entry: &RouteEntry| {
+            self.links.get(&entry.device).is_some_and(|link| link.name.starts_with(TUNNEL))
+        };
+        let is_installed = |pod_route: &PodRoute, entry: &RouteEntry| {
+            entry.matches(pod_route) && (pod_route.device.is_some() || !tunnel(entry))
+        };
+        for pod_route in routes.iter().filter(|pod_route| {
+            !self.entries.iter().filter(ours).any(|entry| is_installed(pod_route, entry))
+        }) {
+            let PodRoute { range, via, device, source } = *pod_route;
+            let mut route = RouteMessageBuilder::<Ipv4Addr>::new()
+                .destination_prefix(range.network(), range.length)
+                .gateway(via)
+                .pref_source(source)
+                .protocol(PROTOCOL)
+                .priority(agent);
+            if let Some(device) = device {
+                route = route.output_interface(device).onlink();
+            }
+            let written = self.handle.route().add(route.build()).replace().execute().await;
+            written
+                .map_err(|error| format!("cannot write the route to {range} via {via}: {error}"))?;
+        }
+        let wanted =
+            |entry: &&RouteEntry| routes.iter().any(|pod_route| pod_route.range == entry.range);
+        for entry in self.entries.iter().filter(ours).filter(|entry| !wanted(entry)) {
+            let deleted = self.handle.route().del(entry.message.clone()).execute().await;
+            deleted
+                .map_err(|error| format!("cannot remove the route to {}: {error}", entry.range))?;
+        }
+        Ok(())
+    }
+
+    /// The gateways of other agents' routes through the device.
+    pub(super) fn gateways_of_others(&self, agent: u32, device: u32) -> BTreeSet<Ipv4Addr> {
+        let others =
+            self.entries.iter().filter(|entry| entry.device == device && entry.priority != agent);
+        others.filter_map(|entry| entry.via).collect()
+    }
+
+    pub(super) fn device(&self, name: &str) -> Option<u32> {
+        self.links.iter().find(|(_, link)| link.name == name).map(|(index, _)| *index)
+    }
+
+    /// Whether the machine has an address of this label.
+    pub(super) fn labelled(&self, label: &str) -> bool {
+        self.addresses.iter().any(|one| has_label(one, label))
+    }
+
+    /// Assigns the pod gateway address to `lo` under `label`, replacing the previous one. Also
+    /// removes addresses of an old pod CIDR from `bridge`.
+    pub(super) async fn address(
+        &self,
+        label: &str,
+        ip: Option<Ipv4Addr>,
+        bridge: Option<&str>,
+    ) -> Result<(), String> {
+        let Some(lo) = self.device("lo") else {
+            return Err("this host has no loopback interface".into());
+        };
+        let bridge = bridge.and_then(|name| self.device(name));
+        let mut exists = false;
+        for one in &self.addresses {
+            let ours = one.header.index == lo && has_label(one, label);
+            let former = Some(one.header.index) == bridge && local(one).is_some() && ip.is_some();
+            if ours && local(one) == ip {
+                exists = true;
+            } else if (ours || former) && local(one) != ip {
+                let deleted = self.handle.address().del(one.clone()).execute().await;
+                deleted.map_err(context("cannot remove an old pod gateway address"))?;
+            }
+        }
+        let Some(ip) = ip.filter(|_| !exists) else { return Ok(()) };
+        let mut request = self.handle.address().add(lo, IpAddr::V4(ip), 32).replace();
+        request.message_mut().attributes.push(AddressAttribute::Label(label.to_owned()));
+        request.execute().await.map_err(context("cannot assign the pod gateway address"))
+    }
+}
+
+fn has_label(one: &AddressMessage, label: &str) -> bool {
+    one.attributes.contains(&AddressAttribute::Label(label.to_owned()))
+}
+
+fn local(one: &AddressMessage) -> Option<Ipv4Addr> {
+    one.attributes.iter().find_map(|attribute| match attribute {
+        AddressAttribute::Local(IpAddr::V4(ip)) => Some(*ip),
+        _ => None,
+    })
+}

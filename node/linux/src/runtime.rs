@@ -1,0 +1,11 @@
+//! The container runtimes: the embedded one, with its two engines, and the CRI client.
+pub(crate) mod cgroup;
+pub mod cri;
+mod devices;
+pub mod embedded;
+pub mod oci;
+pub mod process;
+mod seccomp;
+pub(crate) mod stats;
+mod termination;
+pub mod user;

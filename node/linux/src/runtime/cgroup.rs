@@ -1,0 +1,132 @@
+//! The machine's cgroup hierarchies, and a container's view of its own cgroup at `/sys/fs/cgroup`,
+//! where programs read their limits (Java, .NET, Node and Go among them).
+mod controllers;
+mod limit;
+
+pub use limit::limit;
+use node::pod::resources::Limits;
+use node::runtime::{ContainerView, SandboxSpec};
+use serde_json::{Value, json};
+use std::io;
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+
+/// The parent of all container cgroups.
+pub(super) const ROOT: &str = "rutter";
+/// The cgroup mount point on the host and in containers.
+pub(crate) const CGROUPS: &str = "/sys/fs/cgroup";
+/// On v1, beside the bundle: a directory for each hierarchy, on which the container's own cgroup of
+/// that hierarchy is mounted.
+const VIEW: &str = "cgroup";
+/// The maximum of cgroup v1.
+const CPU_SHARES_MAX: u64 = 262_144;
+/// Controllers of v1 for which libcontainer makes a cgroup.
+const V1: [&str; 12] = [
+    "blkio",
+    "cpu",
+    "cpuacct",
+    "cpuset",
+    "devices",
+    "freezer",
+    "hugetlb",
+    "memory",
+    "net_cls",
+    "net_prio",
+    "perf_event",
+    "pids",
+];
+
+/// True if all controllers are in one hierarchy, that of cgroup v2.
+pub(crate) fn unified() -> bool {
+    Path::new(CGROUPS).join("cgroup.controllers").exists()
+}
+
+/// The container's cgroup directories, one per hierarchy that has it.
+pub(crate) fn dirs(path: &str) -> Vec<PathBuf> {
+    let relative = path.trim_start_matches('/');
+    let root = Path::new(CGROUPS);
+    let hierarchies =
+        std::fs::read_dir(root).into_iter().flatten().flatten().map(|entry| entry.path());
+    hierarchies
+        .chain([root.to_owned()])
+        .map(|hierarchy| hierarchy.join(relative))
+        .filter(|dir| dir.is_dir())
+        .collect()
+}
+
+/// The path of a pod's cgroup in each hierarchy; `None` if `cgroup` is empty.
+pub(crate) fn of_pod(cgroup: &str) -> Option<String> {
+    (!cgroup.is_empty()).then(|| format!("/{ROOT}/{cgroup}"))
+}
+
+/// Sets the limits of the pod's cgroup. CPU shares default to the sum over its containers;
+/// otherwise all pods would get equal CPU time on a busy host, whatever they request.
+pub(super) fn limit_pod(pod: &SandboxSpec, containers: &[ContainerView]) {
+    let there = containers
+        .iter()
+        .filter(|container| container.end.is_none())
+        .filter_map(|container| container.limits);
+    let together: u64 = there.map(|limits| limits.cpu_shares).sum();
+    let shares = if pod.limits.cpu_shares == 0 { together } else { pod.limits.cpu_shares };
+    let limits = Limits { cpu_shares: shares.min(CPU_SHARES_MAX), ..pod.limits };
+    let dirs = of_pod(&pod.cgroup).map(|cgroup| dirs(&cgroup)).unwrap_or_default();
+    if let Err(error) = limit(&dirs, limits) {
+        tracing::warn!(
+            pod = format!("{}/{}", pod.namespace, pod.name), %error,
+            "cannot set the limits of the pod's cgroup; only container limits apply"
+        );
+    }
+}
+
+/// Prepares the machine's cgroups for containers.
+pub(super) fn prepare() {
+    if unified()
+        && let Err(error) = controllers::enable(Path::new(CGROUPS))
+    {
+        tracing::warn!(
+            %error,
+            "cannot enable cgroup controllers: containers whose limits need them will not start"
+        );
+    }
+}
+
+/// The mounts that expose `cgroup` to its container, writable only if it is privileged. On v1 the
+/// mount points are created in `bundle`.
+///
+/// # Errors
+/// On an I/O error.
+pub(super) fn view(bundle: &Path, cgroup: &str, privileged: bool) -> io::Result<Vec<Value>> {
+    let access = if privileged { "rw" } else { "ro" };
+    let mount = |target: &Path, kind: &str, source: &Path| {
+        json!({
+            "destination": target, "type": kind, "source": source,
+            "options": ["nosuid", "noexec", "nodev", access],
+        })
+    };
+    let root = Path::new(CGROUPS);
+    if unified() {
+        return Ok(vec![mount(root, "cgroup", Path::new("cgroup"))]);
+    }
+    let place = bundle.join(VIEW);
+    std::fs::create_dir_all(&place)?;
+    let mut mounts = vec![mount(root, "bind", &place)];
+    for entry in std::fs::read_dir(root)? {
+        let entry = entry?;
+        let name = entry.file_name();
+        // Controllers that are mounted together have one directory, `cpu,cpuacct`, and links to it.
+        if !name.to_string_lossy().split(',').all(|controller| V1.contains(&controller)) {
+            continue;
+        }
+        if entry.file_type()?.is_symlink() {
+            symlink(std::fs::read_link(entry.path())?, place.join(&name))?;
+        } else {
+            std::fs::create_dir_all(place.join(&name))?;
+            mounts.push(mount(
+                &root.join(&name),
+                "bind",
+                &entry.path().join(cgroup.trim_start_matches('/')),
+            ));
+        }
+    }
+    Ok(mounts)
+}

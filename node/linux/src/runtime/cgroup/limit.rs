@@ -1,0 +1,53 @@
+//! Changes the CPU and memory limits in a container's cgroups, of version 1 or 2. A new container
+//! gets its limits from libcontainer.
+use node::pod::resources::Limits;
+use node::runtime::RuntimeError;
+use std::path::{Path, PathBuf};
+
+const PERIOD_MICROS: u64 = 100_000;
+
+/// Writes the limits into the container's cgroup directories, one for each hierarchy.
+///
+/// # Errors
+/// `Failed` if memory usage exceeds the new limit, or a file cannot be written.
+pub fn limit(dirs: &[PathBuf], limits: Limits) -> Result<(), RuntimeError> {
+    let used = dirs.iter().find_map(|dir| std::fs::read_to_string(dir.join("memory.current")).ok());
+    let used = used.and_then(|text| text.trim().parse::<i64>().ok());
+    if let (Some(used), Some(most)) = (used, limits.memory_bytes)
+        && used > most
+    {
+        // Version 1 refuses this itself, version 2 would kill the container.
+        return Err(RuntimeError::Failed(format!(
+            "the container uses {used} bytes of memory, more than the new limit of {most}"
+        )));
+    }
+    for (file, value) in files(limits) {
+        for dir in dirs.iter().filter(|dir| dir.join(file).exists()) {
+            write(&dir.join(file), &value)?;
+        }
+    }
+    Ok(())
+}
+
+fn files(limits: Limits) -> [(&'static str, String); 7] {
+    let quota = limits.cpu_quota.map_or_else(|| "max".to_owned(), |quota| quota.to_string());
+    [
+        ("cpu.shares", limits.cpu_shares.max(2).to_string()),
+        ("cpu.cfs_period_us", PERIOD_MICROS.to_string()),
+        ("cpu.cfs_quota_us", limits.cpu_quota.unwrap_or(-1).to_string()),
+        ("memory.limit_in_bytes", limits.memory_bytes.unwrap_or(-1).to_string()),
+        // From [2, 262144] to [1, 10000], as libcontainer does it.
+        ("cpu.weight", (1 + (limits.cpu_shares.max(2) - 2) * 9_999 / 262_142).to_string()),
+        ("cpu.max", format!("{quota} {PERIOD_MICROS}")),
+        (
+            "memory.max",
+            limits.memory_bytes.map_or_else(|| "max".to_owned(), |bytes| bytes.to_string()),
+        ),
+    ]
+}
+
+fn write(path: &Path, value: &str) -> Result<(), RuntimeError> {
+    std::fs::write(path, value).map_err(|error| {
+        RuntimeError::Failed(format!("cannot write {value} to {}: {error}", path.display()))
+    })
+}

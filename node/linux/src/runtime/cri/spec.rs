@@ -1,0 +1,380 @@
+//! Converts between Rutter's runtime types and CRI messages.
+use super::super::seccomp::LOCAL_PROFILES;
+use super::super::{cgroup, oci, termination};
+use super::messages as cri;
+use node::pod::resources::Limits;
+use node::runtime::{
+    ContainerExit, ContainerSpec, ContainerView, ImageInfo, Propagation, RuntimeError, SandboxSpec,
+    SandboxView, SeccompProfile, User,
+};
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+/// Labels that select a pod's and Rutter's sandboxes. The other labels are for external tools.
+pub(super) const UID: &str = "io.kubernetes.pod.uid";
+const MANAGED: &str = "rutter.dev/managed";
+/// The `SandboxSpec` as JSON, because `CreateContainer` needs the sandbox configuration again.
+const SPEC: &str = "rutter.dev/sandbox";
+const LEVEL: &str = "rutter.dev/level";
+const IMAGE: &str = "rutter.dev/image";
+/// The container's initial limits.
+const LIMITS: &str = "rutter.dev/limits";
+/// The container's `resources` as JSON.
+const RESOURCES: &str = "rutter.dev/resources";
+/// The host path of the container's termination message file.
+const TERMINATION_FILE: &str = "rutter.dev/termination";
+/// Set for the policy `FallbackToLogsOnError`.
+const TERMINATION_LOG: &str = "rutter.dev/termination-log";
+
+/// The label selector for all of Rutter's sandboxes, or for those of one pod.
+pub(super) fn selector(uid: Option<&str>) -> BTreeMap<String, String> {
+    let mut labels = BTreeMap::from([(MANAGED.to_owned(), "true".to_owned())]);
+    labels.extend(uid.map(|uid| (UID.to_owned(), uid.to_owned())));
+    labels
+}
+
+pub(super) fn sandbox(spec: &SandboxSpec) -> cri::SandboxConfig {
+    let mut labels = spec.labels.clone();
+    labels.extend(selector(Some(&spec.uid)));
+    labels.insert("io.kubernetes.pod.name".into(), spec.name.clone());
+    labels.insert("io.kubernetes.pod.namespace".into(), spec.namespace.clone());
+    let mut annotations = spec.annotations.clone();
+    annotations.insert(SPEC.into(), serde_json::to_string(spec).unwrap_or_default());
+    let dns = &spec.dns;
+    let dns = cri::CriDnsConfig {
+        servers: dns.servers.clone(),
+        searches: dns.searches.clone(),
+        options: dns.options.clone(),
+    };
+    let ports = spec.ports.iter().filter(|port| port.host != 0).map(|port| cri::PortMapping {
+        protocol: match port.protocol.as_str() {
+            "udp" => cri::PROTOCOL_UDP,
+            "sctp" => cri::PROTOCOL_SCTP,
+            _ => cri::PROTOCOL_TCP,
+        },
+        container_port: port.container.into(),
+        host_port: port.host.into(),
+        host_ip: port.address.clone(),
+    });
+    let security = cri::SandboxSecurity {
+        namespace_options: Some(namespaces(spec)),
+        privileged: spec.privileged,
+    };
+    cri::SandboxConfig {
+        metadata: Some(cri::SandboxMetadata {
+            name: spec.name.clone(),
+            uid: spec.uid.clone(),
+            namespace: spec.namespace.clone(),
+            attempt: spec.attempt,
+        }),
+        // runc rejects a hostname in the host's UTS namespace.
+        hostname: if spec.host_network { String::new() } else { spec.hostname.clone() },
+        log_directory: spec.log_dir.display().to_string(),
+        dns_config: Some(dns),
+        port_mappings: if spec.host_network { Vec::new() } else { ports.collect() },
+        labels,
+        annotations,
+        linux: Some(cri::LinuxSandboxConfig {
+            cgroup_parent: cgroup::of_pod(&spec.cgroup).unwrap_or_default(),
+            security_context: Some(security),
+            sysctls: spec.sysctls.iter().cloned().collect(),
+        }),
+    }
+}
+
+/// Reads the `SandboxSpec` from the sandbox's annotation.
+pub(super) fn stored_spec(status: &cri::SandboxStatus) -> Result<SandboxSpec, RuntimeError> {
+    let text = status.annotations.get(SPEC).map_or("", String::as_str);
+    serde_json::from_str(text).map_err(|error| {
+        RuntimeError::Failed(format!(
+            "sandbox {} was not created by Rutter, or its annotation is corrupt: {error}",
+            status.id
+        ))
+    })
+}
+
+fn namespaces(spec: &SandboxSpec) -> cri::NamespaceOption {
+    let of = |host: bool, own: i32| if host { cri::NAMESPACE_NODE } else { own };
+    let processes =
+        if spec.share_processes { cri::NAMESPACE_POD } else { cri::NAMESPACE_CONTAINER };
+    cri::NamespaceOption {
+        network: of(spec.host_network, cri::NAMESPACE_POD),
+        pid: of(spec.host_pid, processes),
+        ipc: of(spec.host_ipc, cri::NAMESPACE_POD),
+        target_id: String::new(),
+    }
+}
+
+/// Builds the container's configuration, with mounts for the files in `extra`.
+pub(super) fn container(
+    pod: &SandboxSpec,
+    spec: &ContainerSpec,
+    extra: &ContainerFiles,
+) -> cri::ContainerConfig {
+    let mut mounts = Vec::new();
+    let mut bind = |target: &str, source: &Path, readonly: bool, propagation: i32| {
+        let (container_path, host_path) = (target.to_owned(), source.display().to_string());
+        mounts.push(cri::CriMount { container_path, host_path, readonly, propagation });
+    };
+    if !spec.mounts.iter().any(|mount| mount.target.trim_end_matches('/') == "/etc/hosts") {
+        bind("/etc/hosts", &extra.hosts, false, 0);
+    }
+    let mut annotations = BTreeMap::from([
+        (LEVEL.to_owned(), spec.level.to_string()),
+        (IMAGE.to_owned(), spec.image.clone()),
+        (RESOURCES.to_owned(), spec.resources.to_string()),
+        (LIMITS.to_owned(), serde_json::to_string(&spec.limits()).unwrap_or_default()),
+    ]);
+    if let Some(last) = &extra.termination_file {
+        bind(&spec.termination_path, last, false, 0);
+        annotations.insert(TERMINATION_FILE.into(), last.display().to_string());
+    }
+    if spec.termination_log {
+        annotations.insert(TERMINATION_LOG.into(), "true".into());
+    }
+    for mount in &spec.mounts {
+        let propagation = match mount.propagation {
+            Propagation::None => cri::PROPAGATION_PRIVATE,
+            Propagation::HostToContainer => cri::PROPAGATION_FROM_HOST,
+            Propagation::Bidirectional => cri::PROPAGATION_BOTH_WAYS,
+        };
+        bind(&mount.target, &mount.source, mount.read_only, propagation);
+    }
+    let mut labels = selector(Some(&pod.uid));
+    labels.insert("io.kubernetes.pod.name".into(), pod.name.clone());
+    labels.insert("io.kubernetes.pod.namespace".into(), pod.namespace.clone());
+    labels.insert("io.kubernetes.container.name".into(), spec.name.clone());
+    cri::ContainerConfig {
+        metadata: Some(cri::ContainerMetadata { name: spec.name.clone(), attempt: spec.attempt }),
+        image: Some(cri::ImageSpec { image: spec.image.clone() }),
+        command: spec.command.clone(),
+        args: spec.args.clone(),
+        working_dir: spec.working_dir.clone(),
+        envs: spec
+            .env
+            .iter()
+            .map(|(key, value)| cri::KeyValue { key: key.clone(), value: value.clone() })
+            .collect(),
+        mounts,
+        labels,
+        annotations,
+        log_path: spec.log_path.display().to_string(),
+        stdin: spec.stdin,
+        stdin_once: spec.stdin_once,
+        tty: spec.tty,
+        linux: Some(linux(pod, spec)),
+    }
+}
+
+/// Makes the container join the PID namespace of the container `target`.
+pub(super) fn join_pid_namespace(config: &mut cri::ContainerConfig, target: &str) {
+    let security = config.linux.as_mut().and_then(|linux| linux.security_context.as_mut());
+    if let Some(namespaces) = security.and_then(|security| security.namespace_options.as_mut()) {
+        (namespaces.pid, namespaces.target_id) = (cri::NAMESPACE_TARGET, target.to_owned());
+    }
+}
+
+pub(super) fn resources(limits: Limits) -> cri::LinuxResources {
+    cri::LinuxResources {
+        cpu_period: if limits.cpu_quota.is_some() { 100_000 } else { 0 },
+        cpu_quota: limits.cpu_quota.unwrap_or(0),
+        cpu_shares: i64::try_from(limits.cpu_shares.max(2)).unwrap_or(i64::MAX),
+        memory_limit_in_bytes: limits.memory_bytes.unwrap_or(0),
+        ..cri::LinuxResources::default()
+    }
+}
+
+fn linux(pod: &SandboxSpec, spec: &ContainerSpec) -> cri::LinuxContainerConfig {
+    let number = |value: u32| cri::Int64Value { value: value.into() };
+    let paths = |list: &[&str]| match spec.privileged {
+        true => Vec::new(),
+        false => list.iter().map(|&path| path.to_owned()).collect(),
+    };
+    cri::LinuxContainerConfig {
+        resources: Some(cri::LinuxResources {
+            oom_score_adj: spec.oom_score.into(),
+            ..resources(spec.limits())
+        }),
+        security_context: Some(cri::ContainerSecurity {
+            capabilities: Some(cri::Capability {
+                add_capabilities: spec.capabilities_add.clone(),
+                drop_capabilities: spec.capabilities_drop.clone(),
+            }),
+            privileged: spec.privileged,
+            namespace_options: Some(namespaces(pod)),
+            run_as_user: spec.user.map(number),
+            run_as_group: spec.group.filter(|_| spec.user.is_some()).map(number),
+            readonly_rootfs: spec.read_only_root,
+            supplemental_groups: spec.groups.iter().map(|&group| group.into()).collect(),
+            no_new_privs: spec.no_new_privileges,
+            seccomp: Some(seccomp(spec)),
+            masked_paths: paths(&oci::MASKED_PATHS),
+            readonly_paths: paths(&oci::READ_ONLY_PATHS),
+        }),
+    }
+}
+
+fn seccomp(spec: &ContainerSpec) -> cri::CriSecurityProfile {
+    let (profile_type, localhost_ref) = match &spec.seccomp {
+        Some(SeccompProfile::RuntimeDefault) => (cri::PROFILE_RUNTIME_DEFAULT, String::new()),
+        Some(SeccompProfile::Localhost(name)) => {
+            (cri::PROFILE_LOCALHOST, format!("{LOCAL_PROFILES}/{name}"))
+        }
+        None | Some(SeccompProfile::Unconfined) => (cri::PROFILE_UNCONFINED, String::new()),
+    };
+    cri::CriSecurityProfile { profile_type, localhost_ref }
+}
+
+/// Files that the agent creates and mounts into a container.
+pub(super) struct ContainerFiles {
+    pub(super) hosts: PathBuf,
+    pub(super) termination_file: Option<PathBuf>,
+}
+
+/// Enforces `runAsNonRoot`.
+pub(super) fn check_non_root(
+    spec: &ContainerSpec,
+    image: &cri::CriImage,
+) -> Result<(), RuntimeError> {
+    if !spec.must_not_be_root {
+        return Ok(());
+    }
+    match (spec.user, &image.uid) {
+        (Some(0), _) => {
+            Err(RuntimeError::Config("container's runAsUser breaks non-root policy".into()))
+        }
+        (Some(_), _) => Ok(()),
+        (None, Some(uid)) if uid.value != 0 => Ok(()),
+        (None, None) if !image.username.is_empty() => Err(RuntimeError::Config(format!(
+            "container has runAsNonRoot and image has non-numeric user ({}), cannot verify user is \
+             non-root",
+            image.username
+        ))),
+        _ => Err(RuntimeError::Config(
+            "container has runAsNonRoot and image will run as root".into(),
+        )),
+    }
+}
+
+pub(super) fn image(image: &cri::CriImage) -> ImageInfo {
+    let user = match &image.uid {
+        Some(uid) => u32::try_from(uid.value).ok(),
+        None if image.username.is_empty() => Some(0),
+        None => None,
+    };
+    ImageInfo {
+        id: image.repo_digests.first().unwrap_or(&image.id).clone(),
+        names: image.repo_tags.clone(),
+        bytes: image.size,
+        user,
+    }
+}
+
+fn millis(nanos: i64) -> u64 {
+    u64::try_from(nanos / 1_000_000).unwrap_or(0)
+}
+
+pub(super) fn sandbox_view(
+    status: cri::SandboxStatus,
+    containers: Vec<ContainerView>,
+) -> SandboxView {
+    let metadata = status.metadata.unwrap_or_default();
+    let network = status.network.unwrap_or_default();
+    let ips =
+        std::iter::once(network.ip).chain(network.additional_ips.into_iter().map(|more| more.ip));
+    SandboxView {
+        id: status.id,
+        uid: metadata.uid,
+        name: metadata.name,
+        namespace: metadata.namespace,
+        attempt: metadata.attempt,
+        ready: status.state == cri::SANDBOX_READY,
+        ips: ips.filter(|ip| !ip.is_empty()).collect(),
+        created: millis(status.created_at),
+        containers,
+    }
+}
+
+pub(super) fn container_view(status: cri::ContainerStatus) -> ContainerView {
+    let metadata = status.metadata.unwrap_or_default();
+    let annotation = |name: &str| status.annotations.get(name).cloned().unwrap_or_default();
+    let end = (status.state >= cri::CONTAINER_EXITED).then(|| {
+        let file = annotation(TERMINATION_FILE);
+        let log = Some(Path::new(&status.log_path))
+            .filter(|_| !annotation(TERMINATION_LOG).is_empty() && status.exit_code != 0);
+        let message = termination::message(Path::new(&file), log);
+        ContainerExit {
+            code: status.exit_code,
+            signal: 0,
+            reason: status.reason.clone(),
+            message: if message.is_empty() { status.message.clone() } else { message },
+            finished: millis(status.finished_at),
+        }
+    });
+    ContainerView {
+        id: status.id,
+        name: metadata.name,
+        attempt: metadata.attempt,
+        level: annotation(LEVEL).parse().unwrap_or(0),
+        image: annotation(IMAGE),
+        image_id: status.image_ref,
+        limits: serde_json::from_str(&annotation(LIMITS)).ok(),
+        log: status.log_path.into(),
+        resources: serde_json::from_str(&annotation(RESOURCES)).unwrap_or_default(),
+        user: status.user.and_then(|user| user.linux).map(|user| User {
+            uid: user.uid,
+            gid: user.gid,
+            groups: user.supplemental_groups,
+        }),
+        started: Some(millis(status.started_at)).filter(|started| *started > 0),
+        end,
+    }
+}
+
+pub(super) fn termination_file_of(status: &cri::ContainerStatus) -> Option<PathBuf> {
+    status.annotations.get(TERMINATION_FILE).map(PathBuf::from)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_sandbox_is_read_back_as_it_was_asked_for() {
+        let spec = SandboxSpec {
+            uid: "u".into(),
+            name: "n".into(),
+            host_network: true,
+            hostname: "h".into(),
+            ..SandboxSpec::default()
+        };
+        let asked = sandbox(&spec);
+        assert_eq!(asked.hostname, "", "the machine's own name stays");
+        let status =
+            cri::SandboxStatus { annotations: asked.annotations, ..cri::SandboxStatus::default() };
+        assert_eq!(stored_spec(&status), Ok(spec));
+        assert!(stored_spec(&cri::SandboxStatus::default()).is_err());
+    }
+
+    #[test]
+    fn run_as_non_root_is_enforced() {
+        let image = |uid: Option<i64>, name: &str| cri::CriImage {
+            uid: uid.map(|value| cri::Int64Value { value }),
+            username: name.into(),
+            ..cri::CriImage::default()
+        };
+        let spec =
+            |user| ContainerSpec { user, must_not_be_root: true, ..ContainerSpec::default() };
+        for (user, image, fine) in [
+            (None, image(None, ""), false),
+            (None, image(Some(0), ""), false),
+            (None, image(Some(7), ""), true),
+            (None, image(None, "app"), false),
+            (Some(5), image(None, "app"), true),
+            (Some(0), image(Some(7), ""), false),
+        ] {
+            assert_eq!(check_non_root(&spec(user), &image).is_ok(), fine, "{user:?} {image:?}");
+        }
+        assert_eq!(check_non_root(&ContainerSpec::default(), &image(None, "")), Ok(()));
+    }
+}

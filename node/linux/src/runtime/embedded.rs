@@ -1,0 +1,782 @@
+//! The built-in runtime: one shim process for each pod. `oci` and `process` have the
+//! engine-specific parts. All state is on disk, so a restarted agent finds the running containers.
+use crate::disk_usage;
+use crate::image::registry;
+use crate::image::store::ImageStore;
+use crate::limits::SHIM_WAIT;
+use crate::runtime::{cgroup, oci, process, stats, termination};
+use crate::shim::protocol::{
+    self, CONTAINER_FILE, CONTAINERS, ContainerRecord, Engine, LOST_FILE, ProcessSpec,
+    SANDBOX_FILE, STATE_FILE, SandboxRecord, ShimReply, ShimRequest, StateRecord,
+};
+use node::network::PodNetwork;
+use node::pod::resources::Limits;
+use node::runtime::container_log;
+use node::runtime::{
+    BoxDuplex, ContainerSpec, ContainerStats, ContainerView, Credentials, ExecSpec, ImageInfo,
+    Runtime, RuntimeError, RuntimeFuture, RuntimeInfo, SandboxSpec, SandboxView,
+};
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::UnixStream;
+use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
+
+pub struct Embedded {
+    dir: PathBuf,
+    /// The binary that is executed as `pod-shim`.
+    shim: PathBuf,
+    engine: Engine,
+    images: Arc<ImageStore>,
+    network: Arc<dyn PodNetwork>,
+    changed: UnboundedSender<String>,
+    changes: Mutex<Option<UnboundedReceiver<String>>>,
+    limitations: Vec<String>,
+}
+
+impl Embedded {
+    /// Opens the state under `dir` and reconnects to running shims.
+    ///
+    /// # Errors
+    /// If the directory cannot be used.
+    pub async fn open(
+        dir: &Path,
+        shim: &Path,
+        engine: Engine,
+        images: Arc<ImageStore>,
+        network: Arc<dyn PodNetwork>,
+        limitations: Vec<String>,
+    ) -> Result<Self, RuntimeError> {
+        let dir = dir.join("sandboxes");
+        std::fs::create_dir_all(&dir).map_err(failed("cannot create the runtime's directory"))?;
+        if engine == Engine::Oci {
+            cgroup::prepare();
+        }
+        let (changed, changes) = unbounded_channel();
+        let runtime = Self {
+            dir,
+            shim: shim.to_owned(),
+            engine,
+            images,
+            network,
+            changed,
+            changes: Mutex::new(Some(changes)),
+            limitations,
+        };
+        for id in runtime.ids() {
+            match runtime.sandbox(&id) {
+                Ok(record) => runtime.watch_shim(&id, &record.spec),
+                // The agent exited while it created this sandbox, and nothing else would clean it
+                // up.
+                Err(_) if !protocol::alive(&runtime.sandbox_dir(&id)) => {
+                    runtime.network.detach(&id).await;
+                    remove_tree(&runtime.sandbox_dir(&id))?;
+                }
+                Err(_) => {}
+            }
+        }
+        Ok(runtime)
+    }
+
+    fn ids(&self) -> Vec<String> {
+        let entries = std::fs::read_dir(&self.dir).into_iter().flatten().flatten();
+        let mut ids: Vec<_> =
+            entries.filter_map(|entry| entry.file_name().into_string().ok()).collect();
+        ids.sort();
+        ids
+    }
+
+    fn sandbox_dir(&self, id: &str) -> PathBuf {
+        self.dir.join(id)
+    }
+
+    fn sandbox(&self, id: &str) -> Result<SandboxRecord, RuntimeError> {
+        protocol::read_file(&self.sandbox_dir(id).join(SANDBOX_FILE))
+            .map_err(|_| RuntimeError::NotFound(format!("sandbox {id} not found")))
+    }
+
+    /// A container's sandbox and directory. Container ids begin with their sandbox's.
+    fn container(&self, id: &str) -> Result<(String, PathBuf), RuntimeError> {
+        let sandbox = id
+            .split_once('.')
+            .map(|(sandbox, _)| sandbox)
+            .filter(|sandbox| !sandbox.is_empty() && !id.contains('/'));
+        let dir = sandbox
+            .map(|sandbox| self.sandbox_dir(sandbox).join(CONTAINERS).join(id))
+            .filter(|dir| dir.is_dir());
+        match (sandbox, dir) {
+            (Some(sandbox), Some(dir)) => Ok((sandbox.to_owned(), dir)),
+            _ => Err(RuntimeError::NotFound(format!("container {id} not found"))),
+        }
+    }
+
+    /// Removes unused image layers in the background.
+    fn remove_unused_layers(&self) {
+        let (images, dir, ids) = (self.images.clone(), self.dir.clone(), self.ids());
+        rt::blocking("unused-layers", move || {
+            let containers = ids.iter().flat_map(|id| {
+                std::fs::read_dir(dir.join(id).join(CONTAINERS)).into_iter().flatten()
+            });
+            let records = containers.flatten().filter_map(|entry| {
+                protocol::read_file::<ContainerRecord>(&entry.path().join(CONTAINER_FILE)).ok()
+            });
+            match images.remove_unused(&records.flat_map(|record| record.run.lowers).collect()) {
+                Ok(0) => {}
+                Ok(count) => tracing::info!(count, "removed unused image layers and blobs"),
+                Err(error) => {
+                    tracing::warn!(
+                        error,
+                        "cannot remove unused image layers, will retry after the next pull"
+                    )
+                }
+            }
+        });
+    }
+
+    async fn start_shim(&self, id: &str) -> Result<(), RuntimeError> {
+        let dir = self.sandbox_dir(id);
+        let log = std::fs::File::create(dir.join("shim.log"))
+            .map_err(failed("cannot create the shim's log"))?;
+        let mut command = tokio::process::Command::new(&self.shim);
+        command
+            .arg("pod-shim")
+            .arg(&dir)
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .stderr(log)
+            .env_clear()
+            .current_dir("/");
+        let mut child = command.spawn().map_err(failed("cannot start the pod's shim"))?;
+        let mut line = String::new();
+        let out = child
+            .stdout
+            .take()
+            .ok_or_else(|| RuntimeError::Failed("the shim has no stdout pipe".into()))?;
+        let read =
+            rt::timeout(Duration::from_millis(SHIM_WAIT), BufReader::new(out).read_line(&mut line))
+                .await;
+        if line.trim() != "ready" {
+            let _ = child.start_kill();
+            let stderr = std::fs::read_to_string(dir.join("shim.log")).unwrap_or_default();
+            let late = if read.is_none() { "it did not become ready in time" } else { "it exited" };
+            return Err(RuntimeError::Failed(format!(
+                "cannot start the pod's shim: {late}: {}",
+                stderr.trim()
+            )));
+        }
+        // Reap the child when it exits. It keeps running if the agent exits first.
+        rt::spawn("shim-wait", async move { child.wait().await });
+        Ok(())
+    }
+
+    async fn call_shim(
+        &self,
+        sandbox: &str,
+        request: &ShimRequest,
+    ) -> Result<UnixStream, RuntimeError> {
+        let dir = self.sandbox_dir(sandbox);
+        let exchange = async {
+            let stream = protocol::connect(&dir)?;
+            stream.set_nonblocking(true)?;
+            let mut stream = UnixStream::from_std(stream)?;
+            let mut line = serde_json::to_vec(request)?;
+            line.push(b'\n');
+            stream.write_all(&line).await?;
+            let reply: ShimReply = serde_json::from_slice(&read_line(&mut stream).await?)?;
+            Ok::<_, std::io::Error>((stream, reply))
+        };
+        match rt::timeout(Duration::from_millis(SHIM_WAIT), exchange).await {
+            None => {
+                Err(RuntimeError::Failed(format!("the shim of sandbox {sandbox} does not respond")))
+            }
+            Some(Err(error)) => Err(RuntimeError::State(format!(
+                "cannot reach the shim of sandbox {sandbox}: {error}"
+            ))),
+            Some(Ok((stream, ShimReply::Done))) => Ok(stream),
+            Some(Ok((_, ShimReply::NotFound(error)))) => Err(RuntimeError::NotFound(error)),
+            Some(Ok((_, ShimReply::State(error)))) => Err(RuntimeError::State(error)),
+            Some(Ok((_, ShimReply::Failed(error)))) => Err(RuntimeError::Failed(error)),
+        }
+    }
+
+    /// Forwards the shim's events, and sends a last one when the shim exits.
+    fn watch_shim(&self, id: &str, spec: &SandboxSpec) {
+        let (dir, uid, changed) = (self.sandbox_dir(id), spec.uid.clone(), self.changed.clone());
+        let (id, cgroup, engine) = (id.to_owned(), spec.cgroup.clone(), self.engine);
+        rt::spawn_may_block("shim-events", async move {
+            let listen = async {
+                let stream = protocol::connect(&dir)?;
+                stream.set_nonblocking(true)?;
+                let mut stream = UnixStream::from_std(stream)?;
+                stream.write_all(b"\"events\"\n").await?;
+                loop {
+                    read_line(&mut stream).await?;
+                    if changed.send(uid.clone()).is_err() {
+                        return Ok::<(), std::io::Error>(());
+                    }
+                }
+            };
+            let _ = listen.await;
+            // A killed process closes its files one by one, so the lock may outlast the socket.
+            for _ in 0..SHIM_WAIT / 20 {
+                if !protocol::alive(&dir) {
+                    break;
+                }
+                rt::sleep(Duration::from_millis(20)).await;
+            }
+            if !protocol::alive(&dir) {
+                // Kill its containers, because their exit can no longer be recorded.
+                match engine {
+                    Engine::Oci => oci::reclaim_sandbox(&cgroup, &id),
+                    Engine::Process => process::reclaim(&dir),
+                }
+            }
+            let _ = changed.send(uid);
+        });
+    }
+
+    async fn create_sandbox(&self, spec: SandboxSpec) -> Result<String, RuntimeError> {
+        let id = format!("{}{:08x}", prefix(&spec.uid), rt::random() >> 32);
+        let dir = self.sandbox_dir(&id);
+        std::fs::create_dir_all(dir.join(CONTAINERS))
+            .map_err(failed("cannot create the sandbox's directory"))?;
+        let followed = spec.clone();
+        let made = async {
+            let address = match (self.engine, spec.host_network) {
+                (Engine::Oci, false) => {
+                    Some(self.network.attach(&id, &spec).await.map_err(RuntimeError::Failed)?)
+                }
+                _ => None,
+            };
+            let (netns, ips) =
+                address.map_or((None, Vec::new()), |address| (Some(address.netns), address.ips));
+            let record = SandboxRecord {
+                id: id.clone(),
+                engine: self.engine,
+                spec,
+                created: rt::wall(),
+                ips,
+                netns,
+                stopped: false,
+            };
+            if self.engine == Engine::Oci {
+                oci::write_pod_files(&dir, &record).map_err(RuntimeError::Failed)?;
+            }
+            protocol::write_file(&dir.join(SANDBOX_FILE), &record)
+                .map_err(failed("cannot save the sandbox's record"))?;
+            self.start_shim(&id).await
+        };
+        if let Err(error) = made.await {
+            self.network.detach(&id).await;
+            let _ = std::fs::remove_dir_all(&dir);
+            return Err(error);
+        }
+        self.watch_shim(&id, &followed);
+        Ok(id)
+    }
+
+    async fn terminate_sandbox(&self, id: &str) -> Result<(), RuntimeError> {
+        let Ok(mut record) = self.sandbox(id) else { return Ok(()) };
+        let dir = self.sandbox_dir(id);
+        if protocol::alive(&dir) {
+            let _ = self.call_shim(id, &ShimRequest::End).await;
+            for _ in 0..SHIM_WAIT / 20 {
+                if !protocol::alive(&dir) {
+                    break;
+                }
+                rt::sleep(Duration::from_millis(20)).await;
+            }
+            if protocol::alive(&dir) {
+                return Err(RuntimeError::Failed(format!(
+                    "timed out waiting for the shim of sandbox {id} to exit"
+                )));
+            }
+        }
+        // The pod's cgroup may hold the containers of the sandbox that replaced this one.
+        let replaced = self.ids().iter().any(|other| {
+            other != id
+                && other.starts_with(&prefix(&record.spec.uid))
+                && protocol::alive(&self.sandbox_dir(other))
+        });
+        match self.engine {
+            Engine::Oci if replaced => oci::reclaim_sandbox(&record.spec.cgroup, id),
+            Engine::Oci => oci::reclaim(&record.spec.cgroup),
+            Engine::Process => process::reclaim(&dir),
+        }
+        self.network.detach(id).await;
+        if !record.stopped {
+            record.stopped = true;
+            record.ips.clear();
+            protocol::write_file(&dir.join(SANDBOX_FILE), &record)
+                .map_err(failed("cannot save the sandbox's record"))?;
+        }
+        Ok(())
+    }
+
+    /// The PID namespace of the target container, if one is set.
+    fn target_pid_namespace(
+        &self,
+        sandbox: &str,
+        spec: &ContainerSpec,
+    ) -> Result<Option<PathBuf>, RuntimeError> {
+        let view = if spec.target.is_empty() { None } else { self.view(sandbox) };
+        let Some(target) =
+            spec.target_in(&view.unwrap_or_default())?.map(|target| target.id.clone())
+        else {
+            return Ok(None);
+        };
+        let state = self.container(&target)?.1.join(STATE_FILE);
+        let state: StateRecord = protocol::read_file(&state)
+            .map_err(failed("cannot read the target container's state"))?;
+        Ok(Some(format!("/proc/{}/ns/pid", state.pid).into()))
+    }
+
+    async fn create_container(
+        &self,
+        sandbox: &str,
+        spec: ContainerSpec,
+    ) -> Result<String, RuntimeError> {
+        let record = self.sandbox(sandbox)?;
+        let _held = self.images.hold().map_err(RuntimeError::Failed)?;
+        let processes = self.target_pid_namespace(sandbox, &spec)?;
+        let image = registry::find(&self.images, &spec.image)
+            .await?
+            .ok_or_else(|| RuntimeError::NotFound(format!("image {} not found", spec.image)))?;
+        let id = format!("{sandbox}.{:016x}", rt::random());
+        let dir = self.sandbox_dir(sandbox).join(CONTAINERS).join(&id);
+        std::fs::create_dir_all(&dir).map_err(failed("cannot create the container's directory"))?;
+        let log = record.spec.log_dir.join(&spec.log_path);
+        let made = match self.engine {
+            Engine::Oci => oci::resolve(&record, &spec, &image).and_then(|run| {
+                let run = ProcessSpec { processes, ..run };
+                let container = ContainerRecord {
+                    id: id.clone(),
+                    spec,
+                    image_id: image.id.clone(),
+                    created: rt::wall(),
+                    log,
+                    run,
+                };
+                oci::write_bundle(&self.sandbox_dir(sandbox), &dir, &record, &container)?;
+                Ok(container)
+            }),
+            Engine::Process => {
+                let (dir, shim, id, created) =
+                    (dir.clone(), self.shim.clone(), id.clone(), rt::wall());
+                // Copying the image's files blocks.
+                let made = rt::blocking("container-files", move || {
+                    let run = process::resolve(&spec, &image, &dir, &shim)?;
+                    Ok(ContainerRecord { id, spec, image_id: image.id, created, log, run })
+                });
+                made.await.unwrap_or_else(|_| {
+                    Err(RuntimeError::Failed(
+                        "the task that copies the image's files was aborted".into(),
+                    ))
+                })
+            }
+        };
+        let written = made.and_then(|container| {
+            protocol::write_file(&dir.join(CONTAINER_FILE), &container)
+                .map_err(failed("cannot save the container's record"))
+        });
+        if let Err(error) = written {
+            let _ = std::fs::remove_dir_all(&dir);
+            return Err(error);
+        }
+        Ok(id)
+    }
+
+    async fn stop_container(&self, id: &str, grace: u64) -> Result<(), RuntimeError> {
+        let (sandbox, dir) = self.container(id)?;
+        let record: ContainerRecord = protocol::read_file(&dir.join(CONTAINER_FILE))
+            .map_err(|error| RuntimeError::NotFound(error.to_string()))?;
+        let ended = || {
+            let state: Option<StateRecord> = protocol::read_file(&dir.join(STATE_FILE)).ok();
+            state.is_none_or(|state| state.end.is_some())
+                || !protocol::alive(&self.sandbox_dir(&sandbox))
+        };
+        let soft =
+            if record.run.stop_signal == 0 { nix::libc::SIGTERM } else { record.run.stop_signal };
+        let steps = [(soft, grace), (nix::libc::SIGKILL, SHIM_WAIT)];
+        for (signal, wait) in steps {
+            if ended() {
+                return Ok(());
+            }
+            if wait == 0 {
+                continue;
+            }
+            match self.call_shim(&sandbox, &ShimRequest::Signal { id: id.to_owned(), signal }).await
+            {
+                Ok(_) | Err(RuntimeError::State(_)) => {}
+                Err(error) => return Err(error),
+            }
+            let until = rt::now().after(Duration::from_millis(wait));
+            let mut pause = 5;
+            while !ended() && rt::now() < until {
+                rt::sleep(Duration::from_millis(pause)).await;
+                pause = (pause * 2).min(100);
+            }
+        }
+        if ended() {
+            Ok(())
+        } else {
+            Err(RuntimeError::Failed(format!("container {id} did not exit after SIGKILL")))
+        }
+    }
+
+    fn view(&self, id: &str) -> Option<SandboxView> {
+        let record = self.sandbox(id).ok()?;
+        let dir = self.sandbox_dir(id);
+        let alive = protocol::alive(&dir);
+        let entries = std::fs::read_dir(dir.join(CONTAINERS)).into_iter().flatten().flatten();
+        let mut containers: Vec<ContainerView> =
+            entries.filter_map(|entry| view(&entry.path(), alive, self.engine)).collect();
+        containers.sort_by(|a, b| (&a.name, a.attempt).cmp(&(&b.name, b.attempt)));
+        if self.engine == Engine::Process {
+            containers.iter_mut().for_each(|container| container.limits = None);
+        }
+        Some(SandboxView {
+            id: record.id,
+            uid: record.spec.uid,
+            name: record.spec.name,
+            namespace: record.spec.namespace,
+            attempt: record.spec.attempt,
+            ready: alive && !record.stopped,
+            ips: record.ips,
+            created: record.created,
+            containers,
+        })
+    }
+
+    fn container_stats(&self) -> Vec<ContainerStats> {
+        let ids = self.ids().into_iter().filter(|id| protocol::alive(&self.sandbox_dir(id)));
+        let sandboxes: Vec<SandboxRecord> = ids.filter_map(|id| self.sandbox(&id).ok()).collect();
+        let mut running = Vec::new();
+        for sandbox in &sandboxes {
+            for entry in std::fs::read_dir(self.sandbox_dir(&sandbox.id).join(CONTAINERS))
+                .into_iter()
+                .flatten()
+                .flatten()
+            {
+                if let Ok(StateRecord { pid, end: None, .. }) =
+                    protocol::read_file(&entry.path().join(STATE_FILE))
+                    && let Ok(container) =
+                        protocol::read_file::<ContainerRecord>(&entry.path().join(CONTAINER_FILE))
+                {
+                    running.push((sandbox, container, pid));
+                }
+            }
+        }
+        // The process engine starts each container as the leader of a session.
+        let leaders: Vec<i32> = running.iter().map(|(_, _, pid)| *pid).collect();
+        let sessions = std::cell::LazyCell::new(|| stats::of_sessions(&leaders));
+        let measured =
+            running.into_iter().filter_map(|(sandbox, ContainerRecord { id, spec, .. }, pid)| {
+                let counters = match self.engine {
+                    Engine::Oci => {
+                        stats::of_cgroup(Path::new(cgroup::CGROUPS), &oci::cgroup(sandbox, &id))?
+                    }
+                    Engine::Process => *sessions.get(&pid)?,
+                };
+                Some(ContainerStats {
+                    id,
+                    pod_uid: sandbox.spec.uid.clone(),
+                    name: spec.name,
+                    counters,
+                })
+            });
+        measured.collect()
+    }
+
+    async fn delete_sandbox(&self, id: &str) -> Result<(), RuntimeError> {
+        self.terminate_sandbox(id).await?;
+        remove_tree(&self.sandbox_dir(id))
+    }
+
+    fn update_limits(&self, id: &str, limits: Limits) -> Result<(), RuntimeError> {
+        let (sandbox, dir) = self.container(id)?;
+        let path = dir.join(CONTAINER_FILE);
+        let mut container: ContainerRecord = protocol::read_file(&path)
+            .map_err(|error| RuntimeError::NotFound(error.to_string()))?;
+        if self.engine == Engine::Oci {
+            cgroup::limit(&cgroup::dirs(&oci::cgroup(&self.sandbox(&sandbox)?, id)), limits)?;
+        }
+        container.spec.set_limits(limits);
+        protocol::write_file(&path, &container)
+            .map_err(failed("cannot save the container's record"))?;
+        self.limit_pod(&sandbox);
+        Ok(())
+    }
+
+    /// Updates the pod's cgroup, which exists once its first container has started.
+    fn limit_pod(&self, sandbox: &str) {
+        if let (Engine::Oci, Ok(record), Some(view)) =
+            (self.engine, self.sandbox(sandbox), self.view(sandbox))
+        {
+            cgroup::limit_pod(&record.spec, &view.containers);
+        }
+    }
+
+    async fn remove_container(&self, id: &str) -> Result<(), RuntimeError> {
+        let Ok((sandbox, dir)) = self.container(id) else { return Ok(()) };
+        if protocol::alive(&self.sandbox_dir(&sandbox)) {
+            self.call_shim(&sandbox, &ShimRequest::Discard { id: id.to_owned() }).await?;
+        }
+        if let Ok(record) = protocol::read_file::<ContainerRecord>(&dir.join(CONTAINER_FILE)) {
+            container_log::remove(&record.log)?;
+        }
+        remove_tree(&dir)
+    }
+}
+
+fn prefix(uid: &str) -> String {
+    format!("{}-", uid.replace('.', "_"))
+}
+
+fn view(dir: &Path, alive: bool, engine: Engine) -> Option<ContainerView> {
+    let record: ContainerRecord = protocol::read_file(&dir.join(CONTAINER_FILE)).ok()?;
+    let state: Option<StateRecord> = protocol::read_file(&dir.join(STATE_FILE)).ok();
+    let mut end = state.as_ref().and_then(|state| state.end.clone());
+    if let (Some(_), None, false) = (&state, &end, alive) {
+        // The shim was killed or the host rebooted, so the exit status is unknown.
+        let message = "The container's shim was lost before it recorded the exit status".into();
+        let finished = lost_since(dir);
+        end = Some(node::runtime::ContainerExit {
+            code: 137,
+            signal: 0,
+            reason: "ContainerStatusUnknown".into(),
+            message,
+            finished,
+        });
+    }
+    if let Some(end) = end.as_mut().filter(|end| end.message.is_empty()) {
+        let log =
+            Some(record.log.as_path()).filter(|_| record.spec.termination_log && end.code != 0);
+        end.message = termination::message(&dir.join(oci::TERMINATION_FILE), log);
+    }
+    let limits = Some(record.spec.limits());
+    Some(ContainerView {
+        id: record.id,
+        name: record.spec.name,
+        attempt: record.spec.attempt,
+        level: record.spec.level,
+        limits,
+        image: record.spec.image,
+        image_id: record.image_id,
+        log: record.log,
+        resources: record.spec.resources,
+        // The process engine cannot always switch to the requested user.
+        user: (engine == Engine::Oci).then(|| node::runtime::User {
+            uid: record.run.user.into(),
+            gid: record.run.group.into(),
+            groups: record.run.groups.iter().map(|&group| group.into()).collect(),
+        }),
+        started: state.map(|state| state.started),
+        end,
+    })
+}
+
+/// When the loss of the container's shim was first noticed: the time of a marker file.
+fn lost_since(dir: &Path) -> u64 {
+    let mark = dir.join(LOST_FILE);
+    // Fails on later calls, which keeps the first time.
+    let _ = std::fs::File::create_new(&mark);
+    let noticed = std::fs::metadata(mark).and_then(|meta| meta.modified()).ok();
+    noticed
+        .and_then(|time| time.duration_since(std::time::UNIX_EPOCH).ok())
+        .map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(0))
+}
+
+fn remove_tree(dir: &Path) -> Result<(), RuntimeError> {
+    match std::fs::remove_dir_all(dir) {
+        Ok(()) => Ok(()),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
+        Err(error) => {
+            Err(RuntimeError::Failed(format!("cannot remove {}: {error}", dir.display())))
+        }
+    }
+}
+
+fn failed(message: &'static str) -> impl Fn(std::io::Error) -> RuntimeError {
+    move |error| RuntimeError::Failed(format!("{message}: {error}"))
+}
+
+/// Reads one line without buffering, because the caller reads the bytes after it.
+async fn read_line(stream: &mut UnixStream) -> std::io::Result<Vec<u8>> {
+    let mut line = Vec::new();
+    loop {
+        match stream.read_u8().await? {
+            b'\n' => return Ok(line),
+            byte if line.len() < crate::limits::SHIM_REQUEST_MAX => line.push(byte),
+            _ => return Err(std::io::ErrorKind::InvalidData.into()),
+        }
+    }
+}
+
+impl Runtime for Embedded {
+    fn info(&self) -> RuntimeInfo {
+        let name = match self.engine {
+            Engine::Oci => "oci",
+            Engine::Process => "process",
+        };
+        RuntimeInfo {
+            name: name.into(),
+            version: env!("CARGO_PKG_VERSION").into(),
+            scheme: "rutter".into(),
+            pod_network: self.engine == Engine::Oci,
+            events: true,
+            limitations: self.limitations.clone(),
+        }
+    }
+
+    fn image<'a>(&'a self, name: &'a str) -> RuntimeFuture<'a, Option<ImageInfo>> {
+        Box::pin(async move {
+            let found = registry::find(&self.images, name).await?;
+            Ok(found.map(|image| image.info()))
+        })
+    }
+
+    fn images(&self) -> RuntimeFuture<'_, Vec<ImageInfo>> {
+        Box::pin(async move { self.images.all().map_err(RuntimeError::Failed) })
+    }
+
+    fn layers<'a>(&'a self, name: &'a str) -> RuntimeFuture<'a, Vec<PathBuf>> {
+        Box::pin(async move {
+            let found = registry::find(&self.images, name).await?;
+            found
+                .map(|image| image.lowers)
+                .ok_or_else(|| RuntimeError::NotFound(format!("image {name} not found")))
+        })
+    }
+
+    fn pull<'a>(
+        &'a self,
+        name: &'a str,
+        credentials: Option<Credentials>,
+    ) -> RuntimeFuture<'a, ImageInfo> {
+        Box::pin(async move {
+            let pulled = registry::pull(&self.images, name, credentials).await?;
+            self.remove_unused_layers();
+            Ok(pulled.info())
+        })
+    }
+
+    fn run_sandbox(&self, spec: SandboxSpec) -> RuntimeFuture<'_, String> {
+        Box::pin(self.create_sandbox(spec))
+    }
+
+    fn stop_sandbox<'a>(&'a self, id: &'a str) -> RuntimeFuture<'a, ()> {
+        Box::pin(self.terminate_sandbox(id))
+    }
+
+    fn remove_sandbox<'a>(&'a self, id: &'a str) -> RuntimeFuture<'a, ()> {
+        Box::pin(self.delete_sandbox(id))
+    }
+
+    fn create<'a>(&'a self, sandbox: &'a str, spec: ContainerSpec) -> RuntimeFuture<'a, String> {
+        Box::pin(self.create_container(sandbox, spec))
+    }
+
+    fn start<'a>(&'a self, container: &'a str) -> RuntimeFuture<'a, ()> {
+        Box::pin(async move {
+            let (sandbox, _) = self.container(container)?;
+            self.call_shim(&sandbox, &ShimRequest::Start { id: container.to_owned() }).await?;
+            self.limit_pod(&sandbox);
+            Ok(())
+        })
+    }
+
+    fn stop<'a>(&'a self, container: &'a str, grace: u64) -> RuntimeFuture<'a, ()> {
+        Box::pin(self.stop_container(container, grace))
+    }
+
+    fn resize<'a>(&'a self, container: &'a str, limits: Limits) -> RuntimeFuture<'a, ()> {
+        Box::pin(async move { self.update_limits(container, limits) })
+    }
+
+    fn remove<'a>(&'a self, container: &'a str) -> RuntimeFuture<'a, ()> {
+        Box::pin(self.remove_container(container))
+    }
+
+    fn list<'a>(&'a self, uid: Option<&'a str>) -> RuntimeFuture<'a, Vec<SandboxView>> {
+        Box::pin(async move {
+            // IDs start with the pod's UID, so other pods' files need not be read.
+            let mine = |id: &String| uid.is_none_or(|uid| id.starts_with(&prefix(uid)));
+            let all = self.ids().into_iter().filter(mine).filter_map(|id| self.view(&id));
+            let mut views: Vec<_> =
+                all.filter(|view| uid.is_none_or(|uid| view.uid == uid)).collect();
+            views.sort_by_key(|view| view.attempt);
+            Ok(views)
+        })
+    }
+
+    fn writable_layer_bytes<'a>(
+        &'a self,
+        uid: &'a str,
+    ) -> RuntimeFuture<'a, BTreeMap<String, u64>> {
+        Box::pin(async move {
+            let ids = self.ids().into_iter().filter(|id| id.starts_with(&prefix(uid)));
+            let dirs: Vec<PathBuf> = ids.map(|id| self.sandbox_dir(&id).join(CONTAINERS)).collect();
+            let sums = rt::blocking("container usage", move || {
+                let mut sums = BTreeMap::new();
+                for dir in
+                    dirs.iter().filter_map(|dir| std::fs::read_dir(dir).ok()).flatten().flatten()
+                {
+                    // Only the OCI engine has a separate writable layer.
+                    let Ok(record) =
+                        protocol::read_file::<ContainerRecord>(&dir.path().join(CONTAINER_FILE))
+                    else {
+                        continue;
+                    };
+                    *sums.entry(record.spec.name).or_insert(0) +=
+                        disk_usage::bytes(&dir.path().join("upper"));
+                }
+                sums
+            });
+            sums.await.map_err(|_| {
+                RuntimeError::Failed(
+                    "the task that measures container disk usage was aborted".into(),
+                )
+            })
+        })
+    }
+
+    fn stats(&self) -> RuntimeFuture<'_, Vec<ContainerStats>> {
+        Box::pin(async move { Ok(self.container_stats()) })
+    }
+
+    fn exec<'a>(&'a self, container: &'a str, spec: ExecSpec) -> RuntimeFuture<'a, BoxDuplex> {
+        Box::pin(async move {
+            let (sandbox, _) = self.container(container)?;
+            let stream = self
+                .call_shim(&sandbox, &ShimRequest::Exec { id: container.to_owned(), exec: spec })
+                .await?;
+            Ok(Box::new(stream) as BoxDuplex)
+        })
+    }
+
+    fn attach<'a>(&'a self, container: &'a str, stdin: bool) -> RuntimeFuture<'a, BoxDuplex> {
+        Box::pin(async move {
+            let (sandbox, _) = self.container(container)?;
+            let stream = self
+                .call_shim(&sandbox, &ShimRequest::Attach { id: container.to_owned(), stdin })
+                .await?;
+            Ok(Box::new(stream) as BoxDuplex)
+        })
+    }
+
+    fn forward<'a>(&'a self, sandbox: &'a str, port: u16) -> RuntimeFuture<'a, BoxDuplex> {
+        Box::pin(async move {
+            self.sandbox(sandbox)?;
+            let stream = self.call_shim(sandbox, &ShimRequest::Forward { port }).await?;
+            Ok(Box::new(stream) as BoxDuplex)
+        })
+    }
+
+    fn events(&self) -> Option<UnboundedReceiver<String>> {
+        self.changes.lock().ok()?.take()
+    }
+}

@@ -1,0 +1,567 @@
+//! Prepares OCI containers for the shim: the bundle with its runtime spec, and the files that a
+//! pod's containers share. Also removes their cgroups.
+use super::cgroup::{self, ROOT};
+use super::{devices, seccomp, user};
+use crate::image::Image;
+use crate::limits::CONTAINER_PROCESSES_MAX;
+use crate::shim::protocol::{ContainerRecord, ProcessSpec, SandboxRecord, write_private};
+use node::runtime::{ContainerSpec, RuntimeError};
+use serde_json::{Value, json};
+use std::path::{Path, PathBuf};
+
+/// The termination message file in the bundle directory.
+pub const TERMINATION_FILE: &str = "termination-log";
+/// Where the shim mounts the pod's shared PID namespace, relative to the sandbox's directory.
+pub(crate) const PID_NAMESPACE_FILE: &str = "processes";
+
+/// Names in every pod's `/etc/hosts`.
+const LOCAL_HOSTS: &str = "127.0.0.1\tlocalhost\n::1\tlocalhost ip6-localhost ip6-loopback\n\
+    fe00::0\tip6-localnet\n\
+    fe00::0\tip6-mcastprefix\nfe00::1\tip6-allnodes\nfe00::2\tip6-allrouters\n";
+
+const CAPABILITIES: [&str; 14] = [
+    "CHOWN",
+    "DAC_OVERRIDE",
+    "FSETID",
+    "FOWNER",
+    "MKNOD",
+    "NET_RAW",
+    "SETGID",
+    "SETUID",
+    "SETFCAP",
+    "SETPCAP",
+    "NET_BIND_SERVICE",
+    "SYS_CHROOT",
+    "KILL",
+    "AUDIT_WRITE",
+];
+/// Paths that are masked or read-only unless the container is privileged.
+pub(crate) const MASKED_PATHS: [&str; 12] = [
+    "/proc/acpi",
+    "/proc/asound",
+    "/proc/interrupts",
+    "/proc/kcore",
+    "/proc/keys",
+    "/proc/latency_stats",
+    "/proc/timer_list",
+    "/proc/timer_stats",
+    "/proc/sched_debug",
+    "/proc/scsi",
+    "/sys/devices/virtual/powercap",
+    "/sys/firmware",
+];
+pub(crate) const READ_ONLY_PATHS: [&str; 5] =
+    ["/proc/bus", "/proc/fs", "/proc/irq", "/proc/sys", "/proc/sysrq-trigger"];
+/// In the order of the kernel's numbers (capability.h).
+const ALL_CAPABILITIES: [&str; 41] = [
+    "CHOWN",
+    "DAC_OVERRIDE",
+    "DAC_READ_SEARCH",
+    "FOWNER",
+    "FSETID",
+    "KILL",
+    "SETGID",
+    "SETUID",
+    "SETPCAP",
+    "LINUX_IMMUTABLE",
+    "NET_BIND_SERVICE",
+    "NET_BROADCAST",
+    "NET_ADMIN",
+    "NET_RAW",
+    "IPC_LOCK",
+    "IPC_OWNER",
+    "SYS_MODULE",
+    "SYS_RAWIO",
+    "SYS_CHROOT",
+    "SYS_PTRACE",
+    "SYS_PACCT",
+    "SYS_ADMIN",
+    "SYS_BOOT",
+    "SYS_NICE",
+    "SYS_RESOURCE",
+    "SYS_TIME",
+    "SYS_TTY_CONFIG",
+    "MKNOD",
+    "LEASE",
+    "AUDIT_WRITE",
+    "AUDIT_CONTROL",
+    "SETFCAP",
+    "MAC_OVERRIDE",
+    "MAC_ADMIN",
+    "SYSLOG",
+    "WAKE_ALARM",
+    "BLOCK_SUSPEND",
+    "AUDIT_READ",
+    "PERFMON",
+    "BPF",
+    "CHECKPOINT_RESTORE",
+];
+
+/// Resolves command, user and environment from the container and its image.
+///
+/// # Errors
+/// `Config` if there is no command, or the user is unknown or forbidden.
+pub fn resolve(
+    sandbox: &SandboxRecord,
+    spec: &ContainerSpec,
+    image: &Image,
+) -> Result<ProcessSpec, RuntimeError> {
+    let args = image.command(&spec.command, &spec.args);
+    if args.is_empty() {
+        return Err(RuntimeError::Config(
+            "no command specified: neither the pod nor the image names one".into(),
+        ));
+    }
+    let (user, group, groups) = user::resolve(spec, image)?;
+    let mut env = image.environment();
+    let mut own = vec![("HOSTNAME".to_owned(), hostname(&sandbox.spec))];
+    if spec.tty {
+        own.push(("TERM".into(), "xterm".into()));
+    }
+    for (name, value) in own.iter().chain(&spec.env) {
+        env.retain(|(other, _)| other != name);
+        env.push((name.clone(), value.clone()));
+    }
+    let cwd = if spec.working_dir.is_empty() {
+        image.config.working_dir.clone()
+    } else {
+        spec.working_dir.clone()
+    };
+    let cwd = if cwd.starts_with('/') { cwd } else { format!("/{cwd}") };
+    Ok(ProcessSpec {
+        args,
+        env,
+        cwd,
+        user,
+        group,
+        groups,
+        lowers: image.lowers.clone(),
+        processes: None,
+        root: None,
+        chroot: false,
+        stop_signal: stop_signal(spec, image),
+    })
+}
+
+/// The stop signal; 0 if neither the pod nor the image sets one.
+pub(crate) fn stop_signal(spec: &ContainerSpec, image: &Image) -> i32 {
+    parse_signal(if spec.stop_signal.is_empty() {
+        &image.config.stop_signal
+    } else {
+        &spec.stop_signal
+    })
+}
+
+/// Parses a signal name or number, including real-time signals (systemd stops on `SIGRTMIN+3`).
+/// Returns 0 if it is empty or unknown.
+fn parse_signal(text: &str) -> i32 {
+    let name = text.strip_prefix("SIG").unwrap_or(text);
+    let from = |first: i32, offset: &str| match offset {
+        "" => first,
+        offset => offset.parse::<i32>().map_or(0, |offset| first + offset),
+    };
+    if let Ok(number) = text.parse() {
+        number
+    } else if let Some(offset) = name.strip_prefix("RTMIN") {
+        from(nix::libc::SIGRTMIN(), offset)
+    } else if let Some(offset) = name.strip_prefix("RTMAX") {
+        from(nix::libc::SIGRTMAX(), offset)
+    } else {
+        format!("SIG{name}").parse::<nix::sys::signal::Signal>().map_or(0, |signal| signal as i32)
+    }
+}
+
+/// The path of the container's cgroup in each hierarchy.
+#[must_use]
+pub fn cgroup(sandbox: &SandboxRecord, container: &str) -> String {
+    format!("/{ROOT}/{}/{container}", sandbox.spec.cgroup)
+}
+
+/// Builds the container's OCI runtime spec. `available` lists the capabilities that the host
+/// allows; `limits` has the mounts of the container's cgroup.
+///
+/// # Errors
+/// `Config` if the seccomp profile cannot be loaded.
+fn runtime_spec(
+    pod_dir: &Path,
+    dir: &Path,
+    sandbox: &SandboxRecord,
+    container: &ContainerRecord,
+    available: &[String],
+    limits: Vec<Value>,
+) -> Result<Value, RuntimeError> {
+    let (spec, run) = (&container.spec, &container.run);
+    let capabilities = capabilities(spec, available);
+    let mut namespaces = vec![json!({"type": "mount"})];
+    match &sandbox.spec {
+        pod if pod.host_pid => {}
+        pod if pod.share_processes => {
+            namespaces.push(json!({"type": "pid", "path": pod_dir.join(PID_NAMESPACE_FILE)}))
+        }
+        _ => namespaces.push(match &run.processes {
+            Some(path) => json!({"type": "pid", "path": path}),
+            None => json!({"type": "pid"}),
+        }),
+    }
+    if cgroup::unified() && !spec.privileged {
+        namespaces.push(json!({"type": "cgroup"}));
+    }
+    let mut process = json!({
+        "terminal": spec.tty,
+        "user": {"uid": run.user, "gid": run.group, "additionalGids": run.groups},
+        "args": run.args, "cwd": run.cwd,
+        "env": run.env.iter().map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>(),
+        "capabilities": {
+            "bounding": capabilities, "effective": capabilities, "permitted": capabilities,
+        },
+    });
+    if spec.no_new_privileges {
+        // Never set it to `false`: libcontainer would then load the seccomp filter after it has
+        // dropped the needed privileges.
+        process["noNewPrivileges"] = true.into();
+    }
+    let mut resources = json!({
+        "cpu": {"shares": spec.cpu_shares.max(2)},
+        "devices": devices::rules(spec.privileged),
+        "pids": {"limit": CONTAINER_PROCESSES_MAX},
+    });
+    if let Some(quota) = spec.cpu_quota {
+        resources["cpu"]["quota"] = quota.into();
+        resources["cpu"]["period"] = 100_000.into();
+    }
+    if let Some(bytes) = spec.memory_bytes {
+        resources["memory"] = json!({"limit": bytes});
+    }
+    let mut linux = json!({
+        "namespaces": namespaces, "resources": resources,
+        "cgroupsPath": cgroup(sandbox, &container.id),
+    });
+    if spec.privileged {
+        linux["devices"] = devices::host_devices(Path::new("/dev")).into();
+    } else {
+        linux["maskedPaths"] = json!(MASKED_PATHS);
+        linux["readonlyPaths"] = json!(READ_ONLY_PATHS);
+    }
+    if let Some(filter) = seccomp::filter(spec, &capabilities)? {
+        linux["seccomp"] = filter;
+    }
+    Ok(json!({"ociVersion": "1.0.2", "process": process,
+        "root": {"path": dir.join("rootfs"), "readonly": spec.read_only_root},
+        "mounts": mounts(pod_dir, dir, sandbox, spec, limits), "linux": linux}))
+}
+
+fn capabilities(spec: &ContainerSpec, available: &[String]) -> Vec<String> {
+    let short = |name: &String| name.to_uppercase().trim_start_matches("CAP_").to_owned();
+    let all = |list: &[String]| list.iter().any(|name| name.eq_ignore_ascii_case("ALL"));
+    let (add, drop): (Vec<_>, Vec<_>) = (
+        spec.capabilities_add.iter().map(short).collect(),
+        spec.capabilities_drop.iter().map(short).collect(),
+    );
+    let wanted = |name: &str| {
+        let listed = |list: &[String]| list.iter().any(|other| other == name);
+        let base = CAPABILITIES.contains(&name) && !all(&spec.capabilities_drop);
+        spec.privileged
+            || all(&spec.capabilities_add) && !listed(&drop)
+            || listed(&add)
+            || base && !listed(&drop)
+    };
+    ALL_CAPABILITIES
+        .iter()
+        .filter(|name| wanted(name))
+        .map(|name| format!("CAP_{name}"))
+        .filter(|name| available.contains(name))
+        .collect()
+}
+
+fn mounts(
+    pod_dir: &Path,
+    dir: &Path,
+    sandbox: &SandboxRecord,
+    spec: &ContainerSpec,
+    limits: Vec<Value>,
+) -> Vec<Value> {
+    let special = |target: &str, kind: &str, options: &[&str]| {
+        json!({
+            "destination": target, "type": kind, "source": kind, "options": options,
+        })
+    };
+    let bound = |target: &str, source: &Path, access: &str| {
+        json!({
+            "destination": target, "type": "bind", "source": source,
+            "options": ["rbind", access],
+        })
+    };
+    let bind = |target: &str, source: PathBuf, read_only: bool| {
+        bound(target, &source, if read_only { "ro" } else { "rw" })
+    };
+    let sys = if spec.privileged { "rw" } else { "ro" };
+    let mut mounts = vec![
+        special("/proc", "proc", &["nosuid", "noexec", "nodev"]),
+        special("/dev", "tmpfs", &["nosuid", "strictatime", "mode=755", "size=65536k"]),
+        special(
+            "/dev/pts",
+            "devpts",
+            &["nosuid", "noexec", "newinstance", "ptmxmode=0666", "mode=0620", "gid=5"],
+        ),
+        special("/dev/mqueue", "mqueue", &["nosuid", "noexec", "nodev"]),
+        special("/sys", "sysfs", &["nosuid", "noexec", "nodev", sys]),
+        bind(
+            "/dev/shm",
+            if sandbox.spec.host_ipc { "/dev/shm".into() } else { pod_dir.join("shm") },
+            false,
+        ),
+    ];
+    mounts.extend(limits);
+    let taken =
+        |target: &str| spec.mounts.iter().any(|mount| mount.target.trim_end_matches('/') == target);
+    for (target, file) in [
+        ("/etc/hosts", "hosts"),
+        ("/etc/hostname", "hostname"),
+        ("/etc/resolv.conf", "resolv.conf"),
+    ] {
+        if !taken(target) {
+            mounts.push(bind(target, pod_dir.join(file), false));
+        }
+    }
+    if !spec.termination_path.is_empty() && spec.termination_path.starts_with('/') {
+        mounts.push(bind(&spec.termination_path, dir.join(TERMINATION_FILE), false));
+    }
+    mounts.extend(spec.mounts.iter().map(|mount| {
+        let access = match (mount.read_only, mount.recursive_read_only) {
+            (true, true) => "rro",
+            (true, false) => "ro",
+            (false, _) => "rw",
+        };
+        bound(&mount.target, &mount.source, access)
+    }));
+    mounts
+}
+
+/// Writes the files that all containers of the pod share.
+///
+/// # Errors
+/// On an I/O error.
+pub fn write_pod_files(dir: &Path, sandbox: &SandboxRecord) -> Result<(), String> {
+    let failed = |error: std::io::Error| format!("cannot write the pod's files: {error}");
+    std::fs::create_dir_all(dir.join("shm")).map_err(failed)?;
+    let spec = &sandbox.spec;
+    std::fs::write(dir.join("hosts"), hosts(spec, &sandbox.ips)).map_err(failed)?;
+    std::fs::write(dir.join("hostname"), format!("{}\n", hostname(spec))).map_err(failed)?;
+    std::fs::write(dir.join("resolv.conf"), resolv_conf(&spec.dns)).map_err(failed)
+}
+
+/// The pod's `/etc/hosts` in the kubelet's format (`managedHostsFileContent`,
+/// `nodeHostsFileContent`). Other programs check its first line.
+pub(crate) fn hosts(spec: &node::runtime::SandboxSpec, ips: &[String]) -> String {
+    let mut text = match spec.host_network {
+        true => {
+            let machine = std::fs::read_to_string("/etc/hosts").unwrap_or_default();
+            format!("# Kubernetes-managed hosts file (host network).\n{machine}")
+        }
+        false => {
+            let own: String =
+                ips.iter().map(|ip| format!("{ip}\t{}\n", spec.names.join("\t"))).collect();
+            format!("# Kubernetes-managed hosts file.\n{LOCAL_HOSTS}{own}")
+        }
+    };
+    if !spec.host_aliases.is_empty() {
+        text += "\n# Entries added by HostAliases.\n";
+    }
+    for (ip, names) in &spec.host_aliases {
+        text += &format!("{ip}\t{}\n", names.join("\t"));
+    }
+    text
+}
+
+/// The host name that the pod's programs see.
+fn hostname(spec: &node::runtime::SandboxSpec) -> String {
+    match spec.host_network {
+        true => nix::unistd::gethostname()
+            .ok()
+            .and_then(|name| name.into_string().ok())
+            .unwrap_or_default(),
+        false => spec.hostname.clone(),
+    }
+}
+
+fn resolv_conf(dns: &node::runtime::Dns) -> String {
+    let mut text: String =
+        dns.servers.iter().map(|server| format!("nameserver {server}\n")).collect();
+    if !dns.searches.is_empty() {
+        text += &format!("search {}\n", dns.searches.join(" "));
+    }
+    if !dns.options.is_empty() {
+        text += &format!("options {}\n", dns.options.join(" "));
+    }
+    text
+}
+
+/// Writes the bundle of a container.
+///
+/// # Errors
+/// `Failed` on an I/O error, `Config` if the seccomp profile cannot be loaded.
+pub fn write_bundle(
+    pod_dir: &Path,
+    dir: &Path,
+    sandbox: &SandboxRecord,
+    container: &ContainerRecord,
+) -> Result<(), RuntimeError> {
+    let failed = |error: std::io::Error| {
+        RuntimeError::Failed(format!("cannot write the container's bundle: {error}"))
+    };
+    let limits = cgroup::view(dir, &cgroup(sandbox, &container.id), container.spec.privileged)
+        .map_err(failed)?;
+    let spec = runtime_spec(pod_dir, dir, sandbox, container, &bounding_set(), limits)?;
+    let written = ["rootfs", "upper", "work"]
+        .iter()
+        .try_for_each(|part| std::fs::create_dir_all(dir.join(part)));
+    let written =
+        written.and_then(|()| std::fs::write(dir.join(TERMINATION_FILE), b"")).and_then(|()| {
+            use std::os::unix::fs::PermissionsExt as _;
+            std::fs::set_permissions(
+                dir.join(TERMINATION_FILE),
+                std::fs::Permissions::from_mode(0o666),
+            )
+        });
+    written
+        .and_then(|()| write_private(&dir.join("config.json"), spec.to_string().as_bytes()))
+        .map_err(failed)
+}
+
+/// The agent's capability bounding set. Containers can get only these capabilities.
+fn bounding_set() -> Vec<String> {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask = status
+        .lines()
+        .find_map(|line| line.strip_prefix("CapBnd:"))
+        .and_then(|hex| u64::from_str_radix(hex.trim(), 16).ok())
+        .unwrap_or(0);
+    ALL_CAPABILITIES
+        .iter()
+        .enumerate()
+        .filter(|(bit, _)| mask >> bit & 1 == 1)
+        .map(|(_, name)| format!("CAP_{name}"))
+        .collect()
+}
+
+/// Kills the processes that remain in a pod's cgroup, and removes it.
+pub fn reclaim(cgroup: &str) {
+    for dir in cgroup::of_pod(cgroup).iter().flat_map(|path| cgroup::dirs(path)) {
+        child_cgroups(&dir).iter().chain([&dir]).for_each(|child| kill_and_remove(child));
+    }
+}
+
+/// Kills the containers of a sandbox whose shim has exited. They are found by their ID prefix, so a
+/// newer sandbox of the pod is not affected.
+pub fn reclaim_sandbox(cgroup: &str, sandbox: &str) {
+    for dir in cgroup::of_pod(cgroup).iter().flat_map(|path| cgroup::dirs(path)) {
+        let of_it = |child: &&PathBuf| {
+            child
+                .file_name()
+                .and_then(|name| name.to_str())
+                .is_some_and(|name| name.starts_with(sandbox))
+        };
+        child_cgroups(&dir).iter().filter(of_it).for_each(|child| kill_and_remove(child));
+    }
+}
+
+/// Removes the current and former parent cgroups of pods if they are empty.
+pub fn remove_empty_cgroups() {
+    for child in ["burstable", "besteffort", ""] {
+        for dir in cgroup::dirs(&format!("{ROOT}/{child}")) {
+            // Fails while another node on this host uses it.
+            let _ = std::fs::remove_dir(dir);
+        }
+    }
+}
+
+fn child_cgroups(dir: &Path) -> Vec<PathBuf> {
+    let entries = std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
+    entries.filter(|path| path.is_dir()).collect()
+}
+
+fn kill_and_remove(child: &Path) {
+    let processes = std::fs::read_to_string(child.join("cgroup.procs")).unwrap_or_default();
+    for pid in processes.lines().filter_map(|line| line.parse().ok()) {
+        let _ = nix::sys::signal::kill(
+            nix::unistd::Pid::from_raw(pid),
+            nix::sys::signal::Signal::SIGKILL,
+        );
+    }
+    // Fails until the processes are reaped; the next reclaim retries.
+    let _ = std::fs::remove_dir(child);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn caps(spec: ContainerSpec) -> Vec<String> {
+        let available: Vec<String> = ALL_CAPABILITIES
+            .iter()
+            .filter(|name| **name != "SYS_RESOURCE")
+            .map(|name| format!("CAP_{name}"))
+            .collect();
+        capabilities(&spec, &available)
+    }
+
+    #[test]
+    fn capabilities_follow_the_pod_and_the_machine() {
+        assert_eq!(caps(ContainerSpec::default()).len(), 14);
+        assert_eq!(
+            caps(ContainerSpec {
+                capabilities_drop: vec!["ALL".into()],
+                ..ContainerSpec::default()
+            }),
+            Vec::<String>::new()
+        );
+        let one = ContainerSpec {
+            capabilities_drop: vec!["ALL".into()],
+            capabilities_add: vec!["NET_ADMIN".into(), "SYS_RESOURCE".into()],
+            ..ContainerSpec::default()
+        };
+        assert_eq!(caps(one), ["CAP_NET_ADMIN"]);
+        assert_eq!(caps(ContainerSpec { privileged: true, ..ContainerSpec::default() }).len(), 40);
+    }
+
+    #[test]
+    fn hosts_have_the_pods_names_and_aliases() {
+        let mut spec = node::runtime::SandboxSpec {
+            names: vec!["h.s.d.svc.cluster.local".into(), "h".into()],
+            host_aliases: vec![("192.0.2.7".into(), vec!["foo.local".into(), "bar.local".into()])],
+            ..Default::default()
+        };
+        let text = hosts(&spec, &["10.244.0.2".into()]);
+        assert!(
+            text.starts_with("# Kubernetes-managed hosts file.\n127.0.0.1\tlocalhost\n"),
+            "{text}"
+        );
+        let end = "\n10.244.0.2\th.s.d.svc.cluster.local\th\n\n# Entries added by HostAliases.\n\
+            192.0.2.7\tfoo.local\tbar.local\n";
+        assert!(text.ends_with(end), "{text}");
+        spec.host_network = true;
+        let text = hosts(&spec, &["192.0.2.1".into()]);
+        assert!(text.starts_with("# Kubernetes-managed hosts file (host network).\n"), "{text}");
+        assert!(
+            text.ends_with("192.0.2.7\tfoo.local\tbar.local\n") && !text.contains("cluster.local"),
+            "{text}"
+        );
+        let machine = nix::unistd::gethostname().ok().and_then(|name| name.into_string().ok());
+        assert_eq!(Some(hostname(&spec)), machine);
+    }
+
+    #[test]
+    fn names_of_signals() {
+        for (text, number) in [
+            ("", 0),
+            ("SIGQUIT", 3),
+            ("TERM", 15),
+            ("9", 9),
+            ("SIGNONSENSE", 0),
+            ("SIGRTMIN+3", 37),
+            ("RTMAX-1", 63),
+        ] {
+            assert_eq!(parse_signal(text), number, "{text}");
+        }
+    }
+}

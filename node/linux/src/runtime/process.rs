@@ -1,0 +1,139 @@
+//! Prepares containers that the shim runs as plain processes: no namespaces, no mounts, the host's
+//! network.
+use super::user;
+use crate::image::Image;
+use crate::shim::protocol::{self, CONTAINERS, ProcessSpec, STATE_FILE, StateRecord};
+use model::reserved_names::mount_variable;
+use nix::sys::signal::Signal;
+use nix::unistd::Pid;
+use node::runtime::{ContainerSpec, RuntimeError};
+use std::os::unix::fs::FileTypeExt as _;
+use std::path::Path;
+
+/// The limitations of this engine, for the node's condition.
+#[must_use]
+pub fn limitations(cause: &str) -> Vec<String> {
+    vec![
+        format!(
+            "Containers are plain processes of this machine ({cause}): no isolation, no limits, \
+             the machine's network, and two pods cannot use the same port."
+        ),
+        "Volumes are not mounted: their directories are named by variables RUTTER_MOUNT_<PATH>."
+            .into(),
+        "Cluster IPs of Services do not work on this node.".into(),
+    ]
+}
+
+/// Resolves command, user and environment, and copies the image's files to `dir`.
+///
+/// # Errors
+/// `Config` if there is no command or the user is invalid, `Failed` if the copy fails.
+pub fn resolve(
+    spec: &ContainerSpec,
+    image: &Image,
+    dir: &Path,
+    binary: &Path,
+) -> Result<ProcessSpec, RuntimeError> {
+    let mut args = image.command(&spec.command, &spec.args);
+    if args.is_empty() {
+        return Err(RuntimeError::Config(
+            "no command specified: neither the pod nor the image names one".into(),
+        ));
+    }
+    let (uid, gid, groups) = user::resolve(spec, image)?;
+    let mut env = image.environment();
+    let root = match image.builtin {
+        true => {
+            // The built-in image is this binary, so it needs no root directory.
+            env.clear();
+            let own =
+                binary.parent().map(|folder| folder.display().to_string()).unwrap_or_default();
+            env.push(("PATH".into(), format!("{own}:/usr/local/bin:/usr/bin:/bin")));
+            if args[0] == "/rutter" {
+                args[0] = binary.to_string_lossy().into_owned();
+            }
+            None
+        }
+        false => {
+            let root = dir.join("root");
+            for lower in image.lowers.iter().rev() {
+                merge(lower, &root).map_err(|cause| {
+                    RuntimeError::Failed(format!("cannot copy the image's files: {cause}"))
+                })?;
+            }
+            Some(root)
+        }
+    };
+    for mount in &spec.mounts {
+        env.push((mount_variable(&mount.target), mount.source.to_string_lossy().into_owned()));
+    }
+    for (name, value) in &spec.env {
+        env.retain(|(other, _)| other != name);
+        env.push((name.clone(), value.clone()));
+    }
+    let cwd = if spec.working_dir.is_empty() {
+        image.config.working_dir.clone()
+    } else {
+        spec.working_dir.clone()
+    };
+    let chroot = root.is_some() && nix::unistd::geteuid().is_root();
+    Ok(ProcessSpec {
+        args,
+        env,
+        cwd,
+        user: uid,
+        group: gid,
+        groups,
+        lowers: Vec::new(),
+        processes: None,
+        root,
+        chroot,
+        stop_signal: super::oci::stop_signal(spec, image),
+    })
+}
+
+/// Kills the process group of each container of a sandbox whose shim has exited.
+pub fn reclaim(sandbox: &Path) {
+    let containers = std::fs::read_dir(sandbox.join(CONTAINERS)).into_iter().flatten().flatten();
+    for container in containers {
+        let Ok(state) = protocol::read_file::<StateRecord>(&container.path().join(STATE_FILE))
+        else {
+            continue;
+        };
+        if state.end.is_none()
+            && state.ticks.is_some()
+            && state.ticks == protocol::start_ticks(state.pid)
+        {
+            let _ = nix::sys::signal::killpg(Pid::from_raw(state.pid), Signal::SIGKILL);
+        }
+    }
+}
+
+/// Copies a layer onto `to` and applies its whiteouts.
+pub(crate) fn merge(from: &Path, to: &Path) -> std::io::Result<()> {
+    std::fs::create_dir_all(to)?;
+    for entry in std::fs::read_dir(from)? {
+        let entry = entry?;
+        let (name, kind) = (entry.file_name(), entry.file_type()?);
+        let target = to.join(&name);
+        let hidden =
+            name.to_str().and_then(|name| name.strip_prefix(".wh.")).map(|name| to.join(name));
+        if kind.is_char_device() || hidden.is_some() {
+            let removed = hidden.unwrap_or(target);
+            let _ = std::fs::remove_dir_all(&removed).or_else(|_| std::fs::remove_file(&removed));
+        } else if kind.is_dir() {
+            if target.symlink_metadata().is_ok_and(|meta| !meta.is_dir()) {
+                std::fs::remove_file(&target)?;
+            }
+            merge(&entry.path(), &target)?;
+        } else {
+            let _ = std::fs::remove_dir_all(&target).or_else(|_| std::fs::remove_file(&target));
+            if kind.is_symlink() {
+                std::os::unix::fs::symlink(std::fs::read_link(entry.path())?, &target)?;
+            } else if kind.is_file() {
+                std::fs::copy(entry.path(), &target)?;
+            }
+        }
+    }
+    Ok(())
+}

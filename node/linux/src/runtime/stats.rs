@@ -1,0 +1,140 @@
+//! Reads CPU and memory counters from the kernel: of a cgroup, of the processes of a session, and
+//! of the machine. The formats are those of proc(5) and of the kernel's cgroup documentation.
+use node::runtime::Counters;
+use std::collections::BTreeMap;
+use std::path::Path;
+
+/// `/proc` counts CPU time in hundredths of a second (`USER_HZ`).
+const TICK_NANOS: u64 = 10_000_000;
+
+/// A missing file reads as empty, because processes and cgroups can disappear at any time.
+fn read(path: impl AsRef<Path>) -> String {
+    String::from_utf8_lossy(&std::fs::read(path).unwrap_or_default()).into_owned()
+}
+
+/// Returns the number that follows `label` at the start of a line.
+fn field(text: &str, label: &str) -> Option<u64> {
+    let mut lines = text.lines().map(str::split_whitespace);
+    lines.find_map(
+        |mut words| if words.next()? == label { words.next()?.parse().ok() } else { None },
+    )
+}
+
+/// Reads the cgroup at `path` in the hierarchies that are mounted at `root`. Each controller may be
+/// of v2 or of v1.
+pub(super) fn of_cgroup(root: &Path, path: &str) -> Option<Counters> {
+    let file = |hierarchy: &str, name: &str| {
+        read(root.join(hierarchy).join(path.trim_start_matches('/')).join(name))
+    };
+    let number = |hierarchy: &str, name: &str| file(hierarchy, name).trim().parse::<u64>().ok();
+    let working_set = |hierarchy: &str, used: &str, reclaimable: &str| {
+        Some(
+            number(hierarchy, used)?
+                .saturating_sub(field(&file(hierarchy, "memory.stat"), reclaimable)?),
+        )
+    };
+    let micros = field(&file("", "cpu.stat"), "usage_usec");
+    Some(Counters {
+        cpu_nanos: micros
+            .map(|micros| micros.wrapping_mul(1_000))
+            .or_else(|| number("cpuacct", "cpuacct.usage"))?,
+        memory_bytes: working_set("", "memory.current", "inactive_file")
+            .or_else(|| working_set("memory", "memory.usage_in_bytes", "total_inactive_file"))?,
+    })
+}
+
+/// Sums the processes of each of `sessions`. Memory is the resident set, so a page counts once for
+/// each process that shares it.
+pub(super) fn of_sessions(sessions: &[i32]) -> BTreeMap<i32, Counters> {
+    let mut sums: BTreeMap<i32, Counters> = BTreeMap::new();
+    let entries = std::fs::read_dir("/proc").into_iter().flatten().flatten();
+    for process in
+        entries.filter(|entry| entry.file_name().as_encoded_bytes().iter().all(u8::is_ascii_digit))
+    {
+        let stat = parse_process(&read(process.path().join("stat")));
+        let Some((session, ticks)) = stat.filter(|(session, _)| sessions.contains(session)) else {
+            continue;
+        };
+        let sum = sums.entry(session).or_default();
+        sum.cpu_nanos += ticks * TICK_NANOS;
+        sum.memory_bytes +=
+            field(&read(process.path().join("status")), "VmRSS:").unwrap_or(0) * 1_024;
+    }
+    sums
+}
+
+/// Returns a process's session, and the ticks of the process and of the children that it has waited
+/// for.
+fn parse_process(stat: &str) -> Option<(i32, u64)> {
+    // The name may contain spaces and parentheses. The fields after it start at number 3.
+    let mut fields = stat.rsplit_once(')')?.1.split_whitespace();
+    let session = fields.nth(3)?.parse().ok()?;
+    Some((session, fields.skip(7).take(4).filter_map(|ticks| ticks.parse::<u64>().ok()).sum()))
+}
+
+/// Reads the counters of the whole machine.
+pub(crate) fn of_machine() -> Option<Counters> {
+    parse_machine(&read("/proc/stat"), &read("/proc/meminfo"))
+}
+
+fn parse_machine(stat: &str, meminfo: &str) -> Option<Counters> {
+    let ticks: Vec<u64> =
+        stat.strip_prefix("cpu ")?.split_whitespace().map_while(|word| word.parse().ok()).collect();
+    let [user, nice, system, _idle, _io_wait, interrupts, soft_interrupts, ..] = ticks[..] else {
+        return None;
+    };
+    Some(Counters {
+        cpu_nanos: (user + nice + system + interrupts + soft_interrupts).wrapping_mul(TICK_NANOS),
+        memory_bytes: field(meminfo, "MemTotal:")?.saturating_sub(field(meminfo, "MemAvailable:")?)
+            * 1_024,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn both_cgroup_versions_give_cpu_time_and_the_working_set() {
+        let v1 = [
+            ("cpuacct/c/cpuacct.usage", "7000\n"),
+            ("memory/c/memory.usage_in_bytes", "900\n"),
+            ("memory/c/memory.stat", "inactive_file 1\ntotal_inactive_file 300\n"),
+        ];
+        let v2 = [
+            ("c/cpu.stat", "usage_usec 7\nuser_usec 5\n"),
+            ("c/memory.current", "900\n"),
+            ("c/memory.stat", "active_file 1\ninactive_file 300\n"),
+        ];
+        for files in [v1, v2] {
+            let root = tempfile::tempdir().expect("a directory");
+            for (name, text) in files {
+                assert_eq!(of_cgroup(root.path(), "/c"), None, "{name} is missing");
+                let path = root.path().join(name);
+                std::fs::create_dir_all(path.parent().expect("a parent")).expect("creates");
+                std::fs::write(path, text).expect("writes");
+            }
+            assert_eq!(
+                of_cgroup(root.path(), "/c"),
+                Some(Counters { cpu_nanos: 7_000, memory_bytes: 600 })
+            );
+        }
+    }
+
+    #[test]
+    fn processes_and_the_machine_count_only_busy_time() {
+        assert_eq!(
+            parse_process("9 (a) b) S 1 8 7 0 -1 4 50 50 50 50 1 2 4 8 20 0"),
+            Some((7, 15))
+        );
+        let machine = parse_machine(
+            "cpu  1 2 4 900 90 8 16 70\ncpu0 1",
+            "MemTotal: 5 kB\nMemAvailable: 3 kB",
+        );
+        assert_eq!(machine, Some(Counters { cpu_nanos: 310_000_000, memory_bytes: 2_048 }));
+        assert!(
+            of_machine()
+                .is_some_and(|counters| counters.cpu_nanos > 0 && counters.memory_bytes > 0)
+        );
+    }
+}

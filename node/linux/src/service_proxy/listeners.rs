@@ -1,0 +1,154 @@
+//! The TCP ports on which the agent itself listens for Services, and the handler of each
+//! `healthCheckNodePort`.
+use crate::limits::{SERVICE_ACCEPT_WAIT, SERVICE_CONNECT_WAIT, SERVICE_HEALTH_CHECKS_MAX};
+use futures::future::{BoxFuture, Either, select};
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
+use node::service_proxy::UnservedPort;
+use node::service_proxy::table::{Protocol, ServicePort};
+use serde_json::json;
+use std::collections::BTreeMap;
+use std::net::{Ipv4Addr, SocketAddrV4};
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{Mutex, Semaphore, watch};
+
+/// Serves one connection. The last argument counts the earlier connections to the same listener.
+pub(super) type Handler = fn(TcpStream, Arc<ServicePort>, usize) -> BoxFuture<'static, ()>;
+
+/// A set of listeners with one handler.
+pub(super) struct Listeners {
+    handler: Handler,
+    /// Dropping a sender stops its task.
+    open: Mutex<BTreeMap<SocketAddrV4, (watch::Sender<Arc<ServicePort>>, rt::JoinHandle<()>)>>,
+    connections: Arc<Semaphore>,
+}
+
+impl Listeners {
+    pub(super) fn new(handler: Handler, connections_max: usize) -> Self {
+        Self {
+            handler,
+            open: Mutex::default(),
+            connections: Arc::new(Semaphore::new(connections_max)),
+        }
+    }
+
+    /// Listens on exactly these addresses, and returns those that cannot be bound. Established
+    /// connections continue.
+    pub(super) async fn set(
+        &self,
+        wanted: BTreeMap<SocketAddrV4, &ServicePort>,
+    ) -> Vec<UnservedPort> {
+        let mut open = self.open.lock().await;
+        let closing: Vec<_> =
+            open.extract_if(.., |address, _| !wanted.contains_key(address)).collect();
+        for (_, (sender, task)) in closing {
+            drop(sender);
+            // Wait, so that the port is free on return.
+            let _ = task.await;
+        }
+        let mut unserved = Vec::new();
+        for (address, port) in wanted {
+            if let Some((sender, _)) = open.get(&address) {
+                sender.send_replace(Arc::new(port.clone()));
+                continue;
+            }
+            match TcpListener::bind(address).await {
+                Ok(listener) => {
+                    let (sender, receiver) = watch::channel(Arc::new(port.clone()));
+                    let task = accept(listener, receiver, self.handler, self.connections.clone());
+                    open.insert(address, (sender, rt::spawn("service port", task)));
+                }
+                Err(error) => {
+                    unserved.push(UnservedPort::new(&port.service, Protocol::Tcp, address, &error))
+                }
+            }
+        }
+        unserved
+    }
+}
+
+async fn accept(
+    listener: TcpListener,
+    mut port: watch::Receiver<Arc<ServicePort>>,
+    handler: Handler,
+    connections: Arc<Semaphore>,
+) {
+    let mut count: usize = 0;
+    loop {
+        let accepted = match select(pin!(port.changed()), pin!(listener.accept())).await {
+            Either::Left((Ok(()), _)) => continue,
+            Either::Left((Err(_), _)) => return,
+            Either::Right((accepted, _)) => accepted,
+        };
+        let client = match accepted {
+            Ok((client, _)) => client,
+            Err(error) => {
+                tracing::debug!(
+                    %error, "cannot accept a connection on the port of a Service, will retry"
+                );
+                rt::sleep(Duration::from_millis(SERVICE_ACCEPT_WAIT)).await;
+                continue;
+            }
+        };
+        // Close connections above the limit.
+        let Ok(permit) = connections.clone().try_acquire_owned() else { continue };
+        let serving = handler(client, port.borrow().clone(), count);
+        count = count.wrapping_add(1);
+        rt::spawn("service connection", async move {
+            serving.await;
+            drop(permit);
+        });
+    }
+}
+
+/// Answers every HTTP request to a `healthCheckNodePort` as kube-proxy does: 200 if the node has a
+/// ready endpoint, otherwise 503.
+pub(super) struct HealthChecks(Listeners);
+
+impl Default for HealthChecks {
+    fn default() -> Self {
+        Self(Listeners::new(
+            |client, port, _| Box::pin(answer_health_check(client, port)),
+            SERVICE_HEALTH_CHECKS_MAX,
+        ))
+    }
+}
+
+impl HealthChecks {
+    pub(super) async fn apply(&self, table: &[ServicePort]) -> Vec<UnservedPort> {
+        let mut checked: Vec<_> =
+            table.iter().filter_map(|port| Some((port.health_check?, port))).collect();
+        // The ports of a Service share its check. The last one, which has the most endpoints, stays
+        // in the map.
+        checked.sort_by_key(|(check, _)| check.ready);
+        let wanted = checked
+            .into_iter()
+            .map(|(check, port)| (SocketAddrV4::new(Ipv4Addr::UNSPECIFIED, check.port), port));
+        let wanted = wanted.collect();
+        self.0.set(wanted).await
+    }
+}
+
+async fn answer_health_check(client: TcpStream, port: Arc<ServicePort>) {
+    let ready = port.health_check.map_or(0, |check| check.ready);
+    let (namespace, name) = port.service.split_once('/').unwrap_or_default();
+    let body = json!({
+        "service": {"namespace": namespace, "name": name},
+        "localEndpoints": ready, "serviceProxyHealthy": true,
+    });
+    let respond = service_fn(move |_| {
+        let response = hyper::Response::builder()
+            .status(if ready > 0 { 200 } else { 503 })
+            .header("content-type", "application/json")
+            .header("x-load-balancing-endpoint-weight", ready);
+        std::future::ready(response.body(body.to_string()))
+    });
+    let serving =
+        http1::Builder::new().keep_alive(false).serve_connection(TokioIo::new(client), respond);
+    // An error concerns only this client.
+    let _ = rt::timeout(Duration::from_millis(SERVICE_CONNECT_WAIT), serving).await;
+}

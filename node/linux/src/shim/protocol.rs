@@ -1,0 +1,265 @@
+//! The messages between agent and shim on the pod's socket, and the files that both use.
+use nix::fcntl::{FcntlArg, fcntl};
+use nix::libc;
+use node::runtime::{ContainerExit, ContainerSpec, ExecSpec, SandboxSpec};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use std::fs::File;
+use std::io::{self, Write as _};
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::os::unix::net::UnixListener;
+use std::path::{Path, PathBuf};
+
+pub const SANDBOX_FILE: &str = "sandbox.json";
+pub const LOCK_FILE: &str = "shim.lock";
+pub const SOCKET: &str = "shim.sock";
+pub const CONTAINER_FILE: &str = "container.json";
+pub const STATE_FILE: &str = "state.json";
+/// Created when the agent first finds a container whose shim died without recording its exit.
+pub const LOST_FILE: &str = "lost";
+/// The subdirectory of a sandbox that holds its containers.
+pub const CONTAINERS: &str = "c";
+
+/// How containers are run in this sandbox.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Engine {
+    /// OCI bundles in namespaces.
+    Oci,
+    /// Plain child processes.
+    Process,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct SandboxRecord {
+    pub id: String,
+    pub engine: Engine,
+    pub spec: SandboxSpec,
+    pub created: u64,
+    pub ips: Vec<String>,
+    /// The pod's network namespace; `None` for the host's.
+    pub netns: Option<PathBuf>,
+    /// The sandbox was stopped, and no container may start in it again.
+    pub stopped: bool,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ContainerRecord {
+    pub id: String,
+    pub spec: ContainerSpec,
+    pub image_id: String,
+    pub created: u64,
+    pub log: PathBuf,
+    pub run: ProcessSpec,
+}
+
+/// A container's process with all defaults from the image resolved.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct ProcessSpec {
+    pub args: Vec<String>,
+    pub env: Vec<(String, String)>,
+    pub cwd: String,
+    pub user: u32,
+    pub group: u32,
+    pub groups: Vec<u32>,
+    /// Lower directories of the root, top first; empty: the machine's own root.
+    pub lowers: Vec<PathBuf>,
+    /// The process namespace of another container, which this one joins.
+    #[serde(default)]
+    pub processes: Option<PathBuf>,
+    /// The root directory for the process engine, entered by chroot if that is allowed.
+    pub root: Option<PathBuf>,
+    pub chroot: bool,
+    pub stop_signal: i32,
+}
+
+/// A container's state. The shim first writes it when it starts the container.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct StateRecord {
+    pub pid: i32,
+    /// The process's start time (see `start_ticks`), to detect PID reuse.
+    #[serde(default)]
+    pub ticks: Option<u64>,
+    pub started: u64,
+    pub end: Option<ContainerExit>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum ShimRequest {
+    Start {
+        id: String,
+    },
+    Signal {
+        id: String,
+        signal: i32,
+    },
+    /// Channel frames follow the reply.
+    Exec {
+        id: String,
+        exec: ExecSpec,
+    },
+    Attach {
+        id: String,
+        stdin: bool,
+    },
+    /// The connection's bytes follow the reply.
+    Forward {
+        port: u16,
+    },
+    /// A line with a container's id follows for each change.
+    Events,
+    Discard {
+        id: String,
+    },
+    /// Kill all containers and exit.
+    End,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum ShimReply {
+    Done,
+    NotFound(String),
+    State(String),
+    Failed(String),
+}
+
+/// The process's start time in clock ticks since boot (proc(5), field 22 of `stat`); `None` if it
+/// does not exist.
+#[must_use]
+pub fn start_ticks(pid: i32) -> Option<u64> {
+    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    // The name, in parentheses, may hold spaces; what follows it begins with field 3.
+    stat.rsplit_once(')')?.1.split_whitespace().nth(19)?.parse().ok()
+}
+
+/// Reads a JSON file.
+///
+/// # Errors
+/// If it cannot be read or parsed.
+pub fn read_file<T: DeserializeOwned>(path: &Path) -> io::Result<T> {
+    Ok(serde_json::from_slice(&std::fs::read(path)?)?)
+}
+
+/// Replaces a JSON file atomically.
+///
+/// # Errors
+/// On an I/O error.
+pub fn write_file<T: Serialize>(path: &Path, value: &T) -> io::Result<()> {
+    let beside = path.with_extension("new");
+    write_private(&beside, &serde_json::to_vec(value)?)?;
+    std::fs::rename(&beside, path)
+}
+
+/// Writes a file that only its owner may read, because a container's environment holds secrets.
+///
+/// # Errors
+/// On an I/O error.
+pub(crate) fn write_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
+    let mut file =
+        File::options().create(true).truncate(true).write(true).mode(0o600).open(path)?;
+    file.write_all(bytes)
+}
+
+/// Takes the lock that marks a running shim. The kernel releases it when the process exits.
+///
+/// # Errors
+/// If another process holds it.
+pub fn lock(path: &Path) -> io::Result<File> {
+    let file = File::options().create(true).truncate(false).write(true).open(path)?;
+    fcntl(&file, FcntlArg::F_OFD_SETLK(&whole_file()))?;
+    Ok(file)
+}
+
+/// A write lock on a whole file. It is used as an open file description lock (fcntl(2)), which can
+/// be tested without taking it, so listing sandboxes cannot block a starting shim.
+fn whole_file() -> libc::flock {
+    // SAFETY: all fields are integers, for which 0 is valid.
+    let mut lock: libc::flock = unsafe { std::mem::zeroed() };
+    lock.l_type = libc::F_WRLCK as libc::c_short;
+    lock.l_whence = libc::SEEK_SET as libc::c_short;
+    lock
+}
+
+/// Whether a shim is running in `dir`.
+#[must_use]
+pub fn alive(dir: &Path) -> bool {
+    let Ok(file) = File::options().write(true).open(dir.join(LOCK_FILE)) else { return false };
+    let mut lock = whole_file();
+    fcntl(&file, FcntlArg::F_OFD_GETLK(&mut lock)).is_ok()
+        && lock.l_type != libc::F_UNLCK as libc::c_short
+}
+
+/// Listens on the pod's socket. Socket paths are limited to 107 bytes, so the path goes through the
+/// directory's descriptor.
+///
+/// # Errors
+/// If the socket cannot be bound.
+pub fn listen(dir: &Path) -> io::Result<UnixListener> {
+    let _ = std::fs::remove_file(dir.join(SOCKET));
+    let open = File::open(dir)?;
+    let listener = UnixListener::bind(format!("/proc/self/fd/{}/{SOCKET}", open.as_raw_fd()))?;
+    listener.set_nonblocking(true)?;
+    Ok(listener)
+}
+
+/// Connects to the pod's socket.
+///
+/// # Errors
+/// If no shim listens there.
+pub fn connect(dir: &Path) -> io::Result<std::os::unix::net::UnixStream> {
+    let open = File::open(dir)?;
+    std::os::unix::net::UnixStream::connect(format!("/proc/self/fd/{}/{SOCKET}", open.as_raw_fd()))
+}
+
+/// One frame of a stream's channel.
+#[must_use]
+pub fn frame(channel: u8, bytes: &[u8]) -> Vec<u8> {
+    let mut frame = Vec::with_capacity(bytes.len() + 5);
+    frame.push(channel);
+    frame.extend_from_slice(&u32::try_from(bytes.len()).unwrap_or(u32::MAX).to_be_bytes());
+    frame.extend_from_slice(bytes);
+    frame
+}
+
+/// Removes and returns the first complete frame in `buffer`.
+///
+/// # Errors
+/// If the frame's length exceeds the limit.
+pub fn take_frame(buffer: &mut Vec<u8>) -> Result<Option<(u8, Vec<u8>)>, String> {
+    let Some(head) = buffer.first_chunk::<5>() else { return Ok(None) };
+    let length = u32::from_be_bytes([head[1], head[2], head[3], head[4]]) as usize;
+    if length > node::limits::STREAM_FRAME_MAX * 16 {
+        return Err(format!("a frame of {length} bytes is too large"));
+    }
+    if buffer.len() < 5 + length {
+        return Ok(None);
+    }
+    let channel = head[0];
+    let rest = buffer.split_off(5 + length);
+    let frame = std::mem::replace(buffer, rest);
+    Ok(Some((channel, frame[5..].to_vec())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn asking_whether_a_shim_lives_never_hinders_one() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join(LOCK_FILE);
+        std::thread::scope(|scope| {
+            let asks = || (0..20_000).for_each(|_| _ = alive(dir.path()));
+            scope.spawn(asks);
+            for _ in 0..2_000 {
+                let held = lock(&path).expect("nobody else takes it");
+                assert!(alive(dir.path()) && lock(&path).is_err());
+                drop(held);
+            }
+        });
+        assert!(!alive(dir.path()));
+    }
+}

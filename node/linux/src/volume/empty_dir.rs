@@ -1,0 +1,66 @@
+//! `emptyDir` volumes on disk or in memory. An existing volume is never changed, not even its mode.
+use super::mount;
+use node::pod::resources::thousandths;
+use node::pod::spec::{EmptyDir, Quantity};
+use std::io;
+use std::path::Path;
+
+/// # Errors
+/// If the medium is unsupported, the size limit is invalid, or a system call fails.
+pub(super) fn make(mount_point: &Path, empty: &EmptyDir, group: Option<u32>) -> Result<(), String> {
+    let fresh = std::fs::symlink_metadata(mount_point).is_err();
+    let made = || {
+        directory(mount_point, group).map_err(|error| format!("{}: {error}", mount_point.display()))
+    };
+    match empty.medium.as_str() {
+        "" => made(),
+        "Memory" => {
+            let limit = empty.size_limit.as_ref().map(bytes).transpose()?;
+            made()?;
+            if mount::is_root()
+                && !mount::mounted(mount_point)?
+                && !mount::tmpfs(mount_point, mode(group), group, limit)?
+                && fresh
+            {
+                tracing::warn!(
+                    volume = %mount_point.display(),
+                    "mounting tmpfs is not permitted: an emptyDir with medium Memory is stored on \
+                     disk"
+                );
+            }
+            Ok(())
+        }
+        medium => {
+            Err(format!("the medium {medium:?} of an emptyDir is not supported by this node"))
+        }
+    }
+}
+
+fn bytes(limit: &Quantity) -> Result<u64, String> {
+    let bytes = thousandths(limit).and_then(|limit| u64::try_from(limit / 1_000).ok());
+    bytes.ok_or_else(|| "sizeLimit is not a valid number of bytes".into())
+}
+
+/// Writable by any user. With `fsGroup`, new files inherit the group.
+fn mode(group: Option<u32>) -> u32 {
+    if group.is_some() { 0o2777 } else { 0o777 }
+}
+
+/// Creates the directory under a temporary name and renames it, so that it never has a wrong owner
+/// or mode.
+pub(super) fn directory(mount_point: &Path, group: Option<u32>) -> io::Result<()> {
+    match std::fs::symlink_metadata(mount_point) {
+        Ok(meta) if meta.is_dir() => return Ok(()),
+        Ok(_) => return Err(io::ErrorKind::NotADirectory.into()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+        Err(error) => return Err(error),
+    }
+    let name = mount_point.file_name().unwrap_or_default().to_string_lossy();
+    let temporary = mount_point.with_file_name(format!(".{name}.new"));
+    mount::directory(&temporary, 0o755)?;
+    if group.is_some() {
+        std::os::unix::fs::lchown(&temporary, None, group)?;
+    }
+    mount::directory(&temporary, mode(group))?;
+    std::fs::rename(&temporary, mount_point)
+}

@@ -1,0 +1,44 @@
+//! `hostPath` volumes: checks the path's type, and creates the path if the type allows it. Nothing
+//! is ever removed.
+use node::pod::spec::HostPath;
+use std::fs::{File, FileType};
+use std::io::ErrorKind;
+use std::os::unix::fs::FileTypeExt as _;
+use std::path::{Component, Path};
+
+/// # Errors
+/// The kubelet's message if the path has another type.
+pub(super) fn check(host: &HostPath) -> Result<(), String> {
+    let path = Path::new(&host.path);
+    if !path.is_absolute()
+        || path.components().any(|part| part == Component::ParentDir)
+        || host.path.contains('\0')
+    {
+        return Err(format!("hostPath {:?} must be an absolute path without '..'", host.path));
+    }
+    let failed = |error: std::io::Error| format!("hostPath {}: {error}", path.display());
+    let kind: Option<FileType> = match std::fs::metadata(path) {
+        Ok(meta) => Some(meta.file_type()),
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
+            None
+        }
+        Err(error) => return Err(failed(error)),
+    };
+    let must = |fine: fn(&FileType) -> bool, words: &str| match kind.as_ref().is_some_and(fine) {
+        true => Ok(()),
+        false => Err(format!("hostPath type check failed: {} is not {words}", path.display())),
+    };
+    match host.kind.as_str() {
+        "" if kind.is_some() => Ok(()),
+        "" | "DirectoryOrCreate" if kind.is_none() => std::fs::create_dir_all(path).map_err(failed),
+        "DirectoryOrCreate" | "Directory" => must(FileType::is_dir, "a directory"),
+        "FileOrCreate" if kind.is_none() => {
+            File::options().write(true).create_new(true).open(path).map(|_| ()).map_err(failed)
+        }
+        "FileOrCreate" | "File" => must(FileType::is_file, "a file"),
+        "Socket" => must(FileType::is_socket, "a socket file"),
+        "CharDevice" => must(FileType::is_char_device, "a character device"),
+        "BlockDevice" => must(FileType::is_block_device, "a block device"),
+        other => Err(format!("hostPath type check failed: {other} is an invalid volume type")),
+    }
+}

@@ -1,0 +1,262 @@
+//! The driver of volumes that are directories of this node: those of the built-in provisioner, and
+//! static `local` and `hostPath` volumes.
+//!
+//! It deletes only directories in its own root that are named after their volume, whatever path the
+//! object gives.
+use super::tree::{self, ignore_missing, path_component};
+use super::{empty_dir, host_path, mount};
+use crate::limits::VOLUME_FREE_BYTES_MIN;
+use api::kinds::core::persistent_volume::source_name;
+use api::unstructured::text;
+use api::volume_binding::local_path;
+use node::pod::spec::{HostPath, Pod};
+use node::volume::driver::{DriverFuture, VolumeDriver, describe};
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+use tokio::sync::OwnedMutexGuard;
+
+/// The root of the provisioned volumes, in the agent's directory.
+pub const DIR: &str = "storage";
+/// Holds an empty file `<pod uid>/<volume>` for each published volume. It is outside the root,
+/// which may be on another disk: if that disk hangs or is not mounted, the agent still knows the
+/// pods that have data there.
+const PUBLISHED: &str = "published";
+/// Holds an empty file for each provisioned directory. If such a directory is missing, its disk is
+/// probably not mounted, and an empty one must not replace it.
+const PROVISIONED: &str = "provisioned";
+/// `Recycle` empties no directory in these trees.
+const SYSTEM_TREES: [&str; 11] =
+    ["/bin", "/boot", "/dev", "/etc", "/lib", "/lib64", "/proc", "/run", "/sbin", "/sys", "/usr"];
+/// `Recycle` empties neither these directories nor their parents.
+const SYSTEM_DIRS: [&str; 8] =
+    ["/home", "/mnt", "/opt", "/root", "/srv", "/tmp", "/var/lib", "/var/log"];
+
+/// Stores each provisioned volume as `storage/<volume>` in the agent's directory.
+#[derive(Debug)]
+pub struct LocalDriver {
+    agent_dir: PathBuf,
+    root: PathBuf,
+    /// By volume name. A volume is never published while it is being reclaimed.
+    locks: Mutex<BTreeMap<String, Arc<tokio::sync::Mutex<()>>>>,
+}
+
+impl LocalDriver {
+    /// `agent_dir` must be canonical. The root is created with the first volume; it may be a mount
+    /// point or a symlink.
+    #[must_use]
+    pub fn new(agent_dir: &Path) -> Self {
+        Self { agent_dir: agent_dir.to_owned(), root: agent_dir.join(DIR), locks: Mutex::default() }
+    }
+
+    fn lock(&self, name: &str) -> impl Future<Output = OwnedMutexGuard<()>> + use<> {
+        let mut locks = self.locks.lock().unwrap_or_else(PoisonError::into_inner);
+        locks.retain(|_, lock| Arc::strong_count(lock) > 1);
+        locks.entry(name.to_owned()).or_default().clone().lock_owned()
+    }
+
+    /// Returns the volume's name and directory.
+    fn locate<'a>(&self, volume: &'a Value) -> Result<(&'a str, PathBuf), String> {
+        let name = path_component(text(volume, "/metadata/name"))?;
+        let path = Path::new(text(&volume["spec"][source_name(volume)], "/path"));
+        match local_path::node_of(volume) {
+            Some(_) => Ok((name, self.root.join(name))),
+            None if path.is_absolute() => Ok((name, path.to_owned())),
+            None => Err(format!("the path {path:?} of volume {name} must be absolute")),
+        }
+    }
+
+    fn is_published(&self, name: &str) -> io::Result<bool> {
+        let mut found = false;
+        ignore_missing(fs::read_dir(self.agent_dir.join(PUBLISHED)).and_then(|mut pods| {
+            pods.try_for_each(|pod| {
+                pod?.path().join(name).try_exists().map(|exists| found |= exists)
+            })
+        }))?;
+        Ok(found)
+    }
+
+    /// Prepares a `local` volume for a pod that has not used it yet.
+    fn prepare(
+        &self,
+        volume: &Value,
+        name: &str,
+        path: &Path,
+        writer: Option<&Pod>,
+    ) -> io::Result<()> {
+        let marks = self.agent_dir.join(PROVISIONED);
+        if local_path::node_of(volume).is_some() && !marks.join(name).try_exists()? {
+            empty_dir::directory(path, None)?;
+            // A program that syncs its files expects them to survive a power loss.
+            File::open(&self.root)?.sync_all()?;
+            fs::create_dir_all(&marks)?;
+            File::create(marks.join(name))?;
+            File::open(&self.agent_dir)?.sync_all()?;
+        }
+        let meta = fs::metadata(path)?;
+        if !meta.is_dir() {
+            return Err(ErrorKind::NotADirectory.into());
+        }
+        let Some(security) = writer.map(|pod| &pod.spec.security_context) else { return Ok(()) };
+        let Some(group) = security.fs_group.filter(|_| mount::is_root()) else { return Ok(()) };
+        // The program of another pod may rely on the modes that it has set.
+        let lenient =
+            security.fs_group_change_policy == "OnRootMismatch" || self.is_published(name)?;
+        if lenient && tree::has_group(&meta, group) {
+            Ok(())
+        } else {
+            tree::set_group(&path.canonicalize()?, group)
+        }
+    }
+
+    fn remove_data(&self, volume: &Value, name: &str, path: &Path) -> io::Result<()> {
+        let refuse = |message: &str| Err(io::Error::other(message));
+        let provisioned = local_path::node_of(volume).is_some();
+        let delete = match text(volume, "/spec/persistentVolumeReclaimPolicy") {
+            "Delete" if provisioned => true,
+            "Recycle" => false,
+            _ => {
+                return refuse(
+                    "the node deletes only provisioned volumes whose reclaim policy is Delete",
+                );
+            }
+        };
+        if self.is_published(name)? {
+            return refuse("a pod still uses the volume; the node will try again");
+        }
+        let mark = self.agent_dir.join(PROVISIONED).join(name);
+        if provisioned && !mark.try_exists()? && !path.try_exists()? {
+            return Ok(());
+        }
+        // Any other missing directory is an error, because its data may return with its disk.
+        let real = path.canonicalize()?;
+        if real != if provisioned { self.root.canonicalize()?.join(name) } else { path.to_owned() }
+        {
+            return refuse("the path leads through a symlink; remove the data yourself");
+        }
+        if !provisioned && self.is_protected(&real) {
+            return refuse(
+                "the directory belongs to the system or to the agent; change the reclaim policy to \
+                 Retain",
+            );
+        }
+        // A recycled volume may be a whole disk.
+        if mount::below(&real)
+            .map_err(io::Error::other)?
+            .iter()
+            .any(|(_, itself)| delete || !itself)
+        {
+            return refuse("another file system is mounted in the directory; unmount it");
+        }
+        tree::empty(&real)?;
+        if delete {
+            ignore_missing(fs::remove_file(mark))?;
+            fs::remove_dir(&real)?;
+        }
+        // After a power loss, the next claim must not find the old files.
+        File::open(if delete { &self.root } else { &real })?.sync_all()
+    }
+
+    fn is_protected(&self, dir: &Path) -> bool {
+        let own = [
+            self.agent_dir.clone(),
+            self.root.canonicalize().unwrap_or_else(|_| self.root.clone()),
+        ];
+        let mut trees = SYSTEM_TREES.iter().map(Path::new).chain(own.iter().map(PathBuf::as_path));
+        trees.any(|tree| dir.starts_with(tree) || tree.starts_with(dir))
+            || SYSTEM_DIRS.iter().any(|system| Path::new(system).starts_with(dir))
+    }
+}
+
+impl VolumeDriver for LocalDriver {
+    fn supports(&self, volume: &Value) -> bool {
+        matches!(source_name(volume), "hostPath" | "local")
+    }
+
+    fn publish<'a>(
+        &'a self,
+        volume: &'a Value,
+        pod: &'a Pod,
+        read_only: bool,
+    ) -> DriverFuture<'a, PathBuf> {
+        Box::pin(async move {
+            let (name, path) = self.locate(volume)?;
+            let _guard = self.lock(name).await;
+            let marks = self.agent_dir.join(PUBLISHED).join(path_component(&pod.metadata.uid)?);
+            let (mark, failed) = (marks.join(name), |error| describe(&path, &error));
+            if let Some(host) = volume["spec"].get("hostPath") {
+                // As in Kubernetes, an fsGroup does not apply to a hostPath.
+                host_path::check(&HostPath {
+                    path: text(host, "/path").into(),
+                    kind: text(host, "/type").into(),
+                })?;
+            } else if mark.exists() {
+                fs::metadata(&path).map_err(failed)?;
+            } else {
+                self.prepare(volume, name, &path, (!read_only).then_some(pod)).map_err(failed)?;
+            }
+            fs::create_dir_all(&marks)
+                .and_then(|()| File::create(&mark))
+                .map_err(|error| describe(&self.agent_dir, &error))?;
+            Ok(path)
+        })
+    }
+
+    fn unpublish<'a>(&'a self, pod_uid: &'a str) -> DriverFuture<'a, ()> {
+        Box::pin(async move {
+            let marks = self.agent_dir.join(PUBLISHED).join(path_component(pod_uid)?);
+            ignore_missing(fs::remove_dir_all(&marks)).map_err(|error| describe(&marks, &error))
+        })
+    }
+
+    fn pods(&self) -> Vec<String> {
+        let entries = fs::read_dir(self.agent_dir.join(PUBLISHED)).into_iter().flatten().flatten();
+        entries.filter_map(|entry| entry.file_name().into_string().ok()).collect()
+    }
+
+    fn check<'a>(&'a self, volume: &'a Value) -> DriverFuture<'a, ()> {
+        Box::pin(async move {
+            let (_, path) = self.locate(volume)?;
+            let disk = nix::sys::statvfs::statvfs(&path)
+                .map_err(|error| describe(&path, &error.into()))?;
+            let bytes = |blocks: u64| blocks.saturating_mul(disk.fragment_size());
+            let full = bytes(disk.blocks_available())
+                < VOLUME_FREE_BYTES_MIN.min(bytes(disk.blocks()) / 100)
+                || (disk.files() > 0 && disk.files_available() == 0);
+            let writable = !disk.flags().contains(nix::sys::statvfs::FsFlags::ST_RDONLY);
+            if full && writable {
+                Err(describe(&path, &ErrorKind::StorageFull.into()))
+            } else {
+                Ok(())
+            }
+        })
+    }
+
+    fn reclaim<'a>(&'a self, volume: &'a Value) -> DriverFuture<'a, ()> {
+        Box::pin(async move {
+            let (name, path) = self.locate(volume)?;
+            let _guard = self.lock(name).await;
+            self.remove_data(volume, name, &path).map_err(|error| describe(&path, &error))
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn directories_of_the_system_and_the_agent_are_not_recycled() {
+        let protected =
+            |dir: &str| LocalDriver::new(Path::new("/data/rutter/n1")).is_protected(Path::new(dir));
+        assert!(
+            ["/", "/etc/ssl", "/var", "/var/lib", "/home", "/data", "/data/rutter/n1/images"]
+                .into_iter()
+                .all(protected)
+        );
+        assert!(!["/mnt/disk1", "/data/db", "/var/lib/db", "/library"].into_iter().any(protected));
+    }
+}

@@ -1,0 +1,27 @@
+//! Runs the DNS fuzzer's seeds and past findings once each, without the fuzzer.
+
+use crate::question;
+use std::path::Path;
+
+/// Allows for a debug build on a busy machine.
+const MILLIS_MAX: u128 = 5_000;
+
+#[test]
+fn every_question_that_is_kept_is_taken() {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tools/fuzz/corpus/question");
+    let mut files: Vec<_> = std::fs::read_dir(folder)
+        .expect("a folder")
+        .map(|file| file.expect("a file").path())
+        .collect();
+    files.sort();
+    assert!(!files.is_empty(), "there is nothing to begin with");
+    for file in files {
+        let bytes = std::fs::read(&file).expect("a file");
+        let began = rt::now();
+        // Print the name first, to identify the input after a panic.
+        println!("{}", file.display());
+        question::run(&bytes);
+        let took = rt::now().since(began).as_millis();
+        assert!(took <= MILLIS_MAX, "{} took {took} ms", file.display());
+    }
+}

@@ -1,0 +1,33 @@
+//! The crate's integration tests, in one executable so that they are linked only once.
+#[path = "../../tests/addresses.rs"]
+mod addresses;
+mod agent;
+mod corpus;
+mod dns;
+#[path = "../../tests/dns_contract.rs"]
+mod dns_contract;
+mod isolation;
+mod network;
+#[path = "../../../tools/fuzz/src/targets/question.rs"]
+mod question;
+mod registry;
+mod routes;
+#[path = "../../tests/routes_contract.rs"]
+mod routes_contract;
+#[path = "../../tests/runtime_contract.rs"]
+mod runtime_contract;
+mod runtime_fixture;
+mod runtimes;
+#[path = "../../tests/service_contract.rs"]
+mod service_contract;
+mod services;
+mod state_file;
+#[path = "../../tests/state_file_contract.rs"]
+mod state_file_contract;
+mod streams;
+mod test_network;
+#[path = "../../tests/usage_contract.rs"]
+mod usage_contract;
+#[path = "../../tests/volume_contract.rs"]
+mod volume_contract;
+mod volumes;

@@ -1,0 +1,274 @@
+//! Tests routing between nodes, each a network namespace on one switch: reachability, source
+//! addresses and cleanup. Needs root, nft and ip.
+#![allow(clippy::disallowed_methods, reason = "a test of real packets waits in real time")]
+use crate::routes_contract::{self, RoutesFixture, address, range, route};
+use crate::test_network::netns::{NetworkNamespace, is_supported, must};
+use crate::test_network::{Answer, ask_tcp, ask_udp, listen, thread, wait};
+use node::network::PodNetwork as _;
+use node::network::routes::{DesiredRoutes, Routes as _};
+use node::runtime::SandboxSpec;
+use node_linux::limits::ROUTES_SILENT;
+use node_linux::network::bridge::Bridge;
+use node_linux::network::kernel::{KernelRoutes, RoutingMode, mtu};
+use std::fs::File;
+use std::io::{Read as _, Write as _};
+use std::net::{TcpListener, TcpStream};
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+const LARGE: u64 = 1 << 20;
+
+/// One machine with a pod.
+struct Host {
+    number: u8,
+    dir: tempfile::TempDir,
+    namespace: NetworkNamespace,
+    network: Bridge,
+    routes: KernelRoutes,
+    pod: Option<NetworkNamespace>,
+}
+
+fn pod(number: u8) -> String {
+    format!("10.244.{number}.2")
+}
+
+/// The routes from node `own` to the others.
+fn reach(own: u8, others: &[u8]) -> DesiredRoutes {
+    let others =
+        others.iter().filter(|number| **number != own).map(|number| route(*number, *number));
+    DesiredRoutes { own: Some(range(own)), others: others.collect() }
+}
+
+fn routes(number: u8, means: RoutingMode) -> KernelRoutes {
+    KernelRoutes::new(
+        "test",
+        &format!("agent{number}"),
+        &address(number),
+        means,
+        Some("pods".into()),
+    )
+}
+
+impl Host {
+    fn new(switch: &NetworkNamespace, number: u8, means: RoutingMode) -> Self {
+        let (namespace, dir) = (NetworkNamespace::new(), tempfile::tempdir().expect("a directory"));
+        switch.run(|| {
+            must(&format!(
+                "ip link add h{number} type veth peer name eth0 netns {}",
+                namespace.path()
+            ));
+            must(&format!("ip link set h{number} master lan up"));
+        });
+        namespace.run(|| {
+            must("ip link set lo up");
+            must(&format!("ip address add {}/24 dev eth0", address(number)));
+            must("ip link set eth0 up");
+        });
+        let mtu = namespace.run(|| wait(mtu(&address(number), means)));
+        let network =
+            Bridge::new(dir.path(), &format!("host{number}x{}", std::process::id()), "pods")
+                .with_mtu(mtu);
+        network.set_pod_cidr(&range(number).to_string()).expect("a range");
+        let mut host =
+            Self { number, dir, namespace, network, routes: routes(number, means), pod: None };
+        let attached = host
+            .namespace
+            .run(|| wait(host.network.attach("pod", &SandboxSpec::default())))
+            .expect("a pod");
+        assert_eq!(attached.ips, [pod(number)]);
+        let inside = NetworkNamespace::of(File::open(attached.netns).expect("the pod's namespace"));
+        inside.run(|| {
+            listen(&format!("pod{number}"));
+            let large = TcpListener::bind("0.0.0.0:9000").expect("a port");
+            thread(move || {
+                for mut stream in large.incoming().flatten() {
+                    let _ = stream.write_all(&vec![7; usize::try_from(LARGE).expect("a size")]);
+                }
+            });
+        });
+        host.pod = Some(inside);
+        host
+    }
+
+    fn in_pod<T: Send>(&self, body: impl FnOnce() -> T + Send) -> T {
+        self.pod.as_ref().expect("a pod").run(body)
+    }
+
+    fn ip(&self, words: &str) -> String {
+        let output = self
+            .namespace
+            .run(|| Command::new("ip").args(words.split(' ')).output())
+            .expect("ip runs");
+        String::from_utf8_lossy(&output.stdout).into_owned()
+    }
+
+    /// Records changes to links, addresses, neighbors and routes while `body` runs.
+    fn changes(&self, body: impl FnOnce()) -> String {
+        let file = self.dir.path().join("changes");
+        let out = File::create(&file).expect("a file");
+        let words = ["-4", "monitor", "link", "address", "route"];
+        let monitor =
+            self.namespace.run(|| Command::new("ip").args(words).stdout(Stdio::from(out)).spawn());
+        let mut monitor = monitor.expect("ip runs");
+        std::thread::sleep(Duration::from_millis(200));
+        body();
+        std::thread::sleep(Duration::from_millis(200));
+        monitor.kill().and_then(|()| monitor.wait()).expect("it ends");
+        std::fs::read_to_string(file).expect("reads")
+    }
+}
+
+impl RoutesFixture for Host {
+    fn apply(&self, desired: &DesiredRoutes) -> Result<Option<String>, String> {
+        self.namespace.run(|| wait(self.routes.apply(desired)))
+    }
+
+    fn remove(&self) -> Result<(), String> {
+        self.namespace.run(|| wait(self.routes.remove()))
+    }
+
+    fn flush(&self) {
+        self.ip("route flush root 10.244.0.0/16 scope global");
+    }
+
+    fn next_hop(&self, pods: u8) -> Option<String> {
+        let route = self.ip(&format!("route get {}", pod(pods)));
+        route.split_whitespace().skip_while(|word| *word != "via").nth(1).map(str::to_owned)
+    }
+}
+
+impl Drop for Host {
+    fn drop(&mut self) {
+        self.namespace.run(|| wait(self.network.purge()));
+    }
+}
+
+fn hosts(count: u8, means: RoutingMode) -> Option<(NetworkNamespace, Vec<Host>)> {
+    if !is_supported() {
+        return None;
+    }
+    let switch = NetworkNamespace::new();
+    switch.run(|| {
+        must("ip link add lan type bridge");
+        must("ip link set lan up");
+    });
+    let hosts: Vec<Host> = (1..=count).map(|number| Host::new(&switch, number, means)).collect();
+    let all: Vec<u8> = (1..=count).collect();
+    for host in &hosts {
+        assert_eq!(host.apply(&reach(host.number, &all)), Ok(None));
+    }
+    Some((switch, hosts))
+}
+
+fn large(ip: &str) -> std::io::Result<usize> {
+    let mut stream = TcpStream::connect_timeout(
+        &format!("{ip}:9000").parse().expect("an address"),
+        Duration::from_secs(2),
+    )?;
+    stream.set_read_timeout(Some(Duration::from_secs(5)))?;
+    stream.read_to_end(&mut Vec::new())
+}
+
+fn sees(name: u8, peer: &str) -> Answer {
+    Ok((format!("pod{name}"), peer.to_owned()))
+}
+
+/// Each pod and each node reaches the other nodes' pods without NAT.
+fn all_reach_all(hosts: &[Host]) {
+    for from in hosts {
+        for to in hosts.iter().filter(|to| to.number != from.number) {
+            let ip = pod(to.number);
+            assert_eq!(from.in_pod(|| ask_tcp(&ip, 8080)), sees(to.number, &pod(from.number)));
+            assert_eq!(from.in_pod(|| ask_udp(&ip, 5353)), sees(to.number, &pod(from.number)));
+            let own = range(from.number).gateway().to_string();
+            assert_eq!(from.namespace.run(|| ask_tcp(&ip, 8080)), sees(to.number, &own));
+            assert_eq!(
+                from.in_pod(|| large(&ip)).expect("large packets pass"),
+                usize::try_from(LARGE).expect("a size")
+            );
+        }
+    }
+}
+
+#[test]
+fn the_tunnel_and_direct_routes_keep_the_contract() {
+    for mode in [RoutingMode::Vxlan, RoutingMode::Direct] {
+        let Some((_switch, hosts)) = hosts(3, mode) else { return };
+        routes_contract::check(&hosts[0]);
+    }
+}
+
+#[test]
+fn pods_of_all_machines_reach_each_other_through_the_tunnel() {
+    let Some((_switch, hosts)) = hosts(3, RoutingMode::Vxlan) else { return };
+    all_reach_all(&hosts);
+    let [one, two, three] = &hosts[..] else { panic!("three hosts") };
+    // Traffic that leaves the pod network is masqueraded.
+    two.namespace.run(|| listen("machine2"));
+    let seen = one.in_pod(|| ask_tcp(&address(2), 8080));
+    assert_eq!(seen, Ok(("machine2".into(), address(1))));
+    // A restarted agent with the same routes changes nothing.
+    let again = routes(1, RoutingMode::Vxlan);
+    let changes = one.changes(|| {
+        assert_eq!(one.namespace.run(|| wait(again.apply(&reach(1, &[2, 3])))), Ok(None))
+    });
+    assert_eq!(changes, "");
+    // Once the first node drops the third, neither reaches the other, even though the third keeps
+    // its route.
+    assert_eq!(one.apply(&reach(1, &[2])), Ok(None));
+    assert!(
+        one.in_pod(|| ask_tcp(&pod(3), 8080)).is_err()
+            && three.in_pod(|| ask_tcp(&pod(1), 8080)).is_err()
+    );
+    assert!(three.in_pod(|| ask_tcp(&pod(2), 8080)).is_ok());
+    for host in &hosts {
+        host.remove().expect("removes");
+        let left = host.ip("address") + &host.ip("route");
+        assert!(!left.contains("ruv") && !left.contains("via") && !left.contains("/32"), "{left}");
+    }
+}
+
+#[test]
+fn a_tunnel_that_is_blocked_is_found_and_a_machine_that_is_off_is_no_finding() {
+    let Some((_switch, hosts)) = hosts(2, RoutingMode::Vxlan) else { return };
+    let (one, two) = (&hosts[0], &hosts[1]);
+    assert_eq!(one.apply(&reach(1, &[2])), Ok(None));
+    two.namespace.run(|| {
+        must("nft add table inet wall");
+        must("nft add chain inet wall in { type filter hook input priority 0 ; }");
+        must("nft add rule inet wall in udp dport 8472 drop");
+    });
+    assert_eq!(one.apply(&reach(1, &[2])), Ok(None), "it may not be ready yet");
+    std::thread::sleep(Duration::from_millis(ROUTES_SILENT));
+    let found = one.apply(&reach(1, &[2])).expect("written").expect("something is wrong");
+    assert!(found.contains("n2") && found.contains("8472/udp"), "{found}");
+    two.namespace.run(|| must("ip link set eth0 down"));
+    assert_eq!(one.apply(&reach(1, &[2])), Ok(None));
+}
+
+#[test]
+fn pods_reach_each_other_directly_where_the_network_lets_them() {
+    let Some((_switch, hosts)) = hosts(2, RoutingMode::Direct) else { return };
+    all_reach_all(&hosts);
+    assert!(!hosts[0].ip("link").contains("ruv"));
+}
+
+#[test]
+fn agents_of_one_machine_share_the_tunnel_and_leave_each_other_alone() {
+    let Some((_switch, hosts)) = hosts(2, RoutingMode::Vxlan) else { return };
+    let (one, two) = (&hosts[0], &hosts[1]);
+    // A second agent on the first machine, without pods yet.
+    let second =
+        KernelRoutes::new("test", "second", &address(1), RoutingMode::Vxlan, Some("others".into()));
+    let desired = DesiredRoutes { own: Some(range(9)), others: vec![route(1, 1), route(2, 2)] };
+    assert_eq!(one.namespace.run(|| wait(second.apply(&desired))), Ok(None));
+    assert_eq!(
+        one.apply(&DesiredRoutes { own: Some(range(1)), others: vec![route(9, 1)] }),
+        Ok(None)
+    );
+    assert!(one.in_pod(|| ask_tcp(&pod(2), 8080)).is_ok(), "the second still knows the way");
+    assert_eq!(one.apply(&reach(1, &[2])), Ok(None));
+    one.namespace.run(|| wait(second.remove())).expect("removes");
+    assert_eq!(one.in_pod(|| ask_tcp(&pod(2), 8080)), sees(2, &pod(1)));
+    assert_eq!(two.in_pod(|| ask_tcp(&pod(1), 8080)), sees(1, &pod(2)));
+}

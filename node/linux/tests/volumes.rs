@@ -1,0 +1,234 @@
+//! Tests the driver of local volumes: the contract, `fsGroup`, container mounts, and what it
+//! refuses to delete.
+use crate::volume_contract::{self, Storage, directory_volumes, pod};
+use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use node::pod::env::Sources;
+use node::volume::Volumes as _;
+use node::volume::driver::VolumeDriver;
+use node_linux::volume::Directory;
+use node_linux::volume::local::LocalDriver;
+use serde_json::json;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
+use std::os::unix::process::CommandExt as _;
+use std::path::Path;
+
+const DISK_BYTES: usize = 1 << 20;
+const NOBODY: u32 = 65_534;
+
+/// A directory with the agent's directory and the static volumes `a` and `b`. With root, it is a
+/// small file system.
+struct Disk {
+    dir: tempfile::TempDir,
+    mounted: bool,
+}
+
+fn mount_tmpfs(path: &Path) -> bool {
+    mount(
+        Some("tmpfs"),
+        path,
+        Some("tmpfs"),
+        MsFlags::empty(),
+        Some(format!("size={DISK_BYTES}").as_str()),
+    )
+    .is_ok()
+}
+
+impl Disk {
+    fn new() -> Self {
+        let dir = tempfile::tempdir().expect("a directory");
+        let mounted = mount_tmpfs(dir.path());
+        for name in ["agent", "a", "b"] {
+            fs::create_dir(dir.path().join(name)).expect("a directory");
+        }
+        Self { dir, mounted }
+    }
+
+    /// Whether the test has root. If not, `what` is reported as skipped.
+    fn can_test(&self, what: &str) -> bool {
+        if !self.mounted {
+            eprintln!("SKIPPED {what}: it needs root");
+        }
+        self.mounted
+    }
+}
+
+impl Drop for Disk {
+    fn drop(&mut self) {
+        let _ = umount2(self.dir.path(), MntFlags::MNT_DETACH);
+    }
+}
+
+impl Storage for Disk {
+    fn driver(&self) -> Box<dyn VolumeDriver> {
+        Box::new(LocalDriver::new(&self.dir.path().join("agent")))
+    }
+
+    /// Writes a read-only directory with a file, which is harder to delete than a file.
+    fn write(&self, volume: &Path, file: &str) {
+        let dir = volume.join(file);
+        fs::create_dir(&dir)
+            .and_then(|()| fs::write(dir.join("file"), "text"))
+            .expect("the volume is writable");
+        fs::set_permissions(dir, Permissions::from_mode(0o500)).expect("the mode is set");
+    }
+
+    fn has(&self, volume: &Path, file: &str) -> Option<bool> {
+        volume.exists().then(|| volume.join(file).join("file").exists())
+    }
+
+    fn fill(&self, volume: &Path) -> bool {
+        self.can_test("a full disk")
+            && fs::write(volume.join("large"), vec![1; 2 * DISK_BYTES]).is_err()
+    }
+}
+
+#[tokio::test]
+async fn provisioned_local_and_host_path_volumes_pass_the_contract() {
+    for index in 0..3 {
+        let disk = Disk::new();
+        volume_contract::check(&disk, &directory_volumes(disk.dir.path())[index]).await;
+    }
+}
+
+#[test]
+fn the_contract_holds_without_root() {
+    let disk = Disk::new();
+    if disk.can_test("the contract as another user") {
+        let mut test = std::process::Command::new("/proc/self/exe");
+        test.arg("volumes_pass_the_contract")
+            .env("TMPDIR", disk.dir.path())
+            .uid(NOBODY)
+            .gid(NOBODY);
+        let output = test.output().expect("the test starts");
+        assert!(String::from_utf8_lossy(&output.stdout).contains("ok. 1 passed"), "{output:?}");
+    }
+}
+
+#[tokio::test]
+async fn an_fs_group_applies_once_for_each_pod_and_follows_no_symlink() {
+    let disk = Disk::new();
+    if !disk.can_test("fsGroup") {
+        return;
+    }
+    let (driver, [_, [local, _], [host_path, _]]) =
+        (disk.driver(), directory_volumes(disk.dir.path()));
+    let (data, outside) = (disk.dir.path().join("a/data"), disk.dir.path().join("b"));
+    disk.write(&disk.dir.path().join("a"), "data");
+    symlink(&outside, data.join("link")).expect("a symlink");
+    for (volume, uid, policy, read_only, changes) in [
+        (&host_path, "1", "Always", false, false),
+        (&local, "2", "Always", true, false),
+        (&local, "3", "OnRootMismatch", false, true),
+        (&local, "4", "OnRootMismatch", false, false),
+        (&local, "5", "Always", false, true),
+        (&local, "5", "Always", false, false),
+    ] {
+        for old in driver.pods().iter().filter(|old| *old != uid) {
+            driver.unpublish(old).await.expect("it is unpublished");
+        }
+        fs::set_permissions(&data, Permissions::from_mode(0o700)).expect("the mode is set");
+        let mut pod = pod(uid);
+        pod.spec.security_context.fs_group = Some(77);
+        pod.spec.security_context.fs_group_change_policy = policy.into();
+        driver.publish(volume, &pod, read_only).await.expect("it is published");
+        assert_eq!(
+            data.metadata().expect("it exists").mode() & 0o7777,
+            if changes { 0o2770 } else { 0o700 },
+            "{uid}"
+        );
+    }
+    assert_eq!(
+        [data.join("file"), outside].map(|path| path.metadata().expect("it exists").gid()),
+        [77, 0]
+    );
+}
+
+#[tokio::test]
+async fn a_container_mounts_a_sub_path_read_only_and_the_data_outlives_the_pod() {
+    let disk = Disk::new();
+    let mut pod = pod("u");
+    let claim =
+        json!([{"name": "v", "persistentVolumeClaim": {"claimName": "c", "readOnly": true}}]);
+    let mounts = json!([
+        {"name": "v", "mountPath": "/all"},
+        {"name": "v", "mountPath": "/part", "subPath": "data"},
+    ]);
+    pod.spec.volumes = serde_json::from_value(claim).expect("volumes");
+    pod.spec.containers[0].volume_mounts = serde_json::from_value(mounts).expect("mounts");
+    let path = disk
+        .driver()
+        .publish(&directory_volumes(disk.dir.path())[0][0], &pod, true)
+        .await
+        .expect("a path");
+    disk.write(&path, "data");
+    let volumes = Directory::new(&disk.dir.path().join("agent/volumes"));
+    let sources =
+        Sources { published: [("v".to_owned(), path.clone())].into(), ..Sources::default() };
+    volumes
+        .make(&pod, &sources)
+        .and_then(|()| volumes.make(&pod, &Sources::default()))
+        .expect("set up and refreshed");
+    let mounts = volumes.mounts(&pod, &pod.spec.containers[0], &[]).expect("mounts");
+    assert!(mounts[0].source == path && mounts[1].source.join("file").exists());
+    assert!(mounts.iter().all(|mount| mount.read_only));
+    volumes.remove("u").expect("the pod is removed");
+    assert_eq!(disk.has(&path, "data"), Some(true));
+}
+
+#[tokio::test]
+async fn reclaiming_deletes_nothing_outside_the_volume() {
+    let disk = Disk::new();
+    let (driver, [[provisioned, _], [mut local, _], _]) =
+        (disk.driver(), directory_volumes(disk.dir.path()));
+    let refused = async |volume: &serde_json::Value, words: &str| {
+        let error = driver.reclaim(volume).await.expect_err(words);
+        assert!(error.contains(words), "{error}");
+    };
+    // The provisioned volume names this path, but the driver uses its own root.
+    let outside = disk.dir.path().join("a");
+    disk.write(&outside, "data");
+    let path = driver.publish(&provisioned, &pod("u"), false).await.expect("a path");
+    driver.unpublish("u").await.expect("it is unpublished");
+    symlink(&outside, path.join("link")).expect("a symlink");
+    local["spec"]["persistentVolumeReclaimPolicy"] = "Delete".into();
+    refused(&local, "only provisioned volumes").await;
+    local["spec"]["persistentVolumeReclaimPolicy"] = "Recycle".into();
+    for (target, words) in [
+        (&*path.join("link"), "symlink"),
+        (disk.dir.path(), "belongs to the system or to the agent"),
+    ] {
+        local["spec"]["local"]["path"] = json!(target);
+        refused(&local, words).await;
+    }
+    fs::create_dir_all(path.join("d/".repeat(3 * node_linux::limits::VOLUME_DEPTH_MAX)))
+        .expect("a deep tree");
+    disk.write(&path, "disk");
+    if disk.can_test("a mount in a volume") && mount_tmpfs(&path.join("disk")) {
+        refused(&provisioned, "another file system").await;
+        umount2(&path.join("disk"), MntFlags::MNT_DETACH).expect("it is unmounted");
+    }
+    assert_eq!(driver.reclaim(&provisioned).await, Ok(()));
+    assert_eq!((path.exists(), disk.has(&outside, "data")), (false, Some(true)));
+}
+
+#[tokio::test]
+async fn a_volume_whose_disk_is_missing_is_neither_replaced_nor_reported_as_reclaimed() {
+    for index in 0..2 {
+        let disk = Disk::new();
+        let (driver, volume) = (disk.driver(), &directory_volumes(disk.dir.path())[index][0]);
+        let path = driver.publish(volume, &pod("old"), false).await.expect("a path");
+        driver.unpublish("old").await.expect("it is unpublished");
+        fs::remove_dir(&path).expect("it is empty");
+        for result in [
+            driver.publish(volume, &pod("new"), false).await.map(drop),
+            driver.reclaim(volume).await,
+        ] {
+            assert!(result.is_err_and(|error| {
+                error.ends_with("create the directory on the node, or mount its disk")
+            }));
+        }
+        fs::create_dir(&path).expect("a directory");
+        assert_eq!(driver.reclaim(volume).await, Ok(()));
+    }
+}

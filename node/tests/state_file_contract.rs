@@ -1,0 +1,17 @@
+//! The contract test of `StateFile`, for the real and the simulated implementation.
+use node::state_file::StateFile;
+
+/// `open` acts as a restart of the agent. `fill` fills the disk, and returns whether it could.
+pub async fn check_contract<F: StateFile>(open: impl Fn() -> F, fill: impl FnOnce() -> bool) {
+    assert_eq!((open().read().await, open().remove().await), (Ok(None), Ok(())));
+    for content in [vec![0xff; 100_000], Vec::new(), b"last".to_vec()] {
+        assert_eq!(open().replace(content.clone()).await, Ok(()));
+        assert_eq!(open().read().await, Ok(Some(content)));
+    }
+    if fill() {
+        let error = open().replace(vec![1; 100_000]).await.expect_err("the disk is full");
+        assert!(error.contains("state") && error.contains("No space left"), "{error}");
+        assert_eq!(open().read().await, Ok(Some(b"last".to_vec())));
+    }
+    assert_eq!((open().remove().await, open().read().await), (Ok(()), Ok(None)));
+}
