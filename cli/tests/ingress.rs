@@ -1,7 +1,7 @@
 //! Ingress in real clusters: the proxy's pod, a broken certificate, the other proxies, and a node
 //! without root.
 use crate::cluster::{Cluster, any_kubectl, eventually, is_root, text};
-use node::ingress::certificate::TlsCertificate;
+use node_ingress::certificate::TlsCertificate;
 use serde_json::json;
 use std::process::Command;
 

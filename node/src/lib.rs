@@ -3,7 +3,6 @@
 pub mod agent;
 pub mod dns;
 pub mod image;
-pub mod ingress;
 pub mod limits;
 pub mod network;
 pub mod pod;

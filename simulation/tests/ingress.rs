@@ -1,11 +1,11 @@
 //! The simulated ingress proxy passes the contract test of the real ones.
 use crate::ingress_contract::{self, ProxyFixture};
 use futures::future::BoxFuture;
-use node::ingress::IngressProxy;
-use node::ingress::api_client::{ApiReply, ClusterApi};
-use node::ingress::certificate::TlsCertificate;
-use node::ingress::config::ProxyConfig;
-use node::ingress::store::ConfigStore as _;
+use node_ingress::IngressProxy;
+use node_ingress::api_client::{ApiError, ApiReply, ClusterApi};
+use node_ingress::certificate::TlsCertificate;
+use node_ingress::config::ProxyConfig;
+use node_ingress::store::ConfigStore as _;
 use serde_json::Value;
 use simulation::adapters::ingress::SimulatedIngress;
 use std::net::SocketAddr;
@@ -42,8 +42,8 @@ impl ClusterApi for NoMembers {
         &'a self,
         _path: &'a str,
         _body: Option<Value>,
-    ) -> BoxFuture<'a, Result<ApiReply, String>> {
-        Box::pin(async { Err("connection refused".into()) })
+    ) -> BoxFuture<'a, Result<ApiReply, ApiError>> {
+        Box::pin(async { Err(std::io::Error::other("connection refused").into()) })
     }
 }
 
@@ -54,7 +54,7 @@ async fn a_restarted_proxy_serves_its_saved_configuration_without_members() {
     ingress_contract::add_route(&mut config, "web.test", "", false, &pod.endpoints()[..1]);
     ingress_contract::add_certificate(&mut config, "web.test", &certificate);
     pod.save(&config).await.expect("there are no faults");
-    rt::timeout(Duration::from_millis(300), node::ingress::sync::run(&NoMembers, &pod, &pod, true))
+    rt::timeout(Duration::from_millis(300), node_ingress::sync::run(&NoMembers, &pod, &pod, true))
         .await;
     assert_eq!(
         (pod.get("web.test", "/"), pod.certificate("web.test")),

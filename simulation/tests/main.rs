@@ -10,7 +10,7 @@ mod dns_contract;
 mod docs;
 mod faults;
 mod ingress;
-#[path = "../../node/tests/ingress_contract.rs"]
+#[path = "../../node/ingress/tests/ingress_contract.rs"]
 mod ingress_contract;
 mod injected_bugs;
 mod log;

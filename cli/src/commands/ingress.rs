@@ -1,7 +1,7 @@
 //! `rutter ingress`: the program of the ingress proxy's pod.
 use crate::failure::{Failure, Output};
 use crate::output;
-use node::ingress::program;
+use node_ingress::program;
 use serde_json::json;
 use std::path::PathBuf;
 
@@ -22,7 +22,7 @@ pub(crate) async fn run(flags: &Ingress, output: Output) -> Result<(), Failure> 
             docs/parts/ingress.md";
         return program::run(&flags.with, Box::pin(crate::stopped()))
             .await
-            .map_err(|error| Failure::new(error, next));
+            .map_err(|error| Failure::new(error.to_string(), next));
     };
     std::env::current_exe()
         .and_then(|binary| node_linux::image::builtin::install(dir, &binary))

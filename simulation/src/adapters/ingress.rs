@@ -3,12 +3,14 @@
 use super::machine::Machine;
 use api::kinds::networking::ingress::route_table::for_host;
 use futures::future::BoxFuture;
-use node::ingress::IngressProxy;
-use node::ingress::certificate::TlsCertificate;
-use node::ingress::config::{ProxyConfig, route};
-use node::ingress::store::ConfigStore;
+use node_ingress::certificate::TlsCertificate;
+use node_ingress::config::{ProxyConfig, route};
+use node_ingress::store::{ConfigStore, SaveError};
+use node_ingress::{IngressProxy, ProxyError};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+const PROGRAM: &str = "the simulated proxy";
 
 /// A shared handle to the proxy of one pod. The default has no machine and no faults.
 #[derive(Clone, Default)]
@@ -69,30 +71,35 @@ impl SimulatedIngress {
         self.lock().serving = None;
     }
 
-    async fn work(&self, what: &str) -> Result<(), String> {
+    /// Takes the time of one operation, and fails with `error` if the machine injects a fault.
+    async fn work<E>(&self, error: E) -> Result<(), E> {
         let Some(machine) = &self.machine else { return Ok(()) };
         let (takes, fails) = machine.draw_operation(|rates| rates.work_millis);
         rt::sleep(takes).await;
-        if fails { Err(format!("{what} failed")) } else { Ok(()) }
+        if fails { Err(error) } else { Ok(()) }
     }
 }
 
 impl IngressProxy for SimulatedIngress {
-    fn apply<'a>(&'a self, config: &'a ProxyConfig) -> BoxFuture<'a, Result<(), String>> {
+    fn apply<'a>(&'a self, config: &'a ProxyConfig) -> BoxFuture<'a, Result<(), ProxyError>> {
         Box::pin(async {
             config
                 .certificates
                 .values()
                 .try_for_each(|certificate| certificate.parse().map(drop))?;
-            self.work("reloading").await.map(|()| self.lock().serving = Some(config.clone()))
+            self.work(ProxyError::NotLoaded { program: PROGRAM })
+                .await
+                .map(|()| self.lock().serving = Some(config.clone()))
         })
     }
 
     fn rejection<'a>(
         &'a self,
         _certificate: &'a TlsCertificate,
-    ) -> BoxFuture<'a, Result<Option<String>, String>> {
-        Box::pin(async { self.work("checking a certificate").await.map(|()| None) })
+    ) -> BoxFuture<'a, Result<Option<String>, ProxyError>> {
+        let error =
+            ProxyError::Check { program: PROGRAM, source: std::io::ErrorKind::TimedOut.into() };
+        Box::pin(async { self.work(error).await.map(|()| None) })
     }
 
     fn stop(&self) -> BoxFuture<'_, ()> {
@@ -105,9 +112,11 @@ impl ConfigStore for SimulatedIngress {
         self.lock().saved.clone()
     }
 
-    fn save<'a>(&'a self, config: &'a ProxyConfig) -> BoxFuture<'a, Result<(), String>> {
+    fn save<'a>(&'a self, config: &'a ProxyConfig) -> BoxFuture<'a, Result<(), SaveError>> {
         Box::pin(async {
-            self.work("saving").await.map(|()| self.lock().saved = Some(config.clone()))
+            self.work(SaveError::Interrupted)
+                .await
+                .map(|()| self.lock().saved = Some(config.clone()))
         })
     }
 }

@@ -9,9 +9,10 @@ use crate::world::trace::Node;
 use api::kinds::networking::ingress::route_table::{PROXY_NAME, PROXY_NAMESPACE};
 use futures::StreamExt as _;
 use futures::future::{AbortHandle, BoxFuture, abortable};
-use node::ingress::api_client::{ApiReply, ClusterApi};
+use node_ingress::api_client::{ApiError, ApiReply, ClusterApi};
 use serde_json::Value;
 use std::collections::BTreeMap;
+use std::io;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -105,7 +106,7 @@ impl IngressPods {
                 );
                 let (program, task) =
                     abortable(
-                        async move { node::ingress::sync::run(&api, &proxy, &proxy, true).await },
+                        async move { node_ingress::sync::run(&api, &proxy, &proxy, true).await },
                     );
                 world.spawn_on(node, "ingress", async { _ = program.await });
                 pod.process = Some((machine.clone(), container.id, task));
@@ -126,7 +127,7 @@ impl ClusterApi for ProxyApi {
         &'a self,
         path: &'a str,
         body: Option<Value>,
-    ) -> BoxFuture<'a, Result<ApiReply, String>> {
+    ) -> BoxFuture<'a, Result<ApiReply, ApiError>> {
         Box::pin(async move {
             let mut client = (self.clients)(self.node);
             (0..self.requests.fetch_add(1, Ordering::Relaxed)).for_each(|_| client.turn());
@@ -138,15 +139,16 @@ impl ClusterApi for ProxyApi {
                 user: format!("system:serviceaccount:{PROXY_NAMESPACE}:{PROXY_NAME}"),
                 ..ApiRequest::default()
             };
-            let (code, receiver) = client.open(&request).await.ok_or("the connection failed")?;
+            let (code, receiver) = client
+                .open(&request)
+                .await
+                .ok_or_else(|| io::Error::other("the connection failed"))?;
             let chunks =
                 futures::stream::try_unfold((client, receiver), |(client, mut receiver)| async {
                     let frame = rt::timeout(SILENCE_TIMEOUT, receiver.frame())
                         .await
-                        .ok_or("the member is silent")?;
-                    Ok(frame
-                        .map_err(|error| error.to_string())?
-                        .map(|frame| (frame, (client, receiver))))
+                        .ok_or_else(|| io::Error::other("the member is silent"))?;
+                    Ok(frame.map_err(io::Error::other)?.map(|frame| (frame, (client, receiver))))
                 });
             Ok((code, chunks.boxed()))
         })

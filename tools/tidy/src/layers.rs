@@ -17,14 +17,16 @@ const MAY_IMPORT: &[(&str, &str)] = &[
     ("scheduler", "model api store"),
     ("controllers", "model api store"),
     ("node", "model api rt link"),
+    ("node/ingress", "model api rt link"),
     ("node/linux", "model api rt link node"),
     ("apiserver", "model api rt store consensus"),
     ("control", "model api rt store link consensus apiserver scheduler controllers"),
     (
         "simulation",
-        "model api rt store link consensus apiserver control node scheduler controllers",
+        "model api rt store link consensus apiserver control node node-ingress scheduler \
+         controllers",
     ),
-    ("cli", "model api rt store link control node node-linux simulation"),
+    ("cli", "model api rt store link control node node-ingress node-linux simulation"),
 ];
 
 /// Libraries without I/O that every pure crate may use.

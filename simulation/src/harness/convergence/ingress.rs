@@ -111,8 +111,8 @@ mod tests {
     use super::*;
     use crate::invariants::api_example::LogBuilder;
     use futures::FutureExt as _;
-    use node::ingress::IngressProxy as _;
-    use node::ingress::store::ConfigStore as _;
+    use node_ingress::IngressProxy as _;
+    use node_ingress::store::ConfigStore as _;
     use serde_json::json;
 
     #[test]
@@ -137,9 +137,9 @@ mod tests {
             "backends": {}, "tls": {}, "certificates": {},
         });
         let config = serde_json::from_value(config).expect("a configuration");
-        assert_eq!(proxies[0].apply(&config).now_or_never(), Some(Ok(())));
+        assert!(matches!(proxies[0].apply(&config).now_or_never(), Some(Ok(()))));
         assert!(check("other", json!({})).contains("has not saved"));
-        assert_eq!(proxies[0].save(&config).now_or_never(), Some(Ok(())));
+        assert!(matches!(proxies[0].save(&config).now_or_never(), Some(Ok(()))));
         assert_eq!(check("other", json!({})), "");
         assert!(check("secrets", json!({})).contains("lacks the certificate"));
         assert!(check("secrets", json!({"tls.key": BROKEN_KEY})).contains("no Event"));

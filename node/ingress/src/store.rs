@@ -12,7 +12,16 @@ pub trait ConfigStore: Send + Sync {
     fn load(&self) -> Option<ProxyConfig>;
 
     /// Replaces the configuration atomically.
-    fn save<'a>(&'a self, config: &'a ProxyConfig) -> BoxFuture<'a, Result<(), String>>;
+    fn save<'a>(&'a self, config: &'a ProxyConfig) -> BoxFuture<'a, Result<(), SaveError>>;
+}
+
+/// Why the configuration was not saved.
+#[derive(Debug, thiserror::Error)]
+pub enum SaveError {
+    #[error("saving the configuration was interrupted")]
+    Interrupted,
+    #[error("cannot write {path}: {source}")]
+    Write { path: PathBuf, source: std::io::Error },
 }
 
 /// A JSON file of mode 0600.
@@ -28,14 +37,14 @@ impl ConfigStore for SavedConfigFile {
             .ok()
     }
 
-    fn save<'a>(&'a self, config: &'a ProxyConfig) -> BoxFuture<'a, Result<(), String>> {
+    fn save<'a>(&'a self, config: &'a ProxyConfig) -> BoxFuture<'a, Result<(), SaveError>> {
         let (path, bytes) = (self.0.clone(), serde_json::to_vec(config));
         Box::pin(async move {
             let written =
                 rt::blocking("save ingress configuration", move || write_durably(&path, &bytes?))
                     .await;
-            let written = written.or(Err("saving the configuration was interrupted"))?;
-            written.map_err(|error| format!("cannot write {}: {error}", self.0.display()))
+            let written = written.or(Err(SaveError::Interrupted))?;
+            written.map_err(|source| SaveError::Write { path: self.0.clone(), source })
         })
     }
 }
@@ -56,7 +65,7 @@ mod tests {
     use std::os::unix::fs::MetadataExt as _;
 
     #[tokio::test]
-    async fn the_file_is_private_and_a_damaged_one_is_ignored() {
+    async fn the_saved_configuration_has_mode_0600_and_is_ignored_if_damaged() {
         let dir = tempfile::tempdir().expect("a directory");
         let file = SavedConfigFile(dir.path().join("config.json"));
         let config =

@@ -1,8 +1,8 @@
 //! HAProxy 2.6 as the ingress proxy. Its master process passes the listening sockets to each new
 //! worker.
 use super::render::{DOT_SEGMENT, ProxyProgram, RenderInput, UNAVAILABLE, VERSION_HOST};
-use crate::ingress::config::ListenAddresses;
-use crate::ingress::limits::{
+use crate::config::ListenAddresses;
+use crate::limits::{
     ATTEMPTS_MAX, CONNECT_TIMEOUT, CONNECTIONS_MAX, HEAD_BYTES_MAX, IDLE_TIMEOUT,
     OLD_PROCESS_TIMEOUT, SILENCE_TIMEOUT,
 };

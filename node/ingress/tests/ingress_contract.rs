@@ -2,9 +2,9 @@
 //! proxy.
 use api::kinds::networking::ingress::route_table::PathRoute;
 use futures::future::{join, join_all};
-use node::ingress::IngressProxy;
-use node::ingress::certificate::TlsCertificate;
-use node::ingress::config::{BackendEndpoints, ProxyConfig};
+use node_ingress::IngressProxy;
+use node_ingress::certificate::TlsCertificate;
+use node_ingress::config::{BackendEndpoints, ProxyConfig};
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -125,7 +125,7 @@ async fn check_certificates(
     fixture: &impl ProxyFixture,
     [own, wildcard, default]: &[TlsCertificate; 3],
 ) {
-    assert_eq!(fixture.proxy().rejection(own).await, Ok(None));
+    assert_eq!(fixture.proxy().rejection(own).await.expect("the check runs"), None);
     let mut config = ProxyConfig::default();
     for (host, certificate) in
         [("web.test", own), ("*.test", wildcard), ("", default), (HOSTILE, own)]

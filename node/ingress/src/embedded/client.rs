@@ -1,6 +1,6 @@
 //! The connection of one client, and its timeouts. Requests only set flags, which one slow timer
 //! reads.
-use crate::ingress::limits::{IDLE_TIMEOUT, SILENCE_TIMEOUT};
+use crate::limits::{IDLE_TIMEOUT, SILENCE_TIMEOUT};
 use hyper::header::HeaderValue;
 use std::io::{IoSlice, Result};
 use std::net::IpAddr;

@@ -1,10 +1,13 @@
 //! Reads the Secrets that the routing table names, and keeps the last valid certificate of each.
-use crate::ingress::IngressProxy;
-use crate::ingress::api_client::{ClusterApi, fetch};
-use crate::ingress::certificate::TlsCertificate;
-use crate::ingress::config::ProxyConfig;
+use super::SyncError;
+use crate::IngressProxy;
+use crate::api_client::{ClusterApi, fetch};
+use crate::certificate::TlsCertificate;
+use crate::config::ProxyConfig;
 use api::event_recorder::KubernetesEvent;
 use api::kinds::networking::ingress::route_table::{PROXY_NAME, RouteTable, TlsSecret};
+use api::typed::core_v1::Secret;
+use api::typed::networking_v1::Ingress;
 use model::revision::Millis;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -30,7 +33,7 @@ impl CertificateCache {
         table: &RouteTable,
         api: &dyn ClusterApi,
         proxy: &dyn IngressProxy,
-    ) -> Result<(), String> {
+    ) -> Result<(), SyncError> {
         self.valid.retain(|secret, _| table.secrets.contains_key(secret));
         self.read.retain(|secret, entry| table.secrets.get(secret) == Some(entry));
         let mut result = Ok(());
@@ -53,11 +56,7 @@ impl CertificateCache {
             match code {
                 // After 404 the table will change. After 409 the Event exists already.
                 200 | 201 | 404 | 409 => _ = self.read.insert(secret.clone(), entry.clone()),
-                _ => {
-                    result = Err(format!(
-                        "cannot read or report Secret {secret}: the API server answered {code}"
-                    ))
-                }
+                _ => result = Err(SyncError::SecretRefused { secret: secret.clone(), code }),
             }
         }
         result
@@ -91,13 +90,14 @@ impl CertificateCache {
         secret: &str,
         json: &[u8],
         proxy: &dyn IngressProxy,
-    ) -> Result<Option<String>, String> {
+    ) -> Result<Option<String>, SyncError> {
         let value = serde_json::from_slice(json)
-            .map_err(|error| format!("cannot parse Secret {secret}: {error}"))?;
-        let certificate = match TlsCertificate::from_secret(&value, Millis(rt::wall())) {
+            .map_err(|source| SyncError::SecretMalformed { secret: secret.to_owned(), source })?;
+        let certificate = match TlsCertificate::from_secret(Secret::new(&value), Millis(rt::wall()))
+        {
             Ok(certificate) if self.valid.get(secret) == Some(&certificate) => return Ok(None),
             Ok(certificate) => certificate,
-            Err(defect) => return Ok(Some(defect)),
+            Err(defect) => return Ok(Some(defect.to_string())),
         };
         let rejection = proxy.rejection(&certificate).await?;
         if rejection.is_none() {
@@ -109,7 +109,7 @@ impl CertificateCache {
     fn event(&self, table: &RouteTable, secret: &str, ingress: &str, defect: &str) -> Value {
         let (namespace, name) = ingress.split_once('/').unwrap_or_default();
         let about = json!({
-            "apiVersion": "networking.k8s.io/v1", "kind": "Ingress",
+            "apiVersion": Ingress::API_VERSION, "kind": Ingress::KIND,
             "metadata": {"namespace": namespace, "name": name, "uid": table.ingresses.get(ingress)},
         });
         let served = if self.valid.contains_key(secret) { "Its last valid" } else { "The default" };

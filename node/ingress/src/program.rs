@@ -4,7 +4,7 @@ use super::config::ListenAddresses;
 use super::embedded::EmbeddedProxy;
 use super::external::{ExternalProxy, HAPROXY, NGINX};
 use super::store::SavedConfigFile;
-use super::{IngressProxy, sync};
+use super::{IngressProxy, ProxyError, sync};
 use api::kinds::networking::ingress::route_table::{HTTP_PORT, HTTPS_PORT, STATE_DIR};
 use futures::future::{BoxFuture, Either, select};
 use model::reserved_names::{API_SERVERS_VARIABLE, mount_variable};
@@ -28,12 +28,12 @@ pub fn open_proxy(
     name: &str,
     listen: ListenAddresses,
     dir: &Path,
-) -> Result<Box<dyn IngressProxy>, String> {
+) -> Result<Box<dyn IngressProxy>, ProxyError> {
     Ok(match name {
         "builtin" => Box::new(EmbeddedProxy::new(listen)?),
         "haproxy" => Box::new(ExternalProxy::new(&HAPROXY, listen, dir)?),
         "nginx" => Box::new(ExternalProxy::new(&NGINX, listen, dir)?),
-        _ => return Err(format!("there is no ingress proxy {name:?}")),
+        _ => return Err(ProxyError::UnknownProxy(name.to_owned())),
     })
 }
 
@@ -42,10 +42,9 @@ pub fn open_proxy(
 ///
 /// # Errors
 /// If the process is not in a pod, or the proxy cannot be created or exits.
-pub fn run<'a>(name: &'a str, stopped: BoxFuture<'a, ()>) -> BoxFuture<'a, Result<(), String>> {
+pub fn run<'a>(name: &'a str, stopped: BoxFuture<'a, ()>) -> BoxFuture<'a, Result<(), ProxyError>> {
     Box::pin(async move {
-        let servers = api_servers()
-            .ok_or("this process is not in a pod: KUBERNETES_SERVICE_HOST is not set")?;
+        let servers = api_servers().ok_or(ProxyError::NotInPod)?;
         let api = InClusterApi {
             servers,
             next: 0.into(),

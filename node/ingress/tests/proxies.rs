@@ -10,10 +10,10 @@ use hyper::header::HeaderValue;
 use hyper::{HeaderMap, Request, Response};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use link::insecure_tls::NoServerVerification;
-use node::ingress::IngressProxy;
-use node::ingress::certificate::TlsCertificate;
-use node::ingress::config::{ListenAddresses, ProxyConfig};
-use node::runtime::BoxDuplex;
+use node_ingress::certificate::TlsCertificate;
+use node_ingress::config::{ListenAddresses, ProxyConfig};
+use node_ingress::{IngressProxy, ProxyError};
+
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use std::cell::RefCell;
@@ -21,10 +21,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
 type TestBody = BoxBody<Bytes, hyper::Error>;
+
+trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
 
 struct RealProxy {
     proxy: Box<dyn IngressProxy>,
@@ -56,8 +60,8 @@ async fn check(name: &'static str, port: u16) {
         http: ([127, 0, 0, 1], port).into(),
         https: ([127, 0, 0, 1], port + 1).into(),
     };
-    let proxy = match node::ingress::program::open_proxy(name, listen, dir.path()) {
-        Err(error) if error.contains("not installed") => {
+    let proxy = match node_ingress::program::open_proxy(name, listen, dir.path()) {
+        Err(ProxyError::NotInstalled { .. }) => {
             return eprintln!("SKIPPED ingress::{name}: it is not installed");
         }
         opened => opened.expect("the proxy opens"),
@@ -193,7 +197,7 @@ impl RealProxy {
     }
 
     async fn http1(&self, tls: bool) -> http1::SendRequest<TestBody> {
-        let stream: BoxDuplex = match tls {
+        let stream: Box<dyn Duplex> = match tls {
             true => Box::new(self.tls("web.test", "http/1.1").await),
             false => {
                 Box::new(TcpStream::connect(self.listen.http).await.expect("the proxy listens"))

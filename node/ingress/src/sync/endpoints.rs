@@ -1,6 +1,5 @@
 //! The usable endpoints of all Services, from their EndpointSlices. Pure.
-use api::unstructured::{at, flag, list, number, text};
-use serde_json::Value;
+use api::typed::discovery_v1::{Endpoint, EndpointPort, EndpointSlice};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
 
@@ -18,26 +17,28 @@ struct SliceEndpoints {
     addresses: Vec<(Ipv4Addr, bool)>,
 }
 
-fn qualified(slice: &Value, pointer: &str) -> String {
-    format!("{}/{}", text(slice, "/metadata/namespace"), text(slice, pointer))
+fn qualified(slice: EndpointSlice<'_>, name: &str) -> String {
+    format!("{}/{name}", slice.metadata().namespace())
 }
 
 impl EndpointIndex {
     /// Adds a slice that is not in the index, and returns its Service.
-    pub(super) fn insert(&mut self, slice: &Value) -> String {
-        let port = |port: &Value| {
-            Some((text(port, "/name").to_owned(), number(port, "/port")?.try_into().ok()?))
-        };
-        let address = |endpoint: &Value| {
-            let ready = at(endpoint, "/conditions/ready").as_bool().unwrap_or(true);
+    pub(super) fn insert(&mut self, slice: EndpointSlice<'_>) -> String {
+        let port =
+            |port: EndpointPort<'_>| Some((port.name().to_owned(), port.port()?.try_into().ok()?));
+        let address = |endpoint: Endpoint<'_>| {
+            let conditions = endpoint.conditions();
+            let ready = conditions.ready().unwrap_or(true);
             let draining =
-                flag(endpoint, "/conditions/serving") && flag(endpoint, "/conditions/terminating");
-            (ready || draining).then_some((text(endpoint, "/addresses/0").parse().ok()?, ready))
+                conditions.serving() == Some(true) && conditions.terminating() == Some(true);
+            (ready || draining).then_some((endpoint.addresses().first()?.parse().ok()?, ready))
         };
-        let ports = list(slice, "/ports").iter().filter_map(port).collect();
-        let addresses = list(slice, "/endpoints").iter().filter_map(address).collect();
-        let name = qualified(slice, "/metadata/name");
-        let service = qualified(slice, "/metadata/labels/kubernetes.io~1service-name");
+        let ports = slice.ports().iter().filter_map(port).collect();
+        let addresses = slice.endpoints().iter().filter_map(address).collect();
+
+        let name = qualified(slice, slice.metadata().name());
+        let service = slice.metadata().labels().get("kubernetes.io/service-name");
+        let service = qualified(slice, service.unwrap_or_default());
         self.slices
             .entry(service.clone())
             .or_default()
@@ -47,8 +48,9 @@ impl EndpointIndex {
     }
 
     /// Removes the slice of this name, and returns the Service that it belonged to.
-    pub(super) fn remove(&mut self, slice: &Value) -> Option<String> {
-        let (name, service) = self.services.remove_entry(&qualified(slice, "/metadata/name"))?;
+    pub(super) fn remove(&mut self, slice: EndpointSlice<'_>) -> Option<String> {
+        let (name, service) =
+            self.services.remove_entry(&qualified(slice, slice.metadata().name()))?;
         let slices = self.slices.get_mut(&service)?;
         slices.remove(&name);
         if slices.is_empty() {
@@ -85,7 +87,7 @@ impl EndpointIndex {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     #[test]
     fn terminating_endpoints_are_used_only_if_none_is_ready() {
@@ -100,14 +102,12 @@ mod tests {
             })
         };
         let (mut index, ready) = (EndpointIndex::default(), slice("10.0.0.1", json!({})));
-        index.insert(&ready);
-        index.insert(&slice(
-            "10.0.0.2",
-            json!({"ready": false, "serving": true, "terminating": true}),
-        ));
-        index.insert(&slice("10.0.0.3", json!({"ready": false})));
+        let terminating = json!({"ready": false, "serving": true, "terminating": true});
+        index.insert(EndpointSlice::new(&ready));
+        index.insert(EndpointSlice::new(&slice("10.0.0.2", terminating)));
+        index.insert(EndpointSlice::new(&slice("10.0.0.3", json!({"ready": false}))));
         assert_eq!(index.endpoints("a/web", "http"), [SocketAddr::from(([10, 0, 0, 1], 80))]);
-        assert_eq!(index.remove(&ready).as_deref(), Some("a/web"));
+        assert_eq!(index.remove(EndpointSlice::new(&ready)).as_deref(), Some("a/web"));
         assert_eq!(index.endpoints("a/web", "http"), [SocketAddr::from(([10, 0, 0, 2], 80))]);
         assert!(index.endpoints("b/web", "http").is_empty());
     }

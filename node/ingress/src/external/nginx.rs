@@ -2,8 +2,8 @@
 use super::render::{
     DOT_SEGMENT, ProxyProgram, RenderInput, UNAVAILABLE, VERSION_HOST, host_pattern,
 };
-use crate::ingress::config::{BackendEndpoints, ListenAddresses};
-use crate::ingress::limits::{
+use crate::config::{BackendEndpoints, ListenAddresses};
+use crate::limits::{
     ATTEMPTS_MAX, CONNECT_TIMEOUT, CONNECTIONS_MAX, HEAD_BYTES_MAX, IDLE_CONNECTIONS_MAX,
     IDLE_TIMEOUT, OLD_PROCESS_TIMEOUT, SILENCE_TIMEOUT,
 };

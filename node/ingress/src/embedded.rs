@@ -6,9 +6,9 @@ mod headers;
 mod routing;
 mod upstream;
 
-use super::IngressProxy;
 use super::config::{ListenAddresses, ProxyConfig};
 use super::limits::{CONNECTIONS_MAX, HEAD_BYTES_MAX, IDLE_TIMEOUT, RETRY_FIRST};
+use super::{IngressProxy, ProxyError};
 use client::{ClientState, ClientStream};
 use futures::StreamExt as _;
 use futures::future::{BoxFuture, Either, select};
@@ -52,12 +52,12 @@ struct ProxyServer {
 impl EmbeddedProxy {
     /// # Errors
     /// If the default certificate cannot be generated.
-    pub fn new(listen: ListenAddresses) -> Result<Self, String> {
+    pub fn new(listen: ListenAddresses) -> Result<Self, ProxyError> {
         let router = Arc::new(Router::new()?);
         let tls = rustls::ServerConfig::builder_with_provider(Arc::new(
             rustls::crypto::ring::default_provider(),
         ));
-        let tls = tls.with_safe_default_protocol_versions().map_err(|error| error.to_string())?;
+        let tls = tls.with_safe_default_protocol_versions()?;
         let mut tls = tls.with_no_client_auth().with_cert_resolver(router.clone());
         tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec(), b"http/1.0".to_vec()];
         let mut http = auto::Builder::new(TokioExecutor::new());
@@ -76,12 +76,12 @@ impl EmbeddedProxy {
 }
 
 impl IngressProxy for EmbeddedProxy {
-    fn apply<'a>(&'a self, config: &'a ProxyConfig) -> BoxFuture<'a, Result<(), String>> {
+    fn apply<'a>(&'a self, config: &'a ProxyConfig) -> BoxFuture<'a, Result<(), ProxyError>> {
         Box::pin(async move {
             self.server.router.replace(config)?;
             if !self.listening.load(Ordering::Relaxed) {
                 let bind = |address| {
-                    listen(address).map_err(|error| format!("cannot listen on {address}: {error}"))
+                    listen(address).map_err(|source| ProxyError::Listen { address, source })
                 };
                 for (listener, tls) in
                     [(bind(self.listen.https)?, true), (bind(self.listen.http)?, false)]

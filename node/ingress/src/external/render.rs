@@ -2,8 +2,8 @@
 //!
 //! No text of a user reaches a configuration file as it is: backends and certificates are numbered,
 //! and hosts and paths become regular expressions in which all punctuation is a hexadecimal escape.
-use crate::ingress::certificate::TlsCertificate;
-use crate::ingress::config::{BackendEndpoints, ListenAddresses, ProxyConfig};
+use crate::certificate::TlsCertificate;
+use crate::config::{BackendEndpoints, ListenAddresses, ProxyConfig};
 use nix::sys::signal::Signal;
 use std::collections::BTreeMap;
 

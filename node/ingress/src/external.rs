@@ -8,9 +8,9 @@ pub use haproxy::HAPROXY;
 pub use nginx::NGINX;
 pub use render::ProxyProgram;
 
-use super::IngressProxy;
 use super::certificate::TlsCertificate;
 use super::config::{ListenAddresses, ProxyConfig};
+use super::{IngressProxy, ProxyError};
 use futures::future::BoxFuture;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -26,9 +26,14 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::Command;
 use tokio::sync::watch;
 
-/// The waits for a reload, in milliseconds. The signal is repeated after each, because HAProxy
+/// The waits for a reload. The signal is repeated after each, because HAProxy
 /// ignores it while it finishes the previous reload.
-const RELOAD_WAITS: [u64; 4] = [500, 2_000, 8_000, 30_000];
+const RELOAD_WAITS: [Duration; 4] = [
+    Duration::from_millis(500),
+    Duration::from_secs(2),
+    Duration::from_secs(8),
+    Duration::from_secs(30),
+];
 /// The reloads that an old worker may outlive. This bounds the memory when each keeps one long
 /// connection.
 const RELOADS_MAX: usize = 50;
@@ -48,6 +53,7 @@ pub struct ExternalProxy {
     fallback: TlsCertificate,
     history: tokio::sync::Mutex<ReloadHistory>,
     process: OnceLock<Pid>,
+    /// The exit status, after the program has exited.
     exit: watch::Sender<Option<String>>,
 }
 
@@ -67,22 +73,21 @@ impl ExternalProxy {
         program: &'static ProxyProgram,
         listen: ListenAddresses,
         dir: &Path,
-    ) -> Result<Self, String> {
+    ) -> Result<Self, ProxyError> {
         let (name, path) = (program.name, std::env::var("PATH").unwrap_or_default());
         let folders = path.split(':').chain(["/usr/local/sbin", "/usr/sbin"]);
         let executable =
             folders.map(|folder| Path::new(folder).join(name)).find(|file| file.is_file());
-        let executable = executable.ok_or_else(|| {
-            format!(
-                "{name} is not installed: set ingress-image in the ConfigMap kube-system/parts to \
-                 an image that has it"
-            )
-        })?;
+        let executable = executable.ok_or(ProxyError::NotInstalled { program: name })?;
         let dir = dir.join(name);
         // The directory exists only after a restart of the container.
         let _ = std::fs::remove_dir_all(&dir);
         let created = std::fs::DirBuilder::new().mode(0o700).create(&dir);
-        created.map_err(|error| format!("cannot create {}: {error}", dir.display()))?;
+        created.map_err(|source| ProxyError::File {
+            operation: "create",
+            path: dir.clone(),
+            source,
+        })?;
         let (history, process, exit) = Default::default();
         Ok(Self {
             program,
@@ -102,8 +107,8 @@ impl ExternalProxy {
         command
     }
 
-    /// Writes a configuration as the candidate. Returns the program's complaint, if it has one.
-    async fn check(&self, config: &ProxyConfig, version: &str) -> Result<Option<String>, String> {
+    /// Writes a configuration as the candidate, and lets the program check it.
+    async fn check(&self, config: &ProxyConfig, version: &str) -> Result<(), ProxyError> {
         let input = RenderInput::new(config, &self.fallback, self.listen, version);
         let (text, files) = (self.program.render)(&input);
         let checked = async {
@@ -119,24 +124,26 @@ impl ExternalProxy {
                 self.command(self.program.check, CANDIDATE_FILE).kill_on_drop(true).output();
             rt::timeout(CHECK_TIMEOUT, output).await.ok_or(std::io::ErrorKind::TimedOut)?
         };
-        let name = self.program.name;
-        let output = checked
-            .await
-            .map_err(|error| format!("cannot check the configuration of {name}: {error}"))?;
+        let program = self.program.name;
+        let output = checked.await.map_err(|source| ProxyError::Check { program, source })?;
+
         let log = String::from_utf8_lossy(&output.stderr);
-        let complaint =
-            log.lines().find(|line| line.contains(self.program.error_tag)).unwrap_or(&log);
+        let reason = log.lines().find(|line| line.contains(self.program.error_tag)).unwrap_or(&log);
         match output.status.code() {
-            Some(0) => Ok(None),
-            Some(_) => Ok(Some(format!("{name} reports: {complaint:.400}"))),
-            None => Err(format!("{name} did not finish its check: {}", output.status)),
+            Some(0) => Ok(()),
+            Some(_) => Err(ProxyError::Rejected { program, output: reason.to_owned() }),
+            None => Err(ProxyError::CheckKilled { program, status: output.status }),
         }
     }
 
-    async fn install(&self, config: &ProxyConfig, version: &str) -> Result<(), String> {
-        self.check(config, version).await?.map_or(Ok(()), Err)?;
+    async fn install(&self, config: &ProxyConfig, version: &str) -> Result<(), ProxyError> {
+        self.check(config, version).await?;
         let renamed = std::fs::rename(self.dir.join(CANDIDATE_FILE), self.dir.join(CONFIG_FILE));
-        renamed.map_err(|error| format!("cannot replace {CONFIG_FILE}: {error}"))
+        renamed.map_err(|source| ProxyError::File {
+            operation: "replace",
+            path: CONFIG_FILE.into(),
+            source,
+        })
     }
 
     fn discard(&self, version: &str) {
@@ -144,10 +151,10 @@ impl ExternalProxy {
         let _ = std::fs::remove_dir_all(self.dir.join(version));
     }
 
-    fn start(&self) -> Result<(), String> {
-        let (name, exit) = (self.program.name, self.exit.clone());
+    fn start(&self) -> Result<(), ProxyError> {
+        let (program, exit) = (self.program.name, self.exit.clone());
         let child = self.command(self.program.run, CONFIG_FILE).spawn();
-        let mut child = child.map_err(|error| format!("cannot start {name}: {error}"))?;
+        let mut child = child.map_err(|source| ProxyError::Start { program, source })?;
         self.process.get_or_init(|| {
             Pid::from_raw(child.id().expect("the child was not awaited").cast_signed())
         });
@@ -156,7 +163,7 @@ impl ExternalProxy {
                 .wait()
                 .await
                 .map_or_else(|error| error.to_string(), |status| status.to_string());
-            exit.send_replace(Some(format!("{name} exited: {status}")));
+            exit.send_replace(Some(status));
         });
         Ok(())
     }
@@ -180,7 +187,7 @@ impl ExternalProxy {
     }
 
     /// Starts or reloads the program, and waits until it serves `version`.
-    async fn load(&self, version: &str) -> Result<(), String> {
+    async fn load(&self, version: &str) -> Result<(), ProxyError> {
         let starting = self.process.get().is_none();
         if starting {
             self.start()?;
@@ -195,11 +202,11 @@ impl ExternalProxy {
                     rt::sleep(POLL_INTERVAL).await;
                 }
             };
-            if rt::timeout(Duration::from_millis(wait), loaded).await.is_some() {
+            if rt::timeout(wait, loaded).await.is_some() {
                 return Ok(());
             }
         }
-        Err(format!("{} did not load its configuration", self.program.name))
+        Err(ProxyError::NotLoaded { program: self.program.name })
     }
 
     async fn served_version(&self) -> std::io::Result<String> {
@@ -215,7 +222,7 @@ impl ExternalProxy {
 }
 
 impl IngressProxy for ExternalProxy {
-    fn apply<'a>(&'a self, config: &'a ProxyConfig) -> BoxFuture<'a, Result<(), String>> {
+    fn apply<'a>(&'a self, config: &'a ProxyConfig) -> BoxFuture<'a, Result<(), ProxyError>> {
         Box::pin(async move {
             let mut history = self.history.lock().await;
             let version = format!("{:016x}", rt::random());
@@ -243,7 +250,7 @@ impl IngressProxy for ExternalProxy {
     fn rejection<'a>(
         &'a self,
         certificate: &'a TlsCertificate,
-    ) -> BoxFuture<'a, Result<Option<String>, String>> {
+    ) -> BoxFuture<'a, Result<Option<String>, ProxyError>> {
         Box::pin(async move {
             let _candidate = self.history.lock().await;
             let certificates = [(String::new(), certificate.clone())].into();
@@ -252,28 +259,29 @@ impl IngressProxy for ExternalProxy {
                 certificates,
                 ..ProxyConfig::default()
             };
-            let complaint = self.check(&config, "secret").await;
+            let checked = self.check(&config, "secret").await;
             self.discard("secret");
-            complaint
+            match checked {
+                Err(rejection @ ProxyError::Rejected { .. }) => Ok(Some(rejection.to_string())),
+                other => other.map(|()| None),
+            }
         })
     }
 
     fn stop(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {
             while self.signal(self.program.stop) {
-                rt::timeout(Duration::from_millis(RELOAD_WAITS[0]), self.exited()).await;
+                rt::timeout(RELOAD_WAITS[0], self.exited()).await;
             }
         })
     }
 
-    fn exited(&self) -> BoxFuture<'_, String> {
+    fn exited(&self) -> BoxFuture<'_, ProxyError> {
         Box::pin(async {
             let mut exit = self.exit.subscribe();
-            exit.wait_for(Option::is_some)
-                .await
-                .ok()
-                .and_then(|reason| reason.clone())
-                .unwrap_or_default()
+            let status =
+                exit.wait_for(Option::is_some).await.ok().and_then(|status| status.clone());
+            ProxyError::Exited { program: self.program.name, status: status.unwrap_or_default() }
         })
     }
 }

@@ -1,8 +1,9 @@
 //! The current configuration of the embedded proxy, with parsed certificates and pools of
 //! connections.
 use super::upstream::EndpointPool;
-use crate::ingress::certificate::TlsCertificate;
-use crate::ingress::config::{ProxyConfig, route};
+use crate::ProxyError;
+use crate::certificate::TlsCertificate;
+use crate::config::{ProxyConfig, route};
 use api::kinds::networking::ingress::route_table::for_host;
 use arc_swap::ArcSwap;
 use rustls::server::{ClientHello, ResolvesServerCert};
@@ -32,7 +33,7 @@ struct RoundRobin {
 }
 
 impl Router {
-    pub(super) fn new() -> Result<Self, String> {
+    pub(super) fn new() -> Result<Self, ProxyError> {
         Ok(Self {
             current: ArcSwap::default(),
             fallback: Arc::new(TlsCertificate::fallback()?.parse()?),
@@ -41,7 +42,7 @@ impl Router {
 
     /// Endpoints that remain keep their connections, and certificates that remain are not parsed
     /// again.
-    pub(super) fn replace(&self, config: &ProxyConfig) -> Result<(), String> {
+    pub(super) fn replace(&self, config: &ProxyConfig) -> Result<(), ProxyError> {
         let old = self.current.load_full();
         let mut new = LoadedConfig { config: config.clone(), ..LoadedConfig::default() };
         for (name, certificate) in &config.certificates {
@@ -52,7 +53,9 @@ impl Router {
             {
                 Some(key) => key.clone(),
                 None => Arc::new(
-                    certificate.parse().map_err(|error| format!("Secret {name}: {error}"))?,
+                    certificate
+                        .parse()
+                        .map_err(|source| ProxyError::Secret { name: name.clone(), source })?,
                 ),
             };
             new.keys.insert(name.clone(), key);

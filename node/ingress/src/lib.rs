@@ -5,12 +5,15 @@ pub mod api_client;
 pub mod certificate;
 pub mod config;
 pub mod embedded;
+mod error;
 pub mod external;
 mod limits;
 pub mod program;
 pub mod store;
 pub mod sync;
 mod watch;
+
+pub use error::ProxyError;
 
 use certificate::TlsCertificate;
 use config::ProxyConfig;
@@ -20,7 +23,7 @@ use futures::future::BoxFuture;
 pub trait IngressProxy: Send + Sync {
     /// Replaces the configuration without failing a request. After an error the previous one stays
     /// in use, and the caller should retry.
-    fn apply<'a>(&'a self, config: &'a ProxyConfig) -> BoxFuture<'a, Result<(), String>>;
+    fn apply<'a>(&'a self, config: &'a ProxyConfig) -> BoxFuture<'a, Result<(), ProxyError>>;
 
     /// Returns the reason why this proxy cannot serve a well-formed certificate, if there is one. A
     /// rejected certificate is never passed to `apply`, where it would block all other changes. An
@@ -28,7 +31,7 @@ pub trait IngressProxy: Send + Sync {
     fn rejection<'a>(
         &'a self,
         _certificate: &'a TlsCertificate,
-    ) -> BoxFuture<'a, Result<Option<String>, String>> {
+    ) -> BoxFuture<'a, Result<Option<String>, ProxyError>> {
         Box::pin(async { Ok(None) })
     }
 
@@ -36,7 +39,7 @@ pub trait IngressProxy: Send + Sync {
     fn stop(&self) -> BoxFuture<'_, ()>;
 
     /// Completes with the reason if the proxy exits.
-    fn exited(&self) -> BoxFuture<'_, String> {
+    fn exited(&self) -> BoxFuture<'_, ProxyError> {
         Box::pin(std::future::pending())
     }
 }

@@ -3,7 +3,7 @@ use super::client::{ActiveRequest, ClientState};
 use super::headers;
 use super::routing::Router;
 use super::upstream::{ProxyBody, UpstreamConnection};
-use crate::ingress::limits::{ATTEMPTS_MAX, IDLE_TIMEOUT, SILENCE_TIMEOUT};
+use crate::limits::{ATTEMPTS_MAX, IDLE_TIMEOUT, SILENCE_TIMEOUT};
 use bytes::Bytes;
 use futures::future::{select, try_join};
 use http_body_util::Full;

@@ -1,10 +1,10 @@
 //! Reads and validates the certificates of TLS Secrets.
+use api::typed::core_v1::Secret;
 use model::revision::Millis;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
 /// Bytes of a chain and its key. Every configuration contains them.
 const PEM_BYTES_MAX: usize = 32 * 1024;
@@ -14,6 +14,30 @@ const PEM_BYTES_MAX: usize = 32 * 1024;
 pub struct TlsCertificate {
     pub chain: String,
     pub key: String,
+}
+
+/// Why a certificate cannot be served. The texts appear in Events, so they never quote the input.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CertificateError {
+    #[error("cannot generate a certificate: {0}")]
+    Generate(#[from] rcgen::Error),
+    #[error("{0} is missing")]
+    Missing(&'static str),
+    #[error("tls.crt and tls.key have more than {PEM_BYTES_MAX} bytes")]
+    TooLarge,
+    #[error("tls.crt is not a PEM certificate")]
+    ChainNotPem,
+    /// The first certificate of the chain has the number 1.
+    #[error("certificate {number} in tls.crt is malformed")]
+    Malformed { number: usize },
+    #[error("the certificate expired at {}", .0.rfc3339())]
+    Expired(Millis),
+    #[error("tls.key is not an unencrypted PEM key")]
+    KeyNotPem,
+    #[error("tls.key is not an RSA key of 2048 to 4096 bits, or a P-256, P-384 or Ed25519 key")]
+    UnsupportedKey,
+    #[error("tls.key does not match the first certificate in tls.crt")]
+    KeyMismatch,
 }
 
 impl std::fmt::Debug for TlsCertificate {
@@ -27,14 +51,13 @@ impl TlsCertificate {
     ///
     /// # Errors
     /// If the name is not ASCII or the system's random generator fails.
-    pub fn self_signed(host: &str) -> Result<Self, String> {
-        let made = rcgen::generate_simple_self_signed([host.to_owned()]);
-        let made = made.map_err(|error| format!("cannot generate a certificate: {error}"))?;
-        Ok(Self { chain: made.cert.pem(), key: made.signing_key.serialize_pem() })
+    pub fn self_signed(host: &str) -> Result<Self, CertificateError> {
+        let generated = rcgen::generate_simple_self_signed([host.to_owned()])?;
+        Ok(Self { chain: generated.cert.pem(), key: generated.signing_key.serialize_pem() })
     }
 
     /// Generates the certificate for hosts that have none.
-    pub(super) fn fallback() -> Result<Self, String> {
+    pub(super) fn fallback() -> Result<Self, CertificateError> {
         Self::self_signed("ingress.invalid")
     }
 
@@ -43,25 +66,24 @@ impl TlsCertificate {
     /// # Errors
     /// If either is missing, malformed or too large, they do not match, or the certificate has
     /// expired at `now`.
-    pub fn from_secret(secret: &Value, now: Millis) -> Result<Self, String> {
-        let read = |name: &str| {
-            let bytes = secret["data"][name].as_str().and_then(api::format::base64::decode);
+    pub fn from_secret(secret: Secret<'_>, now: Millis) -> Result<Self, CertificateError> {
+        let read = |name| {
+            let bytes = secret.data().get(name).and_then(api::format::base64::decode);
             bytes
                 .map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
-                .ok_or(format!("{name} is missing"))
+                .ok_or(CertificateError::Missing(name))
         };
         let certificate = Self { chain: read("tls.crt")?, key: read("tls.key")? };
         if certificate.chain.len() + certificate.key.len() > PEM_BYTES_MAX {
-            return Err(format!("tls.crt and tls.key have more than {PEM_BYTES_MAX} bytes"));
+            return Err(CertificateError::TooLarge);
         }
         for (number, der) in (1..).zip(&certificate.parse()?.cert) {
             let parsed = x509_parser::parse_x509_certificate(der);
-            let (_, parsed) =
-                parsed.map_err(|_| format!("certificate {number} in tls.crt is malformed"))?;
+            let (_, parsed) = parsed.or(Err(CertificateError::Malformed { number }))?;
             let end =
                 Millis(u64::try_from(parsed.validity().not_after.timestamp()).unwrap_or(0) * 1_000);
             if number == 1 && end < now {
-                return Err(format!("the certificate expired at {}", end.rfc3339()));
+                return Err(CertificateError::Expired(end));
             }
         }
         Ok(certificate)
@@ -70,24 +92,20 @@ impl TlsCertificate {
     /// Converts the certificate for rustls.
     ///
     /// # Errors
-    /// If chain or key is malformed, or they do not match. Errors appear in Events, so they never
-    /// quote the input.
-    pub fn parse(&self) -> Result<CertifiedKey, &'static str> {
+    /// If chain or key is malformed, or they do not match.
+    pub fn parse(&self) -> Result<CertifiedKey, CertificateError> {
         let chain: Result<Vec<_>, _> =
             CertificateDer::pem_slice_iter(self.chain.as_bytes()).collect();
-        let chain = chain
-            .ok()
-            .filter(|chain| !chain.is_empty())
-            .ok_or("tls.crt is not a PEM certificate")?;
+        let chain =
+            chain.ok().filter(|chain| !chain.is_empty()).ok_or(CertificateError::ChainNotPem)?;
         let key = PrivateKeyDer::from_pem_slice(self.key.as_bytes())
-            .or(Err("tls.key is not an unencrypted PEM key"))?;
-        let key = rustls::crypto::ring::sign::any_supported_type(&key).or(Err(
-            "tls.key is not an RSA key of 2048 to 4096 bits, or a P-256, P-384 or Ed25519 key",
-        ))?;
+            .or(Err(CertificateError::KeyNotPem))?;
+        let key = rustls::crypto::ring::sign::any_supported_type(&key)
+            .or(Err(CertificateError::UnsupportedKey))?;
         let (_, leaf) = x509_parser::parse_x509_certificate(&chain[0])
-            .or(Err("certificate 1 in tls.crt is malformed"))?;
+            .or(Err(CertificateError::Malformed { number: 1 }))?;
         if key.public_key().is_none_or(|public| *public != *leaf.public_key().raw) {
-            return Err("tls.key does not match the first certificate in tls.crt");
+            return Err(CertificateError::KeyMismatch);
         }
         Ok(CertifiedKey::new(chain, key))
     }
@@ -100,18 +118,18 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn each_defect_of_a_secret_is_named() {
+    fn an_invalid_tls_secret_is_rejected_with_its_reason() {
         let [good, other] =
             ["a", "b"].map(|host| TlsCertificate::self_signed(host).expect("a certificate"));
         let read = |chain: &str, key: &str, now: u64| {
             let data =
                 json!({"tls.crt": encode(chain.as_bytes()), "tls.key": encode(key.as_bytes())});
-            TlsCertificate::from_secret(&json!({"data": data}), Millis(now))
+            TlsCertificate::from_secret(Secret::new(&json!({"data": data})), Millis(now))
         };
         assert_eq!(read(&good.chain, &good.key, 0), Ok(good.clone()));
         let garbage = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
         for (result, expected) in [
-            (TlsCertificate::from_secret(&json!({}), Millis(0)), "tls.crt is missing"),
+            (TlsCertificate::from_secret(Secret::new(&json!({})), Millis(0)), "tls.crt is missing"),
             (read(&good.chain.repeat(100), &good.key, 0), "more than 32768 bytes"),
             (read("text", &good.key, 0), "not a PEM certificate"),
             (read(&good.chain, &good.chain, 0), "not an unencrypted PEM key"),
@@ -125,7 +143,7 @@ mod tests {
             (read(&good.chain, &good.key, u64::MAX), "expired at 4096-"),
         ] {
             assert!(
-                result.as_ref().is_err_and(|error| error.contains(expected)),
+                result.as_ref().is_err_and(|error| error.to_string().contains(expected)),
                 "{expected}: {result:?}"
             );
         }

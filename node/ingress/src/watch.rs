@@ -1,8 +1,10 @@
 //! Lists and watches one collection of the API (client-go: `Reflector`).
-use super::api_client::{ClusterApi, fetch};
+use super::api_client::{ApiError, ClusterApi, fetch};
 use super::limits::{API_TIMEOUT, RETRY_FIRST, RETRY_MAX};
-use api::unstructured::text;
+use api::typed::AnyObject;
+use api::typed::meta_v1::ObjectMeta;
 use futures::TryStreamExt as _;
+use model::backoff::doubling;
 use serde::Deserialize;
 use serde_json::Value;
 use serde_json::value::RawValue;
@@ -21,6 +23,19 @@ struct ObjectList<'a> {
     items: Vec<&'a RawValue>,
 }
 
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct WatchEvent {
+    r#type: String,
+    object: Value,
+}
+
+/// The object of an event of the type `ERROR`.
+#[derive(Default, Deserialize)]
+struct Status {
+    message: String,
+}
+
 type ChangeHandler<'a> = &'a (dyn Fn(CollectionChange<'_>) + Sync);
 
 /// Reports the objects at `path` and their changes, and never returns. `path` ends with `?` or `&`.
@@ -31,13 +46,15 @@ pub(super) async fn follow(api: &dyn ClusterApi, path: &str, handle: ChangeHandl
         let result = resume(api, path, &mut revision, handle).await;
         if let Err(error) = result {
             tracing::warn!(
-                path,
-                error,
+                path, %error,
                 "watch failed, will retry: the last configuration stays in use"
             );
         }
-        pause =
-            if rt::now().since(began) > RETRY_MAX { RETRY_FIRST } else { RETRY_MAX.min(pause * 2) };
+        pause = if rt::now().since(began) > RETRY_MAX {
+            RETRY_FIRST
+        } else {
+            doubling(pause, 1, RETRY_MAX)
+        };
         rt::sleep(pause).await;
     }
 }
@@ -48,17 +65,18 @@ async fn resume(
     path: &str,
     revision: &mut Option<String>,
     handle: ChangeHandler<'_>,
-) -> Result<(), String> {
+) -> Result<(), ApiError> {
     let from = match revision {
         Some(revision) => revision,
         None => revision.insert(list(api, path, handle).await?),
     };
     let path = format!("{path}watch=1&allowWatchBookmarks=true&resourceVersion={from}");
-    let (code, mut chunks) =
-        rt::timeout(API_TIMEOUT, api.request(&path, None)).await.ok_or("no response in time")??;
+    let (code, mut chunks) = rt::timeout(API_TIMEOUT, api.request(&path, None))
+        .await
+        .ok_or(ApiError::WatchTimeout)??;
     if code != 200 {
         *revision = None;
-        return Err(format!("the API server answered {code}"));
+        return Err(ApiError::WatchRefused { code });
     }
     let mut line = Vec::new();
     while let Some(chunk) = chunks.try_next().await? {
@@ -67,21 +85,20 @@ async fn resume(
             if !piece.ends_with(b"\n") {
                 continue;
             }
-            let event: Value =
+            let event: WatchEvent =
                 serde_json::from_slice(&std::mem::take(&mut line)).unwrap_or_default();
-            match text(&event, "/type") {
-                "ADDED" | "MODIFIED" => handle(CollectionChange::Written(&event["object"])),
-                "DELETED" => handle(CollectionChange::Deleted(&event["object"])),
+            match event.r#type.as_str() {
+                "ADDED" | "MODIFIED" => handle(CollectionChange::Written(&event.object)),
+                "DELETED" => handle(CollectionChange::Deleted(&event.object)),
                 "BOOKMARK" => {}
                 _ => {
                     *revision = None;
-                    return Err(format!(
-                        "the API server ended the watch: {}",
-                        text(&event, "/object/message")
-                    ));
+                    let status: Status = serde_json::from_value(event.object).unwrap_or_default();
+                    return Err(ApiError::WatchEnded { message: status.message });
                 }
             }
-            *revision = Some(text(&event, "/object/metadata/resourceVersion").to_owned());
+            let metadata = AnyObject::new(&event.object).metadata();
+            *revision = Some(metadata.resource_version().to_owned());
         }
     }
     Ok(())
@@ -92,14 +109,14 @@ async fn list(
     api: &dyn ClusterApi,
     path: &str,
     handle: ChangeHandler<'_>,
-) -> Result<String, String> {
+) -> Result<String, ApiError> {
     let (code, body) = fetch(api, path, None).await?;
     if code != 200 {
-        return Err(format!("the API server answered {code}: {}", String::from_utf8_lossy(&body)));
+        return Err(ApiError::ListRefused { code, body: String::from_utf8_lossy(&body).into() });
     }
-    let list: ObjectList<'_> = serde_json::from_slice(&body).map_err(|error| error.to_string())?;
+    let list: ObjectList<'_> = serde_json::from_slice(&body)?;
     handle(CollectionChange::Listed(
         &mut list.items.iter().filter_map(|item| serde_json::from_str(item.get()).ok()),
     ));
-    Ok(text(&list.metadata, "/resourceVersion").to_owned())
+    Ok(ObjectMeta::new(&list.metadata).resource_version().to_owned())
 }

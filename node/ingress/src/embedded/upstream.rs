@@ -1,5 +1,5 @@
 //! The connections to one endpoint: a pool for HTTP/1.1, or shared connections for HTTP/2.
-use crate::ingress::limits::{CONNECT_TIMEOUT, IDLE_CONNECTIONS_MAX, IDLE_TIMEOUT};
+use crate::limits::{CONNECT_TIMEOUT, IDLE_CONNECTIONS_MAX, IDLE_TIMEOUT};
 use bytes::Bytes;
 use http_body_util::{Either, Full};
 use hyper::body::Incoming;

@@ -18,7 +18,29 @@ use tokio::net::TcpStream;
 const SERVER_NAME: &str = "kubernetes.default.svc";
 
 /// The status code and the body of a response.
-pub type ApiReply = (u16, BoxStream<'static, Result<Bytes, String>>);
+pub type ApiReply = (u16, BoxStream<'static, Result<Bytes, ApiError>>);
+
+/// Why a request to the API server has no usable response.
+#[derive(Debug, thiserror::Error)]
+pub enum ApiError {
+    #[error("API server {server}: {source}")]
+    Request { server: String, source: Box<dyn std::error::Error + Send + Sync> },
+    /// The connection ended during the response.
+    #[error(transparent)]
+    Connection(#[from] std::io::Error),
+    #[error("{path}: the API server did not answer in time")]
+    Timeout { path: String },
+    #[error("no response in time")]
+    WatchTimeout,
+    #[error("the API server answered {code}: {body}")]
+    ListRefused { code: u16, body: String },
+    #[error("the API server answered {code}")]
+    WatchRefused { code: u16 },
+    #[error("the API server ended the watch: {message}")]
+    WatchEnded { message: String },
+    #[error(transparent)]
+    Malformed(#[from] serde_json::Error),
+}
 
 /// Sends requests as the proxy's ServiceAccount.
 pub trait ClusterApi: Send + Sync {
@@ -28,7 +50,7 @@ pub trait ClusterApi: Send + Sync {
         &'a self,
         path: &'a str,
         body: Option<Value>,
-    ) -> BoxFuture<'a, Result<ApiReply, String>>;
+    ) -> BoxFuture<'a, Result<ApiReply, ApiError>>;
 }
 
 /// Returns the status code and the whole body of a response.
@@ -36,14 +58,14 @@ pub(super) async fn fetch(
     api: &dyn ClusterApi,
     path: &str,
     body: Option<Value>,
-) -> Result<(u16, Vec<u8>), String> {
+) -> Result<(u16, Vec<u8>), ApiError> {
     let exchange = async {
         let (code, chunks) = api.request(path, body).await?;
         Ok((code, chunks.try_collect::<Vec<_>>().await?.concat()))
     };
     rt::timeout(API_TIMEOUT, exchange)
         .await
-        .ok_or_else(|| format!("{path}: the API server did not answer in time"))?
+        .ok_or_else(|| ApiError::Timeout { path: path.to_owned() })?
 }
 
 /// An HTTPS client with a pod's credentials. Requests are rare, so each has its own connection and
@@ -103,7 +125,11 @@ impl InClusterApi {
         let response = sender.send_request(request).await?;
         Ok((
             response.status().as_u16(),
-            response.into_body().into_data_stream().map_err(|error| error.to_string()).boxed(),
+            response
+                .into_body()
+                .into_data_stream()
+                .map_err(|error| std::io::Error::other(error).into())
+                .boxed(),
         ))
     }
 }
@@ -113,11 +139,11 @@ impl ClusterApi for InClusterApi {
         &'a self,
         path: &'a str,
         body: Option<Value>,
-    ) -> BoxFuture<'a, Result<ApiReply, String>> {
+    ) -> BoxFuture<'a, Result<ApiReply, ApiError>> {
         let server = &self.servers[self.next.fetch_add(1, Ordering::Relaxed) % self.servers.len()];
         Box::pin(
             self.send(server, path, body)
-                .map_err(move |error| format!("API server {server}: {error}")),
+                .map_err(move |source| ApiError::Request { server: server.clone(), source }),
         )
     }
 }

@@ -3,16 +3,19 @@
 mod endpoints;
 mod secrets;
 
-use super::IngressProxy;
-use super::api_client::ClusterApi;
+use super::api_client::{ApiError, ClusterApi};
 use super::config::{BackendEndpoints, ProxyConfig};
 use super::limits::{RETRY_FIRST, RETRY_MAX};
-use super::store::ConfigStore;
+use super::store::{ConfigStore, SaveError};
 use super::watch::{CollectionChange, follow};
+use super::{IngressProxy, ProxyError};
 use api::kinds::networking::ingress::route_table::{
     PROXY_NAME, PROXY_NAMESPACE, RouteTable, TABLE_KEY,
 };
+use api::typed::core_v1::ConfigMap;
+use api::typed::discovery_v1::EndpointSlice;
 use endpoints::EndpointIndex;
+use model::backoff::doubling;
 use secrets::CertificateCache;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -28,6 +31,21 @@ struct WatchedObjects {
     endpoints: Option<EndpointIndex>,
 }
 
+/// Why the proxy does not have the desired configuration yet.
+#[derive(Debug, thiserror::Error)]
+enum SyncError {
+    #[error(transparent)]
+    Api(#[from] ApiError),
+    #[error(transparent)]
+    Proxy(#[from] ProxyError),
+    #[error(transparent)]
+    Save(#[from] SaveError),
+    #[error("cannot read or report Secret {secret}: the API server answered {code}")]
+    SecretRefused { secret: String, code: u16 },
+    #[error("cannot parse Secret {secret}: {source}")]
+    SecretMalformed { secret: String, source: serde_json::Error },
+}
+
 /// Serves the saved configuration and then follows the cluster. It never returns, and retries
 /// whatever fails.
 ///
@@ -41,7 +59,8 @@ pub async fn run(
 ) {
     let (objects, changes) = watch::channel(WatchedObjects::default());
     let table = format!(
-        "/api/v1/namespaces/{PROXY_NAMESPACE}/configmaps?fieldSelector=metadata.name%3D{PROXY_NAME}&"
+        "/api/v1/namespaces/{PROXY_NAMESPACE}/configmaps?\
+         fieldSelector=metadata.name%3D{PROXY_NAME}&"
     );
     let slices = "/apis/discovery.k8s.io/v1/endpointslices?";
     futures::future::join3(
@@ -86,7 +105,7 @@ async fn configure(
             }
         }
         if let Some(config) = desired.as_ref().filter(|_| desired != applied) {
-            result = result.and(proxy.apply(config).await.map(|()| {
+            result = result.and(proxy.apply(config).await.map_err(SyncError::from).map(|()| {
                 tracing::info!(
                     hosts = config.routes.len(),
                     backends = config.backends.len(),
@@ -96,12 +115,13 @@ async fn configure(
             }));
         }
         if let Some(config) = applied.as_ref().filter(|_| applied != saved) {
-            result = result.and(store.save(config).await.map(|()| saved = Some(config.clone())));
+            let written = store.save(config).await.map_err(SyncError::from);
+            result = result.and(written.map(|()| saved = Some(config.clone())));
         }
         if let Err(error) = result {
-            tracing::warn!(error, "configuration is incomplete, will retry");
+            tracing::warn!(%error, "configuration is incomplete, will retry");
             rt::timeout(pause, objects.changed()).await;
-            pause = RETRY_MAX.min(pause * 2);
+            pause = doubling(pause, 1, RETRY_MAX);
         } else {
             pause = RETRY_FIRST;
             objects.changed().await.expect("the sender outlives this loop");
@@ -128,8 +148,9 @@ impl WatchedObjects {
     /// Returns whether there is a new table. A deleted or damaged one is ignored, because the
     /// controller restores it.
     fn update_table(&mut self, change: CollectionChange<'_>) -> bool {
-        let parse =
-            |config_map: &Value| serde_json::from_str(config_map["data"][TABLE_KEY].as_str()?).ok();
+        let parse = |config_map: &Value| {
+            serde_json::from_str(ConfigMap::new(config_map).data().get(TABLE_KEY)?).ok()
+        };
         let table = match change {
             CollectionChange::Listed(all) => all.next().as_ref().and_then(parse),
             CollectionChange::Written(config_map) => parse(config_map),
@@ -146,11 +167,16 @@ impl WatchedObjects {
         let services = match change {
             CollectionChange::Listed(all) => {
                 *index = EndpointIndex::default();
-                all.for_each(|slice| _ = index.insert(&slice));
+                for slice in all {
+                    index.insert(EndpointSlice::new(&slice));
+                }
                 return true;
             }
-            CollectionChange::Written(slice) => [index.remove(slice), Some(index.insert(slice))],
-            CollectionChange::Deleted(slice) => [index.remove(slice), None],
+            CollectionChange::Written(slice) => {
+                let slice = EndpointSlice::new(slice);
+                [index.remove(slice), Some(index.insert(slice))]
+            }
+            CollectionChange::Deleted(slice) => [index.remove(EndpointSlice::new(slice)), None],
         };
         let mut backends = self.table.iter().flat_map(|table| table.backends.values());
         backends.any(|backend| services.iter().flatten().any(|service| *service == backend.service))
