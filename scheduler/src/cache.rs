@@ -11,6 +11,7 @@ use crate::pod::template::Templates;
 use crate::pod::{PodInfo, pod_id};
 use crate::profile::configuration::{CONFIG_MAP, Configuration};
 use api::selector::LabelSelector;
+use api::typed::core_v1::{Namespace, Node, Pod, Service};
 use model::command::{Change, Condition};
 use model::decision::Decision;
 use model::object::key::Key;
@@ -60,7 +61,7 @@ impl Cache {
     pub fn verify(&self, view: &View) -> Result<(), &'static str> {
         let rebuilt = Self::of(view);
         let parts = [
-            ("pods", self.pods == rebuilt.pods),
+            (Pod::RESOURCE, self.pods == rebuilt.pods),
             ("configuration", self.configuration == rebuilt.configuration),
             ("cluster", self.cluster == rebuilt.cluster),
             ("queue", self.queue == rebuilt.queue),
@@ -79,17 +80,20 @@ impl Cache {
             self.configuration = Configuration::read(source);
             self.batch.profiles_changed();
         }
-        let current = view.part(&["namespaces", "services", "nodes", "pods"]);
+        let current =
+            view.part(&[Namespace::RESOURCE, Service::RESOURCE, Node::RESOURCE, Pod::RESOURCE]);
         for (old, new) in std::mem::take(&mut self.seen).diff(&current) {
             let Some(key) = new.or(old).map(|object| &object.key) else { continue };
             match &*key.resource {
-                "pods" => self.set_pod(key, new),
-                "nodes"
+                Pod::RESOURCE => self.set_pod(key, new),
+                Node::RESOURCE
                     if old.zip(new).is_some_and(|(old, new)| {
                         filters_equally(old, new) && images(old) == images(new)
                     }) => {}
-                "nodes" => self.cluster.set_node(Id::of_text(&*key.name), new.map(NodeInfo::read)),
-                "services" => self.set_service(key, new),
+                Node::RESOURCE => {
+                    self.cluster.set_node(Id::of_text(&*key.name), new.map(NodeInfo::read))
+                }
+                Service::RESOURCE => self.set_service(key, new),
                 _ => self.set_namespace(key, new),
             }
         }
@@ -145,7 +149,7 @@ impl Cache {
             match object {
                 Some(object) => services.insert(
                     key.name.clone(),
-                    LabelSelector::of_map(&object.value_at(&["spec", "selector"])),
+                    LabelSelector::of_map(&Service::FIELD.spec().selector().decode(object)),
                 ),
                 None => services.remove(&key.name),
             }

@@ -15,6 +15,8 @@ use crate::pod::{PodInfo, is_index_label};
 use crate::profile::{Plugin, Profile};
 use crate::topology::{Counted, NodeRules, Query};
 use api::selector::LabelSelector;
+use api::typed::apps_v1::{ReplicaSet, StatefulSet};
+use api::typed::core_v1::ReplicationController;
 use model::object::Object;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -122,7 +124,8 @@ impl Class {
         let selectors = terms
             .map(|term| &term.selector)
             .chain(self.template.spread.iter().map(|(_, selector)| selector));
-        !selectors.flat_map(|selector| &selector.labels.requirements).any(|requirement| is_index_label(&requirement.key))
+        let mut requirements = selectors.flat_map(|selector| &selector.labels.requirements);
+        !requirements.any(|requirement| is_index_label(&requirement.key))
             // Default constraints use the selectors of Services.
             && !self.profile.default_constraints.iter().any(|constraint| constraint.required)
     }
@@ -245,14 +248,21 @@ fn default_selector(pod: &Object, cluster: &Cluster, view: &View) -> Option<Arc<
 
 fn owner_selector(pod: &Object, view: &View) -> Option<LabelSelector> {
     let owner = pod.facet.controller()?;
-    let selector = |resource| {
-        Some(view.get(resource, &pod.key.namespace, &owner.name)?.value_at(&["spec", "selector"]))
-    };
+    let get = |resource| view.get(resource, &pod.key.namespace, &owner.name);
     match &*owner.kind {
-        "ReplicaSet" => Some(label_selector(&selector("replicasets.apps")?)),
-        "StatefulSet" => Some(label_selector(&selector("statefulsets.apps")?)),
-        "ReplicationController" => {
-            Some(LabelSelector::of_map(&selector("replicationcontrollers")?))
+        ReplicaSet::KIND => {
+            let selector = ReplicaSet::FIELD.spec().selector().decode(get(ReplicaSet::RESOURCE)?);
+            Some(label_selector(&selector))
+        }
+        StatefulSet::KIND => {
+            let selector = StatefulSet::FIELD.spec().selector().decode(get(StatefulSet::RESOURCE)?);
+            Some(label_selector(&selector))
+        }
+        ReplicationController::KIND => {
+            let owner = get(ReplicationController::RESOURCE)?;
+            Some(LabelSelector::of_map(
+                &ReplicationController::FIELD.spec().selector().decode(owner),
+            ))
         }
         _ => None,
     }

@@ -209,16 +209,18 @@ impl PartialEq for Cluster {
 
 impl Summary {
     fn count_node(&mut self, node: &NodeInfo, sign: i64) {
-        self.node_count = self.node_count.saturating_add_signed(sign as isize);
+        self.node_count =
+            self.node_count.checked_add_signed(sign as isize).expect("a removed node was counted");
         for image in node.images.keys() {
-            add_count(&mut self.images, *image, sign);
+            add_population(&mut self.images, *image, sign);
         }
         for (key, value) in &node.labels {
-            edit_entry(&mut self.domains, *key, |domains| {
+            let changed = edit_entry(&mut self.domains, *key, |domains| {
                 edit_entry(domains, *value, |nodes| {
                     if sign > 0 { nodes.insert(node.id) } else { nodes.remove(&node.id) }
                 })
             });
+            assert!(changed, "the scheduler added or removed node {} twice", node.name());
         }
     }
 
@@ -228,17 +230,17 @@ impl Summary {
             .cohorts
             .entry(key)
             .or_insert_with(|| Cohort { sample: pod.clone(), by_node: BTreeMap::new() });
-        add_count(&mut cohort.by_node, node, sign);
+        add_population(&mut cohort.by_node, node, sign);
         if cohort.by_node.is_empty() {
             self.cohorts.remove(&key);
         }
         for claim in &pod.claims {
-            add_count(&mut self.claim_users, claim.clone(), sign);
+            add_population(&mut self.claim_users, claim.clone(), sign);
         }
         if let Some(group) =
             pod.group.as_ref().filter(|_| pod.node.is_some() && !pod.is_terminating())
         {
-            add_count(&mut self.group_members, group.clone(), sign);
+            add_population(&mut self.group_members, group.clone(), sign);
         }
     }
 
@@ -246,6 +248,7 @@ impl Summary {
         for term in &pod.template.terms {
             let (_, count) = self.terms.entry(term.id).or_insert_with(|| (term.clone(), 0));
             *count += sign;
+            assert!(*count >= 0, "the scheduler removed an affinity term that it had not counted");
             if *count == 0 {
                 self.terms.remove(&term.id);
             }
@@ -276,6 +279,17 @@ pub(crate) fn edit_entry<K: Ord, V: Default + PartialEq, R>(
             result
         }
     }
+}
+
+/// Like [`add_count`], for a number of existing pods or nodes.
+///
+/// # Panics
+/// If the number becomes negative: the cache has removed something that it had not added.
+#[track_caller]
+pub(crate) fn add_population<K: Ord>(counts: &mut BTreeMap<K, i64>, key: K, amount: i64) -> i64 {
+    let count = add_count(counts, key, amount);
+    assert!(count >= 0, "a count in the scheduler's cache is {count} after adding {amount}");
+    count
 }
 
 /// Adds to a count in a map that leaves out zeros, and returns the new count.

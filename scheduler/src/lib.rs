@@ -23,6 +23,7 @@ mod profile;
 mod schedule_one;
 mod topology;
 
+use api::typed::core_v1::Pod;
 pub use cache::Cache;
 use decision::{Pass, Search};
 use explanation::Explanation;
@@ -41,7 +42,7 @@ pub const RULES_VERSION: u32 = 2;
 /// The single key, which covers all pending pods.
 #[must_use]
 pub fn key() -> Key {
-    Key::new("pods", "", "")
+    Key::new(Pod::RESOURCE, "", "")
 }
 
 /// Returns the key if the event can change the result for a pending pod, and occasionally to keep

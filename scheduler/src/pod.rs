@@ -10,6 +10,8 @@ use crate::id::Id;
 use api::kinds::core::pod::conditions::POD_SCHEDULED;
 use api::kinds::core::pod::references::volume_claims;
 use api::kinds::scheduling::pod_group;
+use api::typed::core_v1::{PersistentVolumeClaim, Pod, PodCondition, PodSchedulingGate, PodStatus};
+use api::typed::{ConditionStatus, PodPhase};
 use excerpt::Excerpt;
 use model::object::key::Key;
 use model::object::{Object, raw};
@@ -93,11 +95,11 @@ impl PodInfo {
                 .map(|name| Key::new(pod_group::RESOURCE, namespace, &name)),
             node,
             terminating,
-            started: time(excerpt.status, "startTime"),
+            started: time(excerpt.status, &PodStatus::FIELD.start_time()),
             pending: PendingState::default(),
         };
         if excerpt.has_claims {
-            let key = |name: &str| Key::new("persistentvolumeclaims", namespace, name);
+            let key = |name: &str| Key::new(PersistentVolumeClaim::RESOURCE, namespace, name);
             pod.claims = volume_claims(&object.value()).map(|claim| key(&claim.name)).collect();
         }
         if node.is_none() {
@@ -145,7 +147,8 @@ impl PendingState {
         let equivalence =
             Id::of([&pod.cohort.bytes(), excerpt.node_affinity, kind.as_bytes(), owner.as_bytes()]);
         let nominated = nominated_node_name(&pod.object);
-        let condition = condition(excerpt.status, POD_SCHEDULED, "False", "Unschedulable");
+        let condition =
+            condition(excerpt.status, POD_SCHEDULED, ConditionStatus::False, "Unschedulable");
         let labels = pod
             .object
             .facet
@@ -163,9 +166,9 @@ impl PendingState {
             condition.unwrap_or(b""),
         ];
         let read = |condition| UnschedulableCondition {
-            message: field(condition, "message").unwrap_or_default(),
-            since: time(condition, "lastTransitionTime"),
-            probed: time(condition, "lastProbeTime").unwrap_or_default(),
+            message: field(condition, &PodCondition::FIELD.message()).unwrap_or_default(),
+            since: time(condition, &PodCondition::FIELD.last_transition_time()),
+            probed: time(condition, &PodCondition::FIELD.last_probe_time()).unwrap_or_default(),
         };
         Self {
             equivalence,
@@ -203,24 +206,26 @@ pub(crate) fn nominated_node_name(pod: &Object) -> Option<&str> {
 
 /// A finished pod no longer uses its node's resources.
 pub(crate) fn is_finished(pod: &Object) -> bool {
-    matches!(pod.facet.field("status.phase"), Some("Succeeded" | "Failed"))
+    PodPhase::parse(pod.facet.field("status.phase").unwrap_or_default()).is_terminal()
 }
 
 pub(crate) fn scheduling_gates(pod: &Object) -> impl Iterator<Item = String> {
-    let gates = raw::get(&pod.bytes, &["spec", "schedulingGates"]).unwrap_or_default();
-    raw::items(gates).map(|gate| field(gate, "name").unwrap_or_default())
+    let gates = raw::get(&pod.bytes, &Pod::FIELD.spec().scheduling_gates()).unwrap_or_default();
+    raw::items(gates).map(|gate| field(gate, &PodSchedulingGate::FIELD.name()).unwrap_or_default())
 }
 
 /// Finds the condition with these values in the JSON of a pod's status.
 pub(crate) fn condition<'a>(
     pod_status: &'a [u8],
     kind: &str,
-    status: &str,
+    status: ConditionStatus,
     reason: &str,
 ) -> Option<&'a [u8]> {
-    let wanted = [("type", kind), ("status", status), ("reason", reason)];
-    raw::items(raw::get(pod_status, &["conditions"])?).find(|condition| {
-        wanted.iter().all(|(name, value)| field(condition, name).as_deref() == Some(value))
+    raw::items(raw::get(pod_status, &PodStatus::FIELD.conditions())?).find(|condition| {
+        let has = |path: &[&str], value: &str| field(condition, path).as_deref() == Some(value);
+        has(&PodCondition::FIELD.r#type(), kind)
+            && has(&PodCondition::FIELD.status(), status.as_str())
+            && has(&PodCondition::FIELD.reason(), reason)
     })
 }
 
@@ -228,10 +233,10 @@ fn string(json: &[u8]) -> Option<String> {
     if json.is_empty() { None } else { serde_json::from_slice(json).ok() }
 }
 
-fn field(json: &[u8], name: &str) -> Option<String> {
-    string(raw::get(json, &[name])?)
+fn field(json: &[u8], path: &[&str]) -> Option<String> {
+    string(raw::get(json, path)?)
 }
 
-fn time(json: &[u8], name: &str) -> Option<Millis> {
-    Millis::parse(&field(json, name)?)
+fn time(json: &[u8], path: &[&str]) -> Option<Millis> {
+    Millis::parse(&field(json, path)?)
 }

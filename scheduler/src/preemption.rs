@@ -10,6 +10,9 @@ use crate::pod::{PodInfo, condition};
 use crate::schedule_one::Diagnosis;
 use api::kinds::core::pod::conditions::DISRUPTION_TARGET;
 use api::selector::LabelSelector;
+use api::typed::ConditionStatus;
+use api::typed::core_v1::Pod;
+use api::typed::policy_v1::{PodDisruptionBudget, PodDisruptionBudgetStatus};
 use model::object::key::Key;
 use model::object::{Object, raw};
 use model::record::facet_size;
@@ -20,7 +23,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use store::view::View;
 
-const BUDGETS: &str = "poddisruptionbudgets.policy";
 /// The reason of a victim's condition `DisruptionTarget`.
 pub(crate) const PREEMPTED: &str = "PreemptionByScheduler";
 pub(crate) const NEVER: &str = "not eligible due to preemptionPolicy=Never.";
@@ -70,8 +72,8 @@ fn importance(pod: &PodInfo) -> (i64, Reverse<Millis>) {
 /// become feasible.
 pub(crate) fn waits_for_victims(cycle: Cycle<'_>, nominated: NodeRef<'_>) -> bool {
     let preempted = |pod: &Arc<PodInfo>| {
-        let status = raw::get(&pod.object.bytes, &["status"]).unwrap_or_default();
-        condition(status, DISRUPTION_TARGET, "True", PREEMPTED).is_some()
+        let status = raw::get(&pod.object.bytes, &Pod::FIELD.status()).unwrap_or_default();
+        condition(status, DISRUPTION_TARGET, ConditionStatus::True, PREEMPTED).is_some()
     };
     terminating(cycle, nominated).any(preempted) && is_resolvable(cycle, nominated)
 }
@@ -226,7 +228,7 @@ impl<'a> Budgets<'a> {
     pub(crate) fn new(view: &'a View) -> Self {
         Self {
             view,
-            exist: view.count(BUDGETS, None) > 0,
+            exist: view.count(PodDisruptionBudget::RESOURCE, None) > 0,
             by_namespace: BTreeMap::new(),
             used: BTreeMap::new(),
         }
@@ -245,20 +247,23 @@ impl<'a> Budgets<'a> {
         let Object { key, facet, .. } = &*pod.object;
         let read = |budget: &'a Arc<Object>| Budget {
             key: &budget.key,
-            selector: label_selector(&budget.value_at(&["spec", "selector"])),
-            status: budget.value_at(&["status"]),
+            selector: label_selector(&PodDisruptionBudget::FIELD.spec().selector().decode(budget)),
+            status: PodDisruptionBudget::FIELD.status().decode(budget),
         };
-        let list = || self.view.list(BUDGETS, Some(&key.namespace)).map(read).collect();
+        let list = || {
+            self.view.list(PodDisruptionBudget::RESOURCE, Some(&key.namespace)).map(read).collect()
+        };
         let mut allowed = true;
         for budget in self.by_namespace.entry(key.namespace.clone()).or_insert_with(list) {
             // Unlike eviction, kube-scheduler ignores empty selectors and pods without labels.
             let selected = !budget.selector.is_empty()
                 && !facet.labels.is_empty()
                 && budget.selector.matches(facet);
-            if selected && budget.status["disruptedPods"].get(&*key.name).is_none() {
+            let status = PodDisruptionBudgetStatus::new(&budget.status);
+            if selected && status.disrupted_pods().json().get(&*key.name).is_none() {
                 let used = used.entry(budget.key).or_default();
                 *used += 1;
-                allowed &= *used <= budget.status["disruptionsAllowed"].as_i64().unwrap_or(0);
+                allowed &= *used <= status.disruptions_allowed().unwrap_or(0);
             }
         }
         allowed

@@ -4,6 +4,7 @@ pub(crate) mod configuration;
 
 use crate::pod::resources::Resource;
 use crate::pod::terms::{HOSTNAME, NodeAffinity, SpreadConstraint};
+use api::typed::core_v1::TopologySpreadConstraint;
 use serde_json::json;
 
 /// The plug-ins that a profile can turn off. The variants have Kubernetes' names.
@@ -81,9 +82,9 @@ pub(crate) struct Profile {
 impl Default for Profile {
     fn default() -> Self {
         let spread = |key: &str, skew: i64| {
-            SpreadConstraint::read(&json!({
+            SpreadConstraint::read(TopologySpreadConstraint::new(&json!({
                 "topologyKey": key, "maxSkew": skew, "whenUnsatisfiable": "ScheduleAnyway",
-            }))
+            })))
         };
         let resources = vec![(Resource::Cpu, 1), (Resource::Memory, 1)];
         Self {

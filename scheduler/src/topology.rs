@@ -1,6 +1,6 @@
 //! Counts pods by topology domain, for affinity, anti-affinity and spreading.
 use crate::cluster::node::{NodeInfo, Presence};
-use crate::cluster::{Cluster, JournalEntry, add_count};
+use crate::cluster::{Cluster, JournalEntry, add_population};
 use crate::id::Id;
 use crate::pod::PodInfo;
 use crate::pod::template::Template;
@@ -218,7 +218,7 @@ impl Counter {
         if query.is_required_spread()
             && let Some(domain) = query.counted_domain(node)
         {
-            add_count(&mut self.nodes, domain, sign);
+            add_population(&mut self.nodes, domain, sign);
         }
     }
 
@@ -227,10 +227,10 @@ impl Counter {
             && let Some(domain) = query.counted_domain(node)
         {
             self.total += pods;
-            let after = add_count(&mut self.pods, domain, pods);
+            let after = add_population(&mut self.pods, domain, pods);
             for (count, sign) in [(after - pods, -1), (after, 1)] {
                 if count > 0 && query.is_required_spread() {
-                    add_count(&mut self.histogram, count, sign);
+                    add_population(&mut self.histogram, count, sign);
                 }
             }
         }

@@ -6,28 +6,35 @@ use crate::pod::resize::Allocation;
 use crate::pod::{is_finished, node_name, scheduling_gates};
 use crate::profile::configuration::is_config_map;
 use api::kinds::scheduling::pod_group;
+use api::typed::apps_v1::{ReplicaSet, StatefulSet};
+use api::typed::core_v1::{ConfigMap, Namespace, Node, Pod, ReplicationController, Service};
 use model::object::{Object, raw};
 use model::watch_event::{EventType, WatchEvent};
 
 pub(crate) fn needs_decision(event: &WatchEvent) -> bool {
     let (key, object) = (&event.object.key, &*event.object);
     let old = event.before.as_deref();
-    let new = Some(object).filter(|_| event.event_type != EventType::Deleted);
+    let new = (event.event_type != EventType::Deleted).then_some(object);
     let differs =
         |same: fn(&Object, &Object) -> bool| old.zip(new).is_none_or(|(old, new)| !same(old, new));
     let catch_up = object.hash % CATCH_UP_CHANGES == 0;
     match &*key.resource {
-        "pods" => {
+        Pod::RESOURCE => {
             catch_up
                 || old.and_then(footprint) != new.and_then(footprint)
                 || new.into_iter().chain(old).any(is_queued)
         }
-        "nodes" => catch_up || differs(filters_equally),
-        "namespaces" => differs(|old, new| old.facet.labels == new.facet.labels),
+        Node::RESOURCE => catch_up || differs(filters_equally),
+        Namespace::RESOURCE => differs(|old, new| old.facet.labels == new.facet.labels),
         // These selectors define the pods that a profile's default constraints spread.
-        "services" | "replicationcontrollers" => differs(|old, new| selector(old) == selector(new)),
-        "replicasets.apps" | "statefulsets.apps" => event.event_type != EventType::Modified,
-        "configmaps" => is_config_map(key) || api::parts::is_key(key),
+        Service::RESOURCE => {
+            differs(|old, new| same_field(old, new, &Service::FIELD.spec().selector()))
+        }
+        ReplicationController::RESOURCE => differs(|old, new| {
+            same_field(old, new, &ReplicationController::FIELD.spec().selector())
+        }),
+        ReplicaSet::RESOURCE | StatefulSet::RESOURCE => event.event_type != EventType::Modified,
+        ConfigMap::RESOURCE => is_config_map(key) || api::parts::is_key(key),
         pod_group::RESOURCE => true,
         resource => api::volume_binding::INPUTS.contains(&resource),
     }
@@ -53,6 +60,6 @@ fn is_queued(pod: &Object) -> bool {
         && scheduling_gates(pod).next().is_none()
 }
 
-fn selector(object: &Object) -> Option<&[u8]> {
-    raw::get(&object.bytes, &["spec", "selector"])
+fn same_field(old: &Object, new: &Object, path: &[&str]) -> bool {
+    raw::get(&old.bytes, path) == raw::get(&new.bytes, path)
 }

@@ -10,7 +10,7 @@ use std::cmp::{Ordering, Reverse};
 use std::collections::{BTreeMap, BTreeSet, btree_set};
 use std::sync::Arc;
 
-/// A pod that compares by its place in the queue.
+/// A pod that compares by its position in the queue.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Queued(Arc<PodInfo>);
 
@@ -50,9 +50,10 @@ impl Queue {
         let edit = |pods: &mut BTreeSet<Queued>| {
             if sign > 0 { pods.insert(queued.clone()) } else { pods.remove(&queued) }
         };
-        let (old_head, _, new_head) = edit_entry(&mut self.lanes, pod.pending.lane, |lane| {
+        let (old_head, changed, new_head) = edit_entry(&mut self.lanes, pod.pending.lane, |lane| {
             (lane.first().cloned(), edit(lane), lane.first().cloned())
         });
+        assert!(changed, "the scheduler queued or dequeued {} twice", pod.object.key);
         if old_head != new_head {
             edit_entry(&mut self.heads, pod.template.scheduler_name.clone(), |heads| {
                 if let Some(old_head) = old_head {
@@ -64,7 +65,8 @@ impl Queue {
         if let Some(group) = &pod.group {
             edit_entry(&mut self.groups, group.clone(), edit);
         }
-        self.pod_count = self.pod_count.saturating_add_signed(sign);
+        self.pod_count =
+            self.pod_count.checked_add_signed(sign).expect("a dequeued pod was counted");
     }
 
     pub(crate) fn members(&self, group: &Key) -> impl Iterator<Item = &Arc<PodInfo>> + use<'_> {

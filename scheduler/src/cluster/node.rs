@@ -3,11 +3,15 @@ use crate::id::Id;
 use crate::pod::PodInfo;
 use crate::pod::resources::Resources;
 use api::scheduling::{Taint, taints};
+use api::typed::core_v1::{self};
+use api::typed::{Field, List};
 use model::object::{Object, raw};
 use serde::Deserialize;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+
+const TAINTS: Field<List<'static, core_v1::Taint<'static>>> = core_v1::Node::FIELD.spec().taints();
 
 /// The fields of a Node object that the scheduler uses.
 #[derive(Debug)]
@@ -45,7 +49,7 @@ impl NodeInfo {
             allocatable: Resources::of(
                 object.facet.amounts.iter().map(|(name, amount)| (&**name, *amount)),
             ),
-            taints: taints(&json!({"spec": {"taints": object.value_at(&["spec", "taints"])}})),
+            taints: taints(&json!({"spec": {"taints": TAINTS.decode(object)}})),
             unschedulable: object.facet.field("spec.unschedulable") == Some("true"),
             labels: object
                 .facet
@@ -81,14 +85,14 @@ impl PartialEq for NodeInfo {
 }
 
 pub(crate) fn images(node: &Object) -> &[u8] {
-    raw::get(&node.bytes, &["status", "images"]).unwrap_or_default()
+    raw::get(&node.bytes, &core_v1::Node::FIELD.status().images()).unwrap_or_default()
 }
 
 /// Whether no filter can distinguish two revisions of a Node.
 pub(crate) fn filters_equally(old: &Object, new: &Object) -> bool {
     let (a, b) = (&old.facet, &new.facet);
     (&a.labels, &a.amounts, &a.fields) == (&b.labels, &b.amounts, &b.fields)
-        && raw::get(&old.bytes, &["spec", "taints"]) == raw::get(&new.bytes, &["spec", "taints"])
+        && raw::get(&old.bytes, &TAINTS) == raw::get(&new.bytes, &TAINTS)
 }
 
 /// How a pod occupies a node.
@@ -139,6 +143,11 @@ impl Node {
         if presence != Presence::Nominated {
             self.requested.add(&pod.template.requests, sign);
             self.scored_requests.add(&pod.template.scored_requests, sign);
+            assert!(
+                sign > 0 || !self.requested.has_negative() && !self.scored_requests.has_negative(),
+                "a node's requests are negative after the removal of {}",
+                pod.object.key
+            );
         }
         if presence == Presence::Bound {
             match self.by_priority.binary_search_by_key(&pod.priority(), |(priority, _)| *priority)

@@ -50,7 +50,7 @@ pub(super) struct Planner<'a> {
     context: Context<'a>,
     configuration: &'a Configuration,
     pub(super) cluster: &'a mut Cluster,
-    /// `None` selects the plain way, which reuses nothing between pods.
+    /// `None` selects the plain search, which reuses nothing between pods.
     batch: Option<&'a mut Batch>,
     /// By equivalence id and `Cluster::terms_version`.
     classes: BTreeMap<(Id, u64), Arc<Class>>,
@@ -119,7 +119,7 @@ impl<'a> Planner<'a> {
     }
 
     /// Removes the victims and the node's other terminating pods of lower priority. The next
-    /// decision cannot tell them apart, and it must find the same places for the rest of the gang.
+    /// decision cannot tell them apart, and it must find the same nodes for the rest of the gang.
     pub(super) fn assume_preempted(&mut self, pod: &PodInfo, plan: &Plan) {
         self.budgets.charge(plan);
         let lower = self

@@ -23,7 +23,7 @@ pub(super) struct Gang<'a> {
     mixed_schedulers: Option<(&'a str, &'a str)>,
 }
 
-/// The places that were found for a gang's pods.
+/// The nodes that were found for a gang's pods.
 #[derive(Default)]
 struct Trial {
     placements: Vec<Placement>,
@@ -110,7 +110,8 @@ impl<'a> Gang<'a> {
                     planner,
                     commands,
                 )?;
-                (planner.taken, planner.has_preempted) = (taken.clone(), true);
+                planner.taken = taken.clone();
+                planner.has_preempted = true;
                 Ok(Progress::Uncounted)
             } else {
                 self.bind(trial, planner, commands)
@@ -118,7 +119,8 @@ impl<'a> Gang<'a> {
         });
         planner.budgets.used.clear();
         result.unwrap_or_else(|failure| {
-            (planner.taken, commands.binds) = (taken, binds);
+            planner.taken = taken;
+            commands.binds = binds;
             self.refuse(&failure, planner, commands)
         })
     }
@@ -136,7 +138,7 @@ impl<'a> Gang<'a> {
             pending.checked_sub(needed).ok_or(GangFailure::Unschedulable(Obstacle::TooFewPods))?;
         let mut trial = Trial::default();
         planner.taken.begin_command();
-        // Otherwise the gang's own nominations could refuse the places that led to them.
+        // Otherwise the gang's own nominations could refuse the nodes that led to them.
         self.pending.iter().for_each(|pod| planner.remove_nomination(pod));
         for pod in self.pending.iter().copied() {
             let found = match planner.attempt(pod, true) {
@@ -344,7 +346,8 @@ impl<'a> Gang<'a> {
                 }
             }
             GangFailure::Unschedulable(obstacle) => {
-                (explanation.nominated_node, explanation.victims) = (None, Vec::new());
+                explanation.nominated_node = None;
+                explanation.victims.clear();
                 explanation.remedies = vec![self.remedy(obstacle)];
             }
         }

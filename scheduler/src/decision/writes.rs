@@ -11,7 +11,8 @@ use api::kinds::core::pod::binding;
 use api::kinds::core::pod::conditions::{POD_SCHEDULED, mark_disrupted};
 use api::kinds::deletion::mark_deleted;
 use api::kinds::scheduling::pod_group::POD_GROUP_SCHEDULED;
-use api::unstructured::{number, set, unset};
+use api::typed::core_v1::{ConfigMap, Event, Namespace, Pod};
+use api::typed::policy_v1::PodDisruptionBudget;
 use model::command::{Change, Condition, Write};
 use model::injected_bugs::{Bug, injected};
 use model::object::Object;
@@ -51,7 +52,7 @@ pub(super) fn scheduled_event(
         reason: "Scheduled",
         message,
     };
-    record(context, &reference("v1", "Pod", &pod.object), event)
+    record(context, &reference(Pod::API_VERSION, Pod::KIND, &pod.object), event)
 }
 
 /// Sets the pod's condition and its nominated node. Returns no writes if the pod would become too
@@ -86,7 +87,7 @@ pub(super) fn too_large_event(context: Context<'_>, pod: &PodInfo) -> Option<Wri
         reason: "FailedScheduling",
         message: obstacle::TOO_LARGE,
     };
-    record(context, &reference("v1", "Pod", &pod.object), event)
+    record(context, &reference(Pod::API_VERSION, Pod::KIND, &pod.object), event)
         .filter(|write| write.condition == Condition::Absent)
 }
 
@@ -95,11 +96,8 @@ pub(super) fn clear_nomination(pod: &PodInfo) -> Option<Write> {
 }
 
 fn with_nomination(pod: &PodInfo, node: Option<&str>) -> Value {
-    let (mut value, path) = (pod.object.value(), ["status", "nominatedNodeName"]);
-    match node {
-        Some(node) => set(&mut value, &path, node),
-        None => unset(&mut value, &path),
-    }
+    let mut value = pod.object.value();
+    Pod::FIELD.status().nominated_node_name().set_or_remove(&mut value, node);
     value
 }
 
@@ -131,8 +129,9 @@ pub(super) fn preempt(
 /// allowance before the disruption controller has counted again.
 pub(super) fn charge_budget(budget: &Object, disruptions: i64) -> Option<Write> {
     let mut value = budget.value();
-    let allowed = number(&value, "/status/disruptionsAllowed").filter(|allowed| *allowed > 0)?;
-    set(&mut value, &["status", "disruptionsAllowed"], (allowed - disruptions).max(0));
+    let field = PodDisruptionBudget::FIELD.status().disruptions_allowed();
+    let allowed = field.get(&value).filter(|allowed| *allowed > 0)?;
+    field.set(&mut value, (allowed - disruptions).max(0));
     replace(budget, &value)
 }
 
@@ -172,7 +171,7 @@ pub(super) fn configuration_warning(
         reason: "InvalidConfiguration",
         message,
     };
-    let about = reference("v1", "ConfigMap", configuration.source.as_ref()?);
+    let about = reference(ConfigMap::API_VERSION, ConfigMap::KIND, configuration.source.as_ref()?);
     record(context, &about, event).filter(|write| write.condition == Condition::Absent)
 }
 
@@ -188,12 +187,16 @@ fn record(
     event: KubernetesEvent<'_>,
 ) -> Option<Write> {
     let key = event.key(about);
-    view.get("namespaces", "", &key.namespace)
+    view.get(Namespace::RESOURCE, "", &key.namespace)
         .filter(|namespace| namespace.facet.deleting.is_none())?;
     let old = view.get_key(&key);
     let condition = old.map_or(Condition::Absent, |old| Condition::Revision(old.revision));
     let value = event.value(about, old.map(AsRef::as_ref), now);
-    Some(Write { key, condition, change: Change::Put(api::kinds::body("events", &value).ok()?) })
+    Some(Write {
+        key,
+        condition,
+        change: Change::Put(api::kinds::body(Event::RESOURCE, &value).ok()?),
+    })
 }
 
 pub(super) fn fit_one_command(writes: &[Write]) -> bool {

@@ -7,7 +7,8 @@ use crate::cluster::{Cluster, add_count};
 use crate::id::Id;
 use crate::pod::PodInfo;
 use crate::profile::{Plugin, Profile};
-use api::unstructured::{list, number, text};
+use api::typed::core_v1::{PersistentVolume, PersistentVolumeClaim};
+use api::typed::storage_v1::{CSINode, CSINodeSpec, StorageClass};
 use api::volume_binding::objects::{CLASSES, VOLUMES, class_name};
 use api::volume_binding::{Blocked, CSI_NODES, PodVolumes, Taken, WRONG_ZONE};
 use model::object::key::Key;
@@ -45,7 +46,8 @@ impl<'a> Volumes<'a> {
         for (key, claim) in pod.claims.iter().filter_map(|key| Some((key, view.get_key(key)?))) {
             // Validation allows no other mode beside this one.
             if profile.runs(Plugin::VolumeRestrictions)
-                && claim.value_at(&["spec", "accessModes"])[0] == "ReadWriteOncePod"
+                && PersistentVolumeClaim::FIELD.spec().access_modes().decode(claim)[0]
+                    == "ReadWriteOncePod"
             {
                 volumes
                     .exclusive
@@ -107,8 +109,9 @@ impl<'a> Volumes<'a> {
         for claim in node.state.pods().flat_map(|(pod, _)| &pod.claims) {
             add_count(&mut attached, claim.clone(), 1);
         }
-        list(&csi_node.value_at(&["spec"]), "/drivers").iter().any(|entry| {
-            let name = text(entry, "/name");
+        let spec = CSINode::FIELD.spec().decode(csi_node);
+        CSINodeSpec::new(&spec).drivers().iter().any(|entry| {
+            let name = entry.name();
             let new = self
                 .drivers
                 .iter()
@@ -122,8 +125,7 @@ impl<'a> Volumes<'a> {
             };
             // Counting all attached claims first usually saves decoding them.
             let exceeds = |limit: usize| new + attached.len() > limit && new + old() > limit;
-            new > 0
-                && number(entry, "/allocatable/count").is_some_and(|limit| exceeds(limit as usize))
+            new > 0 && entry.allocatable().count().is_some_and(|limit| exceeds(limit as usize))
         })
     }
 }
@@ -131,9 +133,12 @@ impl<'a> Volumes<'a> {
 /// Returns the CSI driver of the claim's volume, or the provisioner of its class.
 fn driver(view: &View, claim: &Key) -> Option<String> {
     let claim = view.get_key(claim)?.value();
-    let driver = match view.get(VOLUMES, "", text(&claim, "/spec/volumeName")) {
-        Some(volume) => volume.value_at(&["spec", "csi", "driver"]),
-        None => view.get(CLASSES, "", class_name(&claim))?.value_at(&["provisioner"]),
+    let volume_name = PersistentVolumeClaim::new(&claim).spec().volume_name();
+    let driver = match view.get(VOLUMES, "", volume_name) {
+        Some(volume) => PersistentVolume::FIELD.spec().csi().driver().decode(volume),
+        None => {
+            StorageClass::FIELD.provisioner().decode(view.get(CLASSES, "", class_name(&claim))?)
+        }
     };
     driver.as_str().map(Into::into)
 }

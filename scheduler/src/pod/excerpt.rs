@@ -3,6 +3,7 @@
 //! A template is decoded from this copy alone, so it cannot depend on a field in which its pods
 //! differ.
 use super::resize::Allocation;
+use api::typed::core_v1::PodSchedulingGroup;
 use model::object::{Object, raw};
 use serde_json::Value;
 
@@ -26,7 +27,9 @@ impl<'a> Excerpt<'a> {
         for (name, value) in raw::fields(&pod.bytes) {
             match name {
                 b"spec" => {
-                    raw::fields(value).for_each(|(name, value)| excerpt.spec_field(name, value))
+                    for (name, value) in raw::fields(value) {
+                        excerpt.spec_field(name, value);
+                    }
                 }
                 b"status" => excerpt.status = value,
                 _ => {}
@@ -72,7 +75,8 @@ impl<'a> Excerpt<'a> {
             }
             b"schedulingGates" => self.gated = raw::items(value).next().is_some(),
             b"schedulingGroup" => {
-                self.group = raw::get(value, &["podGroupName"]).unwrap_or_default()
+                self.group =
+                    raw::get(value, &PodSchedulingGroup::FIELD.pod_group_name()).unwrap_or_default()
             }
             _ => {}
         }

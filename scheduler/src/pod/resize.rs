@@ -4,9 +4,12 @@
 use api::kinds::core::pod::conditions::POD_RESIZE_PENDING;
 use api::kinds::core::pod::resources::{amounts, container_requests};
 use api::quantity::Amounts;
-use api::unstructured::{list, set};
+use api::typed::core_v1::{
+    Container, ContainerStatus, Pod, PodCondition, PodStatus, ResourceRequirements,
+};
+use api::typed::{FromJson, List};
 use model::object::{Object, raw};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 /// What a node has allocated to a pod's containers.
@@ -24,21 +27,21 @@ impl<'a> Allocation<'a> {
         if pod.facet.generation <= 1 + u64::from(pod.facet.deleting.is_some()) {
             return None;
         }
-        let status = raw::get(&pod.bytes, &["status"])?;
-        let lists = ["containerStatuses", "initContainerStatuses"]
-            .into_iter()
-            .filter_map(|list| raw::get(status, &[list]));
+        let status = raw::get(&pod.bytes, &Pod::FIELD.status())?;
+        let lists =
+            [PodStatus::FIELD.container_statuses(), PodStatus::FIELD.init_container_statuses()]
+                .into_iter()
+                .filter_map(|list| raw::get(status, &list));
         let read = |container| {
-            let applied = raw::get(raw::get(container, &["resources"])?, &["requests"]);
-            Some((
-                raw::get(container, &["name"])?,
-                [raw::get(container, &["allocatedResources"]), applied],
-            ))
+            let resources = raw::get(container, &ContainerStatus::FIELD.resources())?;
+            let applied = raw::get(resources, &ResourceRequirements::FIELD.requests());
+            let allocated = raw::get(container, &ContainerStatus::FIELD.allocated_resources());
+            Some((raw::get(container, &ContainerStatus::FIELD.name())?, [allocated, applied]))
         };
         let containers: BTreeMap<_, _> = lists.flat_map(raw::items).filter_map(read).collect();
-        let conditions = pod.value_at(&["status", "conditions"]);
-        let infeasible = list(&conditions, "").iter().any(|condition| {
-            condition["type"] == POD_RESIZE_PENDING && condition["reason"] == "Infeasible"
+        let conditions = Pod::FIELD.status().conditions().decode(pod);
+        let infeasible = List::<PodCondition<'_>>::from_json(&conditions).iter().any(|condition| {
+            condition.r#type() == POD_RESIZE_PENDING && condition.reason() == "Infeasible"
         });
         (!containers.is_empty()).then_some(Self { infeasible, containers })
     }
@@ -46,23 +49,20 @@ impl<'a> Allocation<'a> {
     /// Returns the JSON of the pod's template with the requests that count.
     pub(super) fn apply(&self, pod: &Object, template: &[u8]) -> Option<Vec<u8>> {
         let mut template = model::json::value(template)?;
-        for list in ["containers", "initContainers"] {
-            let originals = raw::items(raw::get(&pod.bytes, &["spec", list]).unwrap_or_default());
-            for (container, original) in
-                template["spec"][list].as_array_mut().into_iter().flatten().zip(originals)
-            {
-                let Some(held) =
-                    raw::get(original, &["name"]).and_then(|name| self.containers.get(name))
-                else {
+        for list in [Pod::FIELD.spec().containers(), Pod::FIELD.spec().init_containers()] {
+            let originals = raw::items(raw::get(&pod.bytes, &list).unwrap_or_default());
+            for (container, original) in list.items_mut(&mut template).iter_mut().zip(originals) {
+                let name = raw::get(original, &Container::FIELD.name());
+                let Some(allocated) = name.and_then(|name| self.containers.get(name)) else {
                     continue;
                 };
-                let held = held
+                let allocated = allocated
                     .iter()
                     .filter_map(|json| model::json::value((*json)?))
                     .map(|list| amounts(&list));
-                let requests =
-                    largest(held.chain((!self.infeasible).then(|| container_requests(container))));
-                set(container, &["resources"], Value::from_iter([("requests", requests)]));
+                let desired = (!self.infeasible).then(|| container_requests(container));
+                let requests = largest(allocated.chain(desired));
+                Container::FIELD.resources().set(container, json!({"requests": requests}));
             }
         }
         serde_json::to_vec(&template).ok()

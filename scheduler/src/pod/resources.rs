@@ -75,6 +75,10 @@ impl Resources {
         }
     }
 
+    pub(crate) fn has_negative(&self) -> bool {
+        self.pods.min(self.cpu).min(self.memory) < 0 || self.other.values().any(|sum| *sum < 0)
+    }
+
     pub(crate) fn non_zero(&self) -> impl Iterator<Item = (Resource, i128)> {
         let other =
             self.other.iter().map(|(name, amount)| (Resource::Other(name.clone()), *amount));

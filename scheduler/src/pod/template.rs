@@ -8,7 +8,7 @@ use api::kinds::core::pod::resources;
 use api::quantity::{Amounts, Quantity};
 use api::scheduling::{HostPort, host_ports};
 use api::selector::LabelSelector;
-use api::unstructured::{list, text};
+use api::typed::core_v1::{Container, Pod, PodSpec, TopologySpreadConstraint, Volume};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -61,45 +61,49 @@ impl Template {
         self.disks.iter().any(|disk| other.disks.iter().any(|taken| clash(disk, taken)))
     }
 
-    fn read(id: Id, pod: &Value) -> Self {
-        let spec = &pod["spec"];
-        let containers = || list(spec, "/initContainers").iter().chain(list(spec, "/containers"));
-        let volumes = list(spec, "/volumes");
-        let images = containers().map(|container| &container["image"]);
-        let images = images.chain(volumes.iter().map(|volume| &volume["image"]["reference"]));
-        let spread =
-            |entry| (SpreadConstraint::read(entry), PodSelector::read(entry, &pod["metadata"]));
-        let mut scored = resources::aggregate_containers(spec, scored_container_requests);
+    fn read(id: Id, pod: Pod<'_>) -> Self {
+        let spec = pod.spec();
+        let containers = || spec.init_containers().iter().chain(spec.containers());
+        let images = containers().map(Container::image);
+        let images = images.chain(spec.volumes().iter().map(|volume| volume.image().reference()));
+        let spread = |constraint: TopologySpreadConstraint<'_>| {
+            (
+                SpreadConstraint::read(constraint),
+                PodSelector::of_constraint(constraint, pod.metadata()),
+            )
+        };
+        let node_selector = spec.node_selector().json();
+
+        let mut scored = resources::aggregate_containers(spec.json(), scored_container_requests);
         let incoming_requests = with_overhead(scored.clone(), spec);
-        if !resources::amounts(&spec["resources"]["requests"]).is_empty() {
+        if !resources::amounts(spec.resources().requests().json()).is_empty() {
             // With pod-level requests, only a resource that nothing in the pod requests gets the
             // defaults.
-            scored.extend(resources::requests(spec));
+            scored.extend(resources::requests(spec.json()));
         }
+
         Self {
             id,
-            scheduler_name: spec["schedulerName"]
-                .as_str()
-                .filter(|name| !name.is_empty())
-                .unwrap_or(DEFAULT_SCHEDULER)
-                .into(),
-            priority: spec["priority"].as_i64().unwrap_or(0),
-            may_preempt: spec["preemptionPolicy"] != "Never",
-            has_resource_claims: !list(spec, "/resourceClaims").is_empty(),
-            requests: with_overhead(resources::requests(spec), spec),
+            scheduler_name: match spec.scheduler_name() {
+                "" => DEFAULT_SCHEDULER.into(),
+                name => name.into(),
+            },
+            priority: spec.priority().unwrap_or(0),
+            may_preempt: spec.preemption_policy() != "Never",
+            has_resource_claims: !spec.resource_claims().is_empty(),
+            requests: with_overhead(resources::requests(spec.json()), spec),
             scored_requests: with_overhead(scored, spec),
             incoming_requests,
-            ports: host_ports(pod),
-            disks: volumes.iter().flat_map(inline_disks).collect(),
-            images: images.filter_map(Value::as_str).map(image_id).collect(),
+            ports: host_ports(pod.json()),
+            disks: spec.volumes().iter().flat_map(inline_disks).collect(),
+            images: images.filter(|image| !image.is_empty()).map(image_id).collect(),
             containers: containers().count(),
-            reads_labels: !pod["metadata"]["labels"].is_null(),
-            node_selector: spec["nodeSelector"]
-                .is_object()
-                .then(|| LabelSelector::of_map(&spec["nodeSelector"])),
-            tolerations: list(spec, "/tolerations").to_vec(),
+            reads_labels: !pod.metadata().labels().json().is_null(),
+            node_selector: node_selector.is_object().then(|| LabelSelector::of_map(node_selector)),
+            tolerations: spec.tolerations().as_slice().to_vec(),
             terms: affinity_terms(pod),
-            spread: list(spec, "/topologySpreadConstraints")
+            spread: spec
+                .topology_spread_constraints()
                 .iter()
                 .take(RULES_READ_MAX)
                 .map(spread)
@@ -118,8 +122,8 @@ fn scored_container_requests(container: &Value) -> Amounts {
     requests
 }
 
-fn with_overhead(mut requests: Amounts, spec: &Value) -> Resources {
-    resources::add(&mut requests, &resources::amounts(&spec["overhead"]));
+fn with_overhead(mut requests: Amounts, spec: PodSpec<'_>) -> Resources {
+    resources::add(&mut requests, &resources::amounts(spec.overhead().json()));
     Resources::of(
         requests
             .iter()
@@ -133,23 +137,22 @@ fn image_id(image: &str) -> Id {
     if tagged { Id::of_text(image) } else { Id::of_text(format!("{image}:latest")) }
 }
 
-fn inline_disks(volume: &Value) -> Vec<InlineDisk> {
+fn inline_disks(volume: Volume<'_>) -> Vec<InlineDisk> {
     let mut disks = Vec::new();
-    for (kind, source) in volume.as_object().into_iter().flatten() {
-        let read_only = source["readOnly"] == true && kind != "awsElasticBlockStore";
-        let mut add =
-            |name: &str| disks.push(InlineDisk { name: format!("{kind} {name}"), read_only });
-        match kind.as_str() {
-            "awsElasticBlockStore" => add(text(source, "/volumeID")),
-            "gcePersistentDisk" => add(text(source, "/pdName")),
-            "iscsi" => add(text(source, "/iqn")),
-            "rbd" => {
-                for monitor in list(source, "/monitors") {
-                    add(&format!("{monitor}{}{}", source["pool"], source["image"]));
-                }
-            }
-            _ => {}
-        }
+    let mut add = |name, read_only| disks.push(InlineDisk { name, read_only });
+    if let Some(disk) = volume.aws_elastic_block_store().present() {
+        // Not even readers can share this kind of disk.
+        add(format!("awsElasticBlockStore {}", disk.volume_id()), false);
+    }
+    if let Some(disk) = volume.gce_persistent_disk().present() {
+        add(format!("gcePersistentDisk {}", disk.pd_name()), disk.read_only());
+    }
+    if let Some(disk) = volume.iscsi().present() {
+        add(format!("iscsi {}", disk.iqn()), disk.read_only());
+    }
+    let rbd = volume.rbd();
+    for monitor in rbd.monitors() {
+        add(format!("rbd {:?}", (monitor, rbd.pool(), rbd.image())), rbd.read_only());
     }
     disks
 }
@@ -171,10 +174,8 @@ impl Templates {
             self.by_json.retain(|_, template| Arc::strong_count(template) > 1);
             self.used = self.by_json.len();
         }
-        let template = Arc::new(Template::read(
-            Id::of_text(json),
-            &model::json::value(json).unwrap_or_default(),
-        ));
+        let pod = model::json::value(json).unwrap_or_default();
+        let template = Arc::new(Template::read(Id::of_text(json), Pod::new(&pod)));
         self.by_json.insert(json.into(), template.clone());
         template
     }

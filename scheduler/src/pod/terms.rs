@@ -3,15 +3,17 @@
 use crate::id::Id;
 use api::scheduling::term_matches;
 use api::selector::{LabelSelector, Operator, Requirement};
-use api::unstructured::{list, text};
+use api::typed::List;
+use api::typed::core_v1::{
+    self, NodeSelectorTerm, Pod, PodAffinityTerm, PreferredSchedulingTerm, TopologySpreadConstraint,
+};
+use api::typed::meta_v1::ObjectMeta;
 use model::object::Object;
 use model::object::facet::Facet;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
-const PREFERRED: &str = "preferredDuringSchedulingIgnoredDuringExecution";
 pub(crate) const HOSTNAME: &str = "kubernetes.io/hostname";
 /// The terms or constraints that are read from a pod. One more than the limit shows that the pod
 /// exceeds it.
@@ -43,31 +45,27 @@ impl PodSelector {
         Self::new(labels, vec![namespace.into()], None)
     }
 
-    /// Reads the selectors of an affinity term or a spread constraint of the pod with this
-    /// `metadata`.
-    pub(crate) fn read(term: &Value, metadata: &Value) -> Arc<Self> {
-        let mut labels = label_selector(&term["labelSelector"]);
-        for (field, operator) in
-            [("/matchLabelKeys", Operator::In), ("/mismatchLabelKeys", Operator::NotIn)]
-        {
-            for key in list(term, field).iter().filter_map(Value::as_str) {
-                if let Some(value) = metadata["labels"][key].as_str() {
-                    labels.requirements.push(Requirement {
-                        key: key.into(),
-                        operator,
-                        values: vec![value.into()],
-                    });
-                }
-            }
-        }
-        let named: Vec<String> =
-            list(term, "/namespaces").iter().filter_map(Value::as_str).map(Into::into).collect();
-        match &term["namespaceSelector"] {
-            Value::Null if named.is_empty() => {
-                Self::in_namespace(labels, text(metadata, "/namespace"))
-            }
-            Value::Null => Self::new(labels, named, None),
-            selector => Self::new(labels, named, Some(label_selector(selector))),
+    /// Reads the selector of a spread constraint of the pod with this `metadata`.
+    pub(super) fn of_constraint(
+        constraint: TopologySpreadConstraint<'_>,
+        metadata: ObjectMeta<'_>,
+    ) -> Arc<Self> {
+        let mut labels = label_selector(constraint.label_selector().json());
+        add_label_keys(&mut labels, constraint.match_label_keys(), Operator::In, metadata);
+        Self::in_namespace(labels, metadata.namespace())
+    }
+
+    /// Reads the selectors of an affinity term of the pod with this `metadata`.
+    fn of_term(term: PodAffinityTerm<'_>, metadata: ObjectMeta<'_>) -> Arc<Self> {
+        let mut labels = label_selector(term.label_selector().json());
+        add_label_keys(&mut labels, term.match_label_keys(), Operator::In, metadata);
+        add_label_keys(&mut labels, term.mismatch_label_keys(), Operator::NotIn, metadata);
+
+        let named: Vec<String> = term.namespaces().iter().map(Into::into).collect();
+        match term.namespace_selector().present() {
+            None if named.is_empty() => Self::in_namespace(labels, metadata.namespace()),
+            None => Self::new(labels, named, None),
+            Some(selector) => Self::new(labels, named, Some(label_selector(selector.json()))),
         }
     }
 
@@ -79,6 +77,24 @@ impl PodSelector {
         let named = self.namespaces.iter().any(|name| **name == *pod.key.namespace);
         (named || self.namespace_labels.as_ref().is_some_and(selected))
             && self.labels.matches(&pod.facet)
+    }
+}
+
+/// Adds a requirement for each of `keys` that is a label in `metadata`, with that label's value.
+fn add_label_keys<'a>(
+    selector: &mut LabelSelector,
+    keys: List<'a, &'a str>,
+    operator: Operator,
+    metadata: ObjectMeta<'_>,
+) {
+    for key in keys {
+        if let Some(value) = metadata.labels().get(key) {
+            selector.requirements.push(Requirement {
+                key: key.into(),
+                operator,
+                values: vec![value.into()],
+            });
+        }
     }
 }
 
@@ -95,8 +111,7 @@ pub(crate) struct TopologyKey {
 }
 
 impl TopologyKey {
-    fn read(term: &Value) -> Self {
-        let key = text(term, "/topologyKey");
+    fn named(key: &str) -> Self {
         Self { id: Id::of_text(key), is_hostname: key == HOSTNAME }
     }
 }
@@ -119,40 +134,41 @@ pub(crate) struct AffinityTerm {
 }
 
 /// Returns the pod's terms of all kinds.
-pub(crate) fn affinity_terms(pod: &Value) -> Vec<AffinityTerm> {
-    let read = |kind: TermKind, term: &Value| {
-        let (key, selector) = (TopologyKey::read(term), PodSelector::read(term, &pod["metadata"]));
-        AffinityTerm {
-            id: Id::of_text(format!("{:?}", (kind, key.id, selector.id))),
-            kind,
-            key,
-            selector,
-        }
+pub(crate) fn affinity_terms(pod: Pod<'_>) -> Vec<AffinityTerm> {
+    let (affinity, anti_affinity) =
+        (pod.spec().affinity().pod_affinity(), pod.spec().affinity().pod_anti_affinity());
+    let groups = [
+        (
+            affinity.required_during_scheduling_ignored_during_execution(),
+            affinity.preferred_during_scheduling_ignored_during_execution(),
+            TermKind::RequiredAffinity,
+            1,
+        ),
+        (
+            anti_affinity.required_during_scheduling_ignored_during_execution(),
+            anti_affinity.preferred_during_scheduling_ignored_during_execution(),
+            TermKind::RequiredAntiAffinity,
+            -1,
+        ),
+    ];
+    let terms = groups.into_iter().flat_map(|(required, preferred, kind, sign)| {
+        let preferred = preferred.iter().map(move |term| {
+            (TermKind::Preferred(sign * clamp_weight(term.weight())), term.pod_affinity_term())
+        });
+        required.iter().map(move |term| (kind, term)).chain(preferred)
+    });
+
+    let read = |(kind, term): (TermKind, PodAffinityTerm<'_>)| {
+        let key = TopologyKey::named(term.topology_key());
+        let selector = PodSelector::of_term(term, pod.metadata());
+        let id = Id::of_text(format!("{:?}", (kind, key.id, selector.id)));
+        AffinityTerm { id, kind, key, selector }
     };
-    let mut terms = Vec::new();
-    for (field, required, sign) in [
-        ("podAffinity", TermKind::RequiredAffinity, 1),
-        ("podAntiAffinity", TermKind::RequiredAntiAffinity, -1),
-    ] {
-        let affinity = &pod["spec"]["affinity"][field];
-        terms.extend(
-            list(&affinity[REQUIRED], "")
-                .iter()
-                .take(RULES_READ_MAX - terms.len())
-                .map(|term| read(required, term)),
-        );
-        let preferred = list(&affinity[PREFERRED], "").iter().take(RULES_READ_MAX - terms.len());
-        terms.extend(
-            preferred.map(|term| {
-                read(TermKind::Preferred(sign * weight(term)), &term["podAffinityTerm"])
-            }),
-        );
-    }
-    terms
+    terms.take(RULES_READ_MAX).map(read).collect()
 }
 
-fn weight(term: &Value) -> i64 {
-    term["weight"].as_i64().unwrap_or(0).clamp(0, 100)
+fn clamp_weight(weight: Option<i64>) -> i64 {
+    weight.unwrap_or(0).clamp(0, 100)
 }
 
 /// One topology spread constraint, without its selector.
@@ -168,14 +184,17 @@ pub(crate) struct SpreadConstraint {
 }
 
 impl SpreadConstraint {
-    pub(crate) fn read(constraint: &Value) -> Self {
+    pub(crate) fn read(constraint: TopologySpreadConstraint<'_>) -> Self {
         Self {
-            key: TopologyKey::read(constraint),
-            required: constraint["whenUnsatisfiable"] != "ScheduleAnyway",
-            max_skew: constraint["maxSkew"].as_i64().unwrap_or(1).clamp(1, i32::MAX.into()),
-            min_domains: constraint["minDomains"].as_u64().unwrap_or(1),
-            honors_affinity: constraint["nodeAffinityPolicy"] != "Ignore",
-            honors_taints: constraint["nodeTaintsPolicy"] == "Honor",
+            key: TopologyKey::named(constraint.topology_key()),
+            required: constraint.when_unsatisfiable() != "ScheduleAnyway",
+            max_skew: constraint.max_skew().unwrap_or(1).clamp(1, i32::MAX.into()),
+            min_domains: constraint
+                .min_domains()
+                .and_then(|count| count.try_into().ok())
+                .unwrap_or(1),
+            honors_affinity: constraint.node_affinity_policy() != "Ignore",
+            honors_taints: constraint.node_taints_policy() == "Honor",
         }
     }
 }
@@ -189,12 +208,17 @@ pub(crate) struct NodeAffinity {
 
 impl NodeAffinity {
     pub(crate) fn read(mut affinity: Value) -> Self {
-        let take = |list: Option<&mut Value>| {
-            list.and_then(Value::as_array_mut).map(std::mem::take).unwrap_or_default()
-        };
-        let required = affinity.get_mut(REQUIRED).filter(|required| !required.is_null());
-        let required = required.map(|required| take(required.get_mut("nodeSelectorTerms")));
-        Self { required, preferred: take(affinity.get_mut(PREFERRED)) }
+        let required =
+            core_v1::NodeAffinity::FIELD.required_during_scheduling_ignored_during_execution();
+        let preferred =
+            core_v1::NodeAffinity::FIELD.preferred_during_scheduling_ignored_during_execution();
+        let take = |items: &mut [Value]| items.iter_mut().map(Value::take).collect::<Vec<_>>();
+        let has_required = !required.json(&affinity).is_null();
+        Self {
+            required: has_required
+                .then(|| take(required.node_selector_terms().items_mut(&mut affinity))),
+            preferred: take(preferred.items_mut(&mut affinity)),
+        }
     }
 
     pub(crate) fn allows(&self, node: &Object) -> bool {
@@ -208,9 +232,14 @@ impl NodeAffinity {
 
     /// Sums the weights of the preferred terms that match.
     pub(crate) fn preference(&self, node: &Object) -> i64 {
-        let matches =
-            |term: &&Value| term_matches(&term["preference"], &node.key.name, &node.facet.labels);
-        self.preferred.iter().filter(matches).map(weight).sum()
+        self.preferred
+            .iter()
+            .map(PreferredSchedulingTerm::new)
+            .filter(|term| {
+                term_matches(term.preference().json(), &node.key.name, &node.facet.labels)
+            })
+            .map(|term| clamp_weight(term.weight()))
+            .sum()
     }
 
     /// Returns the sorted ids of the only possible nodes, if each required term names nodes, as in
@@ -218,15 +247,14 @@ impl NodeAffinity {
     pub(crate) fn named_nodes(&self) -> Option<Vec<Id>> {
         let mut nodes = Vec::new();
         for term in self.required.as_ref().filter(|terms| !terms.is_empty())? {
-            let names =
-                |field: &&Value| field["key"] == api::scheduling::NAME && field["operator"] == "In";
-            let mut lists = list(&term["matchFields"], "")
+            let mut lists = NodeSelectorTerm::new(term)
+                .match_fields()
                 .iter()
-                .filter(names)
-                .map(|field| list(&field["values"], ""));
+                .filter(|field| field.key() == api::scheduling::NAME && field.operator() == "In")
+                .map(|field| field.values());
             let in_all =
                 lists.next()?.iter().filter(|name| lists.clone().all(|other| other.contains(name)));
-            nodes.extend(in_all.filter_map(Value::as_str).map(Id::of_text));
+            nodes.extend(in_all.map(Id::of_text));
         }
         nodes.sort_unstable();
         nodes.dedup();

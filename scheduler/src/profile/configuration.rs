@@ -4,6 +4,7 @@ use super::{PLUGINS, Plugin, Profile, ScoringStrategy};
 use crate::pod::resources::Resource;
 use crate::pod::template::DEFAULT_SCHEDULER;
 use crate::pod::terms::{NodeAffinity, SpreadConstraint};
+use api::typed::core_v1::{ConfigMap, TopologySpreadConstraint};
 use api::unstructured::text;
 use model::object::Object;
 use model::object::key::Key;
@@ -13,7 +14,8 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 /// Resource, namespace and name.
-pub(crate) const CONFIG_MAP: (&str, &str, &str) = ("configmaps", "kube-system", "kube-scheduler");
+pub(crate) const CONFIG_MAP: (&str, &str, &str) =
+    (ConfigMap::RESOURCE, "kube-system", "kube-scheduler");
 const FILE: &str = "config.yaml";
 const API_VERSION: &str = "kubescheduler.config.k8s.io/v1";
 const KIND: &str = "KubeSchedulerConfiguration";
@@ -21,10 +23,8 @@ const INT32_MAX: i64 = i32::MAX as i64;
 
 /// Only `profiles` has an effect. The other settings tune a separate process.
 const FIELDS: &str = "apiVersion kind profiles extenders parallelism percentageOfNodesToScore \
-    leaderElection \
-    clientConnection podInitialBackoffSeconds podMaxBackoffSeconds enableProfiling \
-    enableContentionProfiling \
-    delayCacheUntilActive";
+    leaderElection clientConnection podInitialBackoffSeconds podMaxBackoffSeconds enableProfiling \
+    enableContentionProfiling delayCacheUntilActive";
 /// `multiPoint` comes first, because the other points override it.
 const EXTENSION_POINTS: &str = "multiPoint filter postFilter score preEnqueue queueSort preFilter \
     preScore reserve permit preBind bind postBind";
@@ -61,7 +61,7 @@ impl Configuration {
     /// A missing or invalid ConfigMap gives the default profile.
     pub(crate) fn read(source: Option<&Arc<Object>>) -> Self {
         let mut configuration = Self { source: source.cloned(), ..Self::default() };
-        match source.map(|source| profiles(&source.value())) {
+        match source.map(|source| profiles(ConfigMap::new(&source.value()))) {
             Some(Ok(profiles)) if !profiles.is_empty() => configuration.profiles = profiles,
             Some(Err(error)) => configuration.error = Some(error),
             _ => {}
@@ -70,8 +70,8 @@ impl Configuration {
     }
 }
 
-fn profiles(config_map: &Value) -> Result<Profiles, String> {
-    let file = config_map["data"][FILE].as_str().ok_or(format!("the key {FILE} is missing"))?;
+fn profiles(config_map: ConfigMap<'_>) -> Result<Profiles, String> {
+    let file = config_map.data().get(FILE).ok_or(format!("the key {FILE} is missing"))?;
     let file =
         api::codec::yaml::parse(file.as_bytes()).map_err(|status| status.message.clone())?.value;
     if file["apiVersion"] != API_VERSION || file["kind"] != KIND {
@@ -264,8 +264,9 @@ fn set_default_constraints(profile: &mut Profile, args: &Value) -> Result<(), St
             "maxSkew topologyKey whenUnsatisfiable minDomains nodeAffinityPolicy nodeTaintsPolicy",
         )?;
         number(constraint, "maxSkew", 1..=INT32_MAX, 0)?;
-        let action = text(constraint, "/whenUnsatisfiable");
-        if text(constraint, "/topologyKey").is_empty()
+        let constraint = TopologySpreadConstraint::new(constraint);
+        let action = constraint.when_unsatisfiable();
+        if constraint.topology_key().is_empty()
             || !matches!(action, "DoNotSchedule" | "ScheduleAnyway")
         {
             return Err(
@@ -275,7 +276,8 @@ fn set_default_constraints(profile: &mut Profile, args: &Value) -> Result<(), St
             );
         }
     }
-    profile.default_constraints = constraints.iter().map(SpreadConstraint::read).collect();
+    profile.default_constraints =
+        constraints.iter().map(TopologySpreadConstraint::new).map(SpreadConstraint::read).collect();
     profile.system_defaults = false;
     Ok(())
 }

@@ -217,12 +217,12 @@ pub fn large(pod: Value) -> Value {
     with(pod, &["spec", "containers"], container)
 }
 
-pub fn with(mut value: Value, pointer: &[&str], new: Value) -> Value {
-    let mut place = &mut value;
-    for step in pointer {
-        place = &mut place[*step];
+pub fn with(mut value: Value, path: &[&str], new: Value) -> Value {
+    let mut field = &mut value;
+    for step in path {
+        field = &mut field[*step];
     }
-    *place = new;
+    *field = new;
     value
 }
 

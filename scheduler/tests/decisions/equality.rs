@@ -227,7 +227,10 @@ proptest! {
     /// `TestCluster::decide` compares the two ways, byte for byte. Some commands are lost, as after
     /// a conflict.
     #[test]
-    fn fast_equals_plain_and_the_cache_equals_its_rebuild(seed: u64, steps in vec(vec(any::<u64>(), 1..6), 2..6)) {
+    fn indexed_search_equals_plain_search_and_the_cache_equals_its_rebuild(
+        seed: u64,
+        steps in vec(vec(any::<u64>(), 1..6), 2..6),
+    ) {
         let (mut world, templates) = cluster(seed);
         for events in steps {
             let mut choices = Choices(!events[0]);
@@ -245,15 +248,28 @@ proptest! {
     fn gangs_that_preempt_reach_a_fixed_point(seed: u64) {
         let ((mut world, templates), mut choices) = (cluster(seed), Choices(!seed));
         for number in 0..2 * world.view().count("nodes", None) {
-            let low = running(&format!("low{number}"), choices.of(&["1", "2"]), -1, &format!("n{}", number / 2));
+            let low = running(
+                &format!("low{number}"),
+                choices.of(&["1", "2"]),
+                -1,
+                &format!("n{}", number / 2),
+            );
             world.put("pods", app(low, choices.app()));
         }
         for group in ["g", "h"] {
-            world.put(GROUPS, with(gang(2 + choices.below(3)), &["metadata", "name"], group.into()));
+            world
+                .put(GROUPS, with(gang(2 + choices.below(3)), &["metadata", "name"], group.into()));
             let kinds = 1 + choices.below(3);
             for number in 0..4 {
-                let pod = spec(templates[number % kinds].clone(), "schedulingGroup", json!({"podGroupName": group}));
-                world.put("pods", with(pod, &["metadata", "name"], format!("{group}{number}").into()));
+                let pod = spec(
+                    templates[number % kinds].clone(),
+                    "schedulingGroup",
+                    json!({"podGroupName": group}),
+                );
+                world.put(
+                    "pods",
+                    with(pod, &["metadata", "name"], format!("{group}{number}").into()),
+                );
             }
         }
         world.settle();
@@ -261,7 +277,10 @@ proptest! {
     }
 
     #[test]
-    fn the_scheduler_settles_and_misses_no_event_and_no_pod(seed: u64, events in vec(any::<u64>(), 1..20)) {
+    fn the_scheduler_settles_and_misses_no_event_and_no_pod(
+        seed: u64,
+        events in vec(any::<u64>(), 1..20),
+    ) {
         let (mut world, templates) = cluster(seed);
         for event in events {
             world.wakes = 0;
@@ -272,7 +291,11 @@ proptest! {
             );
             world.settle();
         }
-        for pod in world.view().list("pods", Some("default")).filter(|pod| world.node_of(&pod.key.name).is_empty()) {
+        for pod in world
+            .view()
+            .list("pods", Some("default"))
+            .filter(|pod| world.node_of(&pod.key.name).is_empty())
+        {
             prop_assert_eq!(world.explain(&pod.key.name).node, None, "{} could be bound", pod.key);
         }
     }

@@ -177,7 +177,7 @@ impl Comparison {
 }
 
 #[test]
-fn answers_equal_those_of_kube_scheduler() {
+fn decisions_equal_those_of_kube_scheduler() {
     let mut python = std::process::Command::new("python3");
     let mut script =
         python.args(["-B", CASES]).stdout(Stdio::piped()).spawn().expect("python3 is installed");

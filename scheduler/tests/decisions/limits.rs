@@ -43,7 +43,7 @@ fn a_pod_that_can_never_be_bound_gets_one_event() {
 }
 
 #[test]
-fn victims_that_cannot_be_written_stay_and_hide_no_other_node() {
+fn preemption_skips_oversized_victims_and_tries_other_nodes() {
     for (count, spare) in [(1, 10), (6, 100_000)] {
         let mut world = TestCluster::new();
         world.add("nodes", [node("a", "8"), node("b", "8")]);

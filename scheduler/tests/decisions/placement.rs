@@ -61,7 +61,7 @@ fn warm_empty_and_foreign_caches_give_the_same_decision() {
 }
 
 #[test]
-fn one_decision_counts_what_it_places() {
+fn assumed_pods_count_for_later_pods_of_the_same_decision() {
     let mut world = TestCluster::new();
     for name in ["n1", "n2", "n3"] {
         world.put("nodes", node(name, "1"));
@@ -85,7 +85,7 @@ fn one_decision_counts_what_it_places() {
 }
 
 #[test]
-fn refusals_are_reported_in_kubernetes_words() {
+fn unschedulable_pods_get_the_messages_of_kube_scheduler() {
     let mut world = TestCluster::new();
     world.put("pods", pod("early", "1"));
     world.settle();
@@ -123,7 +123,7 @@ fn refusals_are_reported_in_kubernetes_words() {
 }
 
 #[test]
-fn a_changed_count_alone_is_reported_again_only_after_a_while() {
+fn a_message_that_differs_only_in_node_counts_is_updated_after_a_delay() {
     let mut world = TestCluster::new();
     world.put("nodes", node("n1", "100m"));
     world.put("pods", pod("big", "1"));
@@ -131,26 +131,26 @@ fn a_changed_count_alone_is_reported_again_only_after_a_while() {
     world.put("nodes", node("n2", "100m"));
     let decision = world.decide();
     assert!(decision.commands.is_empty() && decision.wake_at.is_some());
-    world.now = decision.wake_at.expect("it asks to be woken").0;
+    world.now = decision.wake_at.expect("the decision sets a timer").0;
     world.settle();
     assert_eq!(world.refusal("big"), "0/2 nodes are available: 2 Insufficient cpu.");
 }
 
 #[test]
-fn pods_of_others_are_left_alone() {
+fn gated_and_terminating_pods_and_those_of_other_schedulers_are_ignored() {
     let mut world = TestCluster::new();
     world.put("nodes", node("n1", "4"));
     world.put("pods", with(pod("theirs", "1"), &["spec", "schedulerName"], json!("another")));
     world
         .put("pods", with(pod("gated", "1"), &["spec", "schedulingGates"], json!([{"name": "g"}])));
-    let mut going = pod("going", "1");
-    going["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z".into();
-    world.put("pods", going);
+    let mut terminating = pod("terminating", "1");
+    terminating["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z".into();
+    world.put("pods", terminating);
     assert!(world.decide().commands.is_empty());
 }
 
 #[test]
-fn the_highest_priority_goes_first() {
+fn the_pod_with_the_highest_priority_is_scheduled_first() {
     let mut world = TestCluster::new();
     world.put("nodes", node("n1", "1"));
     world.put("pods", pod("first", "800m"));
@@ -160,7 +160,7 @@ fn the_highest_priority_goes_first() {
 }
 
 #[test]
-fn a_host_port_can_be_had_once_a_node() {
+fn pods_with_the_same_host_port_get_different_nodes() {
     let mut world = TestCluster::new();
     world.put("nodes", node("n1", "4"));
     world.put("nodes", node("n2", "4"));
@@ -288,7 +288,7 @@ fn affinity_keeps_pods_together() {
 }
 
 #[test]
-fn node_affinity_is_kept_and_preferred() {
+fn required_node_affinity_filters_and_preferred_node_affinity_scores() {
     let mut world = TestCluster::new();
     for (name, zone) in [("a1", "a"), ("b1", "b"), ("c1", "c")] {
         world.put("nodes", zoned(name, zone));
@@ -323,7 +323,7 @@ fn node_affinity_is_kept_and_preferred() {
 
 /// A daemon pod selects its node by name and tolerates the cordon.
 #[test]
-fn a_pod_goes_to_the_node_it_names_though_it_is_cordoned() {
+fn a_daemon_pod_is_bound_to_its_cordoned_node() {
     let mut world = TestCluster::new();
     world.put("nodes", node("n1", "4"));
     world.put("nodes", with(node("n2", "4"), &["spec", "unschedulable"], json!(true)));
@@ -331,15 +331,16 @@ fn a_pod_goes_to_the_node_it_names_though_it_is_cordoned() {
         json!({"matchFields": [{"key": "metadata.name", "operator": "In", "values": ["n2"]}]});
     let required =
         json!({"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": [term]}});
-    let meant = with(pod("meant", "1"), &["spec", "affinity"], json!({"nodeAffinity": required}));
+    let tolerating =
+        with(pod("tolerating", "1"), &["spec", "affinity"], json!({"nodeAffinity": required}));
     let toleration = json!([{
         "key": "node.kubernetes.io/unschedulable", "operator": "Exists", "effect": "NoSchedule",
     }]);
-    world.put("pods", with(meant.clone(), &["spec", "tolerations"], toleration));
-    world.put("pods", with(meant, &["metadata", "name"], json!("shy")));
+    world.put("pods", with(tolerating.clone(), &["spec", "tolerations"], toleration));
+    world.put("pods", with(tolerating, &["metadata", "name"], json!("intolerant")));
     world.settle();
-    assert_eq!(world.node_of("meant"), "n2");
-    assert_eq!(world.node_of("shy"), "", "other pods avoid a cordoned node");
+    assert_eq!(world.node_of("tolerating"), "n2");
+    assert_eq!(world.node_of("intolerant"), "", "other pods avoid a cordoned node");
 }
 
 #[test]
@@ -373,7 +374,7 @@ fn pods_of_one_owner_spread() {
 }
 
 #[test]
-fn a_pod_written_meanwhile_is_refused_alone() {
+fn a_conflict_on_one_pod_fails_only_its_own_binding() {
     let mut world = TestCluster::new();
     world.put("nodes", node("n1", "4"));
     world.put("pods", pod("a", "1"));
@@ -392,7 +393,7 @@ fn a_pod_written_meanwhile_is_refused_alone() {
 }
 
 #[test]
-fn events_that_matter_wake_the_scheduler() {
+fn only_relevant_watch_events_wake_the_scheduler() {
     let mut world = TestCluster::new();
     world.put("nodes", node("n1", "4"));
     world.put("pods", pod("a", "1"));
@@ -521,7 +522,7 @@ fn a_remedy_covers_all_obstacles_of_its_node() {
 }
 
 #[test]
-fn amounts_as_large_as_can_be_are_summed() {
+fn sums_of_maximal_requests_do_not_overflow() {
     let mut world = TestCluster::new();
     world.put("nodes", with(node("n1", "4"), &["status", "allocatable", "memory"], json!("10Pi")));
     for name in ["a", "b"] {
@@ -567,7 +568,7 @@ proptest! {
 
     /// The cache always equals a rebuild, and no decision overcommits a node.
     #[test]
-    fn nothing_is_overbooked(steps in proptest::collection::vec(step(), 1..60)) {
+    fn no_node_is_overcommitted(steps in proptest::collection::vec(step(), 1..60)) {
         let mut world = TestCluster::new();
         for step in steps {
             match step {
@@ -575,10 +576,19 @@ proptest! {
                 // overcommitment.
                 Step::Node(name, cpu) => {
                     let name = format!("n{name}");
-                    if world.view().get("nodes", "", &name).is_none() && world.view().list_by_field("pods", "spec.nodeName", &name).next().is_none() {
+                    if world.view().get("nodes", "", &name).is_none()
+                        && world
+                            .view()
+                            .list_by_field("pods", "spec.nodeName", &name)
+                            .next()
+                            .is_none()
+                    {
                         let memory = if cpu % 2 == 0 { "8Gi" } else { "10Pi" };
                         let node = node(&name, &cpu.to_string());
-                        world.put("nodes", with(node, &["status", "allocatable", "memory"], json!(memory)));
+                        world.put(
+                            "nodes",
+                            with(node, &["status", "allocatable", "memory"], json!(memory)),
+                        );
                     }
                 }
                 Step::NoNode(name) => world.delete("nodes", "", &format!("n{name}")),
@@ -592,8 +602,13 @@ proptest! {
                 Step::Named(name, node) => {
                     let name = format!("p{name}");
                     if world.view().get("pods", "default", &name).is_none() {
-                        let pod = with(large(pod(&name, "1m")), &["spec", "nodeName"], json!(format!("n{node}")));
-                        world.put("pods", with(pod, &["metadata", "labels", "named"], json!("yes")));
+                        let pod = with(
+                            large(pod(&name, "1m")),
+                            &["spec", "nodeName"],
+                            json!(format!("n{node}")),
+                        );
+                        world
+                            .put("pods", with(pod, &["metadata", "labels", "named"], json!("yes")));
                     }
                 }
                 Step::NoPod(name) => world.delete("pods", "default", &format!("p{name}")),
@@ -612,14 +627,18 @@ proptest! {
             let view = world.view();
             for node in view.list("nodes", None) {
                 let pods = view.list_by_field("pods", "spec.nodeName", &node.key.name);
-                let live: Vec<_> = pods.filter(|pod| pod.facet.field("status.phase") != Some("Succeeded")).collect();
+                let live: Vec<_> = pods
+                    .filter(|pod| pod.facet.field("status.phase") != Some("Succeeded"))
+                    .collect();
                 if live.iter().any(|pod| pod.facet.label("named").is_some()) {
                     continue;
                 }
                 for resource in ["cpu", "memory"] {
-                    let used: i128 = live.iter().map(|pod| i128::from(pod.facet.amount(resource))).sum();
+                    let used: i128 =
+                        live.iter().map(|pod| i128::from(pod.facet.amount(resource))).sum();
                     prop_assert!(
-                        used <= i128::from(node.facet.amount(resource)), "{} has {used} {resource}",
+                        used <= i128::from(node.facet.amount(resource)),
+                        "{} has {used} {resource}",
                         node.key
                     );
                 }
@@ -683,7 +702,7 @@ fn each_injected_bug_changes_the_decision() {
 }
 
 #[test]
-fn a_resized_pod_counts_with_what_its_node_may_give_it() {
+fn a_resized_pod_counts_with_its_desired_and_allocated_requests() {
     let resized = |wanted, allocated: &str, reason: &str| {
         let status = json!({
             "conditions": [{"type": "PodResizePending", "status": "True", "reason": reason}],

@@ -157,7 +157,7 @@ fn a_gang_preempts_other_pods_if_its_own_are_cheaper() {
 }
 
 #[test]
-fn the_condition_is_false_while_no_pod_fits_and_then_stays_true() {
+fn pod_group_scheduled_is_false_while_no_pod_fits_and_then_stays_true() {
     for group in [gang(1), spec(gang(0), "schedulingPolicy", json!({"basic": {}}))] {
         let mut world = TestCluster::new();
         world.put(GROUPS, group);

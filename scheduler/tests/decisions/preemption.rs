@@ -45,13 +45,13 @@ fn one_command_deletes_the_victim_and_nominates_the_pod() {
 }
 
 #[test]
-fn nothing_happens_if_a_victim_the_pod_or_a_budget_has_changed() {
+fn preemption_is_refused_if_a_victim_the_pod_or_a_budget_has_changed() {
     for (resource, name) in [("pods", "b"), ("pods", "high"), (BUDGETS, "web")] {
         let mut world = cluster(&["n"], [running("a", "2", 0, "n"), running("b", "2", 0, "n")]);
         world.put(BUDGETS, budget("web", 2));
         world.put("pods", ranked("high", "4", 9));
         let writes = world.decide().commands.remove(0).writes;
-        let old = world.view().get(resource, "default", name).expect("it exists").value();
+        let old = world.view().get(resource, "default", name).expect("the object exists").value();
         world.put(resource, app(old, "other"));
         assert!(matches!(world.submit(writes), Outcome::Refused { .. }), "{name}");
     }
@@ -60,10 +60,10 @@ fn nothing_happens_if_a_victim_the_pod_or_a_budget_has_changed() {
 #[test]
 fn a_victim_without_grace_period_stays_only_for_its_finalizers() {
     let victim = |name| spec(running(name, "2", 0, "n"), "terminationGracePeriodSeconds", 0);
-    let held = with(victim("held"), &["metadata", "finalizers"], json!(["example.com/f"]));
-    let world = cluster(&["n"], [victim("gone"), held, ranked("high", "4", 9)]);
+    let blocked = with(victim("blocked"), &["metadata", "finalizers"], json!(["example.com/f"]));
+    let world = cluster(&["n"], [victim("gone"), blocked, ranked("high", "4", 9)]);
     assert!(world.view().get("pods", "default", "gone").is_none());
-    assert_eq!(world.pod("held")["status"]["conditions"][0]["type"], "DisruptionTarget");
+    assert_eq!(world.pod("blocked")["status"]["conditions"][0]["type"], "DisruptionTarget");
 }
 
 #[test]
@@ -201,7 +201,7 @@ fn the_nominated_node_is_tried_first() {
 }
 
 #[test]
-fn ports_anti_affinity_and_spreading_have_victims() {
+fn preemption_resolves_host_port_anti_affinity_and_spread_conflicts() {
     for (field, value) in [
         ("containers", json!([{"name": "c", "ports": [{"hostPort": 80}]}])),
         ("volumes", json!([{"name": "v", "iscsi": {"iqn": "disk"}}])),

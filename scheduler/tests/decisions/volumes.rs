@@ -79,7 +79,7 @@ fn a_pod_waits_for_its_claims() {
 }
 
 #[test]
-fn one_command_binds_volume_claim_and_pod_and_no_other_takes_them() {
+fn one_command_binds_volume_claim_and_pod_exclusively() {
     let mut world = cluster(NO_PROVISIONER);
     world.put(VOLUMES, volume("v", "ReadWriteOnce"));
     world.add(CLAIMS, ["x", "y"].map(|name| claim(name, "ReadWriteOnce")));
@@ -93,7 +93,7 @@ fn one_command_binds_volume_claim_and_pod_and_no_other_takes_them() {
 }
 
 #[test]
-fn pods_keep_their_space_while_an_external_provisioner_works() {
+fn pods_stay_nominated_while_an_external_provisioner_works() {
     for pods in [[user("a", "x"), user("b", "y")], [user("a", "x"), user("b", "y")].map(member)] {
         let mut world = cluster("example.com/disks");
         world.delete("nodes", "", "large");
