@@ -16,7 +16,6 @@ use api::admission::{
 };
 use api::authorization::AuthorizationAttributes;
 use api::status::Status;
-use model::revision::Millis;
 use serde_json::Value;
 use store::view::View;
 
@@ -116,7 +115,7 @@ impl<'a> AdmissionChain<'a> {
             name,
             user: &request.user,
             from_loopback: request.http.from.is_some_and(|from| from.to_canonical().is_loopback()),
-            now: Millis(rt::wall()),
+            now: rt::wall(),
             dry_run: self.dry_run,
             old: self.old,
             cluster: self.view,

@@ -122,7 +122,7 @@ async fn an_issuer_authenticates_its_tokens() {
         ..AuthenticationConfig::default()
     })
     .await;
-    let now = rt::wall() / 1_000;
+    let now = rt::wall().0 / 1_000;
     let good = json!({
         "iss": url, "aud": "app", "sub": "jane",
         "groups": ["dev", "ops"],

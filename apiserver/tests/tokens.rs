@@ -226,7 +226,7 @@ async fn forged_and_late_tokens_are_refused() {
     apiserver::bootstrap::bootstrap(&server, 6443).await.expect("founded");
     let account = ask(&server, "GET", &format!("{ACCOUNTS}/default"), &[], "").await.json();
     let uid = account["metadata"]["uid"].as_str().expect("a uid").to_owned();
-    let now = rt::wall() / 1_000;
+    let now = rt::wall().0 / 1_000;
     let good = Claims {
         audiences: vec![ISSUER.into()],
         issued: now,

@@ -421,8 +421,7 @@ impl Batcher {
         commands: Vec<Command>,
         callers: Vec<oneshot::Sender<ProposalResult>>,
     ) -> Option<InFlightBatch> {
-        self.stamped =
-            self.stamped.max(self.shared.published.view().time()).max(Millis(rt::wall()));
+        self.stamped = self.stamped.max(self.shared.published.view().time()).max(rt::wall());
         let entry = Entry { time: self.stamped, epoch: term, commands };
         let bytes = match record::encode(&entry) {
             Ok(bytes) => bytes,

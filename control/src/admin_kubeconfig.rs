@@ -89,7 +89,7 @@ impl AdminKubeconfig {
     /// Renews the file before it expires, until `stop`.
     pub(crate) async fn run(self, stop: Stop) {
         while !stop.stopping() {
-            if let Err(error) = self.ensure(Millis(rt::wall())) {
+            if let Err(error) = self.ensure(rt::wall()) {
                 tracing::warn!(%error, "cannot renew admin.kubeconfig, will retry");
             }
             stop.unless(rt::sleep(KUBECONFIG_POLL)).await;

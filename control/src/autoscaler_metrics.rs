@@ -9,7 +9,7 @@ use controllers::horizontal_pod_autoscaler::Query;
 use model::command::{Command, CommandId, Outcome};
 use model::object::Uid;
 use model::object::key::Key;
-use model::revision::{Millis, Revision};
+use model::revision::Revision;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -70,7 +70,7 @@ impl AutoscalerMetrics {
         if needs_all_samples && samples.as_ref().is_ok_and(|samples| samples.contains(&None)) {
             return false;
         }
-        let Some(proposed) = query.record(samples, view.time().max(Millis(rt::wall()))) else {
+        let Some(proposed) = query.record(samples, view.time().max(rt::wall())) else {
             return true;
         };
         let command = Command {

@@ -127,7 +127,7 @@ async fn run_term(
         if member.leading() != Some(term) {
             return "leadership was lost";
         }
-        let now = Millis(rt::wall());
+        let now = rt::wall();
         if queue.next_wake().is_some_and(|at| at <= now && at > member.view().time()) {
             tick(member, term).await;
         }
@@ -148,12 +148,7 @@ async fn run_term(
         };
         for completion in first.into_iter().chain(std::iter::from_fn(|| completed.try_recv().ok()))
         {
-            queue.finished(
-                &completion.item,
-                completion.wake_at,
-                completion.result,
-                Millis(rt::wall()),
-            );
+            queue.finished(&completion.item, completion.wake_at, completion.result, rt::wall());
         }
     }
 }
@@ -219,7 +214,7 @@ fn decide_batch(
     queue: &mut WorkQueue,
     completions: &mpsc::UnboundedSender<Completion>,
 ) {
-    let now = Millis(rt::wall());
+    let now = rt::wall();
     for _ in 0..DECISIONS_BURST {
         if queue.in_flight() >= DECISIONS_IN_FLIGHT_MAX {
             return;

@@ -53,7 +53,7 @@ impl CsrSigner {
     /// Advances each open request by one step. Returns true if there was nothing to do.
     async fn reconcile(&self, term: u64, view: &View) -> bool {
         let mut settled = true;
-        let now = Millis(rt::wall());
+        let now = rt::wall();
         for request in view.list(REQUESTS, None) {
             let Some((next, note)) = self.advance(view, request, now) else { continue };
             settled = false;
@@ -219,7 +219,7 @@ mod tests {
 
     async fn after(value: &Value) -> Value {
         let member = Member::standalone();
-        let authority = Arc::new(Authority::generate("c", Millis(rt::wall())).expect("founded"));
+        let authority = Arc::new(Authority::generate("c", rt::wall()).expect("founded"));
         let api = ApiServer::new(apiserver::state::ServerConfig::new(member.clone()));
         apiserver::bootstrap::bootstrap(&api, 6443).await.expect("founded");
         let body = api::kinds::body(REQUESTS, value).expect("a body");

@@ -304,7 +304,6 @@ impl Directory {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use model::revision::Millis;
     use std::os::unix::fs::PermissionsExt;
 
     fn identity() -> MemberIdentity {
@@ -326,7 +325,7 @@ mod tests {
         let path = place.path().join("m1");
         let directory = Directory::open(&path).expect("opens");
         assert!(directory.identity("m1").expect("empty").is_none());
-        let authority = Authority::generate("c1", Millis(rt::wall())).expect("founds");
+        let authority = Authority::generate("c1", rt::wall()).expect("founds");
         let authority = Credentials::Authority(Arc::new(authority));
         directory.save(&identity(), &authority).expect("writes");
         assert_eq!(
@@ -346,7 +345,7 @@ mod tests {
             Ok(_) => panic!("taken"),
         };
         assert!(refused("m2").contains("it belongs to member m1 of cluster c1, not to m2"));
-        let other = Authority::generate("c2", Millis(rt::wall())).expect("founds");
+        let other = Authority::generate("c2", rt::wall()).expect("founds");
         directory.write(AUTHORITY, other.certificate_pem()).expect("writes");
         assert!(refused("m1").contains("its CA certificate does not belong to cluster c1"));
         directory.write(IDENTITY, "{").expect("writes");
@@ -362,11 +361,9 @@ mod tests {
         let directory = Directory::open(place.path()).expect("opens");
         let key = directory.joining_key().expect("made").private_pem;
         assert!(directory.identity("m1").expect("reads").is_none(), "a key alone is no member");
-        let authority = Authority::generate("c1", Millis(rt::wall())).expect("founds");
-        let own = authority.issue(
-            &link::authority::CertificateSubject::Member { name: "m1".into() },
-            Millis(rt::wall()),
-        );
+        let authority = Authority::generate("c1", rt::wall()).expect("founds");
+        let own = authority
+            .issue(&link::authority::CertificateSubject::Member { name: "m1".into() }, rt::wall());
         let joining = JoinCredentials {
             key: key.clone(),
             certificate: own.expect("issues").certificate_pem,

@@ -17,7 +17,6 @@ use link::peer::Peer;
 use link::session::{Receiver, Sender, Session};
 use link::sessions::Sessions;
 use link::token::{Role, Token};
-use model::revision::Millis;
 use std::sync::{Arc, OnceLock};
 use store::view::View;
 use tokio::sync::Semaphore;
@@ -307,7 +306,7 @@ impl LinkServer {
         let unavailable =
             |_| LinkError::Refused("the cluster has no leader at the moment; try again".into());
         let view = self.member.linearizable().await.map_err(unavailable)?;
-        let now = Millis(rt::wall());
+        let now = rt::wall();
         let kept = join_tokens::kept(&view, &token.id);
         token.check(kept.as_ref(), &authority.token_key(), token.role, now)?;
         let membership = self.member.members();

@@ -52,7 +52,7 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<RunningMember, ControlErro
             None => first_start(config, &directory).await?,
         };
         let others = crate::authentication::others(config)?;
-        let now = Millis(rt::wall());
+        let now = rt::wall();
         let cluster: Arc<str> = identity.cluster.as_str().into();
         let (own, secret) = link_identity(&identity.name, &credentials, now)?;
         let taken = |error: &LinkError| matches!(error, LinkError::AddressInUse { .. });
@@ -266,7 +266,7 @@ async fn first_start(
     config: &Config,
     directory: &Directory,
 ) -> Result<(MemberIdentity, Credentials), ControlError> {
-    let now = Millis(rt::wall());
+    let now = rt::wall();
     let name = config.name.clone();
     let begun = match &config.begin {
         StartMode::Resume => return Err(ControlError::Nothing { path: config.dir.clone() }),

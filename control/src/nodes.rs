@@ -149,8 +149,7 @@ impl Nodes {
                 closed("this member does not accept node sessions; connect to the leader")
             }));
         }
-        let generation =
-            self.table.insert(node, session.clone(), version.clone(), Millis(rt::wall()));
+        let generation = self.table.insert(node, session.clone(), version.clone(), rt::wall());
         tracing::info!(
             node,
             remote = session.remote(),

@@ -142,12 +142,12 @@ async fn a_timer_becomes_an_entry_and_is_kept() {
             stop.clone(),
         ),
     );
-    let at = rt::wall() + 400;
+    let at = rt::wall().0 + 400;
     put(&member, "of-late", json!({"at": at.to_string()})).await;
     rt::sleep(Duration::from_millis(200)).await;
     assert!(member.view().get_key(&key("copy-late")).is_none(), "it is not time yet");
     copied(&member, "copy-late", &json!({"at": at.to_string()})).await;
-    assert!(rt::wall() >= at && member.view().time() >= Millis(at));
+    assert!(rt::wall().0 >= at && member.view().time() >= Millis(at));
     stop.stop();
 }
 

@@ -16,7 +16,7 @@ use link::renewal::node_is_due;
 use link::session::{Receiver, Sender, Session};
 use model::command::{Change, Command, CommandId, Condition, Write};
 use model::object::key::Key as ObjectKey;
-use model::revision::{Millis, Revision};
+use model::revision::Revision;
 use model::usage::{Sample, Usage, UsageReport, UsageSubject};
 use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};
@@ -185,7 +185,7 @@ async fn certificate(session: &Session, key: Option<&Key>) -> RenewalResponse {
 /// Deleting a Node locks its machine out until it joins with a new token.
 #[tokio::test]
 async fn a_deleted_node_is_not_registered_again() {
-    let (member, now) = (Member::standalone(), Millis(rt::wall()));
+    let (member, now) = (Member::standalone(), rt::wall());
     let authority = Arc::new(Authority::generate("c", now).expect("founds"));
     let signer = Arc::new(Signer::from_seed(&authority.token_seed()));
     let nodes = Nodes::new(member.clone(), "m1", None).signing(signer, authority);

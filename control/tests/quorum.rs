@@ -257,7 +257,7 @@ async fn a_member_is_replaced_by_one_of_its_name() {
     };
     assert!(start_error(StartMode::Found).await.contains("which joined cluster rutter-"));
     let elsewhere =
-        Token::new(Role::Member, 1, 2, model::revision::Millis(rt::wall() + 1_000), [3; 32])
+        Token::new(Role::Member, 1, 2, model::revision::Millis(rt::wall().0 + 1_000), [3; 32])
             .to_string();
     assert!(
         start_error(with_at(&first, &elsewhere)).await.contains("the token is for another cluster")
@@ -375,12 +375,12 @@ async fn startup_errors_have_one_line() {
         Role::Member,
         1,
         2,
-        model::revision::Millis(rt::wall() + 1_000),
+        model::revision::Millis(rt::wall().0 + 1_000),
         Token::parse(&good).expect("reads").pin,
     );
     errors.push(start_error(config("m2", dir.path(), with(&forged.to_string()))).await);
     let foreign =
-        Token::new(Role::Member, 1, 2, model::revision::Millis(rt::wall() + 1_000), [3; 32]);
+        Token::new(Role::Member, 1, 2, model::revision::Millis(rt::wall().0 + 1_000), [3; 32]);
     errors.push(start_error(config("m2", dir.path(), with(&foreign.to_string()))).await);
     errors.push(start_error(config("M_2", dir.path(), with(&good))).await);
     errors.push(

@@ -109,7 +109,7 @@ async fn open(head: NodeStream, runtime: &Arc<dyn Runtime>) -> Result<OpenedStre
             let view = target::log_source(&sandboxes, &target, &container, previous)?;
             let uid = sandboxes.last().map(|sandbox| sandbox.uid.clone()).unwrap_or_default();
             let since = since_seconds
-                .map(|seconds| rt::wall().saturating_sub(seconds.saturating_mul(1_000)));
+                .map(|seconds| rt::wall().0.saturating_sub(seconds.saturating_mul(1_000)));
             let options = log_text::LogOptions {
                 since: since.max(since_time),
                 timestamps,

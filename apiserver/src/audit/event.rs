@@ -136,7 +136,7 @@ impl<'a> AuditEvent<'a> {
             request_object: None,
             response_object: None,
             request_received_timestamp: Millis(context.received).rfc3339_micro(),
-            stage_timestamp: Millis(rt::wall()).rfc3339_micro(),
+            stage_timestamp: rt::wall().rfc3339_micro(),
             annotations: if ended { decision(context) } else { BTreeMap::new() },
         }
     }

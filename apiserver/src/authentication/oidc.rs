@@ -120,7 +120,7 @@ impl Oidc {
                 )?
             }
         };
-        let user = self.issuer.user(&claims, rt::wall() / 1_000)?;
+        let user = self.issuer.user(&claims, rt::wall().0 / 1_000)?;
         Ok(Some(TokenInfo { user, audiences: Vec::new() }))
     }
 }

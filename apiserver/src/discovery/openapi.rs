@@ -110,7 +110,7 @@ pub fn v3(served: &ServedKinds, request: &Request, name: &str, hash: Option<&str
     match hash.filter(|hash| !hash.is_empty()) {
         None => conditional_response(request, &tag, document, JSON).with(VARY, "Accept"),
         Some(hash) if hash == tag => {
-            let expires = Millis(rt::wall().saturating_add(CACHE_MILLIS)).http_date();
+            let expires = Millis(rt::wall().0.saturating_add(CACHE_MILLIS)).http_date();
             let response = conditional_response(request, &tag, document, JSON).with(VARY, "Accept");
             response.with(CACHE_CONTROL, "public, immutable").with(EXPIRES, &expires)
         }

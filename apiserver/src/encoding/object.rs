@@ -262,7 +262,7 @@ pub fn table(
     let include = IncludeObject::of(request)?;
     let columns = api::table::columns(&request.kind);
     // Under `/asof/`, ages are relative to that moment.
-    let now = request.past.as_ref().map_or_else(|| Millis(rt::wall()), |past| past.time());
+    let now = request.past.as_ref().map_or_else(rt::wall, |past| past.time());
     let version = VersionEncoder::of(request);
     let rows: Vec<Value> =
         objects.iter().map(|object| row(&version, include, object, now)).collect();

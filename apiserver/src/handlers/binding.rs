@@ -131,5 +131,5 @@ fn assign(pod: &mut Value, binding: &Value, node: &str) {
     if !pod["status"].is_object() {
         pod["status"] = json!({"phase": "Pending"});
     }
-    mark_scheduled(pod, model::revision::Millis(rt::wall()));
+    mark_scheduled(pod, rt::wall());
 }

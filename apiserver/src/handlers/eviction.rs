@@ -16,7 +16,6 @@ use api::selector::LabelSelector;
 use api::status::{Cause, Status};
 use model::command::{Change, Condition, Refusal, Write};
 use model::object::Object;
-use model::revision::Millis;
 use serde_json::Value;
 use std::sync::Arc;
 use store::view::View;
@@ -79,7 +78,7 @@ fn set_disruption_target(pod: &mut Value) {
         let (reason, message) = ("EvictionByEvictionAPI", "Eviction API: evicting");
         let condition =
             StatusCondition { kind: DISRUPTION_TARGET, status: "True", reason, message };
-        conditions::replace(pod, condition, Millis(rt::wall()), None);
+        conditions::replace(pod, condition, rt::wall(), None);
     }
 }
 
@@ -154,7 +153,7 @@ fn budget_violation(reason: String, seconds: u32) -> Status {
 
 /// Records the eviction of `pod`. `left`: the disruptions that are still allowed.
 fn record_eviction(budget: &mut Value, left: i64, pod: &str) {
-    let now = Millis(rt::wall()).rfc3339();
+    let now = rt::wall().rfc3339();
     let status = &mut budget["status"];
     status["disruptionsAllowed"] = left.into();
     status["disruptedPods"][pod] = now.into();
@@ -165,7 +164,7 @@ fn record_eviction(budget: &mut Value, left: i64, pod: &str) {
     {
         condition["status"] = "False".into();
         condition["reason"] = "InsufficientPods".into();
-        condition["lastTransitionTime"] = Millis(rt::wall()).rfc3339().into();
+        condition["lastTransitionTime"] = rt::wall().rfc3339().into();
     }
 }
 

@@ -6,7 +6,6 @@ use crate::encoding::{decode, object};
 use crate::http::request::Response;
 use crate::request::resource::ResourceRequest;
 use api::status::Status;
-use model::revision::Millis;
 use serde_json::{Value, json};
 
 /// # Errors
@@ -27,7 +26,7 @@ pub async fn review(request: &ResourceRequest) -> Result<Response, Status> {
         review["metadata"] = json!({});
     }
     review["metadata"]["creationTimestamp"] = if &*request.kind.kind == "SelfSubjectReview" {
-        Millis(rt::wall()).rfc3339().into()
+        rt::wall().rfc3339().into()
     } else {
         Value::Null
     };

@@ -11,7 +11,6 @@ use api::status::{Cause, Status};
 use api::table::cells;
 use hyper::Method;
 use model::object::Object;
-use model::revision::Millis;
 use serde_json::{Value, json};
 
 /// The API group of a Scale, for every scaled kind.
@@ -136,7 +135,7 @@ fn respond(form: ResponseFormat, code: u16, scale: &Value) -> Result<Response, S
         })
         .collect();
     let meta = &scale["metadata"];
-    let age = cells::since(&meta["creationTimestamp"], Millis(rt::wall()));
+    let age = cells::since(&meta["creationTimestamp"], rt::wall());
     let row = [meta["name"].clone(), count(&scale["spec"]), count(&scale["status"]), age.into()];
     let rows = [json!({"cells": row, "object": object::partial_metadata(scale)})];
     let table = json!({

@@ -7,7 +7,6 @@ use crate::request::options::write_options;
 use crate::request::resource::ResourceRequest;
 use crate::write::metadata;
 use api::status::Status;
-use model::revision::Millis;
 use serde_json::{Value, json};
 
 /// # Errors
@@ -26,7 +25,7 @@ pub async fn issue(request: &ResourceRequest) -> Result<Response, Status> {
         &target.name,
         &body,
     )?;
-    let now = Millis(rt::wall());
+    let now = rt::wall();
     let seconds = spec.seconds;
     let issued =
         token_request::issue(&view, &state.config.authentication.signer, spec, now, rt::unique())?;

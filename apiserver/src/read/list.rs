@@ -173,7 +173,7 @@ pub(crate) async fn page(
         let issued = token
             .as_ref()
             .filter(|token| token.revision.is_some())
-            .map_or_else(rt::wall, |token| token.issued);
+            .map_or_else(|| rt::wall().0, |token| token.issued);
         let next = ContinueToken {
             revision: Some(page.view.revision()),
             namespace,
@@ -246,7 +246,7 @@ impl ContinueToken {
     async fn view(&self, request: &ResourceRequest) -> Result<Arc<View>, Status> {
         let revision = self.revision.filter(|_| !injected(Bug::ListRevisionIgnored));
         let Some(revision) = revision else { return consistency::newest(&request.state).await };
-        let fresh = rt::wall().saturating_sub(self.issued) <= CONTINUE_MILLIS_MAX;
+        let fresh = rt::wall().0.saturating_sub(self.issued) <= CONTINUE_MILLIS_MAX;
         let view = if fresh { history::exact_view(request, revision).await? } else { None };
         view.ok_or_else(|| {
             let message = "The provided continue parameter is too old to display a consistent list \

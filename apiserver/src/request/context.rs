@@ -79,7 +79,7 @@ impl RequestContext {
             from: request.from,
             content_type: request.headers.get(CONTENT_TYPE).cloned(),
             body: request.body.clone(),
-            received: rt::wall(),
+            received: rt::wall().0,
             began: rt::now(),
             user: None,
             impersonated: None,

@@ -16,7 +16,6 @@ use model::command::{Change, Condition, Refusal, Write};
 use model::injected_bugs::{Bug, injected};
 use model::object::key::Key;
 use model::object::{BodyError, Object, Uid};
-use model::revision::Millis;
 use serde_json::Value;
 use std::sync::Arc;
 use store::view::View;
@@ -72,7 +71,7 @@ pub(super) fn create_dry_run(
     allocate(&AdmissionChain::new(request, view, true, None), value)?;
     quota::charges(request, view, None, value)?;
     value["metadata"]["uid"] = Uid(rt::unique()).to_string().into();
-    value["metadata"]["creationTimestamp"] = Millis(rt::wall()).rfc3339().into();
+    value["metadata"]["creationTimestamp"] = rt::wall().rfc3339().into();
     Ok(())
 }
 

@@ -146,7 +146,7 @@ pub fn plan(
         .as_u64()
         .is_some_and(|before| grace_seconds < before);
     if metadata::text(&old, "deletionTimestamp").is_empty() || shortens_grace {
-        let now = Millis(rt::wall());
+        let now = rt::wall();
         meta.insert(
             "deletionTimestamp".into(),
             Millis(now.0 + grace_seconds * 1_000).rfc3339().into(),

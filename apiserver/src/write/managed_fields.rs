@@ -63,7 +63,7 @@ pub fn update(
 }
 
 fn now() -> String {
-    model::revision::Millis(rt::wall()).rfc3339().to_string()
+    rt::wall().rfc3339().to_string()
 }
 
 fn field_manager<'a>(

@@ -5,7 +5,6 @@ use crate::state::MemberState;
 use crate::submit::SubmitError;
 use model::command::{Command, Entry, Outcome};
 use model::record;
-use model::revision::Millis;
 use std::sync::{Arc, Mutex, PoisonError};
 use store::apply::apply_entry;
 use store::disk::memory::MemoryDisk;
@@ -39,7 +38,7 @@ impl StandaloneMember {
     ) -> Result<Outcome, SubmitError> {
         let unknown = |error: &dyn std::fmt::Display| SubmitError::Unknown(error.to_string());
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        let time = Millis(rt::wall()).max(state.view().time());
+        let time = rt::wall().max(state.view().time());
         let entry = Entry { time, epoch: 1, commands: vec![command] };
         let payload =
             record::encode(&entry).map_err(|error| SubmitError::TooLarge(error.to_string()))?;

@@ -6,7 +6,6 @@ use link::authority::{Authority, CertificateSubject};
 use link::error::LinkError;
 use link::message::{RenewalRequest, RenewalResponse};
 use link::session::{Receiver, Sender, Session};
-use model::revision::Millis;
 use std::sync::Arc;
 
 /// Serves the node's certificate requests until the session ends.
@@ -49,7 +48,7 @@ async fn answer(
             let certificate = authority.sign(
                 &CertificateSubject::Node { name: node.into() },
                 &key,
-                Millis(rt::wall()),
+                rt::wall(),
             )?;
             tracing::info!(node, "renewed a node's certificate");
             RenewalResponse::Renewed { certificate }

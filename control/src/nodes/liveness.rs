@@ -7,7 +7,6 @@ use crate::nodes::sessions::SessionTable;
 use crate::nodes::updates::NODES;
 use crate::submit::{Actor, submit};
 use consensus::Member;
-use model::revision::Millis;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use store::view::{ResourceSubset, View};
@@ -95,7 +94,7 @@ async fn check_nodes(
         if !is_silent(&name) {
             continue;
         }
-        match mark_unknown(node, &Millis(rt::wall()).rfc3339()) {
+        match mark_unknown(node, &rt::wall().rfc3339()) {
             Ok(Some(write)) => {
                 tracing::warn!(
                     node = &**name, grace = ?NODE_GRACE,

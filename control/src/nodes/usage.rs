@@ -35,7 +35,7 @@ impl UsageTable {
         let pods = own.filter(|(_, sample)| is_within_limits(sample)).collect();
         let report = UsageReport { node: report.node.filter(is_within_limits), pods };
         let (at, mut table) = (rt::now(), self.lock());
-        table.insert(node.to_owned(), Received { at, time: Millis(rt::wall()), report });
+        table.insert(node.to_owned(), Received { at, time: rt::wall(), report });
         if table.len() > view.count("nodes", None) {
             table.retain(|name, _| view.get("nodes", "", name).is_some());
         }

@@ -14,7 +14,7 @@ use link::message::{FromNode, IssuedToken, ToNode};
 use link::session::Session;
 use model::command::{Outcome, Write};
 use model::object::key::Key;
-use model::revision::{Millis, Revision};
+use model::revision::Revision;
 use serde_json::Value;
 use serde_json::value::RawValue;
 use std::net::SocketAddr;
@@ -133,7 +133,7 @@ impl ReportWriter {
     }
 
     async fn record_reclaim(&self, volume: &str, revision: Revision, result: &Result<(), String>) {
-        let (node, now) = (self.node.as_str(), Millis(rt::wall()));
+        let (node, now) = (self.node.as_str(), rt::wall());
         let record = |view: &View| report::reclaimed(view, node, volume, revision, result, now);
         if let Err(error) = self.write(record).await {
             tracing::debug!(
@@ -145,7 +145,7 @@ impl ReportWriter {
     }
 
     fn issue_token(&self, request: &TokenRequest<'_>) -> Result<IssuedToken, Rejection> {
-        let (view, now) = (self.member.view(), Millis(rt::wall()));
+        let (view, now) = (self.member.view(), rt::wall());
         let issued = tokens::for_pod(&view, &self.signer, &self.node, request, now, rt::unique())?;
         Ok(IssuedToken { token: issued.token, expires: issued.expires })
     }

@@ -39,7 +39,7 @@ pub(crate) async fn create(
     replaces: Option<u64>,
 ) -> Result<Token, Status> {
     let pin = authority.pin().map_err(|why| Status::internal(why.to_string()))?;
-    let expires = Millis(rt::wall().saturating_add(valid_ms));
+    let expires = Millis(rt::wall().0.saturating_add(valid_ms));
     // All 128 bits must be unpredictable.
     let secret = (u128::from(rt::random()) << 64) | u128::from(rt::random());
     let token = Token::new(role, secret, rt::random(), expires, pin);
@@ -159,7 +159,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_token_is_kept_without_its_secret_and_known_again() {
-        let (member, now) = (Member::standalone(), Millis(rt::wall()));
+        let (member, now) = (Member::standalone(), rt::wall());
         let authority = Authority::generate("c", now).expect("founds");
         let token = create(&member, BY, &authority, Role::Node, 60_000, None).await.expect("made");
         let of_place =
@@ -187,7 +187,7 @@ mod tests {
     #[tokio::test]
     async fn a_token_lets_in_one_machine() {
         let member = Member::standalone();
-        let authority = Authority::generate("c", Millis(rt::wall())).expect("founds");
+        let authority = Authority::generate("c", rt::wall()).expect("founds");
         let token =
             create(&member, BY, &authority, Role::Member, 60_000, None).await.expect("made");
         let before = member.view();

@@ -22,7 +22,7 @@ struct TokenClock;
 
 impl TimeSource for TokenClock {
     fn now(&self) -> SystemTime {
-        SystemTime::UNIX_EPOCH + Duration::from_millis(rt::wall())
+        SystemTime::UNIX_EPOCH + Duration::from_millis(rt::wall().0)
     }
 }
 

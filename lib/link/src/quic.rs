@@ -379,16 +379,14 @@ fn transport(streams: u32, keep_alive: bool) -> Result<TransportConfig, LinkErro
 mod tests {
     use super::*;
     use crate::authority::{Authority, CertificateSubject};
-    use model::revision::Millis;
 
     /// Unfinished handshakes, as from spoofed packets, do not block other peers: those pass address
     /// validation first.
     #[tokio::test(flavor = "multi_thread")]
     async fn many_concurrent_handshakes_require_address_validation() {
-        let authority = Authority::generate("c1", Millis(rt::wall())).expect("founds");
-        let identity = |holder: CertificateSubject| {
-            authority.issue(&holder, Millis(rt::wall())).expect("issues")
-        };
+        let authority = Authority::generate("c1", rt::wall()).expect("founds");
+        let identity =
+            |holder: CertificateSubject| authority.issue(&holder, rt::wall()).expect("issues");
         let member = identity(CertificateSubject::Member { name: "m1".into() });
         let address = "127.0.0.1:0".parse().expect("an address");
         let serving =

@@ -31,7 +31,7 @@ struct CertificateClock;
 
 impl TimeProvider for CertificateClock {
     fn current_time(&self) -> Option<UnixTime> {
-        Some(UnixTime::since_unix_epoch(Duration::from_millis(rt::wall())))
+        Some(UnixTime::since_unix_epoch(Duration::from_millis(rt::wall().0)))
     }
 }
 

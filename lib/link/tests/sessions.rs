@@ -12,7 +12,7 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 fn now() -> Millis {
-    Millis(rt::wall())
+    rt::wall()
 }
 
 fn member(authority: &Authority, name: &str) -> Identity {

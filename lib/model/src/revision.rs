@@ -1,6 +1,8 @@
 //! The types for revisions and timestamps, and timestamp formatting.
 use serde::{Deserialize, Serialize};
 use std::fmt;
+use std::ops::{Add, Sub};
+use std::time::Duration;
 
 macro_rules! number {
     ($(#[$doc:meta])* $name:ident) => {
@@ -36,6 +38,15 @@ impl Revision {
 }
 
 impl Millis {
+    /// The earliest time. Work that is scheduled for it is due at once.
+    pub const EPOCH: Self = Self(0);
+
+    /// The time that has passed since `earlier`; zero if that is later.
+    #[must_use]
+    pub fn since(self, earlier: Self) -> Duration {
+        Duration::from_millis(self.0.saturating_sub(earlier.0))
+    }
+
     /// RFC 3339 in UTC with whole seconds, as Kubernetes' `metav1.Time` prints it:
     /// `2026-11-22T09:00:39Z`.
     #[must_use]
@@ -79,6 +90,28 @@ impl Millis {
     }
 }
 
+/// Adds whole milliseconds, and saturates.
+impl Add<Duration> for Millis {
+    type Output = Self;
+
+    fn add(self, duration: Duration) -> Self {
+        Self(self.0.saturating_add(whole_millis(duration)))
+    }
+}
+
+/// Subtracts whole milliseconds, and saturates.
+impl Sub<Duration> for Millis {
+    type Output = Self;
+
+    fn sub(self, duration: Duration) -> Self {
+        Self(self.0.saturating_sub(whole_millis(duration)))
+    }
+}
+
+fn whole_millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
 /// Days since 1970-01-01 to (year, month, day), proleptic Gregorian (Hinnant, "chrono-Compatible
 /// Low-Level Date Algorithms").
 #[must_use]
@@ -94,7 +127,16 @@ pub fn civil(days: u64) -> (u64, u64, u64) {
 
 #[cfg(test)]
 mod tests {
-    use super::Millis;
+    use super::{Duration, Millis};
+
+    #[test]
+    fn arithmetic_with_durations_saturates() {
+        let second = Duration::from_secs(1);
+        assert_eq!((Millis(5) + second, Millis(1_005) - second), (Millis(1_005), Millis(5)));
+        assert_eq!((Millis(5) + Duration::MAX, Millis(5) - second), (Millis(u64::MAX), Millis(0)));
+        assert_eq!(Millis(1_005).since(Millis(5)), second);
+        assert_eq!(Millis(5).since(Millis(1_005)), Duration::ZERO);
+    }
 
     #[test]
     fn timestamps_round_trip() {

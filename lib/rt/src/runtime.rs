@@ -3,6 +3,7 @@
     clippy::disallowed_methods,
     reason = "this is the one place that takes clock, random and spawn from the system"
 )]
+use model::revision::Millis;
 use std::cell::RefCell;
 use std::future::Future;
 use std::pin::Pin;
@@ -91,16 +92,16 @@ pub fn from_std(when: std::time::Instant) -> Instant {
     Instant(u64::try_from(when.saturating_duration_since(start()).as_nanos()).unwrap_or(u64::MAX))
 }
 
-/// Wall clock, milliseconds since the Unix epoch.
+/// The time by the wall clock, which may jump.
 #[must_use]
-pub fn wall() -> u64 {
+pub fn wall() -> Millis {
     match world() {
-        Some(world) => world.wall(),
+        Some(world) => Millis(world.wall()),
         None => {
             let since = std::time::SystemTime::now()
                 .duration_since(std::time::UNIX_EPOCH)
                 .unwrap_or_default();
-            u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
+            Millis::EPOCH + since
         }
     }
 }
@@ -124,7 +125,7 @@ pub fn random() -> u64 {
 /// inserts touch few leaves of an ordered map.
 #[must_use]
 pub fn unique() -> u128 {
-    (u128::from(wall()) << 64) | u128::from(random())
+    (u128::from(wall().0) << 64) | u128::from(random())
 }
 
 /// A task's result. Dropping the handle does not cancel the task.
@@ -358,7 +359,7 @@ mod tests {
     fn a_simulation_provides_clock_random_numbers_and_timers() {
         let still = Rc::new(ManualWorld::default());
         enter(still.clone(), || {
-            assert_eq!((now(), wall(), unique()), (Instant(0), 7, (7 << 64) | 3));
+            assert_eq!((now(), wall(), unique()), (Instant(0), Millis(7), (7 << 64) | 3));
             let mut sleep = Box::pin(sleep(Duration::from_nanos(5)));
             let waker = Waker::from(std::sync::Arc::new(NoopWaker));
             let mut context = Context::from_waker(&waker);
@@ -393,7 +394,9 @@ mod tests {
         assert_eq!(blocking("two", || 2).await.ok(), Some(2));
         assert_eq!(timeout(Duration::from_millis(5), std::future::pending::<()>()).await, None);
         assert_eq!(timeout(Duration::from_secs(5), async { 3 }).await, Some(3));
-        assert!(now().since(before) >= Duration::from_millis(5) && wall() > 1_700_000_000_000);
+        assert!(
+            now().since(before) >= Duration::from_millis(5) && wall() > Millis(1_700_000_000_000)
+        );
         assert_ne!(unique(), unique());
         assert!(spawn("dies", async { panic!("on purpose") }).await.is_err());
     }

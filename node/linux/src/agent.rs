@@ -199,7 +199,7 @@ fn lock_dir(dir: &Path) -> Result<std::fs::File, String> {
 async fn load_or_join(config: &Config, dir: &Path) -> Result<NodeIdentity, String> {
     let before = NodeIdentity::read(dir)?;
     let expired = |identity: &NodeIdentity| {
-        expires(&identity.certificate).is_none_or(|end| end.0 <= rt::wall())
+        expires(&identity.certificate).is_none_or(|end| end <= rt::wall())
     };
     if let Some(mut identity) = before.clone() {
         if identity.node != config.name {

@@ -39,7 +39,6 @@ use api::parts::{Choice, Part};
 use futures::FutureExt as _;
 use link::message::{FromNode, ToNode};
 use model::injected_bugs::{Bug, injected};
-use model::revision::Millis;
 use serde_json::Value;
 use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
@@ -184,7 +183,7 @@ impl SyncLoop {
                 self.handle(event);
             }
             revision.store(self.cache.revision, Ordering::SeqCst);
-            let now = rt::wall();
+            let now = rt::wall().0;
             self.run_timers(now);
             timer.reset(
                 rt::now().after(Duration::from_millis(self.next_timer(now).saturating_sub(now))),
@@ -271,7 +270,7 @@ impl SyncLoop {
             LoopEvent::DiskMeasured(uid, usage) => self.evict_if_over_limit(&uid, &usage),
             LoopEvent::PodEvent(uid, event) => self.record_pod_event(&uid, &event),
             LoopEvent::NetworkUpdated(part, result) => {
-                if self.network.finish(part, result, rt::wall()) && self.connected {
+                if self.network.finish(part, result, rt::wall().0) && self.connected {
                     self.register_at = part.condition().map_or(self.register_at, |_| Some(0));
                     self.record_network_event(part);
                 }
@@ -279,12 +278,12 @@ impl SyncLoop {
             LoopEvent::Health(update) => {
                 if self.health.apply(update) {
                     self.register_at =
-                        self.register_at.map(|at| at.min(rt::wall() + REGISTER_AGAIN));
+                        self.register_at.map(|at| at.min(rt::wall().0 + REGISTER_AGAIN));
                 }
             }
             LoopEvent::OrphansListed(listing) => self.remove_orphans(listing),
             LoopEvent::OrphanRemoved(uid, result) => {
-                self.orphans.finish_removal(&uid, result, rt::wall())
+                self.orphans.finish_removal(&uid, result, rt::wall().0)
             }
         }
     }
@@ -313,7 +312,7 @@ impl SyncLoop {
             }
             ToNode::Through { revision } => self.handle_bookmark(revision),
             ToNode::Reported { id, result, .. } => {
-                let (now, error) = (rt::wall(), result.err().unwrap_or_default());
+                let (now, error) = (rt::wall().0, result.err().unwrap_or_default());
                 self.pods.values_mut().for_each(|state| state.handle_response(id, &error, now));
             }
             ToNode::Token { id, result } => match result {
@@ -331,7 +330,7 @@ impl SyncLoop {
         }
         self.register_at.get_or_insert(0);
         if !std::mem::replace(&mut self.cache_synced, true) {
-            self.network.schedule(&NetworkPart::ALL, rt::wall());
+            self.network.schedule(&NetworkPart::ALL, rt::wall().0);
             self.orphans.schedule_search(0);
         }
         self.admit_new_pods();
@@ -353,7 +352,7 @@ impl SyncLoop {
     /// An object in the cache was added, changed or removed.
     fn handle_change(&mut self, key: &ObjectKey) {
         self.offline.saves.record_change();
-        let now = rt::wall();
+        let now = rt::wall().0;
         match key.resource.as_str() {
             PODS => self.handle_pod_change(key),
             "services" | ENDPOINT_SLICES => {
@@ -395,7 +394,7 @@ impl SyncLoop {
             self.select_pods(|state| state.namespace == key.namespace && state.name == key.name)
         {
             if let Some(state) = self.pods.get_mut(&other).filter(|_| other != uid) {
-                state.mark_deleted(&Millis(rt::wall()).rfc3339());
+                state.mark_deleted(&rt::wall().rfc3339());
                 self.request_sync(&other);
             }
         }
@@ -409,7 +408,7 @@ impl SyncLoop {
     }
 
     fn handle_node_change(&mut self) {
-        self.network.schedule(&NetworkPart::ALL, rt::wall());
+        self.network.schedule(&NetworkPart::ALL, rt::wall().0);
         let Some(node) = self.node() else {
             return tracing::warn!(
                 "the Node object was deleted; start the agent with a new token to register again"
@@ -488,11 +487,11 @@ impl SyncLoop {
     }
 
     fn next_relist(&self) -> u64 {
-        rt::wall() + if self.runtime.events { RELIST_EVERY } else { RELIST_WITHOUT_EVENTS }
+        rt::wall().0 + if self.runtime.events { RELIST_EVERY } else { RELIST_WITHOUT_EVENTS }
     }
 
     fn handle_listing(&mut self, uid: &str, listing: Result<Vec<SandboxView>, String>) {
-        let (now, sync_at) = (rt::wall(), self.next_relist());
+        let (now, sync_at) = (rt::wall().0, self.next_relist());
         let Some(state) = self.pods.get_mut(uid) else { return };
         for result in state.listing.finish(listing.is_ok()) {
             state.finish(result, now);
@@ -593,7 +592,7 @@ impl SyncLoop {
             return;
         }
         let (now, host) = (
-            rt::wall(),
+            rt::wall().0,
             HostInfo { ip: self.machine.ip.clone(), runtime: self.runtime.scheme.clone() },
         );
         let previous = state.status.as_ref();
@@ -637,7 +636,7 @@ impl SyncLoop {
 
     /// Requests the service account tokens that are missing or due for renewal.
     fn request_tokens(&mut self, uid: &str) {
-        let now = rt::wall();
+        let now = rt::wall().0;
         let Some(state) = self.pods.get_mut(uid) else { return };
         let Some(pod) = state.live_pod().filter(|pod| pod.metadata.deletion_timestamp.is_none())
         else {
@@ -664,7 +663,7 @@ impl SyncLoop {
     }
 
     fn handle_token(&mut self, id: u64, response: Result<(String, u64), &str>) {
-        let now = rt::wall();
+        let now = rt::wall().0;
         let mut pods = self.pods.iter_mut();
         let owner = pods.find_map(|(uid, state)| {
             state.handle_token(id, response.clone(), now).then(|| uid.clone())
@@ -760,7 +759,7 @@ impl SyncLoop {
 
     fn remove_orphans(&mut self, listing: Result<BTreeSet<String>, String>) {
         for uid in
-            self.orphans.finish_search(listing, |uid| self.pods.contains_key(uid), rt::wall())
+            self.orphans.finish_search(listing, |uid| self.pods.contains_key(uid), rt::wall().0)
         {
             let interfaces = self.interfaces.clone();
             self.spawn("orphan removal", async move {
@@ -796,12 +795,12 @@ impl SyncLoop {
         else {
             return;
         };
-        let object = self.recorder.pod_event(&self.interfaces.node, pod, event, rt::wall());
+        let object = self.recorder.pod_event(&self.interfaces.node, pod, event, rt::wall().0);
         self.send_event(object);
     }
 
     fn record_network_event(&mut self, part: NetworkPart) {
-        for event in self.network.events(part, &self.cache, &mut self.recorder, rt::wall()) {
+        for event in self.network.events(part, &self.cache, &mut self.recorder, rt::wall().0) {
             self.send_event(Some(event));
         }
     }

@@ -240,7 +240,7 @@ impl Machine {
         let uid = spec.uid.clone();
         let mut state = self.lock();
         let sandbox =
-            Sandbox { spec, ready: true, ips, created: rt::wall(), containers: BTreeMap::new() };
+            Sandbox { spec, ready: true, ips, created: rt::wall().0, containers: BTreeMap::new() };
         state.sandboxes.insert(id.to_owned(), sandbox);
         state.notify(&uid);
     }
@@ -286,7 +286,7 @@ impl Machine {
         if container.started.is_some() || container.end.is_some() {
             return Err(RuntimeError::State(format!("container {id} was already started")));
         }
-        container.started = Some(rt::wall());
+        container.started = Some(rt::wall().0);
         container.life = state.lives.len();
         let (machine, name) = (state.host, container.spec.name.clone());
         state.load.start(now, machine, id, &sandbox.spec.namespace, &container.spec.command);
@@ -328,7 +328,7 @@ impl Machine {
         if let Some(container) =
             sandbox.containers.get_mut(id).filter(|container| container.started.is_none())
         {
-            let finished = rt::wall();
+            let finished = rt::wall().0;
             container.end = Some(ContainerExit {
                 code: 128,
                 signal: 0,
@@ -446,7 +446,7 @@ impl MachineState {
             signal,
             reason: reason.into(),
             message: String::new(),
-            finished: rt::wall(),
+            finished: rt::wall().0,
         });
         if let Some(life) = self.lives.get_mut(container.life) {
             life.to = Some(now);

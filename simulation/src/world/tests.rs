@@ -130,7 +130,7 @@ fn ring(seed: u64, order: Order) -> Trace {
         let (inner, senders) = (world.clone(), senders.clone());
         world.spawn_on(Node(number), "passer", async move {
             while let Some(token) = inbox.recv().await {
-                inner.note("token", token, rt::wall());
+                inner.note("token", token, rt::wall().0);
                 rt::sleep(Duration::from_nanos(rt::random() % 1_000_000)).await;
                 let next = usize::try_from(rt::random() % 3).unwrap_or(0);
                 if token < 2_000 && senders[next].send(token + 1).is_err() {

@@ -9,7 +9,7 @@ use std::path::Path;
 /// The folder of each crate, and the lower crates that it may import.
 const MAY_IMPORT: &[(&str, &str)] = &[
     ("lib/model", ""),
-    ("lib/rt", ""),
+    ("lib/rt", "model"),
     ("lib/link", "model rt"),
     ("api", "model"),
     ("store", "model"),

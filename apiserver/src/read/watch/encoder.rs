@@ -79,7 +79,7 @@ impl EventEncoder {
         match self.format {
             ResponseFormat::Table if !columns_sent => make(false),
             ResponseFormat::Table => {
-                self.cache.get((object.revision, event_type, rt::wall() / 1_000), || make(true))
+                self.cache.get((object.revision, event_type, rt::wall().0 / 1_000), || make(true))
             }
             _ => self.cache.get((object.revision, event_type, 0), || make(columns_sent)),
         }
@@ -97,7 +97,7 @@ impl EventEncoder {
                 buffer.extend_from_slice(&json_line(&partial_metadata(&object.value())))
             }
             ResponseFormat::Table => {
-                let now = self.moment.unwrap_or_else(|| Millis(rt::wall()));
+                let now = self.moment.unwrap_or_else(rt::wall);
                 let rows = vec![row(&self.version, self.include, object, now)];
                 self.table(buffer, object.revision, rows, columns_sent);
             }

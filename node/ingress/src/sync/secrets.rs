@@ -8,7 +8,6 @@ use api::event_recorder::KubernetesEvent;
 use api::kinds::networking::ingress::route_table::{PROXY_NAME, RouteTable, TlsSecret};
 use api::typed::core_v1::Secret;
 use api::typed::networking_v1::Ingress;
-use model::revision::Millis;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
@@ -93,8 +92,7 @@ impl CertificateCache {
     ) -> Result<Option<String>, SyncError> {
         let value = serde_json::from_slice(json)
             .map_err(|source| SyncError::SecretMalformed { secret: secret.to_owned(), source })?;
-        let certificate = match TlsCertificate::from_secret(Secret::new(&value), Millis(rt::wall()))
-        {
+        let certificate = match TlsCertificate::from_secret(Secret::new(&value), rt::wall()) {
             Ok(certificate) if self.valid.get(secret) == Some(&certificate) => return Ok(None),
             Ok(certificate) => certificate,
             Err(defect) => return Ok(Some(defect.to_string())),
@@ -123,7 +121,7 @@ impl CertificateCache {
             reason: "InvalidCertificate",
             message: &message,
         };
-        event.value(&about, None, Millis(rt::wall()))
+        event.value(&about, None, rt::wall())
     }
 }
 

@@ -123,7 +123,6 @@ mod tests {
     use super::*;
     use http_body_util::BodyExt as _;
     use link::authority::{Authority, CertificateSubject};
-    use model::revision::Millis;
     use rustls::pki_types::PrivateKeyDer;
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::{TcpListener, TcpStream};
@@ -131,7 +130,7 @@ mod tests {
     /// Starts the registry `registry.test` with a certificate from a private CA.
     async fn registry(authority: &Authority) -> std::net::SocketAddr {
         let holder = CertificateSubject::ApiServer { names: vec!["registry.test".into()] };
-        let own = authority.issue(&holder, Millis(rt::wall())).expect("a certificate");
+        let own = authority.issue(&holder, rt::wall()).expect("a certificate");
         let certificate =
             CertificateDer::from_pem_slice(own.certificate_pem.as_bytes()).expect("a certificate");
         let key = PrivateKeyDer::from_pem_slice(own.key_pem.as_bytes()).expect("a key");
@@ -179,10 +178,10 @@ mod tests {
 
     #[tokio::test]
     async fn a_company_registry_is_reached_through_its_proxy_and_trusted_by_its_authority() {
-        let authority = Authority::generate("company", Millis(rt::wall())).expect("founds");
+        let authority = Authority::generate("company", rt::wall()).expect("founds");
         let proxy = proxy(registry(&authority).await).await;
         let own = authority
-            .issue(&CertificateSubject::ApiServer { names: vec![] }, Millis(rt::wall()))
+            .issue(&CertificateSubject::ApiServer { names: vec![] }, rt::wall())
             .expect("a certificate");
         let dir = tempfile::tempdir().expect("a directory");
         let bundle = dir.path().join("ca.crt");

@@ -257,7 +257,7 @@ impl Embedded {
                 id: id.clone(),
                 engine: self.engine,
                 spec,
-                created: rt::wall(),
+                created: rt::wall().0,
                 ips,
                 netns,
                 stopped: false,
@@ -356,7 +356,7 @@ impl Embedded {
                     id: id.clone(),
                     spec,
                     image_id: image.id.clone(),
-                    created: rt::wall(),
+                    created: rt::wall().0,
                     log,
                     run,
                 };
@@ -365,7 +365,7 @@ impl Embedded {
             }),
             Engine::Process => {
                 let (dir, shim, id, created) =
-                    (dir.clone(), self.shim.clone(), id.clone(), rt::wall());
+                    (dir.clone(), self.shim.clone(), id.clone(), rt::wall().0);
                 // Copying the image's files blocks.
                 let made = rt::blocking("container-files", move || {
                     let run = process::resolve(&spec, &image, &dir, &shim)?;

@@ -396,7 +396,7 @@ impl EventLoop {
         if dir.join(STATE_FILE).exists() {
             return ShimReply::State(format!("container {id} was already started"));
         }
-        let started = rt::wall();
+        let started = rt::wall().0;
         let streams = LogWriter::open(&record.log)
             .map_err(|error| format!("cannot open the container's log: {error}"))
             .and_then(|log| {
@@ -662,7 +662,7 @@ impl EventLoop {
                     signal,
                     reason: reason.into(),
                     message: String::new(),
-                    finished: rt::wall(),
+                    finished: rt::wall().0,
                 };
                 let _ = protocol::write_file(
                     &dir.join(STATE_FILE),

@@ -73,7 +73,7 @@ impl LogWriter {
 }
 
 fn render(is_stderr: bool, full: bool, line: &[u8], out: &mut Vec<u8>) {
-    let now = rt::wall();
+    let now = rt::wall().0;
     let stamp = Millis(now).rfc3339();
     // The format has nanoseconds, but `rt` gives milliseconds.
     let _ = write!(

@@ -2,7 +2,6 @@
 //! the symlink `..data` to it, and a symlink through `..data` for each name. Programs rely on this
 //! layout.
 use super::mount;
-use model::revision::Millis;
 use node::pod::volume_files::{File, Files};
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
@@ -55,7 +54,7 @@ fn update(location: &Path, files: &Files, group: Option<u32>) -> io::Result<()> 
 
 /// As Kubernetes names them: `..2024_01_31_12_00_00.1234`.
 fn timestamped_name() -> String {
-    let time: String = Millis(rt::wall())
+    let time: String = rt::wall()
         .rfc3339()
         .chars()
         .take(19)

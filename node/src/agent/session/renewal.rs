@@ -12,7 +12,6 @@ use link::quic::Endpoint;
 use link::renewal::node_is_due;
 use link::session::Session;
 use link::token::{Role, Token};
-use model::revision::Millis;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::sync::Mutex;
@@ -93,7 +92,7 @@ impl Renewal {
     /// check.
     async fn check(&self, session: &Session) -> Result<u64, String> {
         let mut state = self.state.lock().await;
-        let due = node_is_due(&state.identity.certificate, Millis(rt::wall()));
+        let due = node_is_due(&state.identity.certificate, rt::wall());
         let key = due.then(Key::generate).transpose().map_err(|error| error.to_string())?;
         match request_certificate(session, key.as_ref()).await.map_err(|error| error.to_string())? {
             RenewalResponse::NotRegistered => return Ok(CERTIFICATE_ASK_FIRST),

@@ -79,7 +79,7 @@ impl SyncLoop {
             self.pods.values().any(|state| state.deleted && uses(state, &claim_of(volume)))
         };
         for volume in
-            self.reclaims.begin_due(&self.cache, &self.interfaces.node, blocked, rt::wall())
+            self.reclaims.begin_due(&self.cache, &self.interfaces.node, blocked, rt::wall().0)
         {
             let interfaces = self.interfaces.clone();
             self.spawn("volume reclaim", async move {
@@ -93,7 +93,7 @@ impl SyncLoop {
 
     pub(super) fn report_reclaimed(&mut self, volume: &Value, result: Result<(), String>) {
         let name = text(volume, "/metadata/name").to_owned();
-        self.reclaims.finish(&name, rt::wall());
+        self.reclaims.finish(&name, rt::wall().0);
         match &result {
             Ok(()) => tracing::info!(volume = name, "removed the data of a released volume"),
             Err(error) => tracing::warn!(

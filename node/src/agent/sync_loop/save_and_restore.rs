@@ -93,7 +93,7 @@ impl SyncLoop {
             state.address = state.address.or(pod.address);
             state.tokens.restore(pod.tokens);
         }
-        self.network.schedule(&NetworkPart::ALL, rt::wall());
+        self.network.schedule(&NetworkPart::ALL, rt::wall().0);
         tracing::warn!(
             pods = self.pods.len(),
             "no leader answers; using the objects of the state file until one does"

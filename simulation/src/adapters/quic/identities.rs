@@ -4,7 +4,6 @@ use link::authority::{Authority, CertificateSubject, Identity, Key};
 use link::error::LinkError;
 use link::peer::Peer;
 use link::stateless_reset::ResetSecret;
-use model::revision::Millis;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -41,7 +40,7 @@ impl Identities {
         }
         let seed = blake3::hash(peer.to_string().as_bytes());
         let key = Key::of_der(&[&ED25519_HEAD[..], seed.as_bytes()].concat())?;
-        let certificate_pem = self.authority.sign(&holder, &key.public_pem, Millis(rt::wall()))?;
+        let certificate_pem = self.authority.sign(&holder, &key.public_pem, rt::wall())?;
         let authority_pem = self.authority.certificate_pem().to_owned();
         let identity = Identity { authority_pem, certificate_pem, key_pem: key.private_pem };
         made.insert(peer.to_string(), identity.clone());

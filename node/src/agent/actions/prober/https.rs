@@ -43,12 +43,9 @@ mod tests {
 
     #[tokio::test]
     async fn any_certificate_is_accepted_but_tls_is_required() {
-        let authority =
-            link::authority::Authority::generate("c1", model::revision::Millis(rt::wall()))
-                .expect("founds");
+        let authority = link::authority::Authority::generate("c1", rt::wall()).expect("founds");
         let holder = link::authority::CertificateSubject::ApiServer { names: Vec::new() };
-        let own =
-            authority.issue(&holder, model::revision::Millis(rt::wall())).expect("a certificate");
+        let own = authority.issue(&holder, rt::wall()).expect("a certificate");
         let pem = |text: &str| {
             use rustls::pki_types::pem::PemObject;
             (
