@@ -29,7 +29,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn moments() {
+    fn revisions_times_and_ages_are_parsed() {
         for (text, want) in [
             ("12", Some(AsOf::Revision(12))),
             ("-1h30m", Some(AsOf::Ago(5_400_000))),

@@ -158,7 +158,8 @@ impl AuditRule {
             paths: texts(&value["nonResourceURLs"])?,
             omit_stages: stages(&value["omitStages"])?,
         };
-        if !rule.paths.is_empty() && !(rule.resources.is_empty() && rule.namespaces.is_empty()) {
+        let has_resources = !rule.resources.is_empty() || !rule.namespaces.is_empty();
+        if has_resources && !rule.paths.is_empty() {
             return Err("a rule may have resources or nonResourceURLs, but not both".into());
         }
         Ok(rule)
@@ -355,7 +356,7 @@ rules:
     }
 
     #[test]
-    fn a_bad_policy_says_what_is_wrong_and_where() {
+    fn an_invalid_policy_names_the_error_and_its_rule() {
         let head = "apiVersion: audit.k8s.io/v1\nkind: Policy\n";
         let table = [
             ("kind: Policy", "the policy must have apiVersion"),

@@ -86,7 +86,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn what_is_said_again_is_counted() {
+    fn a_repeated_event_increases_the_count() {
         let about = json!({
             "apiVersion": "v1", "kind": "Node",
             "metadata": {"name": "n".repeat(253), "uid": "u"},

@@ -36,8 +36,8 @@ pub fn set(path: &str, value: &mut Value, new: Value) -> bool {
         if at.is_null() {
             *at = Value::Object(serde_json::Map::new());
         }
-        let Some(members) = at.as_object_mut() else { return false };
-        at = members.entry(name).or_insert(Value::Null);
+        let Some(fields) = at.as_object_mut() else { return false };
+        at = fields.entry(name).or_insert(Value::Null);
     }
     *at = new;
     true
@@ -54,16 +54,14 @@ enum PathSegment {
 
 fn select<'a>(step: &PathSegment, value: &'a Value) -> Vec<&'a Value> {
     match (step, value) {
-        (PathSegment::Name(name), Value::Object(members)) => {
-            members.get(name).into_iter().collect()
-        }
+        (PathSegment::Name(name), Value::Object(fields)) => fields.get(name).into_iter().collect(),
         (PathSegment::Index(at), Value::Array(items)) => {
             let length = i64::try_from(items.len()).unwrap_or(i64::MAX);
             let at = if *at < 0 { length + at } else { *at };
             usize::try_from(at).ok().and_then(|at| items.get(at)).into_iter().collect()
         }
         (PathSegment::All, Value::Array(items)) => items.iter().collect(),
-        (PathSegment::All, Value::Object(members)) => members.values().collect(),
+        (PathSegment::All, Value::Object(fields)) => fields.values().collect(),
         (PathSegment::Where(names, wanted, equal), Value::Array(items)) => {
             let text = |item: &Value| {
                 let found = names.iter().try_fold(item, |at, name| at.get(name))?;
@@ -173,7 +171,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn paths_find_what_they_name() {
+    fn paths_select_the_expected_values() {
         let value = json!({
             "spec": {"replicas": 3, "a.b/c": "x", "list": [{"n": 1}, {"n": 2}]},
             "status": {
@@ -213,7 +211,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_path_panics(path in "[.a\\[\\]?()@='\"*0-9\\\\{}$ü-]{0,24}") {
+        fn arbitrary_paths_do_not_panic(path in "[.a\\[\\]?()@='\"*0-9\\\\{}$ü-]{0,24}") {
             let _ = find(&path, &json!({"a": [{"a": 1}]}));
         }
     }

@@ -1,7 +1,7 @@
 //! The ConfigMap `kube-system/parts`, which turns each interchangeable part on or off, or names
 //! another implementation.
 use crate::unstructured::text;
-use crate::validation::checks::members;
+use crate::validation::checks::entries;
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
 use model::object::Object;
@@ -127,7 +127,10 @@ impl fmt::Display for Choice {
 pub fn initial() -> Value {
     let data: Map<String, Value> =
         Part::ALL.iter().map(|part| (part.name().into(), "builtin".into())).collect();
-    let description = r#"Set each part to builtin, to "off" (with the quotes), or to the name of another implementation."#;
+    let description = concat!(
+        r#"Set each part to builtin, to "off" (with the quotes), or to the name of another "#,
+        r#"implementation."#,
+    );
     json!({
         "apiVersion": "v1", "kind": "ConfigMap", "data": data,
         "metadata": {
@@ -147,7 +150,7 @@ pub(crate) fn validate(config_map: &Value, errors: &mut FieldErrors) {
     if !selects_parts(config_map) {
         return;
     }
-    for (name, value) in members(config_map, "data") {
+    for (name, value) in entries(config_map, "data") {
         let (path, value) = (format!("data[{name}]"), value.as_str().unwrap_or_default());
         if name == INGRESS_IMAGE {
             if value.is_empty() || value.contains(char::is_whitespace) {
@@ -163,7 +166,7 @@ pub(crate) fn validate(config_map: &Value, errors: &mut FieldErrors) {
             );
         }
     }
-    for (name, _) in members(config_map, "binaryData") {
+    for (name, _) in entries(config_map, "binaryData") {
         errors.forbidden(format!("binaryData[{name}]"), "parts are selected in `data`");
     }
     if config_map["immutable"] == true {

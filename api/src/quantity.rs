@@ -20,27 +20,18 @@ enum Notation {
 }
 
 /// Why a string is not a quantity.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum QuantityError {
     /// Digits missing or misplaced.
+    #[error(
+        "quantities must match the regular expression \
+         '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'"
+    )]
     Format,
     /// An unknown unit.
+    #[error("unable to parse quantity's suffix")]
     Suffix,
 }
-
-impl std::fmt::Display for QuantityError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(match self {
-            Self::Format => {
-                "quantities must match the regular expression \
-                 '^([+-]?[0-9.]+)([eEinumkKMGTP]*[-+]?[0-9]*)$'"
-            }
-            Self::Suffix => "unable to parse quantity's suffix",
-        })
-    }
-}
-
-impl std::error::Error for QuantityError {}
 
 const NANOS: i128 = 1_000_000_000;
 /// Amounts are capped here, as in Kubernetes.
@@ -272,7 +263,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn canonical_forms_are_kubernetes_own() {
+    fn canonical_forms_match_kubernetes() {
         let table = [
             ("0", "0"),
             ("0.5", "500m"),
@@ -304,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_quantity_is_refused() {
+    fn invalid_quantities_are_rejected() {
         for text in ["", "-", "x", "1x", "1 Gi", "1.2.3", ".", "1ki", "1e", "e3", "--1", "1GiB"] {
             assert!(Quantity::parse(text).is_err(), "{text}");
         }
@@ -321,7 +312,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_text_is_met_without_panic(text in "[-+]?[0-9.]{0,140}[a-zA-Z0-9-]{0,4}") {
+        fn arbitrary_text_does_not_panic(text in "[-+]?[0-9.]{0,140}[a-zA-Z0-9-]{0,4}") {
             if let Ok(quantity) = Quantity::parse(&text) {
                 let printed = quantity.canonical();
                 let again = Quantity::parse(&printed).expect("canonical text is a quantity");

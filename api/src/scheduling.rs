@@ -17,12 +17,12 @@ pub struct Taint {
     pub effect: String,
 }
 
-fn text<'a>(value: &'a Value, member: &str) -> &'a str {
-    value.get(member).and_then(Value::as_str).unwrap_or("")
+fn text<'a>(value: &'a Value, field: &str) -> &'a str {
+    value.get(field).and_then(Value::as_str).unwrap_or("")
 }
 
-fn list<'a>(value: &'a Value, member: &str) -> &'a [Value] {
-    value.get(member).and_then(Value::as_array).map_or(&[], Vec::as_slice)
+fn list<'a>(value: &'a Value, field: &str) -> &'a [Value] {
+    value.get(field).and_then(Value::as_array).map_or(&[], Vec::as_slice)
 }
 
 /// The value of the label `key`.
@@ -150,7 +150,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn requirements_hold_as_kubernetes_has_it() {
+    fn node_selector_requirements_match_as_in_kubernetes() {
         let labels: Vec<(Box<str>, Box<str>)> =
             vec![("cores".into(), "8".into()), ("zone".into(), "a".into())];
         for (requirement, want) in [
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn tolerations_bear_taints_as_kubernetes_has_it() {
+    fn tolerations_match_taints_as_in_kubernetes() {
         let taint = Taint { key: "k".into(), value: "v".into(), effect: "NoSchedule".into() };
         for (toleration, want) in [
             (json!({"key": "k", "operator": "Equal", "value": "v", "effect": "NoSchedule"}), true),
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn host_ports_clash_on_one_address_or_all() {
+    fn host_ports_conflict_on_the_same_or_the_wildcard_address() {
         let port = |address: &str, port| HostPort {
             protocol: "TCP".into(),
             address: address.into(),

@@ -82,12 +82,12 @@ impl LabelSelector {
     /// # Errors
     /// 400 if an operator is unknown or has the wrong number of values.
     pub fn of(selector: &Value) -> Result<Self, Status> {
-        let Some(members) = selector.as_object() else {
+        let Some(fields) = selector.as_object() else {
             return Ok(Self { requirements: Vec::new(), nothing: true });
         };
         let mut requirements = Vec::new();
         for (key, value) in
-            members.get("matchLabels").and_then(Value::as_object).into_iter().flatten()
+            fields.get("matchLabels").and_then(Value::as_object).into_iter().flatten()
         {
             requirements.push(Requirement::new(
                 key,
@@ -96,7 +96,7 @@ impl LabelSelector {
             )?);
         }
         for expression in
-            members.get("matchExpressions").and_then(Value::as_array).into_iter().flatten()
+            fields.get("matchExpressions").and_then(Value::as_array).into_iter().flatten()
         {
             let operator = match expression["operator"].as_str().unwrap_or_default() {
                 "In" => Operator::In,
@@ -123,8 +123,8 @@ impl LabelSelector {
     /// Builds a selector from a plain label map, as in Services and ReplicationControllers.
     #[must_use]
     pub fn of_map(map: &Value) -> Self {
-        let members = map.as_object().into_iter().flatten();
-        let requirements = members.map(|(key, value)| Requirement {
+        let fields = map.as_object().into_iter().flatten();
+        let requirements = fields.map(|(key, value)| Requirement {
             key: key.as_str().into(),
             operator: Operator::In,
             values: vec![value.as_str().unwrap_or_default().into()],
@@ -176,13 +176,13 @@ impl Requirement {
                     "values: Invalid value: values set must be empty for exists and does not exist",
                 ));
             }
-            Operator::GreaterThan | Operator::LessThan => {
-                if values.first().is_none_or(|value| value.parse::<i64>().is_err()) {
-                    return Err(bad_request(
-                        "values[0]: Invalid value: for 'Gt', 'Lt' operators, the value must be an \
+            Operator::GreaterThan | Operator::LessThan
+                if values.first().is_none_or(|value| value.parse::<i64>().is_err()) =>
+            {
+                return Err(bad_request(
+                    "values[0]: Invalid value: for 'Gt', 'Lt' operators, the value must be an \
                          integer",
-                    ));
-                }
+                ));
             }
             _ => {}
         }
@@ -202,12 +202,12 @@ impl Requirement {
     pub fn holds(&self, label: Option<&str>) -> bool {
         let listed =
             |value: &str| self.values.binary_search_by(|known| (**known).cmp(value)).is_ok();
-        let compared = |value: Option<&str>, way: fn(i64, i64) -> bool| {
+        let compared = |value: Option<&str>, compare: fn(i64, i64) -> bool| {
             let limit = self.values.first().and_then(|limit| limit.parse().ok());
             value
                 .and_then(|value| value.parse().ok())
                 .zip(limit)
-                .is_some_and(|(value, limit)| way(value, limit))
+                .is_some_and(|(value, limit)| compare(value, limit))
         };
         match self.operator {
             Operator::In => label.is_some_and(listed),

@@ -3,7 +3,8 @@
 use serde_json::{Value, json};
 
 /// An error for a client. It is boxed to keep `Result` small.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}", .0.message)]
 pub struct Status(Box<StatusFields>);
 
 /// The fields of a `Status`. `kind` is the plural resource, as in Kubernetes.
@@ -139,11 +140,11 @@ impl Status {
     #[must_use]
     pub fn to_value(&self) -> Value {
         let mut details = serde_json::Map::new();
-        for (member, text) in
+        for (field, text) in
             [("group", &self.group), ("kind", &self.kind), ("name", &self.name), ("uid", &self.uid)]
         {
             if !text.is_empty() {
-                details.insert(member.into(), text.as_str().into());
+                details.insert(field.into(), text.as_str().into());
             }
         }
         if !self.causes.is_empty() {
@@ -168,14 +169,6 @@ impl Status {
         status
     }
 }
-
-impl std::fmt::Display for Status {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.message)
-    }
-}
-
-impl std::error::Error for Status {}
 
 /// `deployments.apps`, or the plural alone for the core group.
 #[must_use]

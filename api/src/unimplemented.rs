@@ -40,7 +40,7 @@ pub fn warnings(kind: &Kind, object: &Value) -> Vec<String> {
             return warning_for(row, object, "");
         }
         let path = template.filter(|_| row.resource == "pods")?;
-        let of = path.split('.').try_fold(object, |value, member| value.get(member))?;
+        let of = path.split('.').try_fold(object, |value, field| value.get(field))?;
         warning_for(row, of, path)
     };
     ROWS.iter().filter_map(warning).collect()
@@ -60,19 +60,19 @@ fn warning_for(row: &UnimplementedField, object: &Value, path: &str) -> Option<S
         return Some(row.warning.to_owned());
     }
     let init = row.field.replace("spec.containers[]", "spec.initContainers[]");
-    let place =
+    let field_path =
         [row.field, &init].into_iter().find_map(|field| find_use(object, field, row.values, path));
-    place.map(|place| format!("{place}: {}", row.warning))
+    field_path.map(|field_path| format!("{field_path}: {}", row.warning))
 }
 
 /// Returns the path of the first occurrence of `field` that has one of `values`, or is set if
 /// `values` is empty.
 fn find_use(value: &Value, field: &str, values: &str, path: &str) -> Option<String> {
     if field.is_empty() {
-        if let Some(members) = value.as_object().filter(|_| !values.is_empty()) {
+        if let Some(fields) = value.as_object().filter(|_| !values.is_empty()) {
             return values
                 .split(',')
-                .find(|name| members.contains_key(*name))
+                .find(|name| fields.contains_key(*name))
                 .map(|name| field_path::member(path, name));
         }
         let text = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
@@ -100,7 +100,7 @@ fn is_set(value: &Value) -> bool {
         Value::Null | Value::Bool(false) => false,
         Value::String(text) => !text.is_empty(),
         Value::Array(items) => !items.is_empty(),
-        Value::Object(members) => !members.is_empty(),
+        Value::Object(fields) => !fields.is_empty(),
         Value::Bool(true) | Value::Number(_) => true,
     }
 }
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_is_used_is_warned_of() {
+    fn only_fields_in_use_cause_a_warning() {
         let row = UnimplementedField::read("pods\tspec.containers[].volumeDevices\tnot yet")
             .expect("a row");
         let with = |devices: Value| {
@@ -141,10 +141,10 @@ mod tests {
             })
         };
         assert_eq!(warning_for(&row, &with(json!([])), ""), None);
-        let place = "spec.template.spec.containers[1].volumeDevices: not yet";
+        let field_path = "spec.template.spec.containers[1].volumeDevices: not yet";
         assert_eq!(
             warning_for(&row, &with(json!([{"name": "d"}])), "spec.template").as_deref(),
-            Some(place)
+            Some(field_path)
         );
         let users = UnimplementedField::read("pods\tspec.hostUsers=false\tnot yet").expect("a row");
         let told_of = |users_of_host: bool| {

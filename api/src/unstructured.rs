@@ -29,27 +29,27 @@ pub fn list<'a>(value: &'a Value, pointer: &str) -> &'a [Value] {
 
 /// Sets the field at `path` and creates missing parent objects.
 pub fn set(value: &mut Value, path: &[&str], new: impl Into<Value>) {
-    let mut place = value;
+    let mut current = value;
     for step in path {
-        if !place.is_object() {
-            *place = Value::Object(Map::new());
+        if !current.is_object() {
+            *current = Value::Object(Map::new());
         }
-        place = &mut place[*step];
+        current = &mut current[*step];
     }
-    *place = new.into();
+    *current = new.into();
 }
 
 /// Removes the field at `path`, if it exists.
 pub fn unset(value: &mut Value, path: &[&str]) {
-    let Some((last, way)) = path.split_last() else { return };
-    let mut place = value;
-    for step in way {
-        match place.get_mut(*step) {
-            Some(next) => place = next,
+    let Some((last, parents)) = path.split_last() else { return };
+    let mut current = value;
+    for step in parents {
+        match current.get_mut(*step) {
+            Some(next) => current = next,
             None => return,
         }
     }
-    if let Some(map) = place.as_object_mut() {
+    if let Some(map) = current.as_object_mut() {
         map.remove(*last);
     }
 }
@@ -88,7 +88,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn shares_round_as_asked() {
+    fn percentages_round_in_the_requested_direction() {
         for (value, whole, up, want) in [
             (json!("25%"), 3, true, Some(1)),
             (json!("25%"), 3, false, Some(0)),
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn setting_makes_the_way_and_unsetting_needs_none() {
+    fn set_creates_parents_and_unset_ignores_missing_ones() {
         let mut value = json!({"a": 1});
         set(&mut value, &["b", "c"], 2);
         unset(&mut value, &["x", "y"]);

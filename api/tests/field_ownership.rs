@@ -79,7 +79,7 @@ fn custom() -> Shape {
             }],
         },
     });
-    let kind = api::kinds::custom::from_crd(&definition).expect("it is sound").remove(0);
+    let kind = api::kinds::custom::from_crd(&definition).expect("it is valid").remove(0);
     let (texts, one): (_, fn(&str) -> Value) = (["/spec/a", "/spec/b"], |text| json!(text));
     let (map, items, of_item) = ("/spec/m", "/spec/items", ["v", "w"]);
     Shape { kind, texts, map, items, of_item, set: "/spec/set", whole: "/spec/whole", one }
@@ -108,8 +108,8 @@ fn built(shape: &Shape, paths: &Fields) -> Value {
         "apiVersion": shape.kind.api_version(), "kind": &*shape.kind.kind,
         "metadata": {"name": "x"},
     });
-    for (place, value) in paths {
-        match place.split(':').collect::<Vec<_>>()[..] {
+    for (path, value) in paths {
+        match path.split(':').collect::<Vec<_>>()[..] {
             ["t0"] => put(&mut object, shape.texts[0], json!(value)),
             ["t1"] => put(&mut object, shape.texts[1], json!(value)),
             ["m", key] => put(&mut object, &format!("{}/{key}", shape.map), json!(value)),
@@ -117,9 +117,9 @@ fn built(shape: &Shape, paths: &Fields) -> Value {
             ["w"] => put(&mut object, shape.whole, json!([(shape.one)(value)])),
             ["i", name] => {
                 let mut item = json!({"name": name});
-                for (at, member) in shape.of_item.iter().enumerate() {
+                for (at, field) in shape.of_item.iter().enumerate() {
                     if let Some(value) = paths.get(&format!("i:{name}:{at}")) {
-                        item[member] = json!(value);
+                        item[field] = json!(value);
                     }
                 }
                 push(&mut object, shape.items, item);
@@ -144,8 +144,8 @@ fn read(shape: &Shape, object: &Value) -> Fields {
     paths.extend(list(shape.set).iter().map(|item| (format!("s:{}", text(item)), String::new())));
     for item in list(shape.items) {
         let name = text(&item["name"]);
-        for (at, member) in shape.of_item.iter().enumerate() {
-            paths.extend(item.get(*member).map(|value| (format!("i:{name}:{at}"), text(value))));
+        for (at, field) in shape.of_item.iter().enumerate() {
+            paths.extend(item.get(*field).map(|value| (format!("i:{name}:{at}"), text(value))));
         }
         assert!(
             paths.insert(format!("i:{name}"), String::new()).is_none(),
@@ -192,7 +192,7 @@ fn owned(shape: &Shape, fields: &Value) -> BTreeSet<String> {
         let texts = shape.of_item.iter().enumerate();
         paths.extend(
             texts
-                .filter(|(_, member)| below.get(format!("f:{member}")).is_some())
+                .filter(|(_, field)| below.get(format!("f:{field}")).is_some())
                 .map(|(at, _)| format!("i:{name}:{at}")),
         );
         paths.insert(format!("i:{name}"));
@@ -211,9 +211,8 @@ struct Model {
 }
 
 impl Model {
-    fn others_own(&self, own: &str, place: &str) -> Vec<String> {
-        let others =
-            self.owned.iter().filter(|(name, paths)| *name != own && paths.contains(place));
+    fn others_own(&self, own: &str, path: &str) -> Vec<String> {
+        let others = self.owned.iter().filter(|(name, paths)| *name != own && paths.contains(path));
         others.map(|(name, _)| name.clone()).collect()
     }
 
@@ -221,9 +220,8 @@ impl Model {
     fn taken(&mut self, own: &str, changed: &BTreeSet<String>) {
         let live = self.live.clone();
         for (name, paths) in &mut self.owned {
-            paths.retain(|place| {
-                live.contains_key(place) && (name == own || !changed.contains(place))
-            });
+            paths
+                .retain(|path| live.contains_key(path) && (name == own || !changed.contains(path)));
         }
     }
 
@@ -245,22 +243,22 @@ impl Model {
 
     fn applied(&mut self, own: &str, config: &Fields, force: bool) -> Result<(), Vec<String>> {
         let differs =
-            |place: &&String| self.live.get(*place).is_some_and(|value| config[*place] != *value);
+            |path: &&String| self.live.get(*path).is_some_and(|value| config[*path] != *value);
         let changed: BTreeSet<String> = config.keys().filter(differs).cloned().collect();
         let conflicts: Vec<String> =
-            changed.iter().flat_map(|place| self.others_own(own, place)).collect();
+            changed.iter().flat_map(|path| self.others_own(own, path)).collect();
         if !force && !conflicts.is_empty() {
             return Err(conflicts);
         }
         let last =
             self.owned.insert(own.to_owned(), config.keys().cloned().collect()).unwrap_or_default();
         self.live.extend(config.clone());
-        for place in last.iter().filter(|place| !config.contains_key(*place)) {
-            if self.others_own(own, place).is_empty() {
+        for path in last.iter().filter(|path| !config.contains_key(*path)) {
+            if self.others_own(own, path).is_empty() {
                 // Removing an item removes its fields too.
-                let inside = format!("{place}:");
+                let inside = format!("{path}:");
                 self.live.retain(|other, _| {
-                    other != place && !(place.starts_with("i:") && other.starts_with(&inside))
+                    other != path && !(path.starts_with("i:") && other.starts_with(&inside))
                 });
             }
         }
@@ -269,19 +267,19 @@ impl Model {
         Ok(())
     }
 
-    fn update(&mut self, own: &str, place: &str, value: Option<&String>) {
-        if self.live.get(place) == value {
+    fn update(&mut self, own: &str, path: &str, value: Option<&String>) {
+        if self.live.get(path) == value {
             return;
         }
         match value {
-            Some(value) => drop(self.live.insert(place.to_owned(), value.clone())),
-            None => drop(self.live.remove(place)),
+            Some(value) => drop(self.live.insert(path.to_owned(), value.clone())),
+            None => drop(self.live.remove(path)),
         }
         if self.owned.is_empty() {
             return;
         }
-        self.owned.entry(own.to_owned()).or_default().insert(place.to_owned());
-        self.taken(own, &BTreeSet::from([place.to_owned()]));
+        self.owned.entry(own.to_owned()).or_default().insert(path.to_owned());
+        self.taken(own, &BTreeSet::from([path.to_owned()]));
         self.settle();
     }
 }
@@ -289,7 +287,7 @@ impl Model {
 #[derive(Clone, Debug)]
 enum Operation {
     Apply { own: usize, config: Fields, force: bool },
-    Update { place: &'static str, value: Option<String> },
+    Update { path: &'static str, value: Option<String> },
 }
 
 fn operations() -> impl Strategy<Value = Vec<Operation>> {
@@ -299,26 +297,25 @@ fn operations() -> impl Strategy<Value = Vec<Operation>> {
     let text = || prop_oneof![Just("x".to_owned()), Just("y".to_owned())];
     let config =
         proptest::collection::vec(proptest::option::of(text()), ALL.len()).prop_map(|values| {
-            let said: Fields = ALL
+            let applied: Fields = ALL
                 .iter()
                 .zip(values)
-                .filter_map(|(place, value)| Some(((*place).to_owned(), value?)))
+                .filter_map(|(path, value)| Some(((*path).to_owned(), value?)))
                 .collect();
-            let has = |place: &str| place.len() < 4 || said.contains_key(&place[..3]);
-            let bare = |place: &str| {
-                place.starts_with("s:") || (place.starts_with("i:") && place.len() == 3)
-            };
-            let each = said.iter().filter(|(place, _)| has(place));
-            each.map(|(place, value)| {
-                (place.clone(), if bare(place) { String::new() } else { value.clone() })
+            let has = |path: &str| path.len() < 4 || applied.contains_key(&path[..3]);
+            let bare =
+                |path: &str| path.starts_with("s:") || (path.starts_with("i:") && path.len() == 3);
+            let each = applied.iter().filter(|(path, _)| has(path));
+            each.map(|(path, value)| {
+                (path.clone(), if bare(path) { String::new() } else { value.clone() })
             })
             .collect()
         });
     let apply = (0..3_usize, config, any::<bool>())
         .prop_map(|(own, config, force)| Operation::Apply { own, config, force });
-    let place = prop_oneof![Just("t0"), Just("t1"), Just("m:x"), Just("w")];
-    let update = (place, proptest::option::of(text()))
-        .prop_map(|(place, value)| Operation::Update { place, value });
+    let path = prop_oneof![Just("t0"), Just("t1"), Just("m:x"), Just("w")];
+    let update = (path, proptest::option::of(text()))
+        .prop_map(|(path, value)| Operation::Update { path, value });
     proptest::collection::vec(prop_oneof![3 => apply, 1 => update], 1..12)
 }
 
@@ -348,7 +345,7 @@ fn seen(shape: &Shape, object: &Value) -> Model {
 }
 
 fn follow(shape: &Shape, operations: Vec<Operation>) {
-    let (place, version) = (SchemaPath::of(&shape.kind), shape.kind.api_version());
+    let (schema, version) = (SchemaPath::of(&shape.kind), shape.kind.api_version());
     let mut model = Model::default();
     let mut live = built(shape, &Fields::new());
     for operation in operations {
@@ -356,7 +353,7 @@ fn follow(shape: &Shape, operations: Vec<Operation>) {
             Operation::Apply { own, config, force } => {
                 let own = format!("m{own}");
                 let done = apply(
-                    place,
+                    schema,
                     Some(&live),
                     &built(shape, config),
                     writer(&own, &version, *force),
@@ -368,20 +365,20 @@ fn follow(shape: &Shape, operations: Vec<Operation>) {
                         let named = |message: &str| {
                             message.split('"').nth(1).unwrap_or_default().to_owned()
                         };
-                        let mut told: Vec<String> =
+                        let mut reported: Vec<String> =
                             status.causes.iter().map(|cause| named(&cause.message)).collect();
-                        told.sort();
+                        reported.sort();
                         expected.sort();
-                        assert_eq!(told, expected, "{operation:?}: {}", status.message);
+                        assert_eq!(reported, expected, "{operation:?}: {}", status.message);
                     }
                     (done, model) => panic!("{operation:?}: {done:?}, and by the model {model:?}"),
                 }
             }
-            Operation::Update { place: at, value } => {
+            Operation::Update { path: at, value } => {
                 model.update("updater", at, value.as_ref());
                 let mut new = built(shape, &model.live);
                 new["metadata"]["managedFields"] = live["metadata"]["managedFields"].clone();
-                record_update(place, Some(&live), &mut new, writer("updater", &version, false));
+                record_update(schema, Some(&live), &mut new, writer("updater", &version, false));
                 live = new;
             }
         }
@@ -390,14 +387,16 @@ fn follow(shape: &Shape, operations: Vec<Operation>) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 300, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: 300, failure_persistence: None, ..ProptestConfig::default()
+    })]
     #[test]
-    fn a_built_in_kind_does_what_the_model_does(operations in operations()) {
+    fn apply_on_a_built_in_kind_matches_the_model(operations in operations()) {
         follow(&builtin(), operations);
     }
 
     #[test]
-    fn a_custom_kind_does_what_the_model_does(operations in operations()) {
+    fn apply_on_a_custom_kind_matches_the_model(operations in operations()) {
         follow(&custom(), operations);
     }
 }

@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 
 /// The examples of appendix A whose target is an object. A patch that is not an object is rejected.
 #[test]
-fn merge_patches_as_in_the_rfc() {
+fn merge_patch_passes_the_examples_of_the_rfc() {
     let table = [
         (r#"{"a":"b"}"#, r#"{"a":"c"}"#, r#"{"a":"c"}"#),
         (r#"{"a":"b"}"#, r#"{"b":"c"}"#, r#"{"a":"b","b":"c"}"#),
@@ -34,9 +34,17 @@ fn merge_patches_as_in_the_rfc() {
 }
 
 /// Appendix A: document, patch, and the result or none.
+/// A row has a document, a patch, and the result, which is `None` for a patch that must fail.
+fn check_json_patches(table: Vec<(Value, Value, Option<Value>)>) {
+    for (document, patch, result) in table {
+        let code = json::apply(&document, &patch).map_err(|status| status.code);
+        assert_eq!(code, result.ok_or(422), "{document} {patch}");
+    }
+}
+
 #[test]
-fn json_patches_as_in_the_rfc() {
-    let table = [
+fn json_patch_passes_the_examples_of_rfc_6902() {
+    check_json_patches(vec![
         (
             json!({"foo": "bar"}),
             json!([{"op": "add", "path": "/baz", "value": "qux"}]),
@@ -103,8 +111,13 @@ fn json_patches_as_in_the_rfc() {
             json!([{"op": "add", "path": "/foo/-", "value": ["abc", "def"]}]),
             Some(json!({"foo": ["bar", ["abc", "def"]]})),
         ),
-        // From the RFC's main text: the target must exist, the root can be replaced, and a value
-        // cannot move into itself.
+    ]);
+}
+
+/// The target must exist, the root can be replaced, and a value cannot move into itself.
+#[test]
+fn json_patch_follows_the_rules_of_rfc_6902() {
+    check_json_patches(vec![
         (json!({"foo": [1, 2]}), json!([{"op": "add", "path": "/foo/3", "value": 3}]), None),
         (json!({"foo": [1, 2]}), json!([{"op": "add", "path": "/foo/01", "value": 3}]), None),
         (
@@ -118,11 +131,7 @@ fn json_patches_as_in_the_rfc() {
             json!([{"op": "copy", "from": "/foo", "path": "/bar"}]),
             Some(json!({"foo": {"a": 1}, "bar": {"a": 1}})),
         ),
-    ];
-    for (document, patch, result) in table {
-        let code = json::apply(&document, &patch).map_err(|status| status.code);
-        assert_eq!(code, result.ok_or(422), "{document} {patch}");
-    }
+    ]);
 }
 
 fn values() -> impl Strategy<Value = Value> {
@@ -185,14 +194,19 @@ fn a_negative_index_names_the_added_item_afterwards() {
 
 proptest! {
     #[test]
-    fn a_merge_patch_of_two_objects_makes_the_second_of_the_first(old in values(), new in values()) {
+    fn a_merge_patch_from_a_diff_yields_the_new_object(old in values(), new in values()) {
         let (old, new) = (object(old), object(new));
-        let patch = merging(old.as_object().expect("an object"), new.as_object().expect("an object"));
+        let patch =
+            merging(old.as_object().expect("an object"), new.as_object().expect("an object"));
         prop_assert_eq!(merge::apply(&old, &patch), Ok(new));
     }
 
     #[test]
-    fn a_json_patch_is_carried_out_as_a_whole_or_not(old in values(), value in values(), path in "(/[a-c0-2~-]{1,2}){0,3}") {
+    fn a_json_patch_is_atomic(
+        old in values(),
+        value in values(),
+        path in "(/[a-c0-2~-]{1,2}){0,3}",
+    ) {
         let old = object(old);
         for op in ["add", "replace", "remove", "test"] {
             let twice = json!([
@@ -200,7 +214,9 @@ proptest! {
                 {"op": "test", "path": path, "value": value},
             ]);
             match (json::apply(&old, &twice), op) {
-                (Ok(new), "add" | "replace") => prop_assert_eq!(value_at(&new, &path), Some(&value)),
+                (Ok(new), "add" | "replace") => {
+                    prop_assert_eq!(value_at(&new, &path), Some(&value))
+                }
                 (Ok(new), "test") => prop_assert_eq!(&new, &old),
                 (Ok(_), _) => {}
                 (Err(status), _) => prop_assert!(matches!(status.code, 400 | 422)),

@@ -107,15 +107,22 @@ fn amounts() -> impl Strategy<Value = (String, BigUint, bool)> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 2_000, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: 2_000, failure_persistence: None, ..ProptestConfig::default()
+    })]
     #[test]
-    fn it_is_worth_what_it_says(amount in amounts()) {
+    fn a_quantity_keeps_its_exact_value(amount in amounts()) {
         let (text, worth, binary) = amount;
         let quantity = Quantity::parse(&text).expect("a quantity");
         let printed = read(&quantity.canonical());
         let whole = worth.shifted_up(9).power(10, 9);
         // From 1Ki upwards, a binary amount is printed without a fraction.
-        let expected = if binary && worth.compared(&BigUint::of("1024").power(10, 9)) != Ordering::Less { whole } else { worth.clone() };
+        let expected =
+            if binary && worth.compared(&BigUint::of("1024").power(10, 9)) != Ordering::Less {
+                whole
+            } else {
+                worth.clone()
+            };
         prop_assert_eq!(printed, expected, "{} as {}", text, quantity.canonical());
         let thousandths = BigUint::of(&quantity.thousandths().to_string());
         let most = BigUint::of(&i64::MAX.to_string());
@@ -128,8 +135,11 @@ proptest! {
     }
 
     #[test]
-    fn a_sum_is_the_sum(one in amounts(), other in amounts()) {
-        let (a, b) = (Quantity::parse(&one.0).expect("a quantity"), Quantity::parse(&other.0).expect("a quantity"));
+    fn sums_match_exact_arithmetic(one in amounts(), other in amounts()) {
+        let (a, b) = (
+            Quantity::parse(&one.0).expect("a quantity"),
+            Quantity::parse(&other.0).expect("a quantity"),
+        );
         let (sum, most) = (one.1.plus(&other.1), BigUint::of("9223372036854775807").power(10, 9));
         let sum = if sum.compared(&most) == Ordering::Greater { most } else { sum };
         let up = a.plus(b);
@@ -146,8 +156,11 @@ proptest! {
     }
 
     #[test]
-    fn a_sign_turns_it_about(amount in amounts()) {
-        let (up, down) = (Quantity::parse(&amount.0).expect("a quantity"), Quantity::parse(&format!("-{}", amount.0)).expect("a quantity"));
+    fn a_minus_sign_negates_the_value(amount in amounts()) {
+        let (up, down) = (
+            Quantity::parse(&amount.0).expect("a quantity"),
+            Quantity::parse(&format!("-{}", amount.0)).expect("a quantity"),
+        );
         prop_assert_eq!(down.thousandths(), -up.thousandths());
         prop_assert!(up.plus(down).is_zero());
         prop_assert_eq!(down.canonical().trim_start_matches('-').to_owned(), up.canonical());

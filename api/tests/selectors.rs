@@ -84,33 +84,45 @@ fn labels() -> impl Strategy<Value = BTreeMap<String, String>> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 2_000, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: 2_000, failure_persistence: None, ..ProptestConfig::default()
+    })]
     #[test]
-    fn labels_are_selected_as_the_text_says(wants in wants(), labels in labels()) {
-        let text: Vec<String> = wants.iter().map(|(key, want, spelling)| want.text(key, *spelling)).collect();
+    fn label_selectors_match_the_model(wants in wants(), labels in labels()) {
+        let text: Vec<String> =
+            wants.iter().map(|(key, want, spelling)| want.text(key, *spelling)).collect();
         let text = text.join(",");
         let object = json!({"metadata": {"labels": labels}});
-        let (facet, expected) = (api::kinds::facet("pods", &object), wants.iter().all(|(key, want, _)| want.holds(labels.get(key))));
+        let (facet, expected) = (
+            api::kinds::facet("pods", &object),
+            wants.iter().all(|(key, want, _)| want.holds(labels.get(key))),
+        );
         let selector = LabelSelector::parse(&text).expect(&text);
         prop_assert_eq!(selector.matches(&facet), expected, "{} of {:?}", text, labels);
         prop_assert_eq!(selector.matches_map(&object["metadata"]["labels"]), expected);
-        let expressions: Option<Vec<Value>> = wants.iter().map(|(key, want, _)| want.expression(key)).collect();
+        let expressions: Option<Vec<Value>> =
+            wants.iter().map(|(key, want, _)| want.expression(key)).collect();
         if let Some(expressions) = expressions {
-            let selector = LabelSelector::of(&json!({"matchExpressions": expressions})).expect("a selector");
+            let selector =
+                LabelSelector::of(&json!({"matchExpressions": expressions})).expect("a selector");
             prop_assert_eq!(selector.matches(&facet), expected);
         }
     }
 
     #[test]
-    fn fields_are_selected_as_the_text_says(
+    fn field_selectors_match_the_model(
         terms in proptest::collection::vec((0..4_usize, "[a,=\\\\b]{0,4}", any::<bool>()), 0..4),
         name in "[a,=\\\\b]{0,2}", node in "[a,=\\\\b]{0,2}",
     ) {
-        const PATHS: [&str; 4] = ["metadata.name", "metadata.namespace", "spec.nodeName", "status.phase"];
-        let escaped = |value: &str| value.replace('\\', "\\\\").replace(',', "\\,").replace('=', "\\=");
+        const PATHS: [&str; 4] =
+            ["metadata.name", "metadata.namespace", "spec.nodeName", "status.phase"];
+        let escaped =
+            |value: &str| value.replace('\\', "\\\\").replace(',', "\\,").replace('=', "\\=");
         let text: Vec<String> = terms
             .iter()
-            .map(|(path, value, equal)| format!("{}{}{}", PATHS[*path], if *equal { "=" } else { "!=" }, escaped(value)))
+            .map(|(path, value, equal)| {
+                format!("{}{}{}", PATHS[*path], if *equal { "=" } else { "!=" }, escaped(value))
+            })
             .collect();
         let text = text.join(",");
         let object = json!({
@@ -119,10 +131,13 @@ proptest! {
         });
         let has = [name.as_str(), "a", node.as_str(), ""];
         let expected = terms.iter().all(|(path, value, equal)| (has[*path] == value) == *equal);
-        let fields = FieldSelector::parse(&text, &api::kinds::selectable_paths("pods")).expect(&text);
+        let fields =
+            FieldSelector::parse(&text, &api::kinds::selectable_paths("pods")).expect(&text);
         prop_assert_eq!(
             fields.matches(&Key::new("pods", "a", &name), &api::kinds::facet("pods", &object)),
-            expected, "{}", text
+            expected,
+            "{}",
+            text
         );
     }
 }

@@ -45,8 +45,8 @@ fn directive(name: &str) -> bool {
 /// Returns the value that a patch adds for a missing field.
 fn plain(value: &Value) -> Value {
     match value {
-        Value::Object(members) => {
-            let kept = members.iter().filter(|(name, value)| !directive(name) && !value.is_null());
+        Value::Object(fields) => {
+            let kept = fields.iter().filter(|(name, value)| !directive(name) && !value.is_null());
             Value::Object(kept.map(|(name, value)| (name.clone(), plain(value))).collect())
         }
         Value::Array(items) => {
@@ -121,8 +121,8 @@ fn named(old: &[Value], patch: &[Value]) -> Value {
 /// Sorts all merged lists, for comparison.
 fn unordered(name: &str, value: &Value) -> Value {
     match value {
-        Value::Object(members) => Value::Object(
-            members.iter().map(|(name, value)| (name.clone(), unordered(name, value))).collect(),
+        Value::Object(fields) => Value::Object(
+            fields.iter().map(|(name, value)| (name.clone(), unordered(name, value))).collect(),
         ),
         Value::Array(items) => {
             let mut items: Vec<Value> = items.iter().map(|item| unordered("", item)).collect();
@@ -212,7 +212,7 @@ fn word() -> impl Strategy<Value = Value> {
 }
 
 /// Generates an object with some of these fields. With `nulls`, some are null.
-fn members(
+fn object_of(
     all: Vec<(&'static str, BoxedStrategy<Value>)>,
     nulls: bool,
 ) -> BoxedStrategy<Map<String, Value>> {
@@ -224,7 +224,7 @@ fn members(
                 .prop_map(move |value| value.map(|value| (name.to_owned(), value)))
         })
         .collect();
-    each.prop_map(|members| members.into_iter().flatten().collect()).boxed()
+    each.prop_map(|fields| fields.into_iter().flatten().collect()).boxed()
 }
 
 /// Generates a list of items with unique names.
@@ -232,9 +232,9 @@ fn items(inner: BoxedStrategy<Map<String, Value>>) -> BoxedStrategy<Value> {
     let names = Just(vec!["a", "b", "c", "d"]).prop_shuffle();
     (names, proptest::collection::vec(inner, 0..4))
         .prop_map(|(names, inner)| {
-            let item = |(name, mut members): (&str, Map<String, Value>)| {
-                members.insert("name".into(), name.into());
-                Value::Object(members)
+            let item = |(name, mut fields): (&str, Map<String, Value>)| {
+                fields.insert("name".into(), name.into());
+                Value::Object(fields)
             };
             names.into_iter().zip(inner).map(item).collect()
         })
@@ -248,7 +248,7 @@ fn set() -> BoxedStrategy<Value> {
 }
 
 fn spec(nulls: bool) -> BoxedStrategy<Value> {
-    let some = |all| members(all, nulls);
+    let some = |all| object_of(all, nulls);
     let env = items(some(vec![("value", word().boxed())]));
     let command = proptest::collection::vec(word(), 0..3).prop_map(Value::from).boxed();
     let container = some(vec![("image", word().boxed()), ("command", command), ("env", env)]);
@@ -256,7 +256,7 @@ fn spec(nulls: bool) -> BoxedStrategy<Value> {
         ("emptyDir", Just(json!({})).boxed()),
         ("hostPath", some(vec![("path", word().boxed())]).prop_map(Value::from).boxed()),
     ]);
-    let toleration = members(vec![("key", word().boxed()), ("value", word().boxed())], false);
+    let toleration = object_of(vec![("key", word().boxed()), ("value", word().boxed())], false);
     let tolerations = proptest::collection::vec(toleration.prop_map(Value::from), 0..3)
         .prop_map(Value::from)
         .boxed();
@@ -273,7 +273,7 @@ fn spec(nulls: bool) -> BoxedStrategy<Value> {
 }
 
 fn deployment(nulls: bool) -> impl Strategy<Value = Value> {
-    let some = |all| members(all, nulls).prop_map(Value::from).boxed();
+    let some = |all| object_of(all, nulls).prop_map(Value::from).boxed();
     let rolling = some(vec![("maxSurge", word().boxed()), ("maxUnavailable", word().boxed())]);
     let strategy = some(vec![("type", word().boxed()), ("rollingUpdate", rolling)]);
     let labels = some(vec![("a", word().boxed()), ("b", word().boxed())]);
@@ -308,10 +308,10 @@ impl Random {
 /// Adds random directives to a patch.
 fn directed(name: &str, value: Value, draw: &mut Random) -> Value {
     match value {
-        Value::Object(members) => {
+        Value::Object(fields) => {
             let choice = draw.below(12);
             let mut new = Map::new();
-            for (name, value) in members {
+            for (name, value) in fields {
                 let order = draw.below(3) == 0;
                 let value = directed(&name, value, draw);
                 if order
@@ -423,15 +423,24 @@ fn order_holds(old: &Value, patch: &Value, new: &Value) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 500, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: 500, failure_persistence: None, ..ProptestConfig::default()
+    })]
     #[test]
-    fn a_patch_of_two_objects_makes_the_second_of_the_first(old in deployment(false), new in deployment(false)) {
+    fn a_patch_from_a_diff_yields_the_new_object(
+        old in deployment(false),
+        new in deployment(false),
+    ) {
         let patch = Value::Object(difference(object(&old), object(&new), false));
         prop_assert_eq!(patched(&old, &patch), new, "{}", patch);
     }
 
     #[test]
-    fn it_does_what_the_model_does(old in deployment(false), patch in deployment(true), bits in any::<u64>()) {
+    fn strategic_merge_matches_the_model(
+        old in deployment(false),
+        patch in deployment(true),
+        bits in any::<u64>(),
+    ) {
         let patch = directed("", patch, &mut Random(bits));
         let (new, model) = (patched(&old, &patch), merged(object(&old), object(&patch)));
         prop_assert_eq!(unordered("", &new), unordered("", &model), "{}", patch);

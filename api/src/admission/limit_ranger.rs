@@ -133,14 +133,15 @@ fn check_item(item: &Value, object: &Value, pods: bool) -> Vec<String> {
         }
         ("Pod", true) => check_bounds(item, kind, &of_pod(&object["spec"])),
         ("PersistentVolumeClaim", false) => {
-            let asked = of_claim(object);
+            let requested = of_claim(object);
             let mut errors: Vec<String> = amounts(&item["min"])
                 .iter()
-                .filter_map(|(name, least)| check_min(kind, name, least, &asked))
+                .filter_map(|(name, least)| check_min(kind, name, least, &requested))
                 .collect();
             let most = amounts(&item["max"]);
             errors.extend(
-                most.iter().filter_map(|(name, most)| check_max_request(kind, name, most, &asked)),
+                most.iter()
+                    .filter_map(|(name, most)| check_max_request(kind, name, most, &requested)),
             );
             errors
         }

@@ -25,7 +25,7 @@ fn admit(request: &AdmissionRequest<'_>, pod: &mut Value) -> Result<(), Status> 
 /// Copies the node's topology labels to the pod. Binding calls this too.
 pub fn copy_from_node(pod: &mut Value, node: &Object) {
     for label in LABELS {
-        let Some(place) = node.facet.label(label) else { continue };
+        let Some(value) = node.facet.label(label) else { continue };
         if !pod["metadata"].is_object() {
             pod["metadata"] = json!({});
         }
@@ -34,7 +34,7 @@ pub fn copy_from_node(pod: &mut Value, node: &Object) {
             *labels = json!({});
         }
         if labels.get(label).is_none() {
-            labels[label] = place.into();
+            labels[label] = value.into();
         }
     }
 }

@@ -40,10 +40,11 @@ fn set_priority(request: &AdmissionRequest<'_>, pod: &mut Value) -> Result<(), S
         Some(found.ok_or_else(|| request.forbidden(pod, &detail))?)
     };
     let computed = class.as_ref().and_then(|class| class["value"].as_i64()).unwrap_or(0);
-    let asked = &pod["spec"]["priority"];
-    if asked.as_i64().is_some_and(|asked| asked != computed) {
+    let requested = &pod["spec"]["priority"];
+    if requested.as_i64().is_some_and(|requested| requested != computed) {
         let detail = format!(
-            "the integer value of priority ({asked}) must not be provided in pod spec; priority \
+            "the integer value of priority ({requested}) must not be provided in pod spec; \
+             priority \
              admission controller computed {computed} from the given PriorityClass name"
         );
         return Err(request.forbidden(pod, &detail));
@@ -53,10 +54,10 @@ fn set_priority(request: &AdmissionRequest<'_>, pod: &mut Value) -> Result<(), S
         .map(|class| text(class, "preemptionPolicy"))
         .filter(|policy| !policy.is_empty());
     let policy = policy.unwrap_or("PreemptLowerPriority");
-    let asked = text(&pod["spec"], "preemptionPolicy");
-    if !asked.is_empty() && asked != policy {
+    let requested = text(&pod["spec"], "preemptionPolicy");
+    if !requested.is_empty() && requested != policy {
         let detail = format!(
-            "the string value of PreemptionPolicy ({asked}) must not be provided in pod spec; \
+            "the string value of PreemptionPolicy ({requested}) must not be provided in pod spec; \
              priority admission controller computed {policy} from the given PriorityClass name"
         );
         return Err(request.forbidden(pod, &detail));

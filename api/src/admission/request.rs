@@ -56,9 +56,11 @@ impl AdmissionRequest<'_> {
     /// `generateName`.
     #[must_use]
     pub fn forbidden(&self, object: &Value, detail: &str) -> Status {
-        let said = |field: &str| object["metadata"][field].as_str().filter(|text| !text.is_empty());
-        let drawn = said("name").or_else(|| said("generateName")).unwrap_or("Unknown");
-        let name = if self.name.is_empty() { drawn } else { self.name };
+        let metadata =
+            |field: &str| object["metadata"][field].as_str().filter(|text| !text.is_empty());
+        let object_name =
+            metadata("name").or_else(|| metadata("generateName")).unwrap_or("Unknown");
+        let name = if self.name.is_empty() { object_name } else { self.name };
         Status::forbidden(&self.kind.group, &self.kind.plural, name, detail)
     }
 }

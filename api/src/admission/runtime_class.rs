@@ -30,8 +30,8 @@ fn admit(request: &AdmissionRequest<'_>, pod: &mut Value) -> Result<(), Status> 
     let Some(class) = class(request, pod)? else { return Ok(()) };
     let fixed = &class["overhead"]["podFixed"];
     if class["overhead"].is_object() {
-        let asked = &pod["spec"]["overhead"];
-        if !asked.is_null() && !equal_resources(asked, fixed) {
+        let requested = &pod["spec"]["overhead"];
+        if !requested.is_null() && !equal_resources(requested, fixed) {
             return Err(request.forbidden(pod, OVERHEAD_MISMATCH));
         }
         if fixed.is_object() {

@@ -42,9 +42,10 @@ fn check_mirror_pod(request: &AdmissionRequest<'_>, pod: &Value) -> Result<(), S
 /// Returns the suffix of the token volume's name. It must be unique only within the pod, so it is
 /// derived from the pod's name.
 fn suffix(request: &AdmissionRequest<'_>, pod: &Value) -> String {
-    let said = |field: &str| pod["metadata"][field].as_str().unwrap_or_default();
-    let called = format!("{}/{}{}", request.namespace, said("name"), said("generateName"));
+    let metadata = |field: &str| pod["metadata"][field].as_str().unwrap_or_default();
+    let pod_name =
+        format!("{}/{}{}", request.namespace, metadata("name"), metadata("generateName"));
     let mut bits = [0; 8];
-    bits.copy_from_slice(&blake3::hash(called.as_bytes()).as_bytes()[..8]);
+    bits.copy_from_slice(&blake3::hash(pod_name.as_bytes()).as_bytes()[..8]);
     crate::validation::names::suffix(u64::from_le_bytes(bits))
 }

@@ -11,7 +11,7 @@ fn pod(spec: Value) -> Value {
 }
 
 #[test]
-fn a_priority_is_that_of_its_class() {
+fn priority_comes_from_the_priority_class() {
     let class = |name: &str, value: i64, default: bool| {
         json!({
             "metadata": {"name": name},
@@ -70,7 +70,7 @@ fn a_priority_is_that_of_its_class() {
 }
 
 #[test]
-fn a_runtime_class_costs_and_places() {
+fn a_runtime_class_adds_overhead_and_scheduling_constraints() {
     let class = json!({
         "metadata": {"name": "vm"},
         "handler": "vm",
@@ -120,7 +120,7 @@ fn a_runtime_class_costs_and_places() {
 }
 
 #[test]
-fn a_claim_gets_the_newest_default_class_and_is_held() {
+fn a_claim_gets_the_newest_default_class_and_a_finalizer() {
     let class = |name: &str, default: &str| {
         json!({
             "metadata": {
@@ -151,7 +151,7 @@ fn a_claim_gets_the_newest_default_class_and_is_held() {
 }
 
 #[test]
-fn a_pod_bears_where_its_node_stands() {
+fn a_pod_gets_the_topology_labels_of_its_node() {
     let (zone, region) = ("topology.kubernetes.io/zone", "topology.kubernetes.io/region");
     let node = json!({"metadata": {"name": "n", "labels": {zone: "z", region: "r", "other": "o"}}});
     let cluster = FakeCluster::default().with("nodes", &node);
@@ -171,7 +171,7 @@ fn a_pod_bears_where_its_node_stands() {
 }
 
 #[test]
-fn tolerations_are_completed_when_a_pod_changes_too() {
+fn default_tolerations_are_also_added_on_update() {
     let cluster = FakeCluster::default();
     let plugins = [&default_toleration_seconds::PLUGIN];
     let old = pod(json!({}));

@@ -182,7 +182,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn duplicates_are_named_and_the_last_counts() {
+    fn duplicate_fields_are_reported_and_the_last_wins() {
         let parsed = parse(br#"{"a":{"b":1,"b":2,"l":[{"x":1},{"x":1,"x":null}]},"a2":1,"a2":3}"#)
             .expect("JSON");
         assert_eq!(parsed.value, json!({"a": {"b": 2, "l": [{"x": 1}, {"x": null}]}, "a2": 3}));
@@ -190,7 +190,7 @@ mod tests {
     }
 
     #[test]
-    fn complaints_stand_in_the_order_of_the_document() {
+    fn warnings_are_in_document_order() {
         let body =
             br#"{"metadata":{"name":"st","foo":1},"dta":{"a":"b"},"data":{"a":"1","a":"2"}}"#;
         let errors = vec![
@@ -210,10 +210,10 @@ mod tests {
 
     /// The body is large enough that searching it once per error would be noticeably slow.
     #[test]
-    fn many_complaints_of_a_long_body_are_few_in_the_end() {
-        let members: Vec<String> =
+    fn warnings_of_a_long_body_are_limited() {
+        let fields: Vec<String> =
             (0..20_000).map(|at| format!("\"m{at}\":0,\"m{at}\":0")).collect();
-        let body = format!("{{\"{}\":{{{}}}}}", "x".repeat(300), members.join(","));
+        let body = format!("{{\"{}\":{{{}}}}}", "x".repeat(300), fields.join(","));
         let parsed = parse(body.as_bytes()).expect("JSON");
         assert_eq!(parsed.duplicates.len(), model::limits::STRICT_ERRORS_MAX);
         let errors = (0..20_000)
@@ -239,14 +239,14 @@ mod tests {
     }
 
     #[test]
-    fn depth_has_its_limit() {
+    fn nesting_depth_is_limited() {
         for levels in
             [0, 99, 100, 101, 127, 128, 200, 201, JSON_DEPTH_MAX - 1, JSON_DEPTH_MAX, 100_000]
         {
             let lists = "[".repeat(levels) + "7" + &"]".repeat(levels);
-            let members = "{\"a\":".repeat(levels) + "7" + &"}".repeat(levels);
-            let twice = format!("{{\"b\":{members},\"b\":{members}}}");
-            for text in [lists, members] {
+            let fields = "{\"a\":".repeat(levels) + "7" + &"}".repeat(levels);
+            let twice = format!("{{\"b\":{fields},\"b\":{fields}}}");
+            for text in [lists, fields] {
                 let parsed = parse(text.as_bytes());
                 assert_eq!(parsed.is_ok(), levels < JSON_DEPTH_MAX, "{levels}");
                 let Ok(parsed) = parsed else { continue };
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn characters_that_are_none_are_replaced() {
+    fn invalid_unicode_is_replaced() {
         for text in [&b"{\"a\": \"x\xff\"}"[..], b"{\"a\": \"x\\ud800\"}"] {
             assert_eq!(parse(text).expect("JSON").value, json!({"a": "x\u{fffd}"}));
         }
@@ -275,7 +275,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_json_is_a_bad_request() {
+    fn invalid_json_is_a_bad_request() {
         let deep = "[".repeat(100_000);
         for text in ["{bad", "", "{}{}", "{\"a\":}", deep.as_str(), "nul"] {
             assert_eq!(parse(text.as_bytes()).expect_err("no JSON").code, 400);
@@ -284,7 +284,10 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_reads_what_serde_json_reads(bytes in proptest::collection::vec(any::<u8>(), 0..64), text in "[\\[\\]{}:,\"a0-9. ]{0,40}") {
+        fn parse_agrees_with_serde_json(
+            bytes in proptest::collection::vec(any::<u8>(), 0..64),
+            text in "[\\[\\]{}:,\"a0-9. ]{0,40}",
+        ) {
             for bytes in [bytes.as_slice(), text.as_bytes()] {
                 let plain = serde_json::from_slice::<Value>(bytes).ok();
                 let parsed = parse(bytes).ok().map(|parsed| parsed.value);

@@ -29,17 +29,17 @@ pub fn parse(bytes: &[u8]) -> Result<Value, Status> {
     let message = of_kind(&api_version, &kind).ok_or_else(|| {
         malformed(&format!("no kind {kind:?} is known in version {api_version:?}"))
     })?;
-    let mut members = members(message, raw)?;
-    members.insert("apiVersion".into(), api_version.into());
-    members.insert("kind".into(), kind.into());
-    Ok(Value::Object(members))
+    let mut fields = decode_fields(message, raw)?;
+    fields.insert("apiVersion".into(), api_version.into());
+    fields.insert("kind".into(), kind.into());
+    Ok(Value::Object(fields))
 }
 
 fn malformed(why: &str) -> Status {
     Status::bad_request(format!("the protobuf body cannot be read: {why}"))
 }
 
-fn members(message: &'static Message, raw: &[u8]) -> Result<Map<String, Value>, Status> {
+fn decode_fields(message: &'static Message, raw: &[u8]) -> Result<Map<String, Value>, Status> {
     let mut decoder = Decoder { values: 0 };
     decoder.message(message, raw, PROTOBUF_DEPTH_MAX).map_err(|error| malformed(error.text()))
 }
@@ -91,7 +91,7 @@ impl Decoder {
         left: usize,
     ) -> Result<Map<String, Value>, DecodeError> {
         let left = left.checked_sub(1).ok_or(DecodeError::Depth)?;
-        let mut members = Map::new();
+        let mut fields = Map::new();
         for item in items(bytes) {
             let WireField { number, payload } = item?;
             let Some(field) = message.fields.iter().find(|field| field.number == number) else {
@@ -102,25 +102,25 @@ impl Decoder {
                 return Err(DecodeError::TooMany);
             }
             match field.shape {
-                Shape::One => self.one(field, payload, &mut members, left)?,
-                Shape::List => self.list(field, payload, &mut members, left)?,
-                Shape::Map => self.entry(field, payload, &mut members, left)?,
+                Shape::One => self.one(field, payload, &mut fields, left)?,
+                Shape::List => self.list(field, payload, &mut fields, left)?,
+                Shape::Map => self.entry(field, payload, &mut fields, left)?,
             }
         }
-        Ok(members)
+        Ok(fields)
     }
 
     fn one(
         &mut self,
         field: &'static Field,
         payload: Payload<'_>,
-        members: &mut Map<String, Value>,
+        fields: &mut Map<String, Value>,
         left: usize,
     ) -> Result<(), DecodeError> {
         if let (true, Some(inner), Payload::Bytes(bytes)) =
             (field.name.is_empty(), field.message(), payload)
         {
-            members.extend(self.message(inner, bytes, left)?);
+            fields.extend(self.message(inner, bytes, left)?);
             return Ok(());
         }
         let value = match self.value(field.kind, payload, left)? {
@@ -129,7 +129,7 @@ impl Decoder {
             None => return Ok(()),
         };
         if field.keeps_zero || !is_zero(field, &value) {
-            members.insert(field.name.into(), value);
+            fields.insert(field.name.into(), value);
         }
         Ok(())
     }
@@ -138,7 +138,7 @@ impl Decoder {
         &mut self,
         field: &'static Field,
         payload: Payload<'_>,
-        members: &mut Map<String, Value>,
+        fields: &mut Map<String, Value>,
         left: usize,
     ) -> Result<(), DecodeError> {
         let mut found = Vec::new();
@@ -156,7 +156,7 @@ impl Decoder {
             // Keep an empty item as null.
             (kind, payload) => found.push(self.value(kind, payload, left)?.unwrap_or_default()),
         }
-        let list = members.entry(field.name).or_insert_with(|| Value::Array(Vec::new()));
+        let list = fields.entry(field.name).or_insert_with(|| Value::Array(Vec::new()));
         if let Value::Array(list) = list {
             list.extend(found);
         }
@@ -168,7 +168,7 @@ impl Decoder {
         &mut self,
         field: &'static Field,
         payload: Payload<'_>,
-        members: &mut Map<String, Value>,
+        fields: &mut Map<String, Value>,
         left: usize,
     ) -> Result<(), DecodeError> {
         let Payload::Bytes(bytes) = payload else { return Err(DecodeError::Type) };
@@ -186,7 +186,7 @@ impl Decoder {
             Some(value) => value,
             None => self.value(field.kind, Payload::Bytes(&[]), left)?.unwrap_or_default(),
         };
-        let map = members.entry(field.name).or_insert_with(|| Value::Object(Map::new()));
+        let map = fields.entry(field.name).or_insert_with(|| Value::Object(Map::new()));
         if let Value::Object(map) = map {
             map.insert(key, value);
         }
@@ -361,7 +361,7 @@ fn any(bytes: &[u8]) -> Result<Option<Value>, DecodeError> {
 #[cfg(test)]
 fn read_as(name: &str, bytes: &[u8]) -> Result<Value, Status> {
     let message = message(name).ok_or_else(|| malformed("unknown"))?;
-    members(message, decode_envelope(bytes)?.raw).map(Value::Object)
+    decode_fields(message, decode_envelope(bytes)?.raw).map(Value::Object)
 }
 
 #[cfg(test)]

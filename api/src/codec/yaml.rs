@@ -129,20 +129,20 @@ mod tests {
             prop_oneof![
                 proptest::collection::vec(inner.clone(), 0..4).prop_map(Value::from),
                 proptest::collection::btree_map("[a-z.$]{1,6}", inner, 0..4)
-                    .prop_map(|members| Value::Object(members.into_iter().collect())),
+                    .prop_map(|fields| Value::Object(fields.into_iter().collect())),
             ]
         })
     }
 
     proptest! {
         #[test]
-        fn what_is_printed_reads_back(value in values()) {
+        fn printed_yaml_round_trips(value in values()) {
             let text = print(&value).expect("a value");
             prop_assert_eq!(parse(text.as_bytes()).expect("our own YAML").value, value, "{}", text);
         }
 
         #[test]
-        fn no_bytes_panic(bytes in proptest::collection::vec(any::<u8>(), 0..80)) {
+        fn arbitrary_bytes_do_not_panic(bytes in proptest::collection::vec(any::<u8>(), 0..80)) {
             let _ = parse(&bytes);
         }
     }

@@ -76,7 +76,7 @@ impl FlowSchema {
 
 impl RulesWithSubjects {
     fn of(rule: &Value) -> Self {
-        let path = |rule: &Value| (words(&rule["verbs"]), words(&rule["nonResourceURLs"]));
+        let path = |rule: &Value| (patterns(&rule["verbs"]), patterns(&rule["nonResourceURLs"]));
         Self {
             subjects: items(&rule["subjects"]).filter_map(Subject::of).collect(),
             resources: items(&rule["resourceRules"]).map(ResourceRule::of).collect(),
@@ -130,10 +130,10 @@ impl Subject {
 impl ResourceRule {
     fn of(rule: &Value) -> Self {
         Self {
-            verbs: words(&rule["verbs"]),
-            groups: words(&rule["apiGroups"]),
-            resources: words(&rule["resources"]),
-            namespaces: words(&rule["namespaces"]),
+            verbs: patterns(&rule["verbs"]),
+            groups: patterns(&rule["apiGroups"]),
+            resources: patterns(&rule["resources"]),
+            namespaces: patterns(&rule["namespaces"]),
             cluster_scope: rule["clusterScope"] == true,
         }
     }
@@ -157,7 +157,7 @@ fn items(list: &Value) -> impl Iterator<Item = &Value> {
     list.as_array().into_iter().flatten()
 }
 
-fn words(list: &Value) -> Patterns {
+fn patterns(list: &Value) -> Patterns {
     items(list).filter_map(Value::as_str).map(Into::into).collect()
 }
 

@@ -5,7 +5,7 @@ use crate::kinds::registry::KindRegistry;
 use serde_json::Value;
 
 #[test]
-fn what_every_cluster_has_is_valid_and_needs_no_defaults() {
+fn bootstrap_objects_are_valid_and_fully_defaulted() {
     let kinds = KindRegistry::new([]);
     assert_eq!(
         (objects().iter().filter(|(at, _)| *at == LEVELS).count(), objects().len()),
@@ -21,7 +21,7 @@ fn what_every_cluster_has_is_valid_and_needs_no_defaults() {
 }
 
 #[test]
-fn a_request_belongs_to_the_first_that_takes_it() {
+fn a_request_belongs_to_the_first_matching_flow_schema() {
     let mut flows: Vec<FlowSchema> = objects()
         .iter()
         .filter(|(at, _)| *at == SCHEMAS)
@@ -93,7 +93,7 @@ fn a_request_belongs_to_the_first_that_takes_it() {
 }
 
 #[test]
-fn what_is_no_schema_takes_nothing() {
+fn an_invalid_flow_schema_matches_nothing() {
     let requester = Requester { user: "u", groups: &[] };
     assert!(!FlowSchema::of(&Value::Null).matches(requester, &AuthorizationAttributes::default()));
 }

@@ -1,47 +1,21 @@
 //! Base64 with padding (RFC 4648, section 4), the encoding of byte fields in JSON.
+use base64::Engine as _;
+use base64::alphabet::STANDARD;
+use base64::engine::general_purpose::{GeneralPurpose, PAD};
 
-const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
+/// Go's `base64.StdEncoding`, which ignores the unused bits of the last character.
+const ENCODING: GeneralPurpose =
+    GeneralPurpose::new(&STANDARD, PAD.with_decode_allow_trailing_bits(true));
 
 #[must_use]
 pub fn encode(bytes: &[u8]) -> String {
-    let mut out = String::with_capacity(bytes.len().div_ceil(3) * 4);
-    for chunk in bytes.chunks(3) {
-        let group = chunk
-            .iter()
-            .enumerate()
-            .fold(0_u32, |sum, (at, byte)| sum | u32::from(*byte) << (16 - 8 * at));
-        for at in 0..4 {
-            let sign = ALPHABET[(group >> (18 - 6 * at) & 63) as usize];
-            out.push(if at <= chunk.len() { char::from(sign) } else { '=' });
-        }
-    }
-    out
+    ENCODING.encode(bytes)
 }
 
 /// Returns `None` if `text` is not base64. Line breaks are ignored, as in Go.
 #[must_use]
 pub fn decode(text: &str) -> Option<Vec<u8>> {
-    let signs: Vec<u8> = text.bytes().filter(|byte| !matches!(byte, b'\n' | b'\r')).collect();
-    if !signs.len().is_multiple_of(4) {
-        return None;
-    }
-    let padding = signs.iter().rev().take_while(|sign| **sign == b'=').count();
-    if padding > 2 {
-        return None;
-    }
-    let mut out = Vec::with_capacity(signs.len() / 4 * 3);
-    for (at, chunk) in signs.chunks(4).enumerate() {
-        let last = (at + 1) * 4 == signs.len();
-        let own = if last { 4 - padding } else { 4 };
-        let mut group = 0_u32;
-        for (place, sign) in chunk.iter().enumerate() {
-            let six =
-                if place < own { ALPHABET.iter().position(|known| known == sign)? } else { 0 };
-            group |= u32::try_from(six).ok()? << (18 - 6 * place);
-        }
-        out.extend_from_slice(&group.to_be_bytes()[1..own]);
-    }
-    Some(out)
+    ENCODING.decode(text.replace(['\n', '\r'], "")).ok()
 }
 
 #[cfg(test)]
@@ -50,7 +24,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn examples_of_the_rfc() {
+    fn rfc_4648_examples_round_trip_and_invalid_text_is_rejected() {
         for (plain, text) in
             [("", ""), ("f", "Zg=="), ("fo", "Zm8="), ("foo", "Zm9v"), ("foob", "Zm9vYg==")]
         {
@@ -64,14 +38,21 @@ mod tests {
         }
     }
 
+    #[test]
+    fn line_breaks_and_trailing_bits_are_ignored() {
+        for text in ["Zm8=\n", "Zm\r\n8=", "Zm8\n=", "Zm9="] {
+            assert_eq!(decode(text).as_deref(), Some(&b"fo"[..]), "{text:?}");
+        }
+    }
+
     proptest! {
         #[test]
-        fn there_and_back(bytes in proptest::collection::vec(any::<u8>(), 0..64)) {
+        fn any_bytes_round_trip(bytes in proptest::collection::vec(any::<u8>(), 0..64)) {
             prop_assert_eq!(decode(&encode(&bytes)), Some(bytes));
         }
 
         #[test]
-        fn no_text_panics(text in ".{0,40}") {
+        fn arbitrary_text_does_not_panic(text in ".{0,40}") {
             let _ = decode(&text);
         }
     }

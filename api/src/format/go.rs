@@ -45,11 +45,11 @@ pub fn format_value(value: &Value) -> String {
         Value::String(text) => text.clone(),
         Value::Bool(_) | Value::Number(_) => value.to_string(),
         Value::Array(items) => format!("[{}]", joined(items.iter().map(format_value).collect())),
-        Value::Object(members) => {
-            let mut members: Vec<_> = members.iter().collect();
-            members.sort_by_key(|(name, _)| *name);
+        Value::Object(fields) => {
+            let mut fields: Vec<_> = fields.iter().collect();
+            fields.sort_by_key(|(name, _)| *name);
             let parts =
-                members.into_iter().map(|(name, value)| format!("{name}:{}", format_value(value)));
+                fields.into_iter().map(|(name, value)| format!("{name}:{}", format_value(value)));
             format!("map[{}]", joined(parts.collect()))
         }
     }
@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_printed_is_shown_as_go_shows_it() {
+    fn unprintable_characters_are_escaped_as_in_go() {
         for (text, want) in [
             ("plain", r#""plain""#),
             ("a\u{1}b\u{7f}", r#""a\x01b\x7f""#),

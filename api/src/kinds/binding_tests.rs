@@ -82,16 +82,25 @@ proptest! {
         conditions::mark_scheduled(&mut expected, Millis(7_000));
         let write = binding::bind(&pod, &node, Millis(7_000)).expect("a write");
         prop_assert_eq!(
-            write.change, Change::Put(crate::kinds::body("pods", &expected).expect("a pod"))
+            write.change,
+            Change::Put(crate::kinds::body("pods", &expected).expect("a pod"))
         );
     }
 
     #[test]
-    fn raw_slices_equal_the_decoded_values(value in object(value()), path in vec(select(&NAMES[..3]), 0..3)) {
+    fn raw_slices_equal_the_decoded_values(
+        value in object(value()),
+        path in vec(select(&NAMES[..3]), 0..3),
+    ) {
         let json = value.to_string().into_bytes();
-        let expected = path.iter().try_fold(&value, |value, step| value.get(step)).map(Value::to_string);
+        let expected =
+            path.iter().try_fold(&value, |value, step| value.get(step)).map(Value::to_string);
         prop_assert_eq!(raw::get(&json, &path), expected.as_deref().map(str::as_bytes));
-        let values = value.as_object().into_iter().flatten().map(|(_, value)| value.to_string().into_bytes());
+        let values = value
+            .as_object()
+            .into_iter()
+            .flatten()
+            .map(|(_, value)| value.to_string().into_bytes());
         prop_assert!(values.eq(raw::fields(&json).map(|(_, value)| value)));
         for end in 1..json.len() {
             prop_assert_eq!(edit::apply(&json[..end], &[]), None);

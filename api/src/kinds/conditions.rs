@@ -28,7 +28,7 @@ pub fn is_true(object: &Value, kind: &str) -> bool {
 /// `lastUpdateTime`, which Deployments have.
 pub fn put(object: &mut Value, wanted: StatusCondition<'_>, now: Millis, update_time: bool) {
     let old = find(object, wanted.kind);
-    let same = |member: &str, want: &str| old.is_some_and(|old| text(old, member) == want);
+    let same = |field: &str, want: &str| old.is_some_and(|old| text(old, field) == want);
     if same("/status", wanted.status)
         && same("/reason", wanted.reason)
         && same("/message", wanted.message)
@@ -45,7 +45,7 @@ pub fn put(object: &mut Value, wanted: StatusCondition<'_>, now: Millis, update_
     }
     let mut conditions = list(object, "/status/conditions").to_vec();
     match conditions.iter_mut().find(|condition| text(condition, "/type") == wanted.kind) {
-        Some(place) => *place = condition,
+        Some(existing) => *existing = condition,
         None => conditions.push(condition),
     }
     set(object, &["status", "conditions"], conditions);

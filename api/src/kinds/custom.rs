@@ -92,11 +92,11 @@ fn versions(spec: &Value) -> impl Iterator<Item = &Value> {
 }
 
 fn read_kind(definition: &Value, version: &Value, path: &str, errors: &mut FieldErrors) -> Kind {
-    let (spec, given) = (&definition["spec"], &definition["status"]["acceptedNames"]);
-    let names = if text(given, "plural").is_empty() { &spec["names"] } else { given };
+    let (spec, accepted) = (&definition["spec"], &definition["status"]["acceptedNames"]);
+    let names = if text(accepted, "plural").is_empty() { &spec["names"] } else { accepted };
     let group = text(spec, "group");
     let (name, plural, kind) = (text(version, "name"), text(names, "plural"), text(names, "kind"));
-    let words = |list: &Value| {
+    let strings = |list: &Value| {
         list.as_array().into_iter().flatten().filter_map(Value::as_str).map(Into::into).collect()
     };
     let or = |text: &str, other: String| if text.is_empty() { other.into() } else { text.into() };
@@ -110,8 +110,8 @@ fn read_kind(definition: &Value, version: &Value, path: &str, errors: &mut Field
         list_kind: or(text(names, "listKind"), format!("{kind}List")),
         plural: plural.into(),
         singular: or(text(names, "singular"), kind.to_lowercase()),
-        short_names: words(&names["shortNames"]),
-        categories: words(&names["categories"]),
+        short_names: strings(&names["shortNames"]),
+        categories: strings(&names["categories"]),
         namespaced: text(spec, "scope") == "Namespaced",
         verbs: VERBS.iter().map(|verb| (*verb).into()).collect(),
         subresources,
@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deprecated_version_says_what_to_use() {
+    fn a_deprecated_version_warns_and_names_its_replacement() {
         let mut definition = boats();
         let warning = |definition: &serde_json::Value| {
             let kinds = from_crd(definition).expect("the definition is valid");

@@ -3,7 +3,7 @@ use crate::kinds::facet;
 use serde_json::{Value, json};
 
 #[test]
-fn a_pod_shows_what_the_scheduler_reads() {
+fn a_pod_facet_has_the_fields_that_the_scheduler_reads() {
     let pod = json!({
         "metadata": {
             "name": "p",
@@ -53,7 +53,7 @@ fn a_pod_shows_what_the_scheduler_reads() {
 }
 
 #[test]
-fn a_pod_may_say_as_a_whole_what_it_asks_for() {
+fn a_pod_facet_uses_pod_level_requests() {
     let pod = json!({"spec": {"resources": {"requests": {"cpu": "3"}}, "overhead": {"cpu": "10m"},
         "containers": [{"resources": {"requests": {"cpu": "1", "memory": "1Ki"}}}]}});
     let facet = facet("pods", &pod);
@@ -64,7 +64,7 @@ fn a_pod_may_say_as_a_whole_what_it_asks_for() {
 }
 
 #[test]
-fn a_node_shows_what_it_has() {
+fn a_node_facet_has_its_resources() {
     let node = json!({
         "metadata": {"name": "n"},
         "status": {"allocatable": {"cpu": "4", "memory": "8Gi", "pods": "110"}},
@@ -75,7 +75,7 @@ fn a_node_shows_what_it_has() {
 }
 
 #[test]
-fn nonsense_gives_an_empty_facet_and_no_panic() {
+fn a_malformed_object_has_an_empty_facet() {
     for value in [
         Value::Null,
         json!([]),

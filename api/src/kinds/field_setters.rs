@@ -3,12 +3,12 @@ use serde_json::{Map, Value};
 
 /// Sets the field to `default` if it is missing, null or an empty string.
 pub(crate) fn set(value: &mut Value, member: &str, default: Value) {
-    if let Some(members) = value.as_object_mut()
-        && members
+    if let Some(fields) = value.as_object_mut()
+        && fields
             .get(member)
             .is_none_or(|present| present.is_null() || (present == "" && default.is_string()))
     {
-        members.insert(member.to_owned(), default);
+        fields.insert(member.to_owned(), default);
     }
 }
 

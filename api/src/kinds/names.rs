@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn pods_are_what_they_are() {
+    fn pods_have_the_expected_names() {
         let pods =
             builtin().iter().find(|kind| &*kind.plural == "pods").expect("pods are built in");
         assert_eq!((&*pods.resource, &*pods.api_version(), pods.namespaced), ("pods", "v1", true));

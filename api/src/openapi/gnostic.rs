@@ -32,7 +32,7 @@ struct GnosticField {
     rule: Encoding,
 }
 
-const fn member(name: &'static str, number: u32, rule: Encoding) -> GnosticField {
+const fn gnostic_field(name: &'static str, number: u32, rule: Encoding) -> GnosticField {
     GnosticField { name, number, rule }
 }
 
@@ -40,85 +40,89 @@ const fn member(name: &'static str, number: u32, rule: Encoding) -> GnosticField
 const VENDOR: &str = "x-";
 
 static DOCUMENT: [GnosticField; 4] = [
-    member("swagger", 1, Encoding::Text),
-    member("info", 2, Encoding::One(&INFO)),
-    member("paths", 8, Encoding::Named(2, &Encoding::One(&PATH))),
-    member("definitions", 9, Encoding::Named(1, &Encoding::One(&SCHEMA))),
+    gnostic_field("swagger", 1, Encoding::Text),
+    gnostic_field("info", 2, Encoding::One(&INFO)),
+    gnostic_field("paths", 8, Encoding::Named(2, &Encoding::One(&PATH))),
+    gnostic_field("definitions", 9, Encoding::Named(1, &Encoding::One(&SCHEMA))),
 ];
 static INFO: [GnosticField; 2] =
-    [member("title", 1, Encoding::Text), member("version", 2, Encoding::Text)];
+    [gnostic_field("title", 1, Encoding::Text), gnostic_field("version", 2, Encoding::Text)];
 static PATH: [GnosticField; 6] = [
-    member("get", 2, Encoding::One(&OPERATION)),
-    member("put", 3, Encoding::One(&OPERATION)),
-    member("post", 4, Encoding::One(&OPERATION)),
-    member("delete", 5, Encoding::One(&OPERATION)),
-    member("patch", 8, Encoding::One(&OPERATION)),
-    member("parameters", 9, Encoding::Parameters),
+    gnostic_field("get", 2, Encoding::One(&OPERATION)),
+    gnostic_field("put", 3, Encoding::One(&OPERATION)),
+    gnostic_field("post", 4, Encoding::One(&OPERATION)),
+    gnostic_field("delete", 5, Encoding::One(&OPERATION)),
+    gnostic_field("patch", 8, Encoding::One(&OPERATION)),
+    gnostic_field("parameters", 9, Encoding::Parameters),
 ];
 static OPERATION: [GnosticField; 9] = [
-    member("tags", 1, Encoding::Texts),
-    member("description", 3, Encoding::Text),
-    member("operationId", 5, Encoding::Text),
-    member("produces", 6, Encoding::Texts),
-    member("consumes", 7, Encoding::Texts),
-    member("parameters", 8, Encoding::Parameters),
-    member("responses", 9, Encoding::Named(1, &Encoding::Case(&[1], &Encoding::One(&RESPONSE)))),
-    member("schemes", 10, Encoding::Texts),
-    member(VENDOR, 13, Encoding::Any),
+    gnostic_field("tags", 1, Encoding::Texts),
+    gnostic_field("description", 3, Encoding::Text),
+    gnostic_field("operationId", 5, Encoding::Text),
+    gnostic_field("produces", 6, Encoding::Texts),
+    gnostic_field("consumes", 7, Encoding::Texts),
+    gnostic_field("parameters", 8, Encoding::Parameters),
+    gnostic_field(
+        "responses",
+        9,
+        Encoding::Named(1, &Encoding::Case(&[1], &Encoding::One(&RESPONSE))),
+    ),
+    gnostic_field("schemes", 10, Encoding::Texts),
+    gnostic_field(VENDOR, 13, Encoding::Any),
 ];
 static RESPONSE: [GnosticField; 2] = [
-    member("description", 1, Encoding::Text),
-    member("schema", 2, Encoding::Case(&[1], &Encoding::One(&SCHEMA))),
+    gnostic_field("description", 1, Encoding::Text),
+    gnostic_field("schema", 2, Encoding::Case(&[1], &Encoding::One(&SCHEMA))),
 ];
 static BODY: [GnosticField; 5] = [
-    member("description", 1, Encoding::Text),
-    member("name", 2, Encoding::Text),
-    member("in", 3, Encoding::Text),
-    member("required", 4, Encoding::Flag),
-    member("schema", 5, Encoding::One(&SCHEMA)),
+    gnostic_field("description", 1, Encoding::Text),
+    gnostic_field("name", 2, Encoding::Text),
+    gnostic_field("in", 3, Encoding::Text),
+    gnostic_field("required", 4, Encoding::Flag),
+    gnostic_field("schema", 5, Encoding::One(&SCHEMA)),
 ];
 static QUERY: [GnosticField; 6] = [
-    member("required", 1, Encoding::Flag),
-    member("in", 2, Encoding::Text),
-    member("description", 3, Encoding::Text),
-    member("name", 4, Encoding::Text),
-    member("type", 6, Encoding::Text),
-    member("uniqueItems", 20, Encoding::Flag),
+    gnostic_field("required", 1, Encoding::Flag),
+    gnostic_field("in", 2, Encoding::Text),
+    gnostic_field("description", 3, Encoding::Text),
+    gnostic_field("name", 4, Encoding::Text),
+    gnostic_field("type", 6, Encoding::Text),
+    gnostic_field("uniqueItems", 20, Encoding::Flag),
 ];
 static PATH_PARAMETER: [GnosticField; 6] = [
-    member("required", 1, Encoding::Flag),
-    member("in", 2, Encoding::Text),
-    member("description", 3, Encoding::Text),
-    member("name", 4, Encoding::Text),
-    member("type", 5, Encoding::Text),
-    member("uniqueItems", 19, Encoding::Flag),
+    gnostic_field("required", 1, Encoding::Flag),
+    gnostic_field("in", 2, Encoding::Text),
+    gnostic_field("description", 3, Encoding::Text),
+    gnostic_field("name", 4, Encoding::Text),
+    gnostic_field("type", 5, Encoding::Text),
+    gnostic_field("uniqueItems", 19, Encoding::Flag),
 ];
 static SCHEMA: [GnosticField; 25] = [
-    member("$ref", 1, Encoding::Text),
-    member("format", 2, Encoding::Text),
-    member("title", 3, Encoding::Text),
-    member("description", 4, Encoding::Text),
-    member("default", 5, Encoding::Any),
-    member("multipleOf", 6, Encoding::Double),
-    member("maximum", 7, Encoding::Double),
-    member("exclusiveMaximum", 8, Encoding::Flag),
-    member("minimum", 9, Encoding::Double),
-    member("exclusiveMinimum", 10, Encoding::Flag),
-    member("maxLength", 11, Encoding::Int),
-    member("minLength", 12, Encoding::Int),
-    member("pattern", 13, Encoding::Text),
-    member("maxItems", 14, Encoding::Int),
-    member("minItems", 15, Encoding::Int),
-    member("uniqueItems", 16, Encoding::Flag),
-    member("maxProperties", 17, Encoding::Int),
-    member("minProperties", 18, Encoding::Int),
-    member("required", 19, Encoding::Texts),
-    member("enum", 20, Encoding::Anys),
-    member("additionalProperties", 21, Encoding::SchemaOrFlag),
-    member("type", 22, Encoding::Wrapped(&Encoding::Text)),
-    member("items", 23, Encoding::Wrapped(&Encoding::One(&SCHEMA))),
-    member("properties", 25, Encoding::Named(1, &Encoding::One(&SCHEMA))),
-    member(VENDOR, 31, Encoding::Any),
+    gnostic_field("$ref", 1, Encoding::Text),
+    gnostic_field("format", 2, Encoding::Text),
+    gnostic_field("title", 3, Encoding::Text),
+    gnostic_field("description", 4, Encoding::Text),
+    gnostic_field("default", 5, Encoding::Any),
+    gnostic_field("multipleOf", 6, Encoding::Double),
+    gnostic_field("maximum", 7, Encoding::Double),
+    gnostic_field("exclusiveMaximum", 8, Encoding::Flag),
+    gnostic_field("minimum", 9, Encoding::Double),
+    gnostic_field("exclusiveMinimum", 10, Encoding::Flag),
+    gnostic_field("maxLength", 11, Encoding::Int),
+    gnostic_field("minLength", 12, Encoding::Int),
+    gnostic_field("pattern", 13, Encoding::Text),
+    gnostic_field("maxItems", 14, Encoding::Int),
+    gnostic_field("minItems", 15, Encoding::Int),
+    gnostic_field("uniqueItems", 16, Encoding::Flag),
+    gnostic_field("maxProperties", 17, Encoding::Int),
+    gnostic_field("minProperties", 18, Encoding::Int),
+    gnostic_field("required", 19, Encoding::Texts),
+    gnostic_field("enum", 20, Encoding::Anys),
+    gnostic_field("additionalProperties", 21, Encoding::SchemaOrFlag),
+    gnostic_field("type", 22, Encoding::Wrapped(&Encoding::Text)),
+    gnostic_field("items", 23, Encoding::Wrapped(&Encoding::One(&SCHEMA))),
+    gnostic_field("properties", 25, Encoding::Named(1, &Encoding::One(&SCHEMA))),
+    gnostic_field(VENDOR, 31, Encoding::Any),
 ];
 
 /// Encodes the v2 document.
@@ -128,18 +132,18 @@ pub(super) fn encode(document: &Value) -> Vec<u8> {
     out.take()
 }
 
-fn message(out: &mut ReverseWriter, members: &'static [GnosticField], value: &Value) {
-    for member in members.iter().rev() {
-        if member.name == VENDOR {
+fn message(out: &mut ReverseWriter, fields: &'static [GnosticField], value: &Value) {
+    for gnostic_field in fields.iter().rev() {
+        if gnostic_field.name == VENDOR {
             let known = value.as_object().into_iter().flatten().rev();
             for (name, value) in known.filter(|(name, _)| name.starts_with(VENDOR)) {
                 let mark = out.written();
-                write(out, 2, &member.rule, value);
+                write(out, 2, &gnostic_field.rule, value);
                 out.text(1, name.as_bytes());
-                out.close(member.number, mark);
+                out.close(gnostic_field.number, mark);
             }
-        } else if let Some(value) = value.get(member.name) {
-            write(out, member.number, &member.rule, value);
+        } else if let Some(value) = value.get(gnostic_field.name) {
+            write(out, gnostic_field.number, &gnostic_field.rule, value);
         }
     }
 }
@@ -154,7 +158,7 @@ fn write(out: &mut ReverseWriter, number: u32, rule: &Encoding, value: &Value) {
         }
         Encoding::Double => return out.double(number, value.as_f64().unwrap_or_default()),
         Encoding::Any => out.text(2, value.to_string().as_bytes()),
-        Encoding::One(members) => message(out, members, value),
+        Encoding::One(fields) => message(out, fields, value),
         Encoding::Wrapped(inner) => write(out, 1, inner, value),
         Encoding::Case(path, inner) => case(out, path, inner, value),
         Encoding::SchemaOrFlag if value.is_boolean() => write(out, 2, &Encoding::Flag, value),
@@ -186,11 +190,11 @@ fn items(value: &Value) -> impl Iterator<Item = &Value> {
 fn message_in(
     out: &mut ReverseWriter,
     number: u32,
-    members: &'static [GnosticField],
+    fields: &'static [GnosticField],
     value: &Value,
 ) {
     let mark = out.written();
-    message(out, members, value);
+    message(out, fields, value);
     out.close(number, mark);
 }
 

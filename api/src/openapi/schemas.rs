@@ -192,7 +192,7 @@ fn custom(source: &Value) -> Value {
 fn embed(schema: &mut Value) {
     for (name, inner) in schema.as_object_mut().into_iter().flatten() {
         match (name.as_str(), inner) {
-            ("properties", Value::Object(members)) => members.values_mut().for_each(embed),
+            ("properties", Value::Object(fields)) => fields.values_mut().for_each(embed),
             ("items" | "additionalProperties", inner @ Value::Object(_)) => embed(inner),
             _ => {}
         }
@@ -225,20 +225,20 @@ fn add_reachable(name: &str, found: &mut BTreeMap<&'static str, Value>) {
         return;
     }
     found.insert(message.name, Value::Null);
-    let members = message.members();
-    for field in &members {
+    let fields = message.json_fields();
+    for field in &fields {
         match (field.message(), named_scalar(field.kind)) {
             (Some(inner), _) => add_reachable(inner.name, found),
             (_, Some((name, schema))) => drop(found.entry(name).or_insert_with(schema)),
             _ => {}
         }
     }
-    found.insert(message.name, schema(message, &members));
+    found.insert(message.name, schema(message, &fields));
 }
 
-fn schema(message: &Message, members: &[&'static Field]) -> Value {
+fn schema(message: &Message, fields: &[&'static Field]) -> Value {
     let mut properties: Map<String, Value> =
-        members.iter().map(|field| (field.name.to_owned(), property(field))).collect();
+        fields.iter().map(|field| (field.name.to_owned(), property(field))).collect();
     if message.typed() {
         for name in ["apiVersion", "kind"] {
             properties
@@ -270,14 +270,14 @@ fn property(field: &Field) -> Value {
         property["description"] = known.into();
     }
     if field.patch.merge || field.patch.retain_keys || field.patch.replace {
-        let words = [
+        let strategies = [
             (field.patch.merge, "merge"),
             (field.patch.retain_keys, "retainKeys"),
             (field.patch.replace, "replace"),
         ];
-        let words: Vec<&str> =
-            words.iter().filter(|(set, _)| *set).map(|(_, word)| *word).collect();
-        property["x-kubernetes-patch-strategy"] = words.join(",").into();
+        let strategies: Vec<&str> =
+            strategies.iter().filter(|(set, _)| *set).map(|(_, word)| *word).collect();
+        property["x-kubernetes-patch-strategy"] = strategies.join(",").into();
     }
     if !field.patch.key.is_empty() {
         property["x-kubernetes-patch-merge-key"] = field.patch.key.into();

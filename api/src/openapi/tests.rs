@@ -6,8 +6,8 @@ use serde_json::Value;
 
 fn references<'a>(value: &'a Value, found: &mut Vec<&'a str>) {
     match value {
-        Value::Object(members) => {
-            for (name, field) in members {
+        Value::Object(fields) => {
+            for (name, field) in fields {
                 match field {
                     Value::String(text) if name == "$ref" => found.push(text),
                     _ => references(field, found),
@@ -20,7 +20,7 @@ fn references<'a>(value: &'a Value, found: &mut Vec<&'a str>) {
 }
 
 #[test]
-fn every_reference_is_met() {
+fn every_reference_resolves() {
     let kinds = KindRegistry::new([]);
     for group in kinds.groups() {
         for version in kinds.versions(group) {
@@ -41,7 +41,7 @@ fn every_reference_is_met() {
 }
 
 #[test]
-fn kubectl_finds_what_it_looks_for() {
+fn documents_have_the_extensions_that_kubectl_reads() {
     let kinds = KindRegistry::new([]);
     let apps = document(&kinds, "apps", "v1").expect("served");
     let patch = &apps["paths"]["/apis/apps/v1/namespaces/{namespace}/deployments/{name}"]["patch"];
@@ -84,7 +84,7 @@ fn the_index_names_every_group() {
 }
 
 #[test]
-fn every_operation_says_what_it_takes() {
+fn every_operation_lists_its_parameters() {
     let kinds = KindRegistry::new([]);
     let mut names = std::collections::BTreeSet::new();
     for group in kinds.groups() {
@@ -134,7 +134,7 @@ fn every_operation_says_what_it_takes() {
 }
 
 #[test]
-fn v2_is_one_document_without_what_it_cannot_say() {
+fn v2_is_one_document_without_v3_keywords() {
     let document = document_v2(&KindRegistry::new([]));
     let mut found = Vec::new();
     references(&document, &mut found);
@@ -211,9 +211,9 @@ fn named<'a>(entries: &[(u64, &'a [u8])], number: u64, name: &str) -> Vec<(u64, 
     parts(found[1].1)
 }
 
-fn below<'a>(members: &[(u64, &'a [u8])], number: u64) -> Vec<(u64, &'a [u8])> {
+fn below<'a>(fields: &[(u64, &'a [u8])], number: u64) -> Vec<(u64, &'a [u8])> {
     let found =
-        members.iter().find(|(known, _)| *known == number).unwrap_or_else(|| panic!("no {number}"));
+        fields.iter().find(|(known, _)| *known == number).unwrap_or_else(|| panic!("no {number}"));
     parts(found.1)
 }
 

@@ -28,10 +28,10 @@ const DROPPED_KEYWORDS: [&str; 16] = [
 pub(super) fn from_v3(documents: impl Iterator<Item = Value>, kinds: &[&Kind]) -> Value {
     let (mut paths, mut definitions) = (Map::new(), Map::new());
     for mut document in documents {
-        for (path, item) in members(document["paths"].take()) {
+        for (path, item) in into_map(document["paths"].take()) {
             paths.insert(path, path_item(item));
         }
-        for (name, schema) in members(document["components"]["schemas"].take()) {
+        for (name, schema) in into_map(document["components"]["schemas"].take()) {
             if !definitions.contains_key(&name) {
                 definitions.insert(name, builtin(schema));
             }
@@ -73,15 +73,15 @@ fn groups<'a>(kinds: &[&'a Kind]) -> Vec<(&'a str, &'a str)> {
     groups
 }
 
-fn members(value: Value) -> Map<String, Value> {
+fn into_map(value: Value) -> Map<String, Value> {
     match value {
-        Value::Object(members) => members,
+        Value::Object(fields) => fields,
         _ => Map::new(),
     }
 }
 
 fn path_item(item: Value) -> Value {
-    let operations = members(item).into_iter().map(|(name, field)| match name.as_str() {
+    let operations = into_map(item).into_iter().map(|(name, field)| match name.as_str() {
         "parameters" => (name, list(field).into_iter().map(parameter).collect()),
         _ => (name, operation(field)),
     });
@@ -97,7 +97,7 @@ fn list(value: Value) -> Vec<Value> {
 
 /// In v2, the keywords of a parameter's schema are part of the parameter itself.
 fn parameter(mut parameter: Value) -> Value {
-    for (name, field) in members(parameter["schema"].take()) {
+    for (name, field) in into_map(parameter["schema"].take()) {
         parameter[name] = field;
     }
     if let Some(parameter) = parameter.as_object_mut() {
@@ -121,11 +121,11 @@ fn operation(mut operation: Value) -> Value {
         }
         parameters.insert(0, parameter);
         consumes =
-            members(body["content"].clone()).into_iter().map(|(media, _)| media.into()).collect();
+            into_map(body["content"].clone()).into_iter().map(|(media, _)| media.into()).collect();
     }
     let mut responses = Map::new();
-    for (code, mut response) in members(operation["responses"].take()) {
-        let content = members(response["content"].take());
+    for (code, mut response) in into_map(operation["responses"].take()) {
+        let content = into_map(response["content"].take());
         let mut v2_response = json!({"description": response["description"].take()});
         if let Some((_, first)) = content.iter().next() {
             v2_response["schema"] = builtin(first["schema"].clone());
@@ -133,7 +133,7 @@ fn operation(mut operation: Value) -> Value {
         }
         responses.insert(code, v2_response);
     }
-    let mut converted = members(operation);
+    let mut converted = into_map(operation);
     converted.remove("requestBody");
     if parameters.is_empty() {
         converted.remove("parameters");
@@ -150,10 +150,10 @@ fn operation(mut operation: Value) -> Value {
 /// Converts a built-in schema to v2: plain references and a single type.
 fn builtin(schema: Value) -> Value {
     let mut converted = Map::new();
-    for (name, field) in members(schema) {
+    for (name, field) in into_map(schema) {
         match name.as_str() {
             "allOf" => {
-                converted.extend(list(field).into_iter().flat_map(|one| members(builtin(one))))
+                converted.extend(list(field).into_iter().flat_map(|one| into_map(builtin(one))))
             }
             "oneOf" => drop(converted.insert("type".into(), "string".into())),
             "$ref" => {
@@ -165,7 +165,7 @@ fn builtin(schema: Value) -> Value {
             }
             "properties" => {
                 let inner =
-                    members(field).into_iter().map(|(name, schema)| (name, builtin(schema)));
+                    into_map(field).into_iter().map(|(name, schema)| (name, builtin(schema)));
                 converted.insert(name, Value::Object(inner.collect()));
             }
             "items" => drop(converted.insert(name, builtin(field))),
@@ -212,8 +212,8 @@ fn structural(source: &Value) -> Value {
     required(source, &mut converted);
     for (name, field) in &mut converted {
         match (name.as_str(), &mut *field) {
-            ("properties", Value::Object(members)) => {
-                members.values_mut().for_each(|inner| *inner = structural(inner))
+            ("properties", Value::Object(fields)) => {
+                fields.values_mut().for_each(|inner| *inner = structural(inner))
             }
             ("items" | "additionalProperties", Value::Object(_)) => *field = structural(field),
             _ => {}

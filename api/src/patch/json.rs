@@ -55,19 +55,19 @@ pub fn apply(old: &Value, patch: &Value) -> Result<Value, Status> {
 /// list, and a `test` without a value tests for null.
 fn normalize(document: &Value, operation: &Value) -> Value {
     let mut operation = operation.clone();
-    let Some(members) = operation.as_object_mut() else { return operation };
-    let what = members.get("op").and_then(Value::as_str).unwrap_or_default().to_owned();
+    let Some(fields) = operation.as_object_mut() else { return operation };
+    let what = fields.get("op").and_then(Value::as_str).unwrap_or_default().to_owned();
     if what == "test" {
-        members.entry("value").or_insert(Value::Null);
+        fields.entry("value").or_insert(Value::Null);
     }
     for field in ["path", "from"] {
-        let Some(path) = members.get(field).and_then(Value::as_str) else { continue };
+        let Some(path) = fields.get(field).and_then(Value::as_str) else { continue };
         if path.contains("/-") {
             // An insertion can also target the position after the last item.
             let after =
                 usize::from(field == "path" && matches!(what.as_str(), "add" | "copy" | "move"));
             let counted = resolve_negative_indices(document, path, after);
-            members.insert(field.into(), counted.into());
+            fields.insert(field.into(), counted.into());
         }
     }
     operation
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn what_does_not_apply_is_422_and_what_is_no_patch_400() {
+    fn a_failing_patch_is_422_and_a_malformed_one_400() {
         let old = json!({"data": {}});
         let misfits = [
             json!([{"op": "test", "path": "/data/x", "value": 1}]),
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_of_kubernetes_find_what_they_know() {
+    fn patches_behave_as_in_kubernetes() {
         let old = json!({"metadata": {"name": "x"}, "list": [1, 2, 3], "deep": [{"a": [1, 2]}]});
         let patch = json!([
             {"op": "test", "path": "/metadata/finalizers", "value": null},

@@ -63,7 +63,7 @@ impl PatchSchema {
 fn merge_map(
     mut old: JsonObject,
     mut patch: JsonObject,
-    place: PatchSchema,
+    schema: PatchSchema,
 ) -> Result<JsonObject, Status> {
     let whole = patch.contains_key(PATCH).then(|| Value::Object(patch.clone()));
     match patch.remove(PATCH) {
@@ -77,7 +77,7 @@ fn merge_map(
         Some(other) => return Err(unknown(&other.to_string(), whole.as_ref())),
     }
     retain_keys(&mut old, &mut patch)?;
-    set_element_order(&mut old, &mut patch, place)?;
+    set_element_order(&mut old, &mut patch, schema)?;
     for (name, value) in patch {
         let (name, deletes) = match name.strip_prefix(DELETE_FROM) {
             Some(list) => (list.to_owned(), true),
@@ -96,7 +96,7 @@ fn merge_map(
             }
             continue;
         };
-        *present = merge_value(present.take(), value, deletes, place.at(&name))?;
+        *present = merge_value(present.take(), value, deletes, schema.at(&name))?;
     }
     Ok(old)
 }
@@ -149,7 +149,7 @@ fn retain_keys(old: &mut JsonObject, patch: &mut JsonObject) -> Result<(), Statu
 fn set_element_order(
     old: &mut JsonObject,
     patch: &mut JsonObject,
-    place: PatchSchema,
+    schema: PatchSchema,
 ) -> Result<(), Status> {
     let orders: Vec<String> =
         patch.keys().filter(|name| name.starts_with(SET_ORDER)).cloned().collect();
@@ -157,7 +157,7 @@ fn set_element_order(
         let bad = || Status::bad_request("invalid patch format of setElementOrder list");
         let Some(Value::Array(order)) = patch.remove(&directive) else { return Err(bad()) };
         let name = &directive[SET_ORDER.len()..];
-        let (inner, strategy) = place.at(name);
+        let (inner, strategy) = schema.at(name);
         let order = MergeKeyIndex::of(&order, strategy.key);
         let (live, mut merged) = match (old.remove(name), patch.remove(name)) {
             (None | Some(_), Some(Value::Null)) | (None, None) => continue,
@@ -194,7 +194,7 @@ fn set_element_order(
 fn merge_list(
     old: Vec<Value>,
     patch: Vec<Value>,
-    place: PatchSchema,
+    schema: PatchSchema,
     strategy: Patch,
 ) -> Result<Vec<Value>, Status> {
     if !strategy.merge {
@@ -220,10 +220,10 @@ fn merge_list(
         let id = identity(item, strategy.key).ok_or_else(|| no_key(item, strategy.key))?;
         match positions.get(&id).and_then(|at| items.get_mut(*at)) {
             Some(known) => {
-                if let (Value::Object(members), Value::Object(changes)) =
+                if let (Value::Object(fields), Value::Object(changes)) =
                     (known.take(), item.clone())
                 {
-                    *known = Value::Object(merge_map(members, changes, place)?);
+                    *known = Value::Object(merge_map(fields, changes, schema)?);
                 }
             }
             None => {
@@ -276,11 +276,11 @@ fn sort_items(
     for item in items {
         let at = live.position(&item);
         match order.position(&item) {
-            Some(place) => named.push((place, at, item)),
+            Some(schema) => named.push((schema, at, item)),
             None => others.push((at, item)),
         }
     }
-    named.sort_by_key(|(place, ..)| *place);
+    named.sort_by_key(|(schema, ..)| *schema);
     others.sort_by_key(|(at, _)| *at);
     let mut out = Vec::with_capacity(named.len() + others.len());
     let (mut named, mut others) = (named.into_iter().peekable(), others.into_iter().peekable());
@@ -332,7 +332,7 @@ fn without(items: Vec<Value>, deleted: &[Value]) -> Vec<Value> {
 /// Removes directives and nulls from a value that the patch adds.
 fn drop_directives(value: Value) -> Value {
     match value {
-        Value::Object(members) => Value::Object(drop_from_map(members)),
+        Value::Object(fields) => Value::Object(drop_from_map(fields)),
         Value::Array(items) => Value::Array(drop_from_list(items)),
         other => other,
     }
@@ -345,14 +345,14 @@ fn drop_from_list(items: Vec<Value>) -> Vec<Value> {
     kept.map(drop_directives).collect()
 }
 
-fn drop_from_map(members: JsonObject) -> JsonObject {
+fn drop_from_map(fields: JsonObject) -> JsonObject {
     let directive = |name: &str| {
         name == PATCH
             || name == RETAIN_KEYS
             || name.starts_with(SET_ORDER)
             || name.starts_with(DELETE_FROM)
     };
-    let kept = members.into_iter().filter(|(name, value)| !directive(name) && !value.is_null());
+    let kept = fields.into_iter().filter(|(name, value)| !directive(name) && !value.is_null());
     kept.map(|(name, value)| (name, drop_directives(value))).collect()
 }
 

@@ -30,7 +30,7 @@ fn usage_of(hard: Value, resource: &str, value: &Value) -> String {
 }
 
 #[test]
-fn each_kind_takes_what_it_takes() {
+fn usage_is_computed_for_each_kind() {
     let some = json!({"requests": {"cpu": "250m", "memory": "64Mi"}, "limits": {"cpu": "1"}});
     let hard = json!({
         "pods": "9", "count/pods": "9", "requests.cpu": "9", "cpu": "9", "limits.cpu": "9",
@@ -45,7 +45,7 @@ fn each_kind_takes_what_it_takes() {
     assert_eq!(
         usage_of(hard, "pods", &done),
         "count/pods=1",
-        "a finished pod takes only its place in the store"
+        "a finished pod counts only as an object"
     );
     let service = json!({
         "spec": {"type": "LoadBalancer", "ports": [{"port": 1}, {"port": 2, "nodePort": 30_000}]}
@@ -71,7 +71,8 @@ fn each_kind_takes_what_it_takes() {
     });
     assert_eq!(
         usage_of(hard, "persistentvolumeclaims", &claim),
-        "fast.storageclass.storage.k8s.io/requests.storage=2Gi,persistentvolumeclaims=1,requests.storage=2Gi"
+        "fast.storageclass.storage.k8s.io/requests.storage=2Gi,persistentvolumeclaims=1,\
+         requests.storage=2Gi"
     );
     assert_eq!(
         usage_of(json!({"count/jobs.batch": "1"}), "jobs.batch", &json!({})),
@@ -104,18 +105,18 @@ fn init_containers_and_overhead_are_counted_as_the_scheduler_does() {
     assert_eq!(
         usage_of(json!({"cpu": "9"}), "pods", &whole),
         "cpu=1100m",
-        "what the pod says of itself counts"
+        "pod-level resources count"
     );
     let quota = Quota::read(&json!({"spec": {"hard": {"memory": "1Gi"}}}));
     assert_eq!(
         quota.check_specified(&ChargedObject { resource: "pods", old: None, new: &whole }),
         Ok(()),
-        "its containers need not say anything then"
+        "the containers then need no resources"
     );
 }
 
 #[test]
-fn scopes_say_which_pods() {
+fn scopes_select_pods() {
     let mut short = pod(json!({}));
     short["spec"]["activeDeadlineSeconds"] = 5.into();
     let mut vital = pod(json!({"requests": {"cpu": "1"}}));
@@ -171,7 +172,7 @@ fn nothing(_: &str) -> Vec<Arc<Object>> {
 }
 
 #[test]
-fn a_charge_is_written_under_the_quota_revision_or_refused_in_words() {
+fn a_charge_is_conditional_on_the_quota_revision_or_forbidden() {
     let new = pod(json!({"requests": {"cpu": "500m"}}));
     let objects = ChargedObject { resource: "pods", old: None, new: &new };
     let quota = kept(json!({"pods": "2", "cpu": "1"}), json!({"pods": "1", "cpu": "500m"}));
@@ -190,12 +191,12 @@ fn a_charge_is_written_under_the_quota_revision_or_refused_in_words() {
     let bare = pod(json!({}));
     let both = kept(json!({"limits.cpu": "1", "memory": "1Gi"}), json!({}));
     let unsaid = charge(&[both], &[ChargedObject { new: &bare, ..objects }], &nothing)
-        .expect_err("it does not say");
+        .expect_err("a field is missing");
     assert_eq!(unsaid, "failed quota: q: must specify limits.cpu for: c; memory for: c");
 }
 
 #[test]
-fn a_change_is_charged_for_what_it_takes_more() {
+fn an_update_is_charged_for_its_increase() {
     let service = |kind: &str| json!({"spec": {"type": kind, "ports": [{"port": 1}]}});
     let (old, new) = (service("ClusterIP"), service("NodePort"));
     let quota = || {
@@ -212,11 +213,7 @@ fn a_change_is_charged_for_what_it_takes_more() {
          services.nodeports=0"
     );
     let back = ChargedObject { resource: "services", old: Some(&new), new: &old };
-    assert_eq!(
-        charge(&[quota()], &[back], &nothing),
-        Ok(Vec::new()),
-        "what becomes less costs nothing"
-    );
+    assert_eq!(charge(&[quota()], &[back], &nothing), Ok(Vec::new()), "a decrease is not charged");
 }
 
 #[test]
@@ -234,11 +231,11 @@ fn the_capacity_is_the_number_of_objects_that_fit() {
 /// A charge that left the quota unchanged would keep its revision, and an older recount could then
 /// overwrite it.
 #[test]
-fn what_has_gone_is_given_back_by_a_write_of_its_own() {
+fn usage_of_deleted_objects_is_released_by_a_separate_write() {
     let new = pod(json!({}));
     let objects = ChargedObject { resource: "pods", old: None, new: &new };
     let quota = [kept(json!({"pods": "2"}), json!({"pods": "2"}))];
-    assert!(charge(&quota, &[objects], &nothing).is_err(), "what is said counts");
+    assert!(charge(&quota, &[objects], &nothing).is_err(), "the usage in the status counts");
     let writes = recount(&quota, &nothing);
     let Some(Write { change: Change::Put(body), .. }) = writes.first() else {
         panic!("it is counted anew")

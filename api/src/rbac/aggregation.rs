@@ -48,7 +48,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn the_union_has_each_rule_once_and_never_its_own() {
+    fn aggregation_deduplicates_rules_and_skips_the_role_itself() {
         let rule = |verb: &str| json!({"verbs": [verb], "apiGroups": [""], "resources": ["pods"]});
         let role = |name: &str, rules: Value| {
             json!({

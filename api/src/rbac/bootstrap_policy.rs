@@ -40,7 +40,9 @@ fn parse_policy() -> Vec<(&'static str, Value)> {
             ["ClusterRole", name, ref relations @ ..] => {
                 objects.push((CLUSTER_ROLES, cluster_role(name, relations)))
             }
-            ["Role", place] => objects.push((ROLES, object("Role", place, "rules"))),
+            ["Role", qualified_name] => {
+                objects.push((ROLES, object("Role", qualified_name, "rules")))
+            }
             ["Controller", name] => {
                 let full = format!("system:controller:{name}");
                 let subject = format!("ServiceAccount:kube-system/{name}");
@@ -52,9 +54,11 @@ fn parse_policy() -> Vec<(&'static str, Value)> {
                 let kinds = ("ClusterRoleBinding", "ClusterRole");
                 objects.push((CLUSTER_ROLE_BINDINGS, binding(kinds, name, name, subjects)));
             }
-            ["RoleBinding", place, name, ref subjects @ ..] => {
-                objects
-                    .push((ROLE_BINDINGS, binding(("RoleBinding", "Role"), place, name, subjects)));
+            ["RoleBinding", qualified_name, name, ref subjects @ ..] => {
+                objects.push((
+                    ROLE_BINDINGS,
+                    binding(("RoleBinding", "Role"), qualified_name, name, subjects),
+                ));
             }
             _ => {}
         }
@@ -87,9 +91,9 @@ fn aggregate_roles(objects: &mut [(&'static str, Value)]) {
     }
 }
 
-/// `place` is `name` or `namespace/name`.
-fn object(kind: &str, place: &str, field: &str) -> Value {
-    let (namespace, name) = place.split_once('/').unwrap_or(("", place));
+/// `qualified_name` is `name` or `namespace/name`.
+fn object(kind: &str, qualified_name: &str, field: &str) -> Value {
+    let (namespace, name) = qualified_name.split_once('/').unwrap_or(("", qualified_name));
     let mut object = json!({
         "apiVersion": format!("{GROUP}/v1"), "kind": kind,
         "metadata": {
@@ -121,8 +125,13 @@ fn cluster_role(name: &str, relations: &[&str]) -> Value {
     role
 }
 
-fn binding((kind, role_kind): (&str, &str), place: &str, role: &str, subjects: &[&str]) -> Value {
-    let mut binding = object(kind, place, "subjects");
+fn binding(
+    (kind, role_kind): (&str, &str),
+    qualified_name: &str,
+    role: &str,
+    subjects: &[&str],
+) -> Value {
+    let mut binding = object(kind, qualified_name, "subjects");
     binding["roleRef"] = json!({"apiGroup": GROUP, "kind": role_kind, "name": role});
     let subjects = subjects.iter().filter_map(|subject| {
         let (kind, name) = subject.split_once(':')?;
@@ -133,7 +142,7 @@ fn binding((kind, role_kind): (&str, &str), place: &str, role: &str, subjects: &
     });
     let subjects: Vec<Value> = subjects.collect();
     match (subjects.is_empty(), binding.as_object_mut()) {
-        (true, Some(members)) => drop(members.remove("subjects")),
+        (true, Some(fields)) => drop(fields.remove("subjects")),
         _ => binding["subjects"] = subjects.into(),
     }
     binding
@@ -229,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_begins_with_what_kubernetes_begins_with() {
+    fn the_bootstrap_policy_matches_kubernetes() {
         let count = |resource: &str, controllers: bool| {
             let of_controller = |value: &Value| {
                 value["roleRef"]["name"]
@@ -273,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn aggregated_roles_have_their_rules_from_the_first_moment() {
+    fn aggregated_roles_are_created_with_their_rules() {
         let allows = |role: &str, verb: &str, group: &str, resource: &str| {
             Rule::all_of(named(CLUSTER_ROLES, role))
                 .iter()
@@ -295,13 +304,13 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_added_and_what_was_added_stays() {
+    fn reconciliation_adds_missing_rules_and_keeps_extra_ones() {
         let expected = named(CLUSTER_ROLES, "system:kube-dns");
         assert_eq!(reconcile(expected, expected), None);
         let mut existing = expected.clone();
         existing["metadata"]["labels"] = json!({"mine": "x"});
         existing["rules"] = json!([{"verbs": ["list"], "apiGroups": [""], "resources": ["*"]}]);
-        let complete = reconcile(expected, &existing).expect("it lacks something");
+        let complete = reconcile(expected, &existing).expect("a rule is missing");
         assert_eq!(
             complete["metadata"]["labels"],
             json!({"mine": "x", "kubernetes.io/bootstrapping": "rbac-defaults"})

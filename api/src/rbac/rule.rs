@@ -50,13 +50,13 @@ impl Rule {
     #[must_use]
     pub fn to_value(&self) -> Value {
         let mut value = json!({ "verbs": self.verbs });
-        let members = [
+        let fields = [
             ("apiGroups", &self.groups),
             ("resources", &self.resources),
             ("resourceNames", &self.names),
             ("nonResourceURLs", &self.paths),
         ];
-        for (field, list) in members.into_iter().filter(|(_, list)| !list.is_empty()) {
+        for (field, list) in fields.into_iter().filter(|(_, list)| !list.is_empty()) {
             value[field] = json!(list);
         }
         value
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rule_allows_what_it_says() {
+    fn a_rule_allows_matching_requests() {
         let table = [
             ("get - pods", "get  pods  x", true),
             ("get - pods", "get  pods log x", false),
@@ -268,12 +268,12 @@ mod tests {
             ("get - pods a,b", "get  pods  c", false),
             ("list - pods a", "list  pods  ", false),
         ];
-        for (of, asked, may) in table {
-            let words: Vec<&str> = asked.split(' ').collect();
+        for (of, requested, may) in table {
+            let words: Vec<&str> = requested.split(' ').collect();
             assert_eq!(
                 rule(of).allows(words[0], words[1], words[2], words[3], words[4]),
                 may,
-                "{of}: {asked}"
+                "{of}: {requested}"
             );
         }
         let paths = rule("get . . . /api/*,/version");
@@ -286,7 +286,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_missing_is_named_in_parts_and_shown_together() {
+    fn missing_permissions_are_split_and_printed_compactly() {
         let have = [
             rule("get,list - pods"),
             rule("* - */scale"),
@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rule_of_too_many_parts_stays_whole() {
+    fn a_rule_with_too_many_combinations_is_not_split() {
         let many =
             |what: &str| (0..100).map(|n| format!("{what}{n}").into()).collect::<Vec<Box<str>>>();
         let rule = Rule {

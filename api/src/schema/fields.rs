@@ -33,17 +33,17 @@ impl FieldChecker {
         value: &mut Value,
         path: &str,
     ) -> Result<(), String> {
-        let Value::Object(members) = value else {
+        let Value::Object(fields) = value else {
             return Err(self.mismatch(value, "", &format!("v1.{}", message.short())));
         };
-        let names: Vec<String> = members.keys().cloned().collect();
+        let names: Vec<String> = fields.keys().cloned().collect();
         for name in names {
             if matches!(name.as_str(), "apiVersion" | "kind")
                 && message.typed()
                 && message.field(&name).is_none()
             {
-                if members.get(&name).is_some_and(|value| !value.is_string() && !value.is_null()) {
-                    let found = members.get(&name).cloned().unwrap_or_default();
+                if fields.get(&name).is_some_and(|value| !value.is_string() && !value.is_null()) {
+                    let found = fields.get(&name).cloned().unwrap_or_default();
                     return Err(format!(
                         "json: cannot unmarshal {} into Go struct field {}.{name} of type string",
                         json_type(&found),
@@ -54,18 +54,18 @@ impl FieldChecker {
             }
             let here = field_path::member(path, &name);
             let Some(field) = message.field(&name) else {
-                members.remove(&name);
+                fields.remove(&name);
                 if self.unknown.len() < STRICT_ERRORS_MAX {
                     self.unknown.push(here);
                 }
                 continue;
             };
-            let Some(member) = members.get_mut(&name) else { continue };
+            let Some(field_name) = fields.get_mut(&name) else { continue };
             self.stack.push(field.name);
-            let keep = self.field(message, field, member, &here)?;
+            let keep = self.field(message, field, field_name, &here)?;
             self.stack.pop();
             if !keep {
-                members.remove(&name);
+                fields.remove(&name);
             }
         }
         Ok(())
@@ -98,17 +98,17 @@ impl FieldChecker {
                 Ok(!items.is_empty())
             }
             Shape::Map => {
-                let Value::Object(members) = value else {
+                let Value::Object(fields) = value else {
                     return Err(self.mismatch(
                         value,
                         owner.short(),
                         &format!("map[string]{}", go_type(field.kind)),
                     ));
                 };
-                for (name, member) in members.iter_mut() {
-                    self.element(owner, field, member, &field_path::member(path, name))?;
+                for (name, field_name) in fields.iter_mut() {
+                    self.element(owner, field, field_name, &field_path::member(path, name))?;
                 }
-                Ok(!members.is_empty())
+                Ok(!fields.is_empty())
             }
         }
     }
@@ -338,7 +338,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn unknown_members_are_named_and_gone() {
+    fn unknown_fields_are_reported_and_dropped() {
         let pod = message("api.core.v1.Pod").expect("known");
         let mut value = json!({
             "apiVersion": "v1", "kind": "Pod",
@@ -373,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn wrong_types_are_told_as_go_does() {
+    fn type_errors_have_the_messages_of_go() {
         let messages = |name: &str, mut value| {
             check(message(name).expect("known"), &mut value).expect_err("wrong type")
         };
@@ -403,7 +403,7 @@ mod tests {
     }
 
     #[test]
-    fn a_zero_that_means_something_stays() {
+    fn a_significant_zero_is_kept() {
         let mut value = json!({"spec": {"replicas": 0, "paused": false, "minReadySeconds": 0}});
         check(message("api.apps.v1.Deployment").expect("known"), &mut value)
             .expect("the types are right");

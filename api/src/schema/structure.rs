@@ -119,11 +119,11 @@ impl Message {
 
     /// Returns all JSON fields, including those of inlined messages.
     #[must_use]
-    pub fn members(&'static self) -> Vec<&'static Field> {
+    pub fn json_fields(&'static self) -> Vec<&'static Field> {
         let mut all = Vec::new();
         for field in &self.fields {
             match field.message() {
-                Some(inlined) if field.name.is_empty() => all.extend(inlined.members()),
+                Some(inlined) if field.name.is_empty() => all.extend(inlined.json_fields()),
                 _ => all.push(field),
             }
         }
@@ -279,7 +279,7 @@ mod tests {
     }
 
     #[test]
-    fn members_and_merge_keys() {
+    fn messages_have_their_fields_and_merge_keys() {
         let spec = message("api.core.v1.PodSpec").expect("known");
         let volumes = spec.field("volumes").expect("known");
         assert_eq!(

@@ -14,7 +14,7 @@ fn facet() -> Facet {
 }
 
 #[test]
-fn the_grammar_of_query_strings() {
+fn label_selectors_are_parsed() {
     let table = [
         ("", true),
         ("a=1", true),
@@ -57,7 +57,7 @@ fn bad_label_selectors_are_bad_requests() {
 }
 
 #[test]
-fn selector_objects() {
+fn selector_objects_are_converted() {
     let of = |value| LabelSelector::of(&value).map(|labels| labels.matches(&facet()));
     assert_eq!(of(json!(null)), Ok(false));
     assert_eq!(of(json!({})), Ok(true));
@@ -80,7 +80,7 @@ fn selector_objects() {
 }
 
 #[test]
-fn field_selectors() {
+fn field_selectors_are_parsed_and_matched() {
     let key = Key::new("pods", "d", "x");
     let known = ["spec.nodeName", "status.phase"];
     let of = |text| FieldSelector::parse(text, &known).map(|fields| fields.matches(&key, &facet()));
@@ -106,7 +106,7 @@ fn field_selectors() {
 
 proptest! {
     #[test]
-    fn no_text_panics(text in ".{0,60}", mixed in "[a-z=!,()<> /\\\\]{0,40}") {
+    fn arbitrary_text_does_not_panic(text in ".{0,60}", mixed in "[a-z=!,()<> /\\\\]{0,40}") {
         for text in [text, mixed] {
             let _ = LabelSelector::parse(&text).map(|labels| labels.matches(&facet()));
             let _ = FieldSelector::parse(&text, &["spec.nodeName"]);

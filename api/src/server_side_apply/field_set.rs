@@ -164,12 +164,12 @@ impl FieldSet {
     /// Serializes the set as `fieldsV1`.
     #[must_use]
     pub fn to_value(&self) -> Value {
-        let mut members = Map::new();
+        let mut fields = Map::new();
         if self.member && !self.below.is_empty() {
-            members.insert(".".into(), Value::Object(Map::new()));
+            fields.insert(".".into(), Value::Object(Map::new()));
         }
-        members.extend(self.below.iter().map(|(step, below)| (step.text(), below.to_value())));
-        Value::Object(members)
+        fields.extend(self.below.iter().map(|(step, below)| (step.text(), below.to_value())));
+        Value::Object(fields)
     }
 
     /// Parses `fieldsV1`, skipping invalid path elements.
@@ -191,19 +191,19 @@ impl FieldSet {
             text == "."
                 || (PathElement::read(text).is_some() && Self::is_valid_below(below, depth + 1))
         };
-        depth < Self::DEPTH_MAX && value.as_object().is_some_and(|members| members.iter().all(step))
+        depth < Self::DEPTH_MAX && value.as_object().is_some_and(|fields| fields.iter().all(step))
     }
 
     fn read_below(value: &Value, depth: usize) -> Self {
         let whole = Self { member: true, below: BTreeMap::new() };
-        let Some(members) = value.as_object().filter(|_| depth < Self::DEPTH_MAX) else {
+        let Some(fields) = value.as_object().filter(|_| depth < Self::DEPTH_MAX) else {
             return whole;
         };
-        let steps = members.iter().filter_map(|(text, below)| {
+        let steps = fields.iter().filter_map(|(text, below)| {
             Some((PathElement::read(text)?, Self::read_below(below, depth + 1)))
         });
         let below: BTreeMap<PathElement, Self> = steps.collect();
-        Self { member: members.contains_key(".") || below.is_empty(), below }
+        Self { member: fields.contains_key(".") || below.is_empty(), below }
     }
 }
 

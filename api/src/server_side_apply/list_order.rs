@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn both_orders_are_kept() {
+    fn a_merge_keeps_the_live_and_the_applied_order() {
         let names = |left: &[&str], right: &[&str]| -> Vec<String> {
             merge_order(left, right)
                 .into_iter()

@@ -71,7 +71,7 @@ impl Manager {
 
     fn read(entry: &Value) -> Option<Self> {
         let text =
-            |member: &str| entry.get(member).and_then(Value::as_str).unwrap_or_default().to_owned();
+            |field: &str| entry.get(field).and_then(Value::as_str).unwrap_or_default().to_owned();
         let applies = match entry.get("operation").and_then(Value::as_str)? {
             "Apply" => true,
             "Update" => false,
@@ -89,7 +89,7 @@ impl Manager {
 
     /// Whether an entry from a client has all required fields and valid path elements.
     fn is_valid(entry: &Value) -> bool {
-        let says = |member: &str| entry[member].as_str().is_some_and(|text| !text.is_empty());
+        let says = |field: &str| entry[field].as_str().is_some_and(|text| !text.is_empty());
         says("apiVersion")
             && entry["fieldsType"] == "FieldsV1"
             && FieldSet::is_valid(&entry["fieldsV1"])
@@ -329,9 +329,9 @@ impl<'o> ManagedFields<'o> {
 
 fn entry(manager: &Manager, set: &FieldSet) -> Value {
     let mut entry = Map::new();
-    let mut put = |member: &str, text: &str| {
+    let mut put = |field: &str, text: &str| {
         if !text.is_empty() {
-            entry.insert(member.into(), text.into());
+            entry.insert(field.into(), text.into());
         }
     };
     put("manager", &manager.name);

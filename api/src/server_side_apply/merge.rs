@@ -17,8 +17,8 @@ enum TypedValue<'v> {
 
 fn form<'v>(schema: SchemaPath<'_>, value: &'v Value) -> TypedValue<'v> {
     match value {
-        Value::Object(members) if !matches!(schema, SchemaPath::Atomic) => {
-            TypedValue::Members(members)
+        Value::Object(fields) if !matches!(schema, SchemaPath::Atomic) => {
+            TypedValue::Members(fields)
         }
         Value::Array(items) => {
             let list_type = schema.items();
@@ -50,9 +50,9 @@ fn deduplicate(items: Vec<(PathElement, &Value)>) -> Vec<(PathElement, &Value)> 
 /// The first item with a missing or duplicate key.
 pub(super) fn check(schema: SchemaPath<'_>, value: &Value, path: &str) -> Result<(), String> {
     match value {
-        Value::Object(members) if !matches!(schema, SchemaPath::Atomic) => {
-            members.iter().try_for_each(|(name, value)| {
-                check(schema.member(name).0, value, &format!("{path}.{name}"))
+        Value::Object(fields) if !matches!(schema, SchemaPath::Atomic) => {
+            fields.iter().try_for_each(|(name, value)| {
+                check(schema.field(name).0, value, &format!("{path}.{name}"))
             })
         }
         Value::Array(items) => {
@@ -95,9 +95,9 @@ pub(super) fn check(schema: SchemaPath<'_>, value: &Value, path: &str) -> Result
 pub(super) fn collect_fields(schema: SchemaPath<'_>, value: &Value, set: &mut FieldSet) {
     match form(schema, value) {
         TypedValue::Leaf => set.member = true,
-        TypedValue::Members(members) => {
-            for (name, value) in members {
-                let (inner, named) = schema.member(name);
+        TypedValue::Members(fields) => {
+            for (name, value) in fields {
+                let (inner, named) = schema.field(name);
                 let below = set.at(PathElement::Field(name.clone()));
                 collect_fields(inner, value, below);
                 let empty = value.as_object().is_some_and(Map::is_empty)
@@ -124,7 +124,7 @@ pub(super) fn merge(schema: SchemaPath<'_>, live: &Value, config: &Value) -> Val
         (TypedValue::Members(live), TypedValue::Members(config)) => {
             let both = live.iter().map(|(name, live)| {
                 let config =
-                    config.get(name).map(|config| merge(schema.member(name).0, live, config));
+                    config.get(name).map(|config| merge(schema.field(name).0, live, config));
                 (name.clone(), config.unwrap_or_else(|| live.clone()))
             });
             let mut merged: Map<_, _> = both.collect();
@@ -165,7 +165,7 @@ fn compare_optional<'v>(
     }
     let empty = |value: Option<&Value>| match value {
         None => true,
-        Some(Value::Object(members)) => members.is_empty(),
+        Some(Value::Object(fields)) => fields.is_empty(),
         Some(Value::Array(items)) => items.is_empty(),
         Some(_) => false,
     };
@@ -178,10 +178,10 @@ fn compare_optional<'v>(
                 .flat_map(Map::keys)
                 .filter(|name| old.is_none_or(|old| !old.contains_key(*name)));
             for name in old.into_iter().flat_map(Map::keys).chain(added) {
-                let at = |members: Option<&'v Map<String, Value>>| {
-                    members.and_then(|members| members.get(name))
+                let at = |fields: Option<&'v Map<String, Value>>| {
+                    fields.and_then(|fields| fields.get(name))
                 };
-                let below = compare_optional(schema.member(name).0, at(old), at(new));
+                let below = compare_optional(schema.field(name).0, at(old), at(new));
                 difference.put(PathElement::Field(name.clone()), below);
             }
         }
@@ -218,7 +218,7 @@ fn items(form: Option<TypedValue<'_>>) -> BTreeMap<PathElement, &Value> {
 pub(super) fn with_named_fields(schema: SchemaPath<'_>, set: &FieldSet) -> FieldSet {
     let below = set.below.iter().map(|(step, below)| {
         let (inner, by_name) = match step {
-            PathElement::Field(name) => schema.member(name),
+            PathElement::Field(name) => schema.field(name),
             PathElement::Key(_) | PathElement::Value(_) => (schema.item(), false),
         };
         let mut below = with_named_fields(inner, below);
@@ -243,16 +243,16 @@ fn remove_below(schema: SchemaPath<'_>, value: &Value, removed: &FieldSet) -> Op
         };
     match form(schema, value) {
         TypedValue::Leaf => Some(value.clone()),
-        TypedValue::Members(members) => {
+        TypedValue::Members(fields) => {
             let mut kept = Map::new();
-            for (name, value) in members {
+            for (name, value) in fields {
                 if let Some(value) =
-                    left(schema.member(name).0, &PathElement::Field(name.clone()), value)
+                    left(schema.field(name).0, &PathElement::Field(name.clone()), value)
                 {
                     kept.insert(name.clone(), value);
                 }
             }
-            (!kept.is_empty() || members.is_empty()).then_some(Value::Object(kept))
+            (!kept.is_empty() || fields.is_empty()).then_some(Value::Object(kept))
         }
         TypedValue::Items(items) => {
             let mut kept = Vec::new();

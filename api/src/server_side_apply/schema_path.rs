@@ -46,7 +46,7 @@ impl SchemaPath<'_> {
 impl<'s> SchemaPath<'s> {
     /// Returns the schema of the field `name`, and whether it is a declared field rather than a map
     /// key.
-    pub(crate) fn member(self, name: &str) -> (Self, bool) {
+    pub(crate) fn field(self, name: &str) -> (Self, bool) {
         match self {
             Self::Message(message) => {
                 message.field(name).map_or((Self::Untyped, true), |field| (Self::at(field), true))

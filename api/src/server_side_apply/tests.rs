@@ -70,11 +70,11 @@ fn appliers_conflict_and_force_as_recorded() {
     let again =
         apply(schema, Some(&second), &deployment(3), FieldManager { time: "later", ..forced })
             .expect("applies");
-    assert_eq!(again, second, "what changes nothing changes no time");
+    assert_eq!(again, second, "a no-op keeps the timestamp");
 }
 
 #[test]
-fn updates_are_noted_as_recorded() {
+fn updates_own_fields_as_recorded() {
     let schema = SchemaPath::of(kind("configmaps"));
     let object = |data: Value, labels: Option<Value>| {
         let mut object = json!({
@@ -109,7 +109,7 @@ fn updates_are_noted_as_recorded() {
 }
 
 #[test]
-fn what_an_applier_no_longer_says_goes_unless_somebody_else_owns_it() {
+fn apply_removes_omitted_fields_unless_another_manager_owns_them() {
     let schema = SchemaPath::of(kind("configmaps"));
     let config = |data: Value| {
         json!({
@@ -134,7 +134,7 @@ fn what_an_applier_no_longer_says_goes_unless_somebody_else_owns_it() {
         .expect("applies");
     assert_eq!(after["data"], json!({"a": "1", "h": "1"}));
     let refused = apply(schema, Some(&after), &config(json!({"h": "2"})), writer("one", "v1"))
-        .expect_err("h is another's");
+        .expect_err("another manager owns h");
     assert_eq!(
         refused.message,
         "Apply failed with 1 conflict: conflict with \"kubectl-edit\" using v1 at \
@@ -193,7 +193,7 @@ fn items_of_lists_are_owned_one_by_one() {
 }
 
 #[test]
-fn what_was_there_before_anybody_was_noted_is_kept() {
+fn fields_from_before_the_first_apply_are_kept() {
     let schema = SchemaPath::of(kind("configmaps"));
     let live = json!({
         "apiVersion": "v1", "kind": "ConfigMap",
@@ -211,7 +211,7 @@ fn what_was_there_before_anybody_was_noted_is_kept() {
 }
 
 #[test]
-fn of_many_updaters_the_oldest_become_one() {
+fn the_oldest_update_managers_are_merged() {
     let schema = SchemaPath::of(kind("configmaps"));
     let mut object = json!({
         "apiVersion": "v1", "kind": "ConfigMap",
@@ -246,7 +246,7 @@ fn of_many_updaters_the_oldest_become_one() {
 }
 
 #[test]
-fn odd_managed_fields_are_read_with_care() {
+fn malformed_managed_fields_are_tolerated() {
     let mut deep = json!({});
     for _ in 0..100 {
         deep = json!({"f:a": deep});
@@ -265,19 +265,19 @@ fn odd_managed_fields_are_read_with_care() {
 }
 
 #[test]
-fn a_list_of_many_values_keeps_its_order_and_the_first_of_equals() {
-    let places = crate::schema::structure::message(crate::schema::structure::OBJECT_META)
+fn a_long_set_keeps_its_order_and_the_first_duplicate() {
+    let schema = crate::schema::structure::message(crate::schema::structure::OBJECT_META)
         .map(super::schema_path::SchemaPath::Message);
     let named = |names: Vec<String>| json!({"finalizers": names});
     let many = |from: u32| (from..from + 20_000).map(|number| format!("example.com/{number}"));
     let live = named(many(0).collect());
     let config = named(many(10_000).chain(many(10_000)).collect());
-    let merged = super::merge::merge(places.expect("metadata is known"), &live, &config);
+    let merged = super::merge::merge(schema.expect("metadata is known"), &live, &config);
     assert_eq!(merged, named(many(0).chain(many(20_000).take(10_000)).collect()));
 }
 
 #[test]
-fn with_the_last_label_the_metadata_does_not_go() {
+fn removing_the_last_label_keeps_the_metadata() {
     let schema = SchemaPath::of(kind("configmaps"));
     let config = |meta: Value| {
         json!({

@@ -42,9 +42,9 @@ pub(crate) fn join_truncated(items: impl Iterator<Item = String>, none: &str) ->
 }
 
 pub(crate) fn pairs(map: &Value) -> String {
-    let members = map.as_object().into_iter().flatten();
+    let fields = map.as_object().into_iter().flatten();
     join(
-        members.map(|(key, value)| format!("{key}={}", scalar(value).unwrap_or_default())),
+        fields.map(|(key, value)| format!("{key}={}", scalar(value).unwrap_or_default())),
         "<none>",
     )
 }

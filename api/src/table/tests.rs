@@ -18,7 +18,7 @@ fn row(api_version: &str, kind: &str, mut value: Value) -> Value {
 }
 
 #[test]
-fn every_table_is_of_a_kind() {
+fn every_table_belongs_to_a_kind() {
     let kinds = KindRegistry::new([]);
     for Strategy { resource, columns, .. } in crate::kinds::STRATEGIES {
         assert!(kinds.by_resource(resource).is_some(), "{resource}");
@@ -32,7 +32,7 @@ fn every_table_is_of_a_kind() {
 }
 
 #[test]
-fn pods_in_all_their_states() {
+fn pod_rows_show_every_state() {
     let spec =
         json!({"containers": [{"name": "a"}, {"name": "b"}], "initContainers": [{"name": "i"}]});
     let running = json!({"name": "a", "ready": true, "restartCount": 0, "state": {"running": {}}});
@@ -110,7 +110,7 @@ fn pods_in_all_their_states() {
 }
 
 #[test]
-fn other_kinds() {
+fn rows_of_other_kinds_have_the_expected_cells() {
     let service = json!({
         "spec": {
             "type": "LoadBalancer", "clusterIP": "10.0.0.1",

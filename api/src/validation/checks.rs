@@ -9,26 +9,26 @@ pub(crate) const IMMUTABLE: &str = "field is immutable";
 const PORT_RANGE: &str = "must be between 1 and 65535, inclusive";
 
 /// Returns a string field, or `""` if it is missing.
-pub(crate) fn text<'a>(value: &'a Value, member: &str) -> &'a str {
-    value[member].as_str().unwrap_or_default()
+pub(crate) fn text<'a>(value: &'a Value, field: &str) -> &'a str {
+    value[field].as_str().unwrap_or_default()
 }
 
 /// Returns a list field, or an empty slice if it is missing.
-pub(crate) fn items<'a>(value: &'a Value, member: &str) -> &'a [Value] {
-    value[member].as_array().map_or(&[], Vec::as_slice)
+pub(crate) fn items<'a>(value: &'a Value, field: &str) -> &'a [Value] {
+    value[field].as_array().map_or(&[], Vec::as_slice)
 }
 
 /// Iterates over a map field, which may be missing.
-pub(crate) fn members<'a>(
+pub(crate) fn entries<'a>(
     value: &'a Value,
-    member: &str,
+    field: &str,
 ) -> impl Iterator<Item = (&'a str, &'a Value)> {
-    value[member].as_object().into_iter().flatten().map(|(name, value)| (name.as_str(), value))
+    value[field].as_object().into_iter().flatten().map(|(name, value)| (name.as_str(), value))
 }
 
 /// Returns an integer field, or 0 if it is missing.
-pub(crate) fn number(value: &Value, member: &str) -> i64 {
-    value[member].as_i64().unwrap_or(0)
+pub(crate) fn number(value: &Value, field: &str) -> i64 {
+    value[field].as_i64().unwrap_or(0)
 }
 
 /// Reports an invalid value once for each message.
@@ -131,20 +131,20 @@ pub(crate) fn go_selector(selector: &Value) -> String {
 }
 
 /// Appends a field name to a path, which is empty at the root.
-pub(crate) fn child_path(path: &str, member: &str) -> String {
-    if path.is_empty() { member.to_owned() } else { format!("{path}.{member}") }
+pub(crate) fn child_path(path: &str, field: &str) -> String {
+    if path.is_empty() { field.to_owned() } else { format!("{path}.{field}") }
 }
 
 /// Returns a required string field, and reports an error if it is missing.
 pub(crate) fn require_text<'a>(
     value: &'a Value,
-    member: &str,
+    field: &str,
     path: &str,
     errors: &mut FieldErrors,
 ) -> &'a str {
-    let found = text(value, member);
+    let found = text(value, field);
     if found.is_empty() {
-        errors.required(child_path(path, member), "");
+        errors.required(child_path(path, field), "");
     }
     found
 }
@@ -152,48 +152,48 @@ pub(crate) fn require_text<'a>(
 /// Validates an optional enum field.
 pub(crate) fn optional_one_of(
     value: &Value,
-    member: &str,
+    field: &str,
     path: &str,
     known: &[&str],
     errors: &mut FieldErrors,
 ) {
-    let found = text(value, member);
+    let found = text(value, field);
     if !found.is_empty() {
-        one_of(&child_path(path, member), found, known, errors);
+        one_of(&child_path(path, field), found, known, errors);
     }
 }
 
 /// Validates an optional name.
 pub(crate) fn optional_name(
     value: &Value,
-    member: &str,
+    field: &str,
     path: &str,
     check: impl Fn(&str) -> Vec<String>,
     errors: &mut FieldErrors,
 ) {
-    let found = text(value, member);
+    let found = text(value, field);
     if !found.is_empty() {
-        invalid_each(&child_path(path, member), found, check(found), errors);
+        invalid_each(&child_path(path, field), found, check(found), errors);
     }
 }
 
 /// Validates a required name.
 pub(crate) fn require_name(
     value: &Value,
-    member: &str,
+    field: &str,
     path: &str,
     check: impl Fn(&str) -> Vec<String>,
     errors: &mut FieldErrors,
 ) {
-    let found = require_text(value, member, path, errors);
+    let found = require_text(value, field, path, errors);
     if !found.is_empty() {
-        invalid_each(&child_path(path, member), found, check(found), errors);
+        invalid_each(&child_path(path, field), found, check(found), errors);
     }
 }
 
 /// Returns the strings in a list field.
-pub(crate) fn texts<'a>(value: &'a Value, member: &str) -> Vec<&'a str> {
-    items(value, member).iter().map(|item| item.as_str().unwrap_or_default()).collect()
+pub(crate) fn texts<'a>(value: &'a Value, field: &str) -> Vec<&'a str> {
+    items(value, field).iter().map(|item| item.as_str().unwrap_or_default()).collect()
 }
 
 /// Checks that a port is between 1 and 65535.

@@ -124,7 +124,7 @@ mod tests {
     use super::{check_canonical, check_canonical_cidr, parse, parse_cidr};
 
     #[test]
-    fn addresses_of_both_kinds() {
+    fn ipv4_and_ipv6_addresses_are_parsed() {
         for valid in ["10.0.0.1", "010.0.0.1", "::1", "2001:db8::1"] {
             assert!(parse(valid).is_some(), "{valid}");
         }

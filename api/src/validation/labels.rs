@@ -1,7 +1,7 @@
 //! Validates labels, annotations and label selectors.
 use crate::selector::LabelSelector;
 use crate::validation::checks::{
-    go_selector, invalid_each, invalid_formatted, items, members, text,
+    entries, go_selector, invalid_each, invalid_formatted, items, text,
 };
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
@@ -11,8 +11,8 @@ use serde_json::Value;
 const ANNOTATIONS_BYTES_MAX: usize = 256 * 1024;
 
 /// Validates the label map in a field of `value`.
-pub(crate) fn validate(value: &Value, member: &str, path: &str, errors: &mut FieldErrors) {
-    for (key, value) in members(value, member) {
+pub(crate) fn validate(value: &Value, field: &str, path: &str, errors: &mut FieldErrors) {
+    for (key, value) in entries(value, field) {
         invalid_each(path, key, names::qualified(key), errors);
         let value = value.as_str().unwrap_or_default();
         invalid_each(path, value, names::label_value(value), errors);
@@ -21,7 +21,7 @@ pub(crate) fn validate(value: &Value, member: &str, path: &str, errors: &mut Fie
 
 pub(crate) fn validate_annotations(value: &Value, path: &str, errors: &mut FieldErrors) {
     let mut bytes = 0;
-    for (key, value) in members(value, "annotations") {
+    for (key, value) in entries(value, "annotations") {
         invalid_each(path, key, names::qualified(&key.to_lowercase()), errors);
         bytes += key.len() + value.as_str().unwrap_or_default().len();
     }
@@ -81,7 +81,7 @@ pub(crate) fn validate_workload_selector(
     }
     validate_selector(label_selector, path, errors);
     if items(label_selector, "matchExpressions").is_empty()
-        && members(label_selector, "matchLabels").next().is_none()
+        && entries(label_selector, "matchLabels").next().is_none()
     {
         invalid_formatted(
             path,

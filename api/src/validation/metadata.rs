@@ -35,8 +35,8 @@ pub(crate) fn validate_create(
 
 pub(crate) fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
     let (old, new) = (&old["metadata"], &new["metadata"]);
-    for member in ["name", "namespace", "uid", "creationTimestamp"] {
-        immutable(&old[member], &new[member], &format!("metadata.{member}"), errors);
+    for field in ["name", "namespace", "uid", "creationTimestamp"] {
+        immutable(&old[field], &new[field], &format!("metadata.{field}"), errors);
     }
     // Unchanged values were validated when they were written.
     if old["labels"] != new["labels"] {
@@ -52,14 +52,14 @@ pub(crate) fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors
 
 /// Validates `apiVersion`, `kind` and `metadata` of the embedded resource at `path`.
 pub(crate) fn validate_embedded(value: &Value, path: &str, errors: &mut FieldErrors) {
-    for member in ["apiVersion", "kind"] {
-        let at = format!("{path}.{member}");
-        match &value[member] {
+    for field in ["apiVersion", "kind"] {
+        let at = format!("{path}.{field}");
+        match &value[field] {
             Value::Null => errors.required(at, "must not be empty"),
             Value::String(text) if text.is_empty() => {
                 errors.invalid_text(at, "", "must not be empty")
             }
-            Value::String(text) if member == "kind" => {
+            Value::String(text) if field == "kind" => {
                 let details = names::label_1035(&text.to_lowercase());
                 if !details.is_empty() {
                     let detail = format!(
@@ -82,9 +82,9 @@ pub(crate) fn validate_embedded(value: &Value, path: &str, errors: &mut FieldErr
         Value::Object(_) => {}
         other => return errors.invalid(path, other, "must be an object"),
     }
-    for member in ["name", "generateName"] {
-        let name = text(meta, member);
-        invalid_each(&format!("{path}.{member}"), name, names::path_segment(name), errors);
+    for field in ["name", "generateName"] {
+        let name = text(meta, field);
+        invalid_each(&format!("{path}.{field}"), name, names::path_segment(name), errors);
     }
     let space = text(meta, "namespace");
     if !space.is_empty() {
@@ -113,13 +113,13 @@ fn validate_owner_references(meta: &Value, errors: &mut FieldErrors) {
         if version.is_empty() || version.ends_with('/') {
             errors.invalid_text(format!("{path}.apiVersion"), version, "version must not be empty");
         }
-        for (member, detail) in [
+        for (field, detail) in [
             ("kind", "kind must not be empty"),
             ("name", "name must not be empty"),
             ("uid", "uid must not be empty"),
         ] {
-            if text(owner, member).is_empty() {
-                errors.invalid_text(format!("{path}.{member}"), "", detail);
+            if text(owner, field).is_empty() {
+                errors.invalid_text(format!("{path}.{field}"), "", detail);
             }
         }
         if (version, kind) == ("v1", "Event") {

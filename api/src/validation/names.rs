@@ -261,7 +261,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn good_and_bad_names() {
+    fn valid_names_are_accepted_and_invalid_ones_rejected() {
         for valid in ["a", "a.b", "0-1", "example.com", "x".repeat(253).as_str()] {
             assert!(subdomain(valid).is_empty(), "{valid}");
         }
@@ -303,7 +303,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_generated_name_is_a_name(prefix in "[a-z][a-z0-9-]{0,80}", bits in any::<u64>()) {
+        fn a_generated_name_is_valid(prefix in "[a-z][a-z0-9-]{0,80}", bits in any::<u64>()) {
             let name = generate(&prefix, bits);
             prop_assert!(name.len() <= 63 && subdomain(&name).is_empty(), "{}", name);
             prop_assert_eq!(generate(&prefix, bits), name);

@@ -59,7 +59,7 @@ fn deployment() -> Value {
 }
 
 #[test]
-fn names_as_recorded() {
+fn name_errors_match_the_recording() {
     assert_eq!(
         message(created(
             "ConfigMap",
@@ -79,7 +79,7 @@ fn names_as_recorded() {
 }
 
 #[test]
-fn a_deployment_as_recorded() {
+fn deployment_errors_match_the_recording() {
     assert_eq!(
         message(created(
             "Deployment",
@@ -127,7 +127,7 @@ fn a_pod_keeps_its_node_as_recorded() {
 }
 
 #[test]
-fn what_may_change_of_a_pod() {
+fn pod_updates_may_change_only_mutable_fields() {
     let mut old = pod(json!([{"name": "c", "image": "i"}]));
     old["spec"]["tolerations"] = json!([{"key": "k", "operator": "Exists"}]);
     old["spec"]["schedulingGates"] = json!([{"name": "g"}]);
@@ -195,7 +195,7 @@ fn a_gated_pod_may_only_narrow_its_choice_of_nodes() {
 }
 
 #[test]
-fn what_a_pod_may_say() {
+fn invalid_pods_are_rejected() {
     assert_eq!(fields(created("Pod", pod(json!([])))), ["spec.containers"]);
     assert_eq!(
         fields(created(
@@ -245,7 +245,7 @@ fn what_a_pod_may_say() {
 }
 
 #[test]
-fn generated_names_and_metadata() {
+fn generated_names_and_metadata_are_validated() {
     let meta = |meta: Value| fields(created("ConfigMap", json!({"metadata": meta})));
     assert!(meta(json!({"generateName": "a-", "name": "a-x"})).is_empty());
     assert_eq!(
@@ -276,7 +276,7 @@ fn generated_names_and_metadata() {
 }
 
 #[test]
-fn workloads() {
+fn workloads_are_validated() {
     assert_eq!(message(created("Deployment", deployment())), "");
     let mut bad = deployment();
     bad["spec"]["replicas"] = (-1).into();
@@ -339,7 +339,7 @@ fn workloads() {
 }
 
 #[test]
-fn services() {
+fn services_are_validated() {
     let service = |spec: Value| json!({"metadata": {"name": "s"}, "spec": spec});
     assert_eq!(fields(created("Service", service(json!({})))), ["spec.ports"]);
     for valid in [
@@ -381,7 +381,7 @@ fn services() {
 }
 
 #[test]
-fn what_is_kept_for_others() {
+fn configuration_and_storage_kinds_are_validated() {
     let map = |data: Value| json!({"metadata": {"name": "m"}, "data": data, "immutable": true});
     assert_eq!(fields(created("ConfigMap", map(json!({"a/b": ""})))), ["data[a/b]"]);
     assert_eq!(
@@ -413,7 +413,7 @@ fn what_is_kept_for_others() {
 }
 
 #[test]
-fn nodes_classes_and_access() {
+fn nodes_classes_and_rbac_kinds_are_validated() {
     let node = |taints: Value| json!({"metadata": {"name": "n"}, "spec": {"taints": taints}});
     assert_eq!(
         fields(created("Node", node(json!([{"key": "k", "effect": "No"}])))),
@@ -467,7 +467,7 @@ fn nodes_classes_and_access() {
 }
 
 #[test]
-fn definitions() {
+fn custom_resource_definitions_are_validated() {
     let definition = |scope: &str| {
         json!({
             "metadata": {"name": "ws.example.com"},
@@ -497,7 +497,7 @@ fn definitions() {
 }
 
 #[test]
-fn a_status_is_not_judged() {
+fn a_status_update_skips_the_validation_of_the_spec() {
     let mut new = deployment();
     new["spec"]["replicas"] = (-1).into();
     assert!(update(kind("Deployment"), &deployment(), &new, "status").is_ok());

@@ -18,7 +18,7 @@ fn pod(resources: &Value) -> Value {
 }
 
 #[test]
-fn defaults_are_given_and_told() {
+fn defaults_are_applied_and_annotated() {
     let cluster =
         cluster(json!({"type": "Container", "max": {"cpu": "2"}, "default": {"memory": "1Gi"},
         "defaultRequest": {"cpu": "100m"}}));
@@ -37,7 +37,7 @@ fn defaults_are_given_and_told() {
 }
 
 #[test]
-fn what_is_refused_is_told_in_kubernetes_words() {
+fn violations_have_kubernetes_messages() {
     let container = |bounds: Value| {
         let mut item = bounds;
         item["type"] = "Container".into();
@@ -96,7 +96,7 @@ fn what_is_refused_is_told_in_kubernetes_words() {
 }
 
 #[test]
-fn a_pod_is_its_containers_and_its_largest_step() {
+fn pod_limits_count_containers_and_the_largest_init_container() {
     let cluster = cluster(json!({"type": "Pod", "max": {"cpu": "2"}}));
     let limits = |cpu: &str| json!({"limits": {"cpu": cpu}});
     let mut two = pod(&limits("1500m"));
@@ -112,7 +112,7 @@ fn a_pod_is_its_containers_and_its_largest_step() {
 }
 
 #[test]
-fn claims_and_resizes_are_held_to_it_and_other_updates_are_not() {
+fn claims_and_resizes_are_checked_but_other_updates_are_not() {
     let claim = |storage: &str| {
         json!({
             "metadata": {"name": "c", "namespace": "a"},

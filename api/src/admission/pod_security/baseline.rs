@@ -143,7 +143,10 @@ fn hosts(container: &Value) -> BTreeSet<&str> {
     let hooks = ["postStart", "preStop"].iter().map(|field| &container["lifecycle"][field]);
     let handlers =
         probes.chain(hooks).flat_map(|handler| [&handler["httpGet"], &handler["tcpSocket"]]);
-    handlers.filter_map(|way| way["host"].as_str()).filter(|host: &&str| !host.is_empty()).collect()
+    handlers
+        .filter_map(|action| action["host"].as_str())
+        .filter(|host: &&str| !host.is_empty())
+        .collect()
 }
 
 pub(super) fn host_probes(pod: PodParts<'_>) -> Option<Violation> {
@@ -174,13 +177,13 @@ pub(super) fn privileged(pod: PodParts<'_>) -> Option<Violation> {
 }
 
 pub(super) fn proc_mount(pod: PodParts<'_>) -> Option<Violation> {
-    let asked =
+    let requested =
         |container| disallowed([&context(container)["procMount"]].into_iter(), &["Default"]);
-    let bad = pod.containers_where(|container| !asked(container).is_empty());
+    let bad = pod.containers_where(|container| !requested(container).is_empty());
     if bad.is_empty() {
         return None;
     }
-    let all: BTreeSet<&str> = pod.containers().flat_map(asked).collect();
+    let all: BTreeSet<&str> = pod.containers().flat_map(requested).collect();
     violation(
         "procMount",
         format!(

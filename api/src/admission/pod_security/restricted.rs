@@ -74,8 +74,8 @@ const VOLUMES: [&str; 8] = [
 
 pub(super) fn volumes(pod: PodParts<'_>) -> Option<Violation> {
     let kind = |volume: &Value| {
-        let members = volume.as_object().into_iter().flatten();
-        let mut kinds = members.filter(|(field, value)| *field != "name" && !value.is_null());
+        let fields = volume.as_object().into_iter().flatten();
+        let mut kinds = fields.filter(|(field, value)| *field != "name" && !value.is_null());
         kinds.next().map_or_else(|| "unknown".to_owned(), |(field, _)| field.clone())
     };
     let bad = |volume: &&Value| !VOLUMES.iter().any(|allowed| !volume[*allowed].is_null());
@@ -97,17 +97,18 @@ pub(super) fn volumes(pod: PodParts<'_>) -> Option<Violation> {
 
 pub(super) fn non_root(pod: PodParts<'_>) -> Option<Violation> {
     const REASON: &str = "runAsNonRoot != true";
-    let asked = |context: &Value| context["runAsNonRoot"].as_bool();
-    let whole = asked(pod.context());
-    let explicit = pod.containers_where(|container| asked(context(container)) == Some(false));
+    let requested = |context: &Value| context["runAsNonRoot"].as_bool();
+    let whole = requested(pod.context());
+    let explicit = pod.containers_where(|container| requested(context(container)) == Some(false));
     if let Some(setters) = describe_setters(whole == Some(false), &explicit) {
         return violation(
             REASON,
             format!("{setters} must not set securityContext.runAsNonRoot=false"),
         );
     }
-    let implicit = pod
-        .containers_where(|container| whole != Some(true) && asked(context(container)).is_none());
+    let implicit = pod.containers_where(|container| {
+        whole != Some(true) && requested(context(container)).is_none()
+    });
     if implicit.is_empty() {
         return None;
     }

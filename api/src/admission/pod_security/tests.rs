@@ -19,9 +19,17 @@ fn one(context: &Value) -> Value {
     json!({"containers": [{"name": "a", "securityContext": context}]})
 }
 
+/// Each spec has exactly the given violation at the baseline level, and none at `privileged`.
+fn check_baseline(table: &[(Value, &str)]) {
+    for (spec, want) in table {
+        assert_eq!(messages(SecurityLevel::Baseline, None, &Value::Null, spec), [*want], "{spec}");
+        assert!(messages(SecurityLevel::Privileged, None, &Value::Null, spec).is_empty());
+    }
+}
+
 #[test]
-fn the_baseline_tells_what_leads_out_of_a_container() {
-    let table = [
+fn baseline_forbids_access_to_the_host() {
+    check_baseline(&[
         (
             one(&json!({"privileged": true})),
             r#"privileged (container "a" must not set securityContext.privileged=true)"#,
@@ -32,7 +40,10 @@ fn the_baseline_tells_what_leads_out_of_a_container() {
         ),
         (
             one(&json!({"capabilities": {"add": ["SYS_ADMIN", "CHOWN", "BPF"]}})),
-            r#"non-default capabilities (container "a" must not include "BPF", "SYS_ADMIN" in securityContext.capabilities.add)"#,
+            concat!(
+                r#"non-default capabilities (container "a" must not include "BPF", "SYS_ADMIN" "#,
+                r#"in securityContext.capabilities.add)"#,
+            ),
         ),
         (
             json!({
@@ -61,13 +72,22 @@ fn the_baseline_tells_what_leads_out_of_a_container() {
             }),
             r#"probe or lifecycle host (container "i" uses probe or lifecycle host "1.2.3.4")"#,
         ),
+    ]);
+}
+
+#[test]
+fn baseline_forbids_unconfined_security_contexts() {
+    check_baseline(&[
         (
             one(&json!({"procMount": "Unmasked"})),
             r#"procMount (container "a" must not set securityContext.procMount to "Unmasked")"#,
         ),
         (
             one(&json!({"seLinuxOptions": {"type": "x", "user": "u"}})),
-            r#"seLinuxOptions (container "a" set forbidden securityContext.seLinuxOptions: type "x"; user may not be set)"#,
+            concat!(
+                r#"seLinuxOptions (container "a" set forbidden securityContext.seLinuxOptions: "#,
+                r#"type "x"; user may not be set)"#,
+            ),
         ),
         (
             json!({
@@ -77,11 +97,17 @@ fn the_baseline_tells_what_leads_out_of_a_container() {
                     "securityContext": {"seccompProfile": {"type": "Unconfined"}},
                 }],
             }),
-            r#"seccompProfile (pod and container "e" must not set securityContext.seccompProfile.type to "Unconfined")"#,
+            concat!(
+                r#"seccompProfile (pod and container "e" must not set "#,
+                r#"securityContext.seccompProfile.type to "Unconfined")"#,
+            ),
         ),
         (
             json!({"securityContext": {"appArmorProfile": {"type": "Unconfined"}}}),
-            r#"forbidden AppArmor profile (pod must not set AppArmor profile type to "Unconfined")"#,
+            concat!(
+                r#"forbidden AppArmor profile (pod must not set AppArmor profile type to "#,
+                r#""Unconfined")"#,
+            ),
         ),
         (
             json!({
@@ -95,11 +121,7 @@ fn the_baseline_tells_what_leads_out_of_a_container() {
             json!({"securityContext": {"windowsOptions": {"hostProcess": true}}}),
             "hostProcess (pod must not set securityContext.windowsOptions.hostProcess=true)",
         ),
-    ];
-    for (spec, want) in table {
-        assert_eq!(messages(SecurityLevel::Baseline, None, &Value::Null, &spec), [want], "{spec}");
-        assert!(messages(SecurityLevel::Privileged, None, &Value::Null, &spec).is_empty());
-    }
+    ]);
     let annotations = json!({"container.apparmor.security.beta.kubernetes.io/a": "unconfined"});
     let found = messages(SecurityLevel::Baseline, None, &annotations, &one(&Value::Null));
     assert!(
@@ -111,13 +133,22 @@ fn the_baseline_tells_what_leads_out_of_a_container() {
 }
 
 #[test]
-fn restricted_demands_what_hardens() {
+fn restricted_requires_hardened_containers() {
     let bare = one(&Value::Null);
     let want = [
-        r#"allowPrivilegeEscalation != false (container "a" must set securityContext.allowPrivilegeEscalation=false)"#,
-        r#"unrestricted capabilities (container "a" must set securityContext.capabilities.drop=["ALL"])"#,
+        concat!(
+            r#"allowPrivilegeEscalation != false (container "a" must set "#,
+            r#"securityContext.allowPrivilegeEscalation=false)"#,
+        ),
+        concat!(
+            r#"unrestricted capabilities (container "a" must set "#,
+            r#"securityContext.capabilities.drop=["ALL"])"#,
+        ),
         r#"runAsNonRoot != true (pod or container "a" must set securityContext.runAsNonRoot=true)"#,
-        r#"seccompProfile (pod or container "a" must set securityContext.seccompProfile.type to "RuntimeDefault" or "Localhost")"#,
+        concat!(
+            r#"seccompProfile (pod or container "a" must set "#,
+            r#"securityContext.seccompProfile.type to "RuntimeDefault" or "Localhost")"#,
+        ),
     ];
     assert_eq!(messages(SecurityLevel::Restricted, None, &Value::Null, &bare), want);
     let good = json!({
@@ -135,7 +166,10 @@ fn restricted_demands_what_hardens() {
     ]);
     spec["securityContext"] = json!({"runAsUser": 0, "runAsNonRoot": false});
     let want = [
-        r#"restricted volume types (volumes "h", "n" use restricted volume types "hostPath", "nfs")"#,
+        concat!(
+            r#"restricted volume types (volumes "h", "n" use restricted volume types "#,
+            r#""hostPath", "nfs")"#,
+        ),
         "runAsNonRoot != true (pod must not set securityContext.runAsNonRoot=false)",
         "runAsUser=0 (pod must not set runAsUser=0)",
     ];
@@ -149,7 +183,7 @@ fn restricted_demands_what_hardens() {
 }
 
 #[test]
-fn a_policy_is_that_of_its_version() {
+fn checks_depend_on_the_policy_version() {
     let sysctl = json!({"securityContext": {"sysctls": [{"name": "net.ipv4.tcp_rmem"}]}});
     let engine = one(&json!({"seLinuxOptions": {"type": "container_engine_t"}}));
     let unmasked = json!({
@@ -188,7 +222,7 @@ fn cluster(labels: &Value) -> FakeCluster {
 }
 
 #[test]
-fn what_is_enforced_is_refused_and_what_is_warned_of_is_told() {
+fn enforce_rejects_and_warn_warns() {
     let cluster = cluster(&json!({
         "pod-security.kubernetes.io/enforce": "baseline",
         "pod-security.kubernetes.io/warn": "restricted",
@@ -207,7 +241,7 @@ fn what_is_enforced_is_refused_and_what_is_warned_of_is_told() {
     let want = "pods \"q\" is forbidden: violates PodSecurity \"baseline:latest\": privileged \
         (container \"a\" must not set securityContext.privileged=true)";
     assert_eq!((refused.code, refused.message.as_str()), (403, want));
-    let response = cluster.create(&[&PLUGIN], "pods", &mut pod(json!({}))).expect("told only");
+    let response = cluster.create(&[&PLUGIN], "pods", &mut pod(json!({}))).expect("it only warns");
     assert!(
         response.warnings[0].starts_with(
             "would violate PodSecurity \"restricted:v1.20\": allowPrivilegeEscalation != false ("
@@ -224,7 +258,7 @@ fn what_is_enforced_is_refused_and_what_is_warned_of_is_told() {
         json!({"metadata": {"name": "d", "namespace": "a"}, "spec": {"template": template}});
     let response = cluster
         .create(&[&PLUGIN], "deployments.apps", &mut deployment)
-        .expect("templates are only told of");
+        .expect("a template only causes a warning");
     assert_eq!(response.warnings.len(), 1);
     let old = pod(json!({"privileged": true}));
     assert!(
@@ -237,7 +271,7 @@ fn what_is_enforced_is_refused_and_what_is_warned_of_is_told() {
 }
 
 #[test]
-fn labels_are_checked_and_a_stricter_policy_says_whom_it_would_refuse() {
+fn labels_are_validated_and_a_stricter_policy_warns_of_existing_pods() {
     let namespace = |level: &str| {
         json!({
             "metadata": {"name": "a", "labels": {"pod-security.kubernetes.io/enforce": level}}
@@ -252,7 +286,7 @@ fn labels_are_checked_and_a_stricter_policy_says_whom_it_would_refuse() {
     let old = namespace("privileged");
     let response = cluster
         .admit_and_validate(&[&PLUGIN], "namespaces", "", Some(&old), &mut namespace("baseline"))
-        .expect("told");
+        .expect("it only warns");
     let want = [
         "existing pods in namespace \"a\" violate the new PodSecurity enforce level \
          \"baseline:latest\"",

@@ -48,7 +48,7 @@ mod tests {
     use super::replace;
 
     #[test]
-    fn what_is_no_character_is_replaced() {
+    fn invalid_utf8_and_lone_surrogates_are_replaced() {
         for (text, want) in [
             (&b"\"a\xff\xfeb\""[..], "\"a\u{fffd}\u{fffd}b\""),
             (b"\"\\ud800\"", "\"\u{fffd}\""),

@@ -232,7 +232,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn faults_are_told_as_go_tells_them() {
+    fn syntax_errors_have_the_messages_of_go() {
         for (text, want) in [
             ("{}", ""),
             (" [1, -0.5e+3, \"\\u00e4\\n\", null, {\"a\": [true, false]}] ", ""),
@@ -266,7 +266,9 @@ mod tests {
 
     proptest! {
         #[test]
-        fn it_finds_fault_with_what_is_refused(text in "[\\[\\]{}:,\"a0-9.eE+\\- tru\\\\]{0,24}") {
+        fn every_rejected_input_has_a_syntax_error(
+            text in "[\\[\\]{}:,\"a0-9.eE+\\- tru\\\\]{0,24}",
+        ) {
             let reads = serde_json::from_str::<serde::de::IgnoredAny>(&text).is_ok();
             prop_assert_eq!(find(text.as_bytes()).is_none(), reads, "{}", text);
         }

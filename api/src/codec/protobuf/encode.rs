@@ -42,11 +42,11 @@ impl Encoder {
     /// # Errors
     /// 500 if `json` is not a JSON object.
     pub fn object(self, api_version: &str, kind: &str, json: &[u8]) -> Result<Vec<u8>, Status> {
-        let mut members = read(json, self.message).map_err(encoding_error)?;
+        let mut fields = read(json, self.message).map_err(encoding_error)?;
         let mut out = ReverseWriter::new(json.len() + ENVELOPE_BYTES);
         out.put(NO_CONTENT_TYPE);
         let start = out.written();
-        message(&mut out, self.message, &mut members);
+        message(&mut out, self.message, &mut fields);
         out.close(2, start);
         envelope(&mut out, api_version, kind);
         Ok(out.take())
@@ -67,9 +67,9 @@ impl Encoder {
         out.put(NO_CONTENT_TYPE);
         let start = out.written();
         for item in items.rev() {
-            let mut members = read(item.as_ref(), self.message).map_err(encoding_error)?;
+            let mut fields = read(item.as_ref(), self.message).map_err(encoding_error)?;
             let mark = out.written();
-            message(&mut out, self.message, &mut members);
+            message(&mut out, self.message, &mut fields);
             out.close(2, mark);
         }
         let mark = out.written();
@@ -121,10 +121,10 @@ fn envelope(out: &mut ReverseWriter, api_version: &str, kind: &str) {
     out.put(MAGIC);
 }
 
-fn message(out: &mut ReverseWriter, number: u16, members: &mut MessageFields<'_>) {
+fn message(out: &mut ReverseWriter, number: u16, fields: &mut MessageFields<'_>) {
     let plan = plans().get(number);
-    members.sort_by_key(|(at, _)| *at);
-    for (at, node) in members.iter_mut().rev() {
+    fields.sort_by_key(|(at, _)| *at);
+    for (at, node) in fields.iter_mut().rev() {
         field(out, plan.steps[usize::from(*at)], node);
     }
 }
@@ -162,7 +162,7 @@ fn write_value(out: &mut ReverseWriter, number: u32, kind: FieldType, node: &mut
         (FieldType::Bytes, FieldValue::Text(text)) => {
             return out.text(number, &base64::decode(text).unwrap_or_default());
         }
-        (FieldType::Message(inner), FieldValue::Message(members)) => message(out, inner, members),
+        (FieldType::Message(inner), FieldValue::Message(fields)) => message(out, inner, fields),
         (FieldType::Quantity, FieldValue::Text(text)) => out.text(1, text.as_bytes()),
         (FieldType::IntOrString, FieldValue::Int(value)) => int_or_string(out, 0, *value, ""),
         (FieldType::IntOrString, FieldValue::Text(text)) => int_or_string(out, 1, 0, text),
@@ -171,12 +171,12 @@ fn write_value(out: &mut ReverseWriter, number: u32, kind: FieldType, node: &mut
         (FieldType::Any, FieldValue::Raw(text)) => out.text(1, text.as_bytes()),
         (FieldType::Strings, FieldValue::List(items)) => texts(out, 1, items),
         (FieldType::SchemaOrBool, FieldValue::Bool(flag)) => out.number(1, u64::from(*flag)),
-        (FieldType::SchemaOrBool, FieldValue::Message(members)) => {
-            schema(out, 2, members);
+        (FieldType::SchemaOrBool, FieldValue::Message(fields)) => {
+            schema(out, 2, fields);
             out.number(1, 1);
         }
-        (FieldType::SchemaOrArray | FieldType::SchemaOrStrings, FieldValue::Message(members)) => {
-            schema(out, 1, members)
+        (FieldType::SchemaOrArray | FieldType::SchemaOrStrings, FieldValue::Message(fields)) => {
+            schema(out, 1, fields)
         }
         (FieldType::SchemaOrStrings, FieldValue::List(items)) => texts(out, 2, items),
         (FieldType::SchemaOrArray, FieldValue::List(items)) => {
@@ -190,9 +190,9 @@ fn write_value(out: &mut ReverseWriter, number: u32, kind: FieldType, node: &mut
     out.close(number, mark);
 }
 
-fn schema(out: &mut ReverseWriter, number: u32, members: &mut MessageFields<'_>) {
+fn schema(out: &mut ReverseWriter, number: u32, fields: &mut MessageFields<'_>) {
     let mark = out.written();
-    message(out, plans().schema, members);
+    message(out, plans().schema, fields);
     out.close(number, mark);
 }
 

@@ -41,7 +41,7 @@ fn meta(name: &str) -> Vec<u8> {
 }
 
 #[test]
-fn a_pod_as_client_go_writes_it() {
+fn a_pod_from_client_go_is_decoded() {
     let probe = bytes(
         11,
         &[
@@ -96,7 +96,7 @@ fn a_pod_as_client_go_writes_it() {
 }
 
 #[test]
-fn special_scalars() {
+fn special_scalars_are_decoded() {
     let data = bytes(2, &[text(1, "k"), bytes(2, b"\x00\xff")].concat());
     let secret = parse(&envelope("v1", "Secret", &[meta("s"), data].concat())).expect("a secret");
     assert_eq!(secret["data"], json!({"k": "AP8="}));
@@ -155,7 +155,7 @@ fn every_kind_can_be_named() {
 }
 
 #[test]
-fn damage_is_a_bad_request() {
+fn corrupt_input_is_a_bad_request() {
     let good = envelope("v1", "ConfigMap", &meta("c"));
     for end in 0..good.len() {
         let _ = parse(&good[..end]);
@@ -184,7 +184,10 @@ fn damage_is_a_bad_request() {
 
 proptest! {
     #[test]
-    fn no_bytes_panic(raw in proptest::collection::vec(any::<u8>(), 0..200), at in 0_usize..64) {
+    fn arbitrary_bytes_do_not_panic(
+        raw in proptest::collection::vec(any::<u8>(), 0..200),
+        at in 0_usize..64,
+    ) {
         let kinds = crate::kinds::builtin();
         let kind = &kinds[at % kinds.len()];
         let _ = parse(&raw);

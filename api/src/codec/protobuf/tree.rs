@@ -29,7 +29,7 @@ pub(super) fn read(json: &[u8], message: u16) -> Result<MessageFields<'_>, serde
     let mut deserializer = serde_json::Deserializer::from_slice(json);
     let seed = FieldSeed { plans: plans(), shape: Shape::One, kind: FieldType::Message(message) };
     match seed.deserialize(&mut deserializer)? {
-        Some(FieldValue::Message(members)) => Ok(members),
+        Some(FieldValue::Message(fields)) => Ok(fields),
         _ => Err(serde_json::Error::custom("expected a JSON object")),
     }
 }
@@ -58,13 +58,13 @@ impl FieldSeed {
         (is && self.shape == Shape::One).then_some(FieldValue::Text(text))
     }
 
-    fn members<'de, A: MapAccess<'de>>(
+    fn read_fields<'de, A: MapAccess<'de>>(
         self,
         message: u16,
         mut map: A,
     ) -> Result<MessageFields<'de>, A::Error> {
         let plan = self.plans.get(message);
-        let mut members = MessageFields::with_capacity(map.size_hint().unwrap_or(8));
+        let mut fields = MessageFields::with_capacity(map.size_hint().unwrap_or(8));
         while let Some(FieldName(name)) = map.next_key()? {
             let Some(path) = plan.index_path(&name) else {
                 map.next_value::<IgnoredAny>()?;
@@ -81,25 +81,25 @@ impl FieldSeed {
             let Some(step) = step else { continue };
             let seed = Self { shape: step.shape, kind: step.kind, ..self };
             if let Some(node) = map.next_value_seed(seed)? {
-                insert_at(&mut members, path, node);
+                insert_at(&mut fields, path, node);
             }
         }
-        Ok(members)
+        Ok(fields)
     }
 }
 
 /// Inserts a field at the index path, creating inlined messages as needed.
-fn insert_at<'a>(members: &mut MessageFields<'a>, path: &[u16], node: FieldValue<'a>) {
+fn insert_at<'a>(fields: &mut MessageFields<'a>, path: &[u16], node: FieldValue<'a>) {
     let Some((at, rest)) = path.split_first() else { return };
     if rest.is_empty() {
-        members.push((*at, node));
+        fields.push((*at, node));
         return;
     }
-    let known = members.iter().position(|(known, _)| known == at).unwrap_or_else(|| {
-        members.push((*at, FieldValue::Message(Vec::new())));
-        members.len() - 1
+    let known = fields.iter().position(|(known, _)| known == at).unwrap_or_else(|| {
+        fields.push((*at, FieldValue::Message(Vec::new())));
+        fields.len() - 1
     });
-    if let FieldValue::Message(inner) = &mut members[known].1 {
+    if let FieldValue::Message(inner) = &mut fields[known].1 {
         insert_at(inner, rest, node);
     }
 }
@@ -200,12 +200,12 @@ impl<'de> Visitor<'de> for FieldSeed {
                 Ok(Some(FieldValue::Map(entries)))
             }
             (Shape::One, FieldType::Message(message)) => {
-                Ok(Some(FieldValue::Message(self.members(message, map)?)))
+                Ok(Some(FieldValue::Message(self.read_fields(message, map)?)))
             }
             (
                 Shape::One,
                 FieldType::SchemaOrArray | FieldType::SchemaOrBool | FieldType::SchemaOrStrings,
-            ) => Ok(Some(FieldValue::Message(self.members(self.plans.schema, map)?))),
+            ) => Ok(Some(FieldValue::Message(self.read_fields(self.plans.schema, map)?))),
             _ => {
                 while map.next_entry::<IgnoredAny, IgnoredAny>()?.is_some() {}
                 Ok(None)

@@ -65,7 +65,7 @@ mod tests {
     use super::duplicate_lines;
 
     #[test]
-    fn the_second_is_named_by_its_line() {
+    fn a_duplicate_key_is_reported_with_its_line() {
         let text = "\napiVersion: v1\nspec:\n  foo: a\n  ports:\n  - name: x\n    port: 1\n  - \
             name: y\n    name: z\n  foo: b\n";
         let messages =

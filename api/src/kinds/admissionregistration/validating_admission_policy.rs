@@ -79,9 +79,9 @@ fn validate(value: &Value, errors: &mut FieldErrors) {
     }
     let (checks, notes) = (items(spec, "validations"), items(spec, "auditAnnotations"));
     if checks.is_empty() && notes.is_empty() {
-        for member in ["validations", "auditAnnotations"] {
+        for field in ["validations", "auditAnnotations"] {
             errors.required(
-                child_path(path, member),
+                child_path(path, field),
                 "validations or auditAnnotations must contain at least one item",
             );
         }

@@ -69,8 +69,8 @@ fn validate_param_ref(parameters: &Value, errors: &mut FieldErrors) {
         errors.required(path, "one of name or selector must be specified");
     }
     if both {
-        for member in ["name", "selector"] {
-            errors.forbidden(child_path(path, member), "name and selector are mutually exclusive");
+        for field in ["name", "selector"] {
+            errors.forbidden(child_path(path, field), "name and selector are mutually exclusive");
         }
     }
     let action = require_text(parameters, "parameterNotFoundAction", path, errors);

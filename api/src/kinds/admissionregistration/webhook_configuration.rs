@@ -104,11 +104,11 @@ fn validate_webhook(hook: &Value, mutating: bool, path: &str, errors: &mut Field
 }
 
 pub(crate) fn validate_selectors(value: &Value, path: &str, errors: &mut FieldErrors) {
-    for member in ["namespaceSelector", "objectSelector"]
+    for field in ["namespaceSelector", "objectSelector"]
         .into_iter()
-        .filter(|member| value[*member].is_object())
+        .filter(|field| value[*field].is_object())
     {
-        labels::validate_selector(&value[member], &child_path(path, member), errors);
+        labels::validate_selector(&value[field], &child_path(path, field), errors);
     }
 }
 
@@ -245,8 +245,8 @@ fn validate_review_versions(hook: &Value, path: &str, errors: &mut FieldErrors) 
 
 /// Validates the operations, groups, versions and resources of a rule.
 pub(crate) fn validate_rule(rule: &Value, path: &str, errors: &mut FieldErrors) {
-    let several = |member: &str, star: &str| {
-        let list = texts(rule, member);
+    let several = |field: &str, star: &str| {
+        let list = texts(rule, field);
         list.len() > 1 && list.contains(&star)
     };
     let operations = texts(rule, "operations");
@@ -260,13 +260,13 @@ pub(crate) fn validate_rule(rule: &Value, path: &str, errors: &mut FieldErrors) 
     for (index, operation) in operations.into_iter().enumerate() {
         one_of(&format!("{path}.operations[{index}]"), operation, &OPERATIONS, errors);
     }
-    for (member, what) in [("apiGroups", "API groups"), ("apiVersions", "API versions")] {
-        if items(rule, member).is_empty() {
-            errors.required(child_path(path, member), "");
+    for (field, what) in [("apiGroups", "API groups"), ("apiVersions", "API versions")] {
+        if items(rule, field).is_empty() {
+            errors.required(child_path(path, field), "");
         }
-        if several(member, "*") {
+        if several(field, "*") {
             let detail = format!("if '*' is present, must not specify other {what}");
-            errors.invalid(child_path(path, member), &rule[member], &detail);
+            errors.invalid(child_path(path, field), &rule[field], &detail);
         }
     }
     for (index, version) in texts(rule, "apiVersions").into_iter().enumerate() {

@@ -53,11 +53,11 @@ fn validate(value: &Value, errors: &mut FieldErrors) {
         invalid_each("spec.group", group, names::subdomain(group), errors);
     }
     invalid_each("spec.version", version, names::label_1035(version), errors);
-    for (member, max) in [("groupPriorityMinimum", 20_000), ("versionPriority", 1_000)] {
-        let priority = number(spec, member);
+    for (field, max) in [("groupPriorityMinimum", 20_000), ("versionPriority", 1_000)] {
+        let priority = number(spec, field);
         if !(1..=max).contains(&priority) {
             let detail = format!("must be positive and less than {max}");
-            errors.invalid(child_path("spec", member), &priority.into(), &detail);
+            errors.invalid(child_path("spec", field), &priority.into(), &detail);
         }
     }
     let bundle = text(spec, "caBundle");

@@ -100,12 +100,8 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
 /// Exactly one of `maxUnavailable` and `maxSurge` must be non-zero.
 fn validate_rolling_update(rolling: &Value, path: &str, errors: &mut FieldErrors) {
     let steps = workload::validate_rolling_limits(rolling, path, errors);
-    for member in ["maxUnavailable", "maxSurge"] {
-        workload::validate_at_most_100_percent(
-            &rolling[member],
-            &format!("{path}.{member}"),
-            errors,
-        );
+    for field in ["maxUnavailable", "maxSurge"] {
+        workload::validate_at_most_100_percent(&rolling[field], &format!("{path}.{field}"), errors);
     }
     match steps {
         [true, true] => {

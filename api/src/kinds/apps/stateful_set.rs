@@ -111,10 +111,10 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
             "must be 'RollingUpdate' or 'OnDelete'",
         ),
     }
-    for member in ["whenDeleted", "whenScaled"] {
-        let policy = text(&spec["persistentVolumeClaimRetentionPolicy"], member);
+    for field_name in ["whenDeleted", "whenScaled"] {
+        let policy = text(&spec["persistentVolumeClaimRetentionPolicy"], field_name);
         if !policy.is_empty() {
-            let path = format!("spec.persistentVolumeClaimRetentionPolicy.{member}");
+            let path = format!("spec.persistentVolumeClaimRetentionPolicy.{field_name}");
             one_of(&path, policy, &["Retain", "Delete"], errors);
         }
     }
@@ -133,10 +133,10 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
 fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
     let kept = |spec: &Value| {
         let mut spec = spec.clone();
-        if let Some(members) = spec.as_object_mut() {
-            members
+        if let Some(fields) = spec.as_object_mut() {
+            fields
                 .retain(|name, value| !MUTABLE_FIELDS.contains(&name.as_str()) && !value.is_null());
-            let claims = members.get_mut("volumeClaimTemplates").and_then(Value::as_array_mut);
+            let claims = fields.get_mut("volumeClaimTemplates").and_then(Value::as_array_mut);
             for claim in claims.into_iter().flatten().filter_map(Value::as_object_mut) {
                 claim.remove("status");
             }

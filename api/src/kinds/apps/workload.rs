@@ -83,9 +83,9 @@ pub(crate) fn validate_rolling_limits(
     path: &str,
     errors: &mut FieldErrors,
 ) -> [bool; 2] {
-    ["maxUnavailable", "maxSurge"].map(|member| {
-        let value = &rolling[member];
-        validate_int_or_percent(value, &format!("{path}.{member}"), errors);
+    ["maxUnavailable", "maxSurge"].map(|field| {
+        let value = &rolling[field];
+        validate_int_or_percent(value, &format!("{path}.{field}"), errors);
         value.is_null() || is_zero(value)
     })
 }
@@ -149,9 +149,9 @@ pub(crate) fn validate_not_above(
 
 /// `collisionCount` must not decrease.
 pub(crate) fn validate_collision_count(old: &Value, new: &Value, errors: &mut FieldErrors) {
-    let member = "collisionCount";
-    if !old[member].is_null() && number(new, member) < number(old, member) {
-        errors.invalid(child_path("status", member), &new[member], "cannot be decremented");
+    let field = "collisionCount";
+    if !old[field].is_null() && number(new, field) < number(old, field) {
+        errors.invalid(child_path("status", field), &new[field], "cannot be decremented");
     }
 }
 

@@ -150,8 +150,8 @@ fn validate_spec(spec: &Value, min: i64, errors: &mut FieldErrors) {
 }
 
 fn validate_reference(reference: &Value, path: &str, errors: &mut FieldErrors) {
-    for member in ["kind", "name"] {
-        require_name(reference, member, path, names::path_segment, errors);
+    for field in ["kind", "name"] {
+        require_name(reference, field, path, names::path_segment, errors);
     }
 }
 
@@ -213,8 +213,8 @@ fn validate_metric(metric: &Value, path: &str, errors: &mut FieldErrors) {
     one_of(&child_path(path, "type"), kind, &METRIC_KINDS, errors);
     let messages: Vec<&str> = METRICS
         .iter()
-        .map(|(_, member)| *member)
-        .filter(|member| metric[*member].is_object())
+        .map(|(_, field)| *field)
+        .filter(|field| metric[*field].is_object())
         .collect();
     if let Some(first) = messages.first() {
         validate_metric_source(first, &metric[*first], &child_path(path, first), errors);
@@ -227,22 +227,22 @@ fn validate_metric(metric: &Value, path: &str, errors: &mut FieldErrors) {
         );
     }
     if messages.len() > 1 {
-        for other in messages.iter().filter(|member| *member != expected) {
+        for other in messages.iter().filter(|field| *field != expected) {
             errors.forbidden(child_path(path, other), "must populate the given metric source only");
         }
     }
 }
 
-fn validate_metric_source(member: &str, source: &Value, path: &str, errors: &mut FieldErrors) {
+fn validate_metric_source(field_name: &str, source: &Value, path: &str, errors: &mut FieldErrors) {
     let (goal, field) = (&source["target"], child_path(path, "target"));
-    if member == "object" {
+    if field_name == "object" {
         validate_reference(
             &source["describedObject"],
             &child_path(path, "describedObject"),
             errors,
         );
     }
-    if matches!(member, "object" | "external" | "pods") {
+    if matches!(field_name, "object" | "external" | "pods") {
         require_name(
             &source["metric"],
             "name",
@@ -258,16 +258,16 @@ fn validate_metric_source(member: &str, source: &Value, path: &str, errors: &mut
             );
         }
     }
-    if matches!(member, "resource" | "containerResource") && text(source, "name").is_empty() {
+    if matches!(field_name, "resource" | "containerResource") && text(source, "name").is_empty() {
         errors.required(child_path(path, "name"), "must specify a resource name");
     }
-    if member == "containerResource" && text(source, "container").is_empty() {
+    if field_name == "containerResource" && text(source, "container").is_empty() {
         errors.required(child_path(path, "container"), "must specify a container");
     }
     validate_metric_target(goal, &field, errors);
     let (value, average) = (!goal["value"].is_null(), !goal["averageValue"].is_null());
     let share = !goal["averageUtilization"].is_null();
-    match member {
+    match field_name {
         "object" if !value && !average => {
             errors.required(
                 child_path(&field, "averageValue"),
@@ -309,12 +309,12 @@ fn validate_metric_target(target: &Value, path: &str, errors: &mut FieldErrors) 
         }
         _ => {}
     }
-    for member in ["value", "averageValue"] {
-        let amount = text(target, member);
+    for field in ["value", "averageValue"] {
+        let amount = text(target, field);
         let positive = thousandths(amount) > 0
             && Quantity::parse(amount).is_ok_and(|amount| !amount.is_negative());
         if !amount.is_empty() && !positive {
-            errors.invalid_text(child_path(path, member), amount, "must be positive");
+            errors.invalid_text(child_path(path, field), amount, "must be positive");
         }
     }
     let share = &target["averageUtilization"];

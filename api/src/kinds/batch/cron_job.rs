@@ -173,7 +173,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_schedule_is_one_that_cron_reads() {
+    fn the_schedule_must_be_valid_cron_syntax() {
         let table = [
             (json!({"schedule": "*/5 0-3 1 jan,feb mon"}), ""),
             (json!({"schedule": "@daily"}), ""),

@@ -142,13 +142,13 @@ fn validate_completion_mode(spec: &Value, path: &str, errors: &mut FieldErrors) 
     match mode {
         "Indexed" => validate_indexed(spec, path, errors),
         "NonIndexed" | "" => {
-            for member in ["backoffLimitPerIndex", "maxFailedIndexes"]
+            for field in ["backoffLimitPerIndex", "maxFailedIndexes"]
                 .into_iter()
                 .filter(|m| spec[*m].is_number())
             {
                 errors.invalid(
-                    format!("{path}.{member}"),
-                    &spec[member],
+                    format!("{path}.{field}"),
+                    &spec[field],
                     "requires indexed completion mode",
                 );
             }
@@ -162,10 +162,10 @@ fn validate_indexed(spec: &Value, path: &str, errors: &mut FieldErrors) {
     if completions.is_none() {
         errors.required(format!("{path}.completions"), "when completion mode is Indexed");
     }
-    let mut at_most = |member: &str, max: i64, when: &str| {
-        if number(spec, member) > max {
+    let mut at_most = |field: &str, max: i64, when: &str| {
+        if number(spec, field) > max {
             let detail = format!("must be less than or equal to {max}{when}");
-            errors.invalid(format!("{path}.{member}"), &spec[member], &detail);
+            errors.invalid(format!("{path}.{field}"), &spec[field], &detail);
         }
     };
     at_most("parallelism", INDEXED_MAX, " when completion mode is Indexed");
@@ -238,10 +238,10 @@ fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
     if old["suspend"] != true || without_mutable_fields(before) != without_mutable_fields(after) {
         immutable(before, after, "spec.template", errors);
     }
-    for member in
+    for field in
         ["completionMode", "podFailurePolicy", "backoffLimitPerIndex", "managedBy", "successPolicy"]
     {
-        immutable(&old[member], &new[member], &format!("spec.{member}"), errors);
+        immutable(&old[field], &new[field], &format!("spec.{field}"), errors);
     }
 }
 
@@ -249,10 +249,10 @@ fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
 fn without_mutable_fields(template: &Value) -> Value {
     let mut template = template.clone();
     if let Some(meta) = template["metadata"].as_object_mut() {
-        meta.retain(|member, _| !matches!(member.as_str(), "labels" | "annotations"));
+        meta.retain(|field, _| !matches!(field.as_str(), "labels" | "annotations"));
     }
     if let Some(spec) = template["spec"].as_object_mut() {
-        spec.retain(|member, _| !MUTABLE_SCHEDULING_FIELDS.contains(&member.as_str()));
+        spec.retain(|field, _| !MUTABLE_SCHEDULING_FIELDS.contains(&field.as_str()));
         let affinity = spec.get_mut("affinity").and_then(Value::as_object_mut);
         if affinity.is_some_and(|affinity| {
             affinity.remove("nodeAffinity");
@@ -261,9 +261,9 @@ fn without_mutable_fields(template: &Value) -> Value {
             spec.remove("affinity");
         }
     }
-    for member in ["metadata", "spec"] {
-        if template[member].as_object().is_none_or(serde_json::Map::is_empty) {
-            template[member] = Value::Null;
+    for field in ["metadata", "spec"] {
+        if template[field].as_object().is_none_or(serde_json::Map::is_empty) {
+            template[field] = Value::Null;
         }
     }
     template

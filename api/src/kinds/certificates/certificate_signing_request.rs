@@ -89,8 +89,8 @@ const DECISIONS: [&str; 3] = ["Approved", "Denied", "Failed"];
 
 fn validate(value: &Value, errors: &mut FieldErrors) {
     let spec = &value["spec"];
-    let asked = text(spec, "request");
-    let pem = base64::decode(asked).unwrap_or_default();
+    let encoded = text(spec, "request");
+    let pem = base64::decode(encoded).unwrap_or_default();
     if !String::from_utf8_lossy(&pem).contains("-----BEGIN CERTIFICATE REQUEST-----") {
         errors.invalid(
             "spec.request",
@@ -261,16 +261,16 @@ fn validate_certificate(encoded: &str, errors: &mut FieldErrors) {
 }
 
 fn condition_cell(request: &Value) -> String {
-    let mut words: Vec<&str> = Vec::new();
+    let mut states: Vec<&str> = Vec::new();
     for kind in ["Approved", "Denied", "Failed"] {
         if conditions::find(request, kind).is_some() {
-            words.push(kind);
+            states.push(kind);
         }
     }
     if request["status"]["certificate"].as_str().is_some_and(|text| !text.is_empty()) {
-        words.push("Issued");
+        states.push("Issued");
     }
-    cells::join(words.into_iter(), "Pending")
+    cells::join(states.into_iter(), "Pending")
 }
 
 /// The spec of a request never changes.

@@ -2,7 +2,7 @@
 use crate::kinds::strategy::{QuotaEvaluator, Strategy};
 use crate::table::cells;
 use crate::table::column::Column;
-use crate::validation::checks::{invalid_each, members};
+use crate::validation::checks::{entries, invalid_each};
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
 use serde_json::Value;
@@ -31,7 +31,7 @@ pub(crate) const DATA_BYTES_MAX: usize = 1024 * 1024;
 
 fn validate(value: &Value, errors: &mut FieldErrors) {
     let mut bytes = 0;
-    for (key, data) in members(value, "data") {
+    for (key, data) in entries(value, "data") {
         let path = format!("data[{key}]");
         invalid_each(&path, key, names::config_key(key), errors);
         if value["binaryData"].get(key).is_some() {
@@ -39,7 +39,7 @@ fn validate(value: &Value, errors: &mut FieldErrors) {
         }
         bytes += data.as_str().map_or(0, str::len);
     }
-    for (key, data) in members(value, "binaryData") {
+    for (key, data) in entries(value, "binaryData") {
         invalid_each(&format!("binaryData[{key}]"), key, names::config_key(key), errors);
         bytes += decoded_len(data);
     }
@@ -63,7 +63,7 @@ fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
 pub(crate) fn validate_immutable_data(
     old: &Value,
     new: &Value,
-    members: &[&str],
+    fields: &[&str],
     errors: &mut FieldErrors,
 ) {
     if old["immutable"] != true {
@@ -72,7 +72,7 @@ pub(crate) fn validate_immutable_data(
     if new["immutable"] != true {
         errors.forbidden("immutable", MARKED_IMMUTABLE);
     }
-    for member in members.iter().filter(|member| old[**member] != new[**member]) {
-        errors.forbidden(*member, MARKED_IMMUTABLE);
+    for field in fields.iter().filter(|field| old[**field] != new[**field]) {
+        errors.forbidden(*field, MARKED_IMMUTABLE);
     }
 }

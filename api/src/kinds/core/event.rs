@@ -107,18 +107,18 @@ fn validate(kind: &Kind, value: &Value, errors: &mut FieldErrors) {
             errors.required("reportingController", "");
         }
         invalid_each("reportingController", reporter, names::qualified(reporter), errors);
-        for member in ["reportingInstance", "action", "reason"] {
-            require_text(&event, member, "", errors);
-            validate_length(&event, member, SHORT_MAX, errors);
+        for field in ["reportingInstance", "action", "reason"] {
+            require_text(&event, field, "", errors);
+            validate_length(&event, field, SHORT_MAX, errors);
         }
         validate_length(&event, "message", NOTE_MAX, errors);
     }
     invalid_each("namespace", namespace, names::subdomain(namespace), errors);
 }
 
-fn validate_length(event: &Value, member: &str, max: usize, errors: &mut FieldErrors) {
-    if text(event, member).len() > max {
-        errors.invalid_text(member, "", &format!("can have at most {max} characters"));
+fn validate_length(event: &Value, field: &str, max: usize, errors: &mut FieldErrors) {
+    if text(event, field).len() > max {
+        errors.invalid_text(field, "", &format!("can have at most {max} characters"));
     }
 }
 
@@ -136,12 +136,12 @@ fn validate_create(kind: &Kind, value: &Value, errors: &mut FieldErrors) {
     if !matches!(kind, "Normal" | "Warning") {
         errors.invalid_text("type", "", &format!("has invalid value: {kind}"));
     }
-    for member in ["firstTimestamp", "lastTimestamp", "count"] {
-        if !event[member].is_null() && event[member] != 0 {
-            errors.invalid_text(member, "", "needs to be unset");
+    for field in ["firstTimestamp", "lastTimestamp", "count"] {
+        if !event[field].is_null() && event[field] != 0 {
+            errors.invalid_text(field, "", "needs to be unset");
         }
     }
-    if ["component", "host"].iter().any(|member| !text(&event["source"], member).is_empty()) {
+    if ["component", "host"].iter().any(|field| !text(&event["source"], field).is_empty()) {
         errors.invalid_text("source", "", "needs to be unset");
     }
 }
@@ -168,8 +168,8 @@ fn validate_update(kind: &Kind, old: &Value, new: &Value, errors: &mut FieldErro
     if old["series"] != new["series"] {
         validate_series(&new, errors);
     }
-    for (member, path) in IMMUTABLE_FIELDS {
-        immutable(&old[member], &new[member], path, errors);
+    for (field, path) in IMMUTABLE_FIELDS {
+        immutable(&old[field], &new[field], path, errors);
     }
     // Times are normalized, so equal times have equal text.
     immutable(&old["eventTime"], &new["eventTime"], "eventTime", errors);

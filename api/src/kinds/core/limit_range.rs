@@ -2,7 +2,7 @@
 use crate::kinds::field_setters::{items_mut, object_mut, set};
 use crate::kinds::strategy::Strategy;
 use crate::quantity::thousandths;
-use crate::validation::checks::{invalid_each, items, members, text};
+use crate::validation::checks::{entries, invalid_each, items, text};
 use crate::validation::errors::FieldErrors;
 use crate::validation::{names, resources};
 use serde_json::Value;
@@ -58,7 +58,7 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
 fn validate_resource_names(limit: &Value, kind: &str, path: &str, errors: &mut FieldErrors) {
     for list in ["max", "min", "default", "defaultRequest", "maxLimitRequestRatio"] {
         if kind == "Pod" && matches!(list, "default" | "defaultRequest") {
-            if members(limit, list).next().is_some() {
+            if entries(limit, list).next().is_some() {
                 errors.forbidden(
                     format!("{path}.{list}"),
                     "may not be specified when `type` is 'Pod'",
@@ -66,7 +66,7 @@ fn validate_resource_names(limit: &Value, kind: &str, path: &str, errors: &mut F
             }
             continue;
         }
-        for (resource, _) in members(limit, list) {
+        for (resource, _) in entries(limit, list) {
             let path = format!("{path}.{list}[{resource}]");
             if matches!(kind, "Pod" | "Container") {
                 resources::validate_container_resource_name(resource, &path, errors);
@@ -89,15 +89,15 @@ fn validate_resource_names(limit: &Value, kind: &str, path: &str, errors: &mut F
 fn validate_bounds(limit: &Value, path: &str, errors: &mut FieldErrors) {
     let lists = ["max", "min", "default", "defaultRequest", "maxLimitRequestRatio"];
     let resources: BTreeSet<&str> =
-        lists.iter().flat_map(|list| members(limit, list)).map(|(resource, _)| resource).collect();
+        lists.iter().flat_map(|list| entries(limit, list)).map(|(resource, _)| resource).collect();
     for resource in resources {
         let of = |list: &str| limit[list][resource].as_str();
-        let mut above = |over: &str, under: &str, field: &str, words: [&str; 2]| {
+        let mut above = |over: &str, under: &str, field: &str, labels: [&str; 2]| {
             if let (Some(high), Some(low)) = (of(over), of(under))
                 && thousandths(high) > thousandths(low)
             {
                 let detail =
-                    format!("{} value {high} is greater than {} value {low}", words[0], words[1]);
+                    format!("{} value {high} is greater than {} value {low}", labels[0], labels[1]);
                 let shown = of(field).unwrap_or_default();
                 errors.invalid_text(format!("{path}.{field}[{resource}]"), shown, &detail);
             }

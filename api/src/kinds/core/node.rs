@@ -110,9 +110,9 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
 }
 
 fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
-    let kept = |member: &str| {
-        let before = &old[member];
-        before.is_null() || before == "" || *before == new[member]
+    let kept = |field: &str| {
+        let before = &old[field];
+        before.is_null() || before == "" || *before == new[field]
     };
     if !kept("podCIDR") || !kept("podCIDRs") {
         errors.forbidden(
@@ -146,8 +146,8 @@ fn validate_status(status: &Value, errors: &mut FieldErrors) {
 
 /// Converts a ResourceList to thousandths by resource name.
 fn in_thousandths(list: &Value) -> Vec<(Box<str>, i64)> {
-    let members = list.as_object().into_iter().flatten();
-    members.map(|(name, amount)| (name.as_str().into(), parse_thousandths(amount))).collect()
+    let fields = list.as_object().into_iter().flatten();
+    fields.map(|(name, amount)| (name.as_str().into(), parse_thousandths(amount))).collect()
 }
 
 fn parse_thousandths(amount: &Value) -> i64 {

@@ -10,7 +10,7 @@ use crate::kinds::strategy::Strategy;
 use crate::table::cells;
 use crate::table::column::Column;
 use crate::validation::checks::{
-    IMMUTABLE, immutable, members, optional_name, optional_one_of, text,
+    IMMUTABLE, entries, immutable, optional_name, optional_one_of, text,
 };
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
@@ -136,13 +136,13 @@ fn default(spec: &mut Value) {
 fn validate(spec: &Value, errors: &mut FieldErrors) {
     validate_access_modes(spec, "", errors);
     let path = "spec.capacity";
-    if members(spec, "capacity").next().is_none() {
+    if entries(spec, "capacity").next().is_none() {
         errors.required(path, "");
     }
-    if spec["capacity"]["storage"].is_null() || members(spec, "capacity").count() > 1 {
+    if spec["capacity"]["storage"].is_null() || entries(spec, "capacity").count() > 1 {
         errors.unsupported(path, &spec["capacity"], &["storage"]);
     }
-    for (name, amount) in members(spec, "capacity") {
+    for (name, amount) in entries(spec, "capacity") {
         validate_positive_quantity(
             amount.as_str().unwrap_or_default(),
             &format!("{path}[{name}]"),
@@ -177,9 +177,9 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
 fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
     let source = |spec: &Value| {
         let mut spec = spec.clone();
-        if let Some(members) = spec.as_object_mut() {
-            members.retain(|name, value| value.is_object() && pod::volumes::is_source(name));
-            if let Some(csi) = members.get_mut("csi").and_then(Value::as_object_mut) {
+        if let Some(fields) = spec.as_object_mut() {
+            fields.retain(|name, value| value.is_object() && pod::volumes::is_source(name));
+            if let Some(csi) = fields.get_mut("csi").and_then(Value::as_object_mut) {
                 // Secret references may change.
                 csi.retain(|name, _| !name.ends_with("SecretRef"));
             }

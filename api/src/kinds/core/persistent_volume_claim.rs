@@ -140,14 +140,14 @@ fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
     let bound = text(&new["status"], "phase") == "Bound";
     let kept = |spec: &Value| {
         let mut spec = spec.clone();
-        if let Some(members) = spec.as_object_mut() {
-            members.retain(|name, value| {
-                let given = matches!(name.as_str(), "volumeName" | "storageClassName")
+        if let Some(fields) = spec.as_object_mut() {
+            fields.retain(|name, value| {
+                let first_set = matches!(name.as_str(), "volumeName" | "storageClassName")
                     && is_unset(&before[name.as_str()]);
                 !matches!(
                     name.as_str(),
                     "volumeAttributesClassName" | "dataSource" | "dataSourceRef"
-                ) && !given
+                ) && !first_set
                     && !value.is_null()
             });
         }
@@ -164,10 +164,10 @@ fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
             volumeAttributesClassName for bound claims";
         errors.forbidden("spec", detail);
     }
-    let asked =
+    let requested =
         |spec: &Value| spec["resources"]["requests"]["storage"].as_str().map_or(0, thousandths);
-    let held = old["status"]["capacity"]["storage"].as_str().map_or(0, thousandths);
-    if asked(after) < asked(before) && asked(after) <= held {
+    let capacity = old["status"]["capacity"]["storage"].as_str().map_or(0, thousandths);
+    if requested(after) < requested(before) && requested(after) <= capacity {
         let field = "spec.resources.requests.storage";
         errors.forbidden(field, "field can not be less than status.capacity");
     }

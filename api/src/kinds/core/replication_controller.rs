@@ -6,7 +6,7 @@ use crate::kinds::strategy::{DeleteStrategy, QuotaEvaluator, Strategy, Subresour
 use crate::selector::LabelSelector;
 use crate::table::cells;
 use crate::table::column::Column;
-use crate::validation::checks::{members, not_negative, number};
+use crate::validation::checks::{entries, not_negative, number};
 use crate::validation::errors::FieldErrors;
 use serde_json::{Value, json};
 
@@ -63,7 +63,7 @@ fn default(value: &mut Value) {
 
 fn validate(spec: &Value, errors: &mut FieldErrors) {
     not_negative(spec, "spec", &["minReadySeconds", "replicas"], errors);
-    if members(spec, "selector").next().is_none() {
+    if entries(spec, "selector").next().is_none() {
         errors.required("spec.selector", "");
     }
     if spec["template"].is_null() {

@@ -2,7 +2,7 @@
 use crate::kinds::strategy::{QuotaEvaluator, Strategy, SubresourceStrategy};
 use crate::table::cells;
 use crate::table::column::Column;
-use crate::validation::checks::{IMMUTABLE, invalid_each, items, members, text, texts};
+use crate::validation::checks::{IMMUTABLE, entries, invalid_each, items, text, texts};
 use crate::validation::errors::FieldErrors;
 use crate::validation::{names, resources};
 use serde_json::Value;
@@ -66,7 +66,7 @@ const SCOPES: [&str; 7] = [
 const BEST_EFFORT: [&str; 1] = ["pods"];
 
 fn validate(spec: &Value, errors: &mut FieldErrors) {
-    for (resource, found) in members(spec, "hard") {
+    for (resource, found) in entries(spec, "hard") {
         let path = format!("spec.hard[{resource}]");
         validate_resource_name(resource, &path, errors);
         resources::validate_quantity(resource, found, &path, errors);
@@ -97,7 +97,7 @@ fn validate_scopes(spec: &Value, errors: &mut FieldErrors) {
         if !SCOPES.contains(scope) {
             errors.invalid(field, shown, "unsupported scope");
         }
-        for (resource, _) in members(spec, "hard") {
+        for (resource, _) in entries(spec, "hard") {
             let standard = QUOTA_NAMES.contains(&resource);
             if *scope == "BestEffort" && standard && !BEST_EFFORT.contains(&resource) {
                 errors.invalid(field, shown, "unsupported scope applied to resource");
@@ -151,7 +151,7 @@ fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
 /// Validates `status.hard` and `status.used`.
 fn validate_status(status: &Value, errors: &mut FieldErrors) {
     for list in ["hard", "used"] {
-        for (resource, found) in members(status, list) {
+        for (resource, found) in entries(status, list) {
             let path = format!("status.{list}[{resource}]");
             validate_resource_name(resource, &path, errors);
             resources::validate_quantity(resource, found, &path, errors);

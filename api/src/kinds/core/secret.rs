@@ -11,7 +11,7 @@ use crate::kinds::strategy::{QuotaEvaluator, Strategy};
 use crate::status::Status;
 use crate::table::cells;
 use crate::table::column::Column;
-use crate::validation::checks::{immutable, invalid_each, members, text};
+use crate::validation::checks::{entries, immutable, invalid_each, text};
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
 use serde_json::{Value, json};
@@ -43,19 +43,19 @@ const COLUMNS: &[Column] = &[
 /// `stringData` is write-only: it is merged into `data`.
 fn default(value: &mut Value) {
     let Some(object) = value.as_object_mut() else { return };
-    if let Some(Value::Object(texts)) = object.remove("stringData") {
-        if let Some(data) = object_mut(value, "data").as_object_mut() {
-            data.extend(texts.into_iter().map(|(key, text)| {
-                (key, Value::String(encode(text.as_str().unwrap_or_default().as_bytes())))
-            }));
-        }
+    if let Some(Value::Object(texts)) = object.remove("stringData")
+        && let Some(data) = object_mut(value, "data").as_object_mut()
+    {
+        data.extend(texts.into_iter().map(|(key, text)| {
+            (key, Value::String(encode(text.as_str().unwrap_or_default().as_bytes())))
+        }));
     }
     set(value, "type", json!("Opaque"));
 }
 
 fn validate(value: &Value, errors: &mut FieldErrors) {
     let mut bytes = 0;
-    for (key, data) in members(value, "data") {
+    for (key, data) in entries(value, "data") {
         invalid_each(&format!("data[{key}]"), key, names::config_key(key), errors);
         bytes += config_map::decoded_len(data);
     }

@@ -119,11 +119,11 @@ fn quota_usage(spec: &Value, total: &mut Amounts) {
     total.insert("services".into(), Quantity::of(1));
     let ports = spec["ports"].as_array().map_or(&[][..], Vec::as_slice);
     let balanced = spec["type"] == "LoadBalancer";
-    let given = |port: &&Value| port["nodePort"].as_i64().unwrap_or(0) != 0;
+    let has_node_port = |port: &&Value| port["nodePort"].as_i64().unwrap_or(0) != 0;
     let ports = match spec["type"].as_str() {
         Some("NodePort") => ports.len(),
         Some("LoadBalancer") if spec["allocateLoadBalancerNodePorts"] != false => ports.len(),
-        Some("LoadBalancer") => ports.iter().filter(given).count(),
+        Some("LoadBalancer") => ports.iter().filter(has_node_port).count(),
         _ => 0,
     };
     total.insert("services.nodeports".into(), Quantity::of(ports));
@@ -194,10 +194,12 @@ fn drop_type_dependent_fields(old: &Value, new: &mut Value) {
         ("loadBalancerClass", &is_load_balancer),
     ];
     for (field, needs) in rules {
-        if needs(old) && !needs(new) && old[field] == new[field] {
-            if let Some(spec) = new.as_object_mut() {
-                spec.remove(field);
-            }
+        if needs(old)
+            && !needs(new)
+            && old[field] == new[field]
+            && let Some(spec) = new.as_object_mut()
+        {
+            spec.remove(field);
         }
     }
 }

@@ -62,7 +62,7 @@ pub fn root_ca(namespace: &str, pem: &str) -> Value {
 /// The account the pod names; `default` if it names none.
 #[must_use]
 pub fn of_pod(pod: &Value) -> &str {
-    let named = |member: &str| pod["spec"][member].as_str().filter(|name| !name.is_empty());
+    let named = |field: &str| pod["spec"][field].as_str().filter(|name| !name.is_empty());
     named("serviceAccountName").or_else(|| named("serviceAccount")).unwrap_or(DEFAULT)
 }
 
@@ -94,8 +94,8 @@ fn mount_token(spec: &mut Value, suffix: &str) {
         None => (false, format!("{VOLUME}{suffix}")),
     };
     let mut needed = false;
-    for member in ["initContainers", "containers"] {
-        let containers = spec.get_mut(member).and_then(Value::as_array_mut).into_iter().flatten();
+    for field in ["initContainers", "containers"] {
+        let containers = spec.get_mut(field).and_then(Value::as_array_mut).into_iter().flatten();
         for container in containers.filter(|container| container.is_object()) {
             let mounts = &mut container["volumeMounts"];
             if !mounts.is_array() {
@@ -145,18 +145,18 @@ mod tests {
     use super::*;
 
     /// Returns the names of the pod's volumes and of each container's mounts.
-    fn given(spec: Value, account: &Value) -> (Vec<String>, Vec<Vec<String>>) {
+    fn volumes_and_mounts(spec: Value, account: &Value) -> (Vec<String>, Vec<Vec<String>>) {
         let mut pod = json!({"metadata": {"name": "p"}, "spec": spec});
         apply_to_pod(&mut pod, account, "abcde");
         let once = pod.clone();
         apply_to_pod(&mut pod, account, "other");
         assert_eq!(pod, once, "a complete pod stays as it is");
-        let names = |list: &Value, member: &str| -> Vec<String> {
+        let names = |list: &Value, field: &str| -> Vec<String> {
             let items = list.as_array().into_iter().flatten();
-            items.map(|item| item[member].as_str().unwrap_or_default().to_owned()).collect()
+            items.map(|item| item[field].as_str().unwrap_or_default().to_owned()).collect()
         };
         let containers =
-            ["initContainers", "containers"].map(|member| once["spec"][member].as_array().cloned());
+            ["initContainers", "containers"].map(|field| once["spec"][field].as_array().cloned());
         let mounts = containers.iter().flatten().flatten().map(|container| {
             let mounts = container["volumeMounts"].as_array().into_iter().flatten();
             mounts.map(|mount| mount["name"].as_str().unwrap_or_default().to_owned()).collect()
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_is_mounted_where_nothing_is() {
+    fn the_token_is_mounted_unless_its_path_is_in_use() {
         let plain = json!({});
         let name = "kube-api-access-abcde".to_owned();
         let spec = json!({
@@ -173,19 +173,25 @@ mod tests {
             "initContainers": [{"name": "i"}],
             "ephemeralContainers": [{"name": "e"}],
         });
-        assert_eq!(given(spec, &plain), (vec![name.clone()], vec![vec![name.clone()]; 2]));
+        assert_eq!(
+            volumes_and_mounts(spec, &plain),
+            (vec![name.clone()], vec![vec![name.clone()]; 2])
+        );
         let taken = json!({
             "containers": [{"name": "c", "volumeMounts": [{"name": "v", "mountPath": TOKEN_PATH}]}]
         });
-        assert_eq!(given(taken, &plain), (vec![], vec![vec!["v".to_owned()]]));
+        assert_eq!(volumes_and_mounts(taken, &plain), (vec![], vec![vec!["v".to_owned()]]));
         let brought =
             json!({"volumes": [{"name": "kube-api-access-x"}], "containers": [{"name": "c"}]});
         let brought_name = "kube-api-access-x".to_owned();
-        assert_eq!(given(brought, &plain), (vec![brought_name.clone()], vec![vec![brought_name]]));
+        assert_eq!(
+            volumes_and_mounts(brought, &plain),
+            (vec![brought_name.clone()], vec![vec![brought_name]])
+        );
     }
 
     #[test]
-    fn the_pod_decides_and_else_the_account() {
+    fn automount_of_the_pod_overrides_that_of_the_account() {
         let refuses =
             json!({"automountServiceAccountToken": false, "imagePullSecrets": [{"name": "pull"}]});
         let spec = |wants: Value| {
@@ -194,9 +200,9 @@ mod tests {
                 "containers": [{"name": "c"}],
             })
         };
-        assert_eq!(given(spec(json!(true)), &refuses).0.len(), 1);
-        assert_eq!(given(spec(json!(null)), &refuses).0.len(), 0);
-        assert_eq!(given(spec(json!(false)), &json!({})).0.len(), 0);
+        assert_eq!(volumes_and_mounts(spec(json!(true)), &refuses).0.len(), 1);
+        assert_eq!(volumes_and_mounts(spec(json!(null)), &refuses).0.len(), 0);
+        assert_eq!(volumes_and_mounts(spec(json!(false)), &json!({})).0.len(), 0);
         let mut pod = json!({"spec": {"serviceAccount": "robot", "containers": []}});
         apply_to_pod(&mut pod, &refuses, "x");
         let want = json!({

@@ -9,12 +9,12 @@ fn filled(api_version: &str, kind: &str, mut value: Value) -> Value {
     kinds::default(kind, &mut value);
     let once = value.clone();
     kinds::default(kind, &mut value);
-    assert_eq!(value, once, "twice is once");
+    assert_eq!(value, once, "it is idempotent");
     value
 }
 
 #[test]
-fn a_pod() {
+fn a_pod_is_defaulted() {
     let pod = filled(
         "v1",
         "Pod",
@@ -56,7 +56,7 @@ fn a_pod() {
 }
 
 #[test]
-fn a_pod_that_is_limited_as_a_whole_asks_for_what_its_containers_do() {
+fn pod_level_requests_default_to_those_of_the_containers() {
     let asks = json!({"requests": {"cpu": "500m"}});
     let pod = filled(
         "v1",
@@ -68,7 +68,7 @@ fn a_pod_that_is_limited_as_a_whole_asks_for_what_its_containers_do() {
 }
 
 #[test]
-fn images_that_may_move_are_pulled_always() {
+fn the_pull_policy_of_latest_images_is_always() {
     for (image, policy) in [
         ("i", "Always"),
         ("r:5000/i", "Always"),
@@ -82,7 +82,7 @@ fn images_that_may_move_are_pulled_always() {
 }
 
 #[test]
-fn a_service() {
+fn a_service_is_defaulted() {
     let service =
         filled("v1", "Service", json!({"spec": {"selector": {"a": "b"}, "ports": [{"port": 80}]}}));
     assert_eq!(
@@ -98,7 +98,7 @@ fn a_service() {
 }
 
 #[test]
-fn a_deployment() {
+fn a_deployment_is_defaulted() {
     let deployment = filled(
         "apps/v1",
         "Deployment",
@@ -129,7 +129,7 @@ fn a_deployment() {
 }
 
 #[test]
-fn every_kind_with_a_status_has_one_from_the_first_moment() {
+fn every_kind_with_a_status_gets_one_on_create() {
     for kind in crate::kinds::builtin().iter().filter(|kind| kind.subresource("status").is_some()) {
         let mut value = json!({"metadata": {"name": "n"}});
         kinds::default(kind, &mut value);
@@ -144,13 +144,13 @@ fn every_kind_with_a_status_has_one_from_the_first_moment() {
 }
 
 #[test]
-fn texts_of_a_secret_become_data() {
+fn string_data_is_merged_into_data() {
     let secret = filled("v1", "Secret", json!({"stringData": {"a": "b"}, "data": {"c": "ZA=="}}));
     assert_eq!(secret, json!({"type": "Opaque", "data": {"a": "Yg==", "c": "ZA=="}}));
 }
 
 #[test]
-fn nonsense_is_left_alone() {
+fn malformed_objects_are_left_unchanged() {
     for kind in crate::kinds::builtin() {
         for mut value in [
             Value::Null,

@@ -137,7 +137,7 @@ fn validate_subject(subject: &Value, path: &str, errors: &mut FieldErrors) {
         one_of(&child_path(path, "kind"), kind, &["Group", "ServiceAccount", "User"], errors);
         return;
     };
-    let path_of = |member: &str| child_path(path, member);
+    let path_of = |field: &str| child_path(path, field);
     if !subject[*subject_field].is_object() {
         errors.required(
             path_of(subject_field),
@@ -171,10 +171,10 @@ fn validate_subject(subject: &Value, path: &str, errors: &mut FieldErrors) {
     } else {
         require_text(&subject[*subject_field], "name", &path_of(subject_field), errors);
     }
-    for (other, member) in kinds.iter().filter(|(other, _)| *other != kind) {
-        if subject[*member].is_object() {
-            let detail = format!("{member} is forbidden when subject kind is not '{other}'");
-            errors.forbidden(path_of(member), &detail);
+    for (other, field) in kinds.iter().filter(|(other, _)| *other != kind) {
+        if subject[*field].is_object() {
+            let detail = format!("{field} is forbidden when subject kind is not '{other}'");
+            errors.forbidden(path_of(field), &detail);
         }
     }
 }
@@ -198,17 +198,17 @@ fn validate_verbs(rule: &Value, path: &str, errors: &mut FieldErrors) {
 
 fn validate_wildcard_list(
     rule: &Value,
-    member: &str,
+    field: &str,
     path: &str,
     [missing, others]: [&str; 2],
     errors: &mut FieldErrors,
 ) {
-    let list = texts(rule, member);
+    let list = texts(rule, field);
     if list.is_empty() {
-        errors.required(child_path(path, member), missing);
+        errors.required(child_path(path, field), missing);
     } else if list.len() > 1 && list.contains(&"*") {
         let detail = format!("if '*' is present, must not specify other {others}");
-        errors.invalid(child_path(path, member), &rule[member], &detail);
+        errors.invalid(child_path(path, field), &rule[field], &detail);
     }
 }
 

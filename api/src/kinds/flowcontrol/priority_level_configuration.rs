@@ -37,8 +37,8 @@ fn default(spec: &mut Value) {
     let response = object_mut(limited, "limitResponse");
     if response["queuing"].is_object() {
         let queuing = object_mut(response, "queuing");
-        for (member, default) in [("handSize", 8), ("queues", 64), ("queueLengthLimit", 50)] {
-            set(queuing, member, json!(default));
+        for (field, default) in [("handSize", 8), ("queues", 64), ("queueLengthLimit", 50)] {
+            set(queuing, field, json!(default));
         }
     }
 }
@@ -120,7 +120,7 @@ fn validate_limited(limited: &Value, errors: &mut FieldErrors) {
 }
 
 fn validate_queuing(queuing: &Value, path: &str, errors: &mut FieldErrors) {
-    let of = |member: &str| number(queuing, member);
+    let of = |field: &str| number(queuing, field);
     let (length, queues, hand) = (of("queueLengthLimit"), of("queues"), of("handSize"));
     if length <= 0 {
         errors.invalid(child_path(path, "queueLengthLimit"), &length.into(), "must be positive");

@@ -59,11 +59,11 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
     for (index, rule) in rules.iter().enumerate() {
         let path = format!("spec.rules[{index}]");
         validate_host(text(rule, "host"), &format!("{path}.host"), errors);
-        let ways = &rule["http"];
-        if ways.is_object() && items(ways, "paths").is_empty() {
+        let http = &rule["http"];
+        if http.is_object() && items(http, "paths").is_empty() {
             errors.required(format!("{path}.http.paths"), "");
         }
-        for (index, entry) in items(ways, "paths").iter().enumerate() {
+        for (index, entry) in items(http, "paths").iter().enumerate() {
             validate_http_path(entry, &format!("{path}.http.paths[{index}]"), errors);
         }
     }

@@ -101,7 +101,7 @@ fn validate_port(port: &Value, path: &str, errors: &mut FieldErrors) {
 fn validate_peer(peer: &Value, path: &str, errors: &mut FieldErrors) {
     let mut others = 0;
     for selector in
-        ["podSelector", "namespaceSelector"].into_iter().filter(|member| peer[*member].is_object())
+        ["podSelector", "namespaceSelector"].into_iter().filter(|field| peer[*field].is_object())
     {
         others += 1;
         labels::validate_selector(&peer[selector], &format!("{path}.{selector}"), errors);

@@ -3,7 +3,7 @@ use crate::kinds::core::pod;
 use crate::kinds::strategy::Strategy;
 use crate::table::cells;
 use crate::table::column::Column;
-use crate::validation::checks::{immutable, invalid_each, items, members, text};
+use crate::validation::checks::{entries, immutable, invalid_each, items, text};
 use crate::validation::errors::FieldErrors;
 use crate::validation::{labels, names, resources};
 use serde_json::Value;
@@ -27,7 +27,7 @@ const COLUMNS: &[Column] = &[
 fn validate(value: &Value, errors: &mut FieldErrors) {
     let handler = text(value, "handler");
     invalid_each("handler", handler, names::label(handler), errors);
-    for (resource, amount) in members(&value["overhead"], "podFixed") {
+    for (resource, amount) in entries(&value["overhead"], "podFixed") {
         resources::validate_quantity(
             resource,
             amount,

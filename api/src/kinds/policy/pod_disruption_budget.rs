@@ -51,8 +51,8 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
     if !spec["minAvailable"].is_null() && !spec["maxUnavailable"].is_null() {
         errors.invalid("spec", spec, "minAvailable and maxUnavailable cannot be both set");
     }
-    for member in ["minAvailable", "maxUnavailable"] {
-        let (count, field) = (&spec[member], child_path("spec", member));
+    for field_name in ["minAvailable", "maxUnavailable"] {
+        let (count, field) = (&spec[field_name], child_path("spec", field_name));
         if count.as_i64().is_some_and(|pods| pods < 0) {
             errors.invalid(field, count, "must be greater than or equal to 0");
         } else if let Some(share) = count.as_str() {

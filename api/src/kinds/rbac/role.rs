@@ -25,7 +25,7 @@ pub const CLUSTER_STRATEGY: Strategy = Strategy {
 fn validate_rules(value: &Value, namespaced: bool, errors: &mut FieldErrors) {
     for (index, rule) in items(value, "rules").iter().enumerate() {
         let path = format!("rules[{index}]");
-        let empty = |member: &str| items(rule, member).is_empty();
+        let empty = |field_name: &str| items(rule, field_name).is_empty();
         if empty("verbs") {
             errors.required(format!("{path}.verbs"), "verbs must contain at least one value");
         }
@@ -39,7 +39,9 @@ fn validate_rules(value: &Value, namespaced: bool, errors: &mut FieldErrors) {
                     "namespaced rules cannot apply to non-resource URLs",
                 );
             }
-            if ["apiGroups", "resources", "resourceNames"].into_iter().any(|member| !empty(member))
+            if ["apiGroups", "resources", "resourceNames"]
+                .into_iter()
+                .any(|field_name| !empty(field_name))
             {
                 errors.invalid(
                     field,

@@ -24,14 +24,14 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
 /// Checks the length of a list field and returns its items.
 pub(crate) fn bounded_items<'a>(
     value: &'a Value,
-    member: &str,
+    field: &str,
     path: &str,
     max: usize,
     errors: &mut FieldErrors,
 ) -> core::iter::Enumerate<core::slice::Iter<'a, Value>> {
-    let list = items(value, member);
+    let list = items(value, field);
     if list.len() > max {
-        errors.too_many(child_path(path, member), list.len() as u64, max as u64);
+        errors.too_many(child_path(path, field), list.len() as u64, max as u64);
     }
     list.iter().enumerate()
 }

@@ -202,8 +202,8 @@ fn validate_status(old: &Value, new: &Value, errors: &mut FieldErrors) {
     let mut seen = BTreeSet::new();
     for (index, user) in users.iter().enumerate() {
         let path = format!("{field}[{index}]");
-        for member in ["resource", "name", "uid"] {
-            require_text(user, member, &path, errors);
+        for field_name in ["resource", "name", "uid"] {
+            require_text(user, field_name, &path, errors);
         }
         if !seen.insert(text(user, "uid")) {
             errors.duplicate(child_path(&path, "uid"), &user["uid"]);

@@ -5,7 +5,7 @@ use crate::kinds::resource::device_class::LIST_MAX;
 use crate::kinds::selectable_fields::SelectableField;
 use crate::kinds::strategy::Strategy;
 use crate::validation::checks::{
-    child_path, immutable, invalid_each, items, members, number, require_name, require_text, text,
+    child_path, entries, immutable, invalid_each, items, number, require_name, require_text, text,
 };
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
@@ -41,10 +41,10 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
             errors.invalid("spec.nodeSelector.nodeSelectorTerms", terms, detail);
         }
     }
-    for (member, shown) in
+    for (field, shown) in
         [("allNodes", "`allNodes`"), ("perDeviceNodeSelection", "`perDeviceNodeSelection`")]
     {
-        if spec[member] == true {
+        if spec[field] == true {
             set.push(shown);
         }
     }
@@ -92,7 +92,7 @@ fn validate_pool(pool: &Value, errors: &mut FieldErrors) {
 }
 
 fn validate_attributes(device: &Value, path: &str, errors: &mut FieldErrors) {
-    for (key, attribute) in members(device, "attributes") {
+    for (key, attribute) in entries(device, "attributes") {
         let path = format!("{path}.attributes[{key}]");
         match attribute.as_object().map_or(0, serde_json::Map::len) {
             0 => errors.required(path, "exactly one value must be specified"),
@@ -100,7 +100,7 @@ fn validate_attributes(device: &Value, path: &str, errors: &mut FieldErrors) {
             _ => errors.invalid(path, attribute, "exactly one value must be specified"),
         }
     }
-    let count = members(device, "attributes").count() + members(device, "capacity").count();
+    let count = entries(device, "attributes").count() + entries(device, "capacity").count();
     if count > device_class::LIST_MAX {
         let detail =
             format!("the total number of attributes and capacities must not exceed {LIST_MAX}");
@@ -110,7 +110,7 @@ fn validate_attributes(device: &Value, path: &str, errors: &mut FieldErrors) {
 
 fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
     immutable(&old["pool"]["name"], &new["pool"]["name"], "spec.pool.name", errors);
-    for member in ["driver", "nodeName"] {
-        immutable(&old[member], &new[member], &child_path("spec", member), errors);
+    for field in ["driver", "nodeName"] {
+        immutable(&old[field], &new[field], &child_path("spec", field), errors);
     }
 }

@@ -40,14 +40,14 @@ const COLUMNS: &[Column] = &[
 ];
 
 fn default(spec: &mut Value) {
-    for (member, default) in [
+    for (field, default) in [
         ("attachRequired", true),
         ("podInfoOnMount", false),
         ("storageCapacity", false),
         ("requiresRepublish", false),
         ("seLinuxMount", false),
     ] {
-        set(spec, member, json!(default));
+        set(spec, field, json!(default));
     }
     set(spec, "fsGroupPolicy", json!("ReadWriteOnceWithFSType"));
     set(spec, "volumeLifecycleModes", json!(["Persistent"]));

@@ -60,8 +60,8 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
 fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
     let bare = |driver: &Value| {
         let mut driver = driver.clone();
-        if let Some(members) = driver.as_object_mut() {
-            members.remove("allocatable");
+        if let Some(fields) = driver.as_object_mut() {
+            fields.remove("allocatable");
         }
         driver
     };

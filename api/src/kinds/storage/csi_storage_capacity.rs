@@ -26,7 +26,7 @@ fn validate(value: &Value, errors: &mut FieldErrors) {
 }
 
 fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
-    for member in ["nodeTopology", "storageClassName"] {
-        immutable(&old[member], &new[member], member, errors);
+    for field in ["nodeTopology", "storageClassName"] {
+        immutable(&old[field], &new[field], field, errors);
     }
 }

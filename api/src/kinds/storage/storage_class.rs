@@ -4,7 +4,7 @@ use crate::kinds::strategy::Strategy;
 use crate::table::cells;
 use crate::table::column::Column;
 use crate::validation::checks::{
-    child_path, immutable, invalid_each, items, members, optional_one_of, require_text, text, texts,
+    child_path, entries, immutable, invalid_each, items, optional_one_of, require_text, text, texts,
 };
 use crate::validation::errors::FieldErrors;
 use crate::validation::names;
@@ -104,24 +104,24 @@ fn validate(value: &Value, errors: &mut FieldErrors) {
     }
 }
 
-pub(crate) fn validate_provisioner(value: &Value, member: &str, errors: &mut FieldErrors) {
-    let name = require_text(value, member, "", errors).to_lowercase();
+pub(crate) fn validate_provisioner(value: &Value, field: &str, errors: &mut FieldErrors) {
+    let name = require_text(value, field, "", errors).to_lowercase();
     if !name.is_empty() {
-        invalid_each(member, &name, names::qualified(&name), errors);
+        invalid_each(field, &name, names::qualified(&name), errors);
     }
 }
 
 pub(crate) fn validate_parameters(value: &Value, optional: bool, errors: &mut FieldErrors) {
     let field = "parameters";
-    let count = members(value, field).count();
+    let count = entries(value, field).count();
     if count > PARAMETERS_MAX {
         errors.too_long(field, PARAMETERS_MAX);
         return;
     }
-    if members(value, field).any(|(key, _)| key.is_empty()) {
+    if entries(value, field).any(|(key, _)| key.is_empty()) {
         errors.invalid_text(field, "", "field can not be empty.");
     }
-    let bytes: usize = members(value, field)
+    let bytes: usize = entries(value, field)
         .map(|(key, value)| key.len() + value.as_str().unwrap_or_default().len())
         .sum();
     if bytes > PARAMETERS_BYTES_MAX {
@@ -137,8 +137,8 @@ fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
     immutable(&old["volumeBindingMode"], &new["volumeBindingMode"], "volumeBindingMode", errors);
 }
 
-pub(crate) fn forbid_updates(old: &Value, new: &Value, members: &[&str], errors: &mut FieldErrors) {
-    for member in members.iter().filter(|member| old[**member] != new[**member]) {
-        errors.forbidden(*member, &format!("updates to {member} are forbidden."));
+pub(crate) fn forbid_updates(old: &Value, new: &Value, fields: &[&str], errors: &mut FieldErrors) {
+    for field in fields.iter().filter(|field| old[**field] != new[**field]) {
+        errors.forbidden(*field, &format!("updates to {field} are forbidden."));
     }
 }

@@ -5,7 +5,7 @@ use crate::kinds::strategy::{Strategy, SubresourceStrategy};
 use crate::table::cells;
 use crate::table::column::Column;
 use crate::validation::checks::{
-    IMMUTABLE, child_path, invalid_each, members, number, optional_name, require_text, text,
+    IMMUTABLE, child_path, entries, invalid_each, number, optional_name, require_text, text,
     validate_driver_name,
 };
 use crate::validation::errors::FieldErrors;
@@ -80,17 +80,17 @@ fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
 }
 
 fn validate_status(status: &Value, errors: &mut FieldErrors) {
-    let bytes: usize = members(status, "attachmentMetadata")
+    let bytes: usize = entries(status, "attachmentMetadata")
         .map(|(key, value)| key.len() + value.as_str().unwrap_or_default().len())
         .sum();
     if bytes > storage_class::PARAMETERS_BYTES_MAX {
         errors.too_long("status.attachmentMetadata", storage_class::PARAMETERS_BYTES_MAX);
     }
-    for member in ["attachError", "detachError"] {
-        let code = number(&status[member], "errorCode");
+    for field in ["attachError", "detachError"] {
+        let code = number(&status[field], "errorCode");
         if code < 0 {
             let detail = "must be between 0 and 2147483647, inclusive";
-            errors.invalid(format!("status.{member}.errorCode"), &code.into(), detail);
+            errors.invalid(format!("status.{field}.errorCode"), &code.into(), detail);
         }
     }
 }

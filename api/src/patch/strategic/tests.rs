@@ -15,7 +15,7 @@ fn patched(old: &Value, patch: &Value) -> Value {
 
 /// Four patches recorded from kube-apiserver, applied in order to one Deployment.
 #[test]
-fn as_recorded() {
+fn patches_match_the_recorded_results() {
     let mut live = deployment(
         json!({"containers": [{"name": "c", "image": "i", "ports": [{"containerPort": 80}]}]}),
     );
@@ -64,7 +64,7 @@ fn a_null_beside_retain_keys_is_a_deletion() {
 }
 
 #[test]
-fn directives() {
+fn directives_are_applied() {
     let live = deployment(json!({
         "containers": [
             {"name": "a", "command": ["x"], "env": [{"name": "E", "value": "1"}]},
@@ -138,7 +138,7 @@ fn finalizers_are_a_set() {
 }
 
 #[test]
-fn order_of_the_live_list_is_kept_for_what_the_patch_does_not_name() {
+fn unpatched_items_keep_their_live_order() {
     let live = deployment(
         json!({"containers": [{"name": "1"}, {"name": "2"}, {"name": "3"}, {"name": "4"}]}),
     );
@@ -185,7 +185,7 @@ fn long_lists_are_merged_in_order() {
 }
 
 #[test]
-fn faults_are_told_as_go_tells_them() {
+fn errors_have_kubernetes_messages() {
     let live = deployment(json!({"containers": [{"name": "a"}]}));
     let known = message("api.apps.v1.Deployment").expect("known");
     for (patch, want) in [
@@ -208,7 +208,7 @@ fn faults_are_told_as_go_tells_them() {
 }
 
 #[test]
-fn bad_patches_are_the_clients_fault() {
+fn invalid_patches_are_client_errors() {
     let mut live = deployment(json!({"containers": [{"name": "a"}], "volumes": [{"name": "v"}]}));
     live["metadata"] = json!({"finalizers": ["f"]});
     let table = [
@@ -238,15 +238,25 @@ fn bad_patches_are_the_clients_fault() {
 proptest! {
     /// A patch without directives is a fixed point: applying it twice changes nothing more.
     #[test]
-    fn twice_is_once(names in proptest::collection::vec("[a-d]", 0..5), image in "[x-z]", labels in proptest::collection::btree_map("[a-c]", "[0-9]", 0..4)) {
+    fn a_patch_without_directives_is_idempotent(
+        names in proptest::collection::vec("[a-d]", 0..5),
+        image in "[x-z]",
+        labels in proptest::collection::btree_map("[a-c]", "[0-9]", 0..4),
+    ) {
         let live = deployment(json!({"containers": [{"name": "a", "image": "i"}, {"name": "b"}]}));
         let mut unique = names;
         unique.dedup();
-        let containers: Vec<Value> = unique.iter().map(|name| json!({"name": name, "image": image})).collect();
+        let containers: Vec<Value> =
+            unique.iter().map(|name| json!({"name": name, "image": image})).collect();
         let mut patch = deployment(json!({"containers": containers}));
         patch["metadata"] = json!({"labels": labels});
         let once = patched(&live, &patch);
-        let mut named: Vec<&str> = once["spec"]["template"]["spec"]["containers"].as_array().expect("a list").iter().filter_map(|c| c["name"].as_str()).collect();
+        let mut named: Vec<&str> = once["spec"]["template"]["spec"]["containers"]
+            .as_array()
+            .expect("a list")
+            .iter()
+            .filter_map(|c| c["name"].as_str())
+            .collect();
         named.sort_unstable();
         named.dedup();
         prop_assert_eq!(

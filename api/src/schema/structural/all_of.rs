@@ -6,10 +6,10 @@ use crate::validation::errors::FieldErrors;
 /// The field path that Kubernetes reports for these errors.
 const NO_FIELD: &str = "<nil>";
 
-/// `tried` validates the value against a subschema.
+/// `check` validates the value against a subschema.
 pub(super) fn check_subschemas(
     limits: &Constraints,
-    tried: &dyn Fn(&SchemaNode) -> FieldErrors,
+    check: &dyn Fn(&SchemaNode) -> FieldErrors,
     path: &str,
     errors: &mut FieldErrors,
 ) {
@@ -18,19 +18,19 @@ pub(super) fn check_subschemas(
         errors.causes.extend(best.into_iter().flat_map(|best| best.causes));
     };
     if !limits.any_of.is_empty() {
-        let tries: Vec<FieldErrors> = limits.any_of.iter().map(|node| tried(node)).collect();
-        if tries.iter().all(|inner| !inner.causes.is_empty()) {
-            whole(errors, "must validate at least one schema (anyOf)", best(tries));
+        let results: Vec<FieldErrors> = limits.any_of.iter().map(check).collect();
+        if results.iter().all(|inner| !inner.causes.is_empty()) {
+            whole(errors, "must validate at least one schema (anyOf)", best(results));
         }
     }
     if !limits.one_of.is_empty() {
-        let tries: Vec<FieldErrors> = limits.one_of.iter().map(|node| tried(node)).collect();
-        match tries.iter().filter(|inner| inner.causes.is_empty()).count() {
+        let results: Vec<FieldErrors> = limits.one_of.iter().map(check).collect();
+        match results.iter().filter(|inner| inner.causes.is_empty()).count() {
             1 => {}
             0 => whole(
                 errors,
                 "must validate one and only one schema (oneOf). Found none valid",
-                best(tries),
+                best(results),
             ),
             several => {
                 let detail = format!(
@@ -42,11 +42,11 @@ pub(super) fn check_subschemas(
         }
     }
     if !limits.all_of.is_empty() {
-        let tries: Vec<FieldErrors> = limits.all_of.iter().map(|node| tried(node)).collect();
-        let valid = tries.iter().filter(|inner| inner.causes.is_empty()).count();
-        if valid < tries.len() {
+        let results: Vec<FieldErrors> = limits.all_of.iter().map(check).collect();
+        let valid = results.iter().filter(|inner| inner.causes.is_empty()).count();
+        if valid < results.len() {
             let none = if valid == 0 { ". None validated" } else { "" };
-            errors.causes.extend(tries.into_iter().flat_map(|inner| inner.causes));
+            errors.causes.extend(results.into_iter().flat_map(|inner| inner.causes));
             errors.invalid_text(
                 NO_FIELD,
                 "",
@@ -54,12 +54,12 @@ pub(super) fn check_subschemas(
             );
         }
     }
-    if limits.not.as_deref().is_some_and(|node| tried(node).causes.is_empty()) {
+    if limits.not.as_deref().is_some_and(|node| check(node).causes.is_empty()) {
         errors.invalid_text(NO_FIELD, "", &format!("{path:?} must not validate the schema (not)"));
     }
 }
 
 /// Returns the alternative with the fewest errors.
-fn best(tries: Vec<FieldErrors>) -> Option<FieldErrors> {
-    tries.into_iter().min_by_key(|inner| inner.causes.len())
+fn best(results: Vec<FieldErrors>) -> Option<FieldErrors> {
+    results.into_iter().min_by_key(|inner| inner.causes.len())
 }

@@ -42,13 +42,13 @@ fn check_value(
     }
     check_constraints(&node.limits, value, path, errors);
     match value {
-        Value::Object(members) => {
-            for name in node.limits.required.iter().filter(|name| !members.contains_key(&***name)) {
+        Value::Object(fields) => {
+            for name in node.limits.required.iter().filter(|name| !fields.contains_key(&***name)) {
                 errors.required(below(path, name), "");
             }
             // Any change to an atomic map makes all its fields count as changed.
             let old = old.filter(|_| !node.atomic);
-            for (name, field) in members {
+            for (name, field) in fields {
                 let inner = match (node.properties.get(name.as_str()), &node.additional) {
                     (Some(inner), _) => inner,
                     (None, AdditionalProperties::Of(inner)) => inner,
@@ -76,12 +76,12 @@ fn check_value(
         }
         _ => {}
     }
-    let tried = |node: &SchemaNode| {
+    let check_against = |node: &SchemaNode| {
         let mut inner = FieldErrors::default();
         check_value(node, value, old, path, &mut inner);
         inner
     };
-    check_subschemas(&node.limits, &tried, path, errors);
+    check_subschemas(&node.limits, &check_against, path, errors);
 }
 
 /// Indexes the old items of a keyed list. Items of other lists cannot be matched with old ones.
@@ -148,8 +148,8 @@ fn check_constraints(limits: &Constraints, value: &Value, path: &str, errors: &m
         Value::Array(items) => {
             check_size(items.len() as u64, limits.items, "items", value, path, errors)
         }
-        Value::Object(members) => {
-            check_size(members.len() as u64, limits.members, "properties", value, path, errors)
+        Value::Object(fields) => {
+            check_size(fields.len() as u64, limits.members, "properties", value, path, errors)
         }
         _ => {}
     }

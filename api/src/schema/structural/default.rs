@@ -8,23 +8,23 @@ pub(super) fn root(node: &SchemaNode, value: &mut Value) {
 
 fn apply_defaults(node: &SchemaNode, value: &mut Value) {
     match value {
-        Value::Object(members) => {
+        Value::Object(fields) => {
             for (name, inner) in &node.properties {
-                let missing = match members.get(&**name) {
+                let missing = match fields.get(&**name) {
                     None => true,
                     // Null counts as unset, unless the field is nullable.
                     Some(Value::Null) => !inner.nullable,
                     Some(_) => false,
                 };
                 if let (true, Some(default)) = (missing, &inner.default) {
-                    members.insert(name.to_string(), default.clone());
+                    fields.insert(name.to_string(), default.clone());
                 }
-                if let Some(field) = members.get_mut(&**name) {
+                if let Some(field) = fields.get_mut(&**name) {
                     apply_defaults(inner, field);
                 }
             }
             if let AdditionalProperties::Of(inner) = &node.additional {
-                let others = members
+                let others = fields
                     .iter_mut()
                     .filter(|(name, _)| !node.properties.contains_key(name.as_str()));
                 others.for_each(|(_, field)| apply_defaults(inner, field));

@@ -9,8 +9,8 @@ pub(super) fn find<'v>(
     found: &mut Vec<(String, &'v Value)>,
 ) {
     match value {
-        Value::Object(members) => {
-            for (name, field) in members {
+        Value::Object(fields) => {
+            for (name, field) in fields {
                 let inner = match (node.properties.get(name.as_str()), &node.additional) {
                     (Some(inner), _) => inner,
                     (None, AdditionalProperties::Of(inner)) => inner,

@@ -39,20 +39,35 @@ pub(super) fn matches_format(format: &str, text: &str) -> bool {
 /// would detect.
 macro_rules! patterns {
     ($($name:ident = $text:expr;)*) => {
-        $(static $name: LazyLock<Regex> = LazyLock::new(|| Regex::new($text).unwrap_or_else(|_| never()));)*
+        $(static $name: LazyLock<Regex> =
+            LazyLock::new(|| Regex::new($text).unwrap_or_else(|_| never()));)*
     };
 }
 
 patterns! {
-    MAC = r"^(?i)([0-9a-f]{2}[:-]){5}[0-9a-f]{2}$|^(?i)([0-9a-f]{2}[:-]){7}[0-9a-f]{2}$|^(?i)([0-9a-f]{4}\.){2}[0-9a-f]{4}$";
+    MAC = concat!(
+        r"^(?i)([0-9a-f]{2}[:-]){5}[0-9a-f]{2}$|^(?i)([0-9a-f]{2}[:-]){7}[0-9a-f]{2}$|",
+        r"^(?i)([0-9a-f]{4}\.){2}[0-9a-f]{4}$",
+    );
     UUID = r"^(?i)[0-9a-f]{8}-?[0-9a-f]{4}-?[0-9a-f]{4}-?[0-9a-f]{4}-?[0-9a-f]{12}$";
-    HOST = r"^([a-zA-Z0-9¡-￿]((-?[a-zA-Z0-9¡-￿]{0,62})?)|([a-zA-Z0-9¡-￿](([a-zA-Z0-9¡-￿-]{0,61}[a-zA-Z0-9¡-￿])?)(\.))*([a-zA-Z¡-￿]{2,63}))$";
+    HOST = concat!(
+        r"^([a-zA-Z0-9¡-￿]((-?[a-zA-Z0-9¡-￿]{0,62})?)|",
+        r"([a-zA-Z0-9¡-￿](([a-zA-Z0-9¡-￿-]{0,61}[a-zA-Z0-9¡-￿])?)(\.))*([a-zA-Z¡-￿]{2,63}))$",
+    );
     URI = r"^(/|[a-zA-Z][a-zA-Z0-9+.-]*:)[^\s]*$";
     HEX_COLOUR = r"^#?([0-9a-fA-F]{3}|[0-9a-fA-F]{6})$";
-    RGB_COLOUR = r"^rgb\(\s*(0|[1-9]\d?|1\d\d?|2[0-4]\d|25[0-5])\s*,\s*(0|[1-9]\d?|1\d\d?|2[0-4]\d|25[0-5])\s*,\s*(0|[1-9]\d?|1\d\d?|2[0-4]\d|25[0-5])\s*\)$";
+    RGB_COLOUR = concat!(
+        r"^rgb\(\s*(0|[1-9]\d?|1\d\d?|2[0-4]\d|25[0-5])\s*,",
+        r"\s*(0|[1-9]\d?|1\d\d?|2[0-4]\d|25[0-5])\s*,",
+        r"\s*(0|[1-9]\d?|1\d\d?|2[0-4]\d|25[0-5])\s*\)$",
+    );
     SSN = r"^\d{3}[- ]?\d{2}[- ]?\d{4}$";
     DATE_TIME = r"^\d{4}-\d{2}-\d{2}(?i)[t ]\d{2}:\d{2}:\d{2}(\.\d+)?(z|[+-]\d{2}:\d{2})$";
-    DURATION = r"^(\d+)\s*(ns|nano|nanosecond|nanoseconds|us|µs|micro|microsecond|microseconds|ms|milli|millisecond|milliseconds|s|sec|second|seconds|m|min|minute|minutes|h|hr|hour|hours|d|day|days|w|wk|week|weeks)$";
+    DURATION = concat!(
+        r"^(\d+)\s*(ns|nano|nanosecond|nanoseconds|us|µs|micro|microsecond|microseconds|ms|",
+        r"milli|millisecond|milliseconds|s|sec|second|seconds|m|min|minute|minutes|h|hr|hour|",
+        r"hours|d|day|days|w|wk|week|weeks)$",
+    );
     GO_DURATION = r"^[-+]?(0|((\d+(\.\d*)?|\.\d+)(ns|us|µs|μs|ms|s|m|h))+)$";
 }
 
@@ -117,7 +132,7 @@ fn card(text: &str) -> bool {
             once => once,
         })
         .sum();
-    plain && (13..=19).contains(&digits.len()) && sum % 10 == 0
+    plain && (13..=19).contains(&digits.len()) && sum.is_multiple_of(10)
 }
 
 fn isbn10(text: &str) -> bool {
@@ -141,7 +156,7 @@ fn isbn13(text: &str) -> bool {
     let plain = text.chars().all(|one| one.is_ascii_digit() || matches!(one, ' ' | '-'));
     let sum: u32 =
         digits.iter().enumerate().map(|(at, digit)| digit * if at % 2 == 1 { 3 } else { 1 }).sum();
-    plain && digits.len() == 13 && sum % 10 == 0
+    plain && digits.len() == 13 && sum.is_multiple_of(10)
 }
 
 #[cfg(test)]
@@ -149,7 +164,7 @@ mod tests {
     use super::matches_format;
 
     #[test]
-    fn formats_know_their_own() {
+    fn formats_accept_valid_and_reject_invalid_values() {
         for (format, good, bad) in [
             ("date-time", "2026-11-28T13:00:00.5Z", "2026-11-28"),
             ("date-time", "2026-11-28T13:00:00+01:00", "yesterday"),

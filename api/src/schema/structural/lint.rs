@@ -46,7 +46,7 @@ fn invariants(schema: &Value, level: SchemaPosition, path: &str, errors: &mut Fi
     if schema["items"].is_object() {
         invariants(&schema["items"], SchemaPosition::Item, &format!("{path}.items"), errors);
     }
-    for (name, inner) in members(schema, "properties") {
+    for (name, inner) in entries(schema, "properties") {
         invariants(inner, SchemaPosition::Field, &format!("{path}.properties[{name}]"), errors);
     }
     let additional = &schema["additionalProperties"];
@@ -100,7 +100,7 @@ fn check_type(schema: &Value, level: SchemaPosition, path: &str, errors: &mut Fi
     if level == SchemaPosition::Root && !kind.is_empty() && kind != "object" {
         errors.invalid_text(at, kind, "must be object at the root");
     }
-    if embedded && !preserves && members(schema, "properties").next().is_none() {
+    if embedded && !preserves && entries(schema, "properties").next().is_none() {
         let detail = "must not be empty if x-kubernetes-embedded-resource is true without \
             x-kubernetes-preserve-unknown-fields";
         errors.required(format!("{path}.properties"), detail);
@@ -133,7 +133,7 @@ fn check_object_fields(
     };
     // `default` is checked elsewhere, and value constraints are allowed.
     let mut rest = metadata.as_object().cloned().unwrap_or_default();
-    if members(metadata, "properties").all(|(name, _)| matches!(name, "name" | "generateName")) {
+    if entries(metadata, "properties").all(|(name, _)| matches!(name, "name" | "generateName")) {
         rest.remove("properties");
     }
     let structure = |name: &String| {
@@ -157,7 +157,7 @@ fn flag(schema: &Value, field: &str) -> bool {
     schema[field].as_bool().unwrap_or(false)
 }
 
-fn members<'a>(schema: &'a Value, field: &str) -> impl Iterator<Item = (&'a str, &'a Value)> {
+fn entries<'a>(schema: &'a Value, field: &str) -> impl Iterator<Item = (&'a str, &'a Value)> {
     schema[field].as_object().into_iter().flatten().map(|(name, inner)| (name.as_str(), inner))
 }
 

@@ -106,14 +106,14 @@ fn parse_node(source: &Value, path: &str, errors: &mut FieldErrors, depth: usize
     }
     node.unique = match source["x-kubernetes-list-type"].as_str() {
         Some("set") => Unique::Items,
-        Some("map") => Unique::Keys(words(&source["x-kubernetes-list-map-keys"])),
+        Some("map") => Unique::Keys(strings(&source["x-kubernetes-list-map-keys"])),
         _ => Unique::No,
     };
     node.limits = limits(source, path, errors, depth);
     node
 }
 
-fn words(value: &Value) -> Vec<Box<str>> {
+fn strings(value: &Value) -> Vec<Box<str>> {
     value.as_array().into_iter().flatten().filter_map(Value::as_str).map(Into::into).collect()
 }
 
@@ -145,7 +145,7 @@ fn limits(source: &Value, path: &str, errors: &mut FieldErrors, depth: usize) ->
     let not = not
         .then(|| Box::new(parse_node(&source["not"], &format!("{path}.not"), errors, depth + 1)));
     Constraints {
-        required: words(&source["required"]),
+        required: strings(&source["required"]),
         one_of_values: source["enum"].as_array().cloned().unwrap_or_default(),
         minimum: bound("minimum", "exclusiveMinimum"),
         maximum: bound("maximum", "exclusiveMaximum"),

@@ -14,7 +14,7 @@ pub(super) fn root(node: &SchemaNode, value: &mut Value, pruned: &mut Vec<String
 /// Rewrites `3.0` as `3`, because typed clients cannot decode it as an integer.
 pub(super) fn normalize_numbers(value: &mut Value) {
     match value {
-        Value::Object(members) => members.values_mut().for_each(normalize_numbers),
+        Value::Object(fields) => fields.values_mut().for_each(normalize_numbers),
         Value::Array(items) => items.iter_mut().for_each(normalize_numbers),
         Value::Number(number) if number.is_f64() => {
             let plain = number.as_f64().filter(|number| number.fract() == 0.0);
@@ -35,9 +35,9 @@ pub(super) fn nested(node: &SchemaNode, value: &mut Value, pruned: &mut Vec<Stri
 
 fn prune_value(node: &SchemaNode, value: &mut Value, path: &str, pruned: &mut Vec<String>) {
     match value {
-        Value::Object(members) => {
+        Value::Object(fields) => {
             if let Some(meta) =
-                members.get_mut("metadata").filter(|meta| node.embedded && meta.is_object())
+                fields.get_mut("metadata").filter(|meta| node.embedded && meta.is_object())
             {
                 metadata(meta, path, pruned);
             }
@@ -54,21 +54,21 @@ fn prune_value(node: &SchemaNode, value: &mut Value, path: &str, pruned: &mut Ve
 }
 
 fn object(node: &SchemaNode, value: &mut Value, whole: bool, path: &str, pruned: &mut Vec<String>) {
-    let Value::Object(members) = value else { return };
-    let names: Vec<String> = members.keys().cloned().collect();
+    let Value::Object(fields) = value else { return };
+    let names: Vec<String> = fields.keys().cloned().collect();
     for name in names {
         if whole && OBJECT_FIELDS.contains(&name.as_str()) {
             continue;
         }
         let here = if path.is_empty() { name.clone() } else { format!("{path}.{name}") };
-        let Some(field) = members.get_mut(&name) else { continue };
+        let Some(field) = fields.get_mut(&name) else { continue };
         match (node.properties.get(name.as_str()), &node.additional) {
             (Some(inner), _) => prune_value(inner, field, &here, pruned),
             (None, AdditionalProperties::Of(inner)) => prune_value(inner, field, &here, pruned),
             (None, AdditionalProperties::Any) => {}
             (None, AdditionalProperties::None) if node.preserve => {}
             (None, AdditionalProperties::None) => {
-                members.remove(&name);
+                fields.remove(&name);
                 pruned.push(here);
             }
         }

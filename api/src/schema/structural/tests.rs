@@ -53,7 +53,7 @@ fn errors(value: &Value) -> Vec<String> {
 }
 
 #[test]
-fn what_is_not_known_goes() {
+fn unknown_fields_are_pruned() {
     let mut value = json!({
         "apiVersion": "a/v1", "kind": "K",
         "metadata": {"name": "x"},
@@ -72,7 +72,7 @@ fn what_is_not_known_goes() {
 }
 
 #[test]
-fn what_is_missing_is_filled_in_once() {
+fn defaulting_fills_missing_fields_and_is_idempotent() {
     let mut value = json!({
         "spec": {
             "name": "a", "masts": null, "none": null,
@@ -95,7 +95,7 @@ fn what_is_missing_is_filled_in_once() {
 }
 
 #[test]
-fn what_does_not_fit_is_refused_in_words_clients_know() {
+fn validation_errors_have_kubernetes_messages() {
     let messages = |spec: Value| errors(&json!({ "spec": spec }));
     assert_eq!(errors(&json!({})), ["spec: Required value"]);
     assert_eq!(messages(json!({})), ["spec.name: Required value"]);

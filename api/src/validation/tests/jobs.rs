@@ -3,8 +3,8 @@ use super::{changed, created, deployment, fields, message};
 use serde_json::{Value, json};
 
 /// Builds a Job with these spec fields and a pod template.
-fn job(members: Value) -> Value {
-    let mut spec = members;
+fn job(fields: Value) -> Value {
+    let mut spec = fields;
     spec["template"] =
         json!({"spec": {"restartPolicy": "Never", "containers": [{"name": "c", "image": "i"}]}});
     json!({"metadata": {"name": "j"}, "spec": spec})
@@ -18,22 +18,22 @@ fn of_cron(job: &Value) -> Value {
 }
 
 /// Validates the spec in a Job and in a CronJob. Returns the errors without the path of the spec.
-fn error_messages(members: Value) -> Vec<String> {
-    let job = job(members);
-    let words = |result: Result<(), super::Status>, prefix: &str| -> Vec<String> {
+fn error_messages(fields: Value) -> Vec<String> {
+    let job = job(fields);
+    let stripped = |result: Result<(), super::Status>, prefix: &str| -> Vec<String> {
         let causes = result.err().map(|status| status.causes.clone()).unwrap_or_default();
         causes
             .into_iter()
             .map(|cause| format!("{}: {}", cause.field.replacen(prefix, "", 1), cause.message))
             .collect()
     };
-    let messages = words(created("Job", job.clone()), "spec.");
-    assert_eq!(messages, words(created("CronJob", of_cron(&job)), "spec.jobTemplate.spec."));
+    let messages = stripped(created("Job", job.clone()), "spec.");
+    assert_eq!(messages, stripped(created("CronJob", of_cron(&job)), "spec.jobTemplate.spec."));
     messages
 }
 
 #[test]
-fn what_a_job_may_say_of_failures() {
+fn the_pod_failure_policy_is_validated() {
     let rule = |rule: Value| json!({"podFailurePolicy": {"rules": [rule]}});
     let codes = |codes: Value| rule(json!({"action": "FailJob", "onExitCodes": codes}));
     let rows: Vec<(Value, &[&str])> = vec![
@@ -98,8 +98,8 @@ fn what_a_job_may_say_of_failures() {
                  values: \"Failed\""],
         ),
     ];
-    for (members, wanted) in rows {
-        assert_eq!(error_messages(members.clone()), wanted, "{members}");
+    for (fields, wanted) in rows {
+        assert_eq!(error_messages(fields.clone()), wanted, "{fields}");
     }
     let mut policy = job(codes(json!({"operator": "In", "values": [1]})));
     policy["spec"]["template"]["spec"]["restartPolicy"] = "OnFailure".into();
@@ -112,7 +112,7 @@ fn what_a_job_may_say_of_failures() {
 }
 
 #[test]
-fn what_a_job_may_say_of_success_and_its_manager() {
+fn the_success_policy_is_validated() {
     let success = |rules: Value| {
         json!({
             "completionMode": "Indexed", "completions": 5,
@@ -167,6 +167,15 @@ fn what_a_job_may_say_of_success_and_its_manager() {
                  equal to 3 (the number of indexes in the specified succeededIndexes field)",
             ],
         ),
+    ];
+    for (fields, wanted) in rows {
+        assert_eq!(error_messages(fields.clone()), wanted, "{fields}");
+    }
+}
+
+#[test]
+fn managed_by_and_per_index_limits_are_validated() {
+    let rows: Vec<(Value, &[&str])> = vec![
         (json!({"managedBy": "acme.io/foo"}), &[]),
         (
             json!({"managedBy": "bad name"}),
@@ -203,13 +212,13 @@ fn what_a_job_may_say_of_success_and_its_manager() {
                  completion mode is Indexed"],
         ),
     ];
-    for (members, wanted) in rows {
-        assert_eq!(error_messages(members.clone()), wanted, "{members}");
+    for (fields, wanted) in rows {
+        assert_eq!(error_messages(fields.clone()), wanted, "{fields}");
     }
 }
 
 #[test]
-fn what_may_change_of_a_job() {
+fn job_updates_may_change_only_mutable_fields() {
     let indexed = |completions: u32, parallelism: u32| {
         job(json!({
             "completionMode": "Indexed", "completions": completions, "parallelism": parallelism,
@@ -256,7 +265,7 @@ fn what_may_change_of_a_job() {
 }
 
 #[test]
-fn shares_of_rolling_updates() {
+fn rolling_update_percentages_are_validated() {
     let rolled = |of: &str, strategy: &str, rolling: Value| {
         let mut one = deployment();
         if of == "DaemonSet" {

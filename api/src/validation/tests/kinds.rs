@@ -6,16 +6,14 @@ use serde_json::{Value, json};
 /// fields.
 type Row = (&'static str, Value, Vec<(&'static str, Value, &'static [&'static str])>);
 
-fn put(object: &Value, place: &str, value: &Value) -> Value {
+fn put(object: &Value, pointer: &str, value: &Value) -> Value {
     let mut new = object.clone();
-    let (parent, member) = place.rsplit_once('/').expect("a pointer");
-    let parent = new.pointer_mut(parent).unwrap_or_else(|| panic!("{place}"));
+    let (parent, field) = pointer.rsplit_once('/').expect("a pointer");
+    let parent = new.pointer_mut(parent).unwrap_or_else(|| panic!("{pointer}"));
     match parent {
-        Value::Array(items) => items[member.parse::<usize>().expect("a place")] = value.clone(),
-        parent if value.is_null() => {
-            drop(parent.as_object_mut().expect("an object").remove(member))
-        }
-        parent => parent[member] = value.clone(),
+        Value::Array(items) => items[field.parse::<usize>().expect("an index")] = value.clone(),
+        parent if value.is_null() => drop(parent.as_object_mut().expect("an object").remove(field)),
+        parent => parent[field] = value.clone(),
     }
     new
 }
@@ -24,15 +22,15 @@ fn check(rows: Vec<Row>) {
     for (kind, valid, bad) in rows {
         assert_eq!(message(created(kind, valid.clone())), "", "{kind}");
         assert_eq!(message(changed(kind, &valid, &valid)), "", "{kind}: no change");
-        for (place, value, wanted) in bad {
-            let found = fields(created(kind, put(&valid, place, &value)));
-            assert_eq!(found, wanted, "{kind} {place} {value}");
+        for (pointer, value, wanted) in bad {
+            let found = fields(created(kind, put(&valid, pointer, &value)));
+            assert_eq!(found, wanted, "{kind} {pointer} {value}");
         }
     }
 }
 
 #[test]
-fn core() {
+fn endpoints_limit_ranges_and_quotas_are_validated() {
     check(vec![
         (
             "Endpoints",
@@ -92,6 +90,12 @@ fn core() {
                 ("/spec/scopes", json!(["Terminating", "NotTerminating"]), &["spec.scopes"]),
             ],
         ),
+    ]);
+}
+
+#[test]
+fn persistent_volumes_and_namespaces_are_validated() {
+    check(vec![
         (
             "PersistentVolume",
             json!({
@@ -116,6 +120,10 @@ fn core() {
             vec![("/spec/finalizers", json!(["loose"]), &["spec.finalizers[0]"])],
         ),
     ]);
+}
+
+#[test]
+fn an_event_has_the_namespace_of_its_involved_object() {
     let event = |group: &str| {
         json!({
             "apiVersion": group,
@@ -134,7 +142,7 @@ fn core() {
 }
 
 #[test]
-fn network() {
+fn endpoint_slices_and_network_policies_are_validated() {
     check(vec![
         (
             "EndpointSlice",
@@ -185,6 +193,12 @@ fn network() {
                 ("/spec/policyTypes", json!(["Sideways"]), &["spec.policyTypes[0]"]),
             ],
         ),
+    ]);
+}
+
+#[test]
+fn ingresses_and_ingress_classes_are_validated() {
+    check(vec![
         (
             "Ingress",
             json!({
@@ -245,6 +259,12 @@ fn network() {
                 ),
             ],
         ),
+    ]);
+}
+
+#[test]
+fn services_and_their_addresses_are_validated() {
+    check(vec![
         (
             "IPAddress",
             json!({
@@ -281,7 +301,7 @@ fn network() {
 }
 
 #[test]
-fn what_runs_a_cluster() {
+fn webhook_configurations_are_validated() {
     let hook = json!({
         "name": "a.example.com", "sideEffects": "None",
         "admissionReviewVersions": ["v1"],
@@ -320,6 +340,22 @@ fn what_runs_a_cluster() {
             &["webhooks[0].matchConditions[0].expression"],
         ),
     ];
+    check(vec![
+        (
+            "MutatingWebhookConfiguration",
+            json!({"metadata": {"name": "h"}, "webhooks": [hook]}),
+            hooks.clone(),
+        ),
+        (
+            "ValidatingWebhookConfiguration",
+            json!({"metadata": {"name": "h"}, "webhooks": [hook]}),
+            hooks,
+        ),
+    ]);
+}
+
+#[test]
+fn admission_policies_and_api_services_are_validated() {
     let policy = json!({
         "metadata": {"name": "p.example.com"},
         "spec": {
@@ -335,16 +371,6 @@ fn what_runs_a_cluster() {
         },
     });
     check(vec![
-        (
-            "MutatingWebhookConfiguration",
-            json!({"metadata": {"name": "h"}, "webhooks": [hook]}),
-            hooks.clone(),
-        ),
-        (
-            "ValidatingWebhookConfiguration",
-            json!({"metadata": {"name": "h"}, "webhooks": [hook]}),
-            hooks,
-        ),
         (
             "ValidatingAdmissionPolicy",
             policy,
@@ -385,6 +411,12 @@ fn what_runs_a_cluster() {
                 ("/spec/service", json!({"name": "s"}), &["spec.service.namespace"]),
             ],
         ),
+    ]);
+}
+
+#[test]
+fn flow_schemas_and_priority_levels_are_validated() {
+    check(vec![
         (
             "FlowSchema",
             json!({
@@ -445,7 +477,7 @@ fn what_runs_a_cluster() {
 }
 
 #[test]
-fn storage_and_devices() {
+fn storage_kinds_are_validated() {
     check(vec![
         (
             "StorageClass",
@@ -507,6 +539,12 @@ fn storage_and_devices() {
                 ("/spec/nodeName", json!("N"), &["spec.nodeName"]),
             ],
         ),
+    ]);
+}
+
+#[test]
+fn runtime_classes_and_device_kinds_are_validated() {
+    check(vec![
         (
             "RuntimeClass",
             json!({"metadata": {"name": "r"}, "handler": "h"}),
@@ -566,7 +604,7 @@ fn storage_and_devices() {
 }
 
 #[test]
-fn scaling_and_budgets() {
+fn autoscalers_and_disruption_budgets_are_validated() {
     check(vec![
         (
             "HorizontalPodAutoscaler",
@@ -624,7 +662,7 @@ fn scaling_and_budgets() {
 }
 
 #[test]
-fn certificates() {
+fn certificate_signing_requests_are_validated() {
     let pem = crate::format::base64::encode(
         b"-----BEGIN CERTIFICATE REQUEST-----\nAA==\n-----END CERTIFICATE REQUEST-----\n",
     );
@@ -645,7 +683,7 @@ fn certificates() {
 }
 
 #[test]
-fn what_stays() {
+fn immutable_fields_cannot_change() {
     let rows: Vec<(&str, Value, &str, Value, &str)> = vec![
         (
             "EndpointSlice",
@@ -697,8 +735,8 @@ fn what_stays() {
             "spec.scopes: Invalid value: [\"BestEffort\"]: field is immutable",
         ),
     ];
-    for (kind, valid, place, value, wanted) in rows {
-        let messages = message(changed(kind, &valid, &put(&valid, place, &value)));
+    for (kind, valid, pointer, value, wanted) in rows {
+        let messages = message(changed(kind, &valid, &put(&valid, pointer, &value)));
         assert!(messages.ends_with(wanted), "{kind}: {messages}");
     }
     let both =

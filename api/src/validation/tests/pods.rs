@@ -16,15 +16,27 @@ fn pod(spec: Value, container: Value) -> Value {
     pod
 }
 
+/// Creates a pod with each spec, and compares the fields of the errors.
+fn check_specs(rows: Vec<(Value, &[&str])>) {
+    for (spec, wanted) in rows {
+        assert_eq!(fields(created("Pod", pod(spec.clone(), json!({})))), wanted, "{spec}");
+    }
+}
+
+/// As `check_specs`, for the fields of a container.
+fn check_containers(rows: Vec<(Value, &[&str])>) {
+    for (container, wanted) in rows {
+        assert_eq!(
+            fields(created("Pod", pod(json!({}), container.clone()))),
+            wanted,
+            "{container}"
+        );
+    }
+}
+
 #[test]
-fn specs() {
-    let volume = |source: Value| json!({"volumes": [source]});
-    let term = |term: Value| {
-        json!({
-            "affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": term}}
-        })
-    };
-    let rows: Vec<(Value, &[&str])> = vec![
+fn pod_spec_fields_are_validated() {
+    check_specs(vec![
         (json!({"dnsPolicy": "None"}), &["spec.dnsConfig"]),
         (json!({"dnsConfig": {"nameservers": ["x"]}}), &["spec.dnsConfig.nameservers[0]"]),
         (json!({"hostAliases": [{"ip": "x", "hostnames": ["a"]}]}), &["spec.hostAliases[0].ip"]),
@@ -64,19 +76,28 @@ fn specs() {
             json!({"ephemeralContainers": [{"name": "e", "image": "i"}]}),
             &["spec.ephemeralContainers"],
         ),
+    ]);
+}
+
+#[test]
+fn affinity_terms_are_validated() {
+    let term = |term: Value| {
+        json!({
+            "affinity": {"nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": term}}
+        })
+    };
+    check_specs(vec![
         (
             term(json!({})),
-            &[
-                "spec.affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms",
-            ],
+            &["spec.affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution.\
+                 nodeSelectorTerms"],
         ),
         (
             term(json!({
                 "nodeSelectorTerms": [{"matchExpressions": [{"key": "k", "operator": "In"}]}]
             })),
-            &[
-                "spec.affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms[0].matchExpressions[0].values",
-            ],
+            &["spec.affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution.\
+                 nodeSelectorTerms[0].matchExpressions[0].values"],
         ),
         (
             json!({
@@ -89,10 +110,16 @@ fn specs() {
                     }
                 }
             }),
-            &[
-                "spec.affinity.podAffinity.preferredDuringSchedulingIgnoredDuringExecution[0].weight",
-            ],
+            &["spec.affinity.podAffinity.preferredDuringSchedulingIgnoredDuringExecution[0].\
+                 weight"],
         ),
+    ]);
+}
+
+#[test]
+fn volume_sources_are_validated() {
+    let volume = |source: Value| json!({"volumes": [source]});
+    check_specs(vec![
         (
             volume(json!({"name": "v", "hostPath": {"path": "/a/../b"}})),
             &["spec.volumes[0].hostPath.path"],
@@ -132,15 +159,12 @@ fn specs() {
             volume(json!({"name": "v", "ephemeral": {}})),
             &["spec.volumes[0].ephemeral.volumeClaimTemplate"],
         ),
-    ];
-    for (spec, wanted) in rows {
-        assert_eq!(fields(created("Pod", pod(spec.clone(), json!({})))), wanted, "{spec}");
-    }
+    ]);
 }
 
 #[test]
-fn containers() {
-    let rows: Vec<(Value, &[&str])> = vec![
+fn container_environment_probes_and_hooks_are_validated() {
+    check_containers(vec![
         (json!({"env": [{"name": "a=b"}]}), &["spec.containers[0].env[0].name"]),
         (
             json!({
@@ -168,6 +192,12 @@ fn containers() {
             &["spec.containers[0].readinessProbe.terminationGracePeriodSeconds"],
         ),
         (json!({"lifecycle": {"preStop": {}}}), &["spec.containers[0].lifecycle.preStop"]),
+    ]);
+}
+
+#[test]
+fn container_resources_ports_and_policies_are_validated() {
+    check_containers(vec![
         (
             json!({"resources": {"limits": {"bananas": "1"}}}),
             &[
@@ -219,14 +249,7 @@ fn containers() {
                 [{"action": "Restart", "exitCodes": {"operator": "In", "values": [3]}}]}),
             &[],
         ),
-    ];
-    for (container, wanted) in rows {
-        assert_eq!(
-            fields(created("Pod", pod(json!({}), container.clone()))),
-            wanted,
-            "{container}"
-        );
-    }
+    ]);
 }
 
 fn through(subresource: &str, old: &Value, new: &Value) -> Result<(), Status> {
@@ -234,7 +257,7 @@ fn through(subresource: &str, old: &Value, new: &Value) -> Result<(), Status> {
 }
 
 #[test]
-fn ephemeral_containers_only_come() {
+fn ephemeral_containers_can_only_be_added() {
     let old = pod(json!({"ephemeralContainers": [{"name": "e", "image": "i"}]}), json!({}));
     let mut more = old.clone();
     more["spec"]["ephemeralContainers"] = json!([
@@ -263,7 +286,7 @@ fn ephemeral_containers_only_come() {
 }
 
 #[test]
-fn a_resize_changes_amounts() {
+fn a_resize_changes_only_resources() {
     let sized = |requests: Value, limits: Value| {
         pod(json!({}), json!({"resources": {"requests": requests, "limits": limits}}))
     };
@@ -297,7 +320,7 @@ fn a_resize_changes_amounts() {
 }
 
 #[test]
-fn what_variables_and_files_may_hold_of_a_pod() {
+fn the_downward_api_accepts_only_supported_fields() {
     let messages = |variable: Value| {
         let messages = message(created("Pod", pod(json!({}), json!({"env": [variable]}))));
         messages
@@ -366,7 +389,7 @@ fn what_variables_and_files_may_hold_of_a_pod() {
 }
 
 #[test]
-fn label_keys_and_the_number_of_affinity_terms() {
+fn label_keys_and_the_number_of_affinity_terms_are_validated() {
     const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
     let app = json!({"matchLabels": {"app": "a"}});
     for (mut term, count, wanted) in [

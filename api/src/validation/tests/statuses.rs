@@ -8,7 +8,7 @@ fn written(of: &str, old: Value, new: Value) -> Vec<String> {
 }
 
 #[test]
-fn counts_fit_together() {
+fn replica_counts_must_be_consistent() {
     let rows: Vec<(&str, Value, &[&str])> = vec![
         ("ReplicaSet", json!({"replicas": 2, "readyReplicas": 1}), &[]),
         ("ReplicaSet", json!({"replicas": 1, "readyReplicas": 2}), &["status.readyReplicas"]),
@@ -53,7 +53,7 @@ fn counts_fit_together() {
 }
 
 #[test]
-fn what_has_ended_stays_ended() {
+fn a_terminal_state_cannot_change() {
     let pod = |state: Value| {
         json!({
             "metadata": {"name": "p"},
@@ -80,7 +80,7 @@ fn what_has_ended_stays_ended() {
 }
 
 #[test]
-fn a_job_tells_one_story() {
+fn a_job_status_must_be_consistent() {
     let condition = |kinds: &[&str]| -> Value {
         kinds.iter().map(|kind| json!({"type": kind, "status": "True"})).collect()
     };
@@ -135,7 +135,7 @@ fn a_job_tells_one_story() {
 }
 
 #[test]
-fn who_decides_on_certificates() {
+fn certificate_approval_and_status_updates_are_validated() {
     let pem = crate::format::base64::encode(
         b"-----BEGIN CERTIFICATE REQUEST-----\nAA==\n-----END CERTIFICATE REQUEST-----\n",
     );

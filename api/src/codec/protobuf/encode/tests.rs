@@ -28,7 +28,7 @@ fn printed(api_version: &str, kind: &str, value: &Value) -> Vec<u8> {
 }
 
 #[test]
-fn a_config_map_by_hand() {
+fn a_config_map_encodes_to_the_expected_bytes() {
     let value = json!({
         "apiVersion": "v1", "kind": "ConfigMap",
         "metadata": {"name": "c", "creationTimestamp": "1970-01-01T00:00:01Z"},
@@ -49,7 +49,7 @@ fn a_config_map_by_hand() {
 }
 
 #[test]
-fn a_pod_by_hand() {
+fn a_pod_encodes_to_the_expected_bytes() {
     let value = json!({
         "metadata": {"name": "p"},
         "spec": {
@@ -74,7 +74,7 @@ fn a_pod_by_hand() {
 }
 
 #[test]
-fn a_status_a_list_and_an_event_by_hand() {
+fn a_status_a_list_and_an_event_encode_to_the_expected_bytes() {
     let value = json!({
         "kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Failure", "message": "m",
         "reason": "NotFound",
@@ -118,8 +118,12 @@ fn a_status_a_list_and_an_event_by_hand() {
 }
 
 #[test]
-fn of_any_object_the_metadata_alone() {
-    let json = br#"{"apiVersion":"example.com/v1","kind":"Widget","metadata":{"name":"w","labels":{"a":"b"}},"spec":{"x":[1,{"y":null}]}}"#;
+fn any_object_encodes_as_partial_object_metadata() {
+    let json = concat!(
+        r#"{"apiVersion":"example.com/v1","kind":"Widget","metadata":{"name":"w","#,
+        r#""labels":{"a":"b"}},"spec":{"x":[1,{"y":null}]}}"#,
+    )
+    .as_bytes();
     let bytes = Encoder::metadata()
         .object("meta.k8s.io/v1", "PartialObjectMetadata", json)
         .expect("an object");
@@ -133,7 +137,7 @@ fn of_any_object_the_metadata_alone() {
 }
 
 #[test]
-fn what_is_of_the_wrong_type_is_left_out_and_damage_is_told() {
+fn mistyped_fields_are_omitted_and_invalid_json_is_an_error() {
     let value = json!({
         "metadata": {"name": 7, "labels": [], "creationTimestamp": null},
         "data": {"a": null, "b": {}},
@@ -157,7 +161,7 @@ fn what_is_of_the_wrong_type_is_left_out_and_damage_is_told() {
 }
 
 #[test]
-fn a_schema_in_all_its_shapes() {
+fn every_form_of_json_schema_props_round_trips() {
     let schema = json!({
         "type": "object",
         "required": ["a"],
@@ -207,22 +211,22 @@ impl RandomValues {
     }
 
     fn object(&mut self, message: &'static Message, depth: usize) -> Value {
-        let mut members = Map::new();
-        for field in message.members() {
+        let mut fields = Map::new();
+        for field in message.json_fields() {
             let here = if depth == 0 { 2 } else { 4 };
             if self.budget == 0 || self.draw(here) > 0 {
                 continue;
             }
             self.budget -= 1;
-            if let Some(value) = self.member(field, depth) {
-                members.insert(field.name.to_owned(), value);
+            if let Some(value) = self.field_value(field, depth) {
+                fields.insert(field.name.to_owned(), value);
             }
         }
-        Value::Object(members)
+        Value::Object(fields)
     }
 
     /// Returns `None` for a value that Kubernetes would omit.
-    fn member(&mut self, field: &Field, depth: usize) -> Option<Value> {
+    fn field_value(&mut self, field: &Field, depth: usize) -> Option<Value> {
         let some = 1 + self.draw(2);
         match field.shape {
             Shape::List => Some((0..some).map(|_| self.value(field.kind, depth)).collect()),
@@ -298,17 +302,19 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn every_message_reads_back(state in any::<u64>()) {
+    fn every_message_round_trips(state in any::<u64>()) {
         let mut chance = RandomValues { state, budget: 0 };
         for message in messages().filter(|message| !is_special(message.name)) {
             chance.budget = 60;
             let value = chance.object(message, 0);
-            let mut read = round_trip(message, &value).unwrap_or_else(|error| panic!("{}: {error}: \
-                {value}", message.name));
-            if let Some(members) = read.as_object_mut() {
+            let mut read = round_trip(message, &value)
+                .unwrap_or_else(|error| panic!("{}: {error}: {value}", message.name));
+            if let Some(fields) = read.as_object_mut() {
                 // These belong to the envelope.
-                for name in ["apiVersion", "kind"].into_iter().filter(|name| message.field(name).is_none()) {
-                    members.remove(name);
+                for name in
+                    ["apiVersion", "kind"].into_iter().filter(|name| message.field(name).is_none())
+                {
+                    fields.remove(name);
                 }
             }
             prop_assert_eq!(&read, &value, "{}", message.name);
@@ -316,7 +322,10 @@ proptest! {
     }
 
     #[test]
-    fn damaged_bytes_do_not_panic(state in any::<u64>(), hits in proptest::collection::vec((any::<usize>(), any::<u8>()), 1..8)) {
+    fn damaged_bytes_do_not_panic(
+        state in any::<u64>(),
+        hits in proptest::collection::vec((any::<usize>(), any::<u8>()), 1..8),
+    ) {
         let mut chance = RandomValues { state, budget: 0 };
         for kind in crate::kinds::builtin() {
             chance.budget = 60;

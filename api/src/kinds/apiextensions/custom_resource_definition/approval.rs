@@ -38,20 +38,20 @@ pub fn is_protected(group: &str) -> bool {
 /// Returns the approval state of a definition and Kubernetes' message for it.
 #[must_use]
 pub fn state(definition: &Value) -> (Approval, String) {
-    let said = definition["metadata"]["annotations"][ANNOTATION].as_str().unwrap_or_default();
-    let address = said.split_once("://").is_some_and(|(scheme, rest)| {
+    let annotation = definition["metadata"]["annotations"][ANNOTATION].as_str().unwrap_or_default();
+    let address = annotation.split_once("://").is_some_and(|(scheme, rest)| {
         let host = rest.split(['/', '?', '#']).next().unwrap_or_default();
         !scheme.is_empty() && scheme.chars().all(char::is_alphanumeric) && !host.is_empty()
     });
-    if said.is_empty() {
+    if annotation.is_empty() {
         (
             Approval::Missing,
             format!("protected groups must have approval annotation {ANNOTATION:?}, {SEE}"),
         )
-    } else if said.starts_with("unapproved") {
-        (Approval::Bypassed, format!("not approved: {said:?}"))
+    } else if annotation.starts_with("unapproved") {
+        (Approval::Bypassed, format!("not approved: {annotation:?}"))
     } else if address {
-        (Approval::Approved, format!("approved in {said}"))
+        (Approval::Approved, format!("approved in {annotation}"))
     } else {
         let either = "with either a URL or a reason starting with \"unapproved\"";
         let detail = format!(

@@ -34,7 +34,7 @@ impl AcceptedNames {
             return;
         }
         let names = &other["status"]["acceptedNames"];
-        let text = |member: &str| names[member].as_str().map(str::to_owned);
+        let text = |field: &str| names[field].as_str().map(str::to_owned);
         let short = names["shortNames"]
             .as_array()
             .into_iter()
@@ -100,12 +100,12 @@ fn accept_names(
     let (wanted, had) = (&definition["spec"]["names"], &definition["status"]["acceptedNames"]);
     let mut names = had.as_object().cloned().unwrap_or_default();
     let mut conflict = None;
-    let mut claim = |member: &str, reason: &'static str, used: &BTreeSet<String>| {
-        let name = wanted[member].as_str().unwrap_or_default();
-        if *name != *had[member].as_str().unwrap_or_default() && used.contains(name) {
+    let mut claim = |field: &str, reason: &'static str, used: &BTreeSet<String>| {
+        let name = wanted[field].as_str().unwrap_or_default();
+        if *name != *had[field].as_str().unwrap_or_default() && used.contains(name) {
             conflict = Some((reason, format!("{name:?} is already in use")));
         } else if !name.is_empty() {
-            names.insert(member.to_owned(), name.into());
+            names.insert(field.to_owned(), name.into());
         }
     };
     claim("plural", "PluralConflict", &taken.resources);
@@ -134,25 +134,25 @@ fn accept_names(
     if let Some(message) = &of_short {
         conflict = Some(("ShortNamesConflict", message.clone()));
     }
-    let mut claim = |member: &str, reason: &'static str| {
-        let name = wanted[member].as_str().unwrap_or_default();
-        if *name != *had[member].as_str().unwrap_or_default() && taken.kinds.contains(name) {
+    let mut claim = |field: &str, reason: &'static str| {
+        let name = wanted[field].as_str().unwrap_or_default();
+        if *name != *had[field].as_str().unwrap_or_default() && taken.kinds.contains(name) {
             conflict = Some((reason, format!("{name:?} is already in use")));
         } else if !name.is_empty() {
-            names.insert(member.to_owned(), name.into());
+            names.insert(field.to_owned(), name.into());
         }
     };
     claim("kind", "KindConflict");
     claim("listKind", "ListKindConflict");
-    for (member, given) in [("shortNames", of_short.is_none()), ("categories", true)] {
-        match wanted.get(member).filter(|list| given && !list.is_null()) {
-            Some(list) => _ = names.insert(member.to_owned(), list.clone()),
-            None if given => _ = names.remove(member),
+    for (field, is_free) in [("shortNames", of_short.is_none()), ("categories", true)] {
+        match wanted.get(field).filter(|list| is_free && !list.is_null()) {
+            Some(list) => _ = names.insert(field.to_owned(), list.clone()),
+            None if is_free => _ = names.remove(field),
             None => {}
         }
     }
-    for member in ["plural", "kind"] {
-        names.entry(member).or_insert_with(|| "".into());
+    for field in ["plural", "kind"] {
+        names.entry(field).or_insert_with(|| "".into());
     }
     (names.into(), conflict)
 }
@@ -198,14 +198,14 @@ mod tests {
         })
     }
 
-    fn said(definition: &Value, kind: &str) -> String {
+    fn condition_summary(definition: &Value, kind: &str) -> String {
         let found = conditions::find(definition, kind).cloned().unwrap_or_default();
-        let text = |member: &str| found[member].as_str().unwrap_or_default().to_owned();
+        let text = |field: &str| found[field].as_str().unwrap_or_default().to_owned();
         format!("{} {} {}", text("status"), text("reason"), text("message"))
     }
 
     #[test]
-    fn names_are_given_once_and_again_when_they_are_free() {
+    fn conflicting_names_are_accepted_once_they_are_free() {
         let (mut first, mut none) = (boats("boats", "Boat", &["bt"]), AcceptedNames::default());
         update_status(&mut first, &none, Millis(1_000));
         assert!(established(&first) && accepted(&first));
@@ -220,9 +220,12 @@ mod tests {
             taken.add(&other, &first);
             update_status(&mut other, &taken, Millis(2_000));
             // Only the last of several conflicts is reported.
-            let messages = said(&other, "NamesAccepted");
+            let messages = condition_summary(&other, "NamesAccepted");
             assert!(messages == reason, "{messages} {reason}");
-            assert_eq!(said(&other, "Established"), "False NotAccepted not all names are accepted");
+            assert_eq!(
+                condition_summary(&other, "Established"),
+                "False NotAccepted not all names are accepted"
+            );
             update_status(&mut other, &none, Millis(3_000));
             assert!(established(&other) && accepted(&other), "{other}");
         }
@@ -250,7 +253,7 @@ mod tests {
         );
         terminate(&mut one, Millis(3_000));
         assert_eq!(
-            said(&one, "Terminating"),
+            condition_summary(&one, "Terminating"),
             "True InstanceDeletionInProgress CustomResource deletion is in progress"
         );
     }

@@ -30,8 +30,8 @@ pub(crate) fn validate(value: &Value, errors: &mut FieldErrors) {
         scope => one_of("spec.scope", scope, &["Cluster", "Namespaced"], errors),
     }
     validate_versions(spec, errors);
-    for member in ["plural", "singular", "kind", "listKind"] {
-        require_text(&spec["names"], member, "spec.names", errors);
+    for field in ["plural", "singular", "kind", "listKind"] {
+        require_text(&spec["names"], field, "spec.names", errors);
     }
     validate_names(&spec["names"], "spec.names", errors);
     if spec["preserveUnknownFields"] == true {
@@ -99,12 +99,12 @@ fn validate_label(path: &str, name: &str, errors: &mut FieldErrors) {
 }
 
 fn validate_names(names: &Value, path: &str, errors: &mut FieldErrors) {
-    for member in ["plural", "singular", "kind", "listKind"] {
-        let (path, name) = (format!("{path}.{member}"), text(names, member));
+    for field in ["plural", "singular", "kind", "listKind"] {
+        let (path, name) = (format!("{path}.{field}"), text(names, field));
         if name.is_empty() {
             continue;
         }
-        if !member.ends_with("ind") {
+        if !field.ends_with("ind") {
             validate_label(&path, name, errors);
             continue;
         }

@@ -55,8 +55,8 @@ fn validate_scale(scale: &Value, path: &str, errors: &mut FieldErrors) {
     if scale.is_null() {
         return;
     }
-    for (member, below) in [("specReplicasPath", ".spec"), ("statusReplicasPath", ".status")] {
-        let (at, json_path) = (format!("{path}.{member}"), text(scale, member));
+    for (field, below) in [("specReplicasPath", ".spec"), ("statusReplicasPath", ".status")] {
+        let (at, json_path) = (format!("{path}.{field}"), text(scale, field));
         if json_path.is_empty() {
             errors.required(at, "");
         } else if validate_simple_json_path(json_path, &at, errors)

@@ -103,8 +103,8 @@ fn to_v2(mut value: Value) -> Value {
 }
 
 fn with_api_version(mut value: Value, api_version: &str) -> Value {
-    if let Some(members) = value.as_object_mut() {
-        members.insert("apiVersion".into(), api_version.into());
+    if let Some(fields) = value.as_object_mut() {
+        fields.insert("apiVersion".into(), api_version.into());
     }
     value
 }
@@ -130,13 +130,13 @@ fn fields_mut<'a>(value: &'a mut Value, parent: &str) -> Option<&'a mut Map<Stri
     value.get_mut(parent).and_then(Value::as_object_mut)
 }
 
-fn take(value: &mut Value, parent: &str, member: &str) -> Value {
-    fields_mut(value, parent).and_then(|members| members.remove(member)).unwrap_or_default()
+fn take(value: &mut Value, parent: &str, field: &str) -> Value {
+    fields_mut(value, parent).and_then(|fields| fields.remove(field)).unwrap_or_default()
 }
 
-fn put(value: &mut Value, parent: &str, member: &str, new: Value) {
-    if let Some(members) = fields_mut(value, parent) {
-        members.insert(member.into(), new);
+fn put(value: &mut Value, parent: &str, field: &str, new: Value) {
+    if let Some(fields) = fields_mut(value, parent) {
+        fields.insert(field.into(), new);
     }
 }
 
@@ -171,18 +171,18 @@ fn take_annotation(value: &mut Value, annotation: &str) -> Value {
 /// Copies a metric and converts its source to the other version.
 fn convert_metric(metric: &Value, convert: fn(&str, &Value) -> Value) -> Value {
     let mut out = Map::new();
-    for (member, source) in metric.as_object().into_iter().flatten() {
+    for (field, source) in metric.as_object().into_iter().flatten() {
         out.insert(
-            member.clone(),
-            if source.is_object() { convert(member, source) } else { source.clone() },
+            field.clone(),
+            if source.is_object() { convert(field, source) } else { source.clone() },
         );
     }
     Value::Object(out)
 }
 
 /// Builds an object from the fields that are not null.
-fn without_nulls<const N: usize>(members: [(&str, &Value); N]) -> Value {
-    let there = members.into_iter().filter(|(_, value)| !value.is_null());
+fn without_nulls<const N: usize>(fields: [(&str, &Value); N]) -> Value {
+    let there = fields.into_iter().filter(|(_, value)| !value.is_null());
     Value::Object(there.map(|(name, value)| (name.to_owned(), value.clone())).collect())
 }
 
@@ -332,7 +332,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn the_older_form_says_all_that_the_newer_says() {
+    fn conversion_to_v1_loses_nothing() {
         let whole = json!({
             "apiVersion": "autoscaling/v2", "kind": "HorizontalPodAutoscaler",
             "metadata": {"name": "h"},

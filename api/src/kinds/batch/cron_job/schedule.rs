@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_due_when_cron_says() {
+    fn the_next_time_follows_the_cron_expression() {
         for (schedule, after, due) in [
             ("* * * * *", "2026-01-01T00:00:00Z", "2026-01-01T00:01:00Z"),
             ("*/15 * * * *", "2026-01-01T00:16:30Z", "2026-01-01T00:30:00Z"),
@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_due_lies_between() {
+    fn missed_times_lie_within_the_interval() {
         let schedule = CronSchedule::parse("0 * * * *").expect("a schedule");
         let (start, end) = (at("2026-01-01T00:00:00Z"), at("2026-01-01T02:59:59Z"));
         assert_eq!(schedule.last(start, end), Some(at("2026-01-01T02:00:00Z")));
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn an_interval_is_counted_from_where_it_began() {
+    fn an_interval_is_counted_from_its_start() {
         let schedule = CronSchedule::parse("@every 1h30m").expect("a schedule");
         let (since, now) = (at("2026-01-01T00:10:00Z"), at("2026-01-01T04:00:00Z"));
         assert_eq!(schedule.next(since, now), Some(at("2026-01-01T04:40:00Z")));
@@ -339,7 +339,7 @@ mod tests {
 
     /// In Berlin, the hour from 02:00 is skipped on 29 March 2026 and repeated on 25 October.
     #[test]
-    fn the_clocks_of_a_zone_count() {
+    fn schedules_follow_the_time_zone() {
         let of = |text: &str, name: &str| {
             CronSchedule::parse(text).expect(text).in_zone(zone(name).expect(name))
         };
@@ -381,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn zones_are_spelt_as_in_the_database() {
+    fn time_zones_must_be_spelled_as_in_the_database() {
         for (name, known) in [
             ("Europe/Berlin", true),
             ("UTC", true),
@@ -395,7 +395,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_schedule_is_refused_with_the_reason() {
+    fn an_invalid_schedule_is_rejected_with_the_reason() {
         for (bad, detail) in [
             ("", "expected exactly 5 fields, found 0: []"),
             ("* * * *", "expected exactly 5 fields, found 4: [* * * *]"),

@@ -133,7 +133,7 @@ fn validate_times(old: &JobState, new: &JobState, errors: &mut FieldErrors) {
 }
 
 fn validate_pod_counts(old: &JobState, new: &JobState, errors: &mut FieldErrors) {
-    let changed = |member: &str| old.status[member] != new.status[member];
+    let changed = |field: &str| old.status[field] != new.status[field];
     let finished_changed = old.finished() != new.finished();
     let (active, finished) = (number(new.status, "active"), new.finished());
     if (finished_changed || changed("active")) && active > 0 && finished {
@@ -186,15 +186,14 @@ fn validate_no_regression(old: &JobState, new: &JobState, errors: &mut FieldErro
         }
     }
     let elastic = new.indexed() && new.spec["completions"] == new.spec["parallelism"];
-    for member in
-        ["failed", "succeeded"].into_iter().filter(|member| *member == "failed" || !elastic)
+    for field in ["failed", "succeeded"].into_iter().filter(|field| *field == "failed" || !elastic)
     {
-        let now = number(new.status, member);
-        if now < number(old.status, member) {
+        let now = number(new.status, field);
+        if now < number(old.status, field) {
             errors.invalid(
-                child_path("status", member),
+                child_path("status", field),
                 &now.into(),
-                &format!("cannot decrease the {member} counter"),
+                &format!("cannot decrease the {field} counter"),
             );
         }
     }

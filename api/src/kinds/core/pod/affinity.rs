@@ -25,8 +25,8 @@ pub(crate) fn validate(affinity: &Value, path: &str, errors: &mut FieldErrors) {
             validate_node_term(&term["preference"], &child_path(&path, "preference"), errors);
         }
     }
-    for member in ["podAffinity", "podAntiAffinity"] {
-        let (pods, path) = (&affinity[member], child_path(path, member));
+    for field in ["podAffinity", "podAntiAffinity"] {
+        let (pods, path) = (&affinity[field], child_path(path, field));
         for (index, term) in items(pods, REQUIRED).iter().enumerate() {
             validate_pod_term(term, &format!("{path}.{REQUIRED}[{index}]"), errors);
         }
@@ -132,11 +132,10 @@ fn validate_node_field(requirement: &Value, path: &str, errors: &mut FieldErrors
 }
 
 fn validate_pod_term(term: &Value, path: &str, errors: &mut FieldErrors) {
-    for member in ["labelSelector", "namespaceSelector"]
-        .into_iter()
-        .filter(|member| term[*member].is_object())
+    for field in
+        ["labelSelector", "namespaceSelector"].into_iter().filter(|field| term[*field].is_object())
     {
-        labels::validate_selector(&term[member], &child_path(path, member), errors);
+        labels::validate_selector(&term[field], &child_path(path, field), errors);
     }
     for space in texts(term, "namespaces") {
         invalid_each(&child_path(path, "namespace"), space, names::label(space), errors);
@@ -223,8 +222,8 @@ fn validate_spread_constraint(constraint: &Value, path: &str, errors: &mut Field
             errors.invalid(child_path(path, "minDomains"), &domains.into(), &detail);
         }
     }
-    for member in ["nodeAffinityPolicy", "nodeTaintsPolicy"] {
-        optional_one_of(constraint, member, path, &["Honor", "Ignore"], errors);
+    for field in ["nodeAffinityPolicy", "nodeTaintsPolicy"] {
+        optional_one_of(constraint, field, path, &["Honor", "Ignore"], errors);
     }
     if !constraint["labelSelector"].is_null() {
         labels::validate_selector(
@@ -238,17 +237,17 @@ fn validate_spread_constraint(constraint: &Value, path: &str, errors: &mut Field
 
 /// Validates `matchLabelKeys` and `mismatchLabelKeys` of an affinity term or a spread constraint.
 fn validate_label_keys(rule: &Value, path: &str, errors: &mut FieldErrors) {
-    for member in ["matchLabelKeys", "mismatchLabelKeys"] {
-        let keys = texts(rule, member);
+    for field in ["matchLabelKeys", "mismatchLabelKeys"] {
+        let keys = texts(rule, field);
         if !keys.is_empty() && rule["labelSelector"].is_null() {
             errors.forbidden(
-                child_path(path, member),
+                child_path(path, field),
                 "must not be specified when labelSelector is not set",
             );
             continue;
         }
         for (index, key) in keys.into_iter().enumerate() {
-            invalid_each(&format!("{path}.{member}[{index}]"), key, names::qualified(key), errors);
+            invalid_each(&format!("{path}.{field}[{index}]"), key, names::qualified(key), errors);
         }
     }
     let mismatched = BTreeSet::from_iter(texts(rule, "mismatchLabelKeys"));
@@ -267,9 +266,9 @@ pub(crate) fn validate_create(pod: &Value, errors: &mut FieldErrors) {
     let mut rules: Vec<_> = constraints
         .map(|(index, rule)| (format!("spec.topologySpreadConstraints[{index}]"), rule))
         .collect();
-    for member in ["podAffinity", "podAntiAffinity"] {
-        let terms = |list| items(&pod["spec"]["affinity"][member], list).iter().enumerate();
-        let path = |list, index| format!("spec.affinity.{member}.{list}[{index}]");
+    for field in ["podAffinity", "podAntiAffinity"] {
+        let terms = |list| items(&pod["spec"]["affinity"][field], list).iter().enumerate();
+        let path = |list, index| format!("spec.affinity.{field}.{list}[{index}]");
         rules.extend(terms(REQUIRED).map(|(index, term)| (path(REQUIRED, index), term)));
         rules.extend(terms(PREFERRED).map(|(index, term)| {
             (path(PREFERRED, index) + ".podAffinityTerm", &term["podAffinityTerm"])

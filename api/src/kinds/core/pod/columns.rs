@@ -44,6 +44,7 @@ struct PodSummary {
     restarts: String,
 }
 
+#[derive(Default)]
 struct ContainerCounts {
     ready: usize,
     restarts: i64,
@@ -57,6 +58,27 @@ impl ContainerCounts {
             status["lastState"]["terminated"]["finishedAt"].as_str().and_then(Millis::parse);
         self.last = self.last.max(finished);
     }
+
+    /// The cell of the column "Restarts".
+    fn restarts_cell(&self, now: Millis) -> String {
+        match self.last {
+            Some(last) if self.restarts > 0 => {
+                format!("{} ({} ago)", self.restarts, age::since(last, now))
+            }
+            _ => self.restarts.to_string(),
+        }
+    }
+}
+
+/// The status of the pod without regard to its containers.
+fn pod_reason(state: &Value) -> String {
+    let gated = |condition: &Value| {
+        condition["type"] == POD_SCHEDULED && condition["reason"] == "SchedulingGated"
+    };
+    if cells::list(&state["conditions"]).iter().any(gated) {
+        return "SchedulingGated".into();
+    }
+    text(&state["reason"]).unwrap_or_else(|| text(&state["phase"]).unwrap_or_default())
 }
 
 fn summarize(pod: &Value, now: Millis) -> PodSummary {
@@ -71,16 +93,9 @@ fn summarize(pod: &Value, now: Millis) -> PodSummary {
             .iter()
             .filter(|init| init["restartPolicy"] == "Always")
             .count();
-    let mut reason =
-        text(&state["reason"]).unwrap_or_else(|| text(&state["phase"]).unwrap_or_default());
-    let gated = |condition: &Value| {
-        condition["type"] == POD_SCHEDULED && condition["reason"] == "SchedulingGated"
-    };
-    if cells::list(&state["conditions"]).iter().any(gated) {
-        reason = "SchedulingGated".into();
-    }
-    let mut count = ContainerCounts { ready: 0, restarts: 0, last: None };
-    let mut sidecars = ContainerCounts { ready: 0, restarts: 0, last: None };
+    let mut reason = pod_reason(state);
+    let mut count = ContainerCounts::default();
+    let mut sidecars = ContainerCounts::default();
     let mut initializing = false;
     for (index, status) in cells::list(&state["initContainerStatuses"]).iter().enumerate() {
         count.add_restarts(status);
@@ -138,13 +153,11 @@ fn summarize(pod: &Value, now: Millis) -> PodSummary {
             reason = "Terminating".into();
         }
     }
-    let restarts = match count.last {
-        Some(last) if count.restarts > 0 => {
-            format!("{} ({} ago)", count.restarts, age::since(last, now))
-        }
-        _ => count.restarts.to_string(),
-    };
-    PodSummary { ready: format!("{}/{total}", count.ready), status: reason, restarts }
+    PodSummary {
+        ready: format!("{}/{total}", count.ready),
+        status: reason,
+        restarts: count.restarts_cell(now),
+    }
 }
 
 /// Returns the reason for a container's termination, or `None` if it has not terminated.

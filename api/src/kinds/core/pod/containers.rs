@@ -2,7 +2,7 @@
 use crate::kinds::core::pod::{environment, probes, security_context, volumes};
 use crate::quantity::thousandths;
 use crate::validation::checks::{
-    child_path, invalid_each, items, members, number, one_of, optional_one_of, require_text, text,
+    child_path, entries, invalid_each, items, number, one_of, optional_one_of, require_text, text,
 };
 use crate::validation::errors::FieldErrors;
 use crate::validation::{ip, names, resources};
@@ -53,10 +53,10 @@ pub(crate) fn validate(spec: &Value, path: &str, pod: &PodScope, errors: &mut Fi
         if text(container, "restartPolicy") == "Always" {
             probes::validate(container, &path, errors);
         } else {
-            for member in ["lifecycle"].into_iter().chain(probes::PROBES) {
-                if container[member].is_object() {
+            for field in ["lifecycle"].into_iter().chain(probes::PROBES) {
+                if container[field].is_object() {
                     let detail = "may not be set for init containers without restartPolicy=Always";
-                    errors.forbidden(child_path(&path, member), detail);
+                    errors.forbidden(child_path(&path, field), detail);
                 }
             }
         }
@@ -121,18 +121,18 @@ fn validate_ephemeral<'a>(
         if !target.is_empty() && !lasting.contains(target) {
             errors.not_found(child_path(&path, "targetContainerName"), target);
         }
-        for member in FORBIDDEN_IN_EPHEMERAL {
-            let empty = container[member].as_object().is_some_and(serde_json::Map::is_empty);
-            if !container[member].is_null() && !empty {
-                errors.forbidden(child_path(&path, member), detail);
+        for field in FORBIDDEN_IN_EPHEMERAL {
+            let empty = container[field].as_object().is_some_and(serde_json::Map::is_empty);
+            if !container[field].is_null() && !empty {
+                errors.forbidden(child_path(&path, field), detail);
             }
         }
         for (index, mount) in items(container, "volumeMounts").iter().enumerate() {
-            for member in ["subPath", "subPathExpr"]
+            for field in ["subPath", "subPathExpr"]
                 .into_iter()
-                .filter(|member| !text(mount, member).is_empty())
+                .filter(|field| !text(mount, field).is_empty())
             {
-                errors.forbidden(format!("{path}.volumeMounts[{index}].{member}"), detail);
+                errors.forbidden(format!("{path}.volumeMounts[{index}].{field}"), detail);
             }
         }
     }
@@ -259,11 +259,11 @@ fn validate_ports(container: &Value, path: &str, errors: &mut FieldErrors) {
         if !ip.is_empty() {
             ip::validate_legacy(ip, &format!("{path}.hostIP"), errors);
         }
-        for member in ["containerPort", "hostPort"] {
-            if !(0..=65_535).contains(&number(port, member)) {
+        for field in ["containerPort", "hostPort"] {
+            if !(0..=65_535).contains(&number(port, field)) {
                 errors.invalid(
-                    format!("{path}.{member}"),
-                    &port[member],
+                    format!("{path}.{field}"),
+                    &port[field],
                     "must be between 1 and 65535, inclusive",
                 );
             }
@@ -327,10 +327,10 @@ fn validate_mounts(
             let detail = "must not already exist as a path in volumeDevices";
             errors.invalid_text(child_path(&path, "mountPath"), mount_path, detail);
         }
-        for member in ["subPath", "subPathExpr"] {
+        for field in ["subPath", "subPathExpr"] {
             volumes::validate_descending_path(
-                text(mount, member),
-                &child_path(&path, member),
+                text(mount, field),
+                &child_path(&path, field),
                 errors,
             );
         }
@@ -342,8 +342,8 @@ fn validate_mounts(
                 detail,
             );
         }
-        let ways = ["Bidirectional", "HostToContainer", "None"];
-        optional_one_of(mount, "mountPropagation", &path, &ways, errors);
+        let modes = ["Bidirectional", "HostToContainer", "None"];
+        optional_one_of(mount, "mountPropagation", &path, &modes, errors);
         let privileged = container["securityContext"]["privileged"] == true;
         if mount["mountPropagation"] == "Bidirectional" && !privileged {
             let detail =
@@ -355,13 +355,13 @@ fn validate_mounts(
 
 fn validate_resources(resources: &Value, path: &str, pod: &PodScope, errors: &mut FieldErrors) {
     for part in ["limits", "requests"] {
-        for (name, amount) in members(resources, part) {
+        for (name, amount) in entries(resources, part) {
             let field = format!("{path}.{part}[{name}]");
             resources::validate_container_resource_name(name, &child_path(path, part), errors);
             resources::validate_quantity(name, amount, &field, errors);
         }
     }
-    for (name, request) in members(resources, "requests") {
+    for (name, request) in entries(resources, "requests") {
         let Some(request) = request.as_str() else { continue };
         let scarce = name.contains('/') && !name.contains("kubernetes.io/")
             || name.starts_with("hugepages-");
@@ -374,11 +374,11 @@ fn validate_resources(resources: &Value, path: &str, pod: &PodScope, errors: &mu
             }
             continue;
         };
-        let (asked, max) = (thousandths(request), thousandths(limit));
-        if scarce && asked != max {
+        let (requested, max) = (thousandths(request), thousandths(limit));
+        if scarce && requested != max {
             let detail = format!("must be equal to {name} limit of {limit}");
             errors.invalid_text(child_path(path, "requests"), request, &detail);
-        } else if asked > max {
+        } else if requested > max {
             let detail = format!("must be less than or equal to {name} limit of {limit}");
             errors.invalid_text(child_path(path, "requests"), request, &detail);
         }
@@ -386,7 +386,7 @@ fn validate_resources(resources: &Value, path: &str, pod: &PodScope, errors: &mu
     let named = |wanted: &dyn Fn(&str) -> bool| {
         ["limits", "requests"]
             .iter()
-            .flat_map(|part| members(resources, part))
+            .flat_map(|part| entries(resources, part))
             .any(|(name, _)| wanted(name))
     };
     if named(&|name| name.starts_with("hugepages-"))

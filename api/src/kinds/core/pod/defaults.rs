@@ -93,16 +93,16 @@ fn default_container(container: &mut Value, host_network: bool) {
 }
 
 fn default_probe(probe: &mut Value) {
-    for (member, default) in [
+    for (field, default) in [
         ("timeoutSeconds", 1),
         ("periodSeconds", 10),
         ("successThreshold", 1),
         ("failureThreshold", 3),
     ] {
-        if probe[member] == 0 {
-            probe[member] = Value::Null;
+        if probe[field] == 0 {
+            probe[field] = Value::Null;
         }
-        set(probe, member, json!(default));
+        set(probe, field, json!(default));
     }
     if let Some(get) = probe.get_mut("httpGet").filter(|get| get.is_object()) {
         default_http_get(get);
@@ -141,10 +141,10 @@ fn default_pod_requests(spec: &mut Value) {
     if limits.is_empty() {
         return;
     }
-    let asked = aggregate_containers(spec, container_requests);
+    let requested = aggregate_containers(spec, container_requests);
     let requests = object_mut(object_mut(spec, "resources"), "requests");
     for name in ["cpu", "memory"] {
-        if let Some(amount) = asked.get(name) {
+        if let Some(amount) = requested.get(name) {
             set(requests, name, amount.canonical().into());
         }
     }
@@ -154,9 +154,8 @@ fn default_pod_requests(spec: &mut Value) {
 }
 
 fn default_volume(volume: &mut Value) {
-    let sources = volume
-        .as_object()
-        .map_or(0, |members| members.keys().filter(|name| *name != "name").count());
+    let sources =
+        volume.as_object().map_or(0, |fields| fields.keys().filter(|name| *name != "name").count());
     if sources == 0 && volume.is_object() {
         volume["emptyDir"] = json!({});
     }

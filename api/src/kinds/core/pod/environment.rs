@@ -110,7 +110,7 @@ fn validate_env_from(source: &Value, path: &str, errors: &mut FieldErrors) {
     }
     let found: Vec<&str> = ["configMapRef", "secretRef"]
         .into_iter()
-        .filter(|member| source[*member].is_object())
+        .filter(|field| source[*field].is_object())
         .collect();
     match found[..] {
         [] => errors.invalid_text(path, "", "must specify one of: `configMapRef` or `secretRef`"),

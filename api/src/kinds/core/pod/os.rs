@@ -40,16 +40,16 @@ pub(crate) fn validate(spec: &Value, path: &str, errors: &mut FieldErrors) {
         _ => return,
     };
     let windows = detail.starts_with("cannot");
-    let mut refuse = |value: &Value, path: &str, members: &[&str]| {
-        for member in members.iter().filter(|member| is_set(&value[**member])) {
-            errors.forbidden(child_path(path, member), detail);
+    let mut refuse = |value: &Value, path: &str, fields: &[&str]| {
+        for field in fields.iter().filter(|field| is_set(&value[**field])) {
+            errors.forbidden(child_path(path, field), detail);
         }
     };
     if windows {
         // For these flags, except `hostUsers`, false means unset.
         let set: Vec<&str> = LINUX_POD
             .into_iter()
-            .filter(|member| spec[*member] == true || *member == "hostUsers")
+            .filter(|field| spec[*field] == true || *field == "hostUsers")
             .collect();
         refuse(spec, path, &set);
     }
@@ -57,8 +57,8 @@ pub(crate) fn validate(spec: &Value, path: &str, errors: &mut FieldErrors) {
                    path: &str,
                    linux: &[&str],
                    refuse: &mut dyn FnMut(&Value, &str, &[&str])| {
-        let members = if windows { linux } else { &["windowsOptions"] };
-        refuse(&value["securityContext"], &child_path(path, "securityContext"), members);
+        let fields = if windows { linux } else { &["windowsOptions"] };
+        refuse(&value["securityContext"], &child_path(path, "securityContext"), fields);
     };
     context(spec, path, &LINUX_CONTEXT, &mut refuse);
     for list in CONTAINERS {
@@ -78,7 +78,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn each_system_has_its_own() {
+    fn fields_of_another_operating_system_are_forbidden() {
         let messages = |spec: Value| {
             let mut errors = FieldErrors::default();
             validate(&spec, "spec", &mut errors);

@@ -11,10 +11,8 @@ use serde_json::{Value, json};
 pub fn qos_class(spec: &Value) -> &'static str {
     let whole = &spec["resources"];
     let (mut any, mut all) = (false, true);
-    let containers = ["containers", "initContainers"]
-        .iter()
-        .flat_map(|member| spec[member].as_array())
-        .flatten();
+    let containers =
+        ["containers", "initContainers"].iter().flat_map(|field| spec[field].as_array()).flatten();
     let containers = containers.map(|container| &container["resources"]);
     let each: Vec<&Value> =
         if resources::has_pod_level(spec) { vec![whole] } else { containers.collect() };
@@ -56,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quality_follows_requests_and_limits() {
+    fn the_qos_class_follows_requests_and_limits() {
         let both = |cpu: &str| json!({"cpu": cpu, "memory": "1Gi"});
         for (resources, want) in [
             (json!({}), "BestEffort"),

@@ -57,8 +57,8 @@ fn missing_resources(hard: &Amounts, pod: &Value) -> String {
     let wanted: Vec<&str> =
         REQUIRED_RESOURCES.into_iter().filter(|name| hard.contains_key(*name)).collect();
     let mut missing: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
-    for member in ["containers", "initContainers"] {
-        for container in pod["spec"][member].as_array().into_iter().flatten() {
+    for field in ["containers", "initContainers"] {
+        for container in pod["spec"][field].as_array().into_iter().flatten() {
             let (requests, limits) = (container_requests(container), container_limits(container));
             for name in &wanted {
                 let specified = match name.strip_prefix("limits.") {
@@ -112,7 +112,7 @@ fn has_cross_namespace_affinity(affinity: &Value) -> bool {
             || !term["namespaceSelector"].is_null()
     };
     ["podAffinity", "podAntiAffinity"].iter().any(|side| {
-        let terms = |way: &str| affinity[side][way].as_array().into_iter().flatten();
+        let terms = |field: &str| affinity[side][field].as_array().into_iter().flatten();
         terms("requiredDuringSchedulingIgnoredDuringExecution").any(looks)
             || terms("preferredDuringSchedulingIgnoredDuringExecution")
                 .any(|one| looks(&one["podAffinityTerm"]))

@@ -133,7 +133,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn every_way_to_name_something() {
+    fn every_kind_of_reference_is_found() {
         let pod = json!({
             "metadata": {"namespace": "ns", "name": "p"},
             "spec": {
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_pod_names_nothing() {
+    fn a_malformed_pod_has_no_references() {
         for pod in [
             json!(null),
             json!({"spec": 7}),

@@ -11,8 +11,8 @@ pub fn amounts(list: &Value) -> Amounts {
         Value::Number(number) => Quantity::parse(&number.to_string()).ok(),
         _ => None,
     };
-    let members = list.as_object().into_iter().flatten();
-    members.filter_map(|(name, value)| Some((name.clone(), amount(value)?))).collect()
+    let fields = list.as_object().into_iter().flatten();
+    fields.filter_map(|(name, value)| Some((name.clone(), amount(value)?))).collect()
 }
 
 /// Returns a container's requests. A missing request defaults to the limit.
@@ -88,16 +88,16 @@ pub fn aggregate_containers(spec: &Value, side: fn(&Value) -> Amounts) -> Amount
 
 pub fn add(sum: &mut Amounts, more: &Amounts) {
     for (name, amount) in more {
-        let place = sum.entry(name.clone()).or_insert(Quantity::ZERO);
-        *place = place.plus(*amount);
+        let entry = sum.entry(name.clone()).or_insert(Quantity::ZERO);
+        *entry = entry.plus(*amount);
     }
 }
 
 fn raise_to(total: &mut Amounts, min: &Amounts) {
     for (name, amount) in min {
-        let place = total.entry(name.clone()).or_insert(*amount);
-        if amount.exceeds(place) {
-            *place = *amount;
+        let entry = total.entry(name.clone()).or_insert(*amount);
+        if amount.exceeds(entry) {
+            *entry = *amount;
         }
     }
 }
@@ -120,7 +120,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_pod_that_says_what_it_needs_is_believed() {
+    fn pod_level_resources_override_those_of_the_containers() {
         let container = json!({
             "resources": {"requests": {"cpu": "1", "memory": "1Gi", "example.com/gpu": "1"}}
         });

@@ -19,8 +19,8 @@ pub(crate) fn validate_pod(spec: &Value, path: &str, errors: &mut FieldErrors) {
     if !context.is_object() {
         return;
     }
-    for member in ["fsGroup", "runAsUser", "runAsGroup"] {
-        validate_id(&context[member], child_path(&path, member), errors);
+    for field in ["fsGroup", "runAsUser", "runAsGroup"] {
+        validate_id(&context[field], child_path(&path, field), errors);
     }
     for (index, group) in items(context, "supplementalGroups").iter().enumerate() {
         validate_id(group, format!("{path}.supplementalGroups[{index}]"), errors);
@@ -38,8 +38,8 @@ fn validate_id(id: &Value, path: String, errors: &mut FieldErrors) {
 }
 
 fn validate_profiles(context: &Value, path: &str, errors: &mut FieldErrors) {
-    for (member, what) in [("seccompProfile", "seccomp"), ("appArmorProfile", "AppArmor")] {
-        let (profile, path) = (&context[member], child_path(path, member));
+    for (field_name, what) in [("seccompProfile", "seccomp"), ("appArmorProfile", "AppArmor")] {
+        let (profile, path) = (&context[field_name], child_path(path, field_name));
         if !profile.is_object() {
             continue;
         }
@@ -48,7 +48,7 @@ fn validate_profiles(context: &Value, path: &str, errors: &mut FieldErrors) {
         match text(profile, "type") {
             "" => errors.required(
                 child_path(&path, "type"),
-                &format!("type is required when {member} is set"),
+                &format!("type is required when {field_name} is set"),
             ),
             "Localhost" if file.is_empty() => {
                 errors.required(field, &format!("must be set when {what} type is Localhost"));
@@ -113,8 +113,8 @@ pub(crate) fn validate_container(context: &Value, path: &str, errors: &mut Field
     if !context.is_object() {
         return;
     }
-    for member in ["runAsUser", "runAsGroup"] {
-        validate_id(&context[member], child_path(path, member), errors);
+    for field in ["runAsUser", "runAsGroup"] {
+        validate_id(&context[field], child_path(path, field), errors);
     }
     optional_one_of(context, "procMount", path, &["Default", "Unmasked"], errors);
     validate_profiles(context, path, errors);

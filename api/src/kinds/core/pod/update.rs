@@ -8,10 +8,9 @@ use serde_json::Value;
 use std::collections::BTreeSet;
 
 const MAY_CHANGE: &str = "pod updates may not change fields other than `spec.containers[*].image`,\
-                          `spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.tolerations` (only additions \
-                          to existing tolerations),`spec.terminationGracePeriodSeconds` (allow it \
-                          to be set to 1 if it was \
-                          previously negative)";
+    `spec.initContainers[*].image`,`spec.activeDeadlineSeconds`,`spec.tolerations` (only \
+    additions to existing tolerations),`spec.terminationGracePeriodSeconds` (allow it to be set \
+    to 1 if it was previously negative)";
 /// Values that admission adds. A client that sends its original pod again may omit them.
 const ADMISSION_TOLERATIONS: [&str; 2] =
     ["node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable"];
@@ -67,11 +66,11 @@ fn validate_tolerations(old: &Value, new: &Value, errors: &mut FieldErrors) {
             Some(text(toleration, "operator")).filter(|word| !word.is_empty()).unwrap_or("Equal")
         };
         operator(a) == operator(b)
-            && ["key", "value", "effect"].iter().all(|member| text(a, member) == text(b, member))
+            && ["key", "value", "effect"].iter().all(|field| text(a, field) == text(b, field))
     };
     for toleration in items(old, "tolerations") {
-        let given = ADMISSION_TOLERATIONS.contains(&text(toleration, "key"));
-        if !given && !after.iter().any(|other| same(toleration, other)) {
+        let from_admission = ADMISSION_TOLERATIONS.contains(&text(toleration, "key"));
+        if !from_admission && !after.iter().any(|other| same(toleration, other)) {
             let detail = "existing toleration can not be modified except its tolerationSeconds";
             errors.forbidden("spec.tolerations", detail);
             return;
@@ -138,27 +137,27 @@ fn remove_choice_of_nodes(spec: &mut Value) {
 /// Copies the mutable fields from `new`, so that any remaining difference is forbidden.
 fn with_mutable_fields_of(spec: &Value, new: &Value) -> Value {
     let mut munged = spec.clone();
-    let Some(members) = munged.as_object_mut() else { return munged };
-    for member in ["activeDeadlineSeconds", "schedulingGates"] {
-        members.remove(member);
+    let Some(fields) = munged.as_object_mut() else { return munged };
+    for field in ["activeDeadlineSeconds", "schedulingGates"] {
+        fields.remove(field);
     }
-    for member in ADMISSION_FIELDS {
-        if new[member].is_null() || member == "tolerations" {
-            members.remove(member);
+    for field in ADMISSION_FIELDS {
+        if new[field].is_null() || field == "tolerations" {
+            fields.remove(field);
         }
     }
     let grace = "terminationGracePeriodSeconds";
     if spec[grace].as_i64().is_some_and(|seconds| seconds < 0) && new[grace] == 1 {
-        members.insert(grace.into(), 1.into());
+        fields.insert(grace.into(), 1.into());
     }
     for list in ["containers", "initContainers"] {
-        for container in members.get_mut(list).and_then(Value::as_array_mut).into_iter().flatten() {
+        for container in fields.get_mut(list).and_then(Value::as_array_mut).into_iter().flatten() {
             if let Some(container) = container.as_object_mut() {
                 container.remove("image");
             }
         }
     }
-    members.retain(|_, value| !value.is_null());
+    fields.retain(|_, value| !value.is_null());
     munged
 }
 

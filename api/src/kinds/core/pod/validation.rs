@@ -66,7 +66,7 @@ pub(crate) fn validate_spec(spec: &Value, path: &str, errors: &mut FieldErrors) 
         );
     }
     affinity::validate_topology_spread(spec, path, errors);
-    for (member, check) in [
+    for (field, check) in [
         ("serviceAccountName", names::subdomain as fn(&str) -> Vec<String>),
         ("nodeName", names::subdomain),
         ("hostname", names::label),
@@ -75,7 +75,7 @@ pub(crate) fn validate_spec(spec: &Value, path: &str, errors: &mut FieldErrors) 
         ("runtimeClassName", names::subdomain),
         ("schedulerName", names::qualified),
     ] {
-        optional_name(spec, member, path, check, errors);
+        optional_name(spec, field, path, check, errors);
     }
     let deadline = &spec["activeDeadlineSeconds"];
     if deadline.as_i64().is_some_and(|seconds| !(1..=i64::from(i32::MAX)).contains(&seconds)) {
@@ -131,7 +131,7 @@ fn validate_resource_claims<'a>(
             invalid_each(&child_path(&path, "name"), name, names::label(name), errors);
         }
         let sources = ["resourceClaimName", "resourceClaimTemplateName"];
-        match sources.iter().filter(|member| claim[**member].is_string()).count() {
+        match sources.iter().filter(|field| claim[**field].is_string()).count() {
             0 => {
                 let detail =
                     "must specify one of: `resourceClaimName`, `resourceClaimTemplateName`";
@@ -144,8 +144,8 @@ fn validate_resource_claims<'a>(
                 errors.invalid(path.as_str(), claim, detail);
             }
         }
-        for member in sources {
-            optional_name(claim, member, &path, names::subdomain, errors);
+        for field in sources {
+            optional_name(claim, field, &path, names::subdomain, errors);
         }
     }
     seen

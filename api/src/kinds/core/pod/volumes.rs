@@ -57,8 +57,8 @@ const HOST_PATHS: [&str; 8] = [
 const MODE_RANGE: &str = "must be a number between 0 and 0777 (octal), both inclusive";
 
 /// Whether a field name is a volume source.
-pub(crate) fn is_source(member: &str) -> bool {
-    member == "local" || SOURCES.iter().any(|(source, _)| *source == member)
+pub(crate) fn is_source(field: &str) -> bool {
+    field == "local" || SOURCES.iter().any(|(source, _)| *source == field)
 }
 
 /// Validates a pod's volume, which must have exactly one source.
@@ -84,8 +84,8 @@ fn validate_source(
     path: &str,
     errors: &mut FieldErrors,
 ) {
-    for member in needed {
-        require_text(source, member, path, errors);
+    for field in needed {
+        require_text(source, field, path, errors);
     }
     match kind {
         "emptyDir" => {
@@ -121,10 +121,8 @@ fn validate_source(
                 errors.invalid(child_path(path, "partition"), &partition.into(), detail);
             }
         }
-        "rbd" | "cephfs" => {
-            if items(source, "monitors").is_empty() {
-                errors.required(child_path(path, "monitors"), "");
-            }
+        "rbd" | "cephfs" if items(source, "monitors").is_empty() => {
+            errors.required(child_path(path, "monitors"), "");
         }
         "secret" | "configMap" | "downwardAPI" => validate_files(kind, source, path, errors),
         "projected" => validate_projected(source, path, errors),

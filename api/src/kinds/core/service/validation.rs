@@ -123,8 +123,8 @@ fn validate_external_access(spec: &Value, kind: &str, errors: &mut FieldErrors) 
         let detail = "may only be used when `type` is 'LoadBalancer'";
         errors.forbidden("spec.LoadBalancerSourceRanges", detail);
     }
-    let ways = ["PreferClose", "PreferSameNode", "PreferSameZone"];
-    optional_one_of(spec, "trafficDistribution", "spec", &ways, errors);
+    let distributions = ["PreferClose", "PreferSameNode", "PreferSameZone"];
+    optional_one_of(spec, "trafficDistribution", "spec", &distributions, errors);
 }
 
 fn validate_external_name(spec: &Value, errors: &mut FieldErrors) {
@@ -141,7 +141,7 @@ fn validate_external_name(spec: &Value, errors: &mut FieldErrors) {
 }
 
 fn validate_ports(ports: &[Value], errors: &mut FieldErrors) {
-    let (mut names, mut seen, mut held) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+    let (mut names, mut seen, mut node_ports) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
     for (index, port) in ports.iter().enumerate() {
         let (path, name) = (format!("spec.ports[{index}]"), text(port, "name"));
         let (protocol, port_number) = (text(port, "protocol"), number(port, "port"));
@@ -172,15 +172,15 @@ fn validate_ports(ports: &[Value], errors: &mut FieldErrors) {
         if !seen.insert((protocol, port_number)) {
             duplicate_formatted(&path, &format_port(protocol, "Port", port_number), errors);
         }
-        if node != 0 && !held.insert((protocol, node)) {
+        if node != 0 && !node_ports.insert((protocol, node)) {
             errors.duplicate(format!("{path}.nodePort"), &port["nodePort"]);
         }
     }
 }
 
 /// Formats a port as Kubernetes' error does, with only the protocol and one port number set.
-fn format_port(protocol: &str, member: &str, port: i64) -> String {
-    let of = |name: &str| if name == member { port } else { 0 };
+fn format_port(protocol: &str, field: &str, port: i64) -> String {
+    let of = |name: &str| if name == field { port } else { 0 };
     format!(
         "core.ServicePort{{Name:\"\", Protocol:{protocol:?}, AppProtocol:(*string)(nil), Port:{}, \
          TargetPort:intstr.IntOrString{{Type:0, IntVal:0, StrVal:\"\"}}, NodePort:{}}}",

@@ -30,7 +30,7 @@ fn check_schema(
     let inner = Restrictions { root: false, ..restrictions };
     let additional = &schema["additionalProperties"];
     if additional.is_object() || additional.is_boolean() {
-        let some = schema["properties"].as_object().is_some_and(|members| !members.is_empty());
+        let some = schema["properties"].as_object().is_some_and(|fields| !fields.is_empty());
         if some && *additional != true {
             let detail = "additionalProperties and properties are mutual exclusive";
             errors.forbidden(format!("{path}.additionalProperties"), detail);
@@ -197,7 +197,7 @@ fn map(schema: &Value, keys: &[&str], path: &str, errors: &mut FieldErrors) {
         return;
     }
     for (number, key) in keys.iter().enumerate() {
-        let (inner, place) =
+        let (inner, key_path) =
             (&items["properties"][*key], format!("{path}.items.properties[{key}]"));
         if keys[..number].contains(key) {
             errors.invalid(
@@ -213,18 +213,18 @@ fn map(schema: &Value, keys: &[&str], path: &str, errors: &mut FieldErrors) {
         }
         if inner["type"] == "array" || inner["type"] == "object" {
             let detail = "must be a scalar type if parent array's x-kubernetes-list-type is map";
-            errors.invalid(format!("{place}.type"), &items["type"], detail);
+            errors.invalid(format!("{key_path}.type"), &items["type"], detail);
         }
         let required =
             items["required"].as_array().is_some_and(|list| list.iter().any(|name| name == key));
         if !required && inner["default"].is_null() {
             let detail = "this property is in x-kubernetes-list-map-keys, so it must have a \
                 default or be a required property";
-            errors.required(format!("{place}.default"), detail);
+            errors.required(format!("{key_path}.default"), detail);
         }
         if inner["nullable"] == true {
             let detail = "this property is in x-kubernetes-list-map-keys, so it cannot be nullable";
-            errors.forbidden(format!("{place}.nullable"), detail);
+            errors.forbidden(format!("{key_path}.nullable"), detail);
         }
     }
 }

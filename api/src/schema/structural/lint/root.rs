@@ -45,9 +45,10 @@ fn with_status(schema: &Value, path: &str, errors: &mut FieldErrors) {
             status subresource is enabled";
         errors.invalid_text(format!("{path}.type"), kind, detail);
     }
-    let said = |value: &Value| !matches!(value, Value::Null | Value::Bool(false));
+    let is_set = |value: &Value| !matches!(value, Value::Null | Value::Bool(false));
     let foreign = |name: &String| ALLOWED.iter().all(|(known, _)| known != name);
-    if schema.as_object().into_iter().flatten().any(|(name, value)| said(value) && foreign(name)) {
+    if schema.as_object().into_iter().flatten().any(|(name, value)| is_set(value) && foreign(name))
+    {
         let known: Vec<&str> = ALLOWED.iter().map(|(_, name)| *name).collect();
         let detail = format!(
             "only [{}] fields are allowed at the root of the schema if the status subresource is \

@@ -14,10 +14,19 @@ fn with(a: &Value) -> Value {
     json!({"type": "object", "properties": {"a": a}})
 }
 
-#[test]
-fn every_rule_of_a_property() {
+/// Lints each schema as the property `a`. A row has the expected error, or "" for a valid schema.
+fn check_properties(rows: &[(Value, &str)]) {
     let at = "s.properties[a]";
-    for (schema, want) in [
+    for (schema, want) in rows {
+        let want: Vec<String> =
+            if want.is_empty() { Vec::new() } else { vec![format!("{at}{want}")] };
+        assert_eq!(messages(&with(schema), false), want, "{schema}");
+    }
+}
+
+#[test]
+fn a_property_must_be_structural() {
+    check_properties(&[
         (json!({"type": "string"}), ""),
         (json!({}), ".type: Required value: must not be empty for specified object fields"),
         (json!({"type": "array"}), ".items: Required value: must be specified"),
@@ -79,6 +88,12 @@ fn every_rule_of_a_property() {
             json!({"type": "string", "not": {"nullable": true}}),
             ".not.nullable: Forbidden: must be false to be structural",
         ),
+    ]);
+}
+
+#[test]
+fn list_and_map_types_are_checked() {
+    check_properties(&[
         (
             json!({"type": "array", "uniqueItems": true, "items": {"type": "string"}}),
             ".uniqueItems: Forbidden: uniqueItems cannot be set to true since the runtime \
@@ -130,6 +145,12 @@ fn every_rule_of_a_property() {
             ".x-kubernetes-list-map-keys: Invalid value: [\"k\"]: entries must all be names of \
              item properties",
         ),
+    ]);
+}
+
+#[test]
+fn references_and_defaults_are_checked() {
+    check_properties(&[
         (json!({"type": "string", "$ref": "#/a"}), ".$ref: Forbidden: $ref is not supported"),
         (json!({"type": "string", "default": "x", "enum": ["x", "y"]}), ""),
         (
@@ -149,16 +170,11 @@ fn every_rule_of_a_property() {
             ".x-kubernetes-preserve-unknown-fields: Invalid value: false: must be true or \
              undefined",
         ),
-    ] {
-        let want: Vec<String> =
-            if want.is_empty() { Vec::new() } else { vec![format!("{at}{want}")] };
-        let got = messages(&with(&schema), false);
-        assert_eq!(got, want, "{schema}");
-    }
+    ]);
 }
 
 #[test]
-fn every_rule_of_the_root() {
+fn the_root_schema_is_checked() {
     let text = json!({"type": "string"});
     for (schema, status, want) in [
         (json!({"type": "object"}), true, &[][..]),
