@@ -186,7 +186,7 @@ fn body_identity(context: &RequestContext) -> Option<ObjectIdentity> {
         return Some(found.metadata);
     }
     let object = decode_body(context.content_type(), &context.body)?;
-    let text = |member: &str| object["metadata"][member].as_str().map(str::to_owned);
+    let text = |field: &str| object["metadata"][field].as_str().map(str::to_owned);
     Some(ObjectIdentity {
         namespace: text("namespace"),
         name: text("name"),
@@ -209,10 +209,10 @@ fn copy_status(event: &mut AuditEvent<'_>, code: u16, media: &str, bytes: &Bytes
         return;
     }
     let Some(response) = &mut event.response_status else { return };
-    for member in ["status", "message", "reason", "details"] {
-        let value = response_body[member].take();
+    for field in ["status", "message", "reason", "details"] {
+        let value = response_body[field].take();
         if !value.is_null() {
-            response.status_fields.insert(member, value);
+            response.status_fields.insert(field, value);
         }
     }
 }

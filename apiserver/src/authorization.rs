@@ -28,7 +28,7 @@ pub fn is_health_check(path: &str) -> bool {
     let under = |top: &&str| {
         path.strip_prefix(*top).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     };
-    HEALTH_PATHS.iter().any(|top| under(top))
+    HEALTH_PATHS.iter().any(under)
 }
 
 /// Returns the reason for allowing the request, which may be empty.
@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn refusals_are_in_the_words_of_kubernetes() {
+    fn denials_have_kubernetes_messages() {
         let bob = UserInfo::new("bob", &[]);
         let list = AuthorizationAttributes {
             verb: "list",

@@ -35,10 +35,10 @@ pub async fn bootstrap(server: &ApiServer, port: u16) -> Result<(), Status> {
 /// # Errors
 /// As `bootstrap`.
 pub async fn publish_authority(server: &ApiServer, pem: &str) -> Result<(), Status> {
-    for (name, member) in
+    for (name, field) in
         [("cluster-ca", "ca.crt"), ("extension-apiserver-authentication", "client-ca-file")]
     {
-        let map = json!({"metadata": {"name": name}, "data": {member: pem}});
+        let map = json!({"metadata": {"name": name}, "data": {field: pem}});
         post(server, "/api/v1/namespaces/kube-system/configmaps", &map).await?;
     }
     Ok(())
@@ -85,7 +85,7 @@ fn missing_policy_writes(view: &View) -> Result<Vec<Write>, Status> {
     let mut writes = Vec::new();
     let own = (CLUSTER_ROLE_BINDINGS, administrators());
     for (resource, expected) in bootstrap_policy::objects().iter().chain([&own]) {
-        let text = |member: &str| expected["metadata"][member].as_str().unwrap_or_default();
+        let text = |field: &str| expected["metadata"][field].as_str().unwrap_or_default();
         let key = Key::new(resource, text("namespace"), text("name"));
         let (condition, value) = match view.get_key(&key) {
             None => (Condition::Absent, Some(expected.clone())),

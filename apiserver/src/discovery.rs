@@ -201,9 +201,9 @@ fn verbs(sub: &Subresource) -> Vec<&str> {
 }
 
 fn add_aliases(entry: &mut Value, kind: &Kind) {
-    for (member, list) in [("shortNames", &kind.short_names), ("categories", &kind.categories)] {
+    for (field, list) in [("shortNames", &kind.short_names), ("categories", &kind.categories)] {
         if !list.is_empty() {
-            entry[member] = texts(list).into();
+            entry[field] = texts(list).into();
         }
     }
 }

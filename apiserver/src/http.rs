@@ -53,28 +53,15 @@ pub struct ServerIdentity {
 }
 
 /// Why the server does not start.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum HttpError {
     /// The address cannot be listened on.
+    #[error("cannot listen on {0}: {1}; is another server running there?")]
     Listen(SocketAddr, std::io::Error),
     /// A certificate or key is invalid.
+    #[error("the API server's certificates are not usable: {0}")]
     Certificate(String),
 }
-
-impl std::fmt::Display for HttpError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Listen(address, error) => {
-                write!(f, "cannot listen on {address}: {error}; is another server running there?")
-            }
-            Self::Certificate(error) => {
-                write!(f, "the API server's certificates are not usable: {error}")
-            }
-        }
-    }
-}
-
-impl std::error::Error for HttpError {}
 
 /// A listening server.
 pub struct Server {

@@ -105,7 +105,8 @@ fn labels(context: &RequestContext) -> String {
             (&*target.group, &*target.resource, &*target.subresource, &*target.version, scope)
         });
     format!(
-        "component=\"apiserver\",dry_run={dry_run:?},group={group:?},resource={resource:?},scope={scope:?},\
+        "component=\"apiserver\",dry_run={dry_run:?},group={group:?},\
+         resource={resource:?},scope={scope:?},\
          subresource={subresource:?},verb={:?},version={version:?}",
         verb(context)
     )

@@ -2,8 +2,8 @@
 //!
 //! A request for a resource passes these steps, in the order of this file:
 //!
-//! 1. `handle_with`: panic recovery; on the way back indentation, metrics, flow control headers and
-//!    the audit event.
+//! 1. `handle_with`: the tracing span and panic recovery; on the way back indentation, metrics,
+//!    flow control headers and the audit event.
 //! 2. `serve`: authentication, impersonation, parsing of path and query.
 //! 3. `serve_resource`: timeout.
 //! 4. `filter`: audit, the member's health, authorization, max-in-flight; then the past view, the
@@ -36,6 +36,7 @@ use hyper::header::ACCEPT;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use store::view::View;
+use tracing::Instrument as _;
 
 /// A handle to the API server. Clones share their state.
 #[derive(Clone)]
@@ -68,9 +69,10 @@ impl ApiServer {
             let accept = request.headers.get(ACCEPT).cloned();
             let accept = accept.as_ref().and_then(|value| value.to_str().ok());
             let indent = pretty::is_requested(&request);
+            let span = context.span.clone();
+            let serving = serve(state, &mut context, request, body).instrument(span);
             // A panic must not abort the other requests on the connection.
-            let result =
-                AssertUnwindSafe(serve(state, &mut context, request, body)).catch_unwind().await;
+            let result = AssertUnwindSafe(serving).catch_unwind().await;
             let response = match result {
                 Ok(Ok(response)) if indent && can_indent(&context) => pretty::indent(response),
                 Ok(Ok(response)) => response,
@@ -85,11 +87,9 @@ impl ApiServer {
                     Status::internal("the request handler panicked; see the server's log").into()
                 }
             };
-            state.metrics.count_request(
-                &context,
-                response.code.as_u16(),
-                rt::now().since(context.began),
-            );
+            let code = response.code.as_u16();
+            tracing::debug!(parent: &context.span, code, "request served");
+            state.metrics.count_request(&context, code, rt::now().since(context.began));
             let response = response.with(AUDIT_ID, &context.audit_id);
             let response = state.flows.add_headers(&state.member().view(), &context, response);
             audit::record_response(state, context, response)
@@ -143,6 +143,7 @@ async fn serve(
         .insert(authentication::authenticate(&state.authenticators, &http, path).await?);
     context.impersonated = impersonation::impersonated_user(state, authenticated, &http).await?;
     let user = context.impersonated.as_ref().unwrap_or(authenticated).clone();
+    context.span.record("user", &*user.name);
     if let Some(response) = impersonation::reject_without_user(&http) {
         return Ok(response);
     }
@@ -170,6 +171,7 @@ async fn serve_resource(
     body: PendingBody<'_>,
 ) -> Result<Response, Status> {
     context.verb = info::verb(&request.http.method, &target, request.query.flag("watch"));
+    context.span.record("verb", context.verb);
     context.target = Some(target.clone());
     let limit = if context.long_running() { REQUEST_MAX } else { timeout::of(&request.query)? };
     if history::is_moment(&target) {

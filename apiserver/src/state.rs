@@ -303,7 +303,7 @@ mod tests {
     use serde_json::json;
 
     #[tokio::test]
-    async fn the_past_and_the_present_are_both_kept() {
+    async fn kinds_of_past_and_current_views_are_both_cached() {
         let state = ServerState::new(ServerConfig::new(Member::standalone()));
         let past = state.member().view();
         let definition = json!({

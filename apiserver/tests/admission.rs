@@ -22,8 +22,8 @@ async fn make(server: &ApiServer, path: &str, body: Value) -> Value {
 
 fn pod(name: &str, container: Value) -> Value {
     let mut one = json!({"name": "c", "image": "i"});
-    for (member, value) in container.as_object().into_iter().flatten() {
-        one[member] = value.clone();
+    for (field, value) in container.as_object().into_iter().flatten() {
+        one[field] = value.clone();
     }
     json!({"metadata": {"name": name}, "spec": {"containers": [one]}})
 }
@@ -40,7 +40,7 @@ fn message(reply: &Reply) -> String {
 }
 
 #[tokio::test]
-async fn a_limit_range_completes_and_refuses() {
+async fn a_limit_range_sets_defaults_and_rejects_violations() {
     let server = standalone().await;
     let item = json!({"type": "Container", "max": {"cpu": "1"}, "defaultRequest": {"cpu": "100m"}});
     let range = json!({"metadata": {"name": "r"}, "spec": {"limits": [item]}});
@@ -113,7 +113,7 @@ async fn a_namespace_sets_the_pod_security_level() {
 }
 
 #[tokio::test]
-async fn some_namespaces_stay() {
+async fn system_namespaces_cannot_be_deleted() {
     let server = standalone().await;
     for (name, code) in
         [("default", 403), ("kube-system", 403), ("kube-public", 403), ("kube-node-lease", 200)]
@@ -129,7 +129,7 @@ async fn some_namespaces_stay() {
 }
 
 #[tokio::test]
-async fn pods_have_the_priority_of_their_class_and_nothing_of_their_own() {
+async fn pod_priority_comes_only_from_the_priority_class() {
     let server = standalone().await;
     let mut own = pod("p", json!({}));
     own["spec"]["priority"] = 7.into();
@@ -175,7 +175,7 @@ async fn a_runtime_class_adds_its_overhead() {
 }
 
 #[tokio::test]
-async fn claims_have_a_class_are_held_and_grow_where_they_may() {
+async fn claims_get_a_class_and_a_finalizer_and_expand_only_if_allowed() {
     let server = standalone().await;
     let class = |name: &str, grows: bool| {
         json!({
@@ -214,12 +214,12 @@ async fn claims_have_a_class_are_held_and_grow_where_they_may() {
     assert_eq!((refused.code, message(&refused).as_str()), (403, want));
     let grown = send(&server, "PATCH", &format!("{CLAIMS}/g"), more).await;
     assert_eq!(grown.code, 200, "{}", grown.body);
-    let held = ask(&server, "DELETE", &format!("{CLAIMS}/g"), &[], "").await;
-    assert!(held.json()["metadata"]["deletionTimestamp"].is_string(), "{}", held.body);
+    let protected = ask(&server, "DELETE", &format!("{CLAIMS}/g"), &[], "").await;
+    assert!(protected.json()["metadata"]["deletionTimestamp"].is_string(), "{}", protected.body);
 }
 
 #[tokio::test]
-async fn an_ingress_has_the_default_class_and_a_node_begins_tainted() {
+async fn an_ingress_gets_the_default_class_and_a_new_node_is_tainted() {
     let server = standalone().await;
     let annotations = json!({"ingressclass.kubernetes.io/is-default-class": "true"});
     let class = json!({
@@ -240,7 +240,7 @@ async fn an_ingress_has_the_default_class_and_a_node_begins_tainted() {
 }
 
 #[tokio::test]
-async fn classes_of_the_system_stay() {
+async fn system_priority_classes_cannot_be_deleted() {
     let server = standalone().await;
     let classes = "/apis/scheduling.k8s.io/v1/priorityclasses";
     let mut own = json!({"metadata": {"name": "system-node-critical"}, "value": 2_000_001_000});

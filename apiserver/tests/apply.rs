@@ -32,7 +32,7 @@ fn web(env: &Value) -> Value {
 }
 
 #[tokio::test]
-async fn a_document_says_what_it_is_and_each_item_once() {
+async fn an_applied_object_needs_its_kind_and_unique_list_keys() {
     let server = serve::standalone().await;
     let one = json!([{"name": "A", "value": "1"}]);
     let twice = json!([{"name": "A", "value": "1"}, {"name": "A", "value": "2"}]);
@@ -43,13 +43,20 @@ async fn a_document_says_what_it_is_and_each_item_once() {
             WEB,
             web(&twice),
             500,
-            r#"failed to create typed patch object (default/web; apps/v1, Kind=Deployment): .spec.template.spec.containers[name=\"c\"].env: duplicate entries for key [name=\"A\"]"#,
+            concat!(
+                r#"failed to create typed patch object (default/web; apps/v1, "#,
+                r#"Kind=Deployment): .spec.template.spec.containers[name=\"c\"].env: duplicate "#,
+                r#"entries for key [name=\"A\"]"#,
+            ),
         ),
         (
             WEB,
             web(&without),
             500,
-            r#".env: element 0: associative list with keys has an element that omits all key fields [\"name\"]"#,
+            concat!(
+                r#".env: element 0: associative list with keys has an element that omits all "#,
+                r#"key fields [\"name\"]"#,
+            ),
         ),
         (WEB, web(&one), 201, ""),
         (WEB, web(&twice), 500, "duplicate entries"),
@@ -122,7 +129,10 @@ async fn applying_a_scale_owns_the_replicas() {
         "{object}"
     );
     assert!(of("sc").is_none(), "a manager without fields is removed: {object}");
-    assert!(object["spec"]["template"]["spec"]["containers"].is_array(), "all else is as it was");
+    assert!(
+        object["spec"]["template"]["spec"]["containers"].is_array(),
+        "other fields are unchanged"
+    );
 }
 
 #[tokio::test]
@@ -208,7 +218,7 @@ async fn kubectl_migrates_from_client_side_to_server_side_apply() {
 }
 
 #[tokio::test]
-async fn owners_that_cannot_be_read_are_not_taken_over() {
+async fn unreadable_managed_fields_are_not_adopted() {
     let server = serve::standalone().await;
     let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "data": {"a": "b"}});
     assert_eq!(apply(&server, MAP, "a", &map).await.code, 201);
@@ -216,9 +226,9 @@ async fn owners_that_cannot_be_read_are_not_taken_over() {
         "manager": "x", "operation": "Update", "apiVersion": "v1", "fieldsType": "FieldsV1",
         "fieldsV1": {"f:data": {"f:a": {}}},
     });
-    let without = |member: &str, value: Value| {
+    let without = |field: &str, value: Value| {
         let mut entry = good.clone();
-        entry[member] = value;
+        entry[field] = value;
         entry
     };
     for entry in [

@@ -68,15 +68,17 @@ async fn server(policy: &str) -> (ApiServer, Arc<RecordingSink>) {
 
 const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 
+/// Rules for each audit level.
+const LEVELS: &str = r#"[
+    {"level": "None", "resources": [{"group": "", "resources": ["namespaces"]}]},
+    {"level": "RequestResponse", "verbs": ["create"], "omitStages": ["RequestReceived"]},
+    {"level": "Request", "verbs": ["patch"], "omitStages": ["RequestReceived"]},
+    {"level": "Metadata", "nonResourceURLs": ["/version"]},
+    {"level": "Metadata", "resources": [{"group": ""}]}]"#;
+
 #[tokio::test]
 async fn the_policy_selects_the_events() {
-    let rules = r#"[
-        {"level": "None", "resources": [{"group": "", "resources": ["namespaces"]}]},
-        {"level": "RequestResponse", "verbs": ["create"], "omitStages": ["RequestReceived"]},
-        {"level": "Request", "verbs": ["patch"], "omitStages": ["RequestReceived"]},
-        {"level": "Metadata", "nonResourceURLs": ["/version"]},
-        {"level": "Metadata", "resources": [{"group": ""}]}]"#;
-    let (server, recorded) = server(rules).await;
+    let (server, recorded) = server(LEVELS).await;
     let map = json!({"metadata": {"name": "a"}, "data": {"k": "v"}}).to_string();
     let made = ask(
         &server,
@@ -145,7 +147,11 @@ async fn the_policy_selects_the_events() {
     assert_eq!(recorded.last()["responseStatus"], want);
     ask(&server, "DELETE", &format!("{MAPS}/a?dryRun=All"), &[], "").await;
     assert_eq!(recorded.last()["responseStatus"]["status"], "Success");
+}
 
+#[tokio::test]
+async fn a_forbidden_request_is_audited_without_its_body() {
+    let (server, recorded) = server(LEVELS).await;
     let unnamed = json!({"metadata": {"name": "b"}}).to_string();
     let bob = ask_as(&server, Some(UserInfo::new("bob", &[])), "POST", MAPS, &[], unnamed).await;
     assert_eq!(
@@ -206,16 +212,16 @@ async fn a_full_sink_delays_audited_requests() {
         ..ServerConfig::new(consensus::Member::standalone())
     });
     assert_eq!(ask(&server, "GET", "/version", &[], "").await.code, 200);
-    let mut held =
+    let mut pending =
         Box::pin(ask(&server, "POST", "/api/v1/namespaces", &[], r#"{"metadata": {"name": "a"}}"#));
-    assert!(futures::FutureExt::now_or_never(&mut held).is_none());
+    assert!(futures::FutureExt::now_or_never(&mut pending).is_none());
     assert_eq!(
         ask(&server, "GET", "/api/v1/namespaces/a", &[], "").await.code,
         404,
         "it has not begun"
     );
     full.0.notify_one();
-    assert_eq!(held.await.code, 201);
+    assert_eq!(pending.await.code, 201);
 }
 
 #[tokio::test]
@@ -243,7 +249,8 @@ async fn metrics_have_the_names_of_kubernetes() {
     let page = ask(&server, "GET", "/metrics", &[], "").await.body;
     let of = |verb: &str, scope: &str, code: u16| {
         format!(
-            "apiserver_request_total{{code=\"{code}\",component=\"apiserver\",dry_run=\"\",group=\"\",resource=\"configmaps\",\
+            "apiserver_request_total{{code=\"{code}\",component=\"apiserver\",dry_run=\"\",\
+             group=\"\",resource=\"configmaps\",\
              scope=\"{scope}\",subresource=\"\",verb=\"{verb}\",version=\"v1\"}}"
         )
     };

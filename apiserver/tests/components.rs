@@ -26,10 +26,10 @@ async fn with_uids(server: &ApiServer, body: &str) -> String {
 }
 
 #[tokio::test]
-async fn kubernetes_own_programs_get_what_they_ask() {
+async fn requests_of_kubernetes_components_are_served() {
     let server = serve::standalone().await;
     apiserver::bootstrap::publish_authority(&server, "the authority").await.expect("published");
-    let (mut user, mut wrong, mut asked) = (None, Vec::new(), 0);
+    let (mut user, mut wrong, mut requests) = (None, Vec::new(), 0);
     for line in include_str!("components/requests.txt")
         .lines()
         .filter(|line| !line.is_empty() && !line.starts_with('#'))
@@ -64,20 +64,21 @@ async fn kubernetes_own_programs_get_what_they_ask() {
             from: None,
         };
         let response = server.handle(request).await;
-        asked += 1;
+        requests += 1;
         if response.code.as_u16().to_string() != code {
-            let said = if method == "WATCH" { String::new() } else { said(response).await };
+            let body_text =
+                if method == "WATCH" { String::new() } else { body_text(response).await };
             wrong.push(format!(
-                "{:?}: {method} {path}: not {code}: {said}",
+                "{:?}: {method} {path}: not {code}: {body_text}",
                 user.as_ref().map(|user| &user.name)
             ));
         }
     }
-    assert!(asked > 90, "the table was read");
+    assert!(requests > 90, "the table was read");
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-async fn said(response: apiserver::http::request::Response) -> String {
+async fn body_text(response: apiserver::http::request::Response) -> String {
     let (code, _, body) = serve::read_response(response).await;
     format!("{code} {}", String::from_utf8_lossy(&body))
 }

@@ -51,7 +51,7 @@ fn definition() -> Value {
 }
 
 #[tokio::test]
-async fn a_condition_without_its_key_is_no_reason_to_refuse() {
+async fn a_condition_without_its_merge_key_is_accepted() {
     let server = standalone().await;
     made(&server, DEFINITIONS, definition()).await;
     let patch =
@@ -80,7 +80,7 @@ async fn a_condition_without_its_key_is_no_reason_to_refuse() {
 }
 
 #[tokio::test]
-async fn claims_and_their_templates_are_objects_as_any() {
+async fn resource_claims_and_their_templates_are_served() {
     let server = standalone().await;
     let spec =
         json!({"devices": {"requests": [{"name": "r", "exactly": {"deviceClassName": "c"}}]}});
@@ -128,7 +128,7 @@ async fn claims_and_their_templates_are_objects_as_any() {
 }
 
 #[tokio::test]
-async fn approving_and_status_bring_metadata_along() {
+async fn approval_and_status_updates_also_write_metadata() {
     let server = standalone().await;
     let key = rcgen::KeyPair::generate().expect("a key");
     let pem = rcgen::CertificateParams::default()
@@ -184,9 +184,9 @@ async fn approving_and_status_bring_metadata_along() {
         (&json!("b"), &json!("d"))
     );
     assert_eq!(patched["status"]["conditions"][0]["type"], "ApprovalPatch");
-    let held = json!({"metadata": {"name": "n"}, "spec": {"finalizers": ["e.com/mine"]}});
-    let held = made(&server, "/api/v1/namespaces", held).await;
-    assert_eq!(held["spec"]["finalizers"], json!(["e.com/mine", "kubernetes"]));
+    let finalized = json!({"metadata": {"name": "n"}, "spec": {"finalizers": ["e.com/mine"]}});
+    let finalized = made(&server, "/api/v1/namespaces", finalized).await;
+    assert_eq!(finalized["spec"]["finalizers"], json!(["e.com/mine", "kubernetes"]));
     let both = json!({
         "metadata": {"labels": {"a": "b"}, "annotations": {"c": "d"}},
         "status": {"phase": "Active"},
@@ -201,7 +201,7 @@ async fn approving_and_status_bring_metadata_along() {
 }
 
 #[tokio::test]
-async fn a_service_that_becomes_external_gives_its_address_back() {
+async fn a_service_that_becomes_external_name_releases_its_address() {
     let server = standalone().await;
     for (name, kind) in [("inner", "ClusterIP"), ("outer", "NodePort")] {
         let ports = json!([{"port": 80, "protocol": "TCP"}]);
@@ -220,17 +220,17 @@ async fn a_service_that_becomes_external_gives_its_address_back() {
         let reply = send(&server, "PUT", &format!("{SERVICES}/{name}"), "json", service).await;
         assert_eq!(reply.code, 200, "{}", reply.body);
         let spec = &reply.json()["spec"];
-        for member in
+        for field in
             ["clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy", "externalTrafficPolicy"]
         {
-            assert!(spec[member].is_null(), "{member}: {spec}");
+            assert!(spec[field].is_null(), "{field}: {spec}");
         }
         assert!(spec["ports"][0]["nodePort"].is_null(), "{spec}");
     }
 }
 
 #[tokio::test]
-async fn events_are_selected_by_the_names_of_their_group() {
+async fn events_are_selected_by_the_field_names_of_their_group() {
     let server = standalone().await;
     let events = "/apis/events.k8s.io/v1/namespaces/default/events";
     let event = json!({
@@ -288,8 +288,8 @@ async fn deleting_a_job_orphans_its_pods_by_default() {
         made(&server, path, json!({"metadata": {"name": "x"}, "spec": spec})).await;
         let deleted = ask(&server, "DELETE", &format!("{path}/x"), &[], "").await;
         assert_eq!(deleted.headers.get("warning").is_some(), warned, "{}", deleted.body);
-        let held = ask(&server, "GET", &format!("{path}/x"), &[], "").await.json();
-        assert_eq!(held["metadata"]["finalizers"], json!(["orphan"]), "{held}");
+        let finalized = ask(&server, "GET", &format!("{path}/x"), &[], "").await.json();
+        assert_eq!(finalized["metadata"]["finalizers"], json!(["orphan"]), "{finalized}");
         made(&server, path, json!({"metadata": {"name": "y"}, "spec": spec})).await;
         let deleted =
             ask(&server, "DELETE", &format!("{path}/y?propagationPolicy=Background"), &[], "")
@@ -300,7 +300,7 @@ async fn deleting_a_job_orphans_its_pods_by_default() {
 }
 
 #[tokio::test]
-async fn users_of_what_is_deprecated_are_warned() {
+async fn deprecated_apis_cause_a_warning() {
     let server = standalone().await;
     for (path, warned) in [
         ("/api/v1/endpoints", true),
@@ -348,7 +348,7 @@ async fn an_unscheduled_pod_has_an_empty_log() {
 }
 
 #[tokio::test]
-async fn a_patch_that_makes_no_object_is_unprocessable() {
+async fn a_patch_that_yields_an_invalid_object_is_unprocessable() {
     let server = standalone().await;
     made(&server, CM, json!({"metadata": {"name": "a"}, "data": {"k": "v"}})).await;
     for (media, shown) in
@@ -382,7 +382,7 @@ fn field(number: u8, payload: &[u8]) -> Vec<u8> {
 }
 
 #[tokio::test]
-async fn empty_texts_that_go_sends_are_kept_where_they_say_something() {
+async fn significant_empty_strings_from_go_clients_are_kept() {
     let server = standalone().await;
     // client-go's leader election releases a Lease by setting the holder to a pointer to an empty
     // string.
@@ -415,7 +415,7 @@ async fn empty_texts_that_go_sends_are_kept_where_they_say_something() {
 }
 
 #[tokio::test]
-async fn a_default_of_zero_is_a_default_in_every_form() {
+async fn a_schema_default_of_zero_is_kept_in_every_encoding() {
     let server = standalone().await;
     let definition = definition();
     let printer = Encoder::of_kind("apiextensions.k8s.io/v1", "CustomResourceDefinition")

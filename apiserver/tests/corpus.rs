@@ -7,7 +7,7 @@ use std::path::Path;
 const MILLIS_MAX: u128 = 5_000;
 
 #[test]
-fn every_input_that_is_kept_is_taken() {
+fn every_input_of_the_fuzz_corpus_passes() {
     let corpus = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tools/fuzz/corpus");
     for (name, run) in targets::TARGETS {
         let folder = corpus.join(name);

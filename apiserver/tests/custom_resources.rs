@@ -97,7 +97,7 @@ fn condition(definition: &Value, kind: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_definition_is_served_by_the_answer_to_its_create() {
+async fn a_custom_kind_is_served_as_soon_as_its_create_returns() {
     let server = standalone().await;
     let made = define(&server, &definition(vec![version("v1", true, spec())])).await;
     assert_eq!(condition(&made, "NamesAccepted"), "True NoConflicts");
@@ -113,12 +113,28 @@ async fn a_definition_is_served_by_the_answer_to_its_create() {
     assert_eq!(ask(&server, "GET", "/openapi/v3/apis/rutter.dev/v1", &[], "").await.code, 200);
 }
 
+type Edit = fn(&mut Value);
+
+fn valid_definition() -> Value {
+    definition(vec![version("v1", true, spec())])
+}
+
+/// Each edit of a valid definition must be rejected with the given message.
+async fn check_rejected(rows: &[(Edit, &str)]) {
+    let server = standalone().await;
+    for (edit, want) in rows {
+        let mut bad = valid_definition();
+        edit(&mut bad);
+        let returned = post(&server, DEFINITIONS, &bad).await;
+        assert_eq!(returned.code, 422, "{want}: {}", returned.body);
+        let message = returned.json()["message"].as_str().unwrap_or_default().to_owned();
+        assert!(message.contains(want), "{want}\n{message}");
+    }
+}
+
 #[tokio::test]
 async fn invalid_definitions_are_rejected() {
-    let server = standalone().await;
-    let sound = || definition(vec![version("v1", true, spec())]);
-    type Spoil = fn(&mut Value);
-    let rows: [(Spoil, &str); 14] = [
+    check_rejected(&[
         (
             |d| d["metadata"]["name"] = "x.rutter.dev".into(),
             "metadata.name: Invalid value: \"x.rutter.dev\": must be \
@@ -177,6 +193,13 @@ async fn invalid_definitions_are_rejected() {
             |d| d["spec"]["versions"][0]["selectableFields"] = json!([{"jsonPath": ".spec.none"}]),
             "is an invalid path",
         ),
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn conversion_by_webhook_is_rejected() {
+    check_rejected(&[
         (
             |d| d["spec"]["conversion"] = json!({"strategy": "Webhook"}),
             "spec.conversion.webhookClientConfig: Required value: required when strategy is set to \
@@ -194,24 +217,24 @@ async fn invalid_definitions_are_rejected() {
             },
             "spec.conversion.strategy: Forbidden: conversion by webhook is not supported",
         ),
-        (
-            |d| {
-                d["metadata"]["name"] = "boats.a.k8s.io".into();
-                d["spec"]["group"] = "a.k8s.io".into();
-            },
-            "metadata.annotations[api-approved.kubernetes.io]: Required value: protected groups \
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn a_protected_group_needs_the_approval_annotation() {
+    check_rejected(&[(
+        |d| {
+            d["metadata"]["name"] = "boats.a.k8s.io".into();
+            d["spec"]["group"] = "a.k8s.io".into();
+        },
+        "metadata.annotations[api-approved.kubernetes.io]: Required value: protected groups \
              must have approval annotation",
-        ),
-    ];
-    for (spoil, want) in rows {
-        let mut bad = sound();
-        spoil(&mut bad);
-        let returned = post(&server, DEFINITIONS, &bad).await;
-        assert_eq!(returned.code, 422, "{want}: {}", returned.body);
-        let message = returned.json()["message"].as_str().unwrap_or_default().to_owned();
-        assert!(message.contains(want), "{want}\n{message}");
-    }
-    let mut approved = sound();
+    )])
+    .await;
+
+    let server = standalone().await;
+    let mut approved = valid_definition();
     approved["metadata"] = json!({
         "name": "boats.a.k8s.io",
         "annotations": {"api-approved.kubernetes.io": "unapproved, a test"},
@@ -225,7 +248,7 @@ async fn invalid_definitions_are_rejected() {
 }
 
 #[tokio::test]
-async fn stored_versions_stay_until_they_are_taken_off() {
+async fn stored_versions_stay_until_they_are_removed_from_the_status() {
     let server = boats().await;
     let path = format!("{DEFINITIONS}/boats.rutter.dev");
     let both =
@@ -257,7 +280,7 @@ async fn stored_versions_stay_until_they_are_taken_off() {
 }
 
 #[tokio::test]
-async fn objects_are_pruned_defaulted_and_judged() {
+async fn objects_are_pruned_defaulted_and_validated() {
     let server = boats().await;
     let made = post(&server, BOATS, &boat("a", &json!({"colour": "red", "rig": "ketch"}))).await;
     assert_eq!(made.code, 201, "{}", made.body);
@@ -308,8 +331,9 @@ async fn objects_are_pruned_defaulted_and_judged() {
 async fn unknown_and_duplicate_fields_are_reported() {
     let server = boats().await;
     let strict = format!("{BOATS}?fieldValidation=Strict");
-    let body = r#"{"apiVersion": "rutter.dev/v1", "kind": "Boat", "metadata": {"name": "a", "odd": 1}, "spec": {"masts": 1, "masts": 2, "sail": 1,
-        "hull": {"apiVersion": "v1", "kind": "H", "metadata": {"odd": 2}}}}"#;
+    let body = r#"{"apiVersion": "rutter.dev/v1", "kind": "Boat", "metadata": {"name": "a",
+        "odd": 1}, "spec": {"masts": 1, "masts": 2, "sail": 1, "hull": {"apiVersion": "v1",
+        "kind": "H", "metadata": {"odd": 2}}}}"#;
     let returned = ask(&server, "POST", &strict, &[], body).await;
     assert_eq!(returned.code, 400);
     for part in [
@@ -476,7 +500,7 @@ async fn a_kind_has_its_subresources_and_columns() {
 }
 
 #[tokio::test]
-async fn versions_stand_side_by_side() {
+async fn several_versions_are_served_together() {
     let server = standalone().await;
     let mut old = version("v1beta1", false, spec());
     old["deprecated"] = true.into();
@@ -512,7 +536,7 @@ async fn versions_stand_side_by_side() {
 }
 
 #[tokio::test]
-async fn names_are_given_once() {
+async fn conflicting_names_are_not_accepted() {
     let server = boats().await;
     let mut second = definition(vec![version("v1", true, spec())]);
     second["metadata"]["name"] = "ships.rutter.dev".into();

@@ -37,9 +37,9 @@ fn expected_resources() -> BTreeMap<(String, String), Value> {
             "name": words[1], "singularName": words[3], "namespaced": at.2, "kind": words[2],
             "verbs": list(verbs),
         });
-        for (member, text) in [("shortNames", words[6]), ("categories", words[7])] {
+        for (field, text) in [("shortNames", words[6]), ("categories", words[7])] {
             if text != "-" {
-                entry[member] = list(text);
+                entry[field] = list(text);
             }
         }
         found.insert((at.0.clone(), at.1.clone()), entry);
@@ -67,7 +67,7 @@ const HASHES: [(&str, &str, &str); 7] = [
 ];
 
 #[tokio::test]
-async fn legacy_discovery_says_what_kubernetes_says() {
+async fn legacy_discovery_matches_kubernetes() {
     let server = standalone().await;
     let wanted = expected_resources();
     let mut versions: Vec<&str> = wanted.keys().map(|(version, _)| &**version).collect();
@@ -109,11 +109,12 @@ async fn legacy_discovery_says_what_kubernetes_says() {
 }
 
 #[tokio::test]
-async fn aggregated_discovery_says_the_same() {
+async fn aggregated_discovery_matches_legacy_discovery() {
     let server = standalone().await;
     for form in ["v2", "v2beta1"] {
         let accept = format!(
-            "application/json;g=apidiscovery.k8s.io;v={form};as=APIGroupDiscoveryList,application/json"
+            "application/json;g=apidiscovery.k8s.io;v={form};as=APIGroupDiscoveryList,\
+             application/json"
         );
         let mut returned = BTreeMap::new();
         let mut groups = Vec::new();
@@ -183,8 +184,8 @@ async fn aggregated_discovery_says_the_same() {
                 (&here["responseKind"], &here["scope"], &here["singularResource"]),
                 (&kind, &json!(scope), &entry["singularName"])
             );
-            for member in ["verbs", "shortNames", "categories"] {
-                assert_eq!(here.get(member), entry.get(member), "{version} {name}");
+            for field in ["verbs", "shortNames", "categories"] {
+                assert_eq!(here.get(field), entry.get(field), "{version} {name}");
             }
         }
     }
@@ -247,7 +248,7 @@ fn definition(property: &str) -> String {
 const DEFINITIONS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 
 #[tokio::test]
-async fn openapi_v2_has_custom_kinds_as_long_as_they_are_there() {
+async fn openapi_v2_has_custom_kinds_while_they_are_defined() {
     let server = standalone().await;
     let before = get(&server, "/openapi/v2", "application/json").await;
     let tag = before.headers["etag"].to_str().expect("text").to_owned();
@@ -284,7 +285,11 @@ async fn openapi_v2_has_custom_kinds_as_long_as_they_are_there() {
     assert_eq!(path["operationId"], "patchExampleComV1NamespacedWidget");
     assert!(!list(&path["consumes"]).contains(&json!("application/strategic-merge-patch+json")));
     let merge = ["Content-Type: application/merge-patch+json"];
-    let open = r#"{"spec": {"versions": [{"name": "v1", "served": true, "storage": true, "schema": {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}}}]}}"#;
+    let open = concat!(
+        r#"{"spec": {"versions": [{"name": "v1", "served": true, "storage": true, "schema": "#,
+        r#"{"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": "#,
+        r#"true}}}]}}"#,
+    );
     let one = format!("{DEFINITIONS}/widgets.example.com");
     assert_eq!(ask(&server, "PATCH", &one, &merge, open).await.code, 200);
     let open = get(&server, "/openapi/v2", "*/*").await.json();
@@ -297,7 +302,7 @@ async fn openapi_v2_has_custom_kinds_as_long_as_they_are_there() {
 }
 
 #[tokio::test]
-async fn openapi_v3_is_kept_by_its_hash() {
+async fn openapi_v3_is_cached_by_its_hash() {
     let server = standalone().await;
     let index = get(&server, "/openapi/v3", "application/json").await.json();
     let url =
@@ -334,7 +339,8 @@ async fn openapi_v3_is_kept_by_its_hash() {
         .expect("served")
         .to_owned();
     let document = get(&server, &widgets, "application/json").await.json();
-    let spec = &document["components"]["schemas"]["com.example.v1.Widget"]["properties"]["spec"]["properties"];
+    let widget = &document["components"]["schemas"]["com.example.v1.Widget"];
+    let spec = &widget["properties"]["spec"]["properties"];
     assert_eq!(spec["p"]["nullable"], true);
     assert_eq!(spec["pod"]["required"], json!(["kind", "apiVersion"]));
     assert_eq!(

@@ -52,8 +52,8 @@ async fn state(server: &ApiServer, name: &str, ready: bool) {
 async fn budget(server: &ApiServer, spec: Value, counts: [i64; 3]) {
     let mut body =
         json!({"metadata": {"name": "b"}, "spec": {"selector": {"matchLabels": {"app": "a"}}}});
-    for (member, value) in spec.as_object().expect("members") {
-        body["spec"][member] = value.clone();
+    for (field, value) in spec.as_object().expect("an object") {
+        body["spec"][field] = value.clone();
     }
     let made = send(server, "POST", BUDGETS, body).await;
     assert_eq!(made.code, 201, "{}", made.body);
@@ -72,7 +72,7 @@ async fn budget(server: &ApiServer, spec: Value, counts: [i64; 3]) {
 }
 
 #[tokio::test]
-async fn an_eviction_spends_and_ends_in_one_command() {
+async fn an_eviction_updates_the_budget_and_deletes_the_pod_in_one_command() {
     let server = standalone().await;
     for name in ["p", "q"] {
         run(&server, name, true).await;
@@ -115,11 +115,11 @@ async fn an_eviction_spends_and_ends_in_one_command() {
     );
     let cause = second.json()["details"]["causes"][0]["message"].clone();
     assert_eq!(cause, "The disruption budget b needs 1 healthy pods and has 1 currently");
-    assert_eq!(evict(&server, "p").await.code, 201, "what ends already costs nothing");
+    assert_eq!(evict(&server, "p").await.code, 201, "a terminating pod needs no budget");
 }
 
 #[tokio::test]
-async fn of_many_evictions_at_once_as_many_are_granted_as_are_allowed() {
+async fn concurrent_evictions_do_not_exceed_the_budget() {
     let server = standalone().await;
     let names = ["p1", "p2", "p3", "p4", "p5"];
     for name in names {
@@ -137,7 +137,7 @@ async fn of_many_evictions_at_once_as_many_are_granted_as_are_allowed() {
 }
 
 #[tokio::test]
-async fn what_was_lost_since_the_count_is_not_spent() {
+async fn pods_lost_since_the_last_status_reduce_the_budget() {
     let server = standalone().await;
     for name in ["p", "q"] {
         run(&server, name, true).await;

@@ -130,7 +130,7 @@ async fn an_issuer_authenticates_its_tokens() {
     });
     let want = json!({"username": "oidc:jane", "groups": ["dev", "ops", "system:authenticated"]});
     assert_eq!(who(&server, &signers[0].sign(&good)).await, Ok(want.clone()));
-    for (member, bad) in [
+    for (field, bad) in [
         ("aud", json!("other")),
         ("exp", json!(now - 1)),
         ("exp", Value::Null),
@@ -140,12 +140,12 @@ async fn an_issuer_authenticates_its_tokens() {
         ("iss", json!("https://else.where")),
     ] {
         let mut claims = good.clone();
-        claims[member] = bad;
+        claims[field] = bad;
         assert_eq!(
             who(&server, &signers[0].sign(&claims)).await,
             Err(401),
-            "{member}: {}",
-            claims[member]
+            "{field}: {}",
+            claims[field]
         );
     }
     assert_eq!(fetched.load(Ordering::SeqCst), 1, "the keys are kept");
@@ -153,7 +153,7 @@ async fn an_issuer_authenticates_its_tokens() {
     assert_eq!(
         who(&server, &signers[1].sign(&good)).await,
         Err(401),
-        "an issuer is not asked at every strange token"
+        "an unknown key does not cause a request each time"
     );
     assert_eq!(fetched.load(Ordering::SeqCst), 1);
     assert_eq!(who(&server, &signers[0].sign(&good)).await, Ok(want));
@@ -161,8 +161,8 @@ async fn an_issuer_authenticates_its_tokens() {
 
 #[tokio::test]
 async fn a_webhook_authenticates_its_tokens() {
-    let asked = Arc::new(AtomicUsize::new(0));
-    let counted = asked.clone();
+    let calls = Arc::new(AtomicUsize::new(0));
+    let counted = calls.clone();
     let (url, authority) = serve(move |_| {
         let counted = counted.clone();
         Arc::new(move |_, review| {
@@ -210,9 +210,9 @@ async fn a_webhook_authenticates_its_tokens() {
         assert_eq!(who(&server, "bad").await, Err(401));
         assert_eq!(who(&server, "late").await, Err(401));
     }
-    assert_eq!(asked.load(Ordering::SeqCst), 3, "answers are kept");
+    assert_eq!(calls.load(Ordering::SeqCst), 3, "responses are cached");
     assert_eq!(who(&server, "broken").await, Err(401));
-    assert_eq!(asked.load(Ordering::SeqCst), 6, "who fails is asked again");
+    assert_eq!(calls.load(Ordering::SeqCst), 6, "a failed call is not cached");
 }
 
 #[test]
@@ -237,9 +237,9 @@ fn invalid_configuration_is_reported() {
             "no certificate authority",
         ),
     ];
-    for (text, words) in table {
+    for (text, message) in table {
         let why = config::issuers(&text, b"").err().unwrap_or_else(|| panic!("{text} was taken"));
-        assert!(why.contains(words), "{why}");
+        assert!(why.contains(message), "{why}");
     }
     assert!(
         config::webhook(

@@ -154,7 +154,7 @@ fn values(text: &str) -> Vec<Value> {
 
 /// Whether the recording truncated the body.
 fn is_truncated(exchange: &Exchange) -> bool {
-    exchange.response.len() % 100 == 0 && values(&exchange.response)[0].is_string()
+    exchange.response.len().is_multiple_of(100) && values(&exchange.response)[0].is_string()
 }
 
 fn differences(at: &str, theirs: &Value, ours: &Value, found: &mut Vec<String>) {
@@ -198,7 +198,7 @@ async fn as_controllers_do(server: &ApiServer) {
     assert_eq!(made.code, 201, "{}", made.body);
 }
 
-fn compare(exchange: &Exchange, reply: &Reply, given: &mut GeneratedValues) -> Vec<String> {
+fn compare(exchange: &Exchange, reply: &Reply, generated: &mut GeneratedValues) -> Vec<String> {
     let mut found = Vec::new();
     if exchange.status != reply.code {
         found.push(format!("status: {} is {} here: {}", exchange.status, reply.code, reply.body));
@@ -217,16 +217,16 @@ fn compare(exchange: &Exchange, reply: &Reply, given: &mut GeneratedValues) -> V
     }
     let (mut theirs, mut ours) =
         (Value::from(values(&exchange.response)), Value::from(values(&reply.body)));
-    given.learn(&mut theirs, &mut ours);
+    generated.learn(&mut theirs, &mut ours);
     differences("", &theirs, &ours, &mut found);
     found
 }
 
 #[tokio::test]
-async fn every_recorded_exchange_goes_as_recorded() {
+async fn responses_match_the_recorded_exchanges() {
     let server = standalone().await;
     let text = include_str!("golden/exchanges.jsonl");
-    let (mut given, mut wrong, mut differing) =
+    let (mut generated, mut wrong, mut differing) =
         (GeneratedValues::default(), Vec::new(), Vec::new());
     for (number, line) in text.lines().enumerate() {
         let exchange: Exchange =
@@ -240,13 +240,13 @@ async fn every_recorded_exchange_goes_as_recorded() {
             Value::String(text) => text.clone(),
             value => value.to_string(),
         };
-        let (url, body) = (given.translate(&exchange.url), given.translate(&body));
+        let (url, body) = (generated.translate(&exchange.url), generated.translate(&body));
         let reply =
             ask_as(&server, user(&exchange.label), &exchange.method, &url, &headers, body).await;
         if exchange.label == "create namespace" {
             as_controllers_do(&server).await;
         }
-        let found = compare(&exchange, &reply, &mut given);
+        let found = compare(&exchange, &reply, &mut generated);
         let listed = DIFFERS.iter().any(|(label, _)| *label == exchange.label);
         if found.is_empty() && listed {
             wrong.push(format!(

@@ -70,7 +70,7 @@ async fn now(api: &ApiServer) -> u64 {
 }
 
 #[tokio::test]
-async fn the_past_needs_a_permission_of_its_own() {
+async fn reading_the_past_needs_its_own_permission() {
     let api = with_roles().await;
     let then = now(&api).await;
     made(&api, MAPS, json!({"metadata": {"name": "late"}})).await;
@@ -88,9 +88,13 @@ async fn the_past_needs_a_permission_of_its_own() {
         assert_eq!(reply.code, code, "{name} {path}: {}", reply.body);
     }
     let returned = get(&api, "view", &format!("/asof/{then}{MAPS}")).await.json();
-    let want = r#"moments.history.rutter.dev is forbidden: User "view" cannot get resource "moments" in API group "history.rutter.dev" in the namespace "a": reading the past needs this permission, which the roles admin and edit have"#;
+    let want = concat!(
+        r#"moments.history.rutter.dev is forbidden: User "view" cannot get resource "moments" "#,
+        r#"in API group "history.rutter.dev" in the namespace "a": reading the past needs this "#,
+        r#"permission, which the roles admin and edit have"#,
+    );
     assert_eq!(returned["message"], want);
-    assert_eq!(get(&api, "view", MAPS).await.code, 200, "the present is theirs to read");
+    assert_eq!(get(&api, "view", MAPS).await.code, 200, "the user may read the current state");
     let exact = format!("{MAPS}?resourceVersion={then}&resourceVersionMatch=Exact");
     let exact = get(&api, "view", &exact).await.json();
     assert_eq!(
@@ -103,7 +107,7 @@ async fn the_past_needs_a_permission_of_its_own() {
 /// A denied request neither rebuilds a past view (which would reveal that the revision is in the
 /// future) nor reads the body.
 #[tokio::test]
-async fn a_request_is_authorized_before_anything_is_done_for_it() {
+async fn a_request_is_authorized_before_the_past_view_is_built() {
     let api = with_roles().await;
     assert_eq!(get(&api, "view", &format!("/asof/999999{MAPS}")).await.code, 403);
     assert_eq!(get(&api, "edit", &format!("/asof/999999{MAPS}")).await.code, 400);
@@ -124,7 +128,7 @@ async fn a_request_is_authorized_before_anything_is_done_for_it() {
 }
 
 #[test]
-fn what_is_older_than_an_hour_is_for_those_who_may_read_the_past() {
+fn revisions_older_than_an_hour_need_the_history_permission() {
     with_clock(async |later| {
         let api = with_roles().await;
         let old = now(&api).await;
@@ -201,7 +205,7 @@ fn values_of_old_secrets_are_not_shown() {
         made(&api, MAPS, json!({"metadata": {"name": "m"}})).await;
         let found = get(&api, "root", &one).await.json();
         assert_eq!(found["data"], json!({"password": ""}));
-        assert_eq!(revision(&found), then - 1, "it is the version of then");
+        assert_eq!(revision(&found), then - 1, "it is the version that was served then");
         let exact = format!("{SECRETS}?resourceVersion={then}&resourceVersionMatch=Exact");
         for path in [
             one,
@@ -247,7 +251,7 @@ fn values_of_old_secrets_are_not_shown() {
         assert_eq!(by(&api, "root", "POST", SECRETS, &back).await.code, 422);
         assert!(
             get(&api, "root", &format!("{SECRETS}/s")).await.body.contains("bmV3"),
-            "it is as it was"
+            "it is unchanged"
         );
     });
 }
@@ -302,13 +306,13 @@ async fn open(api: &ApiServer, path: &str) -> Chunks {
     let response =
         api.handle(Request { method, uri, headers, body: Bytes::new(), user, from: None }).await;
     assert_eq!(response.code, 200, "{path}");
-    let Content::Chunks(chunks) = response.content else { panic!("a watch is pieces") };
+    let Content::Chunks(chunks) = response.content else { panic!("a watch is chunked") };
     chunks
 }
 
 /// Every way in which client-go's informers and `kubectl get --watch` begin.
 #[tokio::test]
-async fn a_watch_of_the_past_gives_its_state_and_then_nothing() {
+async fn a_watch_of_the_past_sends_only_initial_events() {
     let api = with_roles().await;
     made(&api, MAPS, json!({"metadata": {"name": "m"}})).await;
     let then = now(&api).await;
@@ -408,7 +412,7 @@ async fn access_reviews_are_answered_for_the_past() {
 /// Past kinds are served in every format to users who may read the history of at least one
 /// namespace.
 #[tokio::test]
-async fn forms_and_kinds_are_those_of_the_past() {
+async fn formats_and_kinds_follow_the_past_view() {
     let api = with_roles().await;
     let kind = json!({
         "metadata": {"name": "boats.rutter.dev"},

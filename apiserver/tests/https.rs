@@ -60,16 +60,11 @@ async fn raw(https: &serve::Https, known: bool, bytes: &[u8], time: Duration) ->
     String::from_utf8_lossy(&answer).into_owned()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn malformed_requests_do_no_harm() {
-    let https = serve::https(serve::standalone().await).await;
-    let mut plain =
-        tokio::net::TcpStream::connect(https.server.address()).await.expect("it connects");
-    plain.write_all(b"GET / HTTP/1.1\r\n\r\n\0\0\0").await.expect("written");
-    drop(plain);
+/// Raw requests, whether the client has a certificate, and the start of the expected response.
+fn malformed_requests() -> Vec<(String, bool, &'static str)> {
     let close = "Host: x\r\nConnection: close\r\n";
     let body = |text: &str| format!("Content-Length: {}\r\n\r\n{text}", text.len());
-    let table = [
+    vec![
         (format!("GET /version HTTP/1.1\r\n{close}\r\n"), false, "HTTP/1.1 200"),
         (format!("GET /api/v1/pods HTTP/1.1\r\n{close}\r\n"), false, "HTTP/1.1 401"),
         (format!("GET /api/v1/pods HTTP/1.1\r\n{close}\r\n"), true, "HTTP/1.1 200"),
@@ -129,8 +124,17 @@ async fn malformed_requests_do_no_harm() {
             true,
             "HTTP/1.1 404",
         ),
-    ];
-    for (text, known, want) in table {
+    ]
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn malformed_requests_do_no_harm() {
+    let https = serve::https(serve::standalone().await).await;
+    let mut plain =
+        tokio::net::TcpStream::connect(https.server.address()).await.expect("it connects");
+    plain.write_all(b"GET / HTTP/1.1\r\n\r\n\0\0\0").await.expect("written");
+    drop(plain);
+    for (text, known, want) in malformed_requests() {
         let time = if want.is_empty() { Duration::from_millis(1_500) } else { LONG };
         let answer = raw(&https, known, text.as_bytes(), time).await;
         assert!(
@@ -141,14 +145,14 @@ async fn malformed_requests_do_no_harm() {
         );
     }
     assert!(raw(&https, true, &[0xff; 4_096], LONG).await.len() < 1_000);
-    let well =
-        raw(&https, true, format!("GET /readyz HTTP/1.1\r\n{close}\r\n").as_bytes(), LONG).await;
-    assert!(well.starts_with("HTTP/1.1 200") && well.ends_with("ok"), "{well}");
+    let request = b"GET /readyz HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n";
+    let ready = raw(&https, true, request, LONG).await;
+    assert!(ready.starts_with("HTTP/1.1 200") && ready.ends_with("ok"), "{ready}");
     https.server.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_too_large_is_said_to_be_so_over_every_http() {
+async fn an_oversized_body_is_413_over_http1_and_http2() {
     let https = serve::https(serve::standalone().await).await;
     let directory = https.directory.path().to_owned();
     std::fs::write(directory.join("large"), "x".repeat(5_000_000)).expect("written");
@@ -169,9 +173,9 @@ async fn what_is_too_large_is_said_to_be_so_over_every_http() {
         );
         let answer =
             rt::blocking("curl", move || curl.output()).await.expect("it ends").expect("curl runs");
-        let said: serde_json::Value = serde_json::from_slice(&answer.stdout).unwrap_or_default();
+        let status: serde_json::Value = serde_json::from_slice(&answer.stdout).unwrap_or_default();
         assert_eq!(
-            (&said["code"], &said["reason"]),
+            (&status["code"], &status["reason"]),
             (&413.into(), &"RequestEntityTooLarge".into()),
             "{version}: {answer:?}"
         );
@@ -181,7 +185,7 @@ async fn what_is_too_large_is_said_to_be_so_over_every_http() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn logs_and_commands_reach_the_node() {
-    let (api, asked) = serve::with_pod().await;
+    let (api, streams) = serve::with_pod().await;
     let https = serve::https(api).await;
     let head = "Host: x\r\nConnection: close\r\n\r\n";
     let path = "/api/v1/namespaces/default/pods/p";
@@ -235,22 +239,22 @@ async fn logs_and_commands_reach_the_node() {
         (channels[1].0, &status["details"]["causes"][0]["message"]),
         (3, &serde_json::json!("7"))
     );
-    let asked = asked.lock().expect("unpoisoned").clone();
+    let streams = streams.lock().expect("unpoisoned").clone();
     assert!(
         matches!(
-            &asked[0].what,
+            &streams[0].what,
             StreamKind::Logs {
                 follow: true, tail_lines: Some(5), container, ..
             } if container == "c"
         ),
-        "{asked:?}"
+        "{streams:?}"
     );
     assert!(
         matches!(
-            &asked[1].what,
+            &streams[1].what,
             StreamKind::Exec { stdin: true, command, .. } if *command == ["fail"]
         ),
-        "{asked:?}"
+        "{streams:?}"
     );
     https.server.stop().await;
 }
@@ -274,7 +278,7 @@ async fn a_watch_sends_its_head_at_once_and_ends_with_the_server() {
 
 /// A stopping server completes requests in flight and accepts no new connections.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_in_flight_is_answered_before_the_end() {
+async fn shutdown_waits_for_requests_in_flight() {
     let https = serve::https(serve::standalone().await).await;
     let address = https.server.address();
     let mut stream = tls(&https, true).await;
@@ -292,7 +296,7 @@ async fn what_is_in_flight_is_answered_before_the_end() {
     let read = rt::timeout(Duration::from_secs(4), stream.read_to_end(&mut answer)).await;
     let answer = String::from_utf8_lossy(&answer);
     assert!(read.is_some() && answer.starts_with("HTTP/1.1 201"), "{answer}");
-    assert!(rt::timeout(Duration::from_secs(1), stopping).await.is_some(), "then it is over");
+    assert!(rt::timeout(Duration::from_secs(1), stopping).await.is_some(), "the stream then ends");
 }
 
 /// Each case is the client's last bytes, and whether the server must then close the connection.

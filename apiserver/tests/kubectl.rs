@@ -140,7 +140,7 @@ transcripts!(first_steps, apply, owners, changes, reading, typed, past);
 
 /// Streams need a fake node, so they are not tested in a transcript.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn streams() {
+async fn kubectl_logs_exec_and_port_forward_work() {
     use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _};
     for version in KUBECTLS {
         let kubectl = kubectl(version);

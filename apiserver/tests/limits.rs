@@ -128,7 +128,7 @@ fn rows() -> Vec<Row> {
 }
 
 #[tokio::test]
-async fn what_is_too_much_is_refused_and_said() {
+async fn requests_over_a_limit_are_rejected_with_the_reason() {
     let api = standalone().await;
     assert_eq!(ask(&api, "POST", MAPS, &[], map(json!({"name": "a"}), json!({}))).await.code, 201);
     let mut wrong = Vec::new();
@@ -169,7 +169,7 @@ async fn unknown_field_warnings_are_limited() {
 /// A custom object of maximum depth, including its managed fields, needs at most half of a server
 /// thread's stack.
 #[test]
-fn depth_fits_the_stack() {
+fn the_maximum_nesting_depth_fits_the_stack() {
     const STACK: usize = 1024 * 1024;
     let run = || {
         let runtime =
@@ -178,7 +178,7 @@ fn depth_fits_the_stack() {
         runtime.block_on(Box::pin(deep_built_in()));
     };
     let thread = std::thread::Builder::new().stack_size(STACK).spawn(run).expect("a thread");
-    thread.join().expect("it ends well");
+    thread.join().expect("it succeeds");
 }
 
 async fn deepest() {
@@ -198,15 +198,16 @@ async fn deepest() {
     });
     let definitions = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
     assert_eq!(ask(&server, "POST", definitions, &[], kind.to_string()).await.code, 201);
-    let (wells, well) = (
+    let (wells, object) = (
         "/apis/rutter.dev/v1/namespaces/default/wells",
         "/apis/rutter.dev/v1/namespaces/default/wells/w",
     );
     let body = |levels: usize, bottom: u32| {
         let spec = "{\"a\":".repeat(levels) + &bottom.to_string() + &"}".repeat(levels);
-        format!(
-            r#"{{"apiVersion":"rutter.dev/v1","kind":"Well","metadata":{{"name":"w"}},"spec":{spec}}}"#
-        )
+        format!(concat!(
+            r#"{{"apiVersion":"rutter.dev/v1","kind":"Well","metadata":{{"name":"w"}},"#,
+            r#""spec":{spec}}}"#,
+        ))
     };
     // Managed fields are nested a little deeper than the fields that they describe.
     let levels = JSON_DEPTH_MAX - 7;
@@ -219,7 +220,7 @@ async fn deepest() {
         ["application/json", "application/yaml", "application/json;as=Table;v=v1;g=meta.k8s.io"]
     {
         let header = format!("Accept: {accept}");
-        for path in [wells, well] {
+        for path in [wells, object] {
             let found = ask(&server, "GET", path, &[&header], "").await;
             assert_eq!(found.code, 200, "{accept} {path}");
             assert!(accept != "application/json" || found.body.contains(&deep));
@@ -233,18 +234,18 @@ async fn deepest() {
         ("PATCH", "Content-Type: application/json-patch+json", json_patch),
         ("PUT", "Content-Type: application/json", body(levels, 4)),
     ] {
-        let changed = ask(&server, method, well, &[header], body).await;
+        let changed = ask(&server, method, object, &[header], body).await;
         assert_eq!(changed.code, 200, "{header} {}", &changed.body[..200.min(changed.body.len())]);
     }
     let applied =
         r#"{"apiVersion":"rutter.dev/v1","kind":"Well","metadata":{"name":"w"},"spec":{"b":1}}"#;
     let header = "Content-Type: application/apply-patch+yaml";
     let applied =
-        ask(&server, "PATCH", &format!("{well}?fieldManager=t"), &[header], applied).await;
+        ask(&server, "PATCH", &format!("{object}?fieldManager=t"), &[header], applied).await;
     assert_eq!(applied.code, 200, "{}", &applied.body[..200.min(applied.body.len())]);
-    let last = ask(&server, "GET", well, &[], "").await;
+    let last = ask(&server, "GET", object, &[], "").await;
     assert!(last.body.contains("{\"a\":4}"));
-    assert_eq!(ask(&server, "DELETE", well, &[], "").await.code, 200);
+    assert_eq!(ask(&server, "DELETE", object, &[], "").await.code, 200);
 }
 
 /// Built-in kinds with arbitrary nesting: CustomResourceDefinition schemas and ControllerRevision
@@ -256,9 +257,11 @@ async fn deep_built_in() {
             + r#"{"type":"string"}"#
             + &"}}".repeat(levels);
         format!(
-            r#"{{"apiVersion":"apiextensions.k8s.io/v1","kind":"CustomResourceDefinition","metadata":{{"name":"wells.rutter.dev"}},
-            "spec":{{"group":"rutter.dev","scope":"Namespaced","names":{{"plural":"wells","kind":"Well"}},"versions":[{{"name":"v1",
-            "served":true,"storage":true,"schema":{{"openAPIV3Schema":{schema}}}}}]}}}}"#
+            r#"{{"apiVersion":"apiextensions.k8s.io/v1","kind":"CustomResourceDefinition",
+            "metadata":{{"name":"wells.rutter.dev"}}, "spec":{{"group":"rutter.dev",
+            "scope":"Namespaced","names":{{"plural":"wells","kind":"Well"}},
+            "versions":[{{"name":"v1", "served":true,"storage":true,
+            "schema":{{"openAPIV3Schema":{schema}}}}}]}}}}"#
         )
     };
     let (definitions, levels) = ("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", 60);
@@ -272,12 +275,12 @@ async fn deep_built_in() {
     let made = ask(&server, "POST", definitions, &[], definition(levels)).await;
     assert_eq!(made.code, 201, "{}", &made.body[..300.min(made.body.len())]);
     let spec = "{\"a\":".repeat(levels) + "\"x\"" + &"}".repeat(levels);
-    let well = format!(
+    let object = format!(
         r#"{{"apiVersion":"rutter.dev/v1","kind":"Well","metadata":{{"name":"w"}},{}"#,
         &spec[1..]
     );
     let wells = "/apis/rutter.dev/v1/namespaces/default/wells";
-    let made = ask(&server, "POST", wells, &[], well).await;
+    let made = ask(&server, "POST", wells, &[], object).await;
     assert_eq!(made.code, 201, "{}", &made.body[..300.min(made.body.len())]);
     for path in ["/openapi/v3/apis/rutter.dev/v1", "/openapi/v2", wells] {
         assert_eq!(ask(&server, "GET", path, &[], "").await.code, 200, "{path}");

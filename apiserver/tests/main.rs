@@ -23,8 +23,11 @@ mod protobuf;
 mod proxy;
 mod quotas;
 mod rbac;
+mod rbac_reference;
 mod semantics;
 mod serve;
+mod service_addresses;
+mod spans;
 mod streams;
 mod subresources;
 #[path = "../../tools/fuzz/src/targets/mod.rs"]

@@ -52,9 +52,9 @@ async fn moved(api: &ApiServer) -> Value {
         .clone()
 }
 
-async fn patch(api: &ApiServer, path: &str, way: &str, body: &Value) -> Reply {
-    let way = format!("Content-Type: application/{way}");
-    ask(api, "PATCH", path, &[way.as_str(), "User-Agent: m"], body.to_string()).await
+async fn patch(api: &ApiServer, path: &str, media_type: &str, body: &Value) -> Reply {
+    let media_type = format!("Content-Type: application/{media_type}");
+    ask(api, "PATCH", path, &[media_type.as_str(), "User-Agent: m"], body.to_string()).await
 }
 
 /// Writes the unchanged object in every possible way.
@@ -65,13 +65,13 @@ async fn written(
     config: &Value,
 ) -> Vec<(&'static str, Reply)> {
     let mut bare = live.clone();
-    for member in ["resourceVersion", "uid", "creationTimestamp", "managedFields", "generation"] {
-        bare["metadata"].as_object_mut().expect("metadata").remove(member);
+    for field in ["resourceVersion", "uid", "creationTimestamp", "managedFields", "generation"] {
+        bare["metadata"].as_object_mut().expect("metadata").remove(field);
     }
     // Admission adds fields to pods, a taint to nodes, and a finalizer to claims and volumes.
     // Writing the original object would remove them.
-    let given = ["Pod", "Node", "PersistentVolume", "PersistentVolumeClaim"];
-    let config = if given.iter().any(|kind| live["kind"] == *kind) { &bare } else { config };
+    let with_status = ["Pod", "Node", "PersistentVolume", "PersistentVolumeClaim"];
+    let config = if with_status.iter().any(|kind| live["kind"] == *kind) { &bare } else { config };
     let unchanged = json!({
         "metadata": {"labels": live["metadata"]["labels"]},
         "spec": live["spec"], "data": live["data"],
@@ -132,18 +132,20 @@ async fn a_no_op_write_creates_no_revision() {
         let path = format!("{all}/{}", config["metadata"]["name"].as_str().expect("a name"));
         let live = ask(&api, "GET", &path, &[], "").await.json();
         let before = moved(&api).await;
-        for (way, reply) in written(&api, &path, &live, &config).await {
-            if !(matches!(reply.code, 200) || (reply.code == 415 && way.contains("strategic"))) {
-                wrong.push(format!("{path}: {way}: {} {}", reply.code, reply.body));
-            } else if way.starts_with("apply") {
+        for (media_type, reply) in written(&api, &path, &live, &config).await {
+            if !(matches!(reply.code, 200)
+                || (reply.code == 415 && media_type.contains("strategic")))
+            {
+                wrong.push(format!("{path}: {media_type}: {} {}", reply.code, reply.body));
+            } else if media_type.starts_with("apply") {
                 // The first apply recorded its field manager. The check below shows that nothing
                 // else changed.
                 let now = ask(&api, "GET", &path, &[], "").await.json();
-                assert_eq!(reply.json(), now, "{path}: {way}");
+                assert_eq!(reply.json(), now, "{path}: {media_type}");
             } else if reply.json()["metadata"]["resourceVersion"]
                 != live["metadata"]["resourceVersion"]
             {
-                wrong.push(format!("{path}: {way} makes\n{}\nof\n{live}", reply.body));
+                wrong.push(format!("{path}: {media_type} makes\n{}\nof\n{live}", reply.body));
             }
         }
         // Only the first apply, which records field ownership, may create a revision.

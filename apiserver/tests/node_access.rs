@@ -123,10 +123,26 @@ async fn cluster() -> ApiServer {
     server
 }
 
+/// Reads each path as node `n1`. A row has the reason for the denial, or "" if the read is allowed.
+async fn check_reads(server: &ApiServer, table: &[(&str, &str)]) {
+    for (path, why) in table {
+        let reply = by(server, &node("n1"), "GET", path, &Value::Null).await;
+        if why.is_empty() {
+            assert_eq!(reply.code, 200, "{path}: {}", reply.body);
+        } else {
+            let returned = reply.json()["message"].as_str().unwrap_or_default().to_owned();
+            assert!(
+                reply.code == 403 && returned.contains(why),
+                "{path}: {} {returned}",
+                reply.code
+            );
+        }
+    }
+}
+
 #[tokio::test]
 async fn a_node_reads_what_its_pods_refer_to() {
     let server = cluster().await;
-    let one = node("n1");
     let unrelated = "no relationship found between node 'n1' and this object";
     let selects = "can only list/watch pods with spec.nodeName field selector";
     let table = [
@@ -139,7 +155,8 @@ async fn a_node_reads_what_its_pods_refer_to() {
         ("/api/v1/namespaces/default/configmaps/key-n1", ""),
         ("/api/v1/namespaces/default/configmaps/part-n1", ""),
         (
-            "/api/v1/namespaces/default/configmaps?watch=1&timeoutSeconds=1&fieldSelector=metadata.name%3Dkey-n1",
+            "/api/v1/namespaces/default/configmaps?watch=1&timeoutSeconds=1&\
+             fieldSelector=metadata.name%3Dkey-n1",
             "",
         ),
         ("/api/v1/namespaces/default/persistentvolumeclaims/claim-n1", ""),
@@ -194,19 +211,8 @@ async fn a_node_reads_what_its_pods_refer_to() {
         ("/apis/apps/v1/deployments", "at the cluster scope"),
         ("/api/v1/namespaces/default/pods/pod-n1/log", "in the namespace \"default\""),
     ];
-    for (path, why) in table {
-        let reply = by(&server, &one, "GET", path, &Value::Null).await;
-        if why.is_empty() {
-            assert_eq!(reply.code, 200, "{path}: {}", reply.body);
-        } else {
-            let returned = reply.json()["message"].as_str().unwrap_or_default().to_owned();
-            assert!(
-                reply.code == 403 && returned.contains(why),
-                "{path}: {} {returned}",
-                reply.code
-            );
-        }
-    }
+    check_reads(&server, &table).await;
+
     let stranger = UserInfo::new("system:node:n1", &[]);
     let reply =
         by(&server, &stranger, "GET", "/api/v1/namespaces/default/secrets/env-n1", &Value::Null)
@@ -232,7 +238,7 @@ fn mirror(change: impl FnOnce(&mut Value), uid: &Value) -> Value {
 /// A kubelet creates its Node through the API. Rutter's agent registers over link, and must not
 /// recreate a deleted Node.
 #[tokio::test]
-async fn an_agent_makes_no_node_over_https() {
+async fn an_agent_cannot_create_its_node_over_https() {
     let server = standalone().await;
     let mut agent = node("n1");
     agent.extra.insert(AGENT.into(), vec!["link".into()]);
@@ -242,25 +248,41 @@ async fn an_agent_makes_no_node_over_https() {
     assert_eq!(by(&server, &node("n1"), "POST", NODE_PATH, &object).await.code, 201);
 }
 
-#[tokio::test]
-async fn a_node_writes_itself_and_its_pods() {
+fn labels(label: &str) -> Value {
+    json!({"metadata": {"labels": {label: "x"}}})
+}
+
+fn named(name: &str, label: &str) -> Value {
+    json!({"metadata": {"name": name, "labels": {label: "x"}}})
+}
+
+/// Sends each request as node `n1`. A row has method, path, body, and the expected code and
+/// message.
+async fn check_writes(table: Vec<(&str, String, Value, u16, &str)>) {
     let server = cluster().await;
     let one = node("n1");
-    let none = Value::Null;
-    let labels = |label: &str| json!({"metadata": {"labels": {label: "x"}}});
-    let named =
-        |name: &str, label: &str| json!({"metadata": {"name": name, "labels": {label: "x"}}});
+    for (method, path, body, code, why) in table {
+        let reply = by(&server, &one, method, &path, &body).await;
+        let returned = if why.is_empty() {
+            String::new()
+        } else {
+            reply.json()["message"].as_str().unwrap_or_default().to_owned()
+        };
+        assert!(
+            reply.code == code && returned.contains(why),
+            "{method} {path} {body}: {} {}",
+            reply.code,
+            reply.body
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_node_writes_only_its_own_node_object() {
     let status = json!({"status": {"phase": "Running"}});
     let own = format!("{NODE_PATH}/n1");
     let other = format!("{NODE_PATH}/n2");
-    let eviction = |name: &str| {
-        json!({
-            "apiVersion": "policy/v1", "kind": "Eviction",
-            "metadata": {"name": name, "namespace": "default"},
-        })
-    };
-    let lease = |name: &str| json!({"metadata": {"name": name}, "spec": {"holderIdentity": name}});
-    let table: Vec<(&str, String, Value, u16, &str)> = vec![
+    check_writes(vec![
         ("PATCH", own.clone(), labels("example.com/x"), 200, ""),
         ("PATCH", own.clone(), labels("node.kubernetes.io/x"), 200, ""),
         (
@@ -302,11 +324,11 @@ async fn a_node_writes_itself_and_its_pods() {
         (
             "PATCH",
             format!("{other}/status"),
-            status.clone(),
+            status,
             403,
             "node \"n1\" is not allowed to modify node \"n2\"",
         ),
-        ("DELETE", own.clone(), none.clone(), 403, "cannot delete resource \"nodes\""),
+        ("DELETE", own, Value::Null, 403, "cannot delete resource \"nodes\""),
         (
             "POST",
             NODE_PATH.into(),
@@ -314,6 +336,21 @@ async fn a_node_writes_itself_and_its_pods() {
             403,
             "node \"n1\" is not allowed to modify node \"n3\"",
         ),
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn a_node_writes_only_its_own_pods() {
+    let none = Value::Null;
+    let status = json!({"status": {"phase": "Running"}});
+    let eviction = |name: &str| {
+        json!({
+            "apiVersion": "policy/v1", "kind": "Eviction",
+            "metadata": {"name": name, "namespace": "default"},
+        })
+    };
+    check_writes(vec![
         ("PATCH", format!("{PODS}/pod-n1/status"), status.clone(), 200, ""),
         (
             "PATCH",
@@ -354,6 +391,14 @@ async fn a_node_writes_itself_and_its_pods() {
         ),
         ("POST", format!("{PODS}/pod-n1/eviction"), eviction("pod-n1"), 201, ""),
         ("DELETE", format!("{PODS}/pod-n1?gracePeriodSeconds=0"), none.clone(), 200, ""),
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn a_node_writes_its_own_lease_and_no_unrelated_objects() {
+    let lease = |name: &str| json!({"metadata": {"name": name}, "spec": {"holderIdentity": name}});
+    check_writes(vec![
         (
             "POST",
             LEASES.into(),
@@ -361,7 +406,7 @@ async fn a_node_writes_itself_and_its_pods() {
             403,
             "can only access node lease with the same name as the requesting node",
         ),
-        ("DELETE", format!("{LEASES}/n1"), none.clone(), 200, ""),
+        ("DELETE", format!("{LEASES}/n1"), Value::Null, 200, ""),
         ("POST", LEASES.into(), lease("n1"), 201, ""),
         (
             "PATCH",
@@ -405,21 +450,13 @@ async fn a_node_writes_itself_and_its_pods() {
             403,
             "can only get individual resources of this type",
         ),
-    ];
-    for (method, path, body, code, why) in table {
-        let reply = by(&server, &one, method, &path, &body).await;
-        let returned = if why.is_empty() {
-            String::new()
-        } else {
-            reply.json()["message"].as_str().unwrap_or_default().to_owned()
-        };
-        assert!(
-            reply.code == code && returned.contains(why),
-            "{method} {path} {body}: {} {}",
-            reply.code,
-            reply.body
-        );
-    }
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn a_node_registers_only_with_allowed_labels() {
+    let server = cluster().await;
     let three = node("n3");
     let refused = by(&server, &three, "POST", NODE_PATH, &named("n3", "kubernetes.io/x")).await;
     let want = "nodes \"n3\" is forbidden: node \"n3\" is not allowed to set the following labels: \
@@ -431,85 +468,85 @@ async fn a_node_writes_itself_and_its_pods() {
     );
 }
 
+/// Changes that make a mirror pod forbidden, each with the reason.
+const FORBIDDEN_MIRRORS: [(fn(&mut Value), &str); 13] = [
+    (
+        |pod| {
+            let spec = json!({
+                "accessModes": ["ReadWriteOnce"],
+                "resources": {"requests": {"storage": "1Gi"}},
+            });
+            pod["spec"]["volumes"] =
+                json!([{"name": "v", "ephemeral": {"volumeClaimTemplate": {"spec": spec}}}]);
+        },
+        "can not create pods that reference persistentvolumeclaims",
+    ),
+    (
+        |pod| pod["metadata"]["annotations"] = json!({}),
+        "pod does not have \"kubernetes.io/config.mirror\" annotation, node \"n1\" can only \
+             create mirror pods",
+    ),
+    (
+        |pod| pod["spec"]["nodeName"] = "n2".into(),
+        "can only create pods with spec.nodeName set to itself",
+    ),
+    (
+        |pod| pod["metadata"]["ownerReferences"] = json!([]),
+        "can only create pods with an owner reference set to itself",
+    ),
+    (
+        |pod| pod["metadata"]["ownerReferences"][0]["name"] = "n2".into(),
+        "can only create pods with an owner reference set to itself",
+    ),
+    (
+        |pod| pod["metadata"]["ownerReferences"][0]["controller"] = false.into(),
+        "can only create pods with a controller owner reference set to itself",
+    ),
+    (
+        |pod| pod["metadata"]["ownerReferences"][0]["blockOwnerDeletion"] = true.into(),
+        "must not set blockOwnerDeletion on an owner reference",
+    ),
+    (
+        |pod| pod["metadata"]["ownerReferences"][0]["uid"] = "u".into(),
+        "node n1 UID mismatch: expected u got ",
+    ),
+    (
+        |pod| pod["spec"]["serviceAccountName"] = "default".into(),
+        "can not create pods that reference a service account",
+    ),
+    (
+        |pod| pod["spec"]["volumes"] = json!([{"name": "v", "secret": {"secretName": "s"}}]),
+        "can not create pods that reference secrets",
+    ),
+    (
+        |pod| pod["spec"]["containers"][0]["envFrom"] = json!([{"configMapRef": {"name": "c"}}]),
+        "can not create pods that reference configmaps",
+    ),
+    (
+        |pod| {
+            pod["spec"]["volumes"] =
+                json!([{"name": "v", "persistentVolumeClaim": {"claimName": "c"}}])
+        },
+        "can not create pods that reference persistentvolumeclaims",
+    ),
+    (
+        |pod| {
+            pod["spec"]["volumes"] = json!([{
+                "name": "v",
+                "projected": {"sources": [{"clusterTrustBundle": {"name": "b", "path": "p"}}]},
+            }])
+        },
+        "can not create pods that reference clustertrustbundles",
+    ),
+];
+
 #[tokio::test]
-async fn a_node_makes_only_mirrors_of_what_it_runs() {
+async fn a_node_creates_only_its_own_mirror_pods() {
     let server = cluster().await;
     let one = node("n1");
-    let uid = admin(&server, "GET", &format!("{NODE_PATH}/n1"), Value::Null).await.json()["metadata"]["uid"].clone();
-    type Change = fn(&mut Value);
-    let table: [(Change, &str); 13] = [
-        (
-            |pod| {
-                let spec = json!({
-                    "accessModes": ["ReadWriteOnce"],
-                    "resources": {"requests": {"storage": "1Gi"}},
-                });
-                pod["spec"]["volumes"] =
-                    json!([{"name": "v", "ephemeral": {"volumeClaimTemplate": {"spec": spec}}}]);
-            },
-            "can not create pods that reference persistentvolumeclaims",
-        ),
-        (
-            |pod| pod["metadata"]["annotations"] = json!({}),
-            "pod does not have \"kubernetes.io/config.mirror\" annotation, node \"n1\" can only \
-             create mirror pods",
-        ),
-        (
-            |pod| pod["spec"]["nodeName"] = "n2".into(),
-            "can only create pods with spec.nodeName set to itself",
-        ),
-        (
-            |pod| pod["metadata"]["ownerReferences"] = json!([]),
-            "can only create pods with an owner reference set to itself",
-        ),
-        (
-            |pod| pod["metadata"]["ownerReferences"][0]["name"] = "n2".into(),
-            "can only create pods with an owner reference set to itself",
-        ),
-        (
-            |pod| pod["metadata"]["ownerReferences"][0]["controller"] = false.into(),
-            "can only create pods with a controller owner reference set to itself",
-        ),
-        (
-            |pod| pod["metadata"]["ownerReferences"][0]["blockOwnerDeletion"] = true.into(),
-            "must not set blockOwnerDeletion on an owner reference",
-        ),
-        (
-            |pod| pod["metadata"]["ownerReferences"][0]["uid"] = "u".into(),
-            "node n1 UID mismatch: expected u got ",
-        ),
-        (
-            |pod| pod["spec"]["serviceAccountName"] = "default".into(),
-            "can not create pods that reference a service account",
-        ),
-        (
-            |pod| pod["spec"]["volumes"] = json!([{"name": "v", "secret": {"secretName": "s"}}]),
-            "can not create pods that reference secrets",
-        ),
-        (
-            |pod| {
-                pod["spec"]["containers"][0]["envFrom"] = json!([{"configMapRef": {"name": "c"}}])
-            },
-            "can not create pods that reference configmaps",
-        ),
-        (
-            |pod| {
-                pod["spec"]["volumes"] =
-                    json!([{"name": "v", "persistentVolumeClaim": {"claimName": "c"}}])
-            },
-            "can not create pods that reference persistentvolumeclaims",
-        ),
-        (
-            |pod| {
-                pod["spec"]["volumes"] = json!([{
-                    "name": "v",
-                    "projected": {"sources": [{"clusterTrustBundle": {"name": "b", "path": "p"}}]},
-                }])
-            },
-            "can not create pods that reference clustertrustbundles",
-        ),
-    ];
-    for (change, why) in table {
+    let object = admin(&server, "GET", &format!("{NODE_PATH}/n1"), Value::Null).await.json();
+    let uid = object["metadata"]["uid"].clone();
+    for (change, why) in FORBIDDEN_MIRRORS {
         let reply = by(&server, &one, "POST", PODS, &mirror(change, &uid)).await;
         let returned = reply.json()["message"].as_str().unwrap_or_default().to_owned();
         assert!(reply.code == 403 && returned.contains(why), "{why}: {} {returned}", reply.code);

@@ -16,7 +16,7 @@ const TABLE: &str = "Accept: application/json;as=Table;v=v1;g=meta.k8s.io";
 
 /// A server with config maps `a` to `d`, of which `a` and `b` have the label `l=1`, and a
 /// deployment of two.
-async fn world() -> ApiServer {
+async fn server_with_objects() -> ApiServer {
     let api = standalone().await;
     for (name, label) in [("a", "1"), ("b", "1"), ("c", "2"), ("d", "2")] {
         let map = json!({
@@ -61,7 +61,7 @@ struct Row {
     body: &'static str,
     code: u16,
     /// Text that the response must contain.
-    says: &'static str,
+    contains: &'static str,
     /// The request must not change any object.
     harmless: bool,
 }
@@ -72,9 +72,9 @@ fn row(
     header: &'static str,
     body: &'static str,
     code: u16,
-    says: &'static str,
+    contains: &'static str,
 ) -> Row {
-    Row { method, path: path.to_owned(), header, body, code, says, harmless: code >= 400 }
+    Row { method, path: path.to_owned(), header, body, code, contains, harmless: code >= 400 }
 }
 
 fn dry(mut row: Row) -> Row {
@@ -82,14 +82,14 @@ fn dry(mut row: Row) -> Row {
     row
 }
 
-/// Parameters of create, update and patch.
-fn writes() -> Vec<Row> {
-    let (map, one, scale) =
-        (r#"{"metadata":{"name":"n"}}"#, format!("{MAPS}/a"), format!("{DEPLOYMENT}/scale"));
-    let unknown = r#"{"metadata":{"name":"n"},"dta":{}}"#;
+const MAP: &str = r#"{"metadata":{"name":"n"}}"#;
+
+/// `dryRun` on each verb that writes.
+fn dry_runs() -> Vec<Row> {
+    let (one, scale) = (format!("{MAPS}/a"), format!("{DEPLOYMENT}/scale"));
     vec![
-        dry(row("POST", &format!("{MAPS}?dryRun=All"), "", map, 201, r#""name":"n""#)),
-        row("POST", &format!("{MAPS}?dryRun=Some"), "", map, 422, "dryRun"),
+        dry(row("POST", &format!("{MAPS}?dryRun=All"), "", MAP, 201, r#""name":"n""#)),
+        row("POST", &format!("{MAPS}?dryRun=Some"), "", MAP, 422, "dryRun"),
         dry(row(
             "PUT",
             &format!("{one}?dryRun=All"),
@@ -125,6 +125,14 @@ fn writes() -> Vec<Row> {
             200,
             r#""replicas":7"#,
         )),
+    ]
+}
+
+/// `fieldValidation` on create, update and patch.
+fn field_validation() -> Vec<Row> {
+    let (one, scale) = (format!("{MAPS}/a"), format!("{DEPLOYMENT}/scale"));
+    let unknown = r#"{"metadata":{"name":"n"},"dta":{}}"#;
+    vec![
         row("POST", &format!("{MAPS}?fieldValidation=Strict"), "", unknown, 400, "unknown field"),
         dry(row(
             "POST",
@@ -134,7 +142,7 @@ fn writes() -> Vec<Row> {
             201,
             r#""name":"n""#,
         )),
-        row("POST", &format!("{MAPS}?fieldValidation=Loud"), "", map, 422, "fieldValidation"),
+        row("POST", &format!("{MAPS}?fieldValidation=Loud"), "", MAP, 422, "fieldValidation"),
         row(
             "PUT",
             &format!("{one}?fieldValidation=Strict"),
@@ -183,6 +191,13 @@ fn writes() -> Vec<Row> {
             400,
             r#"unknown field \"spec.replica\""#,
         ),
+    ]
+}
+
+/// Bodies that cannot be decoded or stored.
+fn invalid_bodies() -> Vec<Row> {
+    let (one, scale) = (format!("{MAPS}/a"), format!("{DEPLOYMENT}/scale"));
+    vec![
         row("POST", MAPS, "", "", 400, "json parse error: unexpected end of JSON input (<empty>)"),
         row(
             "POST",
@@ -235,7 +250,11 @@ fn writes() -> Vec<Row> {
             "",
             r#"{"spec":{"replicas":-3}}"#,
             422,
-            r#""group":"autoscaling","kind":"Scale","name":"d"},"kind":"Status","message":"Scale.autoscaling \"d\" is invalid: spec.replicas: Invalid value: -3: must be greater than or equal to 0""#,
+            concat!(
+                r#""group":"autoscaling","kind":"Scale","name":"d"},"kind":"Status","#,
+                r#""message":"Scale.autoscaling \"d\" is invalid: spec.replicas: Invalid "#,
+                r#"value: -3: must be greater than or equal to 0""#,
+            ),
         ),
         row(
             "PATCH",
@@ -245,6 +264,13 @@ fn writes() -> Vec<Row> {
             409,
             "has been modified",
         ),
+    ]
+}
+
+/// `fieldManager` and `force`.
+fn field_managers() -> Vec<Row> {
+    let one = format!("{MAPS}/a");
+    vec![
         dry(row(
             "POST",
             &format!("{MAPS}?fieldManager=someone&dryRun=All"),
@@ -257,7 +283,7 @@ fn writes() -> Vec<Row> {
             "POST",
             &format!("{MAPS}?fieldManager=a%0Ab"),
             "",
-            map,
+            MAP,
             422,
             "invalid character U+000A (at position 1)",
         ),
@@ -265,7 +291,7 @@ fn writes() -> Vec<Row> {
             "POST",
             &format!("{MAPS}?fieldManager=a%01"),
             "",
-            map,
+            MAP,
             422,
             r#"\"a\\x01\": invalid character U+0001"#,
         ),
@@ -273,7 +299,7 @@ fn writes() -> Vec<Row> {
             "POST",
             &format!("{MAPS}?fieldManager={}", "m".repeat(129)),
             "",
-            map,
+            MAP,
             422,
             "may not be more than 128 bytes",
         ),
@@ -286,15 +312,16 @@ fn writes() -> Vec<Row> {
             "may not be specified for non-apply patch",
         ),
         row("PATCH", &one, APPLY, "{}", 422, "is required for apply patch"),
-        row("POST", &format!("{MAPS}?dryRun=%zz"), "", map, 400, "invalid URL escape"),
+        row("POST", &format!("{MAPS}?dryRun=%zz"), "", MAP, 400, "invalid URL escape"),
     ]
 }
 
 /// Delete options, in the query or the body.
 fn deletes() -> Vec<Row> {
     let one = format!("{MAPS}/a");
-    let query =
-        |query: &str, code, says| row("DELETE", &format!("{MAPS}/a?{query}"), "", "", code, says);
+    let query = |query: &str, code, contains| {
+        row("DELETE", &format!("{MAPS}/a?{query}"), "", "", code, contains)
+    };
     vec![
         query("propagationPolicy=Sideways", 422, "propagationPolicy"),
         query(
@@ -358,7 +385,9 @@ fn deletes() -> Vec<Row> {
 
 /// Parameters of get, list and watch.
 fn reads() -> Vec<Row> {
-    let list = |query: &str, code, says| row("GET", &format!("{MAPS}?{query}"), "", "", code, says);
+    let list = |query: &str, code, contains| {
+        row("GET", &format!("{MAPS}?{query}"), "", "", code, contains)
+    };
     vec![
         list("labelSelector=l%3D3", 200, r#""items":[]"#),
         list("labelSelector=l%3D", 200, r#""items":[]"#),
@@ -421,6 +450,15 @@ fn reads() -> Vec<Row> {
             400,
             r#"Name parameter invalid: \"a%\": may not contain '%'"#,
         ),
+    ]
+}
+
+/// `pretty` and `timeout`, which every request may have.
+fn indentation_and_timeouts() -> Vec<Row> {
+    let list = |query: &str, code, contains| {
+        row("GET", &format!("{MAPS}?{query}"), "", "", code, contains)
+    };
+    vec![
         row("GET", &format!("{MAPS}/a?pretty=true"), "", "", 200, "{\n  \"apiVersion\": \"v1\",\n"),
         row(
             "GET",
@@ -474,12 +512,12 @@ fn reads() -> Vec<Row> {
 
 async fn check_rows(api: &ApiServer, rows: Vec<Row>) -> Vec<String> {
     let mut wrong = Vec::new();
-    for Row { method, path, header, body, code, says, harmless } in rows {
+    for Row { method, path, header, body, code, contains, harmless } in rows {
         let before = state(api).await;
         let headers: Vec<&str> =
             Some(header).filter(|header| !header.is_empty()).into_iter().collect();
         let reply = ask(api, method, &path, &headers, body).await;
-        if reply.code != code || !reply.body.contains(says) {
+        if reply.code != code || !reply.body.contains(contains) {
             wrong.push(format!("{method} {path} {body}: {} {}", reply.code, reply.body));
         }
         if harmless && state(api).await != before {
@@ -491,10 +529,17 @@ async fn check_rows(api: &ApiServer, rows: Vec<Row>) -> Vec<String> {
 
 #[tokio::test]
 async fn parameters_are_honoured_or_refused() {
-    let api = world().await;
-    let mut wrong = check_rows(&api, writes()).await;
-    wrong.extend(check_rows(&api, deletes()).await);
-    wrong.extend(check_rows(&api, reads()).await);
+    let api = server_with_objects().await;
+    let tables = [
+        dry_runs,
+        field_validation,
+        invalid_bodies,
+        field_managers,
+        deletes,
+        reads,
+        indentation_and_timeouts,
+    ];
+    let wrong = check_rows(&api, tables.iter().flat_map(|table| table()).collect()).await;
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
@@ -505,8 +550,8 @@ fn names(reply: &Reply) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn a_collection_is_deleted_as_far_as_its_page() {
-    let api = world().await;
+async fn delete_collection_deletes_only_one_page() {
+    let api = server_with_objects().await;
     let free = |name| format!("{MAPS}/{name}");
     for name in ["a", "b", "c", "d"] {
         ask(&api, "PATCH", &free(name), &[MERGE], r#"{"metadata":{"finalizers":null}}"#).await;
@@ -521,16 +566,15 @@ async fn a_collection_is_deleted_as_far_as_its_page() {
 }
 
 /// Subresources of a running pod: log, exec, eviction, binding.
-#[tokio::test]
-async fn parameters_of_pods_are_honoured_or_refused() {
-    let (api, asked) = with_pod().await;
-    let log =
-        |query: &str, code, says| row("GET", &format!("{PODS}/p/log?{query}"), "", "", code, says);
-    let upgrade = |query: &str, code, says| {
-        row("GET", &format!("{PODS}/p/exec?{query}"), "Upgrade: websocket", "", code, says)
+fn pod_subresources() -> Vec<Row> {
+    let log = |query: &str, code, contains| {
+        row("GET", &format!("{PODS}/p/log?{query}"), "", "", code, contains)
+    };
+    let upgrade = |query: &str, code, contains| {
+        row("GET", &format!("{PODS}/p/exec?{query}"), "Upgrade: websocket", "", code, contains)
     };
     let (eviction, binding) = (format!("{PODS}/p/eviction"), format!("{PODS}/p/binding"));
-    let rows = vec![
+    vec![
         log("container=z", 400, "container z is not valid"),
         log(
             "tailLines=-1",
@@ -588,14 +632,17 @@ async fn parameters_of_pods_are_honoured_or_refused() {
             422,
             "dryRun",
         ),
-    ];
-    let wrong = check_rows(&api, rows).await;
+    ]
+}
+
+#[tokio::test]
+async fn parameters_of_pods_are_honoured_or_refused() {
+    let (api, streams) = with_pod().await;
+    let wrong = check_rows(&api, pod_subresources()).await;
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
-    assert_eq!(
-        ask(&api, "GET", &format!("{PODS}/p"), &[], "").await.json()["metadata"]["deletionTimestamp"],
-        Value::Null
-    );
-    let asked = format!("{:?}", asked.lock().expect("unpoisoned"));
+    let pod = ask(&api, "GET", &format!("{PODS}/p"), &[], "").await.json();
+    assert_eq!(pod["metadata"]["deletionTimestamp"], Value::Null);
+    let streams = format!("{:?}", streams.lock().expect("unpoisoned"));
     for documented in [
         "follow: true",
         "previous: true",
@@ -603,7 +650,7 @@ async fn parameters_of_pods_are_honoured_or_refused() {
         "tail_lines: Some(3)",
         "limit_bytes: Some(9)",
     ] {
-        assert!(asked.contains(documented), "{documented}: {asked}");
+        assert!(streams.contains(documented), "{documented}: {streams}");
     }
 }
 

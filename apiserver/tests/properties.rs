@@ -93,7 +93,7 @@ async fn act(api: &ApiServer, (namespace, name, action): &(usize, usize, Action)
 /// A list's revision, and its objects by namespace and name.
 type List = (u64, BTreeMap<String, Value>);
 
-fn place(object: &Value) -> String {
+fn qualified_name(object: &Value) -> String {
     format!("{}/{}", object["metadata"]["namespace"], object["metadata"]["name"])
 }
 
@@ -110,9 +110,9 @@ async fn list(api: &ApiServer, path: &str) -> List {
     let list = reply.json();
     let items = list["items"].as_array().expect("items");
     let objects: BTreeMap<String, Value> =
-        items.iter().map(|item| (place(item), item.clone())).collect();
+        items.iter().map(|item| (qualified_name(item), item.clone())).collect();
     assert_eq!(objects.len(), items.len(), "{path}: an object is there twice");
-    assert!(items.is_sorted_by_key(place), "{path}: lists are in order");
+    assert!(items.is_sorted_by_key(qualified_name), "{path}: lists are in order");
     (revision(&list), objects)
 }
 
@@ -149,9 +149,9 @@ fn apply_events(
     for frame in frames {
         let object = &frame["object"];
         let had = match frame["type"].as_str().expect("a type") {
-            "ADDED" => objects.insert(place(object), object.clone()).is_none(),
-            "MODIFIED" => objects.insert(place(object), object.clone()).is_some(),
-            "DELETED" => objects.remove(&place(object)).is_some(),
+            "ADDED" => objects.insert(qualified_name(object), object.clone()).is_none(),
+            "MODIFIED" => objects.insert(qualified_name(object), object.clone()).is_some(),
+            "DELETED" => objects.remove(&qualified_name(object)).is_some(),
             other => panic!("{path}: {other}: {frame}"),
         };
         // A deletecollection is one command, but each object gets its own revision.
@@ -172,7 +172,7 @@ async fn pages_join(api: &ApiServer, path: &str, limit: usize, whole: &List) {
         assert!(items.len() <= limit);
         assert_eq!(revision(&page), whole.0, "{path}: each page is of the first one's revision");
         count += items.len();
-        joined.extend(items.iter().map(|item| (place(item), item.clone())));
+        joined.extend(items.iter().map(|item| (qualified_name(item), item.clone())));
         if let Some(left) = page["metadata"]["remainingItemCount"].as_u64() {
             assert_eq!(
                 count as u64 + left,
@@ -251,8 +251,12 @@ fn sorted(mut frames: Vec<Value>) -> Vec<Value> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
     #[test]
-    fn a_list_and_a_watch_from_it_give_the_list_now(actions in actions(), limit in 1..4_usize) {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+    fn a_list_plus_its_watch_events_equals_the_current_list(
+        actions in actions(),
+        limit in 1..4_usize,
+    ) {
+        let runtime =
+            tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
         runtime.block_on(holds(actions, limit));
     }
 }

@@ -12,7 +12,8 @@ const PROTOBUF: &str = "application/vnd.kubernetes.protobuf";
 /// The `Accept` header of generated Go clients.
 const TYPED: &str = "application/vnd.kubernetes.protobuf,application/json";
 /// The `Accept` header of metadata clients.
-const METADATA: &str = "application/vnd.kubernetes.protobuf;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1,\
+const METADATA: &str = "application/vnd.kubernetes.protobuf;\
+    as=PartialObjectMetadataList;g=meta.k8s.io;v=v1,\
     application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1,application/json";
 
 struct Answer {
@@ -100,20 +101,20 @@ fn opened(body: &[u8]) -> (String, String, Vec<u8>) {
 /// The messages of a list, each as an object of its kind.
 fn listed(body: &[u8]) -> (String, Vec<Vec<u8>>) {
     let (_, kind, raw) = opened(body);
-    let members = parts(&raw);
-    assert_eq!(members[0].0, 1, "its metadata");
-    assert!(!texts(&members[0].1, 2)[0].is_empty(), "a list has a revision");
-    (kind, members.into_iter().filter(|(number, _)| *number == 2).map(|(_, item)| item).collect())
+    let fields = parts(&raw);
+    assert_eq!(fields[0].0, 1, "its metadata");
+    assert!(!texts(&fields[0].1, 2)[0].is_empty(), "a list has a revision");
+    (kind, fields.into_iter().filter(|(number, _)| *number == 2).map(|(_, item)| item).collect())
 }
 
 /// Removes the values that protobuf cannot distinguish from absent fields.
 fn plain(value: &Value) -> Value {
     match value {
-        Value::Object(members) => {
-            let kept = members
+        Value::Object(fields) => {
+            let kept = fields
                 .iter()
-                .filter(|(_, member)| !member.is_null() && **member != json!([]) && **member != "");
-            Value::Object(kept.map(|(name, member)| (name.clone(), plain(member))).collect())
+                .filter(|(_, field)| !field.is_null() && **field != json!([]) && **field != "");
+            Value::Object(kept.map(|(name, field)| (name.clone(), plain(field))).collect())
         }
         Value::Array(items) => items.iter().map(plain).collect(),
         other => other.clone(),
@@ -124,9 +125,12 @@ fn plain(value: &Value) -> Value {
 async fn every_verb_responds_in_protobuf() {
     let server = standalone().await;
     let path = "/apis/apps/v1/namespaces/default/deployments";
-    let body = r#"{"metadata": {"name": "d", "labels": {"a": "b"}}, "spec": {"replicas": 0, "selector": {"matchLabels": {"a": "b"}},
-        "template": {"metadata": {"labels": {"a": "b"}}, "spec": {"containers": [{"name": "c", "image": "i", "ports": [{"containerPort": 80}],
-        "resources": {"limits": {"cpu": "1500m"}}, "livenessProbe": {"httpGet": {"port": "http"}}}], "volumes": [{"name": "v", "emptyDir": {}}]}}}}"#;
+    let body = r#"{"metadata": {"name": "d", "labels": {"a": "b"}}, "spec": {"replicas": 0,
+        "selector": {"matchLabels": {"a": "b"}}, "template": {"metadata": {"labels": {"a": "b"}},
+        "spec": {"containers": [{"name": "c", "image": "i", "ports": [{"containerPort": 80}],
+        "resources": {"limits": {"cpu": "1500m"}},
+        "livenessProbe": {"httpGet": {"port": "http"}}}], "volumes": [{"name": "v",
+        "emptyDir": {}}]}}}}"#;
     let dry = send(&server, "POST", &format!("{path}?dryRun=All"), TYPED, "", body).await;
     assert_eq!((dry.code, &*dry.media, &*opened(&dry.body).1), (201, PROTOBUF, "Deployment"));
     let made = send(&server, "POST", path, TYPED, "", body).await;
@@ -194,7 +198,8 @@ async fn lists_and_watches_respond_in_protobuf() {
     }
     assert_eq!(listed(&get(&server, path, TYPED).await.body).1.len(), 7);
 
-    let query = "resourceVersionMatch=NotOlderThan&sendInitialEvents=true&allowWatchBookmarks=true&timeoutSeconds=1";
+    let query = "resourceVersionMatch=NotOlderThan&sendInitialEvents=true&\
+                 allowWatchBookmarks=true&timeoutSeconds=1";
     let watch = get(&server, &format!("{path}?watch=1&labelSelector=!x&{query}"), TYPED).await;
     assert_eq!(
         (watch.code, &*watch.media),
@@ -224,7 +229,7 @@ async fn lists_and_watches_respond_in_protobuf() {
 }
 
 #[tokio::test]
-async fn metadata_of_custom_kinds_too_and_tables_never() {
+async fn custom_kinds_have_protobuf_metadata_and_tables_are_always_json() {
     let server = standalone().await;
     let schema = json!({"type": "object", "x-kubernetes-preserve-unknown-fields": true});
     let definition = json!({
@@ -247,7 +252,10 @@ async fn metadata_of_custom_kinds_too_and_tables_never() {
     assert_eq!(read["spec"]["versions"][0]["subresources"], json!({"status": {}}));
     assert_eq!(read["spec"]["versions"][0]["schema"]["openAPIV3Schema"], schema);
     let path = "/apis/example.com/v1/namespaces/default/widgets";
-    let body = r#"{"apiVersion": "example.com/v1", "kind": "Widget", "metadata": {"name": "w", "labels": {"a": "b"}}, "spec": {"x": 1}}"#;
+    let body = concat!(
+        r#"{"apiVersion": "example.com/v1", "kind": "Widget", "metadata": {"name": "w", "#,
+        r#""labels": {"a": "b"}}, "spec": {"x": 1}}"#,
+    );
     assert_eq!(ask(&server, "POST", path, &[], body).await.code, 201);
     let list = get(&server, path, METADATA).await;
     assert_eq!((list.code, &*list.media), (200, PROTOBUF));
@@ -273,7 +281,8 @@ async fn metadata_of_custom_kinds_too_and_tables_never() {
         (refused.code, &*refused.media, parse(&refused.body).expect("readable")["reason"].clone()),
         (406, PROTOBUF, json!("NotAcceptable"))
     );
-    let table = "application/vnd.kubernetes.protobuf;as=Table;g=meta.k8s.io;v=v1,application/json;as=Table;g=meta.k8s.io;v=v1";
+    let table = "application/vnd.kubernetes.protobuf;as=Table;g=meta.k8s.io;v=v1,\
+                 application/json;as=Table;g=meta.k8s.io;v=v1";
     let table = get(&server, "/api/v1/namespaces", table).await;
     assert_eq!(serde_json::from_slice::<Value>(&table.body).expect("JSON")["kind"], "Table");
 }

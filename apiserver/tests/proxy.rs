@@ -91,15 +91,15 @@ async fn answer(
     let header = |name: &str| head.headers.get(name).and_then(|value| value.to_str().ok());
     let forwarded =
         ["uri", "host", "proto", "for"].map(|name| header(&format!("x-forwarded-{name}")));
-    let said = json!({
+    let echo = json!({
         "pod": pod, "port": port, "method": head.method.as_str(), "uri": head.uri.to_string(),
         "body": String::from_utf8_lossy(&body), "x": header("x-own"), "secret": secret,
         "protocols": header("sec-websocket-protocol"), "forwarded": forwarded,
     });
-    let said = if head.uri.path() == "/page" {
+    let echo = if head.uri.path() == "/page" {
         r#"<a href="/x">x</a>"#.to_owned()
     } else {
-        said.to_string()
+        echo.to_string()
     };
     let response = hyper::Response::builder().header("X-Pod", "yes").header("Connection", "close");
     let response = match head.uri.path() {
@@ -110,7 +110,7 @@ async fn answer(
             .header("Access-Control-Allow-Origin", "*"),
         _ => response,
     };
-    Ok(response.body(Full::from(said)).expect("a response"))
+    Ok(response.body(Full::from(echo)).expect("a response"))
 }
 
 const NAMESPACE: &str = "/api/v1/namespaces/default";
@@ -166,7 +166,7 @@ fn made(reply: Reply) {
 }
 
 #[tokio::test]
-async fn requests_reach_the_port_that_is_meant() {
+async fn requests_reach_the_selected_port() {
     let api = server().await;
     let table = [
         ("pods/p/proxy/", 8080, "/"),
@@ -181,22 +181,22 @@ async fn requests_reach_the_port_that_is_meant() {
     for (path, port, uri) in table {
         let reply = ask(&api, "GET", &format!("{NAMESPACE}/{path}"), &[], "").await;
         assert_eq!(reply.code, 200, "{path}: {}", reply.body);
-        let said: Value = reply.json();
+        let echo: Value = reply.json();
         assert_eq!(
-            (said["port"].as_u64(), said["uri"].as_str(), &said["pod"]),
+            (echo["port"].as_u64(), echo["uri"].as_str(), &echo["pod"]),
             (Some(port), Some(uri), &json!("p")),
             "{path}"
         );
         assert_eq!(reply.headers["x-pod"], "yes");
-        assert!(!reply.headers.contains_key("connection"), "it speaks of another connection");
+        assert!(!reply.headers.contains_key("connection"), "a hop-by-hop header is not forwarded");
     }
     for method in ["POST", "PUT", "DELETE", "PATCH", "OPTIONS"] {
         let headers = ["X-Own: mine", "Authorization: Bearer secret"];
-        let said = ask(&api, method, &format!("{NAMESPACE}/pods/p/proxy/do"), &headers, "words")
+        let echo = ask(&api, method, &format!("{NAMESPACE}/pods/p/proxy/do"), &headers, "words")
             .await
             .json();
         assert_eq!(
-            (&said["method"], &said["body"], &said["x"], &said["secret"]),
+            (&echo["method"], &echo["body"], &echo["x"], &echo["secret"]),
             (&json!(method), &json!("words"), &json!("mine"), &json!(false))
         );
     }
@@ -228,14 +228,14 @@ async fn a_pod_gets_forwarding_headers_and_no_credentials() {
         "Host: api:6443",
         "Sec-WebSocket-Protocol: chat, base64url.bearer.authorization.k8s.io.YWJj, other",
     ];
-    let said =
+    let echo =
         ask(&api, "GET", &format!("{pods}/proxy/proxy/proxy/a%2Fb/"), &headers, "").await.json();
     assert_eq!(
-        (&said["uri"], &said["protocols"]),
+        (&echo["uri"], &echo["protocols"]),
         (&json!("/proxy/a%2Fb/"), &json!("chat, other"))
     );
     let uri = format!("{pods}/proxy/proxy/proxy/a%2Fb/");
-    assert_eq!(said["forwarded"], json!([uri, "api:6443", "https", null]));
+    assert_eq!(echo["forwarded"], json!([uri, "api:6443", "https", null]));
     let page = ask(&api, "GET", &format!("{pods}/proxy/proxy/page"), &headers, "").await;
     assert_eq!(page.body, format!(r#"<a href="{pods}/proxy/proxy/x">x</a>"#));
     assert!(
@@ -245,7 +245,7 @@ async fn a_pod_gets_forwarding_headers_and_no_credentials() {
 }
 
 #[tokio::test]
-async fn answers_come_back_as_they_are() {
+async fn responses_are_passed_on_unchanged() {
     let api = server().await;
     let get = async |path: &str| ask(&api, "GET", &format!("{NAMESPACE}/{path}"), &[], "").await;
     assert_eq!(get("pods/p/proxy/missing").await.code, 404);
@@ -276,7 +276,7 @@ async fn answers_come_back_as_they_are() {
 }
 
 #[tokio::test]
-async fn what_is_asked_of_a_kubelet_is_answered_or_refused() {
+async fn kubelet_paths_are_served_or_rejected() {
     let api = server().await;
     let node = json!({"metadata": {"name": "n1"}});
     made(ask(&api, "POST", "/api/v1/nodes", &[], node.to_string()).await);
@@ -319,7 +319,7 @@ async fn what_is_asked_of_a_kubelet_is_answered_or_refused() {
 }
 
 #[tokio::test]
-async fn ports_are_carried_over_channels() {
+async fn port_forward_works_over_channels() {
     let api = server().await;
     let request = |query: &str| {
         let request = hyper::Request::builder()

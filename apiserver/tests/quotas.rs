@@ -36,13 +36,13 @@ async fn create(server: &ApiServer, name: &str) -> Reply {
 }
 
 #[tokio::test]
-async fn what_is_too_much_is_refused_in_kubernetes_words() {
+async fn exceeding_a_quota_is_forbidden_with_kubernetes_message() {
     let server = standalone().await;
     assert_eq!(create(&server, "p0").await.code, 201);
     quota(&server, json!({"pods": "2"})).await;
     let made = create(&server, "p1").await;
     assert_eq!(made.code, 201, "{}", made.body);
-    assert_eq!(used(&server).await, json!({"pods": "2"}), "what was there already counts");
+    assert_eq!(used(&server).await, json!({"pods": "2"}), "existing usage counts");
     let refused = create(&server, "p2").await;
     let want = "pods \"p2\" is forbidden: exceeded quota: q, requested: pods=1, used: pods=2, \
         limited: pods=2";
@@ -75,7 +75,7 @@ async fn a_dry_run_charges_nothing_and_a_charge_is_part_of_the_command() {
     };
     assert_eq!(revision(&made) + 1, revision(&quota), "one command writes both");
     assert_eq!(quota["status"], json!({"hard": {"configmaps": "2"}, "used": {"configmaps": "1"}}));
-    assert_eq!(send(&server, "POST", &maps, map("m")).await.code, 409, "taken is taken");
+    assert_eq!(send(&server, "POST", &maps, map("m")).await.code, 409, "the name is in use");
     assert_eq!(used(&server).await, json!({"configmaps": "1"}));
 }
 
@@ -95,7 +95,7 @@ async fn concurrent_writes_share_the_quota_without_conflicts() {
 }
 
 #[tokio::test]
-async fn a_pod_must_say_what_is_counted() {
+async fn a_pod_must_specify_the_resources_that_a_quota_limits() {
     let server = standalone().await;
     quota(&server, json!({"limits.cpu": "1", "requests.memory": "1Gi"})).await;
     let refused = create(&server, "p").await;
@@ -115,7 +115,7 @@ async fn a_pod_must_say_what_is_counted() {
 }
 
 #[tokio::test]
-async fn a_service_that_becomes_more_is_charged() {
+async fn a_service_update_is_charged_for_its_increase() {
     let server = standalone().await;
     let own = ask(&server, "GET", &format!("{ALL}/services"), &[], "").await.json();
     let there = own["items"].as_array().map_or(0, Vec::len);

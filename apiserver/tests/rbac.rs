@@ -1,10 +1,7 @@
-//! RBAC through the API, and a comparison of the indexed authorizer with a simple reference
-//! implementation.
+//! RBAC through the API: roles, escalation, impersonation and access reviews.
 
 use crate::serve::{Reply, ask, ask_as, standalone};
-use api::authorization::AuthorizationAttributes;
 use api::user::UserInfo;
-use apiserver::authorization::rbac::authorizer::RbacAuthorizer;
 use apiserver::server::ApiServer;
 use serde_json::{Value, json};
 
@@ -137,15 +134,21 @@ async fn an_editor_of_one_namespace_edits_there_and_nowhere_else() {
         assert_eq!(reply.code, code, "{method} {path}: {}", reply.body);
     }
     let refused = by(&server, &ann, "GET", "/api/v1/namespaces/b/pods", Value::Null).await;
-    let want = r#"pods is forbidden: User "ann" cannot list resource "pods" in API group "" in the namespace "b""#;
+    let want = concat!(
+        r#"pods is forbidden: User "ann" cannot list resource "pods" in API group "" in the "#,
+        r#"namespace "b""#,
+    );
     assert_eq!(message(&refused), want);
     let refused = by(&server, &ann, "GET", "/api/v1/namespaces/b", Value::Null).await;
-    let want = r#"namespaces "b" is forbidden: User "ann" cannot get resource "namespaces" in API group "" in the namespace "b""#;
+    let want = concat!(
+        r#"namespaces "b" is forbidden: User "ann" cannot get resource "namespaces" in API "#,
+        r#"group "" in the namespace "b""#,
+    );
     assert_eq!(message(&refused), want);
 }
 
 #[tokio::test]
-async fn a_change_of_a_role_holds_for_the_very_next_request() {
+async fn a_role_change_applies_to_the_next_request() {
     let server = standalone().await;
     let bob = user("bob");
     let list = "/api/v1/namespaces/default/configmaps";
@@ -204,8 +207,9 @@ async fn a_change_of_a_role_holds_for_the_very_next_request() {
     assert_eq!(code().await, 403);
 }
 
-#[tokio::test]
-async fn nobody_grants_what_they_do_not_have() {
+/// As `with_editor`, and `adam` is an administrator of namespace `a`, where he created the Role
+/// `own`.
+async fn with_namespace_admin() -> ApiServer {
     let server = with_editor().await;
     made(
         &server,
@@ -213,13 +217,20 @@ async fn nobody_grants_what_they_do_not_have() {
         binding("admins", ("ClusterRole", "admin"), subject("adam")),
     )
     .await;
+    let pods = json!([{"verbs": ["get", "delete"], "apiGroups": [""], "resources": ["pods"]}]);
+    let roles = format!("{RBAC}/namespaces/a/roles");
+    assert_eq!(by(&server, &user("adam"), "POST", &roles, role("own", pods)).await.code, 201);
+    server
+}
+
+#[tokio::test]
+async fn a_user_cannot_grant_permissions_that_they_lack() {
+    let server = with_namespace_admin().await;
     let (adam, roles, bindings) = (
         user("adam"),
         format!("{RBAC}/namespaces/a/roles"),
         format!("{RBAC}/namespaces/a/rolebindings"),
     );
-    let pods = json!([{"verbs": ["get", "delete"], "apiGroups": [""], "resources": ["pods"]}]);
-    assert_eq!(by(&server, &adam, "POST", &roles, role("own", pods.clone())).await.code, 201);
     let more = json!([
         {"verbs": ["get", "update"], "apiGroups": [""], "resources": ["resourcequotas", "nodes"]},
         {"verbs": ["use"], "apiGroups": ["x.io"], "resources": ["things"], "resourceNames": ["t"]},
@@ -262,7 +273,18 @@ async fn nobody_grants_what_they_do_not_have() {
             reply.body
         );
     }
-    // `bind` and `escalate` can be granted for specific resource names.
+}
+
+/// `bind` and `escalate` can be granted for specific resource names.
+#[tokio::test]
+async fn bind_and_escalate_allow_granting_more() {
+    let server = with_namespace_admin().await;
+    let (adam, roles, bindings) = (
+        user("adam"),
+        format!("{RBAC}/namespaces/a/roles"),
+        format!("{RBAC}/namespaces/a/rolebindings"),
+    );
+    let own = format!("{roles}/own");
     let rules = json!([
         {
             "verbs": ["bind"],
@@ -338,8 +360,8 @@ async fn an_aggregation_rule_needs_cluster_admin() {
     assert_eq!((refused.code, message(&refused).as_str()), (403, want));
 }
 
-#[tokio::test]
-async fn each_part_of_an_impersonated_identity_is_authorized() {
+/// A server on which `bob` may impersonate some users, groups, uids and extras.
+async fn with_impersonator() -> ApiServer {
     let server = standalone().await;
     let rules = json!([
         {
@@ -375,6 +397,12 @@ async fn each_part_of_an_impersonated_identity_is_authorized() {
         binding("actor", ("ClusterRole", "actor"), subject("bob")),
     )
     .await;
+    server
+}
+
+#[tokio::test]
+async fn each_part_of_an_impersonated_identity_is_authorized() {
+    let server = with_impersonator().await;
     let path = "/apis/authentication.k8s.io/v1/selfsubjectreviews";
     let jane = "Impersonate-User: jane";
     let cannot = |what: &str, resource: &str, group: &str| {
@@ -451,7 +479,12 @@ async fn each_part_of_an_impersonated_identity_is_authorized() {
     }
     let reply =
         ask_as(&server, Some(user("eve")), "GET", "/api", &["Impersonate-User: eve"], "").await;
-    assert_eq!(reply.code, 403, "not even oneself");
+    assert_eq!(reply.code, 403, "impersonating oneself needs the permission too");
+}
+
+#[tokio::test]
+async fn impersonating_a_group_without_a_user_is_an_error() {
+    let server = with_impersonator().await;
     let reply = ask_as(
         &server,
         Some(user("bob")),
@@ -499,7 +532,7 @@ async fn identity_headers_must_be_readable() {
 }
 
 #[tokio::test]
-async fn reviews_answer_as_requests_are_answered() {
+async fn access_reviews_agree_with_the_authorization_of_requests() {
     let server = with_editor().await;
     let review = |attributes: Value| json!({ "spec": attributes });
     let resource = |verb: &str, namespace: &str| {
@@ -528,14 +561,14 @@ async fn reviews_answer_as_requests_are_answered() {
         by(&server, &user("ann"), "POST", &of_others, review(resource("get", "a"))).await.code,
         403
     );
-    let mut asked = resource("get", "a");
-    asked["user"] = "ann".into();
-    asked["groups"] = json!(["x"]);
-    asked["extra"] = json!({"k": ["v"]});
-    asked["uid"] = "u".into();
-    asked["resourceAttributes"]["fieldSelector"] =
+    let mut on_resource = resource("get", "a");
+    on_resource["user"] = "ann".into();
+    on_resource["groups"] = json!(["x"]);
+    on_resource["extra"] = json!({"k": ["v"]});
+    on_resource["uid"] = "u".into();
+    on_resource["resourceAttributes"]["fieldSelector"] =
         json!({"requirements": [{"key": "spec.nodeName", "operator": "In", "values": ["n1"]}]});
-    let reply = admin(&server, "POST", &of_others, review(asked.clone())).await;
+    let reply = admin(&server, "POST", &of_others, review(on_resource.clone())).await;
     assert_eq!(
         (reply.code, &reply.json()["status"]["allowed"]),
         (201, &json!(true)),
@@ -544,13 +577,13 @@ async fn reviews_answer_as_requests_are_answered() {
     );
     let local = format!("{REVIEWS}/namespaces/a/localsubjectaccessreviews");
     assert_eq!(
-        admin(&server, "POST", &local, review(asked.clone())).await.json()["status"]["allowed"],
+        admin(&server, "POST", &local, review(on_resource.clone())).await.json()["status"]["allowed"],
         true
     );
 
     let mut both = resource("get", "a");
     both["nonResourceAttributes"] = path["nonResourceAttributes"].clone();
-    let mut elsewhere = asked.clone();
+    let mut elsewhere = on_resource.clone();
     elsewhere["resourceAttributes"]["namespace"] = "b".into();
     let mut named = review(resource("get", "a"));
     named["metadata"]["name"] = "x".into();
@@ -584,14 +617,14 @@ async fn reviews_answer_as_requests_are_answered() {
 }
 
 #[tokio::test]
-async fn rules_reviews_tell_what_roles_give() {
+async fn rules_reviews_list_the_rules_of_bound_roles() {
     let server = with_editor().await;
     let path = format!("{REVIEWS}/selfsubjectrulesreviews");
     let reply = by(&server, &user("ann"), "POST", &path, json!({"spec": {"namespace": "a"}})).await;
     let status = reply.json()["status"].clone();
     let has = |status: &Value, verb: &str, resource: &str| {
-        let lists = |rule: &Value, member: &str, text: &str| {
-            rule[member].as_array().is_some_and(|list| list.iter().any(|item| item == text))
+        let lists = |rule: &Value, field: &str, text: &str| {
+            rule[field].as_array().is_some_and(|list| list.iter().any(|item| item == text))
         };
         status["resourceRules"]
             .as_array()
@@ -617,7 +650,7 @@ async fn rules_reviews_tell_what_roles_give() {
 }
 
 #[tokio::test]
-async fn a_cluster_begins_with_its_roles_and_completes_them() {
+async fn default_roles_are_created_and_reconciled() {
     let server = standalone().await;
     let count = async |resource: &str| {
         admin(&server, "GET", &format!("{RBAC}/{resource}"), Value::Null).await.json()["items"]
@@ -630,7 +663,8 @@ async fn a_cluster_begins_with_its_roles_and_completes_them() {
     );
     assert_eq!((count("roles").await, count("rolebindings").await), (Some(7), Some(7)));
     let revision = async || {
-        admin(&server, "GET", "/api/v1/namespaces", Value::Null).await.json()["metadata"]["resourceVersion"].clone()
+        let list = admin(&server, "GET", "/api/v1/namespaces", Value::Null).await.json();
+        list["metadata"]["resourceVersion"].clone()
     };
     let before = revision().await;
     apiserver::bootstrap::ensure_default_policy(&server).await.expect("nothing is missing");
@@ -647,7 +681,7 @@ async fn a_cluster_begins_with_its_roles_and_completes_them() {
 }
 
 #[tokio::test]
-async fn without_any_roles_the_masters_may_do_everything() {
+async fn system_masters_needs_no_roles() {
     let parts = apiserver::state::ServerConfig::new(consensus::Member::standalone());
     let server = ApiServer::new(parts);
     assert_eq!(
@@ -657,249 +691,4 @@ async fn without_any_roles_the_masters_may_do_everything() {
     assert_eq!(admin(&server, "GET", "/apis", Value::Null).await.code, 200);
     assert_eq!(by(&server, &user("bob"), "GET", "/apis", Value::Null).await.code, 403);
     assert_eq!(ask_as(&server, None, "GET", "/livez", &[], "").await.code, 200);
-}
-
-mod compiled {
-    //! After any sequence of changes, the indexed authorizer agrees with one that reads every
-    //! object for each decision.
-    use super::*;
-    use api::rbac::{CLUSTER_ROLE_BINDINGS, CLUSTER_ROLES, ROLE_BINDINGS, ROLES};
-    use model::command::{Change, Command, CommandId, Condition, Write};
-    use model::object::key::Key;
-    use model::revision::Revision;
-    use proptest::prelude::*;
-    use store::view::View;
-
-    #[derive(Clone, Debug)]
-    enum Step {
-        Put(&'static str, &'static str, &'static str, Value),
-        Remove(&'static str, &'static str, &'static str),
-        Ask(Box<UserInfo>, [String; 5], Option<String>),
-    }
-
-    fn pick(words: &'static [&'static str]) -> impl Strategy<Value = &'static str> {
-        prop::sample::select(words)
-    }
-
-    fn picks(words: &'static [&'static str]) -> impl Strategy<Value = Vec<&'static str>> {
-        prop::collection::vec(pick(words), 0..3)
-    }
-
-    fn rule() -> impl Strategy<Value = Value> {
-        let paths = picks(&["/a", "/a/*", "*", "/b*"]);
-        let lists = (
-            picks(&["get", "list", "*"]),
-            picks(&["", "g", "*"]),
-            picks(&["r", "r/s", "*/s", "*"]),
-            picks(&["x", "y"]),
-            paths,
-        );
-        lists.prop_map(|(verbs, groups, resources, names, paths)| {
-            json!({
-                "verbs": verbs, "apiGroups": groups, "resources": resources, "resourceNames": names,
-                "nonResourceURLs": paths,
-            })
-        })
-    }
-
-    fn subject() -> impl Strategy<Value = Value> {
-        let kinds = pick(&["User", "Group", "ServiceAccount"]);
-        (kinds, pick(&["u", "v", "g"]), pick(&["", "n", "m"])).prop_map(
-            |(kind, name, namespace)| json!({"kind": kind, "name": name, "namespace": namespace}),
-        )
-    }
-
-    fn place() -> impl Strategy<Value = (&'static str, &'static str)> {
-        let kinds = [
-            (CLUSTER_ROLES, ""),
-            (CLUSTER_ROLE_BINDINGS, ""),
-            (ROLES, "n"),
-            (ROLE_BINDINGS, "n"),
-            (ROLES, "m"),
-            (ROLE_BINDINGS, "m"),
-        ];
-        prop::sample::select(kinds.to_vec())
-    }
-
-    fn step() -> impl Strategy<Value = Step> {
-        let name = || pick(&["one", "two"]);
-        let content = (
-            prop::collection::vec(rule(), 0..3),
-            prop::collection::vec(subject(), 0..3),
-            name(),
-            any::<bool>(),
-        );
-        let put = (place(), name(), content).prop_map(
-            |((resource, namespace), name, (rules, subjects, role, cluster))| {
-                let kind = if cluster || namespace.is_empty() { "ClusterRole" } else { "Role" };
-                let value = json!({
-                    "apiVersion": "rbac.authorization.k8s.io/v1", "kind": "X",
-                    "metadata": {"name": name, "namespace": namespace},
-                    "rules": rules, "subjects": subjects,
-                    "roleRef": {"kind": kind, "name": role},
-                });
-                Step::Put(resource, namespace, name, value)
-            },
-        );
-        let users = pick(&["u", "v", "system:serviceaccount:n:u", "system:serviceaccount:m:v"]);
-        let what = (
-            pick(&["get", "list"]),
-            pick(&["", "g"]),
-            pick(&["r", "q"]),
-            pick(&["", "s"]),
-            pick(&["", "x", "y"]),
-        );
-        let asks = (
-            users,
-            picks(&["g", "h"]),
-            what,
-            pick(&["", "n", "m"]),
-            prop::option::of(pick(&["/a", "/a/b", "/b", "/c"])),
-        );
-        let ask = asks.prop_map(|(user, groups, what, namespace, path)| {
-            let (verb, group, resource, subresource, name) = what;
-            let user = UserInfo {
-                groups: groups.into_iter().map(Into::into).collect(),
-                ..UserInfo::new(user, &[])
-            };
-            let mut words = [verb, group, resource, subresource, name].map(str::to_owned);
-            words[1] = format!("{group}|{namespace}");
-            Step::Ask(Box::new(user), words, path.map(str::to_owned))
-        });
-        let remove = (place(), name())
-            .prop_map(|((resource, namespace), name)| Step::Remove(resource, namespace, name));
-        prop_oneof![4 => put, 1 => remove, 4 => ask]
-    }
-
-    fn list<'a>(value: &'a Value, member: &str) -> Vec<&'a str> {
-        value[member].as_array().into_iter().flatten().filter_map(Value::as_str).collect()
-    }
-
-    /// The reference implementation: scans every binding, subject and rule.
-    fn reference_authorize(
-        view: &View,
-        user: &UserInfo,
-        attempt: &AuthorizationAttributes<'_>,
-    ) -> bool {
-        let bound = |binding: &Value, namespace: &str| {
-            binding["subjects"].as_array().into_iter().flatten().any(|subject| {
-                let name = subject["name"].as_str().unwrap_or_default();
-                match subject["kind"].as_str() {
-                    Some("User") => name == &*user.name,
-                    Some("Group") => user.in_group(name),
-                    Some("ServiceAccount") => {
-                        let own = subject["namespace"].as_str().unwrap_or_default();
-                        let at = if own.is_empty() { namespace } else { own };
-                        !at.is_empty()
-                            && *user.name == *format!("system:serviceaccount:{at}:{name}")
-                    }
-                    _ => false,
-                }
-            })
-        };
-        let allows = |rule: &Value| {
-            let any = |member: &str, text: &str| {
-                list(rule, member).iter().any(|item| *item == "*" || *item == text)
-            };
-            if !attempt.path.is_empty() {
-                let fits = |known: &str| {
-                    known == attempt.path
-                        || known
-                            .strip_suffix('*')
-                            .is_some_and(|start| attempt.path.starts_with(start))
-                };
-                return any("verbs", attempt.verb)
-                    && list(rule, "nonResourceURLs").into_iter().any(fits);
-            }
-            let whole = match attempt.subresource {
-                "" => attempt.resource.to_owned(),
-                sub => format!("{}/{sub}", attempt.resource),
-            };
-            let every = format!("*/{}", attempt.subresource);
-            let names = list(rule, "resourceNames");
-            any("verbs", attempt.verb)
-                && any("apiGroups", attempt.group)
-                && list(rule, "resources").iter().any(|item| {
-                    *item == "*"
-                        || *item == whole
-                        || !attempt.subresource.is_empty() && *item == every
-                })
-                && (names.is_empty() || names.contains(&attempt.name))
-        };
-        let given = |binding: &Value, namespace: &str| {
-            let name = binding["roleRef"]["name"].as_str().unwrap_or_default();
-            let role = match binding["roleRef"]["kind"] == "Role" {
-                true => view.get(ROLES, namespace, name),
-                false => view.get(CLUSTER_ROLES, "", name),
-            };
-            let role = role.map(|role| role.value()).unwrap_or_default();
-            bound(binding, namespace) && role["rules"].as_array().into_iter().flatten().any(allows)
-        };
-        let everywhere =
-            view.list(CLUSTER_ROLE_BINDINGS, None).any(|binding| given(&binding.value(), ""));
-        let here = !attempt.namespace.is_empty()
-            && view
-                .list(ROLE_BINDINGS, Some(attempt.namespace))
-                .any(|binding| given(&binding.value(), attempt.namespace));
-        everywhere || here
-    }
-
-    async fn write(member: &consensus::Member, id: usize, key: Key, change: Change) {
-        let there = member.view().get_key(&key).map(|object| object.revision);
-        let condition = match (&change, there) {
-            (Change::Delete, None) => return,
-            (_, None) => Condition::Absent,
-            (_, Some(revision)) => Condition::Revision(revision),
-        };
-        let writes = vec![Write { key, condition, change }];
-        let (cause, read, id) = (Revision(0), Revision(0), CommandId(id as u128 + 1));
-        let command = Command {
-            id,
-            actor: "t".into(),
-            agent: "t".into(),
-            cause,
-            read,
-            note: "".into(),
-            writes,
-        };
-        member.submit(command).await.expect("it is written");
-    }
-
-    proptest! {
-        #![proptest_config(ProptestConfig::with_cases(192))]
-        #[test]
-        fn it_answers_as_the_obvious_one(steps in prop::collection::vec(step(), 1..40)) {
-            let runtime = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
-            runtime.block_on(async {
-                let (member, policies) = (consensus::Member::standalone(), RbacAuthorizer::default());
-                let first = member.view();
-                for (at, step) in steps.into_iter().enumerate() {
-                    match step {
-                        Step::Put(resource, namespace, name, value) => {
-                            let body = api::kinds::body(resource, &value).expect("a body");
-                            write(&member, at, Key::new(resource, namespace, name), Change::Put(body)).await;
-                        }
-                        Step::Remove(resource, namespace, name) => {
-                            write(&member, at, Key::new(resource, namespace, name), Change::Delete).await;
-                        }
-                        Step::Ask(user, [verb, place, resource, subresource, name], path) => {
-                            let (group, namespace) = place.split_once('|').expect("both");
-                            let path = path.as_deref().unwrap_or_default();
-                            let attempt = match path {
-                                "" => AuthorizationAttributes { verb: &verb, group, resource: &resource, subresource: &subresource, namespace, name: &name, ..AuthorizationAttributes::default() },
-                                path => AuthorizationAttributes { verb: &verb, path, ..AuthorizationAttributes::default() },
-                            };
-                            let view = member.view();
-                            assert_eq!(policies.authorize(&view, &user, &attempt).is_ok(), reference_authorize(&view, &user, &attempt), "{user:?} {attempt:?}");
-                            if at % 7 == 0 {
-                                // A decision on an old view must not corrupt the index for the
-                                // current one.
-                                assert!(policies.authorize(&first, &user, &attempt).is_err());
-                            }
-                        }
-                    }
-                }
-            });
-        }
-    }
 }

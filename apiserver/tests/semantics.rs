@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 const CM: &str = "/api/v1/namespaces/default/configmaps";
 
-async fn post(server: &apiserver::server::ApiServer, path: &str, body: &Value) -> Reply {
+pub async fn post(server: &apiserver::server::ApiServer, path: &str, body: &Value) -> Reply {
     ask(server, "POST", path, &[], body.to_string()).await
 }
 
@@ -21,12 +21,12 @@ fn config_map(name: &str, labels: &Value) -> Value {
 /// Code, reason and a part of the message.
 fn status_of(reply: &Reply) -> (u16, String, String) {
     let status = reply.json();
-    let text = |member: &str| status[member].as_str().unwrap_or_default().to_owned();
+    let text = |field: &str| status[field].as_str().unwrap_or_default().to_owned();
     (reply.code, text("reason"), text("message"))
 }
 
 #[tokio::test]
-async fn an_object_lives_and_dies() {
+async fn an_object_is_created_updated_and_deleted() {
     let server = standalone().await;
     let made = post(&server, CM, &config_map("c0", &json!({"l": "0"}))).await;
     assert_eq!(made.code, 201, "{}", made.body);
@@ -46,17 +46,29 @@ async fn an_object_lives_and_dies() {
     assert_eq!(status_of(&none), (404, "NotFound".into(), "configmaps \"c0\" not found".into()));
 }
 
-#[tokio::test]
-async fn refusals_are_those_of_kubernetes() {
+/// The ConfigMap `c0` with one field of its metadata replaced.
+fn with(field: &str, value: &str) -> String {
+    let mut object = config_map("c0", &json!({}));
+    object["metadata"][field] = value.into();
+    object.to_string()
+}
+
+/// Sends each request to a server that has the ConfigMap `c0`. A row has method, path, body, and
+/// the expected code, reason and message.
+async fn check_errors(table: Vec<(&str, String, String, u16, &str, &str)>) {
     let server = standalone().await;
     post(&server, CM, &config_map("c0", &json!({}))).await;
-    let with = |member: &str, value: &str| {
-        let mut object = config_map("c0", &json!({}));
-        object["metadata"][member] = value.into();
-        object.to_string()
-    };
-    let one = format!("{CM}/c0");
-    let table: Vec<(&str, String, String, u16, &str, &str)> = vec![
+    for (method, path, body, code, reason, message) in table {
+        let reply = ask(&server, method, &path, &[], body).await;
+        let (have, why, text) = status_of(&reply);
+        assert_eq!((have, why.as_str()), (code, reason), "{method} {path}: {text}");
+        assert!(text.contains(message), "{method} {path}: {text}");
+    }
+}
+
+#[tokio::test]
+async fn create_errors_match_kubernetes() {
+    check_errors(vec![
         (
             "POST",
             CM.into(),
@@ -111,6 +123,14 @@ async fn refusals_are_those_of_kubernetes() {
             "NotFound",
             "namespaces \"none\" not found",
         ),
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn update_and_delete_errors_match_kubernetes() {
+    let one = format!("{CM}/c0");
+    check_errors(vec![
         (
             "PUT",
             one.clone(),
@@ -182,6 +202,14 @@ async fn refusals_are_those_of_kubernetes() {
         ),
         ("DELETE", format!("{CM}/none"), String::new(), 404, "NotFound", ""),
         ("DELETE", "/api/v1/namespaces/default".into(), String::new(), 403, "Forbidden", ""),
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn read_errors_match_kubernetes() {
+    let one = format!("{CM}/c0");
+    check_errors(vec![
         (
             "GET",
             format!("{one}?resourceVersion=999999"),
@@ -234,13 +262,13 @@ async fn refusals_are_those_of_kubernetes() {
             "is in the future",
         ),
         ("POST", "/asof/-1m/api/v1/namespaces".into(), "{}".into(), 405, "MethodNotAllowed", ""),
-    ];
-    for (method, path, body, code, reason, message) in table {
-        let reply = ask(&server, method, &path, &[], body).await;
-        let (have, why, text) = status_of(&reply);
-        assert_eq!((have, why.as_str()), (code, reason), "{method} {path}: {text}");
-        assert!(text.contains(message), "{method} {path}: {text}");
-    }
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn unknown_paths_return_a_plain_404() {
+    let server = standalone().await;
     for path in ["/foo", "/apis/nope.example.com/v1", "/apis/nope", "/rutter/v1/status"] {
         let reply = ask(&server, "GET", path, &[], "").await;
         assert_eq!((reply.code, reply.body.as_str()), (404, "404 page not found\n"), "{path}");
@@ -294,7 +322,7 @@ async fn lists_are_paged_over_one_view() {
 }
 
 #[tokio::test]
-async fn a_long_list_comes_in_pieces_and_whole() {
+async fn a_long_list_is_chunked_and_complete() {
     let server = standalone().await;
     let filler = "x".repeat(20_000);
     for number in 0..40 {
@@ -372,7 +400,7 @@ async fn watches_begin_at_the_requested_revision() {
 }
 
 #[tokio::test]
-async fn finalizers_hold_and_policies_become_finalizers() {
+async fn finalizers_block_deletion_and_propagation_policies_add_finalizers() {
     let server = standalone().await;
     let mut object = config_map("fin", &json!({}));
     object["metadata"]["finalizers"] = json!(["x.example.com/f"]);
@@ -395,14 +423,15 @@ async fn finalizers_hold_and_policies_become_finalizers() {
     assert_eq!(
         (last.code, under),
         (200, free["metadata"]["resourceVersion"].clone()),
-        "it never was under another"
+        "it never had another name"
     );
     assert_eq!(ask(&server, "GET", &one, &[], "").await.code, 404);
     post(&server, CM, &config_map("fg", &json!({}))).await;
-    let held = ask(&server, "DELETE", &format!("{CM}/fg?propagationPolicy=Foreground"), &[], "")
-        .await
-        .json();
-    assert_eq!(held["metadata"]["finalizers"], json!(["foregroundDeletion"]));
+    let terminating =
+        ask(&server, "DELETE", &format!("{CM}/fg?propagationPolicy=Foreground"), &[], "")
+            .await
+            .json();
+    assert_eq!(terminating["metadata"]["finalizers"], json!(["foregroundDeletion"]));
 }
 
 #[tokio::test]
@@ -452,12 +481,12 @@ async fn an_explicit_zero_is_not_defaulted() {
         "spec": {"containers": [{"name": "c", "image": "i"}]},
     });
     let selector = json!({"matchLabels": {"a": "b"}});
-    let rolling = |kind: &str, member: &str, rolling: &Value| {
+    let rolling = |kind: &str, field: &str, rolling: &Value| {
         json!({
             "metadata": {"generateName": "z-"},
             "spec": {
                 "selector": selector, "template": template,
-                member: {"type": "RollingUpdate", "rollingUpdate": rolling},
+                field: {"type": "RollingUpdate", "rollingUpdate": rolling},
             },
             "kind": kind,
         })
@@ -466,147 +495,33 @@ async fn an_explicit_zero_is_not_defaulted() {
         "/apis/apps/v1/namespaces/default/deployments",
         "/apis/apps/v1/namespaces/default/daemonsets",
     );
-    for (path, kind, member, said) in [
+    for (path, kind, field, explicit) in [
         (deployments, "Deployment", "strategy", json!({"maxSurge": 0, "maxUnavailable": 1})),
         (deployments, "Deployment", "strategy", json!({"maxSurge": 1, "maxUnavailable": 0})),
         (sets, "DaemonSet", "updateStrategy", json!({"maxSurge": 1, "maxUnavailable": 0})),
     ] {
-        let made = post(&server, path, &rolling(kind, member, &said)).await;
-        assert_eq!(made.json()["spec"][member]["rollingUpdate"], said, "{}", made.body);
+        let made = post(&server, path, &rolling(kind, field, &explicit)).await;
+        assert_eq!(made.json()["spec"][field]["rollingUpdate"], explicit, "{}", made.body);
     }
     let neither = rolling("Deployment", "strategy", &json!({"maxSurge": 0, "maxUnavailable": 0}));
     let refused = post(&server, deployments, &neither).await;
     assert!(refused.code == 422 && refused.body.contains("may not be 0"), "{}", refused.body);
     let budgets = "/apis/policy/v1/namespaces/default/poddisruptionbudgets";
-    for said in [json!({"maxUnavailable": 0}), json!({"minAvailable": 0})] {
-        let mut spec = said.clone();
+    for explicit in [json!({"maxUnavailable": 0}), json!({"minAvailable": 0})] {
+        let mut spec = explicit.clone();
         spec["selector"] = selector.clone();
         let made =
             post(&server, budgets, &json!({"metadata": {"generateName": "z-"}, "spec": spec}))
                 .await;
         let kept = made.json()["spec"].clone();
-        for member in ["maxUnavailable", "minAvailable"] {
-            assert_eq!(kept.get(member), said.get(member), "{}", made.body);
+        for field in ["maxUnavailable", "minAvailable"] {
+            assert_eq!(kept.get(field), explicit.get(field), "{}", made.body);
         }
     }
 }
 
 #[tokio::test]
-async fn addresses_are_claimed_and_freed_with_their_services() {
-    let server = standalone().await;
-    let services = "/api/v1/namespaces/default/services";
-    let spec = |extra: Value| {
-        let mut spec = json!({"selector": {"a": "b"}, "ports": [{"port": 80, "protocol": "TCP"}]});
-        spec.as_object_mut()
-            .expect("an object")
-            .extend(extra.as_object().cloned().expect("an object"));
-        spec
-    };
-    let service =
-        |name: &str, extra: Value| json!({"metadata": {"name": name}, "spec": spec(extra)});
-    let own = ask(&server, "GET", &format!("{services}/kubernetes"), &[], "").await.json();
-    assert_eq!(own["spec"]["clusterIP"], "10.96.0.1");
-    let made = post(&server, services, &service("s", json!({"type": "NodePort"}))).await.json();
-    let address = made["spec"]["clusterIP"].as_str().expect("an address").to_owned();
-    let port = made["spec"]["ports"][0]["nodePort"].as_u64().expect("a node port");
-    assert!(address.starts_with("10.96.") && (30_000..32_768).contains(&port), "{made}");
-    let claim =
-        ask(&server, "GET", &format!("/apis/networking.k8s.io/v1/ipaddresses/{address}"), &[], "")
-            .await
-            .json();
-    assert_eq!(claim["spec"]["parentRef"]["name"], "s");
-    for taken in [
-        json!({"clusterIP": address}),
-        json!({"type": "NodePort", "ports": [{"port": 1, "protocol": "TCP", "nodePort": port}]}),
-    ] {
-        let refused = post(&server, services, &service("t", taken)).await;
-        assert_eq!(refused.code, 422, "{}", refused.body);
-        assert!(refused.body.contains("already allocated"), "{}", refused.body);
-    }
-    for (asked, why) in [
-        (
-            json!({"clusterIP": "192.168.1.1"}),
-            "is not in the valid range. The range of valid IPs is 10.96.0.0/16",
-        ),
-        (
-            json!({"clusterIP": "10.96.0.1"}),
-            "failed to allocate IP 10.96.0.1: provided IP is already allocated",
-        ),
-        (
-            json!({"type": "NodePort", "ports": [{"port": 1, "protocol": "TCP", "nodePort": 80}]}),
-            "Invalid value: 80: provided port is not in the valid range. The range of valid ports \
-             is 30000-32767",
-        ),
-        (
-            json!({"ipFamilyPolicy": "RequireDualStack"}),
-            "Service \\\"out\\\" is invalid: spec.ipFamilyPolicy: Invalid value: \
-             \\\"RequireDualStack\\\": this cluster is not configured for dual-stack services",
-        ),
-        (
-            json!({"ipFamilies": ["IPv6"], "clusterIP": "None"}),
-            "spec.ipFamilies[0]: Invalid value: \\\"IPv6\\\": not configured on this cluster",
-        ),
-    ] {
-        let refused = post(&server, services, &service("out", asked)).await;
-        assert!(refused.code == 422 && refused.body.contains(why), "{}", refused.body);
-    }
-    let one =
-        post(&server, services, &service("soft", json!({"ipFamilyPolicy": "PreferDualStack"})))
-            .await
-            .json();
-    assert_eq!(one["spec"]["ipFamilies"], json!(["IPv4"]));
-    let others = service("others", json!({"clusterIP": "None", "selector": {}}));
-    let others = post(&server, services, &others).await.json();
-    assert_eq!(others["spec"]["ipFamilies"], json!(["IPv4", "IPv6"]), "{others}");
-    assert_eq!(others["spec"]["ipFamilyPolicy"], "RequireDualStack");
-    // A PUT that omits allocated addresses and ports keeps them.
-    let kept = ask(
-        &server,
-        "PUT",
-        &format!("{services}/s"),
-        &[],
-        service("s", json!({"type": "NodePort"})).to_string(),
-    )
-    .await
-    .json();
-    assert_eq!(
-        (&kept["spec"]["clusterIP"], &kept["spec"]["ports"][0]["nodePort"]),
-        (&json!(address), &json!(port))
-    );
-    let narrowed = ask(
-        &server,
-        "PUT",
-        &format!("{services}/s"),
-        &[],
-        service("s", json!({"type": "ClusterIP"})).to_string(),
-    )
-    .await
-    .json();
-    assert!(narrowed["spec"]["ports"][0]["nodePort"].is_null(), "{narrowed}");
-    assert_eq!(ask(&server, "DELETE", &format!("{services}/s"), &[], "").await.code, 200);
-    assert_eq!(
-        ask(&server, "GET", &format!("/apis/networking.k8s.io/v1/ipaddresses/{address}"), &[], "")
-            .await
-            .code,
-        404
-    );
-    let again = post(
-        &server,
-        services,
-        &service(
-            "u",
-            json!({
-                "clusterIP": address, "type": "NodePort",
-                "ports": [{"port": 1, "protocol": "TCP", "nodePort": port}],
-            }),
-        ),
-    )
-    .await;
-    assert_eq!(again.code, 201, "{}", again.body);
-}
-
-#[tokio::test]
-async fn deletecollection_takes_what_is_selected() {
+async fn delete_collection_deletes_the_selected_objects() {
     let server = standalone().await;
     for number in 0..5 {
         post(
@@ -653,7 +568,7 @@ async fn anonymous_sees_health_and_nothing_else() {
 }
 
 #[tokio::test]
-async fn server_side_apply_creates_merges_conflicts_and_takes_away() {
+async fn server_side_apply_creates_merges_conflicts_and_removes_fields() {
     let server = standalone().await;
     let apply = ["Content-Type: application/apply-patch+yaml"];
     let config = |data: &Value| {
@@ -798,7 +713,7 @@ async fn a_terminating_definition_rejects_new_objects() {
 }
 
 #[tokio::test]
-async fn warnings_end_somewhere() {
+async fn warnings_are_limited() {
     let server = standalone().await;
     let mut map = config_map("w", &json!({}));
     for number in 0..500 {

@@ -73,8 +73,8 @@ async fn play(stream: &mut DuplexStream, command: &str) {
         frame(stream, 1, b"out").await;
         frame(stream, 2, b"err").await;
     }
-    while matches!(command, "cat" | "sizes") {
-        let Ok(channel) = stream.read_u8().await else { break };
+    let reads_input = matches!(command, "cat" | "sizes");
+    while reads_input && let Ok(channel) = stream.read_u8().await {
         let mut bytes = vec![0; stream.read_u32().await.expect("a length") as usize];
         stream.read_exact(&mut bytes).await.expect("a frame");
         match (channel, command) {
@@ -310,19 +310,20 @@ async fn stdin_and_its_end_reach_the_command() {
     let stdin = spdy.open("stdin").await;
     spdy.open("stdout").await;
     spdy.open("stderr").await;
-    let words = "many words ".repeat(20_000);
-    for chunk in words.as_bytes().chunks(30_000) {
+    let payload = "many words ".repeat(20_000);
+    for chunk in payload.as_bytes().chunks(30_000) {
         spdy.say(stdin, chunk, false).await;
     }
     spdy.say(stdin, b"and an end", true).await;
     let received = spdy.received().await;
     assert!(
-        received["stdout"] == format!("{words}and an end") && received["error"].contains("Success")
+        received["stdout"] == format!("{payload}and an end")
+            && received["error"].contains("Success")
     );
 }
 
 #[tokio::test]
-async fn what_is_no_stream_is_refused_in_words() {
+async fn invalid_stream_requests_are_rejected_with_the_reason() {
     let api = server().await;
     let version = |name| [&UPGRADE[..], &[("x-stream-protocol-version", name)]].concat();
     let exec = "exec?command=both&stdout=1";
@@ -403,7 +404,7 @@ async fn until_closed(mut socket: WebSocketStream<DuplexStream>) -> Vec<Message>
 #[tokio::test]
 async fn commands_run_over_each_websocket_protocol() {
     let api = server().await;
-    let words = "command terminated with non-zero exit code: exit status 7";
+    let payload = "command terminated with non-zero exit code: exit status 7";
     for (protocol, base64, json) in [
         ("v5.channel.k8s.io", false, true),
         ("v4.channel.k8s.io", false, true),
@@ -448,8 +449,8 @@ async fn commands_run_over_each_websocket_protocol() {
             websocket(&api, &format!("{POD}/exec?command=fail&stdout=1"), protocol, &[]).await;
         let received = until_closed(socket).await;
         match json {
-            true => assert!(received.len() == 2 && received[1] != message(3, words)),
-            false => assert_eq!(received[1], message(3, words)),
+            true => assert!(received.len() == 2 && received[1] != message(3, payload)),
+            false => assert_eq!(received[1], message(3, payload)),
         }
         let (_, mut socket) =
             websocket(&api, &format!("{POD}/exec?command=cat&stdin=1&stdout=1"), protocol, &[])
@@ -474,7 +475,7 @@ async fn commands_run_over_each_websocket_protocol() {
 }
 
 #[tokio::test]
-async fn ports_are_carried_in_each_coding() {
+async fn port_forward_works_in_each_websocket_encoding() {
     let api = server().await;
     for protocol in ["", "v4.channel.k8s.io", "v4.base64.channel.k8s.io"] {
         let message = |channel: u8, bytes: &[u8]| match protocol.contains("base64") {
@@ -493,7 +494,7 @@ async fn ports_are_carried_in_each_coding() {
 }
 
 #[tokio::test]
-async fn logs_come_as_messages() {
+async fn logs_are_sent_as_websocket_messages() {
     let api = server().await;
     for (protocol, want) in [
         ("", vec![binary(""), binary("one\ntwo\n")]),

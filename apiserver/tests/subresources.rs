@@ -74,7 +74,7 @@ async fn bindings_are_checked() {
 }
 
 #[tokio::test]
-async fn a_resize_changes_amounts_alone() {
+async fn a_resize_changes_only_resources() {
     let server = standalone().await;
     made(&server, PODS, pod(json!({}))).await;
     let path = format!("{PODS}/p/resize");
@@ -100,7 +100,7 @@ async fn a_resize_changes_amounts_alone() {
 }
 
 #[tokio::test]
-async fn a_resize_leaves_the_class_of_quality() {
+async fn a_resize_cannot_change_the_qos_class() {
     let server = standalone().await;
     let mut plain = pod(json!({}));
     plain["spec"]["containers"][0].as_object_mut().expect("a container").remove("resources");
@@ -118,7 +118,7 @@ async fn a_resize_leaves_the_class_of_quality() {
 }
 
 #[tokio::test]
-async fn ephemeral_containers_come_by_their_own_path() {
+async fn ephemeral_containers_are_added_only_through_their_subresource() {
     let server = standalone().await;
     made(&server, PODS, pod(json!({}))).await;
     let path = format!("{PODS}/p/ephemeralcontainers");
@@ -146,7 +146,7 @@ async fn ephemeral_containers_come_by_their_own_path() {
 }
 
 #[tokio::test]
-async fn a_status_is_a_status() {
+async fn a_status_update_changes_only_the_status() {
     let server = standalone().await;
     let made = made(&server, PODS, pod(json!({}))).await;
     let mut whole = made.clone();
@@ -213,13 +213,13 @@ async fn a_new_object_has_a_status_to_patch() {
 }
 
 #[tokio::test]
-async fn certificates_are_decided_on_by_one_path_and_issued_by_the_other() {
+async fn certificates_are_approved_through_approval_and_issued_through_status() {
     let server = standalone().await;
     let all = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
     let pem = api::format::base64::encode(
         b"-----BEGIN CERTIFICATE REQUEST-----\nAA==\n-----END CERTIFICATE REQUEST-----\n",
     );
-    let asked = json!({
+    let request = json!({
         "metadata": {"name": "c"},
         "spec": {
             "request": pem,
@@ -227,8 +227,8 @@ async fn certificates_are_decided_on_by_one_path_and_issued_by_the_other() {
             "signerName": "a.b/c", "username": "eve",
         },
     });
-    let first = made(&server, all, asked).await;
-    assert_eq!(first["spec"]["username"], "admin", "who asks is who asks");
+    let first = made(&server, all, request).await;
+    assert_eq!(first["spec"]["username"], "admin", "the review returns the caller");
     let mut other = first.clone();
     other["spec"]["usages"] = json!(["server auth"]);
     let kept = send(&server, "PUT", &format!("{all}/c"), other).await.json();
@@ -245,7 +245,7 @@ async fn certificates_are_decided_on_by_one_path_and_issued_by_the_other() {
 }
 
 #[tokio::test]
-async fn a_service_loses_what_only_its_old_type_had() {
+async fn a_change_of_service_type_drops_the_fields_of_the_old_type() {
     let server = standalone().await;
     let path = "/api/v1/namespaces/default/services";
     made(
@@ -261,8 +261,8 @@ async fn a_service_loses_what_only_its_old_type_had() {
         send(&server, "PATCH", &format!("{path}/s"), json!({"spec": {"type": "ClusterIP"}})).await;
     assert_eq!(done.code, 200, "{}", done.body);
     let spec = &done.json()["spec"];
-    for member in ["externalTrafficPolicy", "allocateLoadBalancerNodePorts"] {
-        assert!(spec[member].is_null(), "{spec}");
+    for field in ["externalTrafficPolicy", "allocateLoadBalancerNodePorts"] {
+        assert!(spec[field].is_null(), "{spec}");
     }
 }
 
@@ -315,7 +315,7 @@ async fn both_versions_of_an_autoscaler_are_one_object() {
 }
 
 #[tokio::test]
-async fn the_parts_of_the_control_plane_are_listed() {
+async fn component_statuses_are_listed() {
     let server = standalone().await;
     let list = get(&server, "/api/v1/componentstatuses").await;
     let names: Vec<&str> = list["items"]

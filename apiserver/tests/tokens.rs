@@ -64,7 +64,7 @@ fn pod(name: &str) -> Value {
 }
 
 #[tokio::test]
-async fn an_account_asks_with_its_token() {
+async fn a_service_account_token_authenticates_its_account() {
     let server = standalone().await;
     let reply = token(&server, "default", json!({"expirationSeconds": 600})).await;
     let (token, answer) = (text(&reply), reply.json());
@@ -74,8 +74,8 @@ async fn an_account_asks_with_its_token() {
     );
     let want = json!({"audiences": [ISSUER], "expirationSeconds": 600, "boundObjectRef": null});
     assert_eq!(answer["spec"], want);
-    let said = claims(&token);
-    assert_eq!(said["exp"].as_u64(), said["iat"].as_u64().map(|at| at + 600));
+    let payload = claims(&token);
+    assert_eq!(payload["exp"].as_u64(), payload["iat"].as_u64().map(|at| at + 600));
     let account = ask(&server, "GET", &format!("{ACCOUNTS}/default"), &[], "").await.json();
     let uid = account["metadata"]["uid"].clone();
     let want = json!({
@@ -85,7 +85,7 @@ async fn an_account_asks_with_its_token() {
         ],
         "extra": {
             "authentication.kubernetes.io/credential-id": [
-                format!("JTI={}", said["jti"].as_str().expect("an id"))
+                format!("JTI={}", payload["jti"].as_str().expect("an id"))
             ]
         },
     });
@@ -176,10 +176,10 @@ async fn a_token_is_bound_to_its_pod() {
             "larger than 2^32 seconds",
         ),
     ];
-    for (account, spec, code, words) in table {
+    for (account, spec, code, message) in table {
         let reply = token(&server, account, spec).await;
         assert!(
-            reply.code == code && reply.json()["message"].as_str().expect("why").contains(words),
+            reply.code == code && reply.json()["message"].as_str().expect("why").contains(message),
             "{}",
             reply.body
         );
@@ -200,7 +200,7 @@ async fn a_token_is_bound_to_its_pod() {
 }
 
 #[tokio::test]
-async fn a_token_for_others_is_not_for_the_api() {
+async fn a_token_for_another_audience_is_rejected() {
     let server = standalone().await;
     let other = text(&token(&server, "default", json!({"audiences": ["vault", "else"]})).await);
     assert_eq!(who(&server, &other).await, Err(401));
@@ -216,7 +216,7 @@ async fn a_token_for_others_is_not_for_the_api() {
 }
 
 #[tokio::test]
-async fn forged_and_late_tokens_are_refused() {
+async fn forged_and_expired_tokens_are_rejected() {
     let authentication = AuthenticationConfig::default();
     let member = consensus::Member::standalone();
     let server = ApiServer::new(ServerConfig {
@@ -285,7 +285,7 @@ async fn the_keys_are_published() {
 }
 
 #[tokio::test]
-async fn a_secret_of_the_type_holds_a_token_as_long_as_it_is_there() {
+async fn a_token_of_a_secret_is_valid_while_the_secret_exists() {
     let server = standalone().await;
     let secrets = "/api/v1/namespaces/default/secrets";
     let annotations = json!({"kubernetes.io/service-account.name": "default"});
@@ -300,12 +300,12 @@ async fn a_secret_of_the_type_holds_a_token_as_long_as_it_is_there() {
     assert_eq!(
         (&tried["data"]["token"], &shown["data"]["token"]),
         (&json!(null), &json!(null)),
-        "to create is not to read"
+        "create does not imply get"
     );
     let secret = ask(&server, "GET", &format!("{secrets}/old"), &[], "").await.json();
-    let data = |member: &str| {
+    let data = |field: &str| {
         String::from_utf8(
-            STANDARD.decode(secret["data"][member].as_str().expect("there")).expect("base64"),
+            STANDARD.decode(secret["data"][field].as_str().expect("there")).expect("base64"),
         )
         .expect("text")
     };
@@ -319,7 +319,7 @@ async fn a_secret_of_the_type_holds_a_token_as_long_as_it_is_there() {
     let merge = ["Content-Type: application/merge-patch+json"];
     let other = json!({"data": {"token": STANDARD.encode("other")}}).to_string();
     assert_eq!(ask(&server, "PATCH", &format!("{secrets}/old"), &merge, other).await.code, 200);
-    assert_eq!(who(&server, &token).await, Err(401), "the secret holds another");
+    assert_eq!(who(&server, &token).await, Err(401), "the Secret has another token");
     let none = json!({"data": {"token": null}}).to_string();
     assert_eq!(ask(&server, "PATCH", &format!("{secrets}/old"), &merge, none).await.code, 200);
     assert!(who(&server, &token).await.is_ok(), "it is filled again");
@@ -328,7 +328,7 @@ async fn a_secret_of_the_type_holds_a_token_as_long_as_it_is_there() {
 }
 
 #[tokio::test]
-async fn a_bootstrap_token_proves_its_machine() {
+async fn a_bootstrap_token_authenticates_its_machine() {
     let server = standalone().await;
     let secrets = "/api/v1/namespaces/kube-system/secrets";
     let secret = |id: &str, more: Value| {

@@ -37,13 +37,15 @@ async fn open(api: &ApiServer, path: &str, accept: &str) -> Chunks {
     };
     let response = api.handle(request).await;
     assert_eq!(response.code, 200, "{path}");
-    let Content::Chunks(chunks) = response.content else { panic!("a watch is pieces") };
+    let Content::Chunks(chunks) = response.content else { panic!("a watch is chunked") };
     chunks
 }
 
 /// The next chunk, with a timeout; `None` at the end of the stream.
 async fn next(chunks: &mut Chunks) -> Option<Bytes> {
-    rt::timeout(Duration::from_secs(5), chunks.next()).await.expect("it comes or ends")
+    rt::timeout(Duration::from_secs(5), chunks.next())
+        .await
+        .expect("a frame or the end of the stream")
 }
 
 async fn post(api: &ApiServer, path: &str, body: &Value) -> Value {
@@ -58,7 +60,7 @@ async fn now(api: &ApiServer, path: &str) -> String {
 }
 
 #[tokio::test]
-async fn a_frame_is_made_once_for_all_who_watch_in_its_form() {
+async fn an_event_is_encoded_once_for_each_format() {
     let api = standalone().await;
     let from = now(&api, MAPS).await;
     let path = format!("{MAPS}?watch=1&resourceVersion={from}");
@@ -85,19 +87,19 @@ async fn a_frame_is_made_once_for_all_who_watch_in_its_form() {
         at.iter_mut().find(|(form, _)| form == accept).expect("a form").1.insert(frame.as_ptr());
         kept.push(frame);
     }
-    for (form, places) in at {
+    for (form, indexes) in at {
         // Table events are cached per second, and the second may change between two watchers.
         assert!(
-            places.len() == 1 || places.len() == 2 && form.contains("Table"),
+            indexes.len() == 1 || indexes.len() == 2 && form.contains("Table"),
             "{form}: {} copies",
-            places.len()
+            indexes.len()
         );
     }
 }
 
 /// A shared event has the same bytes as one encoded for a single watcher.
 #[tokio::test]
-async fn what_is_shared_says_the_same() {
+async fn shared_frames_equal_separately_encoded_ones() {
     let api = standalone().await;
     let from = now(&api, MAPS).await;
     post(&api, MAPS, &json!({"metadata": {"name": "m", "labels": {"a": "b"}}})).await;
@@ -107,7 +109,7 @@ async fn what_is_shared_says_the_same() {
     for accept in FORMS {
         for query in ["", "&labelSelector=a%3Db", "&labelSelector=a%3Dc"] {
             let path = format!("{MAPS}?watch=1&timeoutSeconds=1&resourceVersion={from}{query}");
-            let said = |chunks: Vec<Bytes>| -> Vec<u8> {
+            let joined = |chunks: Vec<Bytes>| -> Vec<u8> {
                 // Ignore digits in tables, because ages change.
                 chunks
                     .concat()
@@ -115,12 +117,12 @@ async fn what_is_shared_says_the_same() {
                     .filter(|byte| !accept.contains("Table") || !byte.is_ascii_digit())
                     .collect()
             };
-            let alone = said(to_the_end(open(&api, &path, accept).await).await);
+            let alone = joined(to_the_end(open(&api, &path, accept).await).await);
             let (first, second) =
                 (open(&api, &path, accept).await, open(&api, &path, accept).await);
             let (first, second) =
                 futures::future::join(to_the_end(first), to_the_end(second)).await;
-            assert!(alone == said(first) && alone == said(second), "{accept} {query}");
+            assert!(alone == joined(first) && alone == joined(second), "{accept} {query}");
             assert!(!alone.is_empty());
         }
     }
@@ -184,11 +186,11 @@ async fn a_watch_ends_with_its_kind() {
     assert_eq!(ask(&api, "GET", BOATS, &[], "").await.code, 404);
     assert_eq!(ask(&api, "GET", &format!("{BOATS}?watch=1"), &[], "").await.code, 404);
     while let Some(Some(_)) = maps.next().now_or_never() {}
-    assert!(maps.next().now_or_never().is_none(), "other kinds are watched on");
+    assert!(maps.next().now_or_never().is_none(), "watches of other kinds continue");
 }
 
 #[tokio::test]
-async fn a_watch_ends_when_its_definition_says_something_else() {
+async fn a_watch_ends_when_its_definition_changes() {
     let api = standalone().await;
     post(&api, DEFINITIONS, &definition(&[("v1", true), ("v2", true)])).await;
     let v2 = BOATS.replace("v1", "v2");
@@ -239,7 +241,7 @@ async fn a_stalled_watcher_blocks_no_writer_and_misses_no_event() {
             let frame = next(&mut slow).await.expect("a frame");
             assert!(fingerprint(&frame) == *received, "{accept}: event {at}");
         }
-        assert!(slow.next().now_or_never().is_none(), "that was all");
+        assert!(slow.next().now_or_never().is_none(), "no further events");
     }
 }
 

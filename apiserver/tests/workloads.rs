@@ -46,7 +46,7 @@ async fn bind(server: &ApiServer, name: &str) {
 }
 
 #[tokio::test]
-async fn generation_counts_what_is_desired_and_status_stands_apart() {
+async fn generation_counts_spec_changes_and_ignores_the_status() {
     let server = standalone().await;
     let mut made = deployment("d");
     made["status"] = json!({"replicas": 7});
@@ -88,7 +88,7 @@ async fn generation_counts_what_is_desired_and_status_stands_apart() {
 }
 
 #[tokio::test]
-async fn patches_of_every_kind() {
+async fn every_patch_type_is_applied() {
     let server = standalone().await;
     send(&server, "POST", DEPLOYMENTS, deployment("d")).await;
     let one = format!("{DEPLOYMENTS}/d");
@@ -164,7 +164,11 @@ async fn scale_shows_and_sets_replicas() {
     scale["spec"]["replicas"] = json!(4);
     let mut other = scale.clone();
     other["metadata"]["name"] = json!("other");
-    assert_eq!(send(&server, "PUT", &path, other).await.code, 400, "it is the scale of another");
+    assert_eq!(
+        send(&server, "PUT", &path, other).await.code,
+        400,
+        "the Scale names another object"
+    );
     assert_eq!(send(&server, "PUT", &path, scale.clone()).await.json()["spec"]["replicas"], 4);
     assert_eq!(
         send(&server, "PUT", &path, scale).await.code,
@@ -187,7 +191,7 @@ async fn scale_shows_and_sets_replicas() {
 }
 
 #[tokio::test]
-async fn pods_are_given_time_to_end_where_they_run() {
+async fn scheduled_pods_are_deleted_gracefully() {
     let server = standalone().await;
     let made = send(&server, "POST", PODS, pod("free")).await.json();
     assert_eq!(
@@ -214,7 +218,10 @@ async fn pods_are_given_time_to_end_where_they_run() {
     assert_eq!(shorter["metadata"]["deletionGracePeriodSeconds"], 5);
     let longer =
         ask(&server, "DELETE", &format!("{one}?gracePeriodSeconds=50"), &[], "").await.json();
-    assert_eq!(longer["metadata"]["deletionGracePeriodSeconds"], 5, "grace is never made longer");
+    assert_eq!(
+        longer["metadata"]["deletionGracePeriodSeconds"], 5,
+        "the grace period is never extended"
+    );
     // A status update does not remove a terminating pod; its node must delete it.
     let phase =
         send(&server, "PATCH", &format!("{one}/status"), json!({"status": {"phase": "Running"}}))
@@ -254,7 +261,7 @@ async fn unknown_fields_are_refused_warned_of_or_ignored() {
 }
 
 #[tokio::test]
-async fn bodies_come_in_three_forms_and_names_can_be_drawn() {
+async fn bodies_may_be_json_yaml_or_protobuf_and_names_can_be_generated() {
     let server = standalone().await;
     let path = "/api/v1/namespaces/default/configmaps";
     let yaml = ask(
@@ -295,7 +302,7 @@ async fn bodies_come_in_three_forms_and_names_can_be_drawn() {
 }
 
 #[tokio::test]
-async fn reviews_answer_from_the_same_rules() {
+async fn access_reviews_use_the_same_authorizers() {
     let server = standalone().await;
     let path = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews";
     let review = json!({"spec": {"resourceAttributes": {"verb": "get", "resource": "pods"}}});
@@ -319,7 +326,7 @@ async fn reviews_answer_from_the_same_rules() {
 }
 
 #[tokio::test]
-async fn discovery_in_both_forms_with_a_tag() {
+async fn discovery_is_served_in_both_forms_with_an_etag() {
     let server = standalone().await;
     let v2 = "Accept: \
         application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList,application/json";
@@ -342,7 +349,7 @@ async fn discovery_in_both_forms_with_a_tag() {
 }
 
 #[tokio::test]
-async fn a_daemon_sets_template_is_counted_whatever_its_writers_say() {
+async fn the_server_owns_the_template_generation_of_a_daemon_set() {
     let server = standalone().await;
     let sets = "/apis/apps/v1/namespaces/default/daemonsets";
     let counted = "deprecated.daemonset.template.generation";

@@ -167,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn who_approves_or_signs_must_be_allowed_to_for_the_signer() {
+    fn approving_and_signing_need_permission_for_the_signer() {
         let old = json!({"spec": {"signerName": "a.io/b"}, "status": {}});
         let signed = json!({"spec": {"signerName": "c.io/d"}, "status": {"certificate": "x"}});
         let refused = |what: &str| {
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_asks_to_be_a_master() {
+    fn a_request_for_system_masters_is_forbidden() {
         let request = |organization: &str| {
             let mut params = rcgen::CertificateParams::default();
             params.distinguished_name.push(rcgen::DnType::OrganizationName, organization);

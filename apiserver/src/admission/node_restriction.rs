@@ -302,7 +302,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_node_asks_for_no_certificate_but_its_own() {
+    fn a_node_may_request_only_its_own_certificate() {
         let key = rcgen::KeyPair::generate().expect("a key");
         let request = |name: &str, signer: &str| {
             let mut params = rcgen::CertificateParams::default();

@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tokens_are_found_where_clients_put_them() {
+    fn tokens_are_read_from_headers_and_websocket_protocols() {
         let table = [
             ("authorization", "Bearer abc", Some("abc")),
             ("authorization", "bearer abc def", Some("abc")),

@@ -64,8 +64,8 @@ fn split_token(token: &str) -> Option<(&str, &str)> {
 fn check_secret(view: &View, id: &str, secret: &str, now: Millis) -> Option<UserInfo> {
     let object = view.get("secrets", NAMESPACE, &format!("bootstrap-token-{id}"))?;
     let stored = object.value();
-    let data = |member: &str| {
-        String::from_utf8(STANDARD.decode(stored["data"][member].as_str()?).ok()?).ok()
+    let data = |field: &str| {
+        String::from_utf8(STANDARD.decode(stored["data"][field].as_str()?).ok()?).ok()
     };
     let same = |left: &str, right: &str| {
         digest(&SHA256, left.as_bytes()).as_ref() == digest(&SHA256, right.as_bytes()).as_ref()
@@ -75,7 +75,7 @@ fn check_secret(view: &View, id: &str, secret: &str, now: Millis) -> Option<User
         // Compare digests, so that timing reveals nothing about the secret.
         && data("token-secret").is_some_and(|stored| !stored.is_empty() && same(&stored, secret))
         && data("token-id").is_some_and(|stored| stored == id)
-        && data("expiration").is_none_or(|text| text.is_empty() || Millis::parse(&text).is_some_and(|at| at > now))
+        && data("expiration").is_none_or(|text| text.is_empty() || Millis::parse(&text) > Some(now))
         && data("usage-bootstrap-authentication").as_deref() == Some("true");
     if !good {
         return None;

@@ -55,10 +55,9 @@ impl Claims {
         };
         let mut private =
             json!({"namespace": self.namespace, "serviceaccount": encoded(&self.account)});
-        for (member, bound) in [("pod", &self.pod), ("node", &self.node), ("secret", &self.secret)]
-        {
+        for (field, bound) in [("pod", &self.pod), ("node", &self.node), ("secret", &self.secret)] {
             if let Some(bound) = bound {
-                private[member] = encoded(bound);
+                private[field] = encoded(bound);
             }
         }
         json!({
@@ -79,7 +78,7 @@ impl Claims {
             value.as_u64().or_else(|| value.as_f64().map(|seconds| seconds.max(0.0) as u64))
         };
         let read = if claims["iss"] == LEGACY_ISSUER {
-            let legacy = |member: &str| text(&claims[format!("{LEGACY}{member}")]);
+            let legacy = |field: &str| text(&claims[format!("{LEGACY}{field}")]);
             let account = NameAndUid {
                 name: legacy("service-account.name"),
                 uid: legacy("service-account.uid"),
@@ -134,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn claims_are_read_as_they_are_written() {
+    fn claims_round_trip() {
         let bound = Claims {
             audiences: vec!["a".into()],
             issued: 5,
@@ -165,12 +164,12 @@ mod tests {
         let legacy =
             Claims { namespace: "n".into(), account: named("s", "1"), secret, ..Claims::default() };
         assert_eq!(Claims::read(&legacy.to_value()), Some(legacy));
-        for (member, bad) in
+        for (field, bad) in
             [("exp", Value::Null), ("sub", json!("admin")), ("kubernetes.io", json!({}))]
         {
             let mut other = value.clone();
-            other[member] = bad;
-            assert_eq!(Claims::read(&other), None, "{member}");
+            other[field] = bad;
+            assert_eq!(Claims::read(&other), None, "{field}");
         }
         let at = |seconds: u64| bound.check_validity_period(Millis(seconds * 1_000));
         assert!(at(5).is_ok() && at(69).is_ok());

@@ -69,14 +69,14 @@ pub fn issuer(jwt: &Value) -> Result<IssuerConfig, String> {
     if audiences.is_empty() {
         return Err("issuer.audiences: at least one is required".into());
     }
-    let claim = |member: &str| -> Result<ClaimMapping, String> {
-        let name = text(&format!("/claimMappings/{member}/claim"));
-        let prefix = jwt["claimMappings"][member]["prefix"].as_str();
+    let claim = |field: &str| -> Result<ClaimMapping, String> {
+        let name = text(&format!("/claimMappings/{field}/claim"));
+        let prefix = jwt["claimMappings"][field]["prefix"].as_str();
         // Unprefixed names can collide with the cluster's own users, so an empty prefix must be
         // explicit.
         if !name.is_empty() && prefix.is_none() {
             return Err(format!(
-                "claimMappings.{member}.prefix is required when claim is set; it may be empty"
+                "claimMappings.{field}.prefix is required when claim is set; it may be empty"
             ));
         }
         Ok(ClaimMapping { name, prefix: prefix.unwrap_or_default().to_owned() })
@@ -125,14 +125,14 @@ pub fn webhook(
     let user = named("users", &context["user"])["user"].clone();
     let server = cluster["server"].as_str().filter(|server| server.starts_with("https://"));
     let server = server.ok_or("cluster.server must begin with https://")?;
-    let pem = |of: &Value, member: &str| -> Result<Option<Vec<u8>>, String> {
-        if let Some(data) = of[format!("{member}-data")].as_str() {
+    let pem = |of: &Value, field: &str| -> Result<Option<Vec<u8>>, String> {
+        if let Some(data) = of[format!("{field}-data")].as_str() {
             let decoded = STANDARD
                 .decode(data)
-                .map_err(|error| format!("{member}-data is not valid base64: {error}"))?;
+                .map_err(|error| format!("{field}-data is not valid base64: {error}"))?;
             return Ok(Some(decoded));
         }
-        of[member].as_str().map(|path| read(path).map(String::into_bytes)).transpose()
+        of[field].as_str().map(|path| read(path).map(String::into_bytes)).transpose()
     };
     let authority = pem(&cluster, "certificate-authority")?.unwrap_or_else(|| roots.to_vec());
     let own = pem(&user, "client-certificate")?.zip(pem(&user, "client-key")?);

@@ -29,7 +29,7 @@ impl<'a> Jwt<'a> {
             value.is_object().then_some(value)
         };
         let (header, claims) = (decoded(header)?, decoded(claims)?);
-        let word = |member: &str| header[member].as_str().unwrap_or_default().to_owned();
+        let word = |field: &str| header[field].as_str().unwrap_or_default().to_owned();
         Some(Self {
             algorithm: word("alg"),
             key: word("kid"),
@@ -75,7 +75,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn only_what_was_signed_is_believed() {
+    fn only_a_valid_signature_is_accepted() {
         let (ours, other) = (Signer::from_seed(&[1; 32]), Signer::from_seed(&[2; 32]));
         let token = ours.sign(&json!({"iss": "me", "sub": "x"}));
         let read = Jwt::read(&token).expect("a token");
@@ -111,10 +111,19 @@ mod tests {
         let key = json!({
             "keys": [{
                 "kty": "RSA", "e": "AQAB",
-                "n": "n_Foi-LQGX_en1MWOKHMuM01iI3LjYmeWCWSFAlN82gOj8wkwgKTjj0smsqLiYq7hEYE0QI82aJCoIDwSoEgRSAP6OC94c-pqoDd0Ii-8bJMg3CjFwFVDEBwgALsgM27F1Smghu935y-Vwo4sleX-zbdd2B_I0wODlkxA6hV1JYIapFq8qzzZnKUPZU-3VHcXSxYVxAF1zT4e80-1pELnjtb_tBk2Fxm8xgifBGX5boVJvigP7xYlh7HV-J3qqqDocWP5wPNFFN0Lqh98hdW8ziiGpkT9Jj071SNp2GM16HsinypDaPaO81yFKorTpABwCbSyUU1I82urvcja121KQ",
+                "n": "n_Foi-LQGX_en1MWOKHMuM01iI3LjYmeWCWSFAlN82gOj8wkwgKTjj0smsqLiYq7hEYE0QI82a\
+                      JCoIDwSoEgRSAP6OC94c-pqoDd0Ii-8bJMg3CjFwFVDEBwgALsgM27F1Smghu935y-Vwo4sleX\
+                      -zbdd2B_I0wODlkxA6hV1JYIapFq8qzzZnKUPZU-3VHcXSxYVxAF1zT4e80-1pELnjtb_tBk2F\
+                      xm8xgifBGX5boVJvigP7xYlh7HV-J3qqqDocWP5wPNFFN0Lqh98hdW8ziiGpkT9Jj071SNp2GM\
+                      16HsinypDaPaO81yFKorTpABwCbSyUU1I82urvcja121KQ",
             }]
         });
-        let token = "eyJhbGciOiJSUzI1NiJ9.eyJpc3MiOiJqb2UifQ.k1zUL3BFOn5_YKaDirDiHvFuKmYNfPTrun6AjC-pAjjugQEi08UM8aqhG6qDLFIYWJt8HNFny2WPpby1FTYX6rZO0aiWRiX51ysGVafm2VcZ3JVyC1DtjCQDGwLviFIIFKuNojQQKymOCj1Ux_GY3l4aUuE4dOqdbTF2ece-vlz7mpBnb8dttP0_gnZ_EWucwj437EJXgSdMkz5xT5jt22N8vioHmtsF3HT_JQdfBMwVyyPNqZjZchAaqn_emp-TT1i_WlkrqnQQ0pTsXyDzZJy9kBDdgDqK9AEUH3IwIEvmGttDHzsxD_4sG9aNEf5suWtwHRwe8Z3MlZSQgWCOgg";
+        let token = "eyJhbGciOiJSUzI1NiJ9.eyJpc3MiOiJqb2UifQ.\
+                     k1zUL3BFOn5_YKaDirDiHvFuKmYNfPTrun6AjC-pAjjugQEi08UM8aqhG6qDLFIYWJt8HNFny2W\
+                     Ppby1FTYX6rZO0aiWRiX51ysGVafm2VcZ3JVyC1DtjCQDGwLviFIIFKuNojQQKymOCj1Ux_GY3l\
+                     4aUuE4dOqdbTF2ece-vlz7mpBnb8dttP0_gnZ_EWucwj437EJXgSdMkz5xT5jt22N8vioHmtsF3\
+                     HT_JQdfBMwVyyPNqZjZchAaqn_emp-TT1i_WlkrqnQQ0pTsXyDzZJy9kBDdgDqK9AEUH3IwIEvm\
+                     GttDHzsxD_4sG9aNEf5suWtwHRwe8Z3MlZSQgWCOgg";
         let keys = PublicKey::from_jwks(&key);
         let read = Jwt::read(token).expect("a token");
         assert_eq!(read.verify(&keys).map(|claims| claims["iss"].clone()), Some(json!("joe")));

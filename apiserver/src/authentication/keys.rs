@@ -48,7 +48,7 @@ impl PublicKey {
 
     fn of(key: &Value) -> Option<Self> {
         let bytes =
-            |member: &str| URL_SAFE_NO_PAD.decode(key[member].as_str()?.trim_end_matches('=')).ok();
+            |field: &str| URL_SAFE_NO_PAD.decode(key[field].as_str()?.trim_end_matches('=')).ok();
         let material = match key["kty"].as_str()? {
             "EC" if key["crv"] == "P-256" => {
                 let mut point = [4; 65];

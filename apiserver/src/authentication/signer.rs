@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seed_makes_one_key_and_one_signature() {
+    fn the_same_seed_gives_the_same_key_and_signature() {
         let (one, again) = (Signer::from_seed(&[7; 32]), Signer::from_seed(&[7; 32]));
         let claims = json!({"a": 1});
         assert_eq!((one.key(), one.sign(&claims)), (again.key(), again.sign(&claims)));

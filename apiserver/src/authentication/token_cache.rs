@@ -53,7 +53,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn it_is_bounded_and_forgets() {
+    async fn the_cache_is_bounded_and_entries_expire() {
         let cache = TokenCache::default();
         for number in 0..CACHED_TOKENS_MAX + 10 {
             cache.insert(&number.to_string(), number, Duration::from_secs(60));

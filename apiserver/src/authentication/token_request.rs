@@ -150,10 +150,10 @@ fn bind(view: &View, claims: &mut Claims, reference: &BoundObjectRef) -> Result<
 
 /// 422 for a TokenRequest whose metadata does not match its path.
 #[must_use]
-pub fn metadata_mismatch(account: &str, member: &str, given: &str, what: &str) -> Status {
-    let field = format!("metadata.{member}");
+pub fn metadata_mismatch(account: &str, key: &str, actual: &str, what: &str) -> Status {
+    let field = format!("metadata.{key}");
     let message =
-        format!("Invalid value: {given:?}: must match the service account {what} if specified");
+        format!("Invalid value: {actual:?}: must match the service account {what} if specified");
     let text =
         format!("TokenRequest.authentication.k8s.io {account:?} is invalid: {field}: {message}");
     let mut status = Status::new(422, "Invalid", text);
@@ -170,10 +170,10 @@ pub fn parse_spec(
     namespace: &str,
     account: &str,
 ) -> Result<TokenSpec, Status> {
-    for (member, own, what) in [("name", account, "name"), ("namespace", namespace, "namespace")] {
-        let given = metadata::text(request, member);
-        if !given.is_empty() && given != own {
-            return Err(metadata_mismatch(account, member, given, what));
+    for (field, own, what) in [("name", account, "name"), ("namespace", namespace, "namespace")] {
+        let actual = metadata::text(request, field);
+        if !actual.is_empty() && actual != own {
+            return Err(metadata_mismatch(account, field, actual, what));
         }
     }
     let spec = &request["spec"];

@@ -65,9 +65,9 @@ fn fill(view: &View, authentication: &AuthenticationConfig, secret: &mut Value) 
     if !secret["data"].is_object() {
         secret["data"] = json!({});
     }
-    let mut put = |member: &str, make: &dyn Fn() -> String| {
-        if secret["data"][member].as_str().unwrap_or_default().is_empty() {
-            secret["data"][member] = STANDARD.encode(make()).into();
+    let mut put = |field: &str, make: &dyn Fn() -> String| {
+        if secret["data"][field].as_str().unwrap_or_default().is_empty() {
+            secret["data"][field] = STANDARD.encode(make()).into();
         }
     };
     put("namespace", &|| namespace.clone());

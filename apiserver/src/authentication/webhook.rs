@@ -110,7 +110,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_token_for_others_proves_nothing() {
+    fn a_token_for_another_audience_is_rejected() {
         let requested = ["here".to_owned()];
         for (returned, expected) in [
             (json!([]), Some(vec![])),

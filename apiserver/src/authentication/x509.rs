@@ -36,14 +36,14 @@ mod tests {
     use api::user::AUTHENTICATED;
 
     #[test]
-    fn garbage_names_nobody() {
+    fn an_invalid_certificate_has_no_user() {
         for der in [&b""[..], b"\x30", b"\x30\x82\xff\xff\x00", &[0x30; 300]] {
             assert_eq!(user(der), None);
         }
     }
 
     #[test]
-    fn a_certificate_names_user_groups_and_itself() {
+    fn a_certificate_gives_user_groups_and_credential_id() {
         let mut params = rcgen::CertificateParams::default();
         params.distinguished_name = rcgen::DistinguishedName::new();
         params.distinguished_name.push(rcgen::DnType::CommonName, "bob");

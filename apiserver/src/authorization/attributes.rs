@@ -48,7 +48,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_selected_name_is_a_name_where_one_reads_many() {
+    fn a_name_selector_sets_the_name_for_list_and_watch() {
         let fields =
             required_fields(Some("metadata.name=x,spec.nodeName==n1,status.phase!=Failed"));
         let target = RequestInfo {

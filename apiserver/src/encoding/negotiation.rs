@@ -254,7 +254,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn forms_are_taken_in_the_order_of_the_client() {
+    fn formats_are_chosen_in_the_order_of_the_accept_header() {
         let all = SupportedFormats { converted: true, protobuf: true, watch: false };
         let table = [
             (None, Some(ResponseFormat::Json)),
@@ -288,7 +288,8 @@ mod tests {
             ),
             (
                 Some(
-                    "application/vnd.kubernetes.protobuf;as=Table;g=meta.k8s.io;v=v1,application/json;as=Table;g=meta.k8s.io;v=v1",
+                    "application/vnd.kubernetes.protobuf;as=Table;g=meta.k8s.io;v=v1,\
+                     application/json;as=Table;g=meta.k8s.io;v=v1",
                 ),
                 Some(ResponseFormat::Table),
             ),
@@ -298,7 +299,8 @@ mod tests {
             ),
             (
                 Some(
-                    "application/vnd.kubernetes.protobuf;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1,application/json",
+                    "application/vnd.kubernetes.protobuf;as=PartialObjectMetadataList;\
+                     g=meta.k8s.io;v=v1,application/json",
                 ),
                 Some(ResponseFormat::MetadataProtobuf),
             ),
@@ -307,6 +309,11 @@ mod tests {
         for (accept, want) in table {
             assert_eq!(response_format(accept, all).ok(), want, "{accept:?}");
         }
+    }
+
+    #[test]
+    fn unsupported_formats_are_skipped_or_rejected() {
+        let all = SupportedFormats { converted: true, protobuf: true, watch: false };
         let custom = SupportedFormats { protobuf: false, ..all };
         assert_eq!(
             response_format(Some("application/vnd.kubernetes.protobuf,application/json"), custom),

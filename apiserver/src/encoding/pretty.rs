@@ -125,7 +125,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn it_is_indented_as_go_does_however_it_is_cut() {
+    fn indentation_matches_go_for_any_chunking() {
         let value =
             json!({"a": [], "b": {}, "c": [1, {"d": "x\\\"}, {\n"}, [[]]], "e": null, "f": -1.5});
         let want = serde_json::to_string_pretty(&value).expect("text");

@@ -67,7 +67,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_takes_too_long_is_ended() {
+    async fn a_slow_request_times_out() {
         let done = within(Duration::from_secs(5), async { Ok(7) }).await;
         assert_eq!(done, Ok(7));
         let late =

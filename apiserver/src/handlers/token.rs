@@ -45,9 +45,9 @@ pub async fn issue(request: &ResourceRequest) -> Result<Response, Status> {
 }
 
 fn check_type_meta(body: &mut Value) -> Result<(), Status> {
-    for (member, want) in [("apiVersion", "authentication.k8s.io/v1"), ("kind", "TokenRequest")] {
-        match body[member].as_str().unwrap_or_default() {
-            "" => body[member] = want.into(),
+    for (field, want) in [("apiVersion", "authentication.k8s.io/v1"), ("kind", "TokenRequest")] {
+        match body[field].as_str().unwrap_or_default() {
+            "" => body[field] = want.into(),
             have if have == want => {}
             _ => {
                 let named = metadata::text(body, "name").to_owned();

@@ -57,37 +57,7 @@ pub fn render(state: &ServerState) -> String {
         "Audit events dropped because the queue was full.",
         load(&metrics.audit_lost),
     );
-    let view = state.member().view();
-    page.family("apiserver_storage_objects", "gauge", "Stored objects, by resource.");
-    page.family("apiserver_resource_objects", "gauge", "Stored objects, by group and resource.");
-    for name in view.resources() {
-        let count = view.count(name, None);
-        let (resource, group) = name.split_once('.').unwrap_or((name, ""));
-        page.line("apiserver_storage_objects", &format!("resource={name:?}"), count);
-        page.line(
-            "apiserver_resource_objects",
-            &format!("group={group:?},resource={resource:?}"),
-            count,
-        );
-    }
-    page.one(
-        "rutter_revision",
-        "gauge",
-        "The newest revision that this member has seen.",
-        view.revision().0,
-    );
-    page.one(
-        "rutter_log_index",
-        "gauge",
-        "The newest log index that this member has applied.",
-        view.index(),
-    );
-    page.one(
-        "rutter_leader",
-        "gauge",
-        "Whether this member is the leader.",
-        u64::from(state.member().leading().is_some()),
-    );
+    page.store(state);
     if let Some(usage) = rt::process::usage() {
         page.process(&usage);
     }
@@ -133,6 +103,45 @@ impl MetricsPage {
     }
 
     /// Under the names that every Prometheus client library uses.
+    /// Object counts, and the position of this member in the log.
+    fn store(&mut self, state: &ServerState) {
+        let view = state.member().view();
+        self.family("apiserver_storage_objects", "gauge", "Stored objects, by resource.");
+        self.family(
+            "apiserver_resource_objects",
+            "gauge",
+            "Stored objects, by group and resource.",
+        );
+        for name in view.resources() {
+            let count = view.count(name, None);
+            let (resource, group) = name.split_once('.').unwrap_or((name, ""));
+            self.line("apiserver_storage_objects", &format!("resource={name:?}"), count);
+            self.line(
+                "apiserver_resource_objects",
+                &format!("group={group:?},resource={resource:?}"),
+                count,
+            );
+        }
+        self.one(
+            "rutter_revision",
+            "gauge",
+            "The newest revision that this member has seen.",
+            view.revision().0,
+        );
+        self.one(
+            "rutter_log_index",
+            "gauge",
+            "The newest log index that this member has applied.",
+            view.index(),
+        );
+        self.one(
+            "rutter_leader",
+            "gauge",
+            "Whether this member is the leader.",
+            u64::from(state.member().leading().is_some()),
+        );
+    }
+
     fn process(&mut self, usage: &Usage) {
         const CPU: &str = "process_cpu_seconds_total";
         self.family(CPU, "counter", "User and system CPU time.");

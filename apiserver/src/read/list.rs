@@ -231,7 +231,7 @@ impl ContinueToken {
             token["start"].as_str().ok_or_else(|| bad("the start key is missing"))?.split('\u{0}');
         let (namespace, name) =
             start.next().zip(start.next()).ok_or_else(|| bad("the start key is malformed"))?;
-        let number = |member: &str| token[member].as_u64();
+        let number = |field: &str| token[field].as_u64();
         let revision = match token["rv"].as_i64() {
             Some(-1) => None,
             _ => Some(Revision(number("rv").ok_or_else(|| bad("the revision is missing"))?)),
@@ -315,7 +315,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn tokens_read_back_and_garbage_does_not() {
+    fn continue_tokens_round_trip_and_invalid_ones_are_rejected() {
         let token = ContinueToken {
             revision: Some(Revision(7)),
             namespace: "a".into(),

@@ -13,6 +13,8 @@ use hyper::header::{CONTENT_TYPE, HeaderName, HeaderValue, USER_AGENT};
 use serde_json::json;
 use std::net::IpAddr;
 use std::sync::Arc;
+use tracing::Span;
+use tracing::field::Empty;
 
 /// Identifies a request in the audit log. A client may supply its own id.
 pub const AUDIT_ID: HeaderName = HeaderName::from_static("audit-id");
@@ -64,6 +66,8 @@ pub struct RequestContext {
     pub kind_served: bool,
     pub rule: Option<Arc<str>>,
     pub dry_run: bool,
+    /// Enabled at the level `debug`. It has neither query nor headers, which may contain secrets.
+    pub span: Span,
 }
 
 impl RequestContext {
@@ -88,6 +92,13 @@ impl RequestContext {
             kind_served: false,
             rule: None,
             dry_run: request.uri.query().is_some_and(|query| query.contains("dryRun=")),
+            span: tracing::debug_span!(
+                "request",
+                method = %request.method,
+                path = request.uri.path(),
+                user = Empty,
+                verb = Empty,
+            ),
         }
     }
 

@@ -146,28 +146,20 @@ pub fn invalid_moment(text: &str) -> Status {
     ))
 }
 
-/// Percent-decoding; in a query `+` is a space.
+/// Percent-decoding; in a query `+` is a space. Returns `None` for a malformed escape or invalid
+/// UTF-8.
 #[must_use]
 pub fn unescape(text: &str, query: bool) -> Option<String> {
     if !text.contains(['%', '+']) {
         return Some(text.to_owned());
     }
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.bytes();
-    while let Some(byte) = rest.next() {
-        bytes.push(match byte {
-            b'%' => {
-                let (high, low) = (
-                    char::from(rest.next()?).to_digit(16)?,
-                    char::from(rest.next()?).to_digit(16)?,
-                );
-                u8::try_from(high * 16 + low).ok()?
-            }
-            b'+' if query => b' ',
-            other => other,
-        });
+    // The library would keep a malformed escape as it is.
+    let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+    if !text.split('%').skip(1).all(is_escape) {
+        return None;
     }
-    String::from_utf8(bytes).ok()
+    let text = if query { text.replace('+', " ") } else { text.to_owned() };
+    Some(percent_encoding::percent_decode_str(&text).decode_utf8().ok()?.into_owned())
 }
 
 /// The Kubernetes verb of a request; empty for an unknown method. `?watch=1` also works on a single
@@ -205,7 +197,16 @@ mod tests {
     }
 
     #[test]
-    fn paths_lead_where_kubernetes_says() {
+    fn unescape_rejects_malformed_escapes_and_invalid_utf8() {
+        assert_eq!(unescape("a+%2b%C3%a9%2541", true).as_deref(), Some("a +é%41"));
+        assert_eq!(unescape("a+%2F", false).as_deref(), Some("a+/"));
+        for text in ["%", "a%4", "%zz", "%%41", "%+1", "%4é", "%ff"] {
+            assert_eq!(unescape(text, true), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn paths_are_parsed_as_in_kubernetes() {
         let table = [
             ("/api/v1/pods", ["", "v1", "pods", "", "", ""]),
             ("/api/v1/namespaces", ["", "v1", "namespaces", "", "", ""]),
@@ -242,7 +243,7 @@ mod tests {
     }
 
     #[test]
-    fn what_follows_a_subresource_is_as_it_was_written() {
+    fn the_path_after_a_subresource_is_kept_verbatim() {
         for (path, follows) in [
             ("/api/v1/namespaces/proxy-1/pods/proxy/proxy/proxy/a%2Fb/", "/proxy/a%2Fb/"),
             ("/api/v1/nodes/proxy/proxy/", "/"),
@@ -257,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn moments() {
+    fn the_as_of_prefix_is_split_from_the_path() {
         assert_eq!(split_as_of("/asof/12/api"), Ok((Some(AsOf::Revision(12)), "/api")));
         assert_eq!(split_as_of("/asof/-1h30m/api/v1"), Ok((Some(AsOf::Ago(5_400_000)), "/api/v1")));
         assert_eq!(split_as_of("/asof/1970-01-01T00:00:01Z"), Ok((Some(AsOf::At(1_000)), "/")));
@@ -271,7 +272,7 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn no_path_panics(path in "[/a-z%0-9.]{0,60}") {
+        fn arbitrary_paths_do_not_panic(path in "[/a-z%0-9.]{0,60}") {
             let _ = parse(&path);
             let _ = split_as_of(&path);
         }

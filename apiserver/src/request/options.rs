@@ -276,10 +276,6 @@ pub struct ListOptions {
 /// # Errors
 /// 400 or 422 with Kubernetes' message.
 pub fn list_options(query: &Parameters, watch_prefix: bool) -> Result<ListOptions, Status> {
-    const KIND: &str = "ListOptions";
-    let forbid = |field: &str, reason: String| {
-        invalid(KIND, field, "FieldValueForbidden", &format!("Forbidden: {reason}"))
-    };
     // A negative limit means no limit.
     let limit = query
         .signed("limit")?
@@ -298,42 +294,20 @@ pub fn list_options(query: &Parameters, watch_prefix: bool) -> Result<ListOption
     }
     if continuing.is_some() && matching.is_some() {
         let reason = "resourceVersionMatch is forbidden when continue is provided";
-        return Err(forbid("resourceVersionMatch", reason.into()));
+        return Err(forbid("resourceVersionMatch", reason));
     }
     if watch {
-        match (initial_events, matching) {
-            (None, Some(_)) => {
-                let reason = "resourceVersionMatch is forbidden for watch unless sendInitialEvents \
-                    is provided";
-                return Err(forbid("resourceVersionMatch", reason.into()));
-            }
-            (Some(_), None) => {
-                let reason =
-                    "sendInitialEvents requires setting resourceVersionMatch to NotOlderThan";
-                return Err(forbid("resourceVersionMatch", reason.into()));
-            }
-            (Some(_), Some(other)) if other != "NotOlderThan" => {
-                let message =
-                    format!("Unsupported value: {other:?}: supported values: \"NotOlderThan\"");
-                return Err(invalid(
-                    KIND,
-                    "resourceVersionMatch",
-                    "FieldValueNotSupported",
-                    &message,
-                ));
-            }
-            _ => {}
-        }
+        check_watch_options(initial_events, matching)?;
     } else if initial_events.is_some() {
-        return Err(forbid("sendInitialEvents", "sendInitialEvents is forbidden for list".into()));
+        return Err(forbid("sendInitialEvents", "sendInitialEvents is forbidden for list"));
     } else if matching.is_some() && version.is_none() {
         let reason = "resourceVersionMatch is forbidden unless resourceVersion is provided";
-        return Err(forbid("resourceVersionMatch", reason.into()));
+        return Err(forbid("resourceVersionMatch", reason));
     }
     let freshness = match (matching, revision) {
         (Some("Exact"), Some(Revision(0))) => {
             let reason = "resourceVersionMatch \"exact\" is forbidden for resourceVersion \"0\"";
-            return Err(forbid("resourceVersionMatch", reason.into()));
+            return Err(forbid("resourceVersionMatch", reason));
         }
         (Some("Exact"), Some(revision)) => ResourceVersionMatch::Exactly(revision),
         (Some("NotOlderThan") | None, _) if revision.is_none() => ResourceVersionMatch::Newest,
@@ -347,7 +321,12 @@ pub fn list_options(query: &Parameters, watch_prefix: bool) -> Result<ListOption
                 "Unsupported value: {:?}: supported values: \"Exact\", \"NotOlderThan\", \"\"",
                 other.unwrap_or_default()
             );
-            return Err(invalid(KIND, "resourceVersionMatch", "FieldValueNotSupported", &message));
+            return Err(invalid(
+                LIST_OPTIONS,
+                "resourceVersionMatch",
+                "FieldValueNotSupported",
+                &message,
+            ));
         }
     };
     Ok(ListOptions {
@@ -365,6 +344,33 @@ pub fn list_options(query: &Parameters, watch_prefix: bool) -> Result<ListOption
         labels: query.get("labelSelector").unwrap_or_default().to_owned(),
         fields: query.get("fieldSelector").unwrap_or_default().to_owned(),
     })
+}
+
+const LIST_OPTIONS: &str = "ListOptions";
+
+fn forbid(field: &str, reason: &str) -> Status {
+    invalid(LIST_OPTIONS, field, "FieldValueForbidden", &format!("Forbidden: {reason}"))
+}
+
+/// A watch has `sendInitialEvents` and `resourceVersionMatch=NotOlderThan` together, or neither.
+fn check_watch_options(initial_events: Option<bool>, matching: Option<&str>) -> Result<(), Status> {
+    match (initial_events, matching) {
+        (None, Some(_)) => {
+            let reason = "resourceVersionMatch is forbidden for watch unless sendInitialEvents \
+                    is provided";
+            Err(forbid("resourceVersionMatch", reason))
+        }
+        (Some(_), None) => {
+            let reason = "sendInitialEvents requires setting resourceVersionMatch to NotOlderThan";
+            Err(forbid("resourceVersionMatch", reason))
+        }
+        (Some(_), Some(other)) if other != "NotOlderThan" => {
+            let message =
+                format!("Unsupported value: {other:?}: supported values: \"NotOlderThan\"");
+            Err(invalid(LIST_OPTIONS, "resourceVersionMatch", "FieldValueNotSupported", &message))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Parses a resourceVersion.
@@ -402,7 +408,7 @@ mod tests {
     }
 
     #[test]
-    fn freshness_is_as_the_table_of_kubernetes_has_it() {
+    fn resource_version_semantics_match_kubernetes() {
         let table = [
             ("", ResourceVersionMatch::Newest),
             ("resourceVersion=0", ResourceVersionMatch::Any),
@@ -450,7 +456,7 @@ mod tests {
     }
 
     #[test]
-    fn the_body_of_a_delete_goes_before_its_query() {
+    fn delete_options_in_the_body_override_the_query() {
         let query = Parameters::parse(Some("propagationPolicy=Orphan&gracePeriodSeconds=3"))
             .expect("parses");
         let from_query = delete_options(&query, None).expect("options");

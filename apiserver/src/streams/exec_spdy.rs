@@ -346,7 +346,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sizes_are_read_however_they_are_cut() {
+    fn terminal_sizes_are_read_for_any_chunking() {
         let text = b"{\"Width\":80,\"Height\":24}\n{\"Width\":81,\"Height\":25}\n{\"Wid";
         for size in [1, 5, text.len()] {
             let mut waiting = Vec::new();

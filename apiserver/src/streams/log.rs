@@ -42,9 +42,9 @@ pub(super) async fn log(request: &ResourceRequest) -> Result<Response, Status> {
         ("limitBytes", bytes, 1, "greater than 0"),
         ("sinceSeconds", since_seconds, 1, "greater than 0"),
     ];
-    for (name, given, minimum, requirement) in bounds {
-        if let Some(given) = given.filter(|given| *given < minimum) {
-            let message = format!("Invalid value: {given}: must be {requirement}");
+    for (name, bound, minimum, requirement) in bounds {
+        if let Some(bound) = bound.filter(|bound| *bound < minimum) {
+            let message = format!("Invalid value: {bound}: must be {requirement}");
             return Err(invalid("PodLogOptions", name, "FieldValueInvalid", &message));
         }
     }
@@ -130,7 +130,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_container_without_a_log_says_why_it_waits() {
+    fn the_log_of_a_waiting_container_reports_the_reason() {
         let message = |reason: &str, error: &str| {
             let status = json!([{"name": "c", "state": {"waiting": {"reason": reason}}}]);
             with_waiting_reason(

@@ -22,8 +22,8 @@ pub(super) async fn pod(request: &ResourceRequest) -> Result<(Arc<Object>, Value
 /// The requested container, or else the only or default one.
 pub(super) fn container(request: &ResourceRequest, pod: &Value) -> Result<String, Status> {
     let name = &request.target.name;
-    let of = |member: &str| -> Vec<String> {
-        let list = pod["spec"][member].as_array().into_iter().flatten();
+    let of = |field: &str| -> Vec<String> {
+        let list = pod["spec"][field].as_array().into_iter().flatten();
         list.filter_map(|container| container["name"].as_str()).map(str::to_owned).collect()
     };
     let main = of("containers");

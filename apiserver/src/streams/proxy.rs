@@ -322,7 +322,7 @@ mod tests {
     use super::parse_name;
 
     #[test]
-    fn names_have_schemes_and_ports() {
+    fn a_name_may_include_scheme_and_port() {
         let table = [
             ("web", Some((false, "web", ""))),
             ("web:80", Some((false, "web", "80"))),

@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn links_of_the_pod_lead_through_the_proxy() {
+    fn links_to_the_pod_are_rewritten_to_the_proxy() {
         let table = [
             ("/x?a=b", Some("/p/proxy/x?a=b")),
             ("/", Some("/p/proxy/")),
@@ -281,7 +281,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_change_in_their_links_alone_however_they_come() {
+    fn only_links_change_for_any_chunking() {
         let mut compressed = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::new(1));
         compressed.write_all(PAGE.as_bytes()).expect("written");
         let compressed = compressed.finish().expect("compressed");
@@ -303,10 +303,14 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn no_page_is_lost(text in "[<>/!a=\"' -]{0,40}", size in 1..9_usize) {
+        fn a_page_without_links_is_unchanged(text in "[<>/!a=\"' -]{0,40}", size in 1..9_usize) {
             let nowhere = ProxyBase { path: String::new(), hosts: Vec::new() };
-            let chunks: Vec<Bytes> = text.as_bytes().chunks(size).map(Bytes::copy_from_slice).collect();
-            let rewritten = rewrite_page(nowhere, false, stream::iter(chunks)).collect::<Vec<_>>().now_or_never().expect("the stream is always ready");
+            let chunks: Vec<Bytes> =
+                text.as_bytes().chunks(size).map(Bytes::copy_from_slice).collect();
+            let rewritten = rewrite_page(nowhere, false, stream::iter(chunks))
+                .collect::<Vec<_>>()
+                .now_or_never()
+                .expect("the stream is always ready");
             proptest::prop_assert_eq!(rewritten.concat(), text.as_bytes());
         }
     }

@@ -211,14 +211,16 @@ fn dictionary() -> Vec<u8> {
         user-agent vary via warning \
         www-authenticate method get status 200_OK version HTTP/1.1 url public set-cookie \
         keep-alive origin";
-    const TAIL: &str = "100101201202205206300302303304305306307402405406407408409410411412413414415416417502504505203 \
+    const TAIL: &str = "100101201202205206300302303304305306307402405406407408409\
+        410411412413414415416417502504505203 \
         Non-Authoritative Information204 No Content301 Moved Permanently400 Bad Request401 \
         Unauthorized403 Forbidden404 Not \
         Found500 Internal Server Error501 Not Implemented503 Service UnavailableJan Feb Mar Apr \
         May Jun Jul Aug Sept Oct Nov \
         Dec 00:00:00 Mon, Tue, Wed, Thu, Fri, Sat, Sun, \
         GMTchunked,text/html,image/png,image/jpg,image/gif,application/xml,\
-        application/xhtml+xml,text/plain,text/javascript,publicprivatemax-age=gzip,deflate,sdchcharset=utf-8charset=iso-8859-1,\
+        application/xhtml+xml,text/plain,text/javascript,publicprivatemax-age=gzip,\
+        deflate,sdchcharset=utf-8charset=iso-8859-1,\
         utf-,*,enq=0.";
     let mut out = Vec::with_capacity(1_423);
     for word in WORDS.split_ascii_whitespace() {
@@ -256,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_are_read_however_they_are_cut() {
+    fn frames_are_read_for_any_chunking() {
         let mut deflate = Compress::new(Compression::fast(), true);
         deflate.set_dictionary(&dictionary()).expect("fresh");
         let mut bytes = Vec::new();
@@ -294,7 +296,9 @@ mod tests {
 
     proptest::proptest! {
         #[test]
-        fn garbage_breaks_and_never_panics(bytes in proptest::collection::vec(proptest::prelude::any::<u8>(), 0..300)) {
+        fn arbitrary_bytes_do_not_panic(
+            bytes in proptest::collection::vec(proptest::prelude::any::<u8>(), 0..300),
+        ) {
             for prefix in [&[][..], &[0x80, 3, 0, 1, 0, 0, 1, 0]] {
                 let mut reader = FrameReader::new();
                 reader.push(prefix);

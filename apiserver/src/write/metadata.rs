@@ -239,8 +239,10 @@ pub fn increment_generation(old: &Value, new: &mut Value) {
 fn desired_differs(kind: &Kind, old: &Value, new: &Value) -> bool {
     let (Some(old), Some(new)) = (old.as_object(), new.as_object()) else { return true };
     let split = kind.subresource("status").is_some() || !kind.custom();
-    let counted = |field: &str| {
-        !matches!(field, "metadata" | "apiVersion" | "kind") && !(split && field == "status")
+    let counted = |field: &str| match field {
+        "metadata" | "apiVersion" | "kind" => false,
+        "status" => !split,
+        _ => true,
     };
     old.keys()
         .chain(new.keys())

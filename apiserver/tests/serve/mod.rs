@@ -30,7 +30,7 @@ pub async fn standalone() -> ApiServer {
 /// A fake node: logs are two lines, exec echoes its arguments and stdin, and ports echo their
 /// input.
 struct EchoNode {
-    asked: Arc<Mutex<Vec<PodStream>>>,
+    opened: Arc<Mutex<Vec<PodStream>>>,
 }
 
 impl Nodes for EchoNode {
@@ -39,7 +39,7 @@ impl Nodes for EchoNode {
         node: &str,
         stream: PodStream,
     ) -> BoxFuture<'static, Result<Box<dyn Duplex>, api::status::Status>> {
-        self.asked.lock().expect("unpoisoned").push(stream.clone());
+        self.opened.lock().expect("unpoisoned").push(stream.clone());
         let node = node.to_owned();
         async move {
             if node != "n1" {
@@ -82,7 +82,16 @@ async fn echo(stream: &mut tokio::io::DuplexStream, command: Vec<String>, stdin:
     if command.len() > 1 {
         frame(stream, 1, format!("{}\n", command[1..].join(" ")).as_bytes()).await;
     }
-    while stdin {
+    if stdin {
+        echo_stdin(stream).await;
+    }
+    let code = if command[0] == "fail" { 7 } else { 0 };
+    frame(stream, 3, format!("{{\"code\": {code}, \"error\": \"\"}}").as_bytes()).await;
+}
+
+/// Copies stdin to stdout until stdin is closed.
+async fn echo_stdin(stream: &mut tokio::io::DuplexStream) {
+    loop {
         let (channel, length) = (
             stream.read_u8().await.expect("a channel"),
             stream.read_u32().await.expect("a length"),
@@ -95,14 +104,12 @@ async fn echo(stream: &mut tokio::io::DuplexStream, command: Vec<String>, stdin:
             _ => {}
         }
     }
-    let code = if command[0] == "fail" { 7 } else { 0 };
-    frame(stream, 3, format!("{{\"code\": {code}, \"error\": \"\"}}").as_bytes()).await;
 }
 
 /// A server with one node that echoes, and a pod `p` that runs on it.
 pub async fn with_pod() -> (ApiServer, Arc<Mutex<Vec<PodStream>>>) {
-    let asked = Arc::new(Mutex::new(Vec::new()));
-    let nodes: Arc<dyn Nodes> = Arc::new(EchoNode { asked: asked.clone() });
+    let opened = Arc::new(Mutex::new(Vec::new()));
+    let nodes: Arc<dyn Nodes> = Arc::new(EchoNode { opened: opened.clone() });
     let api = ApiServer::new(ServerConfig {
         nodes: Some(nodes),
         ..ServerConfig::new(consensus::Member::standalone())
@@ -127,7 +134,7 @@ pub async fn with_pod() -> (ApiServer, Arc<Mutex<Vec<PodStream>>>) {
     )
     .await;
     assert_eq!(running.code, 200, "{}", running.body);
-    (api, asked)
+    (api, opened)
 }
 
 /// A complete response.

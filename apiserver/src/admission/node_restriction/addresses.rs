@@ -43,7 +43,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn others_reach_no_node_at_their_own_loopback() {
+    fn loopback_addresses_of_nodes_are_restricted() {
         for (status, local, good) in [
             (
                 json!({"podIP": "10.0.0.7", "podIPs": [{"ip": "10.0.0.7"}, {"ip": "2001:db8::7"}]}),

@@ -48,7 +48,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn labels_of_trust_are_not_a_nodes_own() {
+    fn a_node_may_not_set_restricted_labels() {
         for (label, may) in [
             ("kubernetes.io/hostname", true),
             ("node.kubernetes.io/anything", true),

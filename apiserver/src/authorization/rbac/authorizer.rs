@@ -268,8 +268,8 @@ fn grants(object: &Object, binding: &Value) -> Vec<(Subject, Arc<str>)> {
     binding["subjects"].as_array().into_iter().flatten().filter_map(grant).collect()
 }
 
-fn text<'a>(value: &'a Value, member: &str) -> &'a str {
-    value.get(member).and_then(Value::as_str).unwrap_or_default()
+fn text<'a>(value: &'a Value, field: &str) -> &'a str {
+    value.get(field).and_then(Value::as_str).unwrap_or_default()
 }
 
 fn role_not_found(grant: &Grant) -> String {

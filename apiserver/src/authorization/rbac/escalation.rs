@@ -45,8 +45,8 @@ fn only_garbage_collection_changed(old: &Value, new: &Value) -> bool {
     let stripped = |value: &Value| {
         let mut value = value.clone();
         if let Some(meta) = value.get_mut("metadata").and_then(Value::as_object_mut) {
-            for member in ["ownerReferences", "finalizers", "managedFields", "resourceVersion"] {
-                meta.remove(member);
+            for field in ["ownerReferences", "finalizers", "managedFields", "resourceVersion"] {
+                meta.remove(field);
             }
         }
         value
@@ -105,7 +105,7 @@ fn allowed(
 /// Checks that the user may `bind` the role or has all its permissions.
 fn check_binding(request: &ResourceRequest, view: &View, new: &Value) -> Result<(), Status> {
     let namespace = request.target.namespace.as_str();
-    let text = |member: &str| new["roleRef"][member].as_str().unwrap_or_default();
+    let text = |field: &str| new["roleRef"][field].as_str().unwrap_or_default();
     let (resource, plural, of) = match text("kind") {
         "ClusterRole" => (CLUSTER_ROLES, "clusterroles", ""),
         "Role" => (ROLES, "roles", namespace),
@@ -136,8 +136,9 @@ fn check_rules_held(
     new: &Value,
     rules: &[Rule],
 ) -> Result<(), Status> {
-    let held = request.state.rbac.effective_rules(view, &request.user, &request.target.namespace);
-    let missing = missing(&held.rules, rules);
+    let granted =
+        request.state.rbac.effective_rules(view, &request.user, &request.target.namespace);
+    let missing = missing(&granted.rules, rules);
     if missing.is_empty() {
         return Ok(());
     }
@@ -151,8 +152,8 @@ fn check_rules_held(
         groups.join(" "),
         shown.join("\n")
     );
-    if !held.missing.is_empty() {
-        reason.push_str(&format!("; resolution errors: [{}]", held.missing.join(", ")));
+    if !granted.missing.is_empty() {
+        reason.push_str(&format!("; resolution errors: [{}]", granted.missing.join(", ")));
     }
     Err(forbidden(request, new, &reason))
 }

@@ -63,8 +63,8 @@ pub(super) async fn evaluate(
     Ok(status)
 }
 
-fn text<'a>(value: &'a Value, member: &str) -> &'a str {
-    value.get(member).and_then(Value::as_str).unwrap_or_default()
+fn text<'a>(value: &'a Value, field: &str) -> &'a str {
+    value.get(field).and_then(Value::as_str).unwrap_or_default()
 }
 
 fn texts(value: &Value) -> impl Iterator<Item = Box<str>> {
@@ -114,20 +114,20 @@ fn validate(
         let reason = "exactly one of nonResourceAttributes or resourceAttributes must be specified";
         errors.invalid("spec.resourceAttributes", &Value::Null, reason);
     }
-    for (member, attributes) in [
+    for (field, attributes) in [
         ("fieldSelector", "spec.resourceAttributes.fieldSelector"),
         ("labelSelector", "spec.resourceAttributes.labelSelector"),
     ] {
-        selector(&resource[member], attributes, &mut errors);
+        selector(&resource[field], attributes, &mut errors);
     }
     if !own && text(spec, "user").is_empty() && texts(&spec["groups"]).next().is_none() {
         errors.invalid_text("spec.user", "", "at least one of user or group must be specified");
     }
-    let kept = |member: &str| {
-        matches!(member, "managedFields" | "creationTimestamp") || local && member == "namespace"
+    let kept = |field: &str| {
+        matches!(field, "managedFields" | "creationTimestamp") || local && field == "namespace"
     };
     let meta = review["metadata"].as_object().into_iter().flatten();
-    if meta.into_iter().any(|(member, value)| !kept(member) && !value.is_null() && *value != "") {
+    if meta.into_iter().any(|(field, value)| !kept(field) && !value.is_null() && *value != "") {
         let reason = if local { "must be empty except for namespace" } else { "must be empty" };
         errors.invalid("metadata", &review["metadata"], reason);
     }

@@ -27,11 +27,11 @@ pub(super) async fn evaluate(request: &ResourceRequest, spec: &Value) -> Result<
             effective.rules,
         );
     }
-    let of = |keep: fn(&Rule) -> bool, members: &[&str]| -> Vec<Value> {
+    let of = |keep: fn(&Rule) -> bool, fields: &[&str]| -> Vec<Value> {
         let rules = effective.rules.iter().filter(|rule| keep(rule)).map(Rule::to_value);
         let only = |mut rule: Value| {
             if let Some(object) = rule.as_object_mut() {
-                object.retain(|member, _| members.contains(&member.as_str()));
+                object.retain(|field, _| fields.contains(&field.as_str()));
             }
             rule
         };
