@@ -1,13 +1,13 @@
 //! The admission chain. Every write passes the plug-ins twice: the mutating pass may change the
 //! object, and the validating pass sees the final, valid object. Most plug-ins are in
 //! `api::admission`; those here parse certificates or may read the log.
-pub mod certificates;
-pub mod namespace_lifecycle;
+pub(crate) mod certificates;
+pub(crate) mod namespace_lifecycle;
 pub mod node_restriction;
 
 use crate::authorization;
+use crate::request::metadata;
 use crate::request::resource::ResourceRequest;
-use crate::write::metadata;
 use api::admission::request::{AdmissionRequest, Operation, Plugin};
 use api::admission::{
     default_ingress_class, default_storage_class, default_toleration_seconds, limit_ranger,
@@ -44,7 +44,7 @@ const ORDER: &[&Plugin] = &[
 ];
 
 /// Builds the `AdmissionRequest` of one write, for the plug-ins and for the kind's strategy.
-pub struct AdmissionChain<'a> {
+pub(crate) struct AdmissionChain<'a> {
     pub request: &'a ResourceRequest,
     pub view: &'a View,
     pub operation: Operation,
@@ -70,7 +70,7 @@ impl<'a> AdmissionChain<'a> {
     ///
     /// # Errors
     /// The first plug-in's rejection.
-    pub fn mutate(&self, object: &mut Value) -> Result<(), Status> {
+    pub(crate) fn mutate(&self, object: &mut Value) -> Result<(), Status> {
         self.run(|admission, object| api::admission::admit(ORDER, admission, object), object)
     }
 
@@ -79,7 +79,7 @@ impl<'a> AdmissionChain<'a> {
     ///
     /// # Errors
     /// The first plug-in's rejection.
-    pub fn validate(&self, object: &Value) -> Result<Vec<String>, Status> {
+    pub(crate) fn validate(&self, object: &Value) -> Result<Vec<String>, Status> {
         let response = self.with_request(self.name(object), |admission| {
             api::admission::validate(ORDER, admission, object)
         });

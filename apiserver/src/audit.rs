@@ -26,12 +26,12 @@ const STATUS_BYTES_MAX: usize = 4_096;
 const TRUNCATED: &str = "audit.k8s.io/truncated";
 
 /// Emits the RequestReceived event.
-pub fn request_received(state: &ServerState, context: &RequestContext) {
+pub(crate) fn request_received(state: &ServerState, context: &RequestContext) {
     emit(state, context, Stage::RequestReceived, 0, None);
 }
 
 /// Waits until the sink has capacity, if the request is audited.
-pub async fn wait_for_sink(state: &ServerState, context: &RequestContext) {
+pub(crate) async fn wait_for_sink(state: &ServerState, context: &RequestContext) {
     let sink =
         state.config.audit.as_ref().filter(|_| is_audited(state, context)).map(|audit| &audit.sink);
     if let Some(waiting) = sink.and_then(|sink| sink.wait_for_capacity()) {
@@ -51,7 +51,7 @@ fn is_audited(state: &ServerState, context: &RequestContext) -> bool {
 /// Emits ResponseComplete. For a streaming response, emits ResponseStarted now and ResponseComplete
 /// when the stream ends.
 #[must_use]
-pub fn record_response(
+pub(crate) fn record_response(
     state: &Arc<ServerState>,
     context: RequestContext,
     mut response: Response,
@@ -95,7 +95,7 @@ pub fn record_response(
 }
 
 /// Emits the Panic event.
-pub fn record_panic(state: &ServerState, context: &RequestContext) {
+pub(crate) fn record_panic(state: &ServerState, context: &RequestContext) {
     emit(state, context, Stage::Panic, 500, None);
 }
 

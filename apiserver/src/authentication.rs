@@ -1,20 +1,20 @@
 //! Authentication: finds the user of a request from its client certificate or bearer token.
 pub mod authenticator;
-pub mod bearer;
-pub mod bootstrap;
+pub(crate) mod bearer;
+pub(crate) mod bootstrap;
 pub mod claims;
 pub mod config;
-pub mod issuer_discovery;
+pub(crate) mod issuer_discovery;
 pub mod jwt;
 pub mod keys;
-pub mod oidc;
-pub mod service_accounts;
+pub(crate) mod oidc;
+pub(crate) mod service_accounts;
 pub mod signer;
-pub mod token_cache;
+pub(crate) mod token_cache;
 pub mod token_request;
-pub mod token_secret;
+pub(crate) mod token_secret;
 pub mod union;
-pub mod webhook;
+pub(crate) mod webhook;
 pub mod x509;
 
 use crate::authorization;
@@ -30,7 +30,7 @@ use union::TokenAuthenticators;
 ///
 /// # Errors
 /// 400 for an unreadable credential header, 401 for missing or invalid credentials.
-pub async fn authenticate(
+pub(crate) async fn authenticate(
     authenticators: &TokenAuthenticators,
     request: &Request,
     path: &str,
@@ -52,7 +52,7 @@ pub async fn authenticate(
 ///
 /// # Errors
 /// 401 for an invalid token.
-pub async fn authenticate_token(
+pub(crate) async fn authenticate_token(
     authenticators: &TokenAuthenticators,
     headers: &HeaderMap,
 ) -> Result<Option<UserInfo>, Status> {

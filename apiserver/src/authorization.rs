@@ -1,12 +1,12 @@
 //! Authorization. The authorizers run in this order: the group `system:masters`, Node, RBAC. Access
 //! reviews use the same functions as requests.
-pub mod attributes;
-pub mod history;
-pub mod node;
+pub(crate) mod attributes;
+pub(crate) mod history;
+pub(crate) mod node;
 pub mod rbac;
 
-use crate::read::consistency;
 use crate::state::ServerState;
+use crate::state::consistency;
 use api::authorization::AuthorizationAttributes;
 use api::status::{Status, qualified};
 use api::user::{MASTERS, UserInfo};
@@ -19,12 +19,12 @@ const HEALTH_PATHS: [&str; 3] = ["/healthz", "/livez", "/readyz"];
 /// Whether an unauthenticated client may request `path`. The request is then authorized as
 /// `system:unauthenticated`.
 #[must_use]
-pub fn allows_anonymous(path: &str) -> bool {
+pub(crate) fn allows_anonymous(path: &str) -> bool {
     is_health_check(path) || path.trim_end_matches('/') == "/version"
 }
 
 #[must_use]
-pub fn is_health_check(path: &str) -> bool {
+pub(crate) fn is_health_check(path: &str) -> bool {
     let under = |top: &&str| {
         path.strip_prefix(*top).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
     };
@@ -35,7 +35,7 @@ pub fn is_health_check(path: &str) -> bool {
 ///
 /// # Errors
 /// Kubernetes' 403, or 503 if a denial cannot be confirmed.
-pub async fn authorize(
+pub(crate) async fn authorize(
     state: &ServerState,
     user: &UserInfo,
     attributes: &AuthorizationAttributes<'_>,
@@ -48,7 +48,7 @@ pub async fn authorize(
 ///
 /// # Errors
 /// 503 if that read fails.
-pub async fn evaluate(
+pub(crate) async fn evaluate(
     state: &ServerState,
     user: &UserInfo,
     attributes: &AuthorizationAttributes<'_>,
@@ -64,7 +64,7 @@ pub async fn evaluate(
 ///
 /// # Errors
 /// The reason for the denial; may be empty.
-pub fn authorize_at(
+pub(crate) fn authorize_at(
     state: &ServerState,
     view: &View,
     user: &UserInfo,
@@ -89,7 +89,7 @@ pub fn authorize_at(
 
 /// 403 with Kubernetes' message.
 #[must_use]
-pub fn forbidden(
+pub(crate) fn forbidden(
     user: &UserInfo,
     attributes: &AuthorizationAttributes<'_>,
     reason: &str,

@@ -3,9 +3,9 @@
 //! functions are idempotent.
 use crate::http::request::{Content, Request};
 use crate::limits::WRITE_ATTEMPTS;
-use crate::read::consistency;
 use crate::request::resource::MODIFIED;
 use crate::server::ApiServer;
+use crate::state::consistency;
 use crate::write::submit;
 use api::kinds::core::service::allocation::NETWORK;
 use api::rbac::{CLUSTER_ROLE_BINDINGS, GROUP, bootstrap_policy};

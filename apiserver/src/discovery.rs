@@ -1,6 +1,6 @@
 //! API discovery: the legacy documents and the aggregated one (KEP-3352), computed from the kind
 //! registry.
-pub mod openapi;
+pub(crate) mod openapi;
 
 use api::kind::{Kind, Subresource};
 use api::kinds::registry::KindRegistry;
@@ -53,7 +53,7 @@ pub fn core_versions(address: &str) -> Value {
 
 /// `GET /apis`.
 #[must_use]
-pub fn groups(kinds: &KindRegistry) -> Value {
+pub(crate) fn groups(kinds: &KindRegistry) -> Value {
     let groups = ordered(kinds)
         .into_iter()
         .filter(|group| !group.is_empty())
@@ -72,7 +72,7 @@ pub fn groups(kinds: &KindRegistry) -> Value {
 
 /// `GET /apis/GROUP`; `None` if there is no such group.
 #[must_use]
-pub fn group(kinds: &KindRegistry, name: &str) -> Option<Value> {
+pub(crate) fn group(kinds: &KindRegistry, name: &str) -> Option<Value> {
     let versions: Vec<Value> = kinds
         .versions(name)
         .into_iter()
@@ -87,7 +87,7 @@ pub fn group(kinds: &KindRegistry, name: &str) -> Option<Value> {
 
 /// `GET /api/v1`, `GET /apis/GROUP/VERSION`; `None` if the version is not served.
 #[must_use]
-pub fn resources(kinds: &KindRegistry, group: &str, version: &str) -> Option<Value> {
+pub(crate) fn resources(kinds: &KindRegistry, group: &str, version: &str) -> Option<Value> {
     let mut list = Vec::new();
     for kind in kinds.by_group_version(group, version) {
         let mut entry = json!({
@@ -141,7 +141,7 @@ const STORAGE_HASH_BYTES: usize = 8;
 
 /// Aggregated discovery of `/api` (`core`) or `/apis`, in `version` of apidiscovery.k8s.io.
 #[must_use]
-pub fn aggregated(kinds: &KindRegistry, core: bool, version: &str) -> Value {
+pub(crate) fn aggregated(kinds: &KindRegistry, core: bool, version: &str) -> Value {
     let mut items = Vec::new();
     for group in ordered(kinds).into_iter().filter(|group| group.is_empty() == core) {
         let versions: Vec<Value> = kinds

@@ -2,7 +2,7 @@
 //! request sizes and times, and passes each request to `ApiServer`.
 pub(crate) mod coalesce;
 pub mod request;
-pub mod websocket;
+pub(crate) mod websocket;
 
 use crate::authentication::x509;
 use crate::http::request::{Chunks, Content, Duplex, Request, Response};
@@ -14,7 +14,6 @@ use crate::limits::{
 use crate::server::ApiServer;
 use api::status::Status;
 use api::user::UserInfo;
-use arc_swap::ArcSwap;
 use bytes::Bytes;
 use futures::future::{BoxFuture, Either, select};
 use http_body_util::{BodyExt, Limited};
@@ -66,7 +65,6 @@ pub enum HttpError {
 /// A listening server.
 pub struct Server {
     address: SocketAddr,
-    tls: Arc<ArcSwap<ServerConfig>>,
     stop: Arc<Notify>,
     done: rt::JoinHandle<()>,
     api: ApiServer,
@@ -83,7 +81,7 @@ impl Server {
         api: ApiServer,
     ) -> BoxFuture<'_, Result<Self, HttpError>> {
         Box::pin(async move {
-            let tls = Arc::new(ArcSwap::from_pointee(server_config(identity)?));
+            let acceptor = TlsAcceptor::from(Arc::new(server_config(identity)?));
             let listener = TcpListener::bind(address)
                 .await
                 .map_err(|error| HttpError::Listen(address, error))?;
@@ -92,9 +90,9 @@ impl Server {
             let stop = Arc::new(Notify::new());
             let done = rt::spawn(
                 "apiserver accepts",
-                accept(listener, tls.clone(), stop.clone(), api.clone()),
+                accept(listener, acceptor, stop.clone(), api.clone()),
             );
-            Ok(Self { address, tls, stop, done, api })
+            Ok(Self { address, stop, done, api })
         })
     }
 
@@ -102,15 +100,6 @@ impl Server {
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         self.address
-    }
-
-    /// Uses the new certificates for all future connections.
-    ///
-    /// # Errors
-    /// If they are invalid; the old ones remain in use.
-    pub fn replace_identity(&self, identity: &ServerIdentity) -> Result<(), HttpError> {
-        self.tls.store(Arc::new(server_config(identity)?));
-        Ok(())
     }
 
     /// Stops accepting, ends watches and streams, and waits up to `SHUTDOWN_MAX` for requests in
@@ -166,12 +155,7 @@ where
     }
 }
 
-async fn accept(
-    listener: TcpListener,
-    tls: Arc<ArcSwap<ServerConfig>>,
-    stop: Arc<Notify>,
-    api: ApiServer,
-) {
+async fn accept(listener: TcpListener, acceptor: TlsAcceptor, stop: Arc<Notify>, api: ApiServer) {
     let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     loop {
         let next = async {
@@ -187,8 +171,7 @@ async fn accept(
         };
         match accepted {
             Ok((socket, peer)) => {
-                let acceptor = TlsAcceptor::from(tls.load_full());
-                let api = api.clone();
+                let (acceptor, api) = (acceptor.clone(), api.clone());
                 drop(rt::spawn("apiserver connection", async move {
                     connection(socket, peer, acceptor, api).await;
                     drop(permit);

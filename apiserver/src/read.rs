@@ -1,5 +1,4 @@
 //! The read path: get, list and watch.
-pub mod consistency;
 pub mod get;
 pub mod list;
 pub mod selection;

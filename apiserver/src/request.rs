@@ -1,6 +1,7 @@
-//! The parsed request: its path, options, kind and user.
-pub mod context;
+//! The parsed request: its path, options, kind and user, and the metadata of its object.
+pub(crate) mod context;
 pub mod info;
+pub(crate) mod metadata;
 pub mod options;
-pub mod resolve;
-pub mod resource;
+pub(crate) mod resolve;
+pub(crate) mod resource;

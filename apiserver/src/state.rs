@@ -1,16 +1,21 @@
 //! The state that all requests share: the member, the served kinds, caches and the open watches.
+pub(crate) mod consistency;
+pub mod metrics_source;
+pub mod nodes;
+pub mod operator;
+
 use crate::audit::sink::AuditConfig;
 use crate::authentication::union::{AuthenticationConfig, TokenAuthenticators};
 use crate::authorization::rbac::authorizer::RbacAuthorizer;
 use crate::filters::max_in_flight::MaxInFlight;
 use crate::filters::priority_and_fairness::FlowClassifier;
-use crate::handlers::metrics_source::MetricsSource;
-use crate::handlers::operator::Operator;
 use crate::http::request::json_line;
 use crate::limits::{KIND_REGISTRIES_MAX, PAGED_VIEWS_MAX, WATCH_SHARDS, WATCHES_MAX};
 use crate::metrics::Metrics;
 use crate::read::watch::encoded_events::EncodedEventCache;
-use crate::streams::nodes::Nodes;
+use crate::state::metrics_source::MetricsSource;
+use crate::state::nodes::Nodes;
+use crate::state::operator::Operator;
 use api::kinds::apiextensions::custom_resource_definition::names;
 use api::kinds::registry::KindRegistry;
 use api::parts::{self, Choice, Part};
@@ -30,7 +35,7 @@ use store::view::View;
 use tokio::sync::Notify;
 
 /// The resource name of CustomResourceDefinitions.
-pub const DEFINITIONS: &str = "customresourcedefinitions.apiextensions.k8s.io";
+pub(crate) const DEFINITIONS: &str = "customresourcedefinitions.apiextensions.k8s.io";
 
 /// Clients cannot choose watch ids, so the hasher needs no random keys.
 type WatchIdHasher = BuildHasherDefault<DefaultHasher>;
@@ -65,14 +70,15 @@ impl ServerConfig {
     }
 }
 
-pub struct ServerState {
+pub(crate) struct ServerState {
     pub config: ServerConfig,
     pub authenticators: TokenAuthenticators,
     /// The kinds of the current view and of recently read past views, most recently built first.
     served: RwLock<Vec<Arc<ServedKinds>>>,
     pub rbac: RbacAuthorizer,
     pub flows: FlowClassifier,
-    watches: DashMap<u64, WatchInfo, WatchIdHasher>,
+    /// The resource of each open watch.
+    watches: DashMap<u64, Arc<str>, WatchIdHasher>,
     pub encoded_events: EncodedEventCache,
     watch_ids: AtomicU64,
     stopping: AtomicBool,
@@ -83,16 +89,9 @@ pub struct ServerState {
     pages: Mutex<BTreeMap<Revision, (rt::Instant, Arc<View>)>>,
 }
 
-/// One open watch, as the metrics show it.
-#[derive(Clone, Debug)]
-pub struct WatchInfo {
-    pub resource: Arc<str>,
-    pub user: Box<str>,
-}
-
 /// The kinds for one set of CustomResourceDefinitions, with their cached discovery and OpenAPI
 /// documents.
-pub struct ServedKinds {
+pub(crate) struct ServedKinds {
     /// Revisions of the definitions that `kinds` was made from, hashed.
     fingerprint: u64,
     pub kinds: Arc<KindRegistry>,
@@ -105,7 +104,7 @@ impl ServedKinds {
     }
 
     /// Returns the JSON document `name`, building it on first use.
-    pub fn document(
+    pub(crate) fn document(
         &self,
         name: &str,
         make: impl FnOnce(&KindRegistry) -> Option<Value>,
@@ -114,7 +113,7 @@ impl ServedKinds {
     }
 
     /// As `document`, for any format.
-    pub fn cached_bytes(
+    pub(crate) fn cached_bytes(
         &self,
         name: &str,
         make: impl FnOnce(&KindRegistry) -> Option<Bytes>,
@@ -165,7 +164,7 @@ impl ServerState {
     /// The kinds served in `view`. They are rebuilt when a definition changes, so a new kind is
     /// available as soon as its write is applied.
     #[must_use]
-    pub fn served(&self, view: &View) -> Arc<ServedKinds> {
+    pub(crate) fn served(&self, view: &View) -> Arc<ServedKinds> {
         static PARTS: LazyLock<Key> = LazyLock::new(parts::key);
         let parts = view.get_key(&PARTS);
         let fingerprint = fingerprint(view, parts);
@@ -202,7 +201,7 @@ impl ServerState {
     }
 
     /// Caches a view for the next pages of a list. Evicts the least recently used view.
-    pub fn keep_page(&self, view: &Arc<View>) {
+    pub(crate) fn keep_page(&self, view: &Arc<View>) {
         let mut pages = self.pages.lock().unwrap_or_else(PoisonError::into_inner);
         pages.insert(view.revision(), (rt::now(), view.clone()));
         let oldest = pages
@@ -215,7 +214,7 @@ impl ServerState {
     }
 
     #[must_use]
-    pub fn page(&self, revision: Revision) -> Option<Arc<View>> {
+    pub(crate) fn page(&self, revision: Revision) -> Option<Arc<View>> {
         let mut pages = self.pages.lock().unwrap_or_else(PoisonError::into_inner);
         let (last_used, view) = pages.get_mut(&revision)?;
         *last_used = rt::now();
@@ -226,7 +225,7 @@ impl ServerState {
     ///
     /// # Errors
     /// 429 if there are too many.
-    pub fn enter_watch(self: &Arc<Self>, info: WatchInfo) -> Result<WatchGuard, Status> {
+    pub(crate) fn enter_watch(self: &Arc<Self>, resource: Arc<str>) -> Result<WatchGuard, Status> {
         if self.watches.len() >= WATCHES_MAX {
             let mut status = Status::new(
                 429,
@@ -237,16 +236,16 @@ impl ServerState {
             return Err(status);
         }
         let id = self.watch_ids.fetch_add(1, Ordering::Relaxed);
-        self.watches.insert(id, info);
+        self.watches.insert(id, resource);
         Ok(WatchGuard { state: self.clone(), id })
     }
 
     /// Open watches by resource.
     #[must_use]
-    pub fn open_watches(&self) -> BTreeMap<Arc<str>, u64> {
+    pub(crate) fn open_watches(&self) -> BTreeMap<Arc<str>, u64> {
         let mut counts = BTreeMap::new();
         for entry in &self.watches {
-            *counts.entry(entry.value().resource.clone()).or_insert(0) += 1;
+            *counts.entry(entry.value().clone()).or_insert(0) += 1;
         }
         counts
     }
@@ -263,7 +262,7 @@ impl ServerState {
     }
 
     /// Waits until the server stops.
-    pub async fn stopped(&self) {
+    pub(crate) async fn stopped(&self) {
         let notified = self.stop.notified();
         let mut notified = std::pin::pin!(notified);
         // Enabled before the flag is read, so that a stop between the two is not missed.
@@ -275,7 +274,7 @@ impl ServerState {
 }
 
 /// Unregisters a watch when dropped.
-pub struct WatchGuard {
+pub(crate) struct WatchGuard {
     state: Arc<ServerState>,
     id: u64,
 }

@@ -6,7 +6,6 @@ mod exec_websocket;
 mod log;
 mod node_frames;
 mod node_proxy;
-pub mod nodes;
 mod pod_connection;
 mod pod_target;
 mod port_forward_spdy;

@@ -3,7 +3,7 @@
 
 use crate::serve;
 use crate::serve::clock::with_clock;
-use apiserver::streams::nodes::StreamKind;
+use apiserver::state::nodes::StreamKind;
 use futures::future::{Either, select};
 use futures::{SinkExt as _, StreamExt as _};
 use rustls_pki_types::pem::PemObject as _;

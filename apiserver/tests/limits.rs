@@ -204,10 +204,10 @@ async fn deepest() {
     );
     let body = |levels: usize, bottom: u32| {
         let spec = "{\"a\":".repeat(levels) + &bottom.to_string() + &"}".repeat(levels);
-        format!(concat!(
-            r#"{{"apiVersion":"rutter.dev/v1","kind":"Well","metadata":{{"name":"w"}},"#,
-            r#""spec":{spec}}}"#,
-        ))
+        format!(
+            r#"{{"apiVersion":"rutter.dev/v1","kind":"Well","metadata":{{"name":"w"}},
+            "spec":{spec}}}"#
+        )
     };
     // Managed fields are nested a little deeper than the fields that they describe.
     let levels = JSON_DEPTH_MAX - 7;

@@ -510,6 +510,19 @@ fn indentation_and_timeouts() -> Vec<Row> {
     ]
 }
 
+fn all_rows() -> Vec<Row> {
+    let tables = [
+        dry_runs,
+        field_validation,
+        invalid_bodies,
+        field_managers,
+        deletes,
+        reads,
+        indentation_and_timeouts,
+    ];
+    tables.iter().flat_map(|table| table()).collect()
+}
+
 async fn check_rows(api: &ApiServer, rows: Vec<Row>) -> Vec<String> {
     let mut wrong = Vec::new();
     for Row { method, path, header, body, code, contains, harmless } in rows {
@@ -530,16 +543,7 @@ async fn check_rows(api: &ApiServer, rows: Vec<Row>) -> Vec<String> {
 #[tokio::test]
 async fn parameters_are_honoured_or_refused() {
     let api = server_with_objects().await;
-    let tables = [
-        dry_runs,
-        field_validation,
-        invalid_bodies,
-        field_managers,
-        deletes,
-        reads,
-        indentation_and_timeouts,
-    ];
-    let wrong = check_rows(&api, tables.iter().flat_map(|table| table()).collect()).await;
+    let wrong = check_rows(&api, all_rows()).await;
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
@@ -674,8 +678,7 @@ async fn every_documented_parameter_is_tested() {
         parameters(&document["paths"], &mut documented);
     }
     assert!(documented.len() > 15, "{documented:?}");
-    let rows: String =
-        [writes(), deletes(), reads()].into_iter().flatten().map(|row| row.path + " ").collect();
+    let rows: String = all_rows().into_iter().map(|row| row.path + " ").collect();
     let own = include_str!("parameters.rs");
     for name in documented {
         let known = rows.contains(&format!("{name}=")) || own.contains(&format!("{name}="));

@@ -5,7 +5,7 @@ use crate::serve::{Reply, ask};
 use apiserver::http::request::Duplex;
 use apiserver::server::ApiServer;
 use apiserver::state::ServerConfig;
-use apiserver::streams::nodes::{Nodes, PodStream, StreamKind};
+use apiserver::state::nodes::{Nodes, PodStream, StreamKind};
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, SinkExt as _, StreamExt as _};
 use http_body_util::{BodyExt as _, Full};

@@ -576,10 +576,8 @@ async fn access_reviews_agree_with_the_authorization_of_requests() {
         reply.body
     );
     let local = format!("{REVIEWS}/namespaces/a/localsubjectaccessreviews");
-    assert_eq!(
-        admin(&server, "POST", &local, review(on_resource.clone())).await.json()["status"]["allowed"],
-        true
-    );
+    let reviewed = admin(&server, "POST", &local, review(on_resource.clone())).await.json();
+    assert_eq!(reviewed["status"]["allowed"], true);
 
     let mut both = resource("get", "a");
     both["nonResourceAttributes"] = path["nonResourceAttributes"].clone();

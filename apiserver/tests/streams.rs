@@ -7,7 +7,7 @@ use api::user::UserInfo;
 use apiserver::http::request::{Content, Duplex, Request};
 use apiserver::server::ApiServer;
 use apiserver::state::ServerConfig;
-use apiserver::streams::nodes::{Nodes, PodStream, StreamKind};
+use apiserver::state::nodes::{Nodes, PodStream, StreamKind};
 use flate2::{Compress, Compression, FlushCompress};
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, SinkExt as _, StreamExt as _};

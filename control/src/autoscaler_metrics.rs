@@ -3,7 +3,7 @@
 use crate::controller_manager::MEMBER_ACTOR;
 use crate::stop::Stop;
 use api::kinds::autoscaling::horizontal_pod_autoscaler::RESOURCE;
-use apiserver::handlers::metrics_source::MetricsSource;
+use apiserver::state::metrics_source::MetricsSource;
 use consensus::Member;
 use controllers::horizontal_pod_autoscaler::Query;
 use model::command::{Command, CommandId, Outcome};

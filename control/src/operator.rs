@@ -16,7 +16,7 @@ use crate::peers::Peers;
 use crate::submit::Actor;
 use api::parts::Part;
 use api::status::Status;
-use apiserver::handlers::operator::{Operation, OperationOutput, explained_pod};
+use apiserver::state::operator::{Operation, OperationOutput, explained_pod};
 use bytes::Bytes;
 use consensus::MembershipEntry;
 use futures::future::{BoxFuture, join_all};
@@ -38,7 +38,7 @@ pub struct Operator {
     pub explainer: why::Explainer,
 }
 
-impl apiserver::handlers::operator::Operator for Operator {
+impl apiserver::state::operator::Operator for Operator {
     fn call(&self, operation: Operation) -> BoxFuture<'static, Result<OperationOutput, Status>> {
         let operator = self.clone();
         async move { operator.answer(operation).await }.boxed()

@@ -2,8 +2,8 @@
 //! and misbehaving nodes.
 use api::user::AGENT;
 use apiserver::authentication::signer::Signer;
-use apiserver::handlers::metrics_source::MetricsSource as _;
-use apiserver::streams::nodes::{Nodes as _, PodStream, StreamKind};
+use apiserver::state::metrics_source::MetricsSource as _;
+use apiserver::state::nodes::{Nodes as _, PodStream, StreamKind};
 use consensus::Member;
 use control::limits::{NODE_GRACE, NODE_POLL};
 use control::nodes::Nodes;

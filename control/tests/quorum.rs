@@ -1,6 +1,6 @@
 //! Three members in one process on loopback: founding, joining, replication, node sessions and the
 //! loss of the leader.
-use apiserver::handlers::operator::{Operation, OperationOutput, Operator as _};
+use apiserver::state::operator::{Operation, OperationOutput, Operator as _};
 use control::config::{Config, StartMode};
 use control::error::ControlError;
 use control::member::{RunningMember, start};

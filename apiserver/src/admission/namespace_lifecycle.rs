@@ -1,7 +1,7 @@
 //! The admission plug-in NamespaceLifecycle: rejects new objects in a missing or terminating
 //! namespace, and protects the system namespaces.
-use crate::read::consistency;
 use crate::request::resource::ResourceRequest;
+use crate::state::consistency;
 use api::admission::request::{AdmissionRequest, AdmissionResponse, Operation, Plugin};
 use api::status::{Cause, Status};
 use serde_json::Value;

@@ -13,7 +13,7 @@ use serde_json::Value;
 use store::view::View;
 use x509_parser::prelude::{FromDer, X509CertificationRequest};
 
-pub const PLUGIN: Plugin =
+pub(crate) const PLUGIN: Plugin =
     Plugin { name: "NodeRestriction", admit: Some(admit), validate: Some(validate) };
 
 pub(crate) const LEASES: &str = "kube-node-lease";
@@ -264,7 +264,7 @@ fn check_delete(request: &AdmissionRequest<'_>, node: &str, object: &Value) -> O
 ///
 /// # Errors
 /// 403 for any other token; 404 if the pod does not exist.
-pub fn token(
+pub(crate) fn token(
     user: &UserInfo,
     view: &View,
     namespace: &str,

@@ -5,7 +5,7 @@ use model::revision::Millis;
 use serde_json::{Map, Value, json};
 
 /// The issuer of legacy tokens, which have no expiry and no audience.
-pub const LEGACY_ISSUER: &str = "kubernetes/serviceaccount";
+pub(crate) const LEGACY_ISSUER: &str = "kubernetes/serviceaccount";
 const LEGACY: &str = "kubernetes.io/serviceaccount/";
 
 /// An object by name and uid.
@@ -112,7 +112,7 @@ impl Claims {
     ///
     /// # Errors
     /// Kubernetes' message.
-    pub fn check_validity_period(&self, now: Millis) -> Result<(), String> {
+    pub(crate) fn check_validity_period(&self, now: Millis) -> Result<(), String> {
         let (now, leeway) = (now.0 / 1_000, crate::limits::TOKEN_LEEWAY.as_secs());
         if self.expires.is_some_and(|expires| now > expires.saturating_add(leeway)) {
             return Err("service account token has expired".into());

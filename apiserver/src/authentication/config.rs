@@ -54,7 +54,7 @@ pub fn issuers(text: &str, roots: &[u8]) -> Result<Vec<Arc<dyn Authenticator>>, 
 ///
 /// # Errors
 /// A description of the invalid field.
-pub fn issuer(jwt: &Value) -> Result<IssuerConfig, String> {
+pub(crate) fn issuer(jwt: &Value) -> Result<IssuerConfig, String> {
     let text =
         |pointer: &str| jwt.pointer(pointer).and_then(Value::as_str).unwrap_or_default().to_owned();
     if let Some(known) = EXPRESSIONS.iter().find(|pointer| jwt.pointer(pointer).is_some()) {

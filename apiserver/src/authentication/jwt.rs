@@ -41,7 +41,7 @@ impl<'a> Jwt<'a> {
 
     /// The unverified `iss` claim. Use it only to choose an authenticator.
     #[must_use]
-    pub fn issuer(&self) -> &str {
+    pub(crate) fn issuer(&self) -> &str {
         self.claims["iss"].as_str().unwrap_or_default()
     }
 
@@ -60,7 +60,7 @@ impl<'a> Jwt<'a> {
 
 /// The `aud` claim, which is a string or a list of strings.
 #[must_use]
-pub fn audiences(claims: &Value) -> Vec<String> {
+pub(crate) fn audiences(claims: &Value) -> Vec<String> {
     match &claims["aud"] {
         Value::String(one) => vec![one.clone()],
         Value::Array(list) => list.iter().filter_map(Value::as_str).map(str::to_owned).collect(),

@@ -32,7 +32,7 @@ const P256_HEAD: [u8; 26] = [
 impl PublicKey {
     /// As in Kubernetes, the key id is the SHA-256 of the SubjectPublicKeyInfo.
     #[must_use]
-    pub fn p256(point: [u8; 65]) -> Self {
+    pub(crate) fn p256(point: [u8; 65]) -> Self {
         let info = [&P256_HEAD[..], &point].concat();
         Self { id: URL_SAFE_NO_PAD.encode(digest(&SHA256, &info)), material: Material::P256(point) }
     }
@@ -86,7 +86,7 @@ impl PublicKey {
     /// Verifies a signature (RFC 7518: `ES256`, `RS256`). Each key type accepts only one algorithm,
     /// so a token cannot choose another.
     #[must_use]
-    pub fn verifies(&self, algorithm: &str, message: &[u8], signature: &[u8]) -> bool {
+    pub(crate) fn verifies(&self, algorithm: &str, message: &[u8], signature: &[u8]) -> bool {
         match (&self.material, algorithm) {
             (Material::P256(point), "ES256") => {
                 UnparsedPublicKey::new(&ECDSA_P256_SHA256_FIXED, point)

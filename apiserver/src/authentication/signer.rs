@@ -14,7 +14,7 @@ use ring::digest::{SHA256, digest};
 use serde_json::{Value, json};
 
 /// The issuer and default audience of tokens: the in-cluster URL of the API server.
-pub const ISSUER: &str = "https://kubernetes.default.svc.cluster.local";
+pub(crate) const ISSUER: &str = "https://kubernetes.default.svc.cluster.local";
 
 pub struct Signer {
     key: SigningKey,

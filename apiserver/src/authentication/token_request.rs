@@ -1,7 +1,7 @@
 //! Issues service account tokens, for `serviceaccounts/NAME/token` and for the pods of a node.
 use crate::authentication::claims::{Claims, NameAndUid};
 use crate::authentication::signer::{ISSUER, Signer};
-use crate::write::metadata;
+use crate::request::metadata;
 use api::status::{Cause, Status};
 use model::object::{Object, Uid};
 use model::revision::Millis;
@@ -150,7 +150,7 @@ fn bind(view: &View, claims: &mut Claims, reference: &BoundObjectRef) -> Result<
 
 /// 422 for a TokenRequest whose metadata does not match its path.
 #[must_use]
-pub fn metadata_mismatch(account: &str, key: &str, actual: &str, what: &str) -> Status {
+pub(crate) fn metadata_mismatch(account: &str, key: &str, actual: &str, what: &str) -> Status {
     let field = format!("metadata.{key}");
     let message =
         format!("Invalid value: {actual:?}: must match the service account {what} if specified");
@@ -165,7 +165,7 @@ pub fn metadata_mismatch(account: &str, key: &str, actual: &str, what: &str) -> 
 ///
 /// # Errors
 /// 422 if its metadata names another account.
-pub fn parse_spec(
+pub(crate) fn parse_spec(
     request: &serde_json::Value,
     namespace: &str,
     account: &str,

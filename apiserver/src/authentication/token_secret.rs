@@ -3,8 +3,8 @@
 //! the Secret contains it.
 use crate::authentication::claims::{Claims, NameAndUid};
 use crate::authentication::union::AuthenticationConfig;
+use crate::request::metadata;
 use crate::request::resource::ResourceRequest;
-use crate::write::metadata;
 use api::kinds::core::service_account::{ACCOUNT_NAME, ACCOUNT_UID, TOKEN_SECRET};
 use api::status::Status;
 use base64::Engine as _;

@@ -24,7 +24,7 @@ impl Default for AuthenticationConfig {
     }
 }
 
-pub struct TokenAuthenticators {
+pub(crate) struct TokenAuthenticators {
     all: Vec<Arc<dyn Authenticator>>,
     /// The audiences of the API itself.
     own: Vec<String>,
@@ -49,7 +49,7 @@ impl TokenAuthenticators {
     ///
     /// # Errors
     /// The reasons of all authenticators that rejected the token.
-    pub async fn authenticate(&self, token: &str, audiences: &[String]) -> TokenResult {
+    pub(crate) async fn authenticate(&self, token: &str, audiences: &[String]) -> TokenResult {
         let requested = if audiences.is_empty() { &self.own } else { audiences };
         let mut errors = Vec::new();
         for each in &self.all {

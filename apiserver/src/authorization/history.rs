@@ -6,10 +6,10 @@
 use crate::authorization;
 use crate::http::request::Response;
 use crate::limits::{SECRET_HISTORY, UNRESTRICTED_HISTORY};
-use crate::read::consistency;
 use crate::request::info::{self, RequestInfo, Route};
 use crate::request::resource::ResourceRequest;
 use crate::state::ServerState;
+use crate::state::consistency;
 use api::as_of::AsOf;
 use api::authorization::AuthorizationAttributes;
 use api::kinds::core::secret::WITHHELD;

@@ -1,3 +1,3 @@
 //! Role-based access control (rbac.authorization.k8s.io/v1).
 pub mod authorizer;
-pub mod escalation;
+pub(crate) mod escalation;

@@ -3,9 +3,9 @@
 use crate::encoding::negotiation::{self, BodyFormat};
 use crate::http::request::Request;
 use crate::limits::{PLAIN_BYTES_MAX, YAML_INLINE_BYTES_MAX};
+use crate::request::metadata;
 use crate::request::options::FieldValidation;
 use crate::request::resource::ResourceRequest;
-use crate::write::metadata;
 use api::codec::{json, protobuf, yaml};
 use api::kind::Kind;
 use api::schema::{self, structure};

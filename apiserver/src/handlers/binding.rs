@@ -2,10 +2,10 @@
 use crate::encoding::{decode, object};
 use crate::http::request::Response;
 use crate::limits::WRITE_ATTEMPTS;
-use crate::read::consistency;
+use crate::request::metadata;
 use crate::request::options::write_options;
 use crate::request::resource::{MODIFIED, ResourceRequest};
-use crate::write::metadata;
+use crate::state::consistency;
 use crate::write::submit::submit;
 use api::admission::pod_topology_labels;
 use api::kinds::core::pod::conditions::mark_scheduled;

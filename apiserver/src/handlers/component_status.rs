@@ -2,8 +2,9 @@
 //! control plane, so a member that reaches a quorum reports all components as healthy.
 use crate::encoding::object;
 use crate::http::request::Response;
-use crate::read::{consistency, list};
+use crate::read::list;
 use crate::request::resource::{ResourceRequest, not_allowed};
+use crate::state::consistency;
 use api::status::Status;
 use model::object::facet::Facet;
 use model::object::{Object, Uid};

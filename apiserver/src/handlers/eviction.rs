@@ -5,9 +5,9 @@ use crate::encoding::decode;
 use crate::handlers::binding::created;
 use crate::http::request::Response;
 use crate::limits::WRITE_ATTEMPTS;
-use crate::read::consistency;
 use crate::request::options::{DeleteOptions, delete_options, write_options};
 use crate::request::resource::{MODIFIED, ResourceRequest};
+use crate::state::consistency;
 use crate::write::deletion::{self, DeleteOutcome};
 use crate::write::submit::submit;
 use api::kinds::conditions::{self, StatusCondition};
@@ -29,7 +29,7 @@ pub async fn evict(request: &ResourceRequest) -> Result<Response, Status> {
     let decoded = decode::message(&request.http, "api.policy.v1.Eviction", validation)?;
     let (eviction, warnings) =
         decoded.map(|decoded| (decoded.value, decoded.warnings)).unwrap_or_default();
-    let named = crate::write::metadata::text(&eviction, "name");
+    let named = crate::request::metadata::text(&eviction, "name");
     if !named.is_empty() && named != request.target.name {
         return Err(Status::bad_request("name in URL does not match name in Eviction object"));
     }

@@ -4,10 +4,11 @@
 use crate::encoding::negotiation::ResponseFormat;
 use crate::encoding::object;
 use crate::http::request::Response;
+use crate::read::list;
 use crate::read::selection::Selection;
-use crate::read::{consistency, list};
 use crate::request::options::list_options;
 use crate::request::resource::{ResourceRequest, no_resource, not_allowed};
+use crate::state::consistency;
 use api::kind::Kind;
 use api::status::Status;
 use api::usage::GROUP;

@@ -2,11 +2,12 @@
 use crate::encoding::negotiation::{PatchType, ResponseFormat};
 use crate::encoding::{decode, object};
 use crate::http::request::Response;
-use crate::read::consistency;
+use crate::request::metadata;
 use crate::request::options::write_options;
 use crate::request::resource::ResourceRequest;
+use crate::state::consistency;
 use crate::write::commit::Written;
-use crate::write::{self, Warnings, managed_fields, metadata, patch};
+use crate::write::{self, Warnings, managed_fields, patch};
 use api::status::{Cause, Status};
 use api::table::cells;
 use hyper::Method;

@@ -2,10 +2,10 @@
 use crate::authentication::token_request;
 use crate::encoding::{decode, object};
 use crate::http::request::Response;
-use crate::read::consistency;
+use crate::request::metadata;
 use crate::request::options::write_options;
 use crate::request::resource::ResourceRequest;
-use crate::write::metadata;
+use crate::state::consistency;
 use api::status::Status;
 use serde_json::{Value, json};
 

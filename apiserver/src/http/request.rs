@@ -35,7 +35,7 @@ impl Request {
     ///
     /// # Errors
     /// 400 for invalid UTF-8: ignoring the header would run the request as another user.
-    pub fn credentials(&self, name: &HeaderName) -> Result<Vec<&str>, Status> {
+    pub(crate) fn credentials(&self, name: &HeaderName) -> Result<Vec<&str>, Status> {
         let unreadable =
             |_| Status::bad_request(format!("the value of the header {name:?} is not UTF-8"));
         self.headers
@@ -54,13 +54,13 @@ impl Request {
 
 /// The user agent, truncated to `AGENT_BYTES_MAX`.
 #[must_use]
-pub fn agent(header: Option<&HeaderValue>) -> &str {
+pub(crate) fn agent(header: Option<&HeaderValue>) -> &str {
     let agent = header.and_then(|agent| agent.to_str().ok()).unwrap_or_default();
     agent.get(..agent.floor_char_boundary(AGENT_BYTES_MAX)).unwrap_or_default()
 }
 
 /// A request body that is not read until this future is polled.
-pub type PendingBody<'a> = BoxFuture<'a, Result<Bytes, Status>>;
+pub(crate) type PendingBody<'a> = BoxFuture<'a, Result<Bytes, Status>>;
 
 /// A streaming body: watch events, log lines, or the chunks of a long list.
 pub type Chunks = Pin<Box<dyn Stream<Item = Bytes> + Send>>;
@@ -86,11 +86,12 @@ pub struct Response {
     pub content: Content,
 }
 
-pub const JSON: HeaderValue = HeaderValue::from_static("application/json");
-pub const PROTOBUF: HeaderValue = HeaderValue::from_static("application/vnd.kubernetes.protobuf");
-pub const PROTOBUF_WATCH: HeaderValue =
+pub(crate) const JSON: HeaderValue = HeaderValue::from_static("application/json");
+pub(crate) const PROTOBUF: HeaderValue =
+    HeaderValue::from_static("application/vnd.kubernetes.protobuf");
+pub(crate) const PROTOBUF_WATCH: HeaderValue =
     HeaderValue::from_static("application/vnd.kubernetes.protobuf;stream=watch");
-pub const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
+pub(crate) const TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 
 impl Response {
     #[must_use]
@@ -123,12 +124,12 @@ impl Response {
 
     /// The response of Go's HTTP mux for an unknown path.
     #[must_use]
-    pub fn page_not_found() -> Self {
+    pub(crate) fn page_not_found() -> Self {
         Self::text(404, "404 page not found\n")
     }
 
     #[must_use]
-    pub fn with(mut self, name: HeaderName, value: &str) -> Self {
+    pub(crate) fn with(mut self, name: HeaderName, value: &str) -> Self {
         // Text taken from an object may be invalid in a header; omit the header then.
         if let Ok(value) = HeaderValue::from_str(value) {
             self.headers.append(name, value);
@@ -172,7 +173,7 @@ impl From<Status> for Response {
 
 /// Serializes JSON with a trailing newline, as Kubernetes does.
 #[must_use]
-pub fn json_line(value: &Value) -> Bytes {
+pub(crate) fn json_line(value: &Value) -> Bytes {
     // A value holds only strings as keys, so this cannot fail.
     let mut text = serde_json::to_vec(value).unwrap_or_default();
     text.push(b'\n');

@@ -2,9 +2,9 @@
 use crate::authorization::history::SecretRedactor;
 use crate::encoding::object;
 use crate::http::request::Response;
-use crate::read::consistency;
 use crate::request::options::{ResourceVersionMatch, revision};
 use crate::request::resource::ResourceRequest;
+use crate::state::consistency;
 use api::status::Status;
 use model::revision::Revision;
 

@@ -14,12 +14,12 @@ use crate::http::websocket::{self, Handshake};
 use crate::limits::{
     BOOKMARK_BEFORE_END, BOOKMARK_EVERY, CHUNK_BYTES, WATCH_END_MAX, WATCH_SECONDS_MIN,
 };
-use crate::read::consistency;
 use crate::read::list::selected;
 use crate::read::selection::Selection;
 use crate::request::options::{ListOptions, ResourceVersionMatch};
 use crate::request::resource::ResourceRequest;
-use crate::state::{ServerState, WatchGuard, WatchInfo};
+use crate::state::consistency;
+use crate::state::{ServerState, WatchGuard};
 use api::status::Status;
 use bytes::Bytes;
 use chunk::Chunk;
@@ -43,11 +43,7 @@ use tokio_tungstenite::tungstenite::Message;
 pub async fn watch(request: ResourceRequest, options: &ListOptions) -> Result<Response, Status> {
     let selection = Selection::new(&request, options)?;
     let encoder = EventEncoder::of(&request)?;
-    let info = WatchInfo {
-        resource: request.kind.resource.clone().into(),
-        user: request.user.name.clone(),
-    };
-    let guard = request.state.enter_watch(info)?;
+    let guard = request.state.enter_watch(request.kind.resource.clone().into())?;
     let (initial, from) = start(&request, options, &selection).await?;
     let (source, namespace) = source(&request, &selection, from).await?;
     let seconds = options

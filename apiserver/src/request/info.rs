@@ -117,7 +117,10 @@ fn target(group: String, version: String, mut parts: Vec<String>) -> Option<Requ
 
 /// Splits the raw `path` of `target` after the subresource, without decoding it.
 #[must_use]
-pub fn split_after_subresource<'a>(path: &'a str, target: &RequestInfo) -> (&'a str, &'a str) {
+pub(crate) fn split_after_subresource<'a>(
+    path: &'a str,
+    target: &RequestInfo,
+) -> (&'a str, &'a str) {
     let version = if target.group.is_empty() { 2 } else { 3 };
     let scope = usize::from(target.watch_prefix) + if target.namespace.is_empty() { 0 } else { 2 };
     let slashes = version + scope + 3;
@@ -139,7 +142,7 @@ pub fn split_as_of(path: &str) -> Result<(Option<AsOf>, &str), String> {
 }
 
 #[must_use]
-pub fn invalid_moment(text: &str) -> Status {
+pub(crate) fn invalid_moment(text: &str) -> Status {
     let example = "/asof/1200, /asof/2026-11-22T09:00:00Z or /asof/-15m";
     Status::bad_request(format!(
         "invalid moment {text:?}; use a revision, an RFC 3339 time or an age: {example}"
@@ -149,7 +152,7 @@ pub fn invalid_moment(text: &str) -> Status {
 /// Percent-decoding; in a query `+` is a space. Returns `None` for a malformed escape or invalid
 /// UTF-8.
 #[must_use]
-pub fn unescape(text: &str, query: bool) -> Option<String> {
+pub(crate) fn unescape(text: &str, query: bool) -> Option<String> {
     if !text.contains(['%', '+']) {
         return Some(text.to_owned());
     }
@@ -165,7 +168,7 @@ pub fn unescape(text: &str, query: bool) -> Option<String> {
 /// The Kubernetes verb of a request; empty for an unknown method. `?watch=1` also works on a single
 /// object.
 #[must_use]
-pub fn verb(method: &Method, target: &RequestInfo, watch: bool) -> &'static str {
+pub(crate) fn verb(method: &Method, target: &RequestInfo, watch: bool) -> &'static str {
     match *method {
         Method::GET | Method::HEAD
             if target.watch_prefix || (watch && target.subresource.is_empty()) =>

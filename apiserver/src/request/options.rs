@@ -53,7 +53,7 @@ impl Parameters {
 
     /// As Go's conversion does: present and not `0` or `false` is true.
     #[must_use]
-    pub fn flag(&self, name: &str) -> bool {
+    pub(crate) fn flag(&self, name: &str) -> bool {
         self.all(name)
             .next()
             .is_some_and(|value| !matches!(value.to_ascii_lowercase().as_str(), "0" | "false"))
@@ -79,7 +79,7 @@ fn parse_integer(text: &str) -> Result<i64, Status> {
 
 /// The options of create, update and patch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct WriteOptions {
+pub(crate) struct WriteOptions {
     pub dry_run: bool,
     pub validation: FieldValidation,
     pub manager: String,
@@ -89,7 +89,7 @@ pub struct WriteOptions {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum FieldValidation {
+pub(crate) enum FieldValidation {
     Ignore,
     #[default]
     Warn,
@@ -100,7 +100,7 @@ pub enum FieldValidation {
 ///
 /// # Errors
 /// 422 with Kubernetes' message.
-pub fn write_options(kind: &str, query: &Parameters) -> Result<WriteOptions, Status> {
+pub(crate) fn write_options(kind: &str, query: &Parameters) -> Result<WriteOptions, Status> {
     let dry_run = dry_run(kind, query.all("dryRun"))?;
     let validation = match query.get("fieldValidation").unwrap_or_default() {
         "Ignore" => FieldValidation::Ignore,
@@ -151,14 +151,14 @@ fn dry_run<'a>(kind: &str, values: impl Iterator<Item = &'a str>) -> Result<bool
 
 /// What happens to the dependents of a deleted object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DeletionPropagation {
+pub(crate) enum DeletionPropagation {
     Background,
     Foreground,
     Orphan,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct DeleteOptions {
+pub(crate) struct DeleteOptions {
     pub dry_run: bool,
     pub grace_seconds: Option<u64>,
     pub propagation: Option<DeletionPropagation>,
@@ -173,7 +173,10 @@ pub struct DeleteOptions {
 ///
 /// # Errors
 /// 400 for values of the wrong type, 422 for unsupported or conflicting values.
-pub fn delete_options(query: &Parameters, body: Option<&Value>) -> Result<DeleteOptions, Status> {
+pub(crate) fn delete_options(
+    query: &Parameters,
+    body: Option<&Value>,
+) -> Result<DeleteOptions, Status> {
     const KIND: &str = "DeleteOptions";
     let text = |value: &Value| value.as_str().map(str::to_owned);
     if let Some(kind) =
@@ -250,7 +253,7 @@ pub fn delete_options(query: &Parameters, body: Option<&Value>) -> Result<Delete
 
 /// How fresh a read must be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ResourceVersionMatch {
+pub(crate) enum ResourceVersionMatch {
     /// Linearizable: includes every write acknowledged before the request.
     Newest,
     /// This member's current view, which may be stale.
@@ -260,7 +263,7 @@ pub enum ResourceVersionMatch {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ListOptions {
+pub(crate) struct ListOptions {
     pub freshness: ResourceVersionMatch,
     pub limit: Option<usize>,
     pub continuing: Option<String>,
@@ -275,7 +278,7 @@ pub struct ListOptions {
 
 /// # Errors
 /// 400 or 422 with Kubernetes' message.
-pub fn list_options(query: &Parameters, watch_prefix: bool) -> Result<ListOptions, Status> {
+pub(crate) fn list_options(query: &Parameters, watch_prefix: bool) -> Result<ListOptions, Status> {
     // A negative limit means no limit.
     let limit = query
         .signed("limit")?
@@ -377,7 +380,7 @@ fn check_watch_options(initial_events: Option<bool>, matching: Option<&str>) -> 
 ///
 /// # Errors
 /// 500 if it is not a decimal number.
-pub fn revision(text: &str) -> Result<Revision, Status> {
+pub(crate) fn revision(text: &str) -> Result<Revision, Status> {
     let digits = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
     let reason = if digits { "value out of range" } else { "invalid syntax" };
     let message = format!(
@@ -389,7 +392,7 @@ pub fn revision(text: &str) -> Result<Revision, Status> {
 
 /// 422 about an options object of group meta.k8s.io.
 #[must_use]
-pub fn invalid(kind: &str, field: &str, reason: &'static str, message: &str) -> Status {
+pub(crate) fn invalid(kind: &str, field: &str, reason: &'static str, message: &str) -> Status {
     let mut status = Status::new(
         422,
         "Invalid",

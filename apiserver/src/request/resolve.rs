@@ -2,10 +2,10 @@
 //! checks the path.
 use crate::encoding::negotiation::{self, ResponseFormat, SupportedFormats};
 use crate::http::request::Request;
-use crate::read::consistency;
 use crate::request::info::RequestInfo;
 use crate::request::resource::{no_resource, not_allowed};
 use crate::state::ServerState;
+use crate::state::consistency;
 use crate::streams;
 use api::kind::Kind;
 use api::status::Status;

@@ -2,7 +2,7 @@
 //! streams.
 use super::pod_target::{container, pod};
 use crate::request::resource::ResourceRequest;
-use crate::streams::nodes::StreamKind;
+use crate::state::nodes::StreamKind;
 use api::status::Status;
 use model::object::Object;
 use serde_json::Value;

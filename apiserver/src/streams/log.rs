@@ -5,7 +5,7 @@ use crate::http::websocket::{self, Handshake};
 use crate::limits::CHUNK_BYTES;
 use crate::request::options::invalid;
 use crate::request::resource::ResourceRequest;
-use crate::streams::nodes::StreamKind;
+use crate::state::nodes::StreamKind;
 use api::format::base64;
 use api::status::Status;
 use bytes::{Bytes, BytesMut};

@@ -1,8 +1,8 @@
 //! Finds the pod and container of a streaming request, and opens a stream to the pod's node.
 use crate::http::request::Duplex;
-use crate::read::consistency;
 use crate::request::resource::ResourceRequest;
-use crate::streams::nodes::{PodStream, StreamKind};
+use crate::state::consistency;
+use crate::state::nodes::{PodStream, StreamKind};
 use api::status::Status;
 use model::object::Object;
 use serde_json::Value;

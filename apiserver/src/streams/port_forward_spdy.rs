@@ -8,7 +8,7 @@ use super::spdy_transport::{Outgoing, WAITING_MAX, over_connection, over_websock
 use crate::http::request::{Content, Duplex, Response, TEXT};
 use crate::http::websocket::Handshake;
 use crate::request::resource::ResourceRequest;
-use crate::streams::nodes::StreamKind;
+use crate::state::nodes::StreamKind;
 use api::status::Status;
 use bytes::Bytes;
 use futures::StreamExt as _;

@@ -7,7 +7,7 @@ use crate::http::request::{Duplex, Response};
 use crate::http::websocket::Handshake;
 use crate::limits::FORWARD_PORTS_MAX;
 use crate::request::resource::ResourceRequest;
-use crate::streams::nodes::StreamKind;
+use crate::state::nodes::StreamKind;
 use api::status::Status;
 use bytes::Bytes;
 use futures::future::{BoxFuture, select};

@@ -2,11 +2,11 @@
 //! batch.
 use crate::http::request::Response;
 use crate::limits::{DELETE_BATCH, DELETE_BATCH_BYTES, WRITE_ATTEMPTS};
-use crate::read::consistency;
 use crate::read::list::{page, respond};
 use crate::read::selection::Selection;
 use crate::request::options::{DeleteOptions, list_options};
 use crate::request::resource::ResourceRequest;
+use crate::state::consistency;
 use crate::write::deletion;
 use crate::write::submit::submit;
 use api::status::Status;

@@ -3,11 +3,12 @@
 use crate::admission::AdmissionChain;
 use crate::encoding::{decode, object};
 use crate::http::request::Response;
+use crate::request::metadata;
 use crate::request::options::{
     DeleteOptions, DeletionPropagation, FieldValidation, delete_options, revision,
 };
 use crate::request::resource::ResourceRequest;
-use crate::write::{commit, metadata};
+use crate::write::commit;
 use api::admission::request::Operation;
 use api::kind::DeleteReturns;
 use api::kinds;

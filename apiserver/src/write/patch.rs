@@ -2,9 +2,9 @@
 //! and apply.
 use crate::encoding::decode;
 use crate::encoding::negotiation::{BodyFormat, PatchType, media};
+use crate::request::metadata;
 use crate::request::options::{FieldValidation, WriteOptions, invalid, write_options};
 use crate::request::resource::ResourceRequest;
-use crate::write::metadata;
 use api::codec::json;
 use api::format::go;
 use api::kind::Kind;

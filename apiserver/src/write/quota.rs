@@ -1,8 +1,8 @@
 //! ResourceQuota admission. The command that writes an object also charges the quotas
 //! (`api::quota`), so concurrent clients cannot exceed a quota together. The quota controller
 //! releases usage.
+use crate::request::metadata;
 use crate::request::resource::ResourceRequest;
-use crate::write::metadata;
 use crate::write::submit::submit;
 use api::quota::{ChargedObject, RESOURCE, charge};
 use api::status::Status;

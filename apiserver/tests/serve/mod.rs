@@ -7,7 +7,7 @@ use apiserver::http::request::{Content, Duplex, Request};
 use apiserver::http::{Server, ServerIdentity};
 use apiserver::server::ApiServer;
 use apiserver::state::ServerConfig;
-use apiserver::streams::nodes::{Nodes, PodStream, StreamKind};
+use apiserver::state::nodes::{Nodes, PodStream, StreamKind};
 use futures::future::BoxFuture;
 use futures::{FutureExt as _, StreamExt as _};
 use hyper::{HeaderMap, Method};

@@ -5,7 +5,7 @@ use crate::member_protocol::MemberRequest;
 use crate::nodes::Nodes;
 use api::status::Status;
 use apiserver::http::request::Duplex;
-use apiserver::streams::nodes::{PodStream, StreamKind};
+use apiserver::state::nodes::{PodStream, StreamKind};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use link::error::LinkError;
@@ -15,7 +15,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-impl apiserver::streams::nodes::Nodes for Nodes {
+impl apiserver::state::nodes::Nodes for Nodes {
     fn open(
         &self,
         node: &str,

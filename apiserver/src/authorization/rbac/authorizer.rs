@@ -64,7 +64,7 @@ impl RbacAuthorizer {
 
     /// Whether the request would be allowed in at least one namespace.
     #[must_use]
-    pub fn allows_in_any_namespace(
+    pub(crate) fn allows_in_any_namespace(
         &self,
         view: &View,
         user: &UserInfo,
@@ -80,7 +80,12 @@ impl RbacAuthorizer {
 
     /// All rules of `user` in `namespace`; only the cluster-wide rules if it is empty.
     #[must_use]
-    pub fn effective_rules(&self, view: &View, user: &UserInfo, namespace: &str) -> EffectiveRules {
+    pub(crate) fn effective_rules(
+        &self,
+        view: &View,
+        user: &UserInfo,
+        namespace: &str,
+    ) -> EffectiveRules {
         self.with_index(view, |index| {
             let mut effective = EffectiveRules::default();
             for (scope, grant) in index.grants(user, namespace) {
@@ -210,7 +215,7 @@ impl RbacIndex {
 }
 
 #[must_use]
-pub fn any_allows(rules: &[Rule], attributes: &AuthorizationAttributes<'_>) -> bool {
+pub(crate) fn any_allows(rules: &[Rule], attributes: &AuthorizationAttributes<'_>) -> bool {
     let AuthorizationAttributes { verb, group, resource, subresource, name, path, .. } =
         *attributes;
     if path.is_empty() {

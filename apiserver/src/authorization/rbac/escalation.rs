@@ -1,8 +1,8 @@
 //! Privilege escalation prevention: a user who writes a role or binding must have all permissions
 //! that it grants, or the verb `escalate` or `bind`.
 use crate::authorization;
+use crate::request::metadata;
 use crate::request::resource::ResourceRequest;
-use crate::write::metadata;
 use api::authorization::AuthorizationAttributes;
 use api::rbac::rule::{Rule, compact, missing};
 use api::rbac::{CLUSTER_ROLE_BINDINGS, CLUSTER_ROLES, GROUP, ROLE_BINDINGS, ROLES};

@@ -1,8 +1,8 @@
 //! Access reviews (authorization.k8s.io/v1), evaluated by the same authorizers as real requests.
 use crate::authorization;
 use crate::authorization::history;
+use crate::request::metadata;
 use crate::request::resource::ResourceRequest;
-use crate::write::metadata;
 use api::authorization::AuthorizationAttributes;
 use api::status::Status;
 use api::user::UserInfo;

@@ -1,8 +1,8 @@
 //! SelfSubjectRulesReview: the user's RBAC rules in a namespace. The Node authorizer's permissions
 //! depend on pods and are not listed.
 use crate::authorization::history;
-use crate::read::consistency;
 use crate::request::resource::ResourceRequest;
+use crate::state::consistency;
 use api::rbac::rule::Rule;
 use api::status::Status;
 use serde_json::{Value, json};
