@@ -1,6 +1,6 @@
 //! Runs the DNS fuzzer's seeds and past findings once each, without the fuzzer.
 
-use crate::question;
+use crate::dns_fuzz_target;
 use std::path::Path;
 
 /// Allows for a debug build on a busy machine.
@@ -8,7 +8,7 @@ const MILLIS_MAX: u128 = 5_000;
 
 #[test]
 fn every_question_that_is_kept_is_taken() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tools/fuzz/corpus/question");
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tools/fuzz/corpus/dns");
     let mut files: Vec<_> = std::fs::read_dir(folder)
         .expect("a folder")
         .map(|file| file.expect("a file").path())
@@ -20,7 +20,7 @@ fn every_question_that_is_kept_is_taken() {
         let began = rt::now();
         // Print the name first, to identify the input after a panic.
         println!("{}", file.display());
-        question::run(&bytes);
+        dns_fuzz_target::run(&bytes);
         let took = rt::now().since(began).as_millis();
         assert!(took <= MILLIS_MAX, "{} took {took} ms", file.display());
     }

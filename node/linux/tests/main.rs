@@ -6,10 +6,10 @@ mod corpus;
 mod dns;
 #[path = "../../tests/dns_contract.rs"]
 mod dns_contract;
+#[path = "../../../tools/fuzz/src/targets/dns.rs"]
+mod dns_fuzz_target;
 mod isolation;
 mod network;
-#[path = "../../../tools/fuzz/src/targets/question.rs"]
-mod question;
 mod registry;
 mod routes;
 #[path = "../../tests/routes_contract.rs"]

@@ -14,13 +14,13 @@ const MEMORY_A_BYTE: usize = 512;
 
 #[global_allocator]
 static COUNTED: Counted = Counted;
-static HELD: AtomicUsize = AtomicUsize::new(0);
-static MOST: AtomicUsize = AtomicUsize::new(0);
+static ALLOCATED: AtomicUsize = AtomicUsize::new(0);
+static PEAK: AtomicUsize = AtomicUsize::new(0);
 
 struct Counted;
 
 fn more(size: usize) {
-    MOST.fetch_max(HELD.fetch_add(size, Relaxed) + size, Relaxed);
+    PEAK.fetch_max(ALLOCATED.fetch_add(size, Relaxed) + size, Relaxed);
 }
 
 // SAFETY: every call is forwarded to the system allocator; this type only updates counters.
@@ -31,33 +31,33 @@ unsafe impl GlobalAlloc for Counted {
     }
 
     unsafe fn dealloc(&self, at: *mut u8, layout: Layout) {
-        HELD.fetch_sub(layout.size(), Relaxed);
+        ALLOCATED.fetch_sub(layout.size(), Relaxed);
         unsafe { System.dealloc(at, layout) }
     }
 
     unsafe fn realloc(&self, at: *mut u8, layout: Layout, size: usize) -> *mut u8 {
         more(size);
-        HELD.fetch_sub(layout.size(), Relaxed);
+        ALLOCATED.fetch_sub(layout.size(), Relaxed);
         unsafe { System.realloc(at, layout, size) }
     }
 }
 
 /// Runs the target and panics if the input exceeds a limit.
 pub fn within(run: fn(&[u8]), bytes: &[u8]) {
-    let (before, held) = (micros(), HELD.load(Relaxed));
-    MOST.store(held, Relaxed);
+    let (before, allocated) = (micros(), ALLOCATED.load(Relaxed));
+    PEAK.store(allocated, Relaxed);
     run(bytes);
-    let (took, most) = (micros() - before, MOST.load(Relaxed).saturating_sub(held));
+    let (took, peak) = (micros() - before, PEAK.load(Relaxed).saturating_sub(allocated));
     let length = bytes.len() as u64;
     let micros_max = MILLIS * 1_000 + MICROS_A_BYTE * length;
     let memory_max = MEMORY + MEMORY_A_BYTE * bytes.len();
     if std::env::var_os("RUTTER_FUZZ_COST").is_some() {
-        eprintln!("{length} bytes: {took} us, peak memory {most} bytes");
+        eprintln!("{length} bytes: {took} us, peak memory {peak} bytes");
     }
     assert!(took <= micros_max, "{length} bytes took {took} us; the limit is {micros_max}");
     assert!(
-        most <= memory_max,
-        "{length} bytes needed {most} bytes of memory; the limit is {memory_max}"
+        peak <= memory_max,
+        "{length} bytes needed {peak} bytes of memory; the limit is {memory_max}"
     );
 }
 

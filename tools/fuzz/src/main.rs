@@ -1,9 +1,9 @@
 //! The libFuzzer entry point: runs the target named by `RUTTER_FUZZ` under time and memory limits.
 #![no_main]
 mod budget;
+#[path = "targets/dns.rs"]
+mod dns;
 mod grow;
-#[path = "targets/question.rs"]
-mod question;
 mod targets;
 
 use std::sync::LazyLock;
@@ -13,7 +13,7 @@ static TARGET: LazyLock<fn(&[u8])> = LazyLock::new(|| {
     let mut all = targets::TARGETS.to_vec();
     // The DNS target is registered here, so that the API server's tests need not build the node
     // crate.
-    all.push(("question", question::run));
+    all.push(("dns", dns::run));
     let found = all.iter().find(|(known, _)| *known == name);
     let names = all.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(", ");
     found.map(|(_, run)| *run).unwrap_or_else(|| panic!("RUTTER_FUZZ must name a target: {names}"))

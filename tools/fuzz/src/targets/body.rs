@@ -16,7 +16,7 @@ static KINDS: LazyLock<KindRegistry> = LazyLock::new(|| KindRegistry::new([]));
 pub fn json(bytes: &[u8]) {
     let Ok(parsed) = codec::json::parse(bytes) else { return };
     let printed = serde_json::to_vec(&parsed.value).expect("a value is printed");
-    let again = codec::json::parse(&printed).expect("what was printed is read");
+    let again = codec::json::parse(&printed).expect("the printed value parses");
     assert_eq!(again.value, parsed.value, "the round trip changed the value");
     assert!(again.duplicates.is_empty());
     let _ = codec::json::in_document_order(bytes, parsed.strict_errors());
@@ -27,7 +27,7 @@ pub fn json(bytes: &[u8]) {
 pub fn yaml(bytes: &[u8]) {
     let Ok(parsed) = codec::yaml::parse(bytes) else { return };
     let printed = codec::yaml::print(&parsed.value).expect("a value is printed");
-    let again = codec::yaml::parse(printed.as_bytes()).expect("what was printed is read");
+    let again = codec::yaml::parse(printed.as_bytes()).expect("the printed value parses");
     assert_eq!(again.value, parsed.value, "the round trip changed the value");
     take(parsed.value);
 }
@@ -110,7 +110,7 @@ fn store(kind: &Kind, value: &Value) {
     let object = body.join(Key::new(&kind.resource, "n", "x"), Uid(7), Millis(1_000), Revision(12));
     assert_eq!(object.body(), body, "the body survives a round trip through the stored object");
     let stored = object.value();
-    assert!(stored.is_object(), "what is stored can be read");
+    assert!(stored.is_object(), "the stored object decodes");
     assert_eq!(stored.get("spec"), value.get("spec"));
     let _ = api::table::columns(kind);
     let mut noted = stored;

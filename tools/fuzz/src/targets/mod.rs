@@ -4,7 +4,7 @@ mod body;
 mod patch;
 mod request;
 mod selector;
-mod word;
+mod short_strings;
 
 /// Each target's name, as used by `tools/scripts/fuzz` and the corpus folders, and its function.
 pub const TARGETS: [(&str, fn(&[u8])); 7] = [
@@ -14,5 +14,5 @@ pub const TARGETS: [(&str, fn(&[u8])); 7] = [
     ("patch", patch::run),
     ("selector", selector::run),
     ("request", request::run),
-    ("word", word::run),
+    ("short_strings", short_strings::run),
 ];

@@ -10,13 +10,14 @@ use serde_json::Value;
 
 pub fn run(bytes: &[u8]) {
     let mut lines = bytes.splitn(3, |byte| *byte == b'\n');
-    let (Some(way), Some(old), Some(new)) = (lines.next(), lines.next(), lines.next()) else {
+    let (Some(patch_type), Some(old), Some(new)) = (lines.next(), lines.next(), lines.next())
+    else {
         return;
     };
     let (Ok(old), Ok(new)) = (codec::json::parse(old), codec::json::parse(new)) else { return };
     let (old, new) = (old.value, new.value);
     let kind = kind_of(&old);
-    let patched = match way {
+    let patched = match patch_type {
         b"json" => patch::json::apply(&old, &new),
         b"merge" => patch::merge::apply(&old, &new),
         b"strategic" => match kind.message().and_then(message) {
@@ -40,15 +41,15 @@ fn twice(kind: &Kind, old: &Value, config: &Value) {
     }
     let writer =
         |name, time, force| FieldManager { name, api_version: "v1", subresource: "", time, force };
-    let place = SchemaPath::of(kind);
+    let schema = SchemaPath::of(kind);
     // The server checks both objects before it applies.
-    if server_side_apply::check(place, config).is_err()
-        || server_side_apply::check(place, old).is_err()
+    if server_side_apply::check(schema, config).is_err()
+        || server_side_apply::check(schema, old).is_err()
     {
         return;
     }
     let Ok(once) = server_side_apply::apply(
-        place,
+        schema,
         Some(old),
         config,
         writer("a", "2026-01-01T00:00:00Z", true),
@@ -56,14 +57,14 @@ fn twice(kind: &Kind, old: &Value, config: &Value) {
         return;
     };
     let again = server_side_apply::apply(
-        place,
+        schema,
         Some(&once),
         config,
         writer("a", "2026-01-01T00:00:01Z", false),
     );
     assert_eq!(again.as_ref(), Ok(&once), "a repeated apply changed the object");
     let other = server_side_apply::apply(
-        place,
+        schema,
         Some(&once),
         config,
         writer("b", "2026-01-01T00:00:02Z", false),

@@ -57,8 +57,8 @@ pub fn run(bytes: &[u8]) {
                 )
             }
             QueryAction::Follow { aliases, target } => {
-                let query = query_for_target(bytes, &target)
-                    .expect("a target that was checked can be asked for");
+                let query =
+                    query_for_target(bytes, &target).expect("a checked target gives a valid query");
                 assert!(merge_response(bytes, &aliases, &query, tcp).len() <= most);
             }
             QueryAction::Ignore => {}

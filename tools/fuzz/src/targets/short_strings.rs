@@ -46,7 +46,7 @@ pub fn run(bytes: &[u8]) {
 fn quantity(text: &str) {
     let Ok(amount) = Quantity::parse(text) else { return };
     let printed = amount.canonical();
-    let again = Quantity::parse(&printed).expect("what is printed is a quantity");
+    let again = Quantity::parse(&printed).expect("the canonical form parses");
     assert_eq!(again.canonical(), printed);
     let twice = amount.plus(amount);
     assert_eq!((twice.canonical(), twice.minus(twice).is_zero()), (amount.by(2).canonical(), true));
