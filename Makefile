@@ -6,7 +6,6 @@ SEEDS ?= 50
 FROM ?= 1
 FUZZ ?= 60
 CASES ?= 100000
-NODES ?= 3
 TARGET := $(shell tools/scripts/target)
 export CARGO_TARGET_DIR := $(TARGET)
 
@@ -46,8 +45,11 @@ bench: release ## run the benchmarks, compare with etcd, and write docs/benchmar
 	@tools/scripts/install bench
 	@tools/scripts/bench $(SECTIONS)
 
-simulate: release ## simulate SEEDS=50 clusters with faults, starting at seed FROM=1, with NODES=3 nodes (0: members only)
-	@$(TARGET)/release/rutter simulate --seed $(FROM) --runs $(SEEDS) --nodes $(NODES) --keep-going
+simulate:      ## simulate SEEDS=50 clusters from seed FROM=1; options: SCENARIO=name, NODES=3
+	@tools/scripts/install build
+	@cargo run --locked --profile simulate -p rutter-cli -- simulate --keep-going \
+	  --seed $(FROM) --runs $(SEEDS) $(if $(NODES),--nodes $(NODES)) \
+	  $(if $(SCENARIO),--scenario simulation/scenarios/$(SCENARIO).txt)
 
 scheduler-equality: ## compare the fast scheduler with the plain one on CASES=100000 random clusters
 	@tools/scripts/install build

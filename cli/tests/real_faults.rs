@@ -192,7 +192,7 @@ fn check_invariants(mut whole: Evidence, processes: &Processes<'_>, record: &Rec
     let count: usize =
         counter["data"]["count"].as_str().and_then(|count| count.parse().ok()).expect("a count");
     println!("the counter is {count}");
-    assert!(count >= 20, "it was counted");
+    assert!(count >= 20, "the counter was incremented");
     for name in MEMBERS.into_iter().chain(NODES) {
         assert!(
             !processes.printed(name).contains("panicked"),
@@ -211,14 +211,14 @@ fn fails_where_one_answer_differs(whole: Evidence) {
         let found = external_run::judge(&mut false_one);
         assert!(found.iter().any(|violation| violation.invariant == what), "{what}: {found:?}");
     };
-    broken("answered", &|whole| {
+    broken("api_linearizable", &|whole| {
         let reads = whole
             .api_calls
             .iter_mut()
             .filter(|one| one.code == 200 && one.answer["data"]["count"].is_string());
         reads.last().expect("a read of the counter").answer["data"]["count"] = "0".into();
     });
-    broken("answered", &|whole| {
+    broken("api_linearizable", &|whole| {
         let old = whole
             .api_calls
             .iter()
@@ -231,5 +231,5 @@ fn fails_where_one_answer_differs(whole: Evidence) {
             .rfind(|one| one.method == "PUT" && one.path == old.path && one.code == 200);
         last.expect("a later write").answer = old.answer;
     });
-    broken("watched", &|whole| _ = whole.watches[0].seen.remove(5));
+    broken("api_watch", &|whole| _ = whole.watches[0].seen.remove(5));
 }

@@ -1,6 +1,7 @@
 //! The data that a run collects for the invariants: logs, API calls, watches, container runs, and
 //! the result of the recovery phase.
 pub mod api_calls;
+pub(crate) mod autoscaling;
 pub mod commands;
 pub(crate) mod counters;
 pub mod log;

@@ -8,10 +8,11 @@ mod node_network;
 mod offline;
 mod process;
 
+use super::scenario::old_names;
 use super::scenario::size::Size;
 use super::scenario::units::millis;
 use crate::world::random::RandomStream;
-pub use disk::TRUSTED_LIE;
+pub use disk::IGNORED_FSYNC_UNREPLACED;
 pub(crate) use fault::{AGENTS, FaultTarget, MEMBERS_MIN, REPLACEMENT_OFFSET};
 pub use fault::{Fault, PlannedFault, Process};
 pub(crate) use node_network::TAKEN_PORT;
@@ -26,41 +27,42 @@ pub const ALL: [&Fault; 34] = [
     &process::PAUSE,
     &network::CUT,
     &network::ISOLATE,
-    &disk::STALL,
-    &network::LOSE,
-    &network::SLOW,
+    &disk::DISK_STALL,
+    &network::PACKET_LOSS,
+    &network::SLOW_NETWORK,
     &process::CRASH_AT_WRITE,
     &process::SUSPEND,
-    &disk::FILL,
-    &process::JUMP,
+    &disk::DISK_FULL,
+    &process::CLOCK_JUMP,
     &process::REPLACE,
-    &disk::ROT,
-    &disk::MISDIRECT,
-    &disk::LIE,
-    &network::MIGRATE,
-    &network::SPLIT,
+    &disk::BIT_ROT,
+    &disk::MISDIRECTED_WRITE,
+    &disk::IGNORED_FSYNC,
+    &network::ADDRESS_CHANGE,
+    &network::PARTITION,
     &network::FLAP,
-    &network::BLACKOUT,
+    &network::NETWORK_OUTAGE,
     &process::CRASH_AT_AWAIT,
-    &process::DULL,
+    &process::STALLED_WATCHERS,
     &node::REINSTALL,
-    &node::NO_VOLUMES,
+    &node::FAILING_VOLUMES,
     &node::NO_POD_NETWORK,
     &node_network::NO_UPDATES,
     &node_network::FLUSH_RULES,
     &node_network::PORT_TAKEN,
     &node::FULL_VOLUMES,
     &node::HUNG_VOLUMES,
-    &offline::REBOOT_ALONE,
+    &offline::REBOOT_ISOLATED,
     &offline::BAD_STATE_FILE,
 ];
 
 /// Enough draws for a kind to produce every combination of members and agents that it supports.
 const SAMPLE_DRAWS: u64 = 64;
 
-/// Looks up a kind by name.
+/// Looks up a kind by its current or its old name.
 #[must_use]
 pub fn find(name: &str) -> Option<&'static Fault> {
+    let name = old_names::FAULTS.current(name);
     ALL.into_iter().find(|fault| fault.name == name)
 }
 
@@ -70,15 +72,18 @@ pub type Plan = Vec<PlannedFault>;
 /// Draws a plan from a random subset of `kinds`. Some seeds get an empty plan.
 #[must_use]
 pub fn draw(random: &mut RandomStream, size: Size, kinds: &[&'static Fault]) -> Plan {
-    // Each kind has its own stream, so a new kind changes only the seeds that select it.
+    // Each kind has its own stream, so a new kind changes only the seeds that select it. A renamed
+    // kind keeps the stream of its old name, so that existing seeds keep their plans.
     let base = random.bits();
-    let has = |fault: &&'static Fault| RandomStream::new(base, fault.name).chance(fault.rate);
+    let has = |fault: &&'static Fault| {
+        RandomStream::new(base, old_names::FAULTS.original(fault.name)).chance(fault.rate)
+    };
     let kinds: Vec<&'static Fault> = kinds.iter().copied().filter(has).collect();
     if kinds.is_empty() || random.chance(50) {
         return Plan::new();
     }
     let millis_per_fault = if size.members_only() { 600 } else { 2_000 };
-    let count = random.between(1, (size.span / millis_per_fault).max(2));
+    let count = random.between(1, (size.fault_phase_millis / millis_per_fault).max(2));
     let mut plan: Plan = (0..count)
         .filter_map(|_| {
             let fault = *random.pick(&kinds);
@@ -96,7 +101,7 @@ fn draw_fault(
 ) -> Option<PlannedFault> {
     let drawn = (fault.draw)(random, size);
     let lasts = draw_duration(random, size, fault);
-    let at = random.below(size.span);
+    let at = random.below(size.fault_phase_millis);
     let (targets, amount) = drawn?;
     Some(PlannedFault { at, lasts, fault, targets, amount })
 }
@@ -118,7 +123,8 @@ fn draw_duration(random: &mut RandomStream, size: Size, fault: &Fault) -> u64 {
 }
 
 impl PlannedFault {
-    /// Parses a line as `Display` writes it: `at 3s for 500ms cut m1 n2`, `at 0s for 9s lose 120`.
+    /// Parses a line as `Display` writes it: `at 3s for 500ms cut m1 n2`,
+    /// `at 0s for 9s packet-loss 120`.
     ///
     /// # Errors
     /// If the syntax is wrong, or the targets or the amount do not suit the kind.
@@ -211,7 +217,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn every_kind_is_drawn_and_plans_are_text() {
+    fn every_kind_is_drawn_and_parses_as_it_is_printed() {
         let mut kinds = BTreeSet::new();
         for seed in 0..300 {
             let plan = draw(&mut RandomStream::new(seed, "whole plan"), Size::default(), &ALL);
@@ -242,8 +248,8 @@ mod tests {
             "at 1s for 2s stop q1",
             "at 1s for 2s cut m1",
             "at 1s for 2s cut n1 n2",
-            "at 1s for 2s stall n1",
-            "at 1s for 2s no-volumes m1",
+            "at 1s for 2s disk-stall n1",
+            "at 1s for 2s failing-volumes m1",
             "at 1s for 2s stop m0",
             "at 99999999999999999999h for 2s stop m1",
         ] {
@@ -252,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn members_alone_get_every_kind_that_needs_no_node() {
+    fn clusters_without_nodes_get_every_kind_that_needs_no_node() {
         let size = Size { nodes: 0, ..Size::default() };
         let plans: Vec<Plan> =
             (0..300).map(|seed| draw(&mut RandomStream::new(seed, "plan"), size, &ALL)).collect();

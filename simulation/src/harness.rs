@@ -337,7 +337,12 @@ impl Harness {
         rt::sleep(disk.simulated_latency()).await;
         if self.devices[&node].lost_data_silently() {
             let error = "the disk lost synced data, and the member cannot detect it";
-            return self.handle_damage(node, life, "promises forgotten unnoticed", error.into());
+            return self.handle_damage(
+                node,
+                life,
+                "undetected losses of synced data",
+                error.into(),
+            );
         }
         let (id, name) = (u64::from(node.0), name(node));
         let members = self.members().into_iter().map(link).collect();
@@ -569,7 +574,8 @@ impl Harness {
     /// Coverage counters of disk faults.
     pub(crate) fn disk_counters(&self) -> BTreeMap<&'static str, u64> {
         let mut counters = self.lock().outcomes.clone();
-        counters.insert("bytes lost with the power", self.devices.values().map(Device::lost).sum());
+        counters
+            .insert("bytes lost in power losses", self.devices.values().map(Device::lost).sum());
         counters
     }
 

@@ -3,7 +3,10 @@
 pub mod api_linearizable;
 mod api_watch;
 mod authorization;
-mod autoscaler;
+mod autoscaler_bounds;
+#[cfg(test)]
+mod autoscaler_example;
+mod autoscaler_stability;
 mod availability;
 mod command_applied_once;
 mod container_runs_once;
@@ -43,9 +46,16 @@ pub(crate) mod api_example;
 
 use super::evidence::Evidence;
 use crate::evidence::log::Violation;
+use crate::scenario::expectations::EXPECTED;
+
+/// The invariant under which a run is reported that the watchdog gave up on.
+pub(crate) const NO_PANIC_NO_LIVELOCK: &str = "no_panic_no_livelock";
+/// The name under which a seed is reported that produced two different traces.
+pub(crate) const DETERMINISM: &str = "determinism";
 
 /// A property of every run.
 pub struct Invariant {
+    /// The name of its source file.
     pub name: &'static str,
     /// One line for reports and for the documentation.
     pub description: &'static str,
@@ -53,206 +63,146 @@ pub struct Invariant {
     check: fn(&Evidence) -> Result<(), String>,
 }
 
+/// The invariant whose `check` in the module `$file` reads all evidence.
+macro_rules! invariant {
+    ($file:ident, $description:literal) => {
+        Invariant { name: stringify!($file), description: $description, check: $file::check }
+    };
+}
+
+/// The invariant whose `check` in the module `$file` reads only the evidence of the members.
+macro_rules! log_invariant {
+    ($file:ident, $description:literal) => {
+        Invariant {
+            name: stringify!($file),
+            description: $description,
+            check: |evidence| $file::check(&evidence.members),
+        }
+    };
+}
+
 /// All invariants. Those of the log come first, because their violations often explain the others.
 pub const ALL: &[Invariant] = &[
-    Invariant {
-        name: "sound",
-        description: "no task panics, livelocks, or blocks for two minutes of real time; no member \
-            reports divergence",
-        check: |evidence| no_panic_no_livelock::check(&evidence.members),
-    },
-    Invariant {
-        name: "one log",
-        description: "no two members have different entries at the same index",
-        check: |evidence| log_matching::check(&evidence.members),
-    },
-    Invariant {
-        name: "one state",
-        description: "every state that a member publishes equals the fold of the log up to its \
-            index",
-        check: |evidence| state_machine_safety::check(&evidence.members),
-    },
-    Invariant {
-        name: "durable",
-        description: "every acknowledged command is in the log, with the outcome that the client \
-            received",
-        check: |evidence| durability::check(&evidence.members),
-    },
-    Invariant {
-        name: "once",
-        description: "a command takes effect once, however often it is retried",
-        check: |evidence| command_applied_once::check(&evidence.members),
-    },
-    Invariant {
-        name: "forward",
-        description: "revisions have no gaps, and never decrease on a running member or in a watch",
-        check: |evidence| revision_monotonic::check(&evidence.members),
-    },
-    Invariant {
-        name: "linearizable",
-        description: "every read of the log sees all writes that were acknowledged before it began",
-        check: |evidence| log_linearizable::check(&evidence.members),
-    },
-    Invariant {
-        name: "watch",
-        description: "a watch of the log receives every matching event once, in order",
-        check: |evidence| log_watch::check(&evidence.members),
-    },
-    Invariant {
-        name: "calm",
-        description: "after the last fault there is a leader, writes succeed, and all members are \
-            equal",
-        check: |evidence| availability::check(&evidence.members),
-    },
-    Invariant {
-        name: "bound once",
-        description: "a pod is bound to one node, once",
-        check: pod_bound_once::check,
-    },
-    Invariant {
-        name: "fits",
-        description: "the pods of a node fit on it, and the node was schedulable when they were \
-            bound",
-        check: node_capacity::check,
-    },
-    Invariant {
-        name: "surge",
-        description: "a rollout respects maxSurge and maxUnavailable",
-        check: rollout_surge::check,
-    },
-    Invariant {
-        name: "unique",
-        description: "no uid, address, port or name is assigned twice",
-        check: unique_identity::check,
-    },
-    Invariant {
-        name: "owned",
-        description: "no object with a live owner is collected; none remains whose owners or \
-            namespace were deleted",
-        check: garbage_collection::check,
-    },
-    Invariant {
-        name: "watched",
-        description: "an API watch receives every matching event after its start revision once, in \
-            order",
-        check: api_watch::check,
-    },
-    Invariant {
-        name: "runs once",
-        description: "at most one instance of a pod's container runs at a time",
-        check: container_runs_once::check,
-    },
-    Invariant {
-        name: "stays ended",
-        description: "no container of a pod starts after its node has reported the pod's final \
-            phase or its removal",
-        check: pod_stays_ended::check,
-    },
-    Invariant {
-        name: "counted",
-        description: "no update is lost or repeated: counters rise by one, and a Lease has one \
-            successor at a time",
-        check: no_lost_update::check,
-    },
-    Invariant {
-        name: "answered",
-        description: "all API responses are consistent with the order of the log",
-        check: api_linearizable::check,
-    },
-    Invariant {
-        name: "decided",
-        description: "each controller decision yields the same writes when it is computed again \
-            from its view",
-        check: decisions_reproducible::check,
-    },
-    Invariant {
-        name: "rest",
-        description: "after the last fault the cluster converges, and then only deletes expired \
-            Events",
-        check: convergence::check,
-    },
-    Invariant {
-        name: "worked",
-        description: "a Job counts each succeeded pod once, respects its parallelism, and stays \
-            finished",
-        check: job_counts::check,
-    },
-    Invariant {
-        name: "one of a name",
-        description: "two StatefulSet pods with the same name never run containers at the same \
-            time",
-        check: stateful_set_identity::check,
-    },
-    Invariant {
-        name: "in order",
-        description: "an ordered StatefulSet creates a pod after its predecessors are ready, and \
-            deletes one at a time",
-        check: stateful_set_order::check,
-    },
-    Invariant {
-        name: "claimed",
-        description: "a volume and its claim are bound in one command, and no pod is scheduled \
-            before its claims are bound",
-        check: volume_binding::check,
-    },
-    Invariant {
-        name: "kept",
-        description: "a pod finds all data of its claim and none of another, and a local volume is \
-            used on one machine",
-        check: volume_data::check,
-    },
-    Invariant {
-        name: "quota",
-        description: "usage never exceeds a ResourceQuota, unless the quota was lowered",
-        check: resource_quota::check,
-    },
-    Invariant {
-        name: "budget",
-        description: "a granted eviction deletes its pod and leaves as many healthy pods as the \
-            budget requires",
-        check: disruption_budget::check,
-    },
-    Invariant {
-        name: "within bounds",
-        description: "an autoscaler scales only to a number between its minReplicas and \
-            maxReplicas",
-        check: autoscaler::check_bounds,
-    },
-    Invariant {
-        name: "no oscillation",
-        description: "an unchanged autoscaler does not undo a scale-up within its stabilization \
-            window",
-        check: autoscaler::check_stability,
-    },
-    Invariant {
-        name: "applied",
-        description: "a field's manager wrote its value, applied fields exist, and a conflicting \
-            apply needs force",
-        check: field_ownership::check,
-    },
-    Invariant {
-        name: "exposed",
-        description: "the ingress table and the proxy's roles name only Services and Secrets that \
-            an Ingress of their namespace names",
-        check: ingress_exposure::check,
-    },
-    Invariant {
-        name: "allowed",
-        description: "no request succeeds without a rule that authorizes it",
-        check: authorization::check,
-    },
-    Invariant { name: "dry", description: "a dry run stores nothing", check: dry_run::check },
-    Invariant {
-        name: "preemption",
-        description: "only a nominated pod of higher priority preempts, and it prefers victims \
-            without a budget",
-        check: preemption::check,
-    },
-    Invariant {
-        name: "pod groups",
-        description: "a gang is bound together or not at all, and a gated pod is not bound",
-        check: pod_group::check,
-    },
+    log_invariant!(
+        no_panic_no_livelock,
+        "no task panics, livelocks, or blocks for two minutes of real time; no member reports \
+         divergence"
+    ),
+    log_invariant!(log_matching, "no two members have different entries at the same index"),
+    log_invariant!(
+        state_machine_safety,
+        "every state that a member publishes equals the fold of the log up to its index"
+    ),
+    log_invariant!(
+        durability,
+        "every acknowledged command is in the log, with the outcome that the client received"
+    ),
+    log_invariant!(
+        command_applied_once,
+        "a command takes effect once, however often it is retried"
+    ),
+    log_invariant!(
+        revision_monotonic,
+        "revisions have no gaps, and never decrease on a running member or in a watch"
+    ),
+    log_invariant!(
+        log_linearizable,
+        "every read of the log sees all writes that were acknowledged before it began"
+    ),
+    log_invariant!(log_watch, "a watch of the log receives every matching event once, in order"),
+    log_invariant!(
+        availability,
+        "after the last fault there is a leader, writes succeed, and all members are equal"
+    ),
+    invariant!(pod_bound_once, "a pod is bound to one node, once"),
+    invariant!(
+        node_capacity,
+        "the pods of a node fit on it, and the node was schedulable when they were bound"
+    ),
+    invariant!(rollout_surge, "a rollout respects maxSurge and maxUnavailable"),
+    invariant!(unique_identity, "no uid, address, port or name is assigned twice"),
+    invariant!(
+        garbage_collection,
+        "no object with a live owner is collected; none remains whose owners or namespace were \
+         deleted"
+    ),
+    invariant!(
+        api_watch,
+        "an API watch receives every matching event after its start revision once, in order"
+    ),
+    invariant!(container_runs_once, "at most one instance of a pod's container runs at a time"),
+    invariant!(
+        pod_stays_ended,
+        "no container of a pod starts after its node has reported the pod's final phase or its \
+         removal"
+    ),
+    invariant!(
+        no_lost_update,
+        "no update is lost or repeated: counters rise by one, and a Lease has one successor at a \
+         time"
+    ),
+    invariant!(api_linearizable, "all API responses are consistent with the order of the log"),
+    invariant!(
+        decisions_reproducible,
+        "each controller decision yields the same writes when it is computed again from its view"
+    ),
+    invariant!(
+        convergence,
+        "after the last fault the cluster converges, and then only deletes expired Events"
+    ),
+    invariant!(
+        job_counts,
+        "a Job counts each succeeded pod once, respects its parallelism, and stays finished"
+    ),
+    invariant!(
+        stateful_set_identity,
+        "two StatefulSet pods with the same name never run containers at the same time"
+    ),
+    invariant!(
+        stateful_set_order,
+        "an ordered StatefulSet creates a pod after its predecessors are ready, and deletes one at \
+         a time"
+    ),
+    invariant!(
+        volume_binding,
+        "a volume and its claim are bound in one command, and no pod is scheduled before its \
+         claims are bound"
+    ),
+    invariant!(
+        volume_data,
+        "a pod finds all data of its claim and none of another, and a local volume is used on one \
+         machine"
+    ),
+    invariant!(resource_quota, "usage never exceeds a ResourceQuota, unless the quota was lowered"),
+    invariant!(
+        disruption_budget,
+        "a granted eviction deletes its pod and leaves as many healthy pods as the budget requires"
+    ),
+    invariant!(
+        autoscaler_bounds,
+        "an autoscaler scales only to a number between its minReplicas and maxReplicas"
+    ),
+    invariant!(
+        autoscaler_stability,
+        "an unchanged autoscaler does not undo a scale-up within its stabilization window"
+    ),
+    invariant!(
+        field_ownership,
+        "a field's manager wrote its value, applied fields exist, and a conflicting apply needs \
+         force"
+    ),
+    invariant!(
+        ingress_exposure,
+        "the ingress table and the proxy's roles name only Services and Secrets that an Ingress of \
+         their namespace names"
+    ),
+    invariant!(authorization, "no request succeeds without a rule that authorizes it"),
+    invariant!(dry_run, "a dry run stores nothing"),
+    invariant!(
+        preemption,
+        "only a nominated pod of higher priority preempts, and it prefers victims without a budget"
+    ),
+    invariant!(pod_group, "a gang is bound together or not at all, and a gated pod is not bound"),
 ];
 
 /// Returns all violations.
@@ -268,8 +218,8 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
 /// Describes the property that a violation names.
 pub(crate) fn describe(name: &str) -> &'static str {
     match name {
-        "expected" => "the run meets the `expect` lines of its scenario file",
-        "deterministic" => "a seed always produces the same trace",
+        EXPECTED => "the run meets the `expect` lines of its scenario file",
+        DETERMINISM => "a seed always produces the same trace",
         _ => ALL
             .iter()
             .find(|invariant| invariant.name == name)

@@ -65,8 +65,8 @@ fn describe_reduction(from: &Scenario, to: &Scenario) -> String {
         to.plan.len(),
         clients(from),
         clients(to),
-        from.size.span,
-        to.size.span,
+        from.size.fault_phase_millis,
+        to.size.fault_phase_millis,
         from.size.nodes,
         to.size.nodes
     )
@@ -127,9 +127,9 @@ impl Search<'_> {
     fn span(&mut self) {
         loop {
             let mut candidate = self.best.clone();
-            candidate.size.span /= 2;
+            candidate.size.fault_phase_millis /= 2;
             let last = candidate.plan.iter().map(|step| step.at).max().unwrap_or(0);
-            let short = candidate.size.span < SPAN_MIN.max(last);
+            let short = candidate.size.fault_phase_millis < SPAN_MIN.max(last);
             if short || !self.attempt(&candidate) {
                 return;
             }
@@ -156,12 +156,12 @@ impl Search<'_> {
     }
 
     fn simplify(&mut self) {
-        let mut calm = self.best.clone();
-        calm.failure_rates = calm.failure_rates.without_failures();
-        self.attempt(&calm);
-        let mut right = self.best.clone();
-        right.clocks.iter_mut().for_each(|clock| *clock = (0, 0));
-        self.attempt(&right);
+        let mut reliable = self.best.clone();
+        reliable.failure_rates = reliable.failure_rates.without_failures();
+        self.attempt(&reliable);
+        let mut exact = self.best.clone();
+        exact.clocks.iter_mut().for_each(|clock| *clock = (0, 0));
+        self.attempt(&exact);
         let simulated = Scenario { sessions: SessionKind::Simulated, ..self.best.clone() };
         self.attempt(&simulated);
         let all = Scenario { keep_bytes: None, ..self.best.clone() };
@@ -203,7 +203,8 @@ mod tests {
 
     #[test]
     fn one_fault_and_one_client_remain() {
-        let mut scenario = Scenario::draw(7, Size { span: 60_000, ..Size::default() });
+        let mut scenario =
+            Scenario::draw(7, Size { fault_phase_millis: 60_000, ..Size::default() });
         scenario.client_groups = vec![
             ClientGroup { workload: "rollouts".into(), count: 3 },
             ClientGroup { workload: "leases".into(), count: 2 },
@@ -211,14 +212,15 @@ mod tests {
         let line = |at: u64, rest: &str| {
             crate::faults::PlannedFault::read(&format!("at {at}s for 1s {rest}"))
         };
-        let kinds = ["stop m1", "cut m1 m2", "power-loss", "lose 50", "pause n2", "crash m3"];
+        let kinds =
+            ["stop m1", "cut m1 m2", "power-loss", "packet-loss 50", "pause n2", "crash m3"];
         scenario.plan = (0..6).filter_map(|at| line(at as u64, kinds[at]).ok()).collect();
         let breaks = |scenario: &Scenario| {
             let lossy = scenario.plan.iter().any(|step| step.fault.name == "power-loss");
             let led = scenario.client_groups.iter().any(|group| group.workload == "leases");
-            if lossy && led { vec!["counted".to_owned()] } else { Vec::new() }
+            if lossy && led { vec!["no_lost_update".to_owned()] } else { Vec::new() }
         };
-        let minimal = minimize(&scenario, "counted", &breaks, &|_, _| ());
+        let minimal = minimize(&scenario, "no_lost_update", &breaks, &|_, _| ());
         let Scenario { plan, client_groups, size, .. } = &minimal.scenario;
         assert_eq!(
             (plan.len(), clients(&minimal.scenario), size.nodes),
@@ -227,7 +229,7 @@ mod tests {
             minimal.summary
         );
         assert_eq!(client_groups[0].workload, "leases");
-        assert!(size.span < 5_000, "{}", minimal.summary);
+        assert!(size.fault_phase_millis < 5_000, "{}", minimal.summary);
     }
 
     #[test]
@@ -242,11 +244,15 @@ mod tests {
             let has = |at| scenario.plan.iter().any(|step| step.at == at);
             // The failure needs both faults and an even seed.
             vec![
-                if has(3) && has(17) && scenario.seed % 2 == 0 { "durable" } else { "calm" }
-                    .to_owned(),
+                if has(3) && has(17) && scenario.seed.is_multiple_of(2) {
+                    "durability"
+                } else {
+                    "availability"
+                }
+                .to_owned(),
             ]
         };
-        let minimal = minimize(&scenario, "durable", &breaks, &|_, _| ());
+        let minimal = minimize(&scenario, "durability", &breaks, &|_, _| ());
         assert_eq!(minimal.scenario.plan.iter().map(|step| step.at).collect::<Vec<_>>(), [3, 17]);
     }
 }

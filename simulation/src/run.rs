@@ -77,7 +77,7 @@ impl Run {
     /// The result of a run that the watchdog gave up on.
     pub(crate) fn stuck(stuck: &Stuck) -> Self {
         Self {
-            violations: vec![Violation::new("sound", stuck.to_string())],
+            violations: vec![Violation::new(invariants::NO_PANIC_NO_LIVELOCK, stuck.to_string())],
             trace: Trace::default(),
             evidence: Evidence::default(),
             time: stuck.time,
@@ -138,7 +138,7 @@ fn run_world(world: &World, harness: &Harness, scenario: &Scenario) -> (Evidence
         });
     }
     let mut steps = 0;
-    let last = world.run(RUN_MAX + scenario.size.span * 1_000_000, |step| {
+    let last = world.run(RUN_MAX + scenario.size.fault_phase_millis * 1_000_000, |step| {
         steps += 1;
         if let Step::Ran(node) = step
             && (1..CLIENTS).contains(&node.0)
@@ -206,7 +206,7 @@ async fn run_phases(
     schedule_faults(harness, scenario);
     harness.record_event(Node::default(), Transition::Up);
     let last = scenario.plan.iter().map(|step| step.at + step.lasts).max().unwrap_or(0);
-    let end = rt::now().after(Duration::from_millis(last.max(scenario.size.span)));
+    let end = rt::now().after(Duration::from_millis(last.max(scenario.size.fault_phase_millis)));
     while rt::now() < end {
         rt::sleep(POLL_INTERVAL).await;
         harness.record_divergence();
@@ -393,8 +393,11 @@ fn start_clients(
         let Ok(work) = workloads::find(work) else { continue };
         let node = Node(CLIENTS + number);
         let worker = WorkloadClient::new(node, harness, scenario, counts, watches);
-        let (working, span, pause) =
-            (working.clone(), Duration::from_millis(scenario.size.span), scenario.pause);
+        let (working, span, pause) = (
+            working.clone(),
+            Duration::from_millis(scenario.size.fault_phase_millis),
+            scenario.pause,
+        );
         harness.world.spawn_on(node, "client", async move {
             worker.work(work, rt::now().after(span), pause).await;
             working.fetch_sub(1, Ordering::Relaxed);
@@ -460,7 +463,7 @@ mod tests {
     use model::revision::Revision;
 
     #[test]
-    fn only_events_that_end_are_no_noise() {
+    fn an_idle_cluster_may_only_delete_events() {
         let command = |writes: &[(&str, Change)]| {
             let write = |(resource, change): &(&str, Change)| Write {
                 key: Key::new(resource, "default", "a"),

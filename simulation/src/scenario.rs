@@ -3,6 +3,7 @@
 pub(crate) mod draw;
 pub(crate) mod expectations;
 pub(crate) mod file;
+pub(crate) mod old_names;
 pub(crate) mod size;
 pub mod units;
 
@@ -23,7 +24,6 @@ pub(crate) const LOG_WORKLOAD: &str = "log";
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClientGroup {
     /// The name of the workload.
-    #[serde(rename = "work")]
     pub workload: String,
     pub count: u16,
 }
@@ -33,7 +33,6 @@ pub struct ClientGroup {
 pub enum SessionKind {
     /// Simulated sessions, which are cheap enough for many nodes.
     #[default]
-    #[serde(rename = "Twin")]
     Simulated,
     /// The production QUIC code over simulated datagrams.
     Quic,
@@ -45,7 +44,6 @@ pub struct Scenario {
     pub seed: u64,
     pub size: Size,
     pub order: Order,
-    #[serde(rename = "carrier")]
     pub sessions: SessionKind,
     /// For each member, then each node: clock drift in parts per million, and wall clock offset in
     /// milliseconds.
@@ -53,14 +51,12 @@ pub struct Scenario {
     /// Mean latency of a packet, and of a disk write or sync.
     pub network_micros: u64,
     pub disk_micros: u64,
-    #[serde(rename = "temper")]
     pub failure_rates: FailureRates,
-    #[serde(rename = "crews")]
     pub client_groups: Vec<ClientGroup>,
     /// Milliseconds between two calls of a client, on average.
     pub pause: u64,
     /// The CPU request of each pod, in millicores.
-    pub pod_millis: u64,
+    pub pod_millicores: u64,
     /// Bytes after which a segment of the log is closed.
     pub segment_bytes: u64,
     /// The approximate retention limit of the last member's log. It causes snapshot transfers.
@@ -94,38 +90,38 @@ impl Scenario {
 impl fmt::Display for Scenario {
     /// Writes the format that `ScenarioFile::read` parses.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Size { members, nodes, span: fault_phase } = self.size;
-        writeln!(f, "members {members}\nnodes {nodes}\nfor {}", span(fault_phase))?;
+        let Size { members, nodes, fault_phase_millis } = self.size;
+        writeln!(f, "members {members}\nnodes {nodes}\nfor {}", span(fault_phase_millis))?;
         writeln!(f, "order {}", if self.order == Order::Fifo { "fifo" } else { "random" })?;
         writeln!(
             f,
             "sessions {}",
-            if self.sessions == SessionKind::Quic { "quic" } else { "twin" }
+            if self.sessions == SessionKind::Quic { "quic" } else { "simulated" }
         )?;
         writeln!(
             f,
-            "network {}us\ndisk {}us\npause {}",
+            "network {}us\ndisk {}us\nclient-pause {}",
             self.network_micros,
             self.disk_micros,
             span(self.pause)
         )?;
-        writeln!(f, "pod {}m\nsegment {}", self.pod_millis, self.segment_bytes)?;
+        writeln!(f, "pod-cpu {}m\nsegment {}", self.pod_millicores, self.segment_bytes)?;
         match self.keep_bytes {
             Some(bytes) => writeln!(f, "keep {bytes}")?,
             None => writeln!(f, "keep all")?,
         }
-        writeln!(f, "ring {}\ncheckpoint {}", self.ring_events, self.checkpoint_entries)?;
-        let FailureRates { pull_millis, work_millis, failing, crashing } = self.failure_rates;
-        let (pull, work) = (span(pull_millis), span(work_millis));
-        writeln!(f, "machine pull {pull} work {work} failing {failing} crashing {crashing}")?;
-        writeln!(f, "clocks right")?;
-        for (at, (drift, off)) in
+        writeln!(f, "watch-cache {}\ncheckpoint {}", self.ring_events, self.checkpoint_entries)?;
+        let FailureRates { pull_millis, call_millis, failing, crashing } = self.failure_rates;
+        let (pull, call) = (span(pull_millis), span(call_millis));
+        writeln!(f, "runtime pull {pull} call {call} failing {failing} crashing {crashing}")?;
+        writeln!(f, "clocks exact")?;
+        for (at, (drift, offset)) in
             self.clocks.iter().enumerate().filter(|(_, clock)| **clock != (0, 0))
         {
             let members = usize::from(members);
             let (letter, number) =
                 if at < members { ("m", at + 1) } else { ("n", at + 1 - members) };
-            writeln!(f, "clock {letter}{number} drift {drift} off {off}")?;
+            writeln!(f, "clock {letter}{number} drift {drift} offset {offset}")?;
         }
         self.client_groups
             .iter()

@@ -7,6 +7,7 @@ use super::scenario::Scenario;
 use super::scenario::file::ScenarioFile;
 use crate::adapters::disk::Files;
 use crate::evidence::log::Violation;
+use crate::invariants::DETERMINISM;
 use crate::world::clock::Nanos;
 use crate::world::log_capture::CaptureMode;
 use crate::world::trace::Trace;
@@ -87,7 +88,6 @@ const CHECKS_PER_STATUS: u32 = 2;
 pub struct Failure {
     pub violations: Vec<Violation>,
     /// The text report.
-    #[serde(rename = "story")]
     pub text_report: String,
     /// The seed and the scenario file of the minimized failure.
     pub minimal: Option<(u64, String)>,
@@ -123,7 +123,6 @@ pub struct Report {
     /// The digest of each seed's trace.
     pub traces: BTreeMap<u64, String>,
     /// Coverage counters, summed over all runs.
-    #[serde(rename = "sometimes")]
     pub coverage: BTreeMap<String, u64>,
     /// Present if the options ask for artifacts.
     #[serde(skip)]
@@ -292,7 +291,7 @@ fn analyze_failure(
     if let Some(parting) = run.trace.last_common_checkpoint(&rerun.trace) {
         let trace = |capture| in_fresh_thread(scenario, capture).trace;
         violations.push(Violation::new(
-            "deterministic",
+            DETERMINISM,
             first_difference(Capture::default(), parting, trace),
         ));
     }
@@ -377,10 +376,10 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn what_is_kept_names_its_seed_and_is_read_again() {
+    fn a_saved_scenario_names_its_seed_and_parses() {
         let scenario = Scenario::drawn(7, &ScenarioFile::default());
-        let text = format_scenario_file(&scenario, "calm");
-        assert_eq!(text.lines().next(), Some("# seed 7: calm"));
+        let text = format_scenario_file(&scenario, "availability");
+        assert_eq!(text.lines().next(), Some("# seed 7: availability"));
         assert_eq!(
             Scenario::drawn(7, &ScenarioFile::read(&text).expect("the input is valid")),
             scenario
@@ -388,7 +387,7 @@ mod tests {
     }
 
     #[test]
-    fn every_seed_is_taken_once_and_none_comes_behind_the_last() {
+    fn every_seed_runs_once_and_seeds_do_not_wrap_around() {
         let taken = |from, seeds| {
             let all = Mutex::new(Vec::new());
             for_each_seed(from, seeds, 3, &|seed| {

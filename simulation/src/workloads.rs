@@ -1,29 +1,30 @@
 //! The list of workloads. The clients of a workload repeat one kind of operation on a few shared
 //! objects. They record the responses, and the invariants check them.
 mod autoscaling;
-mod balancers;
-mod budgets;
 mod counters;
-mod definitions;
+mod custom_resources;
+mod disruption_budgets;
 mod drain;
+mod history;
+mod host_ports;
 pub(crate) mod ingress;
 mod jobs;
 mod leases;
 mod lists;
+mod load_balancers;
 pub(crate) mod log;
 pub(crate) mod log_watch;
 pub(crate) mod metrics;
 mod namespaces;
-mod past;
-mod ports;
 mod priorities;
 mod quotas;
 mod rollouts;
-mod sets;
+mod stateful_sets;
 mod verbs;
 mod volumes;
 mod worker;
 
+use crate::scenario::old_names;
 pub(crate) use verbs::{DRY, MANAGERS, VERBS_NAMESPACE};
 pub use worker::COUNTER;
 pub(crate) use worker::LEASE;
@@ -36,19 +37,19 @@ pub const ALL: [&Workload; 21] = [
     &counters::WORKLOAD,
     &leases::WORKLOAD,
     &namespaces::WORKLOAD,
-    &definitions::WORKLOAD,
+    &custom_resources::WORKLOAD,
     &drain::WORKLOAD,
     &lists::WORKLOAD,
-    &past::WORKLOAD,
+    &history::WORKLOAD,
     &jobs::WORKLOAD,
-    &sets::WORKLOAD,
+    &stateful_sets::WORKLOAD,
     &autoscaling::WORKLOAD,
     &quotas::WORKLOAD,
-    &budgets::WORKLOAD,
-    &ports::WORKLOAD,
+    &disruption_budgets::WORKLOAD,
+    &host_ports::WORKLOAD,
     &verbs::WORKLOAD,
     &log::WORKLOAD,
-    &balancers::WORKLOAD,
+    &load_balancers::WORKLOAD,
     &metrics::WORKLOAD,
     &priorities::WORKLOAD,
     &ingress::WORKLOAD,
@@ -58,14 +59,15 @@ pub const ALL: [&Workload; 21] = [
 /// The workload that every drawn scenario with nodes has.
 pub const ALWAYS: &str = "rollouts";
 
-/// Looks up a workload by name.
+/// Looks up a workload by its current or its old name.
 ///
 /// # Errors
 /// If the name is unknown. The error lists the valid names.
 pub fn find(name: &str) -> Result<&'static Workload, String> {
-    let names = || ALL.map(|work| work.name).join(", ");
+    let name = old_names::WORKLOADS.current(name);
+    let names = || ALL.map(|workload| workload.name).join(", ");
     ALL.into_iter()
-        .find(|work| work.name == name)
+        .find(|workload| workload.name == name)
         .ok_or_else(|| format!("there is no workload `{name}`: use one of {}", names()))
 }
 

@@ -31,6 +31,8 @@ impl DnsFixture for Simulated {
 }
 
 #[test]
-fn the_simulated_server_keeps_the_contract() {
-    dns_contract::check(&Simulated(Applied::default())).now_or_never().expect("it does not wait");
+fn the_simulated_server_passes_the_contract_test() {
+    dns_contract::check(&Simulated(Applied::default()))
+        .now_or_never()
+        .expect("the call does not block");
 }

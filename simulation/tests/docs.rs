@@ -4,16 +4,16 @@ use simulation::{faults, invariants, workloads};
 
 fn page() -> String {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/simulation.md");
-    std::fs::read_to_string(path).expect("the page is there")
+    std::fs::read_to_string(path).expect("the page exists")
 }
 
 /// The table row of a fault kind.
 fn fault_row(fault: &faults::Fault) -> String {
     let span = simulation::scenario::units::span;
     let most = if fault.amount_max == 0 { "-".to_owned() } else { fault.amount_max.to_string() };
-    let (name, says, (least, longest)) = (fault.name, fault.description, fault.lasts);
+    let (name, description, (least, longest)) = (fault.name, fault.description, fault.lasts);
     format!(
-        "| {name} | {says} | {} % | {} to {} | {most} |",
+        "| {name} | {description} | {} % | {} to {} | {most} |",
         fault.rate / 10,
         span(least),
         span(longest)
@@ -21,20 +21,20 @@ fn fault_row(fault: &faults::Fault) -> String {
 }
 
 #[test]
-fn every_part_has_its_row() {
+fn every_fault_workload_invariant_and_bug_has_a_row() {
     let page = page();
     for fault in faults::ALL {
         let row = fault_row(fault);
         assert!(page.contains(&format!("\n{row}\n")), "docs/simulation.md lacks a row `{row}`");
     }
-    let works = workloads::ALL.iter().map(|work| (work.name, work.description));
+    let workloads = workloads::ALL.iter().map(|workload| (workload.name, workload.description));
     let properties =
         invariants::ALL.iter().map(|invariant| (invariant.name, invariant.description));
     let bugs = model::injected_bugs::Bug::ALL.iter().map(|bug| (bug.name(), bug.description()));
-    for (name, says) in works.chain(properties).chain(bugs) {
+    for (name, description) in workloads.chain(properties).chain(bugs) {
         assert!(
-            page.contains(&format!("\n| {name} | {says} |")),
-            "docs/simulation.md lacks a row `| {name} | {says} |`"
+            page.contains(&format!("\n| {name} | {description} |")),
+            "docs/simulation.md lacks a row `| {name} | {description} |`"
         );
     }
 }

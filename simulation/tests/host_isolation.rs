@@ -68,7 +68,9 @@ guarded! {
     nanosleep(wanted: *const c_void, left: *mut c_void) -> c_int = c"nanosleep";
     getrandom(into: *mut c_void, count: usize, flags: c_uint) -> isize = c"getrandom";
     getentropy(into: *mut c_void, count: usize) -> c_int = c"getentropy";
-    pthread_create(thread: *mut c_void, attributes: *const c_void, body: *const c_void, given: *mut c_void) -> c_int = c"pthread_create";
+    pthread_create(
+        thread: *mut c_void, attributes: *const c_void, body: *const c_void, argument: *mut c_void
+    ) -> c_int = c"pthread_create";
     open64(path: *const c_char, flags: c_int, mode: c_uint) -> c_int = c"open64";
     open(path: *const c_char, flags: c_int, mode: c_uint) -> c_int = c"open";
     socket(domain: c_int, kind: c_int, protocol: c_int) -> c_int = c"socket";
@@ -85,10 +87,10 @@ fn leaks() -> Vec<String> {
 }
 
 #[test]
-fn no_task_touches_the_machine() {
+fn no_task_uses_the_clocks_files_or_sockets_of_the_host() {
     simulation::world::poll_hook::install(|within| WITHIN.set(within));
     for seed in 500..503 {
-        let size = Size { members: 3, nodes: 2, span: 8_000 };
+        let size = Size { members: 3, nodes: 2, fault_phase_millis: 8_000 };
         for sessions in [SessionKind::Simulated, SessionKind::Quic] {
             let scenario = Scenario { sessions, ..Scenario::draw(seed, size) };
             let run = in_fresh_thread(&scenario, simulation::Capture::default());
@@ -120,7 +122,7 @@ fn no_task_touches_the_machine() {
         WITHIN.set(false);
         drop(map);
     });
-    hashed.join().expect("it ends");
+    hashed.join().expect("the process exits");
     let found = leaks();
     assert!(
         found.iter().any(|leak| leak.starts_with("getrandom")),
@@ -130,9 +132,9 @@ fn no_task_touches_the_machine() {
         WITHIN.set(true);
         let other = std::thread::spawn(|| ());
         WITHIN.set(false);
-        other.join().expect("it ends");
+        other.join().expect("the process exits");
     });
-    started.join().expect("it ends");
+    started.join().expect("the process exits");
     let found = leaks();
     assert!(
         found.iter().any(|leak| leak.starts_with("pthread_create")),

@@ -31,7 +31,7 @@ impl ProxyFixture for SimulatedIngress {
 }
 
 #[tokio::test]
-async fn simulated() {
+async fn the_simulated_ingress_proxy_passes_the_contract_test() {
     ingress_contract::check(&SimulatedIngress::default()).await;
 }
 

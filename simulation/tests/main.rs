@@ -1,20 +1,15 @@
 //! The crate's integration tests. They share one executable to save link time.
 #[path = "../../node/tests/addresses.rs"]
 mod addresses;
-mod backup;
 mod clusters;
-mod disks;
 mod dns;
 #[path = "../../node/tests/dns_contract.rs"]
 mod dns_contract;
 mod docs;
-mod faults;
+mod file_names;
 mod ingress;
 #[path = "../../node/ingress/tests/ingress_contract.rs"]
 mod ingress_contract;
-mod injected_bugs;
-mod log;
-mod member_equivalence;
 mod pod_network;
 mod routes;
 #[path = "../../node/tests/routes_contract.rs"]

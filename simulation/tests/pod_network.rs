@@ -20,7 +20,7 @@ impl Addresses for Machine {
             .network
             .attach(pod, &SandboxSpec::default())
             .now_or_never()
-            .expect("it does not wait");
+            .expect("the call does not block");
         attached.expect("an address is free").ips.remove(0)
     }
 
@@ -29,11 +29,11 @@ impl Addresses for Machine {
         self.network
             .detach(&self.pods.pop().expect("a pod"))
             .now_or_never()
-            .expect("it does not wait");
+            .expect("the call does not block");
     }
 }
 
 #[test]
-fn simulated() {
+fn the_simulated_pod_network_passes_the_contract_test() {
     addresses::check(&mut Machine::default());
 }

@@ -8,11 +8,11 @@ struct Simulated(Applied<DesiredRoutes>);
 
 impl RoutesFixture for Simulated {
     fn apply(&self, desired: &DesiredRoutes) -> Result<Option<String>, String> {
-        self.0.apply(desired).now_or_never().expect("it does not wait")
+        self.0.apply(desired).now_or_never().expect("the call does not block")
     }
 
     fn remove(&self) -> Result<(), String> {
-        self.0.remove().now_or_never().expect("it does not wait")
+        self.0.remove().now_or_never().expect("the call does not block")
     }
 
     fn flush(&self) {
@@ -30,6 +30,6 @@ impl RoutesFixture for Simulated {
 }
 
 #[test]
-fn the_simulated_routes_keep_the_contract() {
+fn the_simulated_routes_pass_the_contract_test() {
     routes_contract::check(&Simulated(Applied::default()));
 }

@@ -43,9 +43,9 @@ impl Host for Simulated {
 }
 
 #[test]
-fn the_simulated_runtime_keeps_the_contract() {
+fn the_simulated_runtime_passes_the_contract_test() {
     let world = World::new(1, Order::Random);
-    let rates = FailureRates { pull_millis: 50, work_millis: 5, failing: 0, crashing: 0 };
+    let rates = FailureRates { pull_millis: 50, call_millis: 5, failing: 0, crashing: 0 };
     let host = Simulated(Machine::new(&world, Node(1), rates), SimulatedPodNetwork::default());
     host.1.set_pod_cidr("10.244.0.0/24").expect("a range");
     let (passed, result) = tokio::sync::mpsc::unbounded_channel();

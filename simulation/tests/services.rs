@@ -13,11 +13,11 @@ impl ProxyFixture for Simulated {
     }
 
     fn apply(&self, table: &[ServicePort]) -> Vec<UnservedPort> {
-        self.0.apply(table).now_or_never().expect("it does not wait").expect("applies")
+        self.0.apply(table).now_or_never().expect("the call does not block").expect("applies")
     }
 
     fn remove(&self) {
-        self.0.remove().now_or_never().expect("it does not wait").expect("removes");
+        self.0.remove().now_or_never().expect("the call does not block").expect("removes");
     }
 
     fn reached(&self, client: Client, port: u16) -> Vec<usize> {
@@ -42,6 +42,6 @@ impl ProxyFixture for Simulated {
 }
 
 #[test]
-fn the_simulated_proxy_keeps_the_contract() {
+fn the_simulated_proxy_passes_the_contract_test() {
     service_contract::check(&mut Simulated(SimulatedServices::default()));
 }

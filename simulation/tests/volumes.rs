@@ -24,12 +24,12 @@ impl Storage for SimulatedVolumes {
 }
 
 #[test]
-fn simulated() {
+fn the_simulated_volume_plugin_passes_the_contract_test() {
     for volumes in volume_contract::directory_volumes(Path::new("/mnt")) {
         futures::FutureExt::now_or_never(volume_contract::check(
             &SimulatedVolumes::default(),
             &volumes,
         ))
-        .expect("it does not wait");
+        .expect("the call does not block");
     }
 }

@@ -316,20 +316,20 @@ def simulated(*arguments):
 
 
 def simulation_rows():
-    quiet, storm = "simulation/scenarios/quiet.txt", "simulation/scenarios/storm.txt"
+    idle, all_faults = "simulation/scenarios/idle.txt", "simulation/scenarios/all-faults.txt"
     rows = []
     kinds = [
-        ("mostly idle, 10 nodes", ["--scenario", quiet, "--runs", "1"], 300),
-        ("all faults, 10 nodes", ["--scenario", storm, "--runs", "6"], 60),
+        ("mostly idle, 10 nodes", ["--scenario", idle, "--runs", "1"], 300),
+        ("all faults, 10 nodes", ["--scenario", all_faults, "--runs", "6"], 60),
         ("the standard scenario, 3 nodes", ["--runs", "20"], None),
         (
             "mostly idle, 100 nodes",
-            ["--scenario", quiet, "--nodes", "100", "--for", "1m", "--runs", "1"],
+            ["--scenario", idle, "--nodes", "100", "--for", "1m", "--runs", "1"],
             None,
         ),
         (
             "mostly idle, 1,000 nodes",
-            ["--scenario", quiet, "--nodes", "1000", "--for", "1m", "--runs", "1"],
+            ["--scenario", idle, "--nodes", "1000", "--for", "1m", "--runs", "1"],
             None,
         ),
     ]

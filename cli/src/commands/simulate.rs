@@ -9,7 +9,8 @@ use std::path::{Path, PathBuf};
 #[derive(Debug, clap::Args)]
 pub(crate) struct Simulate {
     /// Number of runs. Each run uses the next seed.
-    #[arg(long, alias = "seeds", default_value_t = 20, value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, alias = "seeds", default_value_t = 20)]
+    #[arg(value_parser = clap::value_parser!(u64).range(1..))]
     runs: u64,
     /// The first seed.
     #[arg(long, default_value_t = 1)]
@@ -22,8 +23,8 @@ pub(crate) struct Simulate {
     #[arg(long, value_parser = clap::value_parser!(u16).range(0..=3_072))]
     nodes: Option<u16>,
     /// Length of the fault phase, in virtual time [default: 30s].
-    #[arg(long = "for", value_parser = span)]
-    span: Option<u64>,
+    #[arg(long = "for", value_name = "TIME", value_parser = parse_fault_phase)]
+    fault_phase_millis: Option<u64>,
     /// A scenario file (see simulation/scenarios). The seed chooses the settings that the file
     /// leaves open. Flags that change the size or the faults disable the file's `expect` lines.
     #[arg(long)]
@@ -75,7 +76,7 @@ fn shell_quote(word: &Path) -> String {
 }
 
 /// Parses a duration of at least one second into milliseconds.
-fn span(text: &str) -> Result<u64, String> {
+fn parse_fault_phase(text: &str) -> Result<u64, String> {
     let millis = simulation::scenario::units::millis(text)?;
     if millis < 1_000 { Err("at least 1s".into()) } else { Ok(millis) }
 }
@@ -98,15 +99,15 @@ impl Simulate {
                 ScenarioFile::read(&text).map_err(wrong)?
             }
         };
-        let Size { members, nodes, span } = settings.size;
+        let Size { members, nodes, fault_phase_millis } = settings.size;
         settings.size = Size {
             members: self.members.unwrap_or(members),
             nodes: self.nodes.unwrap_or(nodes),
-            span: self.span.unwrap_or(span),
+            fault_phase_millis: self.fault_phase_millis.unwrap_or(fault_phase_millis),
         };
         if self.members.is_some()
             || self.nodes.is_some()
-            || self.span.is_some()
+            || self.fault_phase_millis.is_some()
             || self.faults.is_some()
         {
             settings.expect_nothing();
@@ -130,27 +131,27 @@ impl Simulate {
 
     /// The command that runs `scenario` from the same backup, without `--runs` and `--seed`.
     fn command_for_scenario(&self, scenario: &Path) -> String {
-        let mut words =
+        let mut arguments =
             vec!["rutter simulate".to_owned(), format!("--scenario {}", shell_quote(scenario))];
-        words.extend(self.from.as_deref().map(|dir| format!("--from {}", shell_quote(dir))));
-        words.join(" ")
+        arguments.extend(self.from.as_deref().map(|dir| format!("--from {}", shell_quote(dir))));
+        arguments.join(" ")
     }
 
     /// The command that repeats this invocation, without `--runs` and `--seed`.
     fn command(&self) -> String {
-        let mut words = vec!["rutter simulate".to_owned()];
-        words.extend(
+        let mut arguments = vec!["rutter simulate".to_owned()];
+        arguments.extend(
             self.scenario.as_deref().map(|path| format!("--scenario {}", shell_quote(path))),
         );
-        words.extend(self.from.as_deref().map(|dir| format!("--from {}", shell_quote(dir))));
-        words.extend(self.members.map(|count| format!("--members {count}")));
-        words.extend(self.nodes.map(|count| format!("--nodes {count}")));
-        words.extend(self.span.map(|span| format!("--for {span}ms")));
-        words.extend(
+        arguments.extend(self.from.as_deref().map(|dir| format!("--from {}", shell_quote(dir))));
+        arguments.extend(self.members.map(|count| format!("--members {count}")));
+        arguments.extend(self.nodes.map(|count| format!("--nodes {count}")));
+        arguments.extend(self.fault_phase_millis.map(|millis| format!("--for {millis}ms")));
+        arguments.extend(
             self.faults.as_ref().map(|names| format!("--faults {}", shell_quote(Path::new(names)))),
         );
-        words.extend(self.twice.then(|| "--twice".to_owned()));
-        words.join(" ")
+        arguments.extend(self.twice.then(|| "--twice".to_owned()));
+        arguments.join(" ")
     }
 }
 
@@ -322,9 +323,9 @@ mod tests {
     }
 
     #[test]
-    fn what_is_to_be_typed_again_repeats_the_run() {
-        let flags = |words: &[&str]| {
-            let line = ["simulate"].iter().chain(words);
+    fn the_printed_command_repeats_the_flags() {
+        let flags = |arguments: &[&str]| {
+            let line = ["simulate"].iter().chain(arguments);
             <Line as clap::Parser>::try_parse_from(line).expect("the input is valid").flags
         };
         let one = flags(&[
@@ -338,7 +339,10 @@ mod tests {
         ]);
         assert_eq!(
             one.command(),
-            r"rutter simulate --scenario 'my file.txt' --from 'it'\''s/m1' --faults stop,cut --twice"
+            concat!(
+                r"rutter simulate --scenario 'my file.txt' --from 'it'\''s/m1'",
+                " --faults stop,cut --twice"
+            )
         );
         assert_eq!(
             one.command_for_scenario(Path::new("minimal-3.txt")),

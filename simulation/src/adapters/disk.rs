@@ -45,7 +45,7 @@ struct DiskState {
     /// The number of writes and syncs until an injected power loss.
     writes_until_power_loss: Option<u32>,
     /// Syncs succeed but make nothing durable.
-    lying: bool,
+    ignoring_syncs: bool,
     /// The next append is misdirected.
     misdirect: bool,
     /// The intended file and offset of each misdirected write.
@@ -93,7 +93,7 @@ impl Device {
             free_bytes: None,
             read_only: false,
             writes_until_power_loss: None,
-            lying: false,
+            ignoring_syncs: false,
             misdirect: false,
             missed: Vec::new(),
             silent_loss: false,
@@ -159,9 +159,9 @@ impl Device {
         self.lock().writes_until_power_loss = writes;
     }
 
-    /// While `lying` is true, syncs succeed but make nothing durable.
-    pub fn set_lying(&self, lying: bool) {
-        self.lock().lying = lying;
+    /// While `ignoring` is true, syncs succeed but make nothing durable.
+    pub fn set_ignoring_syncs(&self, ignoring: bool) {
+        self.lock().ignoring_syncs = ignoring;
     }
 
     /// If true, the next append overwrites a random position on the device and leaves zeros at its
@@ -238,7 +238,7 @@ impl DiskState {
 
     fn lose_power(&mut self) {
         self.settle();
-        self.silent_loss |= self.lying;
+        self.silent_loss |= self.ignoring_syncs;
         self.incarnation += 1;
         self.latency = 0;
         self.writes_until_power_loss = None;
@@ -430,7 +430,7 @@ impl Disk for SimulatedDisk {
         let mut state = self.state()?;
         state.file(name)?;
         let durable_at = state.write("disk sync", name, 0)?;
-        if !state.lying {
+        if !state.ignoring_syncs {
             let file = state.file(name)?;
             file.pending_syncs.push((durable_at, file.bytes.len()));
         }

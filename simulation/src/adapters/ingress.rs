@@ -74,7 +74,7 @@ impl SimulatedIngress {
     /// Takes the time of one operation, and fails with `error` if the machine injects a fault.
     async fn work<E>(&self, error: E) -> Result<(), E> {
         let Some(machine) = &self.machine else { return Ok(()) };
-        let (takes, fails) = machine.draw_operation(|rates| rates.work_millis);
+        let (takes, fails) = machine.draw_operation(|rates| rates.call_millis);
         rt::sleep(takes).await;
         if fails { Err(error) } else { Ok(()) }
     }

@@ -24,7 +24,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 pub struct FailureRates {
     /// The mean duration of an image pull. The next field covers all other operations.
     pub pull_millis: u64,
-    pub work_millis: u64,
+    pub call_millis: u64,
     /// Failures for each 1,000 operations. The next field gives crashes for each 1,000 containers.
     pub failing: u64,
     pub crashing: u64,

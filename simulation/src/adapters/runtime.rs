@@ -32,7 +32,7 @@ impl SimulatedRuntime {
 
     /// Sleeps for a random latency, and may fail.
     async fn work(&self, what: &str) -> Result<(), RuntimeError> {
-        let (takes, fails) = self.machine.draw_operation(|rates| rates.work_millis);
+        let (takes, fails) = self.machine.draw_operation(|rates| rates.call_millis);
         rt::sleep(takes).await;
         if fails { Err(RuntimeError::Failed(format!("{what} failed"))) } else { Ok(()) }
     }

@@ -91,10 +91,10 @@ impl SimulatedServices {
 impl ServiceProxy for SimulatedServices {
     fn apply<'a>(&'a self, table: &'a [ServicePort]) -> ProxyFuture<'a, Vec<UnservedPort>> {
         Box::pin(async move {
-            let held = *self.held_port.lock().unwrap_or_else(PoisonError::into_inner);
+            let taken = *self.held_port.lock().unwrap_or_else(PoisonError::into_inner);
             let mut table = table.to_vec();
             let unserved =
-                remove_taken_ports(&mut table, |_, address| Some(address.port()) == held);
+                remove_taken_ports(&mut table, |_, address| Some(address.port()) == taken);
             self.rules.set(Some(table.clone()))?;
             self.remembered.set(Some(table)).map(|()| unserved)
         })

@@ -2,7 +2,7 @@
 //! reboots.
 //!
 //! Only PersistentVolumes have content: a list of file names. Each pod reads the list when it gets
-//! the volume, and adds its uid. The invariant `kept` checks what the pods have found.
+//! the volume, and adds its uid. The invariant `volume_data` checks what the pods have found.
 use super::host_faults::{HostCall, HostFaults, POLL_EVERY};
 use api::kinds::core::persistent_volume::source_name;
 use api::unstructured::text;

@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn paths_name_what_they_name() {
+    fn request_paths_are_parsed() {
         let one = |resource: &str, namespace: &str, name: &str| {
             PathTarget::One(Key::new(resource, namespace, name))
         };

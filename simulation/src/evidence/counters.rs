@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 const SECOND: Nanos = 1_000_000_000;
 
-/// Counts events under their names in `expectations::COUNTED`, and faults under the names of their
+/// Counts events under their names in `expectations::COUNTERS`, and faults under the names of their
 /// kinds.
 pub(crate) fn count(
     scenario: &Scenario,
@@ -56,30 +56,30 @@ pub(crate) fn count(
     };
     counts.extend([
         ("revisions", events.len() as u64),
-        ("pods made", of("pods", EventType::Added)),
-        ("namespaces ended", of("namespaces", EventType::Deleted)),
-        ("deployments ended", of("deployments.apps", EventType::Deleted)),
+        ("pods created", of("pods", EventType::Added)),
+        ("namespaces deleted", of("namespaces", EventType::Deleted)),
+        ("deployments deleted", of("deployments.apps", EventType::Deleted)),
         ("jobs complete", job_events(&["Completed"])),
         ("jobs failed", job_events(&["BackoffLimitExceeded", "DeadlineExceeded"])),
         ("jobs suspended", job_events(&["Suspended"])),
-        ("kinds defined", of("customresourcedefinitions.apiextensions.k8s.io", EventType::Added)),
+        ("crds created", of("customresourcedefinitions.apiextensions.k8s.io", EventType::Added)),
         ("volumes reused", reused_volumes(evidence)),
         ("volumes deleted", of("persistentvolumes", EventType::Deleted)),
-        ("containers ended", evidence.lives.iter().filter(ended).count() as u64),
+        ("containers exited", evidence.lives.iter().filter(ended).count() as u64),
         ("evictions granted", done("POST", "/eviction", 201)),
-        ("scales written", done("PUT", "/scale", 200)),
+        ("scale updates", done("PUT", "/scale", 200)),
         ("lease changes", lease_changes(evidence)),
         ("watches resumed", u64::from(connections)),
-        ("answered", evidence.answered),
-        ("unanswered", evidence.unanswered),
+        ("requests answered", evidence.answered),
+        ("requests unanswered", evidence.unanswered),
         (
-            "starts",
+            "process starts",
             process_events(|mark| mark.what == Transition::Up && mark.process != FAULT_PHASE),
         ),
-        ("terms led", process_events(|mark| matches!(mark.what, Transition::Leads(_)))),
-        ("faults begun", scenario.plan.len() as u64),
+        ("elections won", process_events(|mark| matches!(mark.what, Transition::Leads(_)))),
+        ("faults injected", scenario.plan.len() as u64),
         ("virtual seconds", time / SECOND),
-        ("seconds to rest", seconds_to_converge(scenario, evidence, time)),
+        ("seconds to converge", seconds_to_converge(scenario, evidence, time)),
         ("objects applied", calls(|call| applies(call) && call.code < 300)),
         ("applies refused", calls(|call| applies(call) && call.code == 409)),
         ("dry runs", calls(|call| call.path.contains("dryRun=") && call.code < 300)),
@@ -103,13 +103,13 @@ fn count_log(log: &LogEvidence) -> [(&'static str, u64); 7] {
     [
         ("log calls", calls(|_| true)),
         (
-            "refused by a condition",
+            "log calls refused",
             calls(|result| matches!(result, LogResult::Outcome(Outcome::Refused { .. }))),
         ),
-        ("surely not done", calls(|result| matches!(result, LogResult::NotDone))),
-        ("unknown", calls(|result| matches!(result, LogResult::Unknown))),
+        ("log calls not applied", calls(|result| matches!(result, LogResult::NotDone))),
+        ("log calls with unknown outcome", calls(|result| matches!(result, LogResult::Unknown))),
         ("log watches resumed", resumed.sum()),
-        ("logs that begin later", shortened.count() as u64),
+        ("logs shortened by retention", shortened.count() as u64),
         ("commands twice in the log", retried.count() as u64),
     ]
 }

@@ -47,6 +47,6 @@ pub(super) fn count(commands: &[AppliedCommand]) -> [(&'static str, u64); 2] {
     let binds_group = |command: &&AppliedCommand| bound_pods(command).count() > 1;
     [
         ("pods preempted", commands.iter().flat_map(victims).count() as u64),
-        ("groups bound", commands.iter().filter(binds_group).count() as u64),
+        ("pod groups bound", commands.iter().filter(binds_group).count() as u64),
     ]
 }

@@ -7,8 +7,8 @@ use crate::world::trace::Node;
 const FREE_BYTES_MAX: u64 = 100_000;
 const BITS_MAX: u64 = 8;
 
-pub(super) const STALL: Fault = Fault {
-    name: "stall",
+pub(super) const DISK_STALL: Fault = Fault {
+    name: "disk-stall",
     description: "a member's writes and syncs block",
     rate: 400,
     lasts: (50, 25_000),
@@ -23,8 +23,8 @@ pub(super) const STALL: Fault = Fault {
 };
 
 /// The write that does not fit is cut short. A member that stopped serving is restarted at the end.
-pub(super) const FILL: Fault = Fault {
-    name: "fill",
+pub(super) const DISK_FULL: Fault = Fault {
+    name: "disk-full",
     description: "a member's disk is full after AMOUNT more bytes",
     rate: 300,
     lasts: (500, 25_000),
@@ -54,8 +54,8 @@ pub(super) const FILL: Fault = Fault {
 
 /// The restart at the end makes the member read its log. Damage that is never read stays on the
 /// disk.
-pub(super) const ROT: Fault = Fault {
-    name: "rot",
+pub(super) const BIT_ROT: Fault = Fault {
+    name: "bit-rot",
     description: "AMOUNT bits flip on a member's disk; the member restarts, and is replaced if it \
         finds damage (one member per run)",
     rate: 100,
@@ -84,8 +84,8 @@ pub(super) const ROT: Fault = Fault {
 /// The write overwrites other data and leaves zeros at its own position. Later writes reveal the
 /// gap. But a misdirected last write looks like a torn write, and recovery truncates it. No log of
 /// this kind can detect that, so the harness replaces such a member.
-pub(super) const MISDIRECT: Fault = Fault {
-    name: "misdirect",
+pub(super) const MISDIRECTED_WRITE: Fault = Fault {
+    name: "misdirected-write",
     description: "a disk write lands at a wrong position; the member restarts, and is replaced if \
         it finds damage or truncates synced data (one member per run)",
     rate: 100,
@@ -112,8 +112,8 @@ pub(super) const MISDIRECT: Fault = Fault {
 
 /// The member loses votes and entries that it acknowledged, possibly without noticing. Raft's
 /// guarantees do not hold for such a member, so an operator must replace it.
-pub(super) const LIE: Fault = Fault {
-    name: "lie",
+pub(super) const IGNORED_FSYNC: Fault = Fault {
+    name: "ignored-fsync",
     description: "a member's disk ignores syncs; at the end it loses power and the member is \
         replaced (one member per run)",
     rate: 100,
@@ -123,22 +123,23 @@ pub(super) const LIE: Fault = Fault {
     draw: |random, size| if size.members < MEMBERS_MIN { None } else { draw_member(random, size) },
     begin: ignore_syncs,
     undo: |cluster, step| {
-        for node in lying_disks(cluster, step) {
+        for node in affected_members(cluster, step) {
             cluster.lose(node);
             cluster.replace(node);
         }
     },
 };
 
-/// Like `lie`, but the member restarts from the remaining data. No seed draws this fault, because
-/// it loses acknowledged writes. `tests/disks.rs` shows that the invariants detect the loss.
-pub const TRUSTED_LIE: Fault = Fault {
-    name: "trusted-lie",
-    description: "like `lie`, but the member restarts from the remaining data",
+/// Like `ignored-fsync`, but the member restarts from the remaining data. No seed draws this fault,
+/// because it loses acknowledged writes. `tests/clusters/disks.rs` shows that the invariants detect
+/// the loss.
+pub const IGNORED_FSYNC_UNREPLACED: Fault = Fault {
+    name: "ignored-fsync-unreplaced",
+    description: "like `ignored-fsync`, but the member restarts from the remaining data",
     rate: 0,
     begin: ignore_syncs,
     undo: |cluster, step| {
-        for node in lying_disks(cluster, step) {
+        for node in affected_members(cluster, step) {
             cluster.down(node, true);
             if let Some(device) = cluster.device(node) {
                 device.clear_silent_loss();
@@ -146,15 +147,17 @@ pub const TRUSTED_LIE: Fault = Fault {
             cluster.up(node);
         }
     },
-    ..LIE
+    ..IGNORED_FSYNC
 };
 
 fn ignore_syncs(cluster: &dyn FaultTarget, step: &PlannedFault) {
     let corruptible = step.nodes().filter(|node| cluster.allow_corruption(*node));
-    corruptible.filter_map(|node| cluster.device(node)).for_each(|device| device.set_lying(true));
+    corruptible
+        .filter_map(|node| cluster.device(node))
+        .for_each(|device| device.set_ignoring_syncs(true));
 }
 
 /// The targets whose disks ignored syncs and that are not yet replaced.
-fn lying_disks(cluster: &dyn FaultTarget, step: &PlannedFault) -> Vec<Node> {
+fn affected_members(cluster: &dyn FaultTarget, step: &PlannedFault) -> Vec<Node> {
     step.nodes().filter(|node| cluster.allow_corruption(*node)).collect()
 }

@@ -79,8 +79,8 @@ pub(super) const ISOLATE: Fault = Fault {
 };
 
 /// A minority of the members and half of the nodes are partitioned from the rest.
-pub(super) const SPLIT: Fault = Fault {
-    name: "split",
+pub(super) const PARTITION: Fault = Fault {
+    name: "partition",
     description: "AMOUNT members, starting at the named one, and all odd nodes are partitioned \
         from the rest",
     rate: 250,
@@ -97,8 +97,8 @@ pub(super) const SPLIT: Fault = Fault {
 };
 
 /// Afterwards all agents connect to the leader at the same moment.
-pub(super) const BLACKOUT: Fault = Fault {
-    name: "blackout",
+pub(super) const NETWORK_OUTAGE: Fault = Fault {
+    name: "network-outage",
     description: "all links between processes are cut, and restored at the same moment",
     rate: 150,
     lasts: (50, 25_000),
@@ -109,8 +109,8 @@ pub(super) const BLACKOUT: Fault = Fault {
     undo: |cluster, _| cluster.change_links(&|_, _| true, Network::restore),
 };
 
-pub(super) const LOSE: Fault = Fault {
-    name: "lose",
+pub(super) const PACKET_LOSS: Fault = Fault {
+    name: "packet-loss",
     description: "all links lose AMOUNT of 1,000 packets",
     rate: 400,
     lasts: (50, 25_000),
@@ -122,8 +122,8 @@ pub(super) const LOSE: Fault = Fault {
 };
 
 /// Latency has a long tail, so messages on different streams often overtake each other.
-pub(super) const SLOW: Fault = Fault {
-    name: "slow",
+pub(super) const SLOW_NETWORK: Fault = Fault {
+    name: "slow-network",
     description: "the latency of all links is multiplied by AMOUNT",
     rate: 400,
     lasts: (50, 25_000),
@@ -139,8 +139,8 @@ pub(super) const SLOW: Fault = Fault {
 
 /// QUIC migrates the connections. Simulated sessions have no client addresses, so they are not
 /// affected.
-pub(super) const MIGRATE: Fault = Fault {
-    name: "migrate",
+pub(super) const ADDRESS_CHANGE: Fault = Fault {
+    name: "address-change",
     description: "a node's address changes at the start and at the end; packets to the old address \
         are lost",
     rate: 250,

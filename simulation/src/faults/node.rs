@@ -36,8 +36,8 @@ pub(super) const REINSTALL: Fault = Fault {
     undo: |cluster, step| step.nodes().for_each(|node| cluster.up(node)),
 };
 
-pub(super) const NO_VOLUMES: Fault = Fault {
-    name: "no-volumes",
+pub(super) const FAILING_VOLUMES: Fault = Fault {
+    name: "failing-volumes",
     description: "a node cannot set up or remove volumes",
     rate: 200,
     lasts: (500, 25_000),
@@ -57,7 +57,7 @@ pub(super) const FULL_VOLUMES: Fault = Fault {
     begin: |cluster, step| {
         step.nodes().for_each(|node| cluster.break_volumes(node, Some(VolumeFault::Full)))
     },
-    ..NO_VOLUMES
+    ..FAILING_VOLUMES
 };
 
 pub(super) const HUNG_VOLUMES: Fault = Fault {
@@ -67,7 +67,7 @@ pub(super) const HUNG_VOLUMES: Fault = Fault {
     begin: |cluster, step| {
         step.nodes().for_each(|node| cluster.break_volumes(node, Some(VolumeFault::Hung)))
     },
-    ..NO_VOLUMES
+    ..FAILING_VOLUMES
 };
 
 pub(super) const NO_POD_NETWORK: Fault = Fault {

@@ -1,7 +1,7 @@
 //! Faults of a node's Service proxy, routes and DNS server.
 use super::fault::{Fault, draw_agent};
 
-/// The port that `port-taken` occupies. The workload `balancers` asks for it.
+/// The port that `port-taken` occupies. The workload `load-balancers` asks for it.
 pub(crate) const TAKEN_PORT: u16 = 7_000;
 
 pub(super) const NO_UPDATES: Fault = Fault {

@@ -5,8 +5,8 @@ use super::node::REBOOT;
 
 /// The fault lasts longer than an agent waits for a leader. The cluster meanwhile changes and
 /// deletes the node's pods.
-pub(super) const REBOOT_ALONE: Fault = Fault {
-    name: "reboot-alone",
+pub(super) const REBOOT_ISOLATED: Fault = Fault {
+    name: "reboot-isolated",
     description: "a node's machine restarts at once, and all its links are cut",
     rate: 250,
     lasts: (13_000, 25_000),

@@ -132,8 +132,8 @@ pub(super) const SUSPEND: Fault = Fault {
 };
 
 /// Events fill the server's bounded buffers, and the watchers must resume from their last revision.
-pub(super) const DULL: Fault = Fault {
-    name: "dull",
+pub(super) const STALLED_WATCHERS: Fault = Fault {
+    name: "stalled-watchers",
     description: "watch clients stop reading",
     rate: 200,
     lasts: (500, 25_000),
@@ -145,8 +145,8 @@ pub(super) const DULL: Fault = Fault {
 };
 
 /// Timestamps may be wrong during the jump. Nothing else may depend on the wall clock.
-pub(super) const JUMP: Fault = Fault {
-    name: "jump",
+pub(super) const CLOCK_JUMP: Fault = Fault {
+    name: "clock-jump",
     description: "a machine's wall clock is wrong by AMOUNT ms: ahead if AMOUNT is even, else \
         behind",
     rate: 300,

@@ -57,9 +57,9 @@ impl LogEndpoints {
             while let Some((request, answer)) = requests.recv().await {
                 let (endpoints, member) = (endpoints.clone(), member.clone());
                 rt::spawn("request", async move {
-                    let given = endpoints.serve(node, &member, request).await;
+                    let response = endpoints.serve(node, &member, request).await;
                     // The caller may have stopped waiting.
-                    let _ = answer.send(given);
+                    let _ = answer.send(response);
                 });
             }
         });

@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 #[derive(Clone, Default)]
 pub(crate) struct LogBuilder {
     records: Vec<Record>,
-    there: BTreeSet<Key>,
+    existing: BTreeSet<Key>,
     revision: u64,
 }
 
@@ -26,11 +26,14 @@ impl LogBuilder {
     pub(super) fn put_all(mut self, actor: &str, behind: u64, objects: Vec<(&str, Value)>) -> Self {
         let mut writes = Vec::new();
         for (resource, value) in objects {
-            let text = |member: &str| value["metadata"][member].as_str().unwrap_or_default();
+            let text = |field: &str| value["metadata"][field].as_str().unwrap_or_default();
             let key = Key::new(resource, text("namespace"), text("name"));
             let change = Change::Put(api::kinds::body(resource, &value).expect("a body"));
-            let condition =
-                if self.there.insert(key.clone()) { Condition::Absent } else { Condition::Exists };
+            let condition = if self.existing.insert(key.clone()) {
+                Condition::Absent
+            } else {
+                Condition::Exists
+            };
             writes.push(Write { key, condition, change });
         }
         self.write(actor, behind, writes);
@@ -45,7 +48,7 @@ impl LogBuilder {
         name: &str,
     ) -> Self {
         let key = Key::new(resource, namespace, name);
-        self.there.remove(&key);
+        self.existing.remove(&key);
         self.write(
             actor,
             0,

@@ -404,7 +404,7 @@ mod tests {
     }
 
     #[test]
-    fn what_fits_is_let_pass() {
+    fn consistent_responses_pass() {
         let list = json!({"metadata": {"resourceVersion": "2"}, "items": [version(2)]});
         let all = [
             call(1, "POST", ALL, 201, version(1)),
@@ -427,7 +427,7 @@ mod tests {
     }
 
     #[test]
-    fn who_lets_go_of_what_is_on_its_way_out_is_shown_what_it_would_be() {
+    fn removing_the_last_finalizer_may_return_the_updated_object() {
         let mut last = version(2);
         last["data"]["k"] = "3".into();
         assert!(checked(&[call(1, "PUT", ONE, 200, last.clone())]).is_err());
@@ -441,7 +441,7 @@ mod tests {
     }
 
     #[test]
-    fn without_a_look_into_the_members_a_later_list_bounds_what_was_there() {
+    fn without_member_states_a_later_list_bounds_the_newest_revision() {
         let list = |revision: &str, items: Value| {
             json!({
                 "metadata": {"resourceVersion": revision},

@@ -96,7 +96,7 @@ impl Permissions {
 
     fn fold(&mut self, event: &WatchEvent) {
         let key = &event.object.key;
-        let place = |name: &str| (key.namespace.to_string(), name.to_owned());
+        let role_key = |name: &str| (key.namespace.to_string(), name.to_owned());
         let texts = |value: &Value| -> Vec<String> {
             value
                 .as_array()
@@ -111,14 +111,14 @@ impl Permissions {
                 let value = event.object.value();
                 let resources = value["rules"].as_array().into_iter().flatten();
                 let resources = resources.flat_map(|rule| texts(&rule["resources"]));
-                self.roles.entry(place(&key.name)).or_default().extend(resources);
+                self.roles.entry(role_key(&key.name)).or_default().extend(resources);
             }
             "rolebindings.rbac.authorization.k8s.io" => {
                 let value = event.object.value();
                 if value["roleRef"]["kind"] != "Role" {
                     return;
                 }
-                let role = place(value["roleRef"]["name"].as_str().unwrap_or_default());
+                let role = role_key(value["roleRef"]["name"].as_str().unwrap_or_default());
                 for subject in value["subjects"].as_array().into_iter().flatten() {
                     let text = |member: &str| subject[member].as_str().unwrap_or_default();
                     let name = match text("kind") {
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_that_nobody_may_have_are_found() {
+    fn unauthorized_responses_are_found() {
         let returned = |by: &str, path: &str, code| {
             let (method, path, by) = ("GET".to_owned(), path.to_owned(), by.to_owned());
             let api_calls = vec![ApiCall {

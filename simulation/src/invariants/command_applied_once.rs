@@ -21,11 +21,11 @@ pub(crate) fn check(evidence: &LogEvidence) -> Result<(), String> {
     for event in events.filter(|event| event.event_type != EventType::Deleted) {
         let value = event.object.value();
         let token = value["data"]["token"].as_str().unwrap_or_default().to_owned();
-        let place = (token, event.object.key.clone());
-        if let Some(before) = tokens.insert(place.clone(), event.revision) {
+        let token_and_key = (token, event.object.key.clone());
+        if let Some(before) = tokens.insert(token_and_key.clone(), event.revision) {
             return Err(format!(
                 "command {} changed {} at revisions {before} and {}",
-                place.0, place.1, event.revision
+                token_and_key.0, token_and_key.1, event.revision
             ));
         }
     }

@@ -107,7 +107,7 @@ mod tests {
     use crate::invariants::api_example::{LogBuilder, pod};
     use serde_json::json;
 
-    fn well(name: &str) -> Value {
+    fn healthy_pod(name: &str) -> Value {
         let mut pod = pod(name, "n1", 1);
         pod["metadata"]["labels"] = json!({"app": "a"});
         pod["status"] =
@@ -116,7 +116,7 @@ mod tests {
     }
 
     fn ending(name: &str) -> Value {
-        let mut pod = well(name);
+        let mut pod = healthy_pod(name);
         pod["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z".into();
         pod
     }
@@ -135,7 +135,8 @@ mod tests {
     #[test]
     fn violations_are_found() {
         let pods = |names: &[&str]| {
-            let put = |builder: LogBuilder, name: &&str| builder.put("n", "pods", well(name));
+            let put =
+                |builder: LogBuilder, name: &&str| builder.put("n", "pods", healthy_pod(name));
             names.iter().fold(LogBuilder::default(), put).put("d", BUDGETS, budget(&[]))
         };
         let evict = |builder: LogBuilder, behind, name: &str, noted: &[&str]| {
@@ -168,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn shares_are_rounded_up() {
+    fn percentages_are_rounded_up() {
         let spec = |member: &str, value: Value| json!({member: value});
         assert_eq!(wanted(&spec("minAvailable", json!("50%")), 3), 2);
         assert_eq!(wanted(&spec("minAvailable", json!(2)), 9), 2);

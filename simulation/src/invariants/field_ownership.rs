@@ -36,9 +36,9 @@ fn writer(value: &Value) -> Option<&'static str> {
 }
 
 /// Returns the managers of a key of `data`.
-fn owners<'a>(value: &'a Value, member: &str) -> BTreeSet<&'a str> {
+fn owners<'a>(value: &'a Value, field: &str) -> BTreeSet<&'a str> {
     let entries = value["metadata"]["managedFields"].as_array().into_iter().flatten();
-    let owns = |entry: &&Value| !entry["fieldsV1"]["f:data"][format!("f:{member}")].is_null();
+    let owns = |entry: &&Value| !entry["fieldsV1"]["f:data"][format!("f:{field}")].is_null();
     entries.filter(owns).filter_map(|entry| entry["manager"].as_str()).collect()
 }
 
@@ -46,20 +46,20 @@ fn check_managers(object: &Object) -> Result<(), String> {
     let value = object.value();
     let wrong =
         |reason: String| Err(format!("{} at revision {}: {reason}", object.key, object.revision));
-    for (member, content) in value["data"].as_object().into_iter().flatten() {
+    for (field, content) in value["data"].as_object().into_iter().flatten() {
         let Some(writer) = writer(content) else { continue };
-        let owners = owners(&value, member);
+        let owners = owners(&value, field);
         if owners != BTreeSet::from([writer]) {
-            return wrong(format!("{member} is {content}, and its owners are {owners:?}"));
+            return wrong(format!("{field} is {content}, and its owners are {owners:?}"));
         }
     }
     for entry in value["metadata"]["managedFields"].as_array().into_iter().flatten() {
-        for member in
+        for field in
             entry["fieldsV1"]["f:data"].as_object().into_iter().flat_map(|members| members.keys())
         {
-            let Some(member) = member.strip_prefix("f:") else { continue };
-            if value["data"][member].is_null() {
-                return wrong(format!("{} owns {member}, which does not exist", entry["manager"]));
+            let Some(field) = field.strip_prefix("f:") else { continue };
+            if value["data"][field].is_null() {
+                return wrong(format!("{} owns {field}, which does not exist", entry["manager"]));
             }
         }
     }
@@ -80,14 +80,14 @@ fn check_unforced_apply(
         return Ok(());
     };
     let (old, new) = (before.value(), event.object.value());
-    for (member, content) in old["data"].as_object().into_iter().flatten() {
-        let changed = &new["data"][member] != content;
-        let others = owners(&old, member)
+    for (field, content) in old["data"].as_object().into_iter().flatten() {
+        let changed = &new["data"][field] != content;
+        let others = owners(&old, field)
             .into_iter()
             .any(|owner| Some(owner) != one.parameter("fieldManager"));
         if changed && others {
             return Err(format!(
-                "{key} at revision {}: {member} was {content}, and {} took it without force",
+                "{key} at revision {}: {field} was {content}, and {} took it without force",
                 event.revision, one.path
             ));
         }
@@ -103,11 +103,11 @@ mod tests {
 
     /// Builds a ConfigMap with the key `k` and the given (manager, key) pairs.
     fn map(value: &str, owners: &[(&str, &str)]) -> Value {
-        let owner = |(name, member): &(&str, &str)| {
-            let member = format!("f:{member}");
+        let owner = |(name, field): &(&str, &str)| {
+            let field = format!("f:{field}");
             json!({
                 "manager": name, "operation": "Apply", "apiVersion": "v1", "fieldsType": "FieldsV1",
-                "fieldsV1": {"f:data": {member: {}}},
+                "fieldsV1": {"f:data": {field: {}}},
             })
         };
         let managed: Vec<Value> = owners.iter().map(owner).collect();
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_taken_without_force_is_found() {
+    fn a_conflicting_apply_without_force_is_found() {
         let taken = |by: &str, force: bool| {
             let builder = LogBuilder::default().put("a", MAPS, map("ann:1", &[("ann", "k")]));
             let mut evidence = builder.put("a", MAPS, map("ben:1", &[("ben", "k")])).build();

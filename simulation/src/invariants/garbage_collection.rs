@@ -30,13 +30,12 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
                     .find(|owner| lives(owner.uid))
                     .map(|owner| owner.name.to_string())
             };
-            if &*command.actor == COLLECTOR && begins && !was {
-                if let Some(owner) = event.before.as_deref().and_then(owner) {
-                    return Err(format!(
-                        "{} is collected while its owner {owner} exists",
-                        object.key
-                    ));
-                }
+            if &*command.actor == COLLECTOR
+                && begins
+                && !was
+                && let Some(owner) = event.before.as_deref().and_then(owner)
+            {
+                return Err(format!("{} is collected while its owner {owner} exists", object.key));
             }
             if event.event_type == EventType::Deleted && &*object.key.resource == "namespaces" {
                 check_namespace_removal(command, object)?;
@@ -65,9 +64,9 @@ fn check_namespace_removal(command: &AppliedCommand, namespace: &Object) -> Resu
             Err(format!("namespace {name} is removed with {resource} in it"))
         });
     }
-    let held =
+    let blocked =
         namespace.value()["spec"]["finalizers"].as_array().is_some_and(|all| !all.is_empty());
-    if held {
+    if blocked {
         Err(format!("{} removes namespace {name}, which has a finalizer", command.actor))
     } else {
         Ok(())
@@ -125,13 +124,13 @@ mod tests {
         assert!(check(&orphaned).is_err_and(|found| found.contains("its owners were deleted")));
         let early = builder().delete(NAMESPACE_CONTROLLER, "namespaces", "", "d").build();
         assert!(check(&early).is_err_and(|found| found.contains("with configmaps in it")));
-        let held = json!({
+        let blocked = json!({
             "apiVersion": "v1", "kind": "Namespace",
             "metadata": {"name": "h"},
             "spec": {"finalizers": ["kubernetes"]},
         });
         let forced =
-            builder().put("a", "namespaces", held).delete("a", "namespaces", "", "h").build();
+            builder().put("a", "namespaces", blocked).delete("a", "namespaces", "", "h").build();
         assert!(check(&forced).is_err_and(|found| found.contains("which has a finalizer")));
         let lost = builder().delete("a", "namespaces", "", "d").build();
         assert!(check(&lost).is_err_and(|found| found.contains("its namespace was deleted")));

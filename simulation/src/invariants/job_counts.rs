@@ -75,7 +75,7 @@ impl JobState {
     fn pod(&mut self, pod: &Object, deleted: bool) {
         let uid = pod.uid.0;
         let phase = pod.facet.field("status.phase");
-        let held = !deleted
+        let has_finalizer = !deleted
             && pod.value()["metadata"]["finalizers"]
                 .as_array()
                 .is_some_and(|all| all.contains(&TRACKING.into()));
@@ -88,12 +88,12 @@ impl JobState {
         }
         let index = pod.facet.label(INDEX).and_then(|index| index.parse().ok());
         let success = if self.indexed() { index } else { Some(uid) };
-        if held && phase == Some("Succeeded") {
+        if has_finalizer && phase == Some("Succeeded") {
             if let Some(success) = success {
                 self.won.insert(success);
                 self.index.insert(uid, success);
             }
-        } else if !held && let Some(success) = self.index.get(&uid) {
+        } else if !has_finalizer && let Some(success) = self.index.get(&uid) {
             self.released.insert(*success);
         }
     }
@@ -231,11 +231,11 @@ mod tests {
             job(json!({"completions": 3, "parallelism": 2}), json!({})),
         );
         let uid = uid(&builder.clone().build(), JOBS, "d", "w");
-        let own = move |name: &str, phase: &str, held: bool| {
+        let own = move |name: &str, phase: &str, has_finalizer: bool| {
             let mut pod = pod(name, "n1", 1);
             pod["metadata"]["ownerReferences"] = owner("Job", "w", &uid);
             pod["status"]["phase"] = phase.into();
-            if held {
+            if has_finalizer {
                 pod["metadata"]["finalizers"] = json!([TRACKING]);
             }
             pod
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn breaks_of_the_count_are_found() {
+    fn wrong_counts_of_succeeded_pods_are_found() {
         let (builder, own) = builder();
         let won = builder.put("j", "pods", own("p", "Running", true)).put(
             "n",
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn breaks_of_its_bounds_are_found() {
+    fn exceeded_parallelism_and_completions_are_found() {
         let (builder, own) = builder();
         let two = builder.put("j", "pods", own("p", "Running", true)).put(
             "j",
@@ -314,15 +314,16 @@ mod tests {
     }
 
     #[test]
-    fn an_index_is_counted_once_and_an_end_is_final() {
+    fn an_index_is_counted_once_and_a_finished_job_stays_finished() {
         let spec = || json!({"completions": 2, "parallelism": 2, "completionMode": "Indexed"});
         let builder = LogBuilder::default().put("a", JOBS, job(spec(), json!({})));
         let uid = uid(&builder.clone().build(), JOBS, "d", "w");
-        let own = |name: &str, held: bool| {
+        let own = |name: &str, has_finalizer: bool| {
             let mut pod = pod(name, "n1", 1);
             pod["metadata"]["labels"] = json!({INDEX: "0"});
             pod["metadata"]["ownerReferences"] = owner("Job", "w", &uid);
-            pod["metadata"]["finalizers"] = if held { json!([TRACKING]) } else { json!([]) };
+            pod["metadata"]["finalizers"] =
+                if has_finalizer { json!([TRACKING]) } else { json!([]) };
             pod["status"]["phase"] = "Succeeded".into();
             pod
         };

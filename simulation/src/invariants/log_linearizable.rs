@@ -14,27 +14,27 @@ struct IndexedCall<'a> {
 }
 
 pub(crate) fn check(evidence: &LogEvidence) -> Result<(), String> {
-    let mut placed = Vec::new();
+    let mut positioned = Vec::new();
     for call in &evidence.history.calls {
         match (&call.operation, &call.result) {
             (LogOperation::Write(command), _) => {
                 // A command with an unknown outcome is checked too if it is in the log.
-                let place =
+                let position =
                     evidence.reference.commands.get(&command.id).and_then(|places| places.first());
-                placed.extend(place.map(|(index, _)| IndexedCall {
+                positioned.extend(position.map(|(index, _)| IndexedCall {
                     call,
                     index: *index,
                     write: true,
                 }));
             }
             (LogOperation::Read(_), LogResult::Read(found)) => {
-                placed.push(IndexedCall { call, index: found.index, write: false });
+                positioned.push(IndexedCall { call, index: found.index, write: false });
                 check_read(evidence, call)?;
             }
             _ => {}
         }
     }
-    check_order(placed)
+    check_order(positioned)
 }
 
 fn check_read(evidence: &LogEvidence, call: &LogCall) -> Result<(), String> {
@@ -58,28 +58,28 @@ fn check_read(evidence: &LogEvidence, call: &LogCall) -> Result<(), String> {
     ))
 }
 
-fn check_order(placed: Vec<IndexedCall<'_>>) -> Result<(), String> {
+fn check_order(positioned: Vec<IndexedCall<'_>>) -> Result<(), String> {
     let mut ends: Vec<(Nanos, &IndexedCall<'_>)> =
-        placed.iter().filter_map(|place| Some((place.call.end?, place))).collect();
+        positioned.iter().filter_map(|position| Some((position.call.end?, position))).collect();
     ends.sort_by_key(|(end, _)| *end);
-    let mut begins: Vec<&IndexedCall<'_>> = placed.iter().collect();
-    begins.sort_by_key(|place| place.call.begin);
+    let mut begins: Vec<&IndexedCall<'_>> = positioned.iter().collect();
+    begins.sort_by_key(|position| position.call.begin);
     let mut ends = ends.into_iter().peekable();
     let mut highest: Option<&IndexedCall<'_>> = None;
-    for place in begins {
-        while let Some((_, ended)) = ends.next_if(|(end, _)| *end < place.call.begin) {
+    for position in begins {
+        while let Some((_, ended)) = ends.next_if(|(end, _)| *end < position.call.begin) {
             if highest.is_none_or(|highest| ended.index > highest.index) {
                 highest = Some(ended);
             }
         }
         let Some(before) = highest else { continue };
-        if place.index < before.index || (place.write && place.index == before.index) {
+        if position.index < before.index || (position.write && position.index == before.index) {
             return Err(format!(
                 "client {} began at {} ns and took effect at index {}, but client {} had ended at \
                  {:?} ns with index {}",
-                place.call.client.0,
-                place.call.begin,
-                place.index,
+                position.call.client.0,
+                position.call.begin,
+                position.index,
                 before.call.client.0,
                 before.call.end,
                 before.index

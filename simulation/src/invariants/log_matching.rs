@@ -33,8 +33,8 @@ pub(crate) fn check(evidence: &LogEvidence) -> Result<(), String> {
 fn check_log(log: &MemberLog) -> Result<(), String> {
     let member = log.member.0;
     let (mut term, mut time) = (0, model::revision::Millis(0));
-    for (place, record) in log.records.iter().enumerate() {
-        if record.index != log.records[0].index + place as u64 {
+    for (offset, record) in log.records.iter().enumerate() {
+        if record.index != log.records[0].index + offset as u64 {
             return Err(format!("member {member} has a hole before index {}", record.index));
         }
         let stamp = record.entry.as_ref().map_or(time, |entry| entry.time);

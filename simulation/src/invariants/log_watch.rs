@@ -19,19 +19,19 @@ fn check_watch(evidence: &LogEvidence, watched: &LogWatch) -> Result<(), String>
         .events
         .iter()
         .filter(|event| event.revision > watched.from && watched.interest.matches(event));
-    for given in watched.batches.iter().flat_map(|batch| &batch.events) {
+    for received in watched.batches.iter().flat_map(|batch| &batch.events) {
         let Some(event) = wanted.next() else {
             return Err(format!(
                 "{subject} received {:?}, but the log has no further event",
-                given.object
+                received.object
             ));
         };
-        let whole = (given.event_type, given.revision, given.time)
+        let whole = (received.event_type, received.revision, received.time)
             == (event.event_type, event.revision, event.time);
-        if !whole || given.object != event.object {
+        if !whole || received.object != event.object {
             return Err(format!(
                 "{subject} received {:?} {:?}, not {:?} {:?}",
-                given.event_type, given.object, event.event_type, event.object
+                received.event_type, received.object, event.event_type, event.object
             ));
         }
     }

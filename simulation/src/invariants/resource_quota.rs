@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_under_way_when_the_quota_came_was_there_before() {
+    fn a_create_that_began_before_the_quota_may_exceed_it() {
         let late = |builder: LogBuilder, behind| {
             builder.put_all("a", behind, vec![("pods", pod("late", "", 100))])
         };

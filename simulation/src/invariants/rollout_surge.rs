@@ -257,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_deployment_may_have_in_addition_bounds_its_sets() {
+    fn exceeding_max_surge_is_found() {
         let deployment = json!({
             "apiVersion": "apps/v1", "kind": "Deployment",
             "metadata": {"namespace": "d", "name": "w"},
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_deployment_must_keep_bounds_its_rollout() {
+    fn exceeding_max_unavailable_is_found() {
         let deployment = |replicas: u64| {
             json!({
                 "apiVersion": "apps/v1", "kind": "Deployment",

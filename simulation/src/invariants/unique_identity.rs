@@ -25,18 +25,19 @@ pub(super) fn check(evidence: &Evidence) -> Result<(), String> {
 
 /// Checks that an address or port is released before another object gets it.
 fn check_addresses(evidence: &Evidence) -> Result<(), String> {
-    let mut held =
+    let mut owners =
         BTreeMap::from([("port 22/TCP of all nodes".to_owned(), Key::new("machines", "", "sshd"))]);
     for event in &evidence.members.reference.events {
         for before in event.before.as_deref().map(allocations).unwrap_or_default() {
-            held.remove(&before);
+            owners.remove(&before);
         }
         if event.event_type == EventType::Deleted {
             continue;
         }
         let key = event.object.key.clone();
         for now in allocations(&event.object) {
-            if let Some(other) = held.insert(now.clone(), key.clone()).filter(|other| *other != key)
+            if let Some(other) =
+                owners.insert(now.clone(), key.clone()).filter(|other| *other != key)
             {
                 return Err(format!(
                     "{key} has {now} at revision {}, which {other} still has",
@@ -90,7 +91,7 @@ fn ports(of: &Value, member: &str) -> Vec<String> {
     let one = |port: &Value| {
         let number = port[member].as_u64().filter(|number| *number > 0)?;
         let protocol = Some(word(port, "protocol"))
-            .filter(|said| !said.is_empty())
+            .filter(|text| !text.is_empty())
             .unwrap_or_else(|| "TCP".into());
         Some(format!("{}{number}/{protocol}", word(port, "hostIP")))
     };
@@ -119,7 +120,7 @@ mod tests {
     }
 
     #[test]
-    fn one_address_for_two_is_found() {
+    fn a_shared_address_is_found() {
         let service = |name: &str| {
             json!({
                 "apiVersion": "v1", "kind": "Service",
@@ -154,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn one_port_for_two_is_found() {
+    fn a_shared_port_is_found() {
         let service = |name: &str, protocol: &str| {
             json!({
                 "apiVersion": "v1", "kind": "Service",

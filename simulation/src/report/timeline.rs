@@ -44,7 +44,7 @@ fn to_json(scenario: &Scenario, run: &Run) -> Value {
             let from = seconds(begin) + step.at as f64 / 1_000.0;
             let process: Vec<String> = step.targets.iter().map(ToString::to_string).collect();
             json!({
-                "what": step.to_string(), "who": process, "from": from,
+                "label": step.to_string(), "process": process, "from": from,
                 "to": from + step.lasts as f64 / 1_000.0,
             })
         })
@@ -80,7 +80,7 @@ impl<'a> Bars<'a> {
         if let Some((from, what)) = self.open.remove(&(process, leads)) {
             let kind = if leads { "leads" } else { "up" };
             self.done.push(json!({
-                "who": process, "kind": kind, "what": what, "from": seconds(from),
+                "process": process, "kind": kind, "label": what, "from": seconds(from),
                 "to": seconds(to),
             }));
         }
@@ -127,7 +127,7 @@ fn containers(run: &Run) -> Vec<Value> {
         let pod = pods.get(&life.uid).map_or(life.uid.as_str(), String::as_str);
         let to = life.to.unwrap_or(run.time);
         json!({
-            "who": name(life.machine), "what": format!("{pod} {}", life.container),
+            "process": name(life.machine), "label": format!("{pod} {}", life.container),
             "from": seconds(life.from), "to": seconds(to),
         })
     };
@@ -157,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn marks_become_bars() {
+    fn process_events_become_bars() {
         let process_events = [
             record_event(1, "m1", Transition::Up),
             record_event(2, "m1", Transition::Leads(3)),
@@ -167,7 +167,7 @@ mod tests {
         let bars = spans(&process_events, 9_000_000_000);
         let actual: Vec<String> = bars
             .iter()
-            .map(|bar| format!("{} {} {}-{}", bar["who"], bar["what"], bar["from"], bar["to"]))
+            .map(|bar| format!("{} {} {}-{}", bar["process"], bar["label"], bar["from"], bar["to"]))
             .collect();
         let wanted = [
             r#""m1" "leads in term 3" 2.0-4.0"#,

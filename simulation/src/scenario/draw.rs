@@ -41,7 +41,7 @@ impl Scenario {
             pause: *random.pick(&[100, 500, 2_000]),
             // All pods that clients can create must fit on the nodes, or the cluster cannot
             // converge.
-            pod_millis: (u64::from(size.nodes) * *random.pick(&[4, 40, 60]))
+            pod_millicores: (u64::from(size.nodes) * *random.pick(&[4, 40, 60]))
                 .min(NODE_CORES * 1_000 / 2),
             segment_bytes: *random.pick(&[16 << 10, 256 << 10]),
             keep_bytes: *random.pick(&[None, None, Some(64 << 10)]),
@@ -91,7 +91,7 @@ fn draw_failure_rates(random: &mut RandomStream) -> FailureRates {
     let troubled = random.chance(600);
     FailureRates {
         pull_millis: *random.pick(&[50, 500, 4_000]),
-        work_millis: *random.pick(&[5, 50, 300]),
+        call_millis: *random.pick(&[5, 50, 300]),
         failing: if troubled { random.between(1, 80) } else { 0 },
         crashing: if troubled { random.between(1, 200) } else { 0 },
     }

@@ -1,46 +1,47 @@
 //! The `expect` lines of a scenario file: bounds on the coverage counters. For example, a scenario
 //! about drains tests nothing unless evictions occur.
+use super::old_names;
 use crate::evidence::log::Violation;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
 
 /// The invariant name under which unmet expectations are reported.
-pub(crate) const EXPECTED: &str = "expected";
+pub(crate) const EXPECTED: &str = "expectations";
 
-/// A line of a scenario: `expect at least 20 pods made`.
+/// A line of a scenario: `expect at least 20 pods created`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Expectation {
     /// Whether `count` is a lower bound. Otherwise it is an upper bound.
-    pub least: bool,
+    pub at_least: bool,
     pub count: u64,
-    pub what: String,
+    pub counter: String,
 }
 
 /// The counters that an `expect` line can name.
-pub const COUNTED: [&str; 31] = [
+pub const COUNTERS: [&str; 31] = [
     "revisions",
-    "answered",
-    "unanswered",
-    "pods made",
-    "namespaces ended",
-    "deployments ended",
+    "requests answered",
+    "requests unanswered",
+    "pods created",
+    "namespaces deleted",
+    "deployments deleted",
     "jobs complete",
     "jobs failed",
     "jobs suspended",
-    "kinds defined",
+    "crds created",
     "volumes reused",
     "volumes deleted",
-    "containers ended",
+    "containers exited",
     "evictions granted",
     "lease changes",
-    "scales written",
+    "scale updates",
     "watches resumed",
-    "starts",
-    "terms led",
-    "faults begun",
+    "process starts",
+    "elections won",
+    "faults injected",
     "virtual seconds",
-    "seconds to rest",
+    "seconds to converge",
     "objects applied",
     "applies refused",
     "dry runs",
@@ -49,7 +50,7 @@ pub const COUNTED: [&str; 31] = [
     "log calls",
     "log watches resumed",
     "pods preempted",
-    "groups bound",
+    "pod groups bound",
 ];
 
 impl Expectation {
@@ -59,26 +60,26 @@ impl Expectation {
     /// If the syntax is wrong or the counter is unknown.
     pub(crate) fn read(words: &[&str]) -> Result<Self, String> {
         let form =
-            || format!("say `expect at least|at most NUMBER WHAT`, of {}", COUNTED.join(", "));
-        let ["at", bound @ ("least" | "most"), count, what @ ..] = words else {
+            || format!("say `expect at least|at most NUMBER COUNTER`, of {}", COUNTERS.join(", "));
+        let ["at", bound @ ("least" | "most"), count, counter @ ..] = words else {
             return Err(form());
         };
-        let what = what.join(" ");
-        if !COUNTED.contains(&what.as_str()) {
-            return Err(format!("`{what}` is not counted: {}", form()));
+        let counter = old_names::COUNTERS.current(&counter.join(" ")).to_owned();
+        if !COUNTERS.contains(&counter.as_str()) {
+            return Err(format!("`{counter}` is not counted: {}", form()));
         }
-        Ok(Self { least: *bound == "least", count: count.parse().map_err(|_| form())?, what })
+        Ok(Self { at_least: *bound == "least", count: count.parse().map_err(|_| form())?, counter })
     }
 
     fn met(&self, counted: u64) -> bool {
-        if self.least { counted >= self.count } else { counted <= self.count }
+        if self.at_least { counted >= self.count } else { counted <= self.count }
     }
 }
 
 impl fmt::Display for Expectation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let bound = if self.least { "least" } else { "most" };
-        write!(f, "expect at {bound} {} {}", self.count, self.what)
+        let bound = if self.at_least { "least" } else { "most" };
+        write!(f, "expect at {bound} {} {}", self.count, self.counter)
     }
 }
 
@@ -87,10 +88,10 @@ pub(crate) fn check(
     expected: &[Expectation],
     counted: &BTreeMap<&'static str, u64>,
 ) -> Option<Violation> {
-    let number = |what: &str| counted.get(what).copied().unwrap_or(0);
-    let missed = expected.iter().filter(|one| !one.met(number(&one.what)));
+    let number = |name: &str| counted.get(name).copied().unwrap_or(0);
+    let missed = expected.iter().filter(|one| !one.met(number(&one.counter)));
     let messages: Vec<String> =
-        missed.map(|one| format!("`{one}`: {} were counted", number(&one.what))).collect();
+        missed.map(|one| format!("`{one}`: {} were counted", number(&one.counter))).collect();
     (!messages.is_empty()).then(|| Violation::new(EXPECTED, messages.join("; ")))
 }
 
@@ -101,15 +102,17 @@ mod tests {
     #[test]
     fn unmet_expectations_are_reported() {
         let read = |line: &str| Expectation::read(&line.split(' ').collect::<Vec<_>>());
-        let least = read("at least 3 pods made").expect("the input is valid");
-        let most = read("at most 2 terms led").expect("the input is valid");
+        let least = read("at least 3 pods created").expect("the input is valid");
+        let most = read("at most 2 elections won").expect("the input is valid");
         assert_eq!(
             (least.to_string(), most.to_string().as_str()),
-            ("expect at least 3 pods made".into(), "expect at most 2 terms led")
+            ("expect at least 3 pods created".into(), "expect at most 2 elections won")
         );
         let both = [least, most];
-        assert!(check(&both, &BTreeMap::from([("pods made", 3), ("terms led", 2)])).is_none());
-        let missed = check(&both, &BTreeMap::from([("pods made", 2), ("terms led", 3)]))
+        assert!(
+            check(&both, &BTreeMap::from([("pods created", 3), ("elections won", 2)])).is_none()
+        );
+        let missed = check(&both, &BTreeMap::from([("pods created", 2), ("elections won", 3)]))
             .expect("both are missed");
         assert_eq!(
             (missed.invariant.as_str(), missed.found.matches("were counted").count()),
@@ -117,10 +120,10 @@ mod tests {
             "{missed:?}"
         );
         for bad in [
-            "at least many pods made",
+            "at least many pods created",
             "at least 3 wonders",
-            "3 pods made",
-            "at best 3 pods made",
+            "3 pods created",
+            "at best 3 pods created",
             "at least 3",
         ] {
             assert!(read(bad).is_err(), "{bad}");

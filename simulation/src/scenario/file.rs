@@ -3,7 +3,7 @@
 use super::expectations::Expectation;
 use super::size::{MEMBERS_MAX, NODES_MAX, Size};
 use super::units::millis;
-use super::{ClientGroup, LOG_WORKLOAD, Scenario, SessionKind};
+use super::{ClientGroup, LOG_WORKLOAD, Scenario, SessionKind, old_names};
 use crate::adapters::machine::FailureRates;
 use crate::faults::{self, Fault, Plan, PlannedFault};
 use crate::harness::backup::Backup;
@@ -31,13 +31,13 @@ pub struct ScenarioFile {
     disk_micros: Option<u64>,
     failure_rates: Option<FailureRates>,
     pause: Option<u64>,
-    pod_millis: Option<u64>,
+    pod_millicores: Option<u64>,
     segment_bytes: Option<u64>,
     keep_bytes: Option<Option<u64>>,
     ring_events: Option<usize>,
     checkpoint_entries: Option<u64>,
     /// All clocks are exact, except those in `clocks`.
-    clocks_right: bool,
+    clocks_exact: bool,
     /// Clock index, drift in parts per million, and offset in milliseconds.
     clocks: Vec<(usize, i32, i64)>,
     client_groups: Vec<ClientGroup>,
@@ -60,12 +60,12 @@ impl Default for ScenarioFile {
             disk_micros: None,
             failure_rates: None,
             pause: None,
-            pod_millis: None,
+            pod_millicores: None,
             segment_bytes: None,
             keep_bytes: None,
             ring_events: None,
             checkpoint_entries: None,
-            clocks_right: false,
+            clocks_exact: false,
             clocks: Vec::new(),
             client_groups: Vec::new(),
             plan: None,
@@ -142,48 +142,10 @@ impl ScenarioFile {
     fn line(&mut self, line: &str) -> Result<(), String> {
         let words: Vec<&str> = line.split_whitespace().collect();
         match words.as_slice() {
-            ["members", count] => self.size.members = number(count, 1, MEMBERS_MAX)?,
-            ["nodes", count] => self.size.nodes = number(count, 0, NODES_MAX)?,
-            ["for", time] => self.size.span = millis(time)?,
-            ["order", "fifo"] => self.order = Some(Order::Fifo),
-            ["order", "random"] => self.order = Some(Order::Random),
-            ["sessions", "twin"] => self.sessions = Some(SessionKind::Simulated),
-            ["sessions", "quic"] => self.sessions = Some(SessionKind::Quic),
-            ["network", time] => self.network_micros = Some(micros(time, NETWORK_MICROS_MAX)?),
-            ["disk", time] => self.disk_micros = Some(micros(time, DISK_MICROS_MAX)?),
-            ["pause", time] => self.pause = Some(millis(time)?),
-            ["pod", amount] => {
-                self.pod_millis = Some(number(amount.trim_end_matches('m'), 0, 4_000)?)
-            }
-            ["segment", bytes] => self.segment_bytes = Some(number(bytes, 1 << 10, 1 << 30)?),
-            ["keep", "all"] => self.keep_bytes = Some(None),
-            ["keep", bytes] => self.keep_bytes = Some(Some(number(bytes, 1 << 10, 1 << 40)?)),
-            ["ring", events] => self.ring_events = Some(number(events, 16, 1 << 20)?),
-            ["checkpoint", entries] => {
-                self.checkpoint_entries = Some(number(entries, 10, 1 << 40)?)
-            }
-            ["machine", "pull", pull, "work", work, "failing", failing, "crashing", crashing] => {
-                let (pull_millis, work_millis) = (millis(pull)?, millis(work)?);
-                let (failing, crashing) = (number(failing, 0, 900)?, number(crashing, 0, 900)?);
-                self.failure_rates =
-                    Some(FailureRates { pull_millis, work_millis, failing, crashing });
-            }
-            ["clocks", "right"] => self.clocks_right = true,
-            ["clock", process, "drift", drift, "off", off] => {
-                let at = self.clock(process)?;
-                self.clocks.push((
-                    at,
-                    number(drift, -2_000, 2_000)?,
-                    number(off, -1_000_000_000, 1_000_000_000)?,
-                ));
-            }
-            ["clients", count, work] => {
-                workloads::find(work)?;
-                self.client_groups.push(ClientGroup {
-                    workload: (*work).to_owned(),
-                    count: number(count, 1, CLIENTS_MAX)?,
-                });
-            }
+            ["clients", count, workload] => self.client_groups.push(ClientGroup {
+                workload: workloads::find(workload)?.name.to_owned(),
+                count: number(count, 1, CLIENTS_MAX)?,
+            }),
             ["faults", "none"] => {
                 self.plan = Some(Plan::new());
                 self.faults = Vec::new();
@@ -191,6 +153,51 @@ impl ScenarioFile {
             ["faults", ..] => self.draw_from(line.trim_start_matches("faults").trim())?,
             ["expect", rest @ ..] => self.expected.push(Expectation::read(rest)?),
             ["at", ..] => self.plan.get_or_insert_default().push(PlannedFault::read(line)?),
+            _ => self.setting(line)?,
+        }
+        Ok(())
+    }
+
+    /// Parses a line that fixes one setting.
+    fn setting(&mut self, line: &str) -> Result<(), String> {
+        let words: Vec<&str> =
+            line.split_whitespace().map(|word| old_names::KEYWORDS.current(word)).collect();
+        match words.as_slice() {
+            ["members", count] => self.size.members = number(count, 1, MEMBERS_MAX)?,
+            ["nodes", count] => self.size.nodes = number(count, 0, NODES_MAX)?,
+            ["for", time] => self.size.fault_phase_millis = millis(time)?,
+            ["order", "fifo"] => self.order = Some(Order::Fifo),
+            ["order", "random"] => self.order = Some(Order::Random),
+            ["sessions", "simulated"] => self.sessions = Some(SessionKind::Simulated),
+            ["sessions", "quic"] => self.sessions = Some(SessionKind::Quic),
+            ["network", time] => self.network_micros = Some(micros(time, NETWORK_MICROS_MAX)?),
+            ["disk", time] => self.disk_micros = Some(micros(time, DISK_MICROS_MAX)?),
+            ["client-pause", time] => self.pause = Some(millis(time)?),
+            ["pod-cpu", amount] => {
+                self.pod_millicores = Some(number(amount.trim_end_matches('m'), 0, 4_000)?)
+            }
+            ["segment", bytes] => self.segment_bytes = Some(number(bytes, 1 << 10, 1 << 30)?),
+            ["keep", "all"] => self.keep_bytes = Some(None),
+            ["keep", bytes] => self.keep_bytes = Some(Some(number(bytes, 1 << 10, 1 << 40)?)),
+            ["watch-cache", events] => self.ring_events = Some(number(events, 16, 1 << 20)?),
+            ["checkpoint", entries] => {
+                self.checkpoint_entries = Some(number(entries, 10, 1 << 40)?)
+            }
+            ["runtime", "pull", pull, "call", call, "failing", failing, "crashing", crashing] => {
+                let (pull_millis, call_millis) = (millis(pull)?, millis(call)?);
+                let (failing, crashing) = (number(failing, 0, 900)?, number(crashing, 0, 900)?);
+                self.failure_rates =
+                    Some(FailureRates { pull_millis, call_millis, failing, crashing });
+            }
+            ["clocks", "exact"] => self.clocks_exact = true,
+            ["clock", process, "drift", drift, "offset", offset] => {
+                let at = self.clock(process)?;
+                self.clocks.push((
+                    at,
+                    number(drift, -2_000, 2_000)?,
+                    number(offset, -1_000_000_000, 1_000_000_000)?,
+                ));
+            }
             _ => return Err(format!("`{line}` is not understood: {SYNTAX}")),
         }
         Ok(())
@@ -240,7 +247,7 @@ impl ScenarioFile {
             {
                 return Err(format!("`{step}` has no target in a cluster of this size"));
             }
-            let end = self.size.span + LATE_MAX;
+            let end = self.size.fault_phase_millis + LATE_MAX;
             if let Some(step) = plan.iter().find(|step| step.at + step.lasts > end) {
                 return Err(format!(
                     "`{step}` ends more than {} s after the fault phase",
@@ -277,10 +284,10 @@ impl ScenarioFile {
     /// Overrides the drawn settings with the fixed ones.
     pub(crate) fn apply_to(&self, drawn: Scenario) -> Scenario {
         let mut clocks =
-            if self.clocks_right { vec![(0, 0); drawn.clocks.len()] } else { drawn.clocks };
-        for (at, drift, off) in &self.clocks {
+            if self.clocks_exact { vec![(0, 0); drawn.clocks.len()] } else { drawn.clocks };
+        for (at, drift, offset) in &self.clocks {
             if let Some(clock) = clocks.get_mut(*at) {
-                *clock = (*drift, *off);
+                *clock = (*drift, *offset);
             }
         }
         Scenario {
@@ -291,7 +298,7 @@ impl ScenarioFile {
             disk_micros: self.disk_micros.unwrap_or(drawn.disk_micros),
             failure_rates: self.failure_rates.unwrap_or(drawn.failure_rates),
             pause: self.pause.unwrap_or(drawn.pause),
-            pod_millis: self.pod_millis.unwrap_or(drawn.pod_millis),
+            pod_millicores: self.pod_millicores.unwrap_or(drawn.pod_millicores),
             segment_bytes: self.segment_bytes.unwrap_or(drawn.segment_bytes),
             keep_bytes: self.keep_bytes.unwrap_or(drawn.keep_bytes),
             ring_events: self.ring_events.unwrap_or(drawn.ring_events),
@@ -309,10 +316,10 @@ impl ScenarioFile {
     }
 }
 
-const SYNTAX: &str = "lines are members N, nodes N, for TIME, clients N WORK, faults NAME,…, at \
-    TIME for TIME FAULT …, expect at least|most NUMBER WHAT, order fifo|random, \
-    sessions twin|quic, network TIME, disk TIME, pause TIME, pod Nm, segment BYTES, keep \
-    BYTES|all, ring EVENTS, checkpoint ENTRIES, machine …, clock …";
+const SYNTAX: &str = "lines are members N, nodes N, for TIME, clients N WORKLOAD, faults NAME,…, \
+    at TIME for TIME FAULT …, expect at least|most NUMBER COUNTER, order fifo|random, \
+    sessions simulated|quic, network TIME, disk TIME, client-pause TIME, pod-cpu Nm, \
+    segment BYTES, keep BYTES|all, watch-cache EVENTS, checkpoint ENTRIES, runtime …, clock …";
 
 fn number<T: std::str::FromStr + PartialOrd + std::fmt::Display>(
     word: &str,
@@ -340,7 +347,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_fixed_is_fixed_and_the_rest_is_drawn() {
+    fn the_seed_draws_only_the_settings_that_the_file_leaves_open() {
         let settings = ScenarioFile::read(
             "# a remark\nmembers 5\nnodes 2 # two\nfor 1m\nclients 2 rollouts\nfaults stop,cut\n",
         );
@@ -349,7 +356,12 @@ mod tests {
         assert!((0..40).flat_map(faults).all(|step| ["stop", "cut"].contains(&step.fault.name)));
         let (one, two) = (Scenario::drawn(1, &settings), Scenario::drawn(2, &settings));
         assert_eq!(
-            (one.size.members, one.size.nodes, one.size.span, one.client_groups.len()),
+            (
+                one.size.members,
+                one.size.nodes,
+                one.size.fault_phase_millis,
+                one.client_groups.len()
+            ),
             (5, 2, 60_000, 1)
         );
         assert_ne!(one.clocks, two.clocks);
@@ -366,9 +378,9 @@ mod tests {
             ("clients 91 rollouts", "from 1 to 90"),
             ("faults fire", "no fault"),
             ("at 1s for 1s stop m9", "does not have"),
-            ("clock m4 drift 1 off 0", "there is no `m4`"),
-            ("at 1s for 1s lose 999", "at most 300"),
-            ("at 1s for 1s jump m1 9223372036854775807", "at most"),
+            ("clock m4 drift 1 offset 0", "there is no `m4`"),
+            ("at 1s for 1s packet-loss 999", "at most 300"),
+            ("at 1s for 1s clock-jump m1 9223372036854775807", "at most"),
             ("at 1s for 1s cut m1 m1", "twice"),
             ("members 1\nat 1s for 1s replace m1", "no target"),
             ("at 1s for 100h stop m1", "after the fault phase"),

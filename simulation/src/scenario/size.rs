@@ -15,7 +15,7 @@ pub struct Size {
     pub members: u16,
     pub nodes: u16,
     /// The length of the fault phase, in milliseconds of virtual time.
-    pub span: u64,
+    pub fault_phase_millis: u64,
 }
 
 impl Size {
@@ -29,6 +29,6 @@ impl Size {
 
 impl Default for Size {
     fn default() -> Self {
-        Self { members: 3, nodes: 3, span: 30_000 }
+        Self { members: 3, nodes: 3, fault_phase_millis: 30_000 }
     }
 }

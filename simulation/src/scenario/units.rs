@@ -16,7 +16,7 @@ pub fn millis(word: &str) -> Result<u64, String> {
 /// Formats milliseconds, as whole seconds if possible.
 #[must_use]
 pub fn span(millis: u64) -> String {
-    if millis > 0 && millis % 1_000 == 0 {
+    if millis > 0 && millis.is_multiple_of(1_000) {
         format!("{}s", millis / 1_000)
     } else {
         format!("{millis}ms")
@@ -28,9 +28,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn spans_are_read_as_they_are_written() {
-        for given in [0, 1, 999, 1_000, 1_001, 3_600_000] {
-            assert_eq!(millis(&span(given)), Ok(given));
+    fn durations_parse_as_they_are_printed() {
+        for duration in [0, 1, 999, 1_000, 1_001, 3_600_000] {
+            assert_eq!(millis(&span(duration)), Ok(duration));
         }
         assert_eq!((millis("2m"), millis("1h")), (Ok(120_000), Ok(3_600_000)));
         for bad in ["", "5", "s", "-1s", "+1s", "1 s", "99999999999999999999h", "999999999h"] {

@@ -23,13 +23,13 @@ async fn act(worker: &mut WorkloadClient) {
     worker.cordon(node, true).await;
     let path = format!("/api/v1/pods?fieldSelector=spec.nodeName%3Dn{node}");
     if let Some((200, list)) = worker.ask("GET", &path, Value::Null).await {
-        let place = |pod: &Value| {
+        let namespace_and_name = |pod: &Value| {
             (
                 pod["metadata"]["namespace"].as_str().unwrap_or_default().to_owned(),
                 name(pod).to_owned(),
             )
         };
-        for (namespace, name) in items(&list).map(place).collect::<Vec<_>>() {
+        for (namespace, name) in items(&list).map(namespace_and_name).collect::<Vec<_>>() {
             let meta = json!({"name": name, "namespace": namespace});
             let body = json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": meta});
             worker

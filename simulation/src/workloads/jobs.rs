@@ -80,7 +80,7 @@ fn body(worker: &mut WorkloadClient, name: &str) -> Value {
     }
     let grace = random.below(10);
     // The other workloads leave capacity for half the usual request.
-    let cpu = format!("{}m", worker.pod_millis.div_ceil(2));
+    let cpu = format!("{}m", worker.pod_millicores.div_ceil(2));
     let container = json!({"name": "c", "image": "registry.example/work:1", "command": command,
         "resources": {"requests": {"cpu": cpu}}});
     let policy = if never { "Never" } else { "OnFailure" };

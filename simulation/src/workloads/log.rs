@@ -87,5 +87,5 @@ async fn call(client: &mut LogClient, random: &mut RandomStream) {
 fn draw_key(random: &mut RandomStream) -> Key {
     let limit = random.between(2, KEYS);
     let number = random.below(limit);
-    Key::new(RESOURCE, NAMESPACES[usize::from(number % 3 != 0)], &format!("k{number}"))
+    Key::new(RESOURCE, NAMESPACES[usize::from(!number.is_multiple_of(3))], &format!("k{number}"))
 }

@@ -60,7 +60,7 @@ async fn act(worker: &mut WorkloadClient) {
 /// Creates the namespace, its quota, and a Deployment that competes for the quota.
 async fn set_up(worker: &mut WorkloadClient) {
     worker.namespace("quotas").await;
-    let cpu = format!("{}m", worker.pod_millis * 4);
+    let cpu = format!("{}m", worker.pod_millicores * 4);
     let hard =
         json!({"pods": "4", "configmaps": "4", "requests.cpu": cpu, "count/replicasets.apps": "2"});
     let body = json!({
@@ -83,7 +83,7 @@ async fn set_up(worker: &mut WorkloadClient) {
 
 fn pod(worker: &mut WorkloadClient, name: &str) -> Value {
     let container = json!({"name": "c", "image": "registry.example/web:1", "command": ["run"],
-        "resources": {"requests": {"cpu": format!("{}m", worker.pod_millis)}}});
+        "resources": {"requests": {"cpu": format!("{}m", worker.pod_millicores)}}});
     json!({
         "apiVersion": "v1", "kind": "Pod",
         "metadata": {"name": name},
@@ -121,10 +121,10 @@ pub(super) async fn clean_up(worker: &mut WorkloadClient) -> bool {
         return false;
     }
     // The quota may have rejected this ConfigMap. Wait until its controller has retried.
-    let given = worker
+    let response = worker
         .ask("GET", &format!("{NAMESPACE_PATH}/configmaps/kube-root-ca.crt"), Value::Null)
         .await;
-    if !matches!((quota, given), (Some((404, _)), Some(_)) | (_, Some((200, _)))) {
+    if !matches!((quota, response), (Some((404, _)), Some(_)) | (_, Some((200, _)))) {
         return false;
     }
     let Some((200, list)) = worker.ask("GET", &format!("{NAMESPACE_PATH}/pods"), Value::Null).await

@@ -75,7 +75,7 @@ async fn create(
         _ => json!({"rollingUpdate": {"maxSurge": surge, "maxUnavailable": "25%"}}),
     };
     let container = json!({"name": "c", "image": "registry.example/web:1", "command": ["run"],
-        "resources": {"requests": {"cpu": format!("{}m", worker.pod_millis)}},
+        "resources": {"requests": {"cpu": format!("{}m", worker.pod_millicores)}},
         "volumeMounts": [{"name": "scratch", "mountPath": "/scratch"}]});
     let template = json!({
         "metadata": {"labels": {"app": name}},

@@ -48,7 +48,7 @@ pub(crate) struct WorkloadClient {
     pub(super) random: RandomStream,
     pub(super) counts: Counts,
     watches: ApiWatches,
-    pub(super) pod_millis: u64,
+    pub(super) pod_millicores: u64,
     pub(super) nodes: u64,
     /// Its number among all clients.
     pub(super) number: u16,
@@ -64,9 +64,10 @@ impl WorkloadClient {
     ) -> Self {
         let random = RandomStream::new(scenario.seed, &format!("client {}", node.0));
         let nodes = u64::from(scenario.size.nodes);
-        let (counts, watches, pod_millis) = (counts.clone(), watches.clone(), scenario.pod_millis);
+        let (counts, watches, pod_millicores) =
+            (counts.clone(), watches.clone(), scenario.pod_millicores);
         let (client, log) = (harness.api_client(node), harness.log_client(node));
-        Self { client, log, random, counts, watches, pod_millis, nodes, number: node.0 }
+        Self { client, log, random, counts, watches, pod_millicores, nodes, number: node.0 }
     }
 
     /// Repeats the workload's action until `end`, with a mean pause of `pause` milliseconds.

@@ -80,7 +80,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn a_slow_clock_wakes_nobody_late() {
+    fn timers_of_a_slow_clock_do_not_fire_late() {
         let clock = Clock { drift_ppm: -1_188, ..Clock::default() };
         let local = clock.monotonic(1_109_635_664_770) + 66_322_505_092;
         let when = clock.when(local);
@@ -90,16 +90,16 @@ mod tests {
     proptest! {
         #[test]
         fn timers_never_fire_early(
-            offset in 0u64..1 << 40, drift_ppm in -2_000i32..2_000, start in 0u64..1 << 44, wait in 0u64..1 << 36,
-            nap in 0u64..1 << 36,
+            offset in 0u64..1 << 40, drift_ppm in -2_000i32..2_000, start in 0u64..1 << 44,
+            wait in 0u64..1 << 36, suspended in 0u64..1 << 36,
         ) {
             let mut clock = Clock { offset, drift_ppm, ..Clock::default() };
             let before = clock.monotonic(start);
             clock.suspend(start);
-            prop_assert_eq!(clock.monotonic(start + nap), before, "the clock is stopped");
-            clock.resume(start + nap);
+            prop_assert_eq!(clock.monotonic(start + suspended), before, "the clock is stopped");
+            clock.resume(start + suspended);
             prop_assert_eq!(
-                clock.monotonic(start + nap), before, "the clock resumes at the same value"
+                clock.monotonic(start + suspended), before, "the clock resumes at the same value"
             );
             let when = clock.when(before + wait);
             prop_assert!(clock.monotonic(when) >= before + wait);

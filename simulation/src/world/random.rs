@@ -72,7 +72,7 @@ mod tests {
     use super::RandomStream;
 
     #[test]
-    fn streams_are_fixed_for_ever() {
+    fn the_numbers_of_a_stream_never_change() {
         let mut stream = RandomStream::new(1, "disk");
         let first: Vec<u64> = (0..3).map(|_| stream.bits()).collect();
         assert_eq!(first, FIXED, "an old seed has changed its meaning");

@@ -11,7 +11,7 @@ fn millis(count: u64) -> Duration {
 }
 
 #[test]
-fn a_year_passes_at_once_and_in_order() {
+fn timers_fire_in_order_without_real_delay() {
     let world = World::new(1, Order::Fifo);
     let seen = Arc::new(Mutex::new(Vec::new()));
     for (number, days) in [(1, 300), (2, 7), (3, 365)] {
@@ -102,7 +102,7 @@ fn pause_parks_tasks_and_suspension_stops_the_clock() {
 }
 
 #[test]
-fn a_livelock_and_a_panic_are_seen() {
+fn a_livelock_and_a_panic_are_detected() {
     let world = World::new(1, Order::Fifo);
     world.spawn_on(Node(2), "panicking", async { panic!("lost {}", 7) });
     world.spawn_on(
@@ -147,7 +147,7 @@ fn ring(seed: u64, order: Order) -> Trace {
 }
 
 #[test]
-fn one_seed_is_one_run() {
+fn the_same_seed_gives_the_same_trace() {
     for order in [Order::Fifo, Order::Random] {
         let (one, two) = (ring(7, order), ring(7, order));
         assert_eq!((one.last_common_checkpoint(&two), one.digest()), (None, two.digest()));

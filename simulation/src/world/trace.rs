@@ -58,7 +58,7 @@ impl Trace {
         for word in [time, u64::from(node.0), a, b] {
             self.digest = mix(self.digest.rotate_left(23) ^ word);
         }
-        if self.count % CHECKPOINT_EVENTS == 0 {
+        if self.count.is_multiple_of(CHECKPOINT_EVENTS) {
             self.checkpoints.push(self.digest);
         }
         let line = TraceEvent { number: self.count, time, node, what, a, b };

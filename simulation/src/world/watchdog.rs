@@ -136,7 +136,8 @@ mod tests {
             });
             world.run(1_000_000_000, |_| false);
         };
-        let stuck = wait(1, run, Duration::from_millis(20), 3, &|_| ()).expect_err("it spins");
+        let stuck =
+            wait(1, run, Duration::from_millis(20), 3, &|_| ()).expect_err("the task is stuck");
         over.store(true, Ordering::Relaxed);
         assert_eq!((stuck.node, stuck.task), (Node(7), "spins"));
         assert!(stuck.to_string().contains("is stuck"), "{stuck}");

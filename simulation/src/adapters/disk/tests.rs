@@ -89,7 +89,7 @@ fn a_crash_of_the_process_loses_nothing() {
 }
 
 #[test]
-fn full_read_only_stalled_flipped_and_lying_disks() {
+fn each_disk_fault_has_its_effect() {
     let (world, device) = device(5);
     let disk = device.open();
     disk.create("f").expect("healthy");
@@ -106,7 +106,7 @@ fn full_read_only_stalled_flipped_and_lying_disks() {
     assert!(disk.simulated_latency() >= Duration::from_secs(5));
     assert!(device.flip_bit());
     assert_ne!(disk.read_at("f", 0, 9), Ok(b"123".to_vec()));
-    device.set_lying(true);
+    device.set_ignoring_syncs(true);
     let mut lost = false;
     for number in 0..20_u64 {
         let disk = device.open();
@@ -117,17 +117,17 @@ fn full_read_only_stalled_flipped_and_lying_disks() {
         lost |= device.open().len("f").expect("healthy") < length;
         assert!(number < 20);
     }
-    assert!(lost, "a lying disk loses synced data");
+    assert!(lost, "a disk that ignores syncs loses synced data");
 }
 
 #[test]
-fn a_disk_that_lied_knows_it_once_the_power_went() {
+fn ignored_syncs_are_recorded_as_silent_loss_at_a_power_loss() {
     let (world, device) = device(7);
     let disk = device.open();
     disk.create("f").expect("healthy");
     disk.sync("f").expect("healthy");
     wait_for_latency(&world, &disk);
-    device.set_lying(true);
+    device.set_ignoring_syncs(true);
     disk.append("f", b"word").expect("healthy");
     disk.sync("f").expect("healthy");
     wait_for_latency(&world, &disk);
@@ -139,13 +139,13 @@ fn a_disk_that_lied_knows_it_once_the_power_went() {
     device.lose_power();
     assert!(device.lost_data_silently());
     device.clear_silent_loss();
-    device.set_lying(false);
+    device.set_ignoring_syncs(false);
     device.lose_power();
     assert!(!device.lost_data_silently());
 }
 
 #[test]
-fn a_write_astray_lands_elsewhere_and_leaves_zeros() {
+fn a_misdirected_write_lands_elsewhere_and_leaves_zeros() {
     let mut hosts = std::collections::BTreeSet::new();
     for seed in 0..50 {
         let (_world, device) = device(seed);
@@ -155,7 +155,7 @@ fn a_write_astray_lands_elsewhere_and_leaves_zeros() {
             disk.append(name, &[7; 2_000]).expect("healthy");
         }
         device.set_misdirect(true);
-        disk.append("a", &[9; 100]).expect("it seems to be written");
+        disk.append("a", &[9; 100]).expect("the cache returns the write");
         disk.append("a", &[8; 100]).expect("only one write is misdirected");
         let [a, b] = ["a", "b"].map(|name| disk.read_at(name, 0, 9_999).expect("healthy"));
         assert_eq!(
@@ -176,7 +176,7 @@ fn a_write_astray_lands_elsewhere_and_leaves_zeros() {
 }
 
 #[test]
-fn an_armed_crash_strikes_in_the_middle() {
+fn a_scheduled_power_loss_interrupts_a_sync() {
     let (world, device) = device(6);
     let disk = device.open();
     disk.create("f").expect("healthy");

@@ -21,7 +21,7 @@ use serde_json::{Value, json};
 use std::time::Duration;
 
 const SCENARIO: &str =
-    "members 3\nnodes 2\nmachine pull 50ms work 5ms failing 0 crashing 0\nfaults none";
+    "members 3\nnodes 2\nruntime pull 50ms call 5ms failing 0 crashing 0\nfaults none";
 const RUN_NANOS_MAX: u64 = 1_000_000_000_000;
 
 /// A cluster whose node `n1` runs on `machine`.

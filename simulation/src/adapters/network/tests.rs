@@ -46,14 +46,14 @@ fn echo(count: u64, setup: impl FnOnce(&World, &Network)) -> (Vec<Bytes>, usize,
 }
 
 #[test]
-fn a_healthy_network_delivers_all_once_and_out_of_order() {
+fn a_healthy_network_delivers_each_message_once_and_out_of_order() {
     let (mut seen, answers, refusals) = echo(200, |_, _| {});
     let arrived = seen.clone();
     seen.sort_by_key(|bytes| String::from_utf8_lossy(bytes).parse::<u64>().unwrap_or(0));
     assert_eq!((seen.len(), answers, refusals), (200, 200, 0));
     assert_ne!(arrived, seen, "delays differ, so messages overtake each other");
     seen.dedup();
-    assert_eq!(seen.len(), 200, "none came twice");
+    assert_eq!(seen.len(), 200, "no message is duplicated");
 }
 
 #[test]
@@ -67,7 +67,7 @@ fn a_cut_is_one_way() {
 }
 
 #[test]
-fn what_is_under_way_outlives_its_sender_and_a_dead_receiver_refuses() {
+fn a_message_in_flight_survives_its_sender_and_a_dead_receiver_refuses_it() {
     let (seen, answers, _) = echo(50, |world, _| {
         let inner = world.clone();
         world.spawn_on(Node(9), "reaper", async move {

@@ -5,6 +5,7 @@ use crate::world::World;
 use crate::world::trace::Node;
 use link::peer::Peer;
 use link::sessions::IncomingSession;
+use model::backoff::doubling;
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -80,13 +81,11 @@ impl Addresses {
         fingerprint: u64,
         wanted: impl Fn() -> bool,
     ) -> bool {
-        let mut again = RETRANSMIT_MIN;
-        loop {
+        for retransmissions in 0.. {
             if self.network.transmit(from.node, to, fingerprint).await {
                 break;
             }
-            rt::sleep(again).await;
-            again = (again * 2).min(RETRANSMIT_MAX);
+            rt::sleep(doubling(RETRANSMIT_MIN, retransmissions, RETRANSMIT_MAX)).await;
             while self.world.paused(from.node) {
                 rt::sleep(PAUSE_POLL_INTERVAL).await;
             }

@@ -31,7 +31,7 @@ struct Fixture {
     addresses: Addresses,
     quic: Arc<Quic>,
     kind: Implementation,
-    said: Arc<Mutex<Vec<String>>>,
+    reported: Arc<Mutex<Vec<String>>>,
 }
 
 fn fixture(kind: Implementation, seed: u64) -> Fixture {
@@ -46,13 +46,13 @@ fn fixture(kind: Implementation, seed: u64) -> Fixture {
         world,
         quic: Arc::new(quic),
         kind,
-        said: Arc::default(),
+        reported: Arc::default(),
     }
 }
 
 impl Fixture {
     fn say(&self, text: impl std::fmt::Display) {
-        self.said.lock().expect("one thread").push(text.to_string());
+        self.reported.lock().expect("one thread").push(text.to_string());
     }
 
     fn endpoint(&self, node: Node, peer: Peer, address: &str) -> Arc<dyn Sessions> {
@@ -101,8 +101,8 @@ impl Fixture {
         assert!(self.world.panics().is_empty(), "{:?}", self.world.panics());
     }
 
-    fn said(&self) -> Vec<String> {
-        self.said.lock().expect("one thread").clone()
+    fn reported(&self) -> Vec<String> {
+        self.reported.lock().expect("one thread").clone()
     }
 }
 
@@ -114,7 +114,7 @@ async fn echo(session: &Session, bytes: &[u8]) -> Result<usize, LinkError> {
 }
 
 #[test]
-fn bytes_arrive_whole_and_in_order_whatever_is_lost() {
+fn streams_deliver_all_bytes_in_order_under_packet_loss() {
     for (kind, seed) in KINDS.into_iter().flat_map(|kind| (0..20).map(move |seed| (kind, seed))) {
         let fixture = fixture(kind, seed);
         // QUIC has five seconds for a handshake of several datagrams.
@@ -134,12 +134,12 @@ fn bytes_arrive_whole_and_in_order_whatever_is_lost() {
             inside.say(format!("{:?}", echo(&session, &bytes).await));
         });
         fixture.run(60);
-        assert_eq!(fixture.said(), ["member m1", "Ok(400004)"], "{kind:?}, seed {seed}");
+        assert_eq!(fixture.reported(), ["member m1", "Ok(400004)"], "{kind:?}, seed {seed}");
     }
 }
 
 #[test]
-fn silence_ends_a_session_on_both_sides_and_a_new_life_ends_the_old_one() {
+fn an_idle_timeout_closes_a_session_on_both_sides() {
     for kind in KINDS {
         let fixture = fixture(kind, 1);
         fixture.serve();
@@ -158,19 +158,19 @@ fn silence_ends_a_session_on_both_sides_and_a_new_life_ends_the_old_one() {
             inside.addresses.network.heal();
             let session = endpoint.connect(AT).await.expect("connects again");
             inside.world.kill(SERVER);
-            inside.say(endpoint.connect(AT).await.expect_err("nobody is there"));
+            inside.say(endpoint.connect(AT).await.expect_err("the server is unreachable"));
             inside.say(session.closed().await);
         });
         fixture.run(60);
-        let said = fixture.said();
-        assert!(said[0].contains("no packet was received for 7 seconds"), "{said:?}");
-        assert!(said[1].contains("no answer in 5 seconds"), "{said:?}");
-        assert!(said[2].contains("no packet was received"), "{said:?}");
+        let reported = fixture.reported();
+        assert!(reported[0].contains("no packet was received for 7 seconds"), "{reported:?}");
+        assert!(reported[1].contains("no answer in 5 seconds"), "{reported:?}");
+        assert!(reported[2].contains("no packet was received"), "{reported:?}");
     }
 }
 
 #[test]
-fn a_process_that_was_started_again_ends_the_sessions_of_its_former_life() {
+fn a_restarted_process_resets_its_earlier_sessions() {
     for kind in KINDS {
         let fixture = fixture(kind, 2);
         fixture.serve();
@@ -182,11 +182,11 @@ fn a_process_that_was_started_again_ends_the_sessions_of_its_former_life() {
             inside.say(session.closed().await);
         });
         fixture.run(3);
-        assert_eq!(fixture.said(), ["connected"]);
+        assert_eq!(fixture.reported(), ["connected"]);
         fixture.world.enter(|| fixture.world.kill(SERVER));
         fixture.serve();
         fixture.run(9);
-        assert!(fixture.said()[1].contains("reset by peer"), "{:?}", fixture.said());
+        assert!(fixture.reported()[1].contains("reset by peer"), "{:?}", fixture.reported());
     }
 }
 
@@ -203,14 +203,14 @@ fn quic_sends_the_same_bytes_at_every_run() {
             inside.say(format!("{:?}", echo(&session, &[7; 100_000]).await));
         });
         fixture.run(20);
-        assert_eq!(fixture.said(), ["Ok(100004)"]);
+        assert_eq!(fixture.reported(), ["Ok(100004)"]);
         fixture.world.with_trace(|trace| (trace.digest(), trace.count()))
     };
     assert_eq!(digest(), digest());
 }
 
 #[test]
-fn a_session_of_quic_goes_on_when_its_dialler_gets_another_address() {
+fn a_quic_session_survives_a_change_of_the_client_address() {
     let fixture = fixture(Implementation::Quic, 4);
     fixture.serve();
     let inside = fixture.clone();
@@ -222,5 +222,5 @@ fn a_session_of_quic_goes_on_when_its_dialler_gets_another_address() {
         inside.say(format!("{:?}", echo(&session, &[7; 300_000]).await));
     });
     fixture.run(30);
-    assert_eq!(fixture.said(), ["Ok(104)", "Ok(300004)"]);
+    assert_eq!(fixture.reported(), ["Ok(104)", "Ok(300004)"]);
 }

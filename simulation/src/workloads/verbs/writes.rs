@@ -65,9 +65,11 @@ pub(super) async fn update(worker: &mut WorkloadClient) {
 pub(super) async fn patch(worker: &mut WorkloadClient) {
     let (manager, name) = (updater(worker), map(worker));
     let data = data(worker, manager);
-    let held = worker.random.chance(250);
+    let with_finalizer = worker.random.chance(250);
     let (kind, body) = match worker.random.below(3) {
-        0 if held => ("json-patch+json", json!([{"op": "remove", "path": "/metadata/finalizers"}])),
+        0 if with_finalizer => {
+            ("json-patch+json", json!([{"op": "remove", "path": "/metadata/finalizers"}]))
+        }
         0 => {
             let one = data.as_object().and_then(|data| data.iter().next());
             let one = one.map(
@@ -75,11 +77,11 @@ pub(super) async fn patch(worker: &mut WorkloadClient) {
             );
             ("json-patch+json", json!([one]))
         }
-        way => {
-            let kind = if way == 1 { "merge-patch+json" } else { "strategic-merge-patch+json" };
+        variant => {
+            let kind = if variant == 1 { "merge-patch+json" } else { "strategic-merge-patch+json" };
             (
                 kind,
-                if held {
+                if with_finalizer {
                     json!({"metadata": {"finalizers": null}})
                 } else {
                     json!({"data": data})

@@ -167,7 +167,7 @@ fn a_pod_that_was_deleted_by_force_returns_only_while_no_leader_answers() {
 }
 
 #[test]
-fn the_end_of_a_pod_is_reported_only_when_the_file_cannot_start_it() {
+fn a_terminal_phase_is_reported_only_when_the_state_file_cannot_restart_the_pod() {
     simulate(|mut cluster| async move {
         cluster.start_pod("deleted", "run").await;
         cluster.start_pod("finishing", "exit 0 5000").await;
@@ -231,7 +231,7 @@ fn a_damaged_file_starts_nothing_and_is_reported_and_replaced() {
 }
 
 #[test]
-fn the_switch_removes_the_file_and_brings_it_back() {
+fn disabling_the_part_removes_the_state_file_and_enabling_it_writes_the_file() {
     simulate(|mut cluster| async move {
         cluster.start_pod("web", "run").await;
         for (choice, saved) in [("off", false), ("builtin", true)] {

@@ -96,11 +96,8 @@ fn every_member_serves_usage_soon_after_a_start_and_only_while_it_is_recent() {
             );
         }
         assert_eq!(cluster.metrics(200, "namespaces/other/pods").await["items"], json!([]));
-        assert_eq!(
-            cluster.metrics(200, "nodes?fieldSelector=metadata.name%3Dn2").await["items"][0]["metadata"]
-                ["name"],
-            "n2"
-        );
+        let selected = cluster.metrics(200, "nodes?fieldSelector=metadata.name%3Dn2").await;
+        assert_eq!(selected["items"][0]["metadata"]["name"], "n2");
         cluster.metrics(400, "pods?fieldSelector=unknown%3D1").await;
         cluster.metrics(405, "pods?watch=true").await;
         cluster.switch_metrics("off").await;

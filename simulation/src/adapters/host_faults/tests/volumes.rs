@@ -31,7 +31,7 @@ impl TestCluster {
         sleep(3).await;
     }
 
-    fn assert_event(&self, object: &str, reason: &str, words: &str) {
+    fn assert_event(&self, object: &str, reason: &str, message: &str) {
         let view = self.harness.view().expect("the cluster has a leader");
         let events = view.list("events", None).filter(|event| event.key.name.starts_with(object));
         let events: Vec<String> = events
@@ -39,8 +39,8 @@ impl TestCluster {
             .map(|event| format!("{} {}", event["reason"], event["message"]))
             .collect();
         assert!(
-            events.iter().any(|event| event.contains(reason) && event.contains(words)),
-            "{words}: {events:#?}"
+            events.iter().any(|event| event.contains(reason) && event.contains(message)),
+            "{message}: {events:#?}"
         );
     }
 }

@@ -1,0 +1,79 @@
+//! Each fault kind has an effect: the same seed ends differently with the fault than without it.
+use simulation::faults;
+use simulation::{Scenario, ScenarioFile, in_fresh_thread};
+
+const SETTINGS: &str = "members 3\nnodes 2\nfor 5s\norder fifo\nnetwork 1ms\ndisk 100us\n\
+    client-pause 100ms\nsegment 16384\nkeep all\nruntime pull 50ms call 5ms failing 0 crashing 0\n\
+    clocks exact\nclients 3 rollouts\nclients 1 counters\n";
+
+/// The number of tests that share the kinds. Each also needs the runs without a fault.
+const SHARES: usize = 4;
+
+/// A short run may not notice these kinds. `src/adapters/host_faults/tests/network.rs` tests their
+/// effects.
+const TESTED_SEPARATELY: [&str; 3] = ["no-network-updates", "flush-rules", "port-taken"];
+
+/// The targets and the amount to use for a kind.
+fn arguments(kind: &str) -> &'static str {
+    match kind {
+        "stop" | "crash" | "pause" | "suspend" | "isolate" | "disk-stall" | "replace"
+        | "misdirected-write" | "ignored-fsync" => "m1",
+        "bit-rot" => "m1 8",
+        "reboot" | "reinstall" | "failing-volumes" | "no-pod-network" | "address-change" => "n2",
+        "full-volumes" | "hung-volumes" => "n2",
+        "cut" => "m1 m2",
+        "reboot-isolated" => "n2",
+        "bad-state-file" => "n2 2",
+        "flap" => "m1 m2 500",
+        "packet-loss" => "200",
+        "partition" => "m1 1",
+        "slow-network" => "20",
+        "crash-at-write" => "m1 5",
+        "crash-at-await" => "m1 1000",
+        "disk-full" => "m1 100",
+        "clock-jump" => "m1 60000",
+        "power-loss" | "network-outage" | "stalled-watchers" => "",
+        other => panic!("add arguments for the fault `{other}` here"),
+    }
+}
+
+/// Summarizes the observable result of a run: messages, process events, containers, watches and the
+/// final state.
+fn outcome(kind: Option<&str>) -> String {
+    let sessions =
+        if kind.is_some_and(|kind| kind != "address-change") { "simulated" } else { "quic" };
+    let fault = kind.map(|kind| format!("at 0s for 4s {kind} {}", arguments(kind)));
+    run(sessions, fault.as_deref().unwrap_or("faults none"))
+}
+
+fn run(sessions: &str, faults: &str) -> String {
+    let text = format!("{SETTINGS}sessions {sessions}\n{faults}\n");
+    let settings = ScenarioFile::read(&text).unwrap_or_else(|error| panic!("{text}: {error}"));
+    let run = in_fresh_thread(&Scenario::drawn(1, &settings), simulation::Capture::default());
+    assert!(run.violations.is_empty(), "{faults}: {:?}", run.violations);
+    let evidence = &run.evidence;
+    let connections: Vec<u32> = evidence.watches.iter().map(|watch| watch.connections).collect();
+    let state = evidence.members.reference.at(u64::MAX).hash();
+    format!(
+        "{:?} {} {} {connections:?} {state:?}",
+        run.messages,
+        evidence.process_events.len(),
+        evidence.lives.len()
+    )
+}
+
+cases!(each_kind_changes_the_outcome: share_0 = 0, share_1 = 1, share_2 = 2, share_3 = 3);
+
+/// Tests one of the `SHARES` shares of the kinds.
+fn each_kind_changes_the_outcome(share: usize) {
+    let simulated = run("simulated", "faults none");
+    assert_eq!(simulated, run("simulated", "faults none"), "a run repeats itself");
+    let has_effect = |kind: &str| {
+        let with_fault = outcome(Some(kind));
+        if kind == "address-change" { with_fault != outcome(None) } else { with_fault != simulated }
+    };
+    let kinds = faults::ALL.iter().map(|fault| fault.name).skip(share).step_by(SHARES);
+    let without_effect: Vec<&str> =
+        kinds.filter(|kind| !TESTED_SEPARATELY.contains(kind) && !has_effect(kind)).collect();
+    assert!(without_effect.is_empty(), "these faults have no effect: {without_effect:?}");
+}

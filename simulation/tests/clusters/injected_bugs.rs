@@ -1,0 +1,68 @@
+//! The simulator finds injected bugs.
+use model::injected_bugs::Bug;
+use simulation::find_bug::{find, scenario_for};
+
+/// The number of seeds to try. The seed that finds a bug shifts when the code changes.
+const SEEDS: u64 = 60;
+
+/// The table must have a seed for at least this number of bugs.
+const FOUND_MIN: usize = 25;
+
+/// The seed that the table names for a bug; `None` where it says that none was found.
+fn seed(page: &str, bug: Bug) -> Option<u64> {
+    let row = format!("\n| {} | {} |", bug.name(), bug.description());
+    let rest =
+        page.split_once(&row).unwrap_or_else(|| panic!("{row} is not in docs/simulation.md")).1;
+    let cell = rest.split('|').next().unwrap_or_default().trim();
+    if cell.starts_with("not within") {
+        return None;
+    }
+    let seed = cell.split(' ').next().and_then(|word| word.parse().ok());
+    Some(seed.unwrap_or_else(|| panic!("the row of {} names no seed", bug.name())))
+}
+
+cases! { the_log_workload_finds:
+    acknowledged_before_flush = Bug::AcknowledgedBeforeFlush,
+    segment_not_synced = Bug::SegmentNotSynced,
+    vote_not_saved = Bug::VoteNotSaved,
+    command_applied_twice = Bug::CommandAppliedTwice,
+    read_index_skipped = Bug::ReadIndexSkipped,
+}
+
+fn the_log_workload_finds(bug: Bug) {
+    let (settings, start) = (scenario_for(bug), rt::now());
+    let found =
+        find(Some(bug), &settings, 1, SEEDS, 1).unwrap_or_else(|| panic!("{bug:?} was not found"));
+    println!(
+        "{}: seed {} after {:?}: {}",
+        bug.name(),
+        found.seed,
+        rt::now().since(start),
+        found.violation.invariant
+    );
+    let without_bug = find(None, &settings, found.seed, 1, 1);
+    assert!(without_bug.is_none(), "the seed also fails without {bug:?}: {without_bug:?}");
+}
+
+#[test]
+#[ignore = "takes minutes: run `tools/scripts/find-bugs again`"]
+fn every_documented_bug_is_found() {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/simulation.md");
+    let page = std::fs::read_to_string(path).expect("the page exists");
+    let wanted: Vec<(Bug, u64)> =
+        Bug::ALL.iter().filter_map(|bug| Some((*bug, seed(&page, *bug)?))).collect();
+    assert!(wanted.len() >= FOUND_MIN, "the table finds {} only", wanted.len());
+    let mut missed = Vec::new();
+    for (bug, from) in wanted {
+        match find(Some(bug), &scenario_for(bug), from, SEEDS, 2) {
+            Some(found) => {
+                println!("{}: seed {}: {}", bug.name(), found.seed, found.violation.invariant)
+            }
+            None => missed.push(bug.name()),
+        }
+    }
+    assert!(
+        missed.is_empty(),
+        "not found again: {missed:?}; update the table with tools/scripts/find-bugs"
+    );
+}

@@ -1,0 +1,50 @@
+//! One test for each file in `simulation/scenarios`.
+use super::{read_file, sweep};
+use simulation::Options;
+
+/// The longest fault phase in these tests.
+const FAULT_PHASE_MILLIS_MAX: u64 = 20_000;
+
+file_cases! { two_seeds_pass:
+    all_faults,
+    all_members_down,
+    autoscaling,
+    bit_rot,
+    custom_resources,
+    disks,
+    disruption_budgets,
+    drain,
+    elections,
+    five_members,
+    idle,
+    ingress,
+    jobs,
+    load_balancers,
+    log_power_loss,
+    log_with_nodes,
+    many_lists,
+    metrics,
+    namespaces,
+    preemption,
+    quic,
+    quotas,
+    rolling_updates,
+    stateful_sets,
+    verbs,
+    volumes,
+}
+
+fn two_seeds_pass(test: &str) {
+    let (_, mut settings) = read_file("scenarios", test);
+    settings.size.fault_phase_millis = settings.size.fault_phase_millis.min(FAULT_PHASE_MILLIS_MAX);
+    sweep(&Options { seeds: 2, from_seed: 1, settings, ..Options::default() });
+}
+
+/// With openraft's tick always on and polling controllers, this cluster takes 2,600 steps a second
+/// instead of 1,500.
+#[test]
+fn an_idle_cluster_takes_few_steps() {
+    let (_, settings) = read_file("scenarios", "idle");
+    let report = sweep(&Options { seeds: 1, from_seed: 1, settings, ..Options::default() });
+    assert!(report.steps * 1_000 / report.virtual_millis < 2_000, "{report}");
+}
