@@ -17,7 +17,7 @@ pub(crate) fn format_entry(entry: &Value) -> String {
         field(entry, "time")
     );
     if let Some(members) = entry["members"].as_array() {
-        let votes = |member: &Value| if member["voter"] == true { "" } else { ", without a vote" };
+        let votes = |member: &Value| if member["voter"] == true { "" } else { ", not a voter" };
         let named = members.iter().map(|member| {
             format!("{} (id {}{})", field(member, "name"), member["id"], votes(member))
         });
@@ -74,7 +74,7 @@ fn format_origin(note: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn an_entry_reads_as_who_why_what() {
+    fn an_entry_shows_its_actor_cause_and_changes() {
         let entry = serde_json::json!({
             "index": 9, "term": 2, "time": "T", "kind": "entry", "first": 7, "last": 7,
             "commands": [

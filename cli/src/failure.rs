@@ -20,7 +20,8 @@ pub(crate) enum Output {
 }
 
 /// A failed command. `next` always tells the user what to do.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("{what}; {next}")]
 pub(crate) struct Failure {
     pub(crate) what: String,
     pub(crate) next: String,
@@ -61,12 +62,6 @@ impl Failure {
             Output::Text => eprintln!("rutter: {self}"),
             Output::Json => eprintln!("{}", json!({"error": self.what, "next": self.next})),
         }
-    }
-}
-
-impl fmt::Display for Failure {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}; {}", self.what, self.next)
     }
 }
 

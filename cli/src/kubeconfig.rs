@@ -176,7 +176,7 @@ mod tests {
         }
     }
     #[test]
-    fn a_context_is_moved_to_the_past_with_its_files() {
+    fn an_asof_kubeconfig_keeps_the_files_of_its_context() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("config");
         let text = "current-context: here\ncontexts:\n- name: here\n  context: {cluster: c, user: \
@@ -201,6 +201,6 @@ mod tests {
             ("shop".into(), Some(1))
         );
         std::fs::write(&path, moved.to_string()).expect("writes");
-        assert_eq!(read(&path).expect("it can be read").server, "https://h:1/asof/12");
+        assert_eq!(read(&path).expect("the kubeconfig is valid").server, "https://h:1/asof/12");
     }
 }

@@ -28,7 +28,7 @@ fn as_of(cluster: &Cluster, when: &str, command: &[&str]) -> Output {
 }
 
 #[test]
-fn any_client_runs_at_one_moment_of_the_past() {
+fn asof_runs_a_client_against_a_past_revision() {
     let cluster = Cluster::start(18643, &["--members", "1", "--nodes", "0"]);
     cluster.kubectl(&["create", "namespace", "shop"]);
     cluster.kubectl(&["create", "configmap", "was", "--from-literal=a=1"]);

@@ -58,7 +58,7 @@ fn a_simulation_continues_the_log_of_a_real_cluster() {
     assert!(output.status.success(), "{err}\n{out}");
     assert!(
         err.contains("2 nodes; 3 objects had not converged"),
-        "never, its set and its pod: {err}"
+        "the Deployment `never`, its ReplicaSet and its pod: {err}"
     );
     let report: Value = serde_json::from_str(&out).expect("JSON");
     assert!(report["seeds"] == 3 && report["faults"].as_u64() > Some(0), "{report}");
@@ -81,10 +81,17 @@ fn a_simulation_continues_the_log_of_a_real_cluster() {
             change["key"] == "deployments.apps/default/never" && change["act"] == "added"
         })
     };
-    assert_eq!(log.lines().filter(made).count(), 1, "the entry that made it, as it was");
+    assert_eq!(
+        log.lines().filter(made).count(),
+        1,
+        "the entry that created the Deployment is kept"
+    );
     let replay = |dir: &Path| cluster.rutter(&["replay", "--dir", &dir.display().to_string()]);
     let (real, simulated) = (replay(&member), replay(&left.join("m1")));
-    assert!(simulated["revision"].as_u64() > real["revision"].as_u64(), "it went on: {simulated}");
+    assert!(
+        simulated["revision"].as_u64() > real["revision"].as_u64(),
+        "the simulation continued the log: {simulated}"
+    );
     let revision = real["revision"].to_string();
     let there = cluster.rutter(&[
         "replay",

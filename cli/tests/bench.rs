@@ -78,9 +78,10 @@ fn dns() {
 fn api_and_watch() {
     let cluster = Cluster::start(16543, &["--members", "1", "--nodes", "0"]);
     let config = cluster.kubeconfig().display().to_string();
-    let words = ["api", "--kubeconfig", &config, "--seconds", "1", "--rounds", "1"];
-    let found =
-        bench(&[&words[..], &["--clients", "4", "--objects", "10", "--watchers", "4"]].concat());
+    let arguments = ["api", "--kubeconfig", &config, "--seconds", "1", "--rounds", "1"];
+    let found = bench(
+        &[&arguments[..], &["--clients", "4", "--objects", "10", "--watchers", "4"]].concat(),
+    );
     let operations =
         ["create", "get", "list", "page", "update", "patch", "status-patch", "apply", "mixed"];
     for operation in operations {
@@ -90,7 +91,7 @@ fn api_and_watch() {
     }
     let shared =
         ["--http", "2", "--connections", "2", "--operation", "create,watch", "--watchers", "4"];
-    let shared = bench(&[&words[..], &shared].concat());
+    let shared = bench(&[&arguments[..], &shared].concat());
     assert_eq!(
         (&shared["create"]["errors"], &shared["create"]["http"]),
         (&0.into(), &2.into()),
@@ -164,6 +165,6 @@ fn a_benchmark_that_is_interrupted_or_cannot_start_leaves_no_directory() {
     drop(taken);
     let running = start("16643");
     eventually("the first member listens", || TcpStream::connect("127.0.0.1:16644").ok());
-    kill(Pid::from_raw(running.id().cast_signed()), Signal::SIGINT).expect("it runs");
+    kill(Pid::from_raw(running.id().cast_signed()), Signal::SIGINT).expect("the process runs");
     assert_fails(running, "interrupted");
 }

@@ -113,7 +113,7 @@ fn a_closed_pipe_is_silent_and_a_full_disk_is_an_error() {
 }
 
 #[test]
-fn what_simulated_members_leave_is_read_as_real_logs_are() {
+fn log_and_replay_read_the_logs_of_simulated_members() {
     let dir = tempfile::tempdir().expect("a directory");
     let run = |line: &str| {
         let mut command = Command::new(rutter());
@@ -174,7 +174,7 @@ fn invalid_arguments_give_one_line_with_advice() {
         );
         assert!(
             printed.trim_end().lines().count() == 1 && printed.contains("; "),
-            "rutter {line} says one line: {printed}"
+            "rutter {line} prints one line: {printed}"
         );
     }
 }
@@ -205,7 +205,7 @@ fn help_and_version_are_no_errors() {
 }
 
 #[test]
-fn completion_and_manual_pages_know_the_flags() {
+fn completion_and_manual_pages_list_the_flags() {
     for shell in ["bash", "zsh", "fish"] {
         assert!(
             text(&run(&format!("completion {shell}")).stdout).contains("pod-routes"),
@@ -219,7 +219,7 @@ fn completion_and_manual_pages_know_the_flags() {
 }
 
 #[test]
-fn a_sweep_goes_on_after_a_failure_and_lists_every_seed() {
+fn keep_going_continues_after_a_failure_and_lists_every_failed_seed() {
     let scenario = tempfile::NamedTempFile::new().expect("a file");
     let impossible =
         "members 1\nnodes 1\nfor 1s\nfaults none\nexpect at least 9999 evictions granted\n";

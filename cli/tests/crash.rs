@@ -22,8 +22,8 @@ fn run_failover(port: &str, victim: &str, kills: u64) {
         |name: &str| found[name].as_u64().unwrap_or_else(|| panic!("{name} is missing: {found}"));
     assert_eq!(number("kills"), kills, "{found}");
     assert!(number("acknowledged") > 500, "writers wrote: {found}");
-    assert_eq!((number("lost"), number("twice")), (0, 0), "{found}");
-    assert_eq!(found["impossible"], serde_json::json!([]), "{found}");
+    assert_eq!((number("lost"), number("applied_twice")), (0, 0), "{found}");
+    assert_eq!(found["inconsistent_responses"], serde_json::json!([]), "{found}");
     assert_eq!((number("events_missed"), number("events_twice")), (0, 0), "{found}");
     for name in ["events_in_order", "hashes_equal", "replays_equal"] {
         assert_eq!(found[name], true, "{name}: {found}");
@@ -31,12 +31,12 @@ fn run_failover(port: &str, victim: &str, kills: u64) {
 }
 
 #[test]
-fn twenty_kills_of_the_leader() {
+fn twenty_kills_of_the_leader_lose_no_write() {
     run_failover("17943", "leader", 20);
 }
 
 #[test]
-fn ten_kills_of_any_member() {
+fn ten_kills_of_any_member_lose_no_write() {
     run_failover("17953", "any", 10);
 }
 
@@ -53,7 +53,7 @@ fn containers(cluster: &Cluster) -> Vec<String> {
 
 /// Killing agents, members or both loses no write and restarts no container.
 #[test]
-fn pods_outlive_whatever_is_killed_beside_them() {
+fn pods_keep_running_when_other_processes_are_killed() {
     let mut cluster = Cluster::start(17963, &[]);
     cluster.kubectl(&["create", "deployment", "hello", "--image=rutter.dev/hello", "--replicas=2"]);
     cluster.kubectl(&["rollout", "status", "deployment/hello", "--timeout=90s"]);

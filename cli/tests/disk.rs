@@ -45,7 +45,7 @@ fn a_full_disk_stops_one_member_and_loses_nothing() {
         "{message}"
     );
     let more = members.create("m1", "after", 20, 100);
-    assert_eq!(more.len(), 20, "the others go on");
+    assert_eq!(more.len(), 20, "the other members serve");
     acknowledged.extend(more);
     assert_all_exist(&members, "m3", &acknowledged);
     // Restarted on the full disk, the member fails again without damage. Truncating its incomplete
@@ -81,7 +81,7 @@ fn a_disk_that_turns_read_only_stops_one_member_and_loses_nothing() {
     let mut acknowledged = members.create("m1", "first", 20, 100);
     // ext4 does the same when its device fails.
     let home = members.home("m2").display().to_string();
-    tool(&["mount", "-o", "remount,abort", &home]).expect("the file system gives up");
+    tool(&["mount", "-o", "remount,abort", &home]).expect("the file system becomes read-only");
     let (more, message) = write_until_it_ends(&mut members, "m2", "before");
     println!("{message}");
     assert!(
@@ -145,10 +145,10 @@ fn a_damaged_log_is_refused_and_the_member_replaced() {
             "byte {at}: {message}"
         );
         assert!(message.contains("rutter member replace m2"), "byte {at}: {message}");
-        assert!(!members.printed("m2").contains("serves the API"), "it never served");
+        assert!(!members.printed("m2").contains("serves the API"), "the member never served");
         flip(&path, at);
     }
-    assert_eq!(std::fs::read(&path).expect("reads"), whole, "looking changed nothing");
+    assert_eq!(std::fs::read(&path).expect("reads"), whole, "reading changed nothing");
     // A torn write is not corruption: it is truncated, and the leader sends it again.
     let file = std::fs::OpenOptions::new().write(true).open(&path).expect("opens");
     file.set_len(whole.len() as u64 - 10).expect("cuts");
@@ -161,14 +161,14 @@ fn a_damaged_log_is_refused_and_the_member_replaced() {
     flip(&segment(&members.home("m2")), whole.len() / 2);
     let replaced = members.rutter("m1", &["member", "replace", "m2"]);
     assert_eq!(replaced["replaces"], "m2", "{replaced}");
-    std::fs::rename(members.home("m2"), members.home("m2-damaged")).expect("kept for inquiry");
+    std::fs::rename(members.home("m2"), members.home("m2-damaged")).expect("kept for inspection");
     members.join_with("m2", "m1", &replaced);
     members.agree("m1", 3);
     assert_all_exist(&members, "m2", &acknowledged);
 }
 
 #[test]
-fn the_checkpoint_can_be_deleted_and_a_directory_replays_however_it_was_left() {
+fn a_shortened_log_replays_after_a_kill_and_without_its_checkpoint() {
     let mut members = Members::new(18_230, &["--keep-bytes", "1MiB"]);
     members.found();
     let mut acknowledged = members.create("m1", "a", 100, 1_000);
@@ -177,22 +177,7 @@ fn the_checkpoint_can_be_deleted_and_a_directory_replays_however_it_was_left() {
         acknowledged.extend(members.create("m1", &format!("b{round}"), 25, 20_000));
     }
     for name in ["m1", "m2", "m3"] {
-        cluster::eventually(&format!("{name} keeps less"), || {
-            let log = members.try_rutter(name, &["log", "--from", "1", "--to", "2"]);
-            let printed = cluster::text(&log.stderr);
-            (!log.status.success())
-                .then(|| assert!(printed.contains("the oldest available revision is"), "{printed}"))
-        });
-        let log = members.try_rutter(name, &["log"]);
-        let lines = cluster::text(&log.stdout);
-        assert!(
-            log.status.success() && lines.lines().count() > 3,
-            "what is kept is shown: {}",
-            cluster::text(&log.stderr)
-        );
-        let past = members.try_kubectl(name, &["get", "--raw", "/asof/1/api/v1/namespaces"], "");
-        let printed = cluster::text(&past.stderr);
-        assert!(!past.status.success() && printed.contains("the oldest revision is"), "{printed}");
+        assert_oldest_entries_are_deleted(&members, name);
     }
     // Replace m3 with a new member that never had the oldest entries.
     members.stop("m3", true);
@@ -211,7 +196,10 @@ fn the_checkpoint_can_be_deleted_and_a_directory_replays_however_it_was_left() {
             (Some(revision), Some(&*hash)),
             "{name}"
         );
-        assert!(replayed["from"].as_u64() > Some(0), "from a base: {replayed}");
+        assert!(
+            replayed["from"].as_u64() > Some(0),
+            "the replay starts from a snapshot: {replayed}"
+        );
         let early =
             replay(&members.home(name), &["--to", "1"]).expect_err("the revision is not retained");
         assert!(
@@ -221,24 +209,13 @@ fn the_checkpoint_can_be_deleted_and_a_directory_replays_however_it_was_left() {
         std::fs::remove_dir_all(members.home(name).join("state"))
             .expect("the checkpoint is deleted");
     }
-    if is_root() {
-        members.mount("copy", &["-t", "tmpfs", "tmpfs"]).expect("mounts");
-        let (from, copy) =
-            (members.home("m1").display().to_string(), members.home("copy").display().to_string());
-        tool(&["cp", "-r", &format!("{from}/log"), &copy]).expect("copies");
-        tool(&["mount", "-o", "remount,ro", &copy]).expect("remounts");
-        let replayed = replay(&members.home("copy"), &["--to", &to])
-            .expect("replays a copy that cannot be written");
-        assert_eq!(replayed["hash"].as_str(), Some(&*hash));
-    } else {
-        eprintln!("SKIPPED: only root can mount a copy that cannot be written");
-    }
+    assert_read_only_copy_replays(&mut members, &to, &hash);
     for name in ["m1", "m2", "m4"] {
         members.start(name);
     }
     for name in ["m1", "m2", "m4"] {
         members.await_ready(name);
-        let running = replay(&members.home(name), &[]).expect_err("it runs");
+        let running = replay(&members.home(name), &[]).expect_err("the process runs");
         assert!(running.contains("stop the member first"), "{running}");
     }
     let (_, after) = members.agree("m4", 3);
@@ -255,5 +232,40 @@ fn the_checkpoint_can_be_deleted_and_a_directory_replays_however_it_was_left() {
         members.stop(name, false);
         let replayed = replay(&members.home(name), &["--to", &to]).expect("replays");
         assert_eq!(replayed["hash"].as_str(), Some(&*hash), "{name}");
+    }
+}
+
+fn assert_oldest_entries_are_deleted(members: &Members, name: &str) {
+    cluster::eventually(&format!("{name} has shortened its log"), || {
+        let log = members.try_rutter(name, &["log", "--from", "1", "--to", "2"]);
+        let printed = cluster::text(&log.stderr);
+        (!log.status.success())
+            .then(|| assert!(printed.contains("the oldest available revision is"), "{printed}"))
+    });
+    let log = members.try_rutter(name, &["log"]);
+    let lines = cluster::text(&log.stdout);
+    assert!(
+        log.status.success() && lines.lines().count() > 3,
+        "the retained entries are printed: {}",
+        cluster::text(&log.stderr)
+    );
+    let past = members.try_kubectl(name, &["get", "--raw", "/asof/1/api/v1/namespaces"], "");
+    let printed = cluster::text(&past.stderr);
+    assert!(!past.status.success() && printed.contains("the oldest revision is"), "{printed}");
+}
+
+/// Replays a read-only copy of the log of m1 up to the revision `to`.
+fn assert_read_only_copy_replays(members: &mut Members, to: &str, hash: &str) {
+    if is_root() {
+        members.mount("copy", &["-t", "tmpfs", "tmpfs"]).expect("mounts");
+        let (from, copy) =
+            (members.home("m1").display().to_string(), members.home("copy").display().to_string());
+        tool(&["cp", "-r", &format!("{from}/log"), &copy]).expect("copies");
+        tool(&["mount", "-o", "remount,ro", &copy]).expect("remounts");
+        let replayed = replay(&members.home("copy"), &["--to", to])
+            .expect("replays a copy that cannot be written");
+        assert_eq!(replayed["hash"].as_str(), Some(hash));
+    } else {
+        eprintln!("SKIPPED: only root can mount a copy that cannot be written");
     }
 }

@@ -34,7 +34,7 @@ fn helm(cluster: &Cluster, minor: u32, line: &str) -> String {
 }
 
 #[test]
-fn charts_come_change_go_back_and_leave() {
+fn helm_installs_upgrades_rolls_back_and_uninstalls_a_chart() {
     let cluster = Cluster::start(17983, &["--members", "1"]);
     let of = |path: &str| {
         cluster.kubectl(&["get", "deployment", "ship", "-o", &format!("jsonpath={path}")])

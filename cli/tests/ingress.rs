@@ -103,10 +103,8 @@ fn other_proxies_run_in_their_image_and_replace_each_other_without_a_failed_requ
             .contains("server: nginx")
             .then_some(())
     });
-    kubectl(
-        &cluster,
-        r#"-n kube-system patch configmap parts -p {"data":{"ingress-image":"localhost:1/missing"}}"#,
-    );
+    let patch = r#"{"data":{"ingress-image":"localhost:1/missing"}}"#;
+    kubectl(&cluster, &format!("-n kube-system patch configmap parts -p {patch}"));
     await_event(&cluster, "A pod of the proxy cannot start");
     assert!(get(&cluster, &address, &certificate).is_some(), "the old pod still serves");
 }

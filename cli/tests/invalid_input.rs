@@ -63,7 +63,7 @@ fn noise_on_api(address: &str) {
     let mut state = 11;
     let mut silent = Vec::new();
     for number in 0..200_usize {
-        let mut stream = TcpStream::connect(address).expect("it listens");
+        let mut stream = TcpStream::connect(address).expect("the member listens");
         stream.set_read_timeout(Some(Duration::from_secs(10))).expect("a limit");
         match number % 4 {
             0 => silent.push(stream),
@@ -98,96 +98,10 @@ fn invalid_input_is_rejected_without_affecting_the_cluster() {
         token(&ours, &["--role", "node"]),
         token(&other, &["--role", "member"]),
     );
-    let short = token(&ours, &["--role", "node", "--valid-seconds", "1"]);
-    let join = |verb: &str, name: &str, token: &str| {
-        std::fs::write(dir.join("token"), token).expect("writes");
-        let more =
-            if verb == "control" { "--api 127.0.0.1:18258 --link 127.0.0.1:18358" } else { "" };
-        format!("{verb} --name {name} --dir new --join 127.0.0.1:18351 --token-file token {more}")
-    };
-    let parts: Vec<&str> = member.split('.').collect();
-    let changed = ["rutter", "member", "zzzzzz", parts[3], parts[4], parts[5]].join(".");
 
-    // Tokens.
-    assert_fails(&dir, &join("control", "m4", &changed), "knows no token");
-    assert_fails(
-        &dir,
-        &join("control", "m4", &member[..member.len() - 4]),
-        "its last part is truncated or altered",
-    );
-    assert_fails(&dir, &join("control", "m4", &node), "it is for a node, not for a member");
-    assert_fails(&dir, &join("node", "n1", &member), "it is for a member, not for a node");
-    assert_fails(
-        &dir,
-        &join("control", "m4", &node.replace("rutter.node", "rutter.member")),
-        "knows no token",
-    );
-    assert_fails(&dir, &join("control", "m4", &foreign), "not valid for this cluster");
-    assert_fails(&dir, &join("node", "n1", "nonsense"), "rutter.ROLE.ID.SECRET.EXPIRY.PIN");
-    std::thread::sleep(Duration::from_millis(2_500));
-    assert_fails(&dir, &join("node", "n1", &short), "expired");
-    for seconds in ["0", "99999999999"] {
-        let flags =
-            format!("token --valid-seconds {seconds} --kubeconfig {}", ours.config("m1").display());
-        assert_fails(&dir, &flags, "must be between 1 second and");
-    }
-
-    // Names and addresses.
-    assert_fails(&dir, &join("control", "m2", &member), "this cluster has a member m2");
-    assert_fails(&dir, &join("control", "M_4", &member), "M_4");
-    assert_fails(&dir, &join("node", "n_1", &node), "n_1");
-    for (address, expected) in [
-        ("127.0.0.1:1", "does not answer"),
-        ("nowhere", "host:port"),
-        ("no.such.host:1", "no.such.host"),
-    ] {
-        let line = join("control", "m4", &member).replace("127.0.0.1:18351", address);
-        assert_fails(&dir, &line, expected);
-    }
-    let found = |link: &str, api: &str| {
-        format!("control --name m9 --dir ninth --found --link {link} --api {api}")
-    };
-    assert_fails(&dir, &found("127.0.0.1:18351", "127.0.0.1:18259"), "cannot listen on UDP");
-    assert_fails(&dir, &found("127.0.0.1:18359", "127.0.0.1:18251"), "127.0.0.1:18251");
-    assert_fails(&dir, &found("0.0.0.0:18359", "127.0.0.1:18259"), "--advertise-link");
-    assert_fails(
-        &dir,
-        &format!("{} --advertise-link x", found("127.0.0.1:18359", "127.0.0.1:18259")),
-        "HOST:PORT",
-    );
-    for verb in ["remove", "replace"] {
-        let line = format!("member {verb} ../m1 --kubeconfig {}", ours.config("m1").display());
-        assert_fails(&dir, &line, "there is no member");
-    }
-
-    // Directories that are in use, or belong to another member or cluster.
-    let at = "--api 127.0.0.1:18258 --link 127.0.0.1:18358";
-    assert_fails(
-        &dir,
-        &format!("control --name m1 --dir m1 --found {at}"),
-        "another process uses this directory",
-    );
-    ours.stop("m2", false);
-    let held = std::fs::read(ours.home("m2").join("identity.json")).expect("reads");
-    assert_fails(
-        &dir,
-        &format!("control --name m2 --dir m2 --found {at}"),
-        "it cannot found another",
-    );
-    assert_fails(
-        &dir,
-        &format!("control --name m7 --dir m2 --found {at}"),
-        "it belongs to member m2",
-    );
-    std::fs::write(dir.join("token"), &foreign).expect("writes");
-    let elsewhere =
-        format!("control --name m2 --dir m2 --join 127.0.0.1:18371 --token-file token {at}");
-    assert_fails(&dir, &elsewhere, "the token is for another cluster");
-    assert_eq!(
-        std::fs::read(ours.home("m2").join("identity.json")).expect("reads"),
-        held,
-        "nothing was changed"
-    );
+    check_tokens(&ours, &member, &node, &foreign);
+    check_names_and_addresses(&ours, &member, &node);
+    check_member_directories(&mut ours, &foreign);
 
     // Random bytes.
     noise_on_link("127.0.0.1:18351");
@@ -203,6 +117,106 @@ fn invalid_input_is_rejected_without_affecting_the_cluster() {
     assert!(acknowledged.iter().all(|name| names.contains(name)), "{names:?}");
     assert_eq!(ours.create("m2", "b", 10, 100).len(), 10);
     check_node_directory(&dir, &node, &foreign);
+}
+
+/// Saves the token, and returns the command line of a member or a node that joins with it.
+fn join(dir: &Path, verb: &str, name: &str, token: &str) -> String {
+    std::fs::write(dir.join("token"), token).expect("writes");
+    let more = if verb == "control" { "--api 127.0.0.1:18258 --link 127.0.0.1:18358" } else { "" };
+    format!("{verb} --name {name} --dir new --join 127.0.0.1:18351 --token-file token {more}")
+}
+
+/// Checks that altered, expired and foreign tokens, and tokens for another role, are rejected.
+fn check_tokens(ours: &Members, member: &str, node: &str, foreign: &str) {
+    let dir = ours.dir.path();
+    let short = token(ours, &["--role", "node", "--valid-seconds", "1"]);
+    let parts: Vec<&str> = member.split('.').collect();
+    let changed = ["rutter", "member", "zzzzzz", parts[3], parts[4], parts[5]].join(".");
+
+    assert_fails(dir, &join(dir, "control", "m4", &changed), "knows no token");
+    assert_fails(
+        dir,
+        &join(dir, "control", "m4", &member[..member.len() - 4]),
+        "its last part is truncated or altered",
+    );
+    assert_fails(dir, &join(dir, "control", "m4", node), "it is for a node, not for a member");
+    assert_fails(dir, &join(dir, "node", "n1", member), "it is for a member, not for a node");
+    assert_fails(
+        dir,
+        &join(dir, "control", "m4", &node.replace("rutter.node", "rutter.member")),
+        "knows no token",
+    );
+    assert_fails(dir, &join(dir, "control", "m4", foreign), "not valid for this cluster");
+    assert_fails(dir, &join(dir, "node", "n1", "nonsense"), "rutter.ROLE.ID.SECRET.EXPIRY.PIN");
+    std::thread::sleep(Duration::from_millis(2_500));
+    assert_fails(dir, &join(dir, "node", "n1", &short), "expired");
+    for seconds in ["0", "99999999999"] {
+        let flags =
+            format!("token --valid-seconds {seconds} --kubeconfig {}", ours.config("m1").display());
+        assert_fails(dir, &flags, "must be between 1 second and");
+    }
+}
+
+fn check_names_and_addresses(ours: &Members, member: &str, node: &str) {
+    let dir = ours.dir.path();
+    assert_fails(dir, &join(dir, "control", "m2", member), "this cluster has a member m2");
+    assert_fails(dir, &join(dir, "control", "M_4", member), "M_4");
+    assert_fails(dir, &join(dir, "node", "n_1", node), "n_1");
+    for (address, expected) in [
+        ("127.0.0.1:1", "does not answer"),
+        ("nowhere", "host:port"),
+        ("no.such.host:1", "no.such.host"),
+    ] {
+        let line = join(dir, "control", "m4", member).replace("127.0.0.1:18351", address);
+        assert_fails(dir, &line, expected);
+    }
+    let found = |link: &str, api: &str| {
+        format!("control --name m9 --dir ninth --found --link {link} --api {api}")
+    };
+    assert_fails(dir, &found("127.0.0.1:18351", "127.0.0.1:18259"), "cannot listen on UDP");
+    assert_fails(dir, &found("127.0.0.1:18359", "127.0.0.1:18251"), "127.0.0.1:18251");
+    assert_fails(dir, &found("0.0.0.0:18359", "127.0.0.1:18259"), "--advertise-link");
+    assert_fails(
+        dir,
+        &format!("{} --advertise-link x", found("127.0.0.1:18359", "127.0.0.1:18259")),
+        "HOST:PORT",
+    );
+    for verb in ["remove", "replace"] {
+        let line = format!("member {verb} ../m1 --kubeconfig {}", ours.config("m1").display());
+        assert_fails(dir, &line, "there is no member");
+    }
+}
+
+/// Checks directories that are in use, or belong to another member or cluster. Stops m2.
+fn check_member_directories(ours: &mut Members, foreign: &str) {
+    let dir = &ours.dir.path().to_owned();
+    let at = "--api 127.0.0.1:18258 --link 127.0.0.1:18358";
+    assert_fails(
+        dir,
+        &format!("control --name m1 --dir m1 --found {at}"),
+        "another process uses this directory",
+    );
+    ours.stop("m2", false);
+    let identity = std::fs::read(ours.home("m2").join("identity.json")).expect("reads");
+    assert_fails(
+        dir,
+        &format!("control --name m2 --dir m2 --found {at}"),
+        "it cannot found another",
+    );
+    assert_fails(
+        dir,
+        &format!("control --name m7 --dir m2 --found {at}"),
+        "it belongs to member m2",
+    );
+    std::fs::write(dir.join("token"), foreign).expect("writes");
+    let elsewhere =
+        format!("control --name m2 --dir m2 --join 127.0.0.1:18371 --token-file token {at}");
+    assert_fails(dir, &elsewhere, "the token is for another cluster");
+    assert_eq!(
+        std::fs::read(ours.home("m2").join("identity.json")).expect("reads"),
+        identity,
+        "nothing was changed"
+    );
 }
 
 /// Joins a node, and checks that its directory cannot be used concurrently, by another node, or for
@@ -221,18 +235,18 @@ fn check_node_directory(dir: &Path, token: &str, foreign: &str) {
         .current_dir(dir)
         .stdin(Stdio::null())
         .stdout(Stdio::piped());
-    let mut agent = command.stderr(Stdio::null()).spawn().expect("it starts");
+    let mut agent = command.stderr(Stdio::null()).spawn().expect("the process starts");
     let mut printed = [0; 7];
     agent
         .stdout
         .as_mut()
-        .expect("it was piped")
+        .expect("the stream is piped")
         .read_exact(&mut printed)
-        .expect("it says that it runs");
+        .expect("the agent reports its start");
     assert_eq!(&printed, b"node n1");
     assert_fails(dir, &line("n1", token), "in use by another agent");
-    agent.kill().expect("it can be killed");
-    agent.wait().expect("it ends");
+    agent.kill().expect("the agent can be killed");
+    agent.wait().expect("the process exits");
     assert_fails(dir, &line("n2", token), "is the directory of node n1");
     assert_fails(dir, &line("n1", foreign), "the token belongs to another");
 }

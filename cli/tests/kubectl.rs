@@ -178,7 +178,7 @@ fn run_commands(cluster: &Cluster, minor: u32) {
 }
 
 #[test]
-fn a_working_day_of_each_kubectl() {
+fn common_commands_work_with_each_kubectl_version() {
     let cluster = Cluster::start(18443, &["--members", "1"]);
     run_commands(&cluster, 32);
     run_commands(&cluster, 35);

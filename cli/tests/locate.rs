@@ -64,7 +64,7 @@ fn commands_find_the_cluster_from_any_directory() {
 }
 
 #[test]
-fn a_merged_kubeconfig_keeps_what_the_user_had() {
+fn a_merged_kubeconfig_keeps_the_existing_entries() {
     let cluster = Cluster::start(14483, &["--members", "1", "--nodes", "0"]);
     let view = |path: &str| format!("$kubectl config view --raw -o 'jsonpath={{{path}}}'");
     let own = "$kubectl config set-credentials kubernetes-admin --token=0123 && \

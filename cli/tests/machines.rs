@@ -75,7 +75,7 @@ impl Machines {
             .and_then(|rest| rest.split(' ').next())
             .expect("a name")
             .to_owned();
-        let printed = self.dir.path().join(format!("{name}.said"));
+        let printed = self.dir.path().join(format!("{name}.out"));
         let file = std::fs::File::create(&printed).expect("a file");
         let mut command = Command::new(rutter());
         command
@@ -88,7 +88,7 @@ impl Machines {
             .stdout(file.try_clone().expect("a file"))
             .stderr(file)
             .spawn()
-            .expect("it starts");
+            .expect("the process starts");
         self.running.insert(name.clone(), child);
         eventually(&format!("{name} serves"), || {
             let printed = std::fs::read_to_string(&printed).unwrap_or_default();
@@ -128,9 +128,9 @@ impl Machines {
     }
 
     fn destroy(&mut self, name: &str) {
-        let mut child = self.running.remove(name).expect("it runs");
-        child.kill().expect("it can be killed");
-        child.wait().expect("it ends");
+        let mut child = self.running.remove(name).expect("the process runs");
+        child.kill().expect("the agent can be killed");
+        child.wait().expect("the process exits");
         std::fs::remove_dir_all(self.home(name)).expect("its disk is lost");
     }
 }
@@ -142,7 +142,7 @@ impl Drop for Machines {
             let _ = child.kill();
             let _ = child.wait();
             if std::thread::panicking() {
-                let printed = self.dir.path().join(format!("{name}.said"));
+                let printed = self.dir.path().join(format!("{name}.out"));
                 eprintln!("--- {name}\n{}", std::fs::read_to_string(printed).unwrap_or_default());
             }
         }
@@ -162,7 +162,7 @@ fn join_command(machines: &Machines, text: &str, name: &str) -> String {
 }
 
 #[test]
-fn every_line_of_the_section_does_what_it_says() {
+fn the_documented_commands_for_several_machines_work() {
     let dir = tempfile::tempdir().expect("a directory");
     let kubeconfig = dir.path().join("none");
     let mut machines = Machines { dir, running: BTreeMap::new(), kubeconfig };
@@ -218,7 +218,7 @@ fn every_line_of_the_section_does_what_it_says() {
             ["rutter", "member", "remove", name] => {
                 machines.ask(line);
                 assert_eq!(machines.voters(2), [("m1".into(), 1), ("m2".into(), 2)]);
-                assert_eq!(eventually("it ends", || machines.ended(name)), 3);
+                assert_eq!(eventually("the process exits", || machines.ended(name)), 3);
                 machines.running.remove(name);
             }
             ["rutter", "member", "add"] => {

@@ -64,7 +64,7 @@ fn damage(log: &Path) {
         .filter(|path| path.is_file())
         .max_by_key(|path| path.metadata().map_or(0, |meta| meta.len()));
     let first = first.expect("a segment");
-    let length = std::fs::metadata(&first).expect("it is there").len();
+    let length = std::fs::metadata(&first).expect("the file exists").len();
     let file = std::fs::OpenOptions::new().write(true).open(&first).expect("opens");
     std::os::unix::fs::FileExt::write_all_at(&file, &[0xa5; 64], length / 2).expect("writes");
 }
@@ -82,7 +82,7 @@ fn members_are_lost_replaced_and_removed() {
     // The founder loses its disk and is killed. `rutter up` replaces it with a new member of the
     // same cluster.
     let founder = cluster.members().into_iter().find(|(name, ..)| name == "m1").expect("m1").1;
-    std::fs::remove_dir_all(cluster.home().join("members/m1")).expect("it was there");
+    std::fs::remove_dir_all(cluster.home().join("members/m1")).expect("the path exists");
     nix::sys::signal::kill(nix::unistd::Pid::from_raw(founder), nix::sys::signal::Signal::SIGKILL)
         .expect("killed");
     eventually("m1 is replaced", || ids(&cluster, 3).contains(&("m1".into(), 4)).then_some(()));
@@ -92,14 +92,14 @@ fn members_are_lost_replaced_and_removed() {
     // Replace a running member by command.
     let done = cluster.rutter(&["member", "replace", "m2", "--force"]);
     assert_eq!(
-        (&done["replaced"], &done["was"], &done["id"]),
+        (&done["replaced"], &done["previousId"], &done["id"]),
         (&"m2".into(), &2.into(), &5.into()),
         "{done}"
     );
     assert_eq!(ids(&cluster, 3), named(&[("m1", 4), ("m2", 5), ("m3", 3)]));
     assert!(
         cluster.home().join("members/m2.old/identity.json").exists(),
-        "the old directory is kept for inquiry"
+        "the old directory is kept for inspection"
     );
 
     // A member with a corrupt log is replaced automatically when it fails to restart.
@@ -132,34 +132,38 @@ fn members_are_lost_replaced_and_removed() {
 
     // `rutter up` restores three members after a directory was lost while it was stopped.
     cluster.stop();
-    std::fs::remove_dir_all(cluster.home().join("members/m3")).expect("it was there");
+    std::fs::remove_dir_all(cluster.home().join("members/m3")).expect("the path exists");
     cluster.up();
     cluster.kubectl(&["create", "configmap", "three"]);
     let members = ids(&cluster, 3);
     assert_eq!(members.iter().map(|(name, _)| &**name).collect::<Vec<_>>(), ["m1", "m2", "m3"]);
     cluster.stop();
-    std::fs::remove_dir_all(cluster.home().join("members/m1")).expect("it was there");
+    std::fs::remove_dir_all(cluster.home().join("members/m1")).expect("the path exists");
     cluster.up();
     eventually("three members", || (ids(&cluster, 3).len() == 3).then_some(()));
     assert_exist(&cluster, &["one", "two", "three"]);
     assert_eq!(cluster.status()["cluster"], name, "it is the same cluster");
 
-    // A member that has its identity but lost its log must neither found a cluster nor vote.
+    check_lost_log(&mut cluster);
+}
+
+/// A member that has its identity but lost its log must neither found a cluster nor vote.
+fn check_lost_log(cluster: &mut Cluster) {
     cluster.stop();
     let log = cluster.home().join("members/m2/log");
     for segment in
         std::fs::read_dir(&log).expect("a log").flatten().filter(|entry| entry.path().is_file())
     {
-        std::fs::remove_file(segment.path()).expect("it was there");
+        std::fs::remove_file(segment.path()).expect("the path exists");
     }
     let home = cluster.home().display().to_string();
     let alone = format!(
         "control --name m2 --dir {home}/members/m2 --api 127.0.0.1:17975 --link 127.0.0.1:18075"
     );
-    assert_fails(&cluster, &alone, 4, "the log of this member is missing");
+    assert_fails(cluster, &alone, 4, "the log of this member is missing");
     cluster.up();
-    eventually("three members", || (ids(&cluster, 3).len() == 3).then_some(()));
-    assert_exist(&cluster, &["one", "two", "three"]);
+    eventually("three members", || (ids(cluster, 3).len() == 3).then_some(()));
+    assert_exist(cluster, &["one", "two", "three"]);
     cluster.stop();
     let (mut revisions, members) = (Vec::new(), cluster.home().join("members"));
     for member in ["m1", "m2", "m3"] {
@@ -168,7 +172,7 @@ fn members_are_lost_replaced_and_removed() {
         revisions.push((replay["revision"].clone(), replay["hash"].clone()));
     }
     assert!(revisions.iter().all(|each| *each == revisions[0]), "{revisions:?}");
-    std::fs::remove_dir_all(members).expect("it was there");
+    std::fs::remove_dir_all(members).expect("the path exists");
     let up = format!("up --dir {home} --api-port {} --nodes 0", cluster.port);
-    assert_fails(&cluster, &up, 1, "no member is left");
+    assert_fails(cluster, &up, 1, "no member is left");
 }

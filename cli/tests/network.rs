@@ -59,14 +59,14 @@ impl Hosts {
 
     /// Waits for a node condition of this type and an event with this reason that both contain the
     /// text.
-    fn reports(&self, condition: &str, reason: &str, words: &str) {
+    fn reports(&self, condition: &str, reason: &str, message: &str) {
         let conditions = format!(
             "get nodes -o \
              jsonpath={{.items[*].status.conditions[?(@.type==\"{condition}\")].message}}"
         );
         for asked in [conditions, format!("get events -A --field-selector reason={reason}")] {
-            eventually(&format!("{asked} says {words}"), || {
-                self.kubectl(&asked).filter(|printed| printed.contains(words))
+            eventually(&format!("{asked} prints {message}"), || {
+                self.kubectl(&asked).filter(|printed| printed.contains(message))
             });
         }
     }
@@ -93,22 +93,23 @@ impl Hosts {
     }
 
     fn printed(&self, host: &str) -> String {
-        std::fs::read_to_string(self.dir.path().join(format!("{host}.said"))).unwrap_or_default()
+        std::fs::read_to_string(self.dir.path().join(format!("{host}.out"))).unwrap_or_default()
     }
 
     /// Starts `rutter` on the host and waits until it reports that it is serving.
-    fn start(&mut self, host: &'static str, words: &[&str]) {
-        let path = self.dir.path().join(format!("{host}.said"));
+    fn start(&mut self, host: &'static str, arguments: &[&str]) {
+        let path = self.dir.path().join(format!("{host}.out"));
         let printed = File::options().append(true).create(true).open(path).expect("a file");
         let mut command = Command::new(rutter());
         command
-            .args(words)
+            .args(arguments)
             .arg("--dir")
             .arg(self.home(host))
             .env_remove("KUBECONFIG")
             .stdin(Stdio::null());
         command.stdout(printed.try_clone().expect("a file")).stderr(printed);
-        let mut child = self.topology.run(host, move || command.spawn()).expect("it starts");
+        let mut child =
+            self.topology.run(host, move || command.spawn()).expect("the process starts");
         eventually(&format!("{host} serves"), || {
             let (ended, printed) =
                 (child.try_wait().expect("the child can be polled"), self.printed(host));
@@ -143,8 +144,8 @@ impl Hosts {
     }
 
     fn kill(&mut self, host: &str) {
-        let mut child = self.running.remove(host).expect("it runs");
-        child.kill().and_then(|()| child.wait()).expect("it ends");
+        let mut child = self.running.remove(host).expect("the process runs");
+        child.kill().and_then(|()| child.wait()).expect("the process exits");
     }
 
     fn purge(&self, host: &str) {
@@ -178,7 +179,7 @@ impl Hosts {
             "containers": [container],
         });
         let pod = json!({"metadata": {"name": name, "labels": {"app": "web"}}, "spec": spec});
-        eventually("the pod is taken", || self.ask(Method::POST, PODS, Some(&pod)).ok());
+        eventually("the pod is created", || self.ask(Method::POST, PODS, Some(&pod)).ok());
         let ip = eventually("the pod runs", || {
             let pod = self.ask(Method::GET, &format!("{PODS}/{name}"), None).ok()?;
             let ready = pod["status"]["conditions"]
@@ -208,7 +209,7 @@ impl Hosts {
     fn assert_connectivity(&self, what: &str, pods: [(&str, &str); 2]) {
         for ((from, host), (to, other)) in [(pods[0], pods[1]), (pods[1], pods[0])] {
             let (ip, own) = (self.ip(to), self.ip(from));
-            let seen = |who: &str| Ok((to.to_owned(), who.to_owned()));
+            let seen = |source: &str| Ok((to.to_owned(), source.to_owned()));
             assert_eq!(self.in_pod(from, || tcp(ip, 9000)), seen(own), "{what}: {from} to {to}");
             assert_eq!(self.in_pod(from, || udp(ip, 9000)), seen(own), "{what}: {from} to {to}");
             let gateway = format!("{}.1", own.rsplit_once('.').expect("an address").0);
@@ -362,7 +363,7 @@ fn pods_of_all_hosts_share_one_network() {
         machines.ask(Method::DELETE, "/api/v1/nodes/n2", None).ok()
     });
     println!("no route to the deleted node after {:?}", machines.routed("n1", false));
-    eventually("the old machine's pod is not heard any more", || {
+    eventually("the pod of the old machine is unreachable", || {
         machines.in_pod("two", || tcp(machines.ip("one"), 9000)).err()
     });
     eventually("the pod is deleted", || {

@@ -33,7 +33,7 @@ impl Writer {
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().expect("kubectl runs");
         // kubectl may exit before it reads all input; its output then has the error.
-        let _ = child.stdin.take().expect("it was piped").write_all(input.as_bytes());
+        let _ = child.stdin.take().expect("the stream is piped").write_all(input.as_bytes());
         child.wait_with_output().expect("kubectl ends")
     }
 
@@ -185,8 +185,8 @@ fn any_process_may_be_killed_at_any_moment() {
                 "{name} was acknowledged and is lost"
             );
         }
-        let value = writer.counter().expect("it is there")["data"]["value"].clone();
-        assert_eq!(value, writer.increments.to_string(), "each time once");
+        let value = writer.counter().expect("the file exists")["data"]["value"].clone();
+        assert_eq!(value, writer.increments.to_string(), "each increment is applied once");
         total += writer.acknowledged.len();
     }
     let unknown_outcomes: u64 = writers.iter().map(|writer| writer.unknown_outcomes).sum();

@@ -110,7 +110,7 @@ fn the_tour_without_root() {
         return eprintln!("SKIPPED: not root, so the main tour test covers this");
     }
     let mut cluster = Cluster::start_as_nobody(PORT + 400);
-    let printed = std::fs::read_to_string(cluster.path("up.out")).expect("what it said");
+    let printed = std::fs::read_to_string(cluster.path("up.out")).expect("the output of rutter up");
     assert!(printed.contains("Pods are plain processes of this machine"), "{printed}");
     for line in &tour() {
         shell(&cluster, line);
@@ -161,7 +161,7 @@ fn kill_the_leader_and_go_on(cluster: &Cluster) {
         cluster.members().into_iter().find(|(_, _, leads)| *leads)
     });
     nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid), nix::sys::signal::Signal::SIGKILL)
-        .expect("it can be killed");
+        .expect("the agent can be killed");
     eventually("kubectl can write again", || {
         let output =
             cluster.try_kubectl(&any_kubectl(), &["create", "configmap", "after-the-kill"]);

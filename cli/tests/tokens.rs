@@ -32,7 +32,8 @@ const IN_CLUSTER_REQUEST: &str = "D=/var/run/secrets/kubernetes.io/serviceaccoun
     --max-time 20 --cacert $D/ca.crt \
     -H \"Authorization: Bearer $(cat $D/token)\" -H 'Content-Type: application/json' \
     -d '{\"apiVersion\":\"authentication.k8s.io/v1\",\"kind\":\"SelfSubjectReview\"}' \
-    https://$KUBERNETES_SERVICE_HOST:$KUBERNETES_SERVICE_PORT/apis/authentication.k8s.io/v1/selfsubjectreviews";
+    https://$KUBERNETES_SERVICE_HOST:$KUBERNETES_SERVICE_PORT\
+    /apis/authentication.k8s.io/v1/selfsubjectreviews";
 
 /// The SelfSubjectReview for `token`.
 fn review_user(cluster: &Cluster, token: &str) -> Value {
@@ -64,7 +65,7 @@ fn isolate_network() {
 }
 
 #[test]
-fn tokens_prove_pods_and_people() {
+fn tokens_authenticate_pods_and_users() {
     isolate_network();
     let cluster = Cluster::start(18543, &["--members", "1"]);
     let token = cluster.kubectl(&["create", "token", "default", "--duration=1h"]);

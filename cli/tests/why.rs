@@ -45,7 +45,7 @@ fn assert_why(cluster: &Cluster, arguments: &str, code: i32, phrases: &[&str]) {
 }
 
 #[test]
-fn bound_and_waiting_pods_are_explained_to_those_who_may_know() {
+fn bound_and_pending_pods_are_explained_to_authorized_users() {
     let cluster = Cluster::start(19743, &["--members", "1", "--nodes", "0"]);
     let nodes = [("small", "1"), ("medium", "4"), ("large", "16")].map(|(name, cpu)| {
         json!({

@@ -184,7 +184,7 @@ mod tests {
     use super::normalize_moment;
 
     #[test]
-    fn moments_are_written_as_the_server_reads_them() {
+    fn moments_are_converted_to_the_syntax_of_the_server() {
         let time = "2026-12-18T14:02:11+01:00";
         for (when, want) in [
             ("48123", "48123"),

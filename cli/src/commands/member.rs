@@ -123,7 +123,8 @@ async fn replace(
         let old = all.iter().any(|member| member["id"] == response["replacesId"]);
         let new = all.iter().find(|member| member["name"] == *name && member["voter"] == true);
         if let (false, Some(new)) = (old, new) {
-            let done = json!({"replaced": name, "id": new["id"], "was": response["replacesId"]});
+            let done =
+                json!({"replaced": name, "id": new["id"], "previousId": response["replacesId"]});
             output::print(output, &done, |_| {
                 format!("replaced {name}: the new member is a voter\n")
             });

@@ -38,9 +38,9 @@ pub(crate) async fn run(flags: &Purge, output: Output) -> Result<(), Failure> {
             )
         })?);
     }
-    output::print(output, &json!({"ended": removed}), |result| {
+    output::print(output, &json!({"removed": removed}), |result| {
         let removed: Vec<&str> =
-            result["ended"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
+            result["removed"].as_array().into_iter().flatten().filter_map(Value::as_str).collect();
         if removed.is_empty() {
             "nothing to remove\n".into()
         } else {

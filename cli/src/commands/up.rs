@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn flags_that_cannot_be_meant_are_refused() {
+    fn invalid_flags_are_rejected() {
         for good in ["oci", "process", "cri=/run/containerd/containerd.sock"] {
             assert!(runtime(good).is_ok(), "{good}");
         }

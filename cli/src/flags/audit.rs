@@ -13,7 +13,8 @@ pub(crate) struct AuditFlags {
     #[arg(long)]
     audit_log_path: Option<PathBuf>,
     /// Size in MiB at which the audit log is rotated.
-    #[arg(long, default_value_t = MAXSIZE, value_parser = clap::value_parser!(u64).range(1..=100_000))]
+    #[arg(long, default_value_t = MAXSIZE)]
+    #[arg(value_parser = clap::value_parser!(u64).range(1..=100_000))]
     audit_log_maxsize: u64,
     /// Number of rotated audit logs to keep.
     #[arg(long, default_value_t = MAXBACKUP)]

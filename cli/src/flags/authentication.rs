@@ -21,7 +21,7 @@ impl AuthenticationFlags {
                 &self.authentication_token_webhook_config_file,
             ),
         ];
-        let given = flags.into_iter().filter_map(|(flag, path)| Some((flag, path.as_ref()?)));
-        given.flat_map(|(flag, path)| [flag.to_owned(), path.display().to_string()]).collect()
+        let present = flags.into_iter().filter_map(|(flag, path)| Some((flag, path.as_ref()?)));
+        present.flat_map(|(flag, path)| [flag.to_owned(), path.display().to_string()]).collect()
     }
 }

@@ -44,13 +44,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_is_needed_the_first_time_only() {
+    fn the_token_file_is_needed_only_at_the_first_start() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("token");
         let flag = TokenFlag { token_file: Some(path.clone()) };
         assert!(
             flag.read(dir.path())
-                .expect_err("it is not there")
+                .expect_err("the file is missing")
                 .to_string()
                 .contains("--token-file")
         );
@@ -58,6 +58,6 @@ mod tests {
         assert_eq!(flag.read(dir.path()).expect("reads").as_deref(), Some("rutter.node.x"));
         std::fs::remove_file(&path).expect("removes");
         std::fs::write(dir.path().join("agent.json"), "{}").expect("writes");
-        assert_eq!(flag.read(dir.path()).expect("it is not needed"), None);
+        assert_eq!(flag.read(dir.path()).expect("the token is not needed"), None);
     }
 }

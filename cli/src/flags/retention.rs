@@ -36,10 +36,10 @@ impl RetentionFlags {
     /// The same flags for a child process.
     pub(crate) fn arguments(&self) -> Vec<String> {
         let flags = [("--keep-age", &self.keep_age), ("--keep-bytes", &self.keep_bytes)];
-        let given = flags
+        let present = flags
             .into_iter()
             .filter_map(|(flag, bound)| Some([flag.to_owned(), bound.as_ref()?.typed.clone()]));
-        given.flatten().collect()
+        present.flatten().collect()
     }
 }
 
@@ -80,7 +80,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bounds_are_read_with_their_units() {
+    fn limits_are_parsed_with_their_units() {
         let value = |bound: Result<Limit, String>| bound.map(|bound| bound.value);
         assert_eq!(value(parse_age("30d")), Ok(Some(30 * 86_400)));
         assert_eq!(

@@ -90,7 +90,7 @@ impl Members {
     }
 
     fn output_path(&self, name: &str) -> PathBuf {
-        self.dir.path().join(format!("{name}.said"))
+        self.dir.path().join(format!("{name}.out"))
     }
 
     fn start_with(&mut self, name: &str, begin: &[&str]) {
@@ -113,7 +113,7 @@ impl Members {
             .stdout(printed.try_clone().expect("a file"))
             .stderr(printed)
             .spawn()
-            .expect("it starts");
+            .expect("the process starts");
         assert!(self.running.insert(name.to_owned(), child).is_none(), "{name} runs already");
     }
 
@@ -141,8 +141,8 @@ impl Members {
         let code = eventually(&format!("{name} ends"), || self.ended(name));
         let printed = self.printed(name);
         assert_eq!(code, expected, "{printed}");
-        let mut words = printed.lines().filter(|line| line.starts_with("rutter: "));
-        let (line, more) = (words.next().expect("it says why").to_owned(), words.next());
+        let mut errors = printed.lines().filter(|line| line.starts_with("rutter: "));
+        let (line, more) = (errors.next().expect("an error is printed").to_owned(), errors.next());
         assert_eq!(more, None, "one line");
         line
     }
@@ -153,7 +153,7 @@ impl Members {
 
     /// Stops the member with SIGKILL or SIGTERM.
     pub(crate) fn stop(&mut self, name: &str, kill: bool) {
-        let mut child = self.running.remove(name).expect("it runs");
+        let mut child = self.running.remove(name).expect("the process runs");
         let pid = nix::unistd::Pid::from_raw(i32::try_from(child.id()).expect("a pid"));
         let signal = if kill {
             nix::sys::signal::Signal::SIGKILL
@@ -161,7 +161,7 @@ impl Members {
             nix::sys::signal::Signal::SIGTERM
         };
         nix::sys::signal::kill(pid, signal).expect("the process exists");
-        let status = child.wait().expect("it ends");
+        let status = child.wait().expect("the process exits");
         assert!(kill || status.success(), "{name}: {status}: {}", self.printed(name));
     }
 
@@ -205,7 +205,7 @@ impl Members {
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().expect("kubectl runs");
         // kubectl may exit before it reads all input; its output then has the error.
-        let _ = child.stdin.take().expect("it was piped").write_all(input.as_bytes());
+        let _ = child.stdin.take().expect("the stream is piped").write_all(input.as_bytes());
         child.wait_with_output().expect("kubectl ends")
     }
 

@@ -63,7 +63,7 @@ impl Cluster {
         let binary = dir.path().join("rutter");
         std::fs::copy(rutter(), &binary).expect("copied");
         for path in [dir.path(), &binary] {
-            std::os::unix::fs::chown(path, Some(NOBODY), Some(NOBODY)).expect("given away");
+            std::os::unix::fs::chown(path, Some(NOBODY), Some(NOBODY)).expect("the owner changes");
         }
         let mut cluster =
             Self { dir, port, up: None, arguments: Vec::new(), unprivileged_binary: Some(binary) };
@@ -91,7 +91,7 @@ impl Cluster {
             .spawn()
             .expect("rutter up starts");
         self.up = Some(child);
-        let child = self.up.as_mut().expect("it was just started");
+        let child = self.up.as_mut().expect("the process was just started");
         let started = Instant::now();
         loop {
             let printed = std::fs::read_to_string(&out).unwrap_or_default();
@@ -114,7 +114,7 @@ impl Cluster {
             let pid = nix::unistd::Pid::from_raw(i32::try_from(up.id()).expect("a pid"));
             nix::sys::signal::kill(pid, nix::sys::signal::Signal::SIGINT)
                 .expect("the process exists");
-            let status = up.wait().expect("it ends");
+            let status = up.wait().expect("the process exits");
             assert!(status.success(), "rutter up ended with {status}");
         }
     }
@@ -144,7 +144,7 @@ impl Cluster {
             );
         }
         if verbs.contains(&"up") {
-            self.up.take().expect("it runs").wait().expect("it is waited for");
+            self.up.take().expect("the process runs").wait().expect("the child can be awaited");
         }
         pids.len()
     }

@@ -30,7 +30,7 @@ impl FaultSequence<'_, '_> {
             let them = gained.iter().zip(MEMBERS).filter(|(_, name)| !without.contains(name));
             them.map(|(count, _)| count).sum::<u64>()
         };
-        let gained = eventually(&format!("{what}: the others go on"), || {
+        let gained = eventually(&format!("{what}: the other members acknowledge writes"), || {
             let gained = gained();
             (others(&gained) >= WRITES_MIN).then_some(gained)
         });

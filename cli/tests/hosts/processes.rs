@@ -64,7 +64,7 @@ impl<'a> Processes<'a> {
     }
 
     fn output_path(&self, name: &str) -> PathBuf {
-        self.dir.path().join(format!("{name}.said"))
+        self.dir.path().join(format!("{name}.out"))
     }
 
     /// The combined output of all runs of this process.
@@ -105,7 +105,7 @@ impl<'a> Processes<'a> {
             .args(more)
             .env_remove("KUBECONFIG");
         command.stdin(Stdio::null()).stdout(printed.try_clone().expect("a file")).stderr(printed);
-        let child = self.topology.run(name, move || command.spawn()).expect("it starts");
+        let child = self.topology.run(name, move || command.spawn()).expect("the process starts");
         assert!(self.running.insert(name, child).is_none(), "{name} runs already");
     }
 
@@ -117,7 +117,8 @@ impl<'a> Processes<'a> {
     /// Sends the signal and waits for the process to exit.
     pub(crate) fn stop(&mut self, name: &str, signal: Signal) {
         self.signal(name, signal);
-        let status = self.running.remove(name).expect("it runs").wait().expect("it ends");
+        let status =
+            self.running.remove(name).expect("the process runs").wait().expect("the process exits");
         assert!(
             signal == Signal::SIGKILL || status.success(),
             "{name}: {status}: {}",

@@ -29,22 +29,22 @@ impl Topology {
         });
         let mut hosts = BTreeMap::new();
         for (number, name) in (11..).zip(names) {
-            let (place, address) = (NetworkNamespace::new(), format!("{NETWORK}.{number}"));
+            let (namespace, address) = (NetworkNamespace::new(), format!("{NETWORK}.{number}"));
             switch.run(|| {
                 must(&format!(
                     "ip link add {name} type veth peer name eth0 netns {}",
-                    place.path()
+                    namespace.path()
                 ));
                 must(&format!("ip link set {name} master lan up"));
             });
-            place.run(|| {
+            namespace.run(|| {
                 must("ip link set lo up");
                 must(&format!("ip address add {address}/24 dev eth0"));
                 must("ip link set eth0 up");
                 must("nft add table inet cuts");
                 must("nft add chain inet cuts in { type filter hook input priority 0 ; }");
             });
-            hosts.insert(*name, (place, address));
+            hosts.insert(*name, (namespace, address));
         }
         Some(Self { _switch: switch, hosts })
     }

@@ -135,7 +135,7 @@ async fn list(client: &mut Client, turn: u64) {
 }
 
 async fn scale(client: &mut Client, turn: u64) {
-    if turn % 20 == 0 {
+    if turn.is_multiple_of(20) {
         replicas(client, 2 + turn / 20 % 4).await;
     }
     if turn % 20 == 10

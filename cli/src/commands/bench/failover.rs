@@ -146,19 +146,16 @@ async fn evaluate(
     gaps.sort_unstable();
     let increments: u64 = results.iter().map(|writer| writer.counter.acknowledged).sum();
     Ok(json!({
-        "kills": kills.len(),
-        "acknowledged": times.len() as u64 + increments,
-        "resolved": results.iter().map(|writer| writer.resolved.len()).sum::<usize>(),
-        "present": stored.len(),
-        "lost": lost,
-        "twice": twice,
-        "impossible": impossible,
-        "events": seen.len(),
+        "kills": kills.len(), "acknowledged": times.len() as u64 + increments,
+        "unknown_outcomes_resolved": results.iter().map(
+            |writer| writer.resolved.len()
+        ).sum::<usize>(),
+        "objects_stored": stored.len(), "lost": lost, "applied_twice": twice,
+        "inconsistent_responses": impossible, "events": seen.len(),
         "events_missed": stored.keys().filter(|name| !added.contains_key(*name)).count(),
         "events_twice": added.values().filter(|times| **times > 1).count(),
         "events_in_order": seen.windows(2).all(|pair| pair[0].0 < pair[1].0),
-        "gap_ms_median": gaps.get(gaps.len() / 2),
-        "gap_ms_longest": gaps.last(),
+        "gap_ms_median": gaps.get(gaps.len() / 2), "gap_ms_longest": gaps.last(),
     }))
 }
 

@@ -260,7 +260,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mixed_round_is_what_it_says() {
+    fn a_mixed_round_has_the_documented_operations() {
         let iteration =
             |number| Iteration { namespace: "n", client: 1, number, salt: 2, size: 1024 };
         let requests: Vec<BenchRequest> =
@@ -279,12 +279,12 @@ mod tests {
         let name = deleted.path.rsplit('/').next().expect("a name");
         assert!(
             String::from_utf8_lossy(&created).contains(&format!("\"name\":\"{name}\"")),
-            "{name} was made before"
+            "{name} was created before"
         );
     }
 
     #[test]
-    fn a_config_map_has_its_size() {
+    fn a_config_map_has_the_requested_size() {
         assert!((1000..1050).contains(&config_map("c-1234-567", 1024, 8).len()));
         assert!(Operation::ALL.iter().all(|operation| !operation.name().is_empty()));
     }

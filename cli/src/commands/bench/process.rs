@@ -64,7 +64,7 @@ pub(crate) fn written(pid: u32) -> u64 {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn this_process_has_used_something() {
+    fn the_usage_of_this_process_is_not_zero() {
         let own = [std::process::id()];
         let mut sum = 0_u64;
         while super::cpu_us(&own) == 0 {

@@ -57,7 +57,7 @@ fn cpu_us(page: &str) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn the_count_is_found() {
+    fn the_cpu_time_is_parsed_from_the_metrics() {
         let page = "# TYPE process_cpu_seconds_total counter\nprocess_cpu_seconds_total 12.5\n";
         assert_eq!((super::cpu_us(page), super::cpu_us("x 1\n")), (Some(12_500_000), None));
     }

@@ -192,7 +192,7 @@ fn sent_at(line: &[u8]) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     #[test]
-    fn the_stamp_is_found() {
+    fn the_send_time_is_parsed_from_an_event() {
         assert_eq!(super::sent_at(br#"{"object":{"data":{"sent":"123","x":"1"}}}"#), Some(123));
         assert_eq!(super::sent_at(b"{}"), None);
     }

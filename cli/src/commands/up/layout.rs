@@ -91,13 +91,13 @@ impl Layout {
         match mode {
             StartMode::Found => arguments.push("--found".into()),
             StartMode::Resume => {}
-            StartMode::Join(given) => {
+            StartMode::Join(join_token) => {
                 let others = (1..=self.members)
                     .filter(|other| *other != number)
                     .map(|other| self.link(other));
                 let others: Vec<String> = others.collect();
                 arguments.extend(["--join".into(), others.join(",")]);
-                token = Some(given.clone());
+                token = Some(join_token.clone());
             }
         }
         ProcessSpec { log: self.dir.join(format!("{name}.log")), name, arguments, token }

@@ -168,16 +168,16 @@ mod tests {
         std::fs::write(layout.member_dir(2).join("admin.kubeconfig"), "").expect("writes");
         assert!(layout.kubeconfig().starts_with(layout.member_dir(2)));
         let process = layout.process(1, &StartMode::Join("t".into()));
-        let words = process.arguments.join(" ");
+        let arguments = process.arguments.join(" ");
         assert!(
-            words.ends_with("--join 127.0.0.1:6545,127.0.0.1:6546"),
-            "no token is seen: {words}"
+            arguments.ends_with("--join 127.0.0.1:6545,127.0.0.1:6546"),
+            "the arguments contain no token: {arguments}"
         );
         assert_eq!(process.token.as_deref(), Some("t"));
         let fewer = Layout { members: 1, ..layout };
         assert!(
             check(&fewer, &fewer.joined())
-                .expect_err("m2 is there")
+                .expect_err("m2 has a directory")
                 .to_string()
                 .contains("--members 2")
         );
@@ -193,8 +193,9 @@ mod tests {
             "a disk may be mounted before the first start"
         );
         std::fs::write(dir.path().join("nodes/n1/agent.lock"), "").expect("writes");
-        let refused =
-            check(&layout, &layout.joined()).expect_err("its nodes are there").to_string();
+        let refused = check(&layout, &layout.joined())
+            .expect_err("the directories of its nodes exist")
+            .to_string();
         assert!(
             refused.contains("no member is left") && refused.contains("rutter purge"),
             "{refused}"

@@ -80,7 +80,7 @@ impl ChildProcess {
             return None;
         }
         let again = self.restart();
-        self.wait = (self.wait * 2).min(RESTART_MAX);
+        self.wait = model::backoff::doubling(self.wait, 1, RESTART_MAX);
         match again {
             Ok(()) => Some(format!("{ended}; restarted it")),
             Err(error) => {

@@ -132,7 +132,7 @@ async fn supervise_member(
     };
     let wait = if done.is_ok() { JOIN_WAIT } else { state.wait };
     state.next = rt::now().after(wait);
-    state.wait = (state.wait * 2).min(RETRY_MAX);
+    state.wait = model::backoff::doubling(state.wait, 1, RETRY_MAX);
     report_replacement(number, reason, done, report);
 }
 
