@@ -6,9 +6,7 @@ use crate::serve::clock::with_clock;
 use apiserver::state::nodes::StreamKind;
 use futures::future::{Either, select};
 use futures::{SinkExt as _, StreamExt as _};
-use rustls_pki_types::pem::PemObject as _;
-use rustls_pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use std::sync::Arc;
+use https::{Identity, Tls, Trust};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio_tungstenite::tungstenite::Message;
@@ -18,33 +16,11 @@ async fn tls(
     known: bool,
 ) -> tokio_rustls::client::TlsStream<tokio::net::TcpStream> {
     let read = |name: &str| std::fs::read(https.directory.path().join(name)).expect("written");
-    let mut roots = rustls::RootCertStore::empty();
-    roots
-        .add(CertificateDer::from_pem_slice(&read("ca.pem")).expect("a certificate"))
-        .expect("an authority");
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let builder = rustls::ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .expect("versions");
-    let builder = builder.with_root_certificates(roots);
-    let config = if known {
-        let chain =
-            vec![CertificateDer::from_pem_slice(&read("client.pem")).expect("a certificate")];
-        builder
-            .with_client_auth_cert(
-                chain,
-                PrivateKeyDer::from_pem_slice(&read("client.key")).expect("a key"),
-            )
-            .expect("an identity")
-    } else {
-        builder.with_no_client_auth()
-    };
+    let (authority, certificate, key) = (read("ca.pem"), read("client.pem"), read("client.key"));
+    let identity = known.then_some(Identity { certificate: &certificate, key: &key });
+    let tls = Tls::new(Trust::Authorities(&authority), identity).expect("valid certificates");
     let socket = tokio::net::TcpStream::connect(https.server.address()).await.expect("it connects");
-    let name = ServerName::try_from("localhost").expect("a name");
-    tokio_rustls::TlsConnector::from(Arc::new(config))
-        .connect(name, socket)
-        .await
-        .expect("a handshake")
+    tls.connect("localhost", socket).await.expect("a handshake")
 }
 
 /// Timeout for expected responses, long enough for a busy machine.

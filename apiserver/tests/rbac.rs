@@ -133,6 +133,11 @@ async fn an_editor_of_one_namespace_edits_there_and_nowhere_else() {
         let reply = by(&server, &ann, method, path, body).await;
         assert_eq!(reply.code, code, "{method} {path}: {}", reply.body);
     }
+}
+
+#[tokio::test]
+async fn a_denial_names_user_verb_resource_and_namespace() {
+    let (server, ann) = (with_editor().await, user("ann"));
     let refused = by(&server, &ann, "GET", "/api/v1/namespaces/b/pods", Value::Null).await;
     let want = concat!(
         r#"pods is forbidden: User "ann" cannot list resource "pods" in API group "" in the "#,

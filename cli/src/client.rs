@@ -4,13 +4,11 @@ use crate::failure::Failure;
 use crate::kubeconfig::Kubeconfig;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
+use https::{Identity, Tls, Trust};
 use hyper::body::Incoming;
 use hyper::client::conn::{http1, http2};
 use hyper::{Method, Request, Response};
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use link::insecure_tls::NoServerVerification;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use serde_json::Value;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -20,7 +18,7 @@ use tokio::net::TcpStream;
 /// The address and credentials of one API server.
 #[derive(Clone)]
 pub(crate) struct ApiClient {
-    tls: Option<Arc<rustls::ClientConfig>>,
+    tls: Option<Tls>,
     host: String,
     port: u16,
     /// The path prefix in the server's URL, such as `/asof/48123`.
@@ -70,7 +68,7 @@ impl ApiClient {
             }
             None => (authority.to_owned(), default),
         };
-        let tls = if scheme == "http" { None } else { Some(Arc::new(tls(config)?)) };
+        let tls = if scheme == "http" { None } else { Some(tls(config)?) };
         Ok(Self {
             tls,
             host,
@@ -84,9 +82,7 @@ impl ApiClient {
     /// The same server over `count` HTTP/2 connections, which all callers of `connect` share, as
     /// client-go's callers do.
     pub(crate) async fn multiplexed(mut self, count: usize) -> Result<Self, Failure> {
-        if let Some(tls) = &mut self.tls {
-            Arc::make_mut(tls).alpn_protocols = vec![b"h2".to_vec()];
-        }
+        self.tls = self.tls.map(|tls| tls.with_protocol("h2"));
         let mut connections = Vec::new();
         for _ in 0..count.max(1) {
             let opened = http2::handshake(TokioExecutor::new(), self.dial().await?).await;
@@ -121,9 +117,7 @@ impl ApiClient {
             .map_err(|error| self.unreachable(&error))?;
         tcp.set_nodelay(true).map_err(|error| self.unreachable(&error))?;
         let Some(tls) = &self.tls else { return Ok(TokioIo::new(Box::new(tcp))) };
-        let name =
-            ServerName::try_from(self.host.clone()).map_err(|error| self.unreachable(&error))?;
-        let stream = tokio_rustls::TlsConnector::from(tls.clone()).connect(name, tcp).await;
+        let stream = tls.connect(&self.host, tcp).await;
         Ok(TokioIo::new(Box::new(stream.map_err(|error| self.unreachable(&error))?)))
     }
 
@@ -138,36 +132,20 @@ impl ApiClient {
     }
 }
 
-fn tls(config: &Kubeconfig) -> Result<rustls::ClientConfig, Failure> {
-    let bad = |error: &dyn std::fmt::Display| {
+fn tls(config: &Kubeconfig) -> Result<Tls, Failure> {
+    let trust = match &config.authority {
+        _ if config.insecure => Trust::Anyone,
+        Some(authority) => Trust::Authorities(authority),
+        None => Trust::Nobody,
+    };
+    let identity = config.certificate.as_deref().zip(config.key.as_deref());
+    let identity = identity.map(|(certificate, key)| Identity { certificate, key });
+    Tls::new(trust, identity).map_err(|error| {
         Failure::new(
             format!("invalid certificate or key in the kubeconfig: {error}"),
             "run `rutter up` to write a new kubeconfig",
         )
-    };
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let builder = rustls::ClientConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()
-        .map_err(|error| bad(&error))?;
-    let builder = if config.insecure {
-        builder.dangerous().with_custom_certificate_verifier(NoServerVerification::verifier())
-    } else {
-        let mut roots = rustls::RootCertStore::empty();
-        for certificate in
-            CertificateDer::pem_slice_iter(config.authority.as_deref().unwrap_or_default())
-        {
-            roots.add(certificate.map_err(|error| bad(&error))?).map_err(|error| bad(&error))?;
-        }
-        builder.with_root_certificates(roots)
-    };
-    let (Some(certificate), Some(key)) = (&config.certificate, &config.key) else {
-        return Ok(builder.with_no_client_auth());
-    };
-    let chain = CertificateDer::pem_slice_iter(certificate)
-        .collect::<Result<Vec<_>, _>>()
-        .map_err(|error| bad(&error))?;
-    let key = PrivateKeyDer::from_pem_slice(key).map_err(|error| bad(&error))?;
-    builder.with_client_auth_cert(chain, key).map_err(|error| bad(&error))
+    })
 }
 
 impl Connection {

@@ -7,6 +7,7 @@ use super::webhook::Webhook;
 use crate::outbound_https::HttpsClient;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use https::Identity;
 use serde_json::Value;
 use std::sync::Arc;
 
@@ -137,7 +138,8 @@ pub fn webhook(
     let authority = pem(&cluster, "certificate-authority")?.unwrap_or_else(|| roots.to_vec());
     let own = pem(&user, "client-certificate")?.zip(pem(&user, "client-key")?);
     let own = own.as_ref().map(|(certificate, key)| (certificate.as_slice(), key.as_slice()));
-    let client = HttpsClient::new(&authority, own)?;
+    let client =
+        HttpsClient::new(&authority, own.map(|(certificate, key)| Identity { certificate, key }))?;
     let bearer = user["token"].as_str().unwrap_or_default().to_owned();
     Ok(Arc::new(Webhook::new(server.to_owned(), client, bearer)))
 }

@@ -6,7 +6,6 @@ pub mod csr_signers;
 pub mod datagrams;
 pub mod error;
 pub mod frame;
-pub mod insecure_tls;
 pub mod join;
 pub mod limits;
 pub mod memory;

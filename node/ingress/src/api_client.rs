@@ -5,12 +5,10 @@ use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryFutureExt as _, TryStreamExt as _};
 use http_body_util::{BodyExt as _, Full};
+use https::{Tls, Trust};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, ServerName};
 use serde_json::Value;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::net::TcpStream;
 
@@ -90,25 +88,12 @@ impl InClusterApi {
             std::fs::read_to_string(&path)
                 .map_err(|error| format!("cannot read {}: {error}", path.display()))
         };
-        let mut roots = rustls::RootCertStore::empty();
-        roots.add_parsable_certificates(
-            CertificateDer::pem_slice_iter(read("ca.crt")?.as_bytes()).flatten(),
-        );
-        let tls = rustls::ClientConfig::builder_with_provider(Arc::new(
-            rustls::crypto::ring::default_provider(),
-        ));
-        let mut tls = tls
-            .with_safe_default_protocol_versions()?
-            .with_root_certificates(roots)
-            .with_no_client_auth();
-        tls.alpn_protocols = vec![b"h2".to_vec()];
+        let tls = Tls::new(Trust::Authorities(read("ca.crt")?.as_bytes()), None)?;
         let stream = rt::timeout(CONNECT_TIMEOUT, TcpStream::connect(server))
             .await
             .ok_or("connection timed out")??;
         stream.set_nodelay(true)?;
-        let stream = tokio_rustls::TlsConnector::from(Arc::new(tls))
-            .connect(ServerName::try_from(SERVER_NAME)?, stream)
-            .await?;
+        let stream = tls.with_protocol("h2").connect(SERVER_NAME, stream).await?;
         let mut http = hyper::client::conn::http2::Builder::new(TokioExecutor::new());
         http.timer(TokioTimer::new())
             .keep_alive_interval(API_TIMEOUT)

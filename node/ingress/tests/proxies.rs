@@ -9,7 +9,6 @@ use hyper::client::conn::{http1, http2};
 use hyper::header::HeaderValue;
 use hyper::{HeaderMap, Request, Response};
 use hyper_util::rt::{TokioExecutor, TokioIo};
-use link::insecure_tls::NoServerVerification;
 use node_ingress::certificate::TlsCertificate;
 use node_ingress::config::{ListenAddresses, ProxyConfig};
 use node_ingress::{IngressProxy, ProxyError};
@@ -19,7 +18,6 @@ use rustls::pki_types::pem::PemObject as _;
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
@@ -179,19 +177,11 @@ async fn echo(
 
 impl RealProxy {
     async fn tls(&self, host: &str, protocol: &str) -> tokio_rustls::client::TlsStream<TcpStream> {
-        let config = rustls::ClientConfig::builder_with_provider(Arc::new(
-            rustls::crypto::ring::default_provider(),
-        ));
-        let config = config.with_safe_default_protocol_versions().expect("versions").dangerous();
-        let mut config = config
-            .with_custom_certificate_verifier(NoServerVerification::verifier())
-            .with_no_client_auth();
-        config.alpn_protocols = vec![protocol.into()];
         let socket = TcpStream::connect(self.listen.https).await.expect("the proxy listens");
         socket.set_nodelay(true).expect("an option");
-        let name = host.to_owned().try_into().expect("a name");
-        tokio_rustls::TlsConnector::from(Arc::new(config))
-            .connect(name, socket)
+        https::Tls::unverified()
+            .with_protocol(protocol)
+            .connect(host, socket)
             .await
             .expect("a handshake")
     }

@@ -4,7 +4,6 @@ pub mod archive;
 pub mod builtin;
 pub mod endpoint;
 pub mod garbage_collection;
-mod http;
 pub mod progress;
 pub mod registry;
 pub mod store;

@@ -11,22 +11,23 @@ const MAY_IMPORT: &[(&str, &str)] = &[
     ("lib/model", ""),
     ("lib/rt", "model"),
     ("lib/link", "model rt"),
+    ("lib/https", ""),
     ("api", "model"),
     ("store", "model"),
     ("consensus", "model rt store link"),
     ("scheduler", "model api store"),
     ("controllers", "model api store"),
-    ("node", "model api rt link"),
-    ("node/ingress", "model api rt link"),
-    ("node/linux", "model api rt link node"),
-    ("apiserver", "model api rt store consensus"),
+    ("node", "model api rt https link"),
+    ("node/ingress", "model api rt https"),
+    ("node/linux", "model api rt https link node"),
+    ("apiserver", "model api rt https store consensus"),
     ("control", "model api rt store link consensus apiserver scheduler controllers"),
     (
         "simulation",
         "model api rt store link consensus apiserver control node node-ingress scheduler \
          controllers",
     ),
-    ("cli", "model api rt store link control node node-ingress node-linux simulation"),
+    ("cli", "model api rt https store link control node node-ingress node-linux simulation"),
 ];
 
 /// Libraries without I/O that every pure crate may use.

@@ -1,7 +1,6 @@
 //! Pulls images by the OCI distribution specification v1.1, anonymously or with credentials.
 //! Content that is requested by digest is verified against it.
 use super::endpoint::RegistryEndpoint;
-use super::http::HttpClient;
 use super::store::ImageStore;
 use super::{Descriptor, Image, Index, Manifest};
 use crate::limits::{
@@ -9,7 +8,7 @@ use crate::limits::{
 };
 use base64::Engine as _;
 use bytes::Bytes;
-use http_body_util::{BodyExt as _, Empty};
+use http_body_util::{BodyExt as _, Full};
 use hyper::header::{ACCEPT, AUTHORIZATION, LOCATION, WWW_AUTHENTICATE};
 use hyper::{Request, Response, StatusCode, Uri, body::Incoming};
 use node::image::reference::Reference;
@@ -27,7 +26,7 @@ const MANIFEST_TYPES: &str = "application/vnd.oci.image.manifest.v1+json, \
     application/vnd.docker.distribution.manifest.list.v2+json";
 
 struct Registry<'a> {
-    http: &'a HttpClient,
+    http: &'a https::Client,
     endpoint: RegistryEndpoint,
     reference: &'a Reference,
     credentials: Option<Credentials>,
@@ -86,7 +85,7 @@ async fn fetch(
     reference: &Reference,
     credentials: Option<Credentials>,
 ) -> Result<String, RuntimeError> {
-    let http = HttpClient::open();
+    let http = https::Client::new(https::Tls::machine()).with_proxies_from_env();
     let mut failures = Vec::new();
     for endpoint in RegistryEndpoint::of(&reference.registry, &images.endpoints) {
         let origin = endpoint.origin.clone();
@@ -257,7 +256,7 @@ impl Registry<'_> {
             request = request.header(AUTHORIZATION, authorization);
         }
         let request =
-            request.body(Empty::new()).map_err(|error| RuntimeError::Pull(error.to_string()))?;
+            request.body(Full::default()).map_err(|error| RuntimeError::Pull(error.to_string()))?;
         match rt::timeout(Duration::from_millis(REGISTRY_WAIT), self.http.request(request)).await {
             Some(Ok(response)) => Ok(response),
             Some(Err(error)) => {

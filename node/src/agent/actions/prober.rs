@@ -1,7 +1,6 @@
 //! Runs one probe or lifecycle hook over HTTP, gRPC, TCP or exec (kubelet: `prober`). `pod::probe`
 //! applies the thresholds.
 mod grpc;
-mod https;
 
 use crate::limits::PROBE_BODY_MAX;
 use crate::pod::spec::{Container, Handler, HttpGet, Probe};
@@ -95,8 +94,10 @@ async fn http_get(get: &HttpGet, host: &str, port: u16) -> Result<(), String> {
     let request =
         build_request(get, path, &format!("{shown}:{port}")).map_err(|error| failed(&error))?;
     let code = if scheme == "https" {
-        exchange(https::handshake(host, stream).await.map_err(|error| failed(&error))?, request)
-            .await
+        // Like the kubelet, accept any certificate: the address identifies the pod, and no secret
+        // is sent.
+        let stream = https::Tls::unverified().connect(host, stream).await;
+        exchange(stream.map_err(|error| failed(&error))?, request).await
     } else {
         exchange(stream, request).await
     };

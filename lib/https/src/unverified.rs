@@ -1,22 +1,12 @@
-//! TLS without server verification, for connections that carry no secrets or where the user turned
-//! verification off. Handshake signatures are still checked. Sessions between members and nodes
-//! never use this.
+//! The verifier of `Trust::Anyone`. It still checks the signatures of the handshake.
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::{DigitallySignedStruct, Error, SignatureScheme};
-use std::sync::Arc;
 
 /// Accepts every server certificate.
 #[derive(Debug)]
-pub struct NoServerVerification(CryptoProvider);
-
-impl NoServerVerification {
-    #[must_use]
-    pub fn verifier() -> Arc<dyn ServerCertVerifier> {
-        Arc::new(Self(rustls::crypto::ring::default_provider()))
-    }
-}
+pub(crate) struct NoServerVerification(pub WebPkiSupportedAlgorithms);
 
 impl ServerCertVerifier for NoServerVerification {
     fn verify_server_cert(
@@ -36,12 +26,7 @@ impl ServerCertVerifier for NoServerVerification {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(
-            message,
-            certificate,
-            signed,
-            &self.0.signature_verification_algorithms,
-        )
+        verify_tls12_signature(message, certificate, signed, &self.0)
     }
 
     fn verify_tls13_signature(
@@ -50,15 +35,10 @@ impl ServerCertVerifier for NoServerVerification {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(
-            message,
-            certificate,
-            signed,
-            &self.0.signature_verification_algorithms,
-        )
+        verify_tls13_signature(message, certificate, signed, &self.0)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.signature_verification_algorithms.supported_schemes()
+        self.0.supported_schemes()
     }
 }

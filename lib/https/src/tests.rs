@@ -1,0 +1,115 @@
+//! Tests against a real TLS server on the loopback interface.
+use crate::{Client, Tls, Trust, machine};
+use bytes::Bytes;
+use http_body_util::{BodyExt as _, Full};
+use hyper_util::client::proxy::matcher::Matcher;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream};
+
+/// Handles each connection with `serve`, which also gets the number of the connection.
+async fn listen<F>(serve: impl Fn(usize, TcpStream) -> F + Send + 'static) -> SocketAddr
+where
+    F: Future<Output = ()> + Send + 'static,
+{
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let address = listener.local_addr().expect("an address");
+    drop(rt::spawn("listener", async move {
+        for number in 1.. {
+            let (stream, _) = listener.accept().await.expect("a connection");
+            drop(rt::spawn("connection", serve(number, stream)));
+        }
+    }));
+    address
+}
+
+/// Starts a server that responds with the number of the connection. Returns its certificate too.
+async fn server() -> (SocketAddr, String) {
+    let names = ["registry.test".to_owned(), "127.0.0.1".to_owned()];
+    let own = rcgen::generate_simple_self_signed(names).expect("a certificate");
+    let key = own.signing_key.serialize_der().try_into().expect("a key");
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let config = rustls::ServerConfig::builder_with_provider(provider)
+        .with_safe_default_protocol_versions()
+        .expect("versions")
+        .with_no_client_auth()
+        .with_single_cert(vec![own.cert.der().clone()], key)
+        .expect("an identity");
+    let config = Arc::new(config);
+    let address = listen(move |number, stream| {
+        let handshake = tokio_rustls::TlsAcceptor::from(config.clone()).accept(stream);
+        async move {
+            // A client that does not trust the certificate ends the handshake.
+            let Ok(mut stream) = handshake.await else { return };
+            let response = format!("HTTP/1.1 200 OK\r\ncontent-length: 1\r\n\r\n{number}");
+            while let Ok(1..) = stream.read(&mut [0; 4_096]).await {
+                stream.write_all(response.as_bytes()).await.expect("a write");
+            }
+        }
+    });
+    (address.await, own.cert.pem())
+}
+
+fn trusting(pem: &str) -> Tls {
+    Tls::new(Trust::Authorities(pem.as_bytes()), None).expect("an authority")
+}
+
+async fn get(client: &Client, url: &str) -> Option<Bytes> {
+    let request = hyper::Request::get(url).body(Full::default()).expect("a request");
+    let response = client.request(request).await.ok()?;
+    Some(response.into_body().collect().await.expect("a body").to_bytes())
+}
+
+#[tokio::test]
+async fn requests_reuse_a_connection() {
+    let (address, certificate) = server().await;
+    let client = Client::new(trusting(&certificate));
+    for _ in 0..3 {
+        assert_eq!(get(&client, &format!("https://{address}/")).await, Some("1".into()));
+        // A task returns the connection to the pool.
+        tokio::task::yield_now().await;
+    }
+}
+
+#[tokio::test]
+async fn a_server_behind_a_proxy_is_trusted_only_with_its_authority() {
+    let (address, certificate) = server().await;
+    let proxy = listen(move |_, mut stream| async move {
+        let mut head = [0; 4_096];
+        let length = stream.read(&mut head).await.expect("a request");
+        assert!(head[..length].starts_with(b"CONNECT registry.test:443 "));
+        stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.expect("a write");
+        let mut server = TcpStream::connect(address).await.expect("a connection");
+        let _ = tokio::io::copy_bidirectional(&mut stream, &mut server).await;
+    })
+    .await;
+    let get_with = async |tls| {
+        let mut client = Client::new(tls);
+        client.proxies = Some(Matcher::builder().https(format!("http://{proxy}")).build());
+        get(&client, "https://registry.test/v2/").await
+    };
+
+    assert_eq!(get_with(trusting(&certificate)).await, Some("1".into()));
+    assert_eq!(get_with(trusting(&server().await.1)).await, None);
+    assert_eq!(get_with(Tls::machine()).await, None);
+    assert_eq!(get_with(Tls::new(Trust::Nobody, None).expect("settings")).await, None);
+}
+
+#[tokio::test]
+async fn a_missing_bundle_of_the_machine_is_skipped() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let bundles = ["missing.crt", "ca.crt"].map(|name| directory.path().join(name));
+    std::fs::write(&bundles[1], server().await.1).expect("a write");
+    assert_eq!(machine::roots(&bundles).len(), 1);
+}
+
+#[tokio::test]
+async fn unverified_accepts_any_certificate_but_requires_tls() {
+    let handshake = async |address| {
+        let stream = TcpStream::connect(address).await.expect("a connection");
+        Tls::unverified().connect("other.test", stream).await
+    };
+    assert!(handshake(server().await.0).await.is_ok());
+    assert!(handshake(listen(|_, stream| async { drop(stream) }).await).await.is_err());
+}

@@ -1,0 +1,122 @@
+//! The TLS settings of a client: the servers that it trusts, and its own certificate.
+use crate::machine;
+use crate::unverified::NoServerVerification;
+use hyper_rustls::ConfigBuilderExt as _;
+use rustls::pki_types::pem::{self, PemObject as _};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::{ClientConfig, RootCertStore};
+use std::io;
+use std::sync::{Arc, LazyLock};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+
+/// The server certificates that a client accepts.
+#[derive(Clone, Copy)]
+pub enum Trust<'a> {
+    /// Those that one of these CAs (PEM) has signed.
+    Authorities(&'a [u8]),
+    /// Those that a CA of this machine has signed, or a public CA if the machine has none.
+    Machine,
+    /// All. Only for connections without secrets, or if the user has turned verification off.
+    Anyone,
+    /// None: every handshake fails.
+    Nobody,
+}
+
+/// A client certificate and its key, both PEM.
+#[derive(Clone, Copy)]
+pub struct Identity<'a> {
+    pub certificate: &'a [u8],
+    pub key: &'a [u8],
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum TlsError {
+    #[error("invalid certificate: {0}")]
+    Certificate(pem::Error),
+    #[error("invalid private key: {0}")]
+    Key(pem::Error),
+    #[error("no certificate authority is given")]
+    NoAuthority,
+    #[error(transparent)]
+    Rustls(#[from] rustls::Error),
+}
+
+/// The settings for any number of connections. Clones are cheap.
+#[derive(Clone)]
+pub struct Tls(pub(crate) Arc<ClientConfig>);
+
+impl Tls {
+    /// # Errors
+    /// If the given CAs or the identity are not usable.
+    pub fn new(trust: Trust<'_>, identity: Option<Identity<'_>>) -> Result<Self, TlsError> {
+        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let algorithms = provider.signature_verification_algorithms;
+        let builder =
+            ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
+        let builder = match trust {
+            Trust::Authorities(pem) => builder.with_root_certificates(authorities(pem)?),
+            Trust::Machine => match machine::roots(&machine::bundles()) {
+                roots if roots.is_empty() => builder.with_webpki_roots(),
+                roots => builder.with_root_certificates(roots),
+            },
+            Trust::Anyone => builder
+                .dangerous()
+                .with_custom_certificate_verifier(Arc::new(NoServerVerification(algorithms))),
+            Trust::Nobody => builder.with_root_certificates(RootCertStore::empty()),
+        };
+        let config = match identity {
+            Some(Identity { certificate, key }) => {
+                let key = PrivateKeyDer::from_pem_slice(key).map_err(TlsError::Key)?;
+                builder.with_client_auth_cert(certificates(certificate)?, key)?
+            }
+            None => builder.with_no_client_auth(),
+        };
+        Ok(Self(Arc::new(config)))
+    }
+
+    /// `Trust::Machine` without a client certificate. It reads the machine's CA bundles.
+    #[must_use]
+    pub fn machine() -> Self {
+        Self::new(Trust::Machine, None).expect("no given certificate can be invalid")
+    }
+
+    /// `Trust::Anyone` without a client certificate.
+    #[must_use]
+    pub fn unverified() -> Self {
+        static SHARED: LazyLock<Tls> = LazyLock::new(|| {
+            Tls::new(Trust::Anyone, None).expect("no given certificate can be invalid")
+        });
+        SHARED.clone()
+    }
+
+    /// Offers this application protocol (ALPN), such as `h2`.
+    #[must_use]
+    pub fn with_protocol(mut self, protocol: &str) -> Self {
+        Arc::make_mut(&mut self.0).alpn_protocols = vec![protocol.into()];
+        self
+    }
+
+    /// Does the handshake on `stream`. `server` is a DNS name, or an IP address without brackets.
+    ///
+    /// # Errors
+    /// If the name is invalid or the handshake fails.
+    pub async fn connect<S>(&self, server: &str, stream: S) -> io::Result<TlsStream<S>>
+    where
+        S: AsyncRead + AsyncWrite + Unpin,
+    {
+        let name = ServerName::try_from(server.to_owned()).map_err(io::Error::other)?;
+        TlsConnector::from(self.0.clone()).connect(name, stream).await
+    }
+}
+
+fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    CertificateDer::pem_slice_iter(pem).collect::<Result<_, _>>().map_err(TlsError::Certificate)
+}
+
+fn authorities(pem: &[u8]) -> Result<RootCertStore, TlsError> {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(certificates(pem)?);
+    if roots.is_empty() { Err(TlsError::NoAuthority) } else { Ok(roots) }
+}
