@@ -58,11 +58,16 @@ pub fn apply(state: &mut State, index: u64, entry: &Entry) -> Applied {
     );
     state.view.index = index;
     state.view.time = state.view.time.max(entry.time);
+    let revision_before = state.view.revision;
+
     let mut applied = Applied::default();
     for (number, command) in entry.commands.iter().enumerate() {
         let outcome = command_once(state, index, number, command, &mut applied.events);
         applied.outcomes.push(outcome);
     }
+
+    let revisions = state.view.revision.0 - revision_before.0;
+    assert_eq!(revisions, applied.events.len() as u64, "each revision has exactly one event");
     applied
 }
 

@@ -36,7 +36,9 @@ impl BasePosition {
 /// A state from which a replay can start, with the log's hash at its last entry.
 #[derive(Clone, Default)]
 pub struct BaseSnapshot {
+    /// The objects and the stored outcomes after that entry.
     pub state: State,
+    /// The hash from which the chain of the later entries continues.
     pub chain: ChainHash,
     /// The caller's metadata.
     pub note: Vec<u8>,

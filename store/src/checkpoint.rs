@@ -25,43 +25,26 @@ const SUMMARY: &[u8] = b"m";
 
 /// The reason why a checkpoint cannot be used. Deleting it is always safe, because the log can
 /// rebuild it.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CheckpointError {
+    /// RocksDB failed with this message.
+    #[error("the checkpoint's database failed: {0}; delete it, it will be rebuilt from the log")]
     Database(String),
+    /// A value is missing or cannot be decoded.
+    #[error("the checkpoint is damaged ({0}): delete it, it will be rebuilt from the log")]
     Damaged(&'static str),
     /// The hash of its objects differs from the saved hash.
+    #[error(
+        "the checkpoint has state hash {found} where {wanted} was written: delete it, it will be \
+         rebuilt from the log"
+    )]
     Hash {
+        /// The hash that was saved with the objects.
         wanted: StateHash,
+        /// The hash of the objects that were read.
         found: StateHash,
     },
 }
-
-impl std::fmt::Display for CheckpointError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Database(error) => {
-                write!(
-                    f,
-                    "the checkpoint's database failed: {error}; delete it, it will be rebuilt from \
-                     the log"
-                )
-            }
-            Self::Damaged(what) => {
-                write!(
-                    f,
-                    "the checkpoint is damaged ({what}): delete it, it will be rebuilt from the log"
-                )
-            }
-            Self::Hash { wanted, found } => write!(
-                f,
-                "the checkpoint has state hash {found} where {wanted} was written: delete it, it \
-                 will be rebuilt from the log"
-            ),
-        }
-    }
-}
-
-impl std::error::Error for CheckpointError {}
 
 impl From<rocksdb::Error> for CheckpointError {
     fn from(error: rocksdb::Error) -> Self {

@@ -5,7 +5,9 @@ use model::revision::Millis;
 /// Everything that a decision may depend on, apart from its key.
 #[derive(Clone, Copy, Debug)]
 pub struct Context<'a> {
+    /// The objects that the decision reads.
     pub view: &'a View,
+    /// The time against which the decision compares deadlines.
     pub now: Millis,
 }
 

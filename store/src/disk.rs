@@ -80,38 +80,29 @@ pub trait Disk: Send + Sync {
 }
 
 /// A failed file operation.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DiskError {
+    /// No space is left. A part of the write may have reached the file.
+    #[error("the disk is full: free space or give the member a larger disk")]
     Full,
+    /// The file system or this handle allows no writes.
+    #[error(
+        "the disk is read-only: look for disk errors in the kernel's log, and mount it for writing"
+    )]
     ReadOnly,
+    /// No file has this name.
+    #[error("file {0} is missing")]
     Missing(String),
+    /// A file of this name cannot be created, because there is one.
+    #[error("file {0} already exists: another program changed the directory")]
     Exists(String),
     /// Another process has locked the directory.
+    #[error("another process uses this directory ({0})")]
     Locked(String),
     /// The device cannot read written data.
+    #[error("the disk cannot read written data ({0})")]
     Damaged(String),
+    /// Any other failure, with the operating system's message.
+    #[error("the disk failed: {0}")]
     Io(String),
 }
-
-impl std::fmt::Display for DiskError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Full => {
-                f.write_str("the disk is full: free space or give the member a larger disk")
-            }
-            Self::ReadOnly => f.write_str(
-                "the disk is read-only: look for disk errors in the kernel's log, and \
-                    mount it for writing",
-            ),
-            Self::Missing(name) => write!(f, "file {name} is missing"),
-            Self::Exists(name) => {
-                write!(f, "file {name} already exists: another program changed the directory")
-            }
-            Self::Locked(who) => write!(f, "another process uses this directory ({who})"),
-            Self::Damaged(what) => write!(f, "the disk cannot read written data ({what})"),
-            Self::Io(what) => write!(f, "the disk failed: {what}"),
-        }
-    }
-}
-
-impl std::error::Error for DiskError {}

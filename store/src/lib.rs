@@ -3,6 +3,7 @@
 //!
 //! This crate is pure, except for the real disk (feature `files`) and RocksDB (feature `disk`). It
 //! does not know Raft, HTTP or users.
+#![warn(missing_docs)]
 pub mod apply;
 pub mod base_snapshot;
 #[cfg(feature = "disk")]
@@ -19,6 +20,7 @@ pub mod replay;
 pub mod snapshot;
 pub mod state;
 mod sync;
+pub mod testing;
 mod timeline;
 pub mod view;
 pub mod watch;

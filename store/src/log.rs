@@ -92,11 +92,13 @@ impl Log {
         self.reader.log_index().now.vote.clone()
     }
 
+    /// Returns the commit index that was last saved. After a crash it may be an earlier one.
     #[must_use]
     pub fn committed(&self) -> Option<Position> {
         self.reader.log_index().now.committed
     }
 
+    /// Returns the last entry that Raft no longer needs. It may still be readable as history.
     #[must_use]
     pub fn purged(&self) -> Option<Position> {
         self.reader.log_index().now.purged
@@ -117,7 +119,7 @@ impl Log {
         log_index.healthy()?;
         for (wanted, entry) in (log_index.now.next..).zip(entries) {
             if entry.index != wanted || !entry.kind.is_entry() {
-                return Err(LogError::Order { wanted, given: entry.index });
+                return Err(LogError::Order { wanted, found: entry.index });
             }
             if entry.payload.len() > FRAME_BYTES_MAX {
                 return Err(LogError::TooLarge { bytes: entry.payload.len() });
@@ -170,7 +172,7 @@ impl Log {
         log_index.healthy()?;
         let floor = log_index.now.purged.map_or(0, |purged| purged.index + 1);
         if next > log_index.now.next || next < floor {
-            return Err(LogError::Order { wanted: log_index.now.next, given: next });
+            return Err(LogError::Order { wanted: log_index.now.next, found: next });
         }
         if next < log_index.now.next {
             let (last, time, chain) = before
@@ -309,7 +311,7 @@ impl Log {
         let _retiring = lock(&self.retiring);
         // The count stays valid without the lock: other threads only append, and the purged index
         // only grows.
-        let going = {
+        let expired = {
             let log_index = self.reader.log_index();
             let purged = log_index.now.purged.map_or(0, |purged| purged.index + 1);
             let needed_from = purged.min(retention.needed_from);
@@ -318,17 +320,18 @@ impl Log {
                 .take_while(|(end, _)| *end <= needed_from)
                 .count()
         };
-        for _ in 0..going {
+        for _ in 0..expired {
             let name = {
                 let mut log_index = self.reader.log_index();
                 let first = log_index.segments.remove(0);
+                assert!(!log_index.segments.is_empty(), "the active segment is never deleted");
                 log_index.start =
                     index::LogIndex::first_readable(&log_index.segments).max(log_index.start);
                 first.name
             };
             self.reader.disk.remove(&name)?;
         }
-        Ok(going)
+        Ok(expired)
     }
 
     /// Returns the new first index and the freed bytes if `retention` were applied, regardless of
@@ -336,10 +339,10 @@ impl Log {
     #[must_use]
     pub fn surplus(&self, retention: &Retention) -> Option<(u64, u64)> {
         let log_index = self.reader.log_index();
-        let going = retention
+        let expired = retention
             .expired(&log_index.segments)
             .take_while(|(end, _)| *end <= retention.needed_from);
-        going.reduce(|(_, sum), (end, bytes)| (end, sum + bytes))
+        expired.reduce(|(_, sum), (end, bytes)| (end, sum + bytes))
     }
 }
 
@@ -349,14 +352,14 @@ impl Retention {
     fn expired<'s>(&'s self, segments: &'s [Segment]) -> impl Iterator<Item = (u64, u64)> + 's {
         let mut left: u64 = segments.iter().map(|segment| segment.bytes).sum();
         // No replay can use the segments before a gap.
-        let void = segments.iter().rposition(|segment| segment.header.gap).unwrap_or(0);
+        let last_gap = segments.iter().rposition(|segment| segment.header.gap).unwrap_or(0);
         segments.windows(2).enumerate().map_while(move |(at, pair)| {
             // Entries of the first segment end where any later one begins, or lower.
             let [Segment { bytes, .. }, Segment { header: second, .. }] = pair else { return None };
             let large = self.bytes_max.is_some_and(|max| left > max);
             let old = self.since.is_some_and(|since| second.time < since.0);
             left -= bytes;
-            (large || old || at < void).then_some((second.next, *bytes))
+            (large || old || at < last_gap).then_some((second.next, *bytes))
         })
     }
 }

@@ -16,29 +16,51 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 /// The reason why the past cannot be read.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum HistoryError {
-    /// The requested state is too old. `oldest` is the first retained revision.
+    /// The requested state is too old.
+    #[error(
+        "the requested state is no longer retained: the first revision that is kept is {oldest}"
+    )]
     NotRetained {
+        /// The first retained revision.
         oldest: Revision,
     },
     /// Data is lost: the log lacks its beginning, and no base snapshot replaces it.
+    #[error(
+        "the log does not have its beginning, and no base snapshot replaces the missing entries"
+    )]
     NoBaseSnapshot,
     /// A base snapshot cannot be read.
+    #[error("base snapshot {name}: {error}")]
     Base {
+        /// The name of its file.
         name: String,
+        /// The failed read or check.
         error: SnapshotError,
     },
-    Log(LogError),
-    /// The entry at `index` has a valid checksum, but this binary cannot decode it.
+    /// The log's entries cannot be read.
+    #[error(transparent)]
+    Log(#[from] LogError),
+    /// An entry has a valid checksum, but this binary cannot decode it.
+    #[error("log entry {index}: {error}")]
     Record {
+        /// The entry's log index.
         index: u64,
+        /// Whether it is damaged, or of a later version.
         error: RecordError,
     },
+    /// A base snapshot cannot be written.
+    #[error(transparent)]
     Snapshot(SnapshotError),
     /// The entry's hash does not follow from the earlier entries, so the log was changed after it
     /// was written.
+    #[error(
+        "log entry {index} does not continue the hash chain: the log was changed; compare with \
+         another member's"
+    )]
     Chain {
+        /// The log index of the first entry whose hash is wrong.
         index: u64,
     },
 }
@@ -57,43 +79,6 @@ impl HistoryError {
             Self::Chain { .. } => true,
             Self::NoBaseSnapshot | Self::NotRetained { .. } => false,
         }
-    }
-}
-
-impl std::fmt::Display for HistoryError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::NotRetained { oldest } => {
-                write!(
-                    f,
-                    "the requested state is no longer retained: the first revision that is \
-                    kept is {oldest}"
-                )
-            }
-            Self::NoBaseSnapshot => f.write_str(
-                "the log does not have its beginning, and no base snapshot replaces \
-                    the missing entries",
-            ),
-            Self::Base { name, error } => write!(f, "base snapshot {name}: {error}"),
-            Self::Log(error) => error.fmt(f),
-            Self::Record { index, error } => write!(f, "log entry {index}: {error}"),
-            Self::Snapshot(error) => error.fmt(f),
-            Self::Chain { index } => {
-                write!(
-                    f,
-                    "log entry {index} does not continue the hash chain: the log was changed; \
-                     compare with another member's"
-                )
-            }
-        }
-    }
-}
-
-impl std::error::Error for HistoryError {}
-
-impl From<LogError> for HistoryError {
-    fn from(error: LogError) -> Self {
-        Self::Log(error)
     }
 }
 
@@ -117,12 +102,15 @@ pub struct LogReplay {
 
 /// One entry that was folded.
 pub struct ReplayedEntry {
+    /// The entry as the log stores it.
     pub frame: Frame,
     /// The log's hash up to and including it, as it was written.
     pub chain: ChainHash,
+    /// Empty for Raft's blank and membership entries.
     pub commands: Vec<Command>,
     /// One outcome for each command.
     pub outcomes: Vec<Outcome>,
+    /// One event for each revision that the entry made, in order.
     pub events: Vec<Arc<WatchEvent>>,
 }
 

@@ -20,9 +20,11 @@ use std::sync::Arc;
 /// The result of a replay.
 #[derive(Clone, Debug)]
 pub struct Replayed {
+    /// The state after the last entry folded.
     pub state: State,
     /// The log's hash at the last entry folded.
     pub chain: ChainHash,
+    /// The number of entries folded, without those that the base snapshot covers.
     pub entries: u64,
 }
 
@@ -73,38 +75,57 @@ pub fn replay(
 /// One log entry with its commands and their changes, for display.
 #[derive(Clone, Debug)]
 pub struct Line {
+    /// The entry's position in the log, counted from 0.
     pub index: u64,
+    /// The term in which the entry was proposed.
     pub term: u64,
+    /// See [`Position::leader`](crate::log::frame::Position::leader).
     pub leader: u64,
+    /// The leader's timestamp; 0 for Raft's own entries.
     pub time: Millis,
+    /// Commands, a blank entry or a membership.
     pub kind: Kind,
+    /// The log's hash up to and including this entry.
     pub chain: ChainHash,
     /// Raft's membership, in consensus' own bytes; empty in entries of other kinds.
     pub membership: Bytes,
     /// The revisions it made: first and last; `None` if it changed nothing.
     pub revisions: Option<(Revision, Revision)>,
+    /// In the order in which they were applied.
     pub commands: Vec<CommandLine>,
 }
 
 /// One command and its outcome.
 #[derive(Clone, Debug)]
 pub struct CommandLine {
+    /// Retries of the command have the same id.
     pub id: CommandId,
+    /// The user name of the command's author.
     pub actor: Box<str>,
+    /// The user agent, or the controller's name.
     pub agent: Box<str>,
+    /// The revision that triggered the command; 0 for a client's request.
     pub cause: Revision,
+    /// The revision of the view that its author had read; 0 if none.
     pub read: Revision,
+    /// The author's reason; may be empty.
     pub note: Box<str>,
+    /// Whether this entry applied the command.
     pub result: LineResult,
+    /// One for each revision that the command made. A write that changed nothing has none.
     pub changes: Vec<ChangeLine>,
 }
 
+/// What the fold did with a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LineResult {
+    /// All conditions held, and the writes were applied.
     Done,
     /// The write whose condition did not hold, and why.
     Refused {
+        /// The index of that write in the command.
         write: u32,
+        /// How its condition failed.
         refusal: Refusal,
     },
     /// A retry: the outcome was that of an earlier entry.
@@ -114,8 +135,11 @@ pub enum LineResult {
 /// One object that a command changed.
 #[derive(Clone, Debug)]
 pub struct ChangeLine {
+    /// Whether the object was added, modified or deleted.
     pub event_type: EventType,
+    /// The object that changed.
     pub key: Key,
+    /// The revision that this change made.
     pub revision: Revision,
     /// JSON pointers (RFC 6901) of the changed fields, at most `DIFFERENCES_MAX`. Empty for an
     /// added or deleted object.

@@ -22,39 +22,29 @@ const FIRST_VERSION: u32 = 1;
 const BLOCK_BYTES: usize = 256 * 1024;
 
 /// The reason why a snapshot cannot be read.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum SnapshotError {
+    /// The stream failed. An early end counts as damage instead.
+    #[error("the snapshot cannot be read: {0}; ask for it again")]
     Io(io::Error),
     /// A later version of Rutter wrote the data.
+    #[error("the snapshot's format is later than version 2: use a later Rutter")]
     Version,
+    /// The bytes are truncated, fail a checksum or cannot be decoded.
+    #[error("the snapshot is damaged ({0}): ask for it again")]
     Damaged(&'static str),
     /// All checksums are valid, but the state's hash differs from the saved hash.
+    #[error(
+        "the snapshot's state has hash {found} where {wanted} was written: ask another member for \
+         it"
+    )]
     Hash {
+        /// The hash that was saved with the objects.
         wanted: StateHash,
+        /// The hash of the objects that were read.
         found: StateHash,
     },
 }
-
-impl std::fmt::Display for SnapshotError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Io(error) => write!(f, "the snapshot cannot be read: {error}; ask for it again"),
-            Self::Version => {
-                f.write_str("the snapshot's format is later than version 2: use a later Rutter")
-            }
-            Self::Damaged(what) => write!(f, "the snapshot is damaged ({what}): ask for it again"),
-            Self::Hash { wanted, found } => {
-                write!(
-                    f,
-                    "the snapshot's state has hash {found} where {wanted} was written: ask another \
-                     member for it"
-                )
-            }
-        }
-    }
-}
-
-impl std::error::Error for SnapshotError {}
 
 impl From<io::Error> for SnapshotError {
     fn from(error: io::Error) -> Self {

@@ -42,6 +42,8 @@ impl Outcomes {
     /// Stores an outcome with the time `now`, and drops expired ones.
     pub(crate) fn keep(&mut self, id: CommandId, kept: StoredOutcome, now: Millis) {
         self.restore(id, kept, now);
+        assert_eq!(self.order.len(), self.by_id.len(), "each id in order has one outcome");
+
         for _ in 0..DROPPED_AT_ONCE {
             let many = self.order.len();
             let old = self
@@ -198,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn an_outcome_is_kept_by_age_and_by_count_and_never_beyond_a_bound() {
+    fn outcomes_expire_by_age_and_count() {
         let mut outcomes = Outcomes::default();
         let (few, age) = (OUTCOMES_KEPT, OUTCOMES_KEPT_MS);
         fill(&mut outcomes, 0..few, 0);

@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn it_tells_the_revision_of_a_minute_before_and_after_a_restart() {
+    fn the_timeline_maps_minutes_to_revisions_across_a_restart() {
         let (mut state, mut timeline) = (State::default(), Timeline::default());
         for (minute, revision) in [(1_000, 5), (1_000, 7), (1_010, 8), (1_050, 20)] {
             enter(&mut state, minute, revision);
@@ -89,13 +89,13 @@ mod tests {
         assert_eq!(
             timeline.revision_at(Millis(1_015 * MINUTE_MS)),
             Revision(8),
-            "what an hour begins with is kept"
+            "the revision at the start of the hour is kept"
         );
         assert_eq!(timeline.minutes.front(), Some(&(1_010, Revision(8))), "and nothing before it");
     }
 
     #[test]
-    fn where_outcomes_are_forgotten_the_first_known_revision_is_told() {
+    fn a_time_before_the_stored_outcomes_gives_the_first_known_revision() {
         let (mut state, mut timeline) = (State::default(), Timeline::default());
         state.outcomes.dropped = 3;
         enter(&mut state, 1_000, 50);

@@ -89,11 +89,13 @@ impl View {
         self.time
     }
 
+    /// Returns the hash of all objects, in O(1). Members have the same hash at the same log index.
     #[must_use]
     pub fn hash(&self) -> StateHash {
         self.hash
     }
 
+    /// Looks up one object in O(log n). `namespace` is empty for a cluster-scoped resource.
     #[must_use]
     pub fn get(&self, resource: &str, namespace: &str, name: &str) -> Option<&Arc<Object>> {
         let objects = &self.kinds.get(resource)?.objects;
@@ -106,6 +108,7 @@ impl View {
         objects.get(std::str::from_utf8(at).ok()?)
     }
 
+    /// Like [`get`](Self::get), with the three parts in a key.
     #[must_use]
     pub fn get_key(&self, key: &Key) -> Option<&Arc<Object>> {
         self.get(&key.resource, &key.namespace, &key.name)

@@ -18,13 +18,16 @@ use std::task::{Context, Poll, Waker};
 pub struct WatchFilter {
     /// `None` selects all resources, as the controllers do.
     pub resource: Option<Arc<str>>,
+    /// `None` selects all namespaces, and cluster-scoped objects.
     pub namespace: Option<Arc<str>>,
+    /// `None` selects all names.
     pub name: Option<Arc<str>>,
     /// Facet field and value, e.g. (`spec.nodeName`, `n1`).
     pub field: Option<(Arc<str>, Arc<str>)>,
 }
 
 impl WatchFilter {
+    /// Whether the event satisfies every part of the filter that is set.
     #[must_use]
     pub fn matches(&self, event: &WatchEvent) -> bool {
         let key = &event.object.key;
@@ -166,6 +169,7 @@ pub struct Watcher {
 /// Events for a watcher, and the revision that it has reached.
 #[derive(Clone, Debug)]
 pub struct Batch {
+    /// In the order of their revisions.
     pub events: Vec<Arc<WatchEvent>>,
     /// All matching events up to this revision were delivered.
     pub through: Revision,
@@ -194,6 +198,10 @@ impl Hub {
         let events_max = registry.events_max;
         let mut woken = Vec::new();
         for event in events {
+            let previous = registry.recent.events.back().map(|previous| previous.revision);
+            assert!(previous < Some(event.revision), "events are published in revision order");
+            assert!(event.revision <= through, "a view is published before its events");
+
             registry.recent.push(event.clone());
             registry.recent.drop_while(|ring| {
                 ring.events.len() > events_max

@@ -3,7 +3,7 @@
 mod random_log;
 
 use model::object::Object;
-use model::revision::Revision;
+
 use model::watch_event::EventType;
 use proptest::prelude::*;
 use std::path::Path;
@@ -29,10 +29,17 @@ fn open(path: &Path) -> (Checkpoint, Option<(State, ChainHash, Vec<u8>)>) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 12, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: 12,
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    })]
 
     #[test]
-    fn checkpoint_then_restore_is_the_identity(entries in random_log::entries(60), every in 1..20_usize) {
+    fn checkpoint_then_restore_is_the_identity(
+        entries in random_log::entries(60),
+        every in 1..20_usize,
+    ) {
         let directory = tempfile::tempdir().expect("a directory");
         let mut state = State::default();
         let mut saved = State::default();
@@ -40,11 +47,11 @@ proptest! {
         prop_assert!(loaded.is_none());
         for (index, entry) in (1..).zip(&entries) {
             apply(&mut state, index, entry);
-            if index as usize % every == 0 {
+            if (index as usize).is_multiple_of(every) {
                 checkpoint.save(&state, ChainHash([index as u8; 16]), b"note").expect("saves");
                 saved = state.clone();
             }
-            if index as usize % (3 * every) == 0 {
+            if (index as usize).is_multiple_of(3 * every) {
                 drop(checkpoint);
                 let (reopened, loaded) = open(directory.path());
                 let (restored, chain, note) = loaded.expect("it was saved");
@@ -92,15 +99,8 @@ fn many(count: u64, index: u64) -> State {
         range.map(write).collect()
     };
     for (index, first) in (index..).zip((0..count).step_by(1_000)) {
-        let command = model::command::Command {
-            id: model::command::CommandId(u128::from(index)),
-            actor: "a".into(),
-            agent: "t".into(),
-            cause: Revision(0),
-            read: Revision(0),
-            note: "".into(),
-            writes: writes(first..count.min(first + 1_000)),
-        };
+        let command =
+            store::testing::command(index.into(), writes(first..count.min(first + 1_000)));
         let entry = model::command::Entry {
             time: model::revision::Millis(1),
             epoch: 1,
@@ -157,6 +157,6 @@ fn damaged_files_give_an_error_or_the_right_state() {
         }
         std::fs::write(&table, b"nonsense").expect("writes");
     }
-    let mut begun = Checkpoint::open_or_recreate(directory.path()).expect("begins anew");
+    let mut begun = Checkpoint::open_or_recreate(directory.path()).expect("opens a new log");
     assert!(!matches!(begun.load(), Ok(Some(_))));
 }

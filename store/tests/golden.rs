@@ -21,7 +21,7 @@ const GOLDEN: &[(&str, u64, &str, &str)] =
 /// The name of a log's first segment.
 const FIRST: &str = "segment-0000000000000001.log";
 
-fn place(name: &str) -> PathBuf {
+fn path_of(name: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("tests/logs").join(name)
 }
 
@@ -148,9 +148,9 @@ fn written() -> Vec<u8> {
 }
 
 #[test]
-fn every_golden_log_replays_to_what_it_was() {
+fn every_golden_log_replays_to_its_recorded_state() {
     for (name, revision, hash, chain) in GOLDEN {
-        let bytes = std::fs::read(place(name)).expect("a golden log is there");
+        let bytes = std::fs::read(path_of(name)).expect("a golden log is there");
         let disk = MemoryDisk::from(std::collections::BTreeMap::from([(FIRST.to_owned(), bytes)]));
         let log = Log::open(Arc::new(disk), Options { read_only: true, ..Options::default() })
             .expect("opens");
@@ -174,15 +174,15 @@ fn every_golden_log_replays_to_what_it_was() {
 fn this_binary_writes_the_newest_version() {
     let (name, ..) = GOLDEN.last().expect("there is one");
     let bytes = written();
-    if !place(name).exists() {
-        std::fs::create_dir_all(place(""))
-            .and_then(|()| std::fs::write(place(name), &bytes))
+    if !path_of(name).exists() {
+        std::fs::create_dir_all(path_of(""))
+            .and_then(|()| std::fs::write(path_of(name), &bytes))
             .expect("writes");
         panic!(
             "{name} was not there and has been written: fill in what it replays to, and keep it"
         );
     }
-    let kept = std::fs::read(place(name)).expect("reads");
+    let kept = std::fs::read(path_of(name)).expect("reads");
     assert!(
         kept == bytes,
         "the format has changed: give it a new version, and add a golden log of it"

@@ -30,13 +30,13 @@ fn readers_get_whole_values_that_never_go_back() {
         latest.set(Value(Arc::new(1)));
         latest.set(Value(Arc::new(2)));
         assert_eq!(*latest.get().0, 2);
-        reader.join().expect("the reader was content");
+        reader.join().expect("the reader's assertions hold");
     });
 }
 
 #[test]
 #[cfg(not(feature = "weakened"))]
-fn nobody_sees_a_value_before_it_is_published() {
+fn no_reader_sees_a_value_before_it_is_published() {
     let mut model = loom::model::Builder::new();
     // Two preemptions let the writer reuse a slot between a reader's load and its increment.
     model.preemption_bound = Some(2);
@@ -56,7 +56,7 @@ fn nobody_sees_a_value_before_it_is_published() {
             begun.store(value, Ordering::SeqCst);
             latest.set(Value(Arc::new(value)));
         }
-        reader.join().expect("the reader was content");
+        reader.join().expect("the reader's assertions hold");
     });
 }
 
@@ -76,26 +76,26 @@ fn two_readers_and_a_writer() {
         latest.set(Value(Arc::new(1)));
         latest.set(Value(Arc::new(2)));
         for reader in readers {
-            assert!(reader.join().expect("the reader was content") <= 2);
+            assert!(reader.join().expect("the reader's assertions hold") <= 2);
         }
     });
 }
 
 #[test]
 #[cfg(not(feature = "weakened"))]
-fn what_was_published_before_a_signal_is_seen_after_it() {
+fn a_value_published_before_a_signal_is_visible_after_it() {
     loom::model(|| {
         let latest = Arc::new(Latest::new(Value(Arc::new(0))));
         let signal = Arc::new(AtomicUsize::new(0));
         let reader = {
             let (latest, signal) = (latest.clone(), signal.clone());
             thread::spawn(move || {
-                let told = signal.load(Ordering::Acquire);
-                assert!(*latest.get().0 >= told, "an acknowledged write is in the view");
+                let signalled = signal.load(Ordering::Acquire);
+                assert!(*latest.get().0 >= signalled, "an acknowledged write is in the view");
             })
         };
         latest.set(Value(Arc::new(1)));
         signal.store(1, Ordering::Release);
-        reader.join().expect("the reader was content");
+        reader.join().expect("the reader's assertions hold");
     });
 }

@@ -32,7 +32,7 @@ fn event(revision: u64, resource: &str) -> Arc<WatchEvent> {
 /// Events 1 and 3 match, and event 2 does not. The watcher must have received all matching events
 /// up to its reported revision.
 #[test]
-fn a_watcher_is_given_everything_up_to_where_it_is_told() {
+fn a_watcher_receives_all_events_up_to_the_reported_revision() {
     let events = [event(1, "pods"), event(2, "configmaps"), event(3, "pods")];
     let mut model = loom::model::Builder::new();
     model.preemption_bound = Some(3);
@@ -47,13 +47,13 @@ fn a_watcher_is_given_everything_up_to_where_it_is_told() {
                 hub.publish(&events[2..], Revision(3));
             })
         };
-        let mut given = Vec::new();
-        while given.len() < 2 {
+        let mut delivered = Vec::new();
+        while delivered.len() < 2 {
             let batch = wait_for(|context| watcher.poll(context, 8)).expect("memory holds it");
-            given.extend(batch.events.iter().map(|event| event.revision.0));
+            delivered.extend(batch.events.iter().map(|event| event.revision.0));
             let wanted: Vec<u64> =
                 [1, 3].into_iter().filter(|revision| *revision <= batch.through.0).collect();
-            assert_eq!(given, wanted, "through {:?}", batch.through);
+            assert_eq!(delivered, wanted, "through {:?}", batch.through);
         }
         publisher.join().expect("it ends");
     });

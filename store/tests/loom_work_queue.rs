@@ -10,7 +10,7 @@ use std::sync::Arc;
 use store::work_queue::WorkQueue;
 
 #[test]
-fn everything_that_is_brought_is_done_once_and_nobody_sleeps_for_ever() {
+fn each_item_is_processed_once_and_no_wake_up_is_lost() {
     loom::model(|| {
         let queue = Arc::new(WorkQueue::default());
         let worker = {
@@ -32,7 +32,7 @@ fn everything_that_is_brought_is_done_once_and_nobody_sleeps_for_ever() {
             thread::spawn(move || queue.push(2).expect("it has not failed"))
         };
         queue.push(1).expect("it has not failed");
-        other.join().expect("it was brought");
+        other.join().expect("the item was queued");
         queue.close();
         let mut done = worker.join().expect("it ends");
         done.sort_unstable();

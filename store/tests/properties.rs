@@ -94,7 +94,11 @@ fn log_of(entries: &[Entry], segment_bytes: u64) -> (MemoryDisk, Log) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 64, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: 64,
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    })]
 
     #[test]
     fn apply_twice_is_equal_and_revisions_are_dense(entries in random_log::entries(40)) {
@@ -123,7 +127,10 @@ proptest! {
     }
 
     #[test]
-    fn difference_of_views_equals_the_events_between(entries in random_log::entries(40), cut in 0..40_usize) {
+    fn difference_of_views_equals_the_events_between(
+        entries in random_log::entries(40),
+        cut in 0..40_usize,
+    ) {
         let cut = cut.min(entries.len());
         let (before, _) = fold(&entries[..cut]);
         let (after, applied) = fold(&entries);
@@ -135,12 +142,16 @@ proptest! {
         }
         let net: Vec<_> = net.into_values().filter(|(before, after)| before != after).collect();
         let (old, new) = (before.view(), after.view());
-        let diff: Vec<_> = old.diff(&new).map(|(before, after)| (before.cloned(), after.cloned())).collect();
+        let diff: Vec<_> =
+            old.diff(&new).map(|(before, after)| (before.cloned(), after.cloned())).collect();
         prop_assert_eq!(diff, net);
     }
 
     #[test]
-    fn snapshot_then_restore_is_the_identity(entries in random_log::entries(40), more in random_log::entries(10)) {
+    fn snapshot_then_restore_is_the_identity(
+        entries in random_log::entries(40),
+        more in random_log::entries(10),
+    ) {
         let (mut state, _) = fold(&entries);
         let mut bytes = Vec::new();
         snapshot::write(&state, ChainHash([3; 16]), &mut bytes).expect("writes");
@@ -158,7 +169,10 @@ proptest! {
     }
 
     #[test]
-    fn the_past_reads_as_it_was(entries in random_log::entries(60), based in any::<bool>()) {
+    fn history_returns_the_original_views_and_events(
+        entries in random_log::entries(60),
+        based in any::<bool>(),
+    ) {
         let (_disk, log) = log_of(&entries, 4_096);
         let history = History::open(log.reader().clone()).expect("opens");
         let mut state = State::default();
@@ -172,38 +186,37 @@ proptest! {
         }
         if based {
             // From disk alone, as after a restart.
-            history.save_base(&BaseSnapshot { state: state.clone(), ..BaseSnapshot::default() }).expect("saves");
+            let base = BaseSnapshot { state: state.clone(), ..BaseSnapshot::default() };
+            history.save_base(&base).expect("saves");
         }
+        let summary =
+            |event: &Arc<WatchEvent>| (event.revision, event.event_type, event.object.clone());
         let fresh = History::open(log.reader().clone()).expect("opens");
         fresh.note(&state, &[]);
         for history in [&history, &fresh] {
             for revision in 0..=state.view().revision().0 {
-                let wanted = views.iter().find(|view| view.revision().0 >= revision).expect("made by some entry");
+                let wanted = views.iter().find(|view| view.revision().0 >= revision);
+                let wanted = wanted.expect("an entry made the revision");
                 let found = history.view_at(Revision(revision)).expect("reads").expect("is there");
                 prop_assert_eq!(
                     (found.revision(), found.hash()),
                     (wanted.revision(), wanted.hash())
                 );
                 let mut walk = history.replay_after(Revision(revision)).expect("reads");
-                let mut told = Vec::new();
+                let mut replayed = Vec::new();
                 loop {
                     let (more, _) = walk.events(3).expect("reads");
                     if more.is_empty() {
                         break;
                     }
-                    told.extend(more.iter().map(|event| (event.revision, event.event_type, event.object.clone())));
+                    replayed.extend(more.iter().map(summary));
                 }
                 let rest = events.iter().filter(|event| event.revision.0 > revision);
-                prop_assert_eq!(
-                    told,
-                    rest.map(
-                        |event| (event.revision, event.event_type, event.object.clone())
-                    ).collect::<Vec<_>>()
-                );
+                prop_assert_eq!(replayed, rest.map(summary).collect::<Vec<_>>());
             }
             for time in 999..1_000 + 3 * entries.len() as u64 {
-                let wanted = views.iter().rfind(|view| view.time().0 <= time).expect("the empty \
-                    view at least");
+                let wanted = views.iter().rfind(|view| view.time().0 <= time);
+                let wanted = wanted.expect("the empty view precedes every time");
                 let found = history.view_at_time(Millis(time)).expect("reads");
                 prop_assert_eq!(
                     (found.revision(), found.hash()),
@@ -224,10 +237,12 @@ proptest! {
             Some(replayed.chain), log.reader().chain_at(entries.len() as u64).expect("reads")
         );
         let log = store::replay::open(Arc::new(disk)).expect("opens");
-        let lines: Vec<_> = Lines::of(&log).expect("reads").collect::<Result<_, HistoryError>>().expect("reads");
+        let lines: Result<Vec<_>, HistoryError> = Lines::of(&log).expect("reads").collect();
+        let lines = lines.expect("reads");
         prop_assert_eq!(lines.len(), entries.len() + 1);
         for (line, applied) in lines[1..].iter().zip(&applied) {
-            let revisions = applied.events.first().zip(applied.events.last()).map(|(first, last)| (first.revision, last.revision));
+            let ends = applied.events.first().zip(applied.events.last());
+            let revisions = ends.map(|(first, last)| (first.revision, last.revision));
             prop_assert_eq!(line.revisions, revisions);
             let changes = line.commands.iter().map(|command| command.changes.len()).sum::<usize>();
             prop_assert_eq!(changes, applied.events.len());
@@ -235,7 +250,10 @@ proptest! {
     }
 
     #[test]
-    fn folding_from_a_base_equals_folding_all(entries in random_log::entries(40), at in any::<prop::sample::Index>()) {
+    fn folding_from_a_base_equals_folding_all(
+        entries in random_log::entries(40),
+        at in any::<prop::sample::Index>(),
+    ) {
         let (disk, log) = log_of(&entries, 2_048);
         let all = replay(&log, None, &mut |_| false).expect("replays");
         let at = at.index(entries.len()) as u64 + 1;
@@ -261,7 +279,11 @@ proptest! {
     }
 
     #[test]
-    fn bad_bytes_are_an_error_and_never_a_panic(entries in random_log::entries(6), at in any::<prop::sample::Index>(), bit in 0..8_u8) {
+    fn bad_bytes_are_an_error_and_never_a_panic(
+        entries in random_log::entries(6),
+        at in any::<prop::sample::Index>(),
+        bit in 0..8_u8,
+    ) {
         let (state, _) = fold(&entries);
         let mut bytes = Vec::new();
         snapshot::write(&state, ChainHash::default(), &mut bytes).expect("writes");
@@ -308,7 +330,7 @@ fn a_changed_entry_breaks_the_chain_of_replay() {
 }
 
 #[test]
-fn history_goes_no_further_back_than_it_can_and_says_so() {
+fn history_before_the_retained_log_is_reported_as_not_retained() {
     let entries: Vec<Entry> = (0..400)
         .map(|n| {
             let value = serde_json::json!({
@@ -325,15 +347,8 @@ fn history_goes_no_further_back_than_it_can_and_says_so() {
             } else {
                 model::command::Condition::Exists
             };
-            let command = model::command::Command {
-                id: model::command::CommandId(n),
-                actor: "a".into(),
-                agent: "t".into(),
-                cause: Revision(0),
-                read: Revision(0),
-                note: "".into(),
-                writes: vec![model::command::Write { key, condition, change }],
-            };
+            let command =
+                store::testing::command(n, vec![model::command::Write { key, condition, change }]);
             Entry { time: Millis(1_000), epoch: 1, commands: vec![command] }
         })
         .collect();
@@ -349,7 +364,7 @@ fn history_goes_no_further_back_than_it_can_and_says_so() {
     assert_eq!(
         history.delete_old_segments(&log, &keep).expect("retires"),
         0,
-        "without a base, nothing may go"
+        "without a base snapshot no segment is deleted"
     );
     let (middle, _) = fold(&entries[..350]);
     history.save_base(&BaseSnapshot { state: middle, ..BaseSnapshot::default() }).expect("saves");

@@ -31,7 +31,7 @@ fn names(disk: &dyn Disk) {
     for name in ["b", "a.log", "c-1_2"] {
         ok(disk.remove(name));
     }
-    assert_eq!(ok(disk.list()), Vec::<String>::new(), "what is removed is gone");
+    assert_eq!(ok(disk.list()), Vec::<String>::new(), "a removed file is not listed");
 }
 
 fn bytes(disk: &dyn Disk) {
@@ -51,7 +51,7 @@ fn bytes(disk: &dyn Disk) {
     assert_eq!(ok(disk.len("f")), 5);
     ok(disk.append("f", b"!"));
     ok(disk.sync("f"));
-    assert_eq!(ok(disk.read_at("f", 0, 100)), b"hello!", "appends go to the end that was cut");
+    assert_eq!(ok(disk.read_at("f", 0, 100)), b"hello!", "appends continue at the truncated end");
     ok(disk.truncate("f", 0));
     assert_eq!(ok(disk.len("f")), 0);
     ok(disk.remove("f"));
@@ -79,7 +79,7 @@ fn renames(disk: &dyn Disk) {
     assert_eq!(ok(disk.list()), ["old"]);
     assert_eq!(ok(disk.read_at("old", 0, 9)), b"2", "a rename replaces");
     ok(disk.append("old", b"3"));
-    assert_eq!(ok(disk.read_at("old", 0, 9)), b"23", "a renamed file goes on");
+    assert_eq!(ok(disk.read_at("old", 0, 9)), b"23", "a renamed file can be appended to");
     ok(disk.remove("old"));
     ok(disk.create("old"));
     assert_eq!(ok(disk.len("old")), 0, "a removed file does not come back");
@@ -105,7 +105,7 @@ fn kept_after_restart(open: &mut dyn FnMut() -> Arc<dyn Disk>) {
     drop(disk);
     let disk = open();
     assert_eq!(ok(disk.list()), ["kept"], "a name is durable");
-    assert_eq!(ok(disk.read_at("kept", 0, 6)), b"synced", "what was synced is durable");
+    assert_eq!(ok(disk.read_at("kept", 0, 6)), b"synced", "synced bytes are durable");
     assert!(ok(disk.len("kept")) <= 13, "the file has no more bytes than were written");
     ok(disk.remove("kept"));
 }

@@ -209,10 +209,10 @@ impl Disk for RealDisk {
 }
 
 fn locked(path: &Path, lock: &mut File) -> DiskError {
-    let mut who = String::new();
+    let mut owner = String::new();
     // The process id serves only the error message.
-    let _ = lock.read_to_string(&mut who);
-    DiskError::Locked(format!("{}, process {}", path.display(), who.trim()))
+    let _ = lock.read_to_string(&mut owner);
+    DiskError::Locked(format!("{}, process {}", path.display(), owner.trim()))
 }
 
 /// Sets a directory's mode to 0700. Does nothing if this process may not change it.
@@ -279,7 +279,8 @@ mod tests {
                 std::fs::remove_file(directory.path().join(LOCK)).expect("removes");
             }
             let look = RealDisk::open_read_only(directory.path()).expect("opens");
-            let second = RealDisk::open_read_only(directory.path()).expect("two may look");
+            let second = RealDisk::open_read_only(directory.path())
+                .expect("two readers may open the directory");
             assert_eq!(
                 (look.list(), second.read_at("a", 0, 9)),
                 (Ok(vec!["a".into()]), Ok(b"x".to_vec()))
@@ -307,7 +308,7 @@ mod tests {
         assert!(
             matches!(
                 &second,
-                Some(DiskError::Locked(who)) if who.contains(&std::process::id().to_string())
+                Some(DiskError::Locked(owner)) if owner.contains(&std::process::id().to_string())
             ),
             "{second:?}"
         );

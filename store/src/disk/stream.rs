@@ -11,6 +11,7 @@ pub struct Stream {
 }
 
 impl Stream {
+    /// Reads start at the file's first byte. The file is neither created nor checked here.
     pub fn new(disk: Arc<dyn Disk>, name: impl Into<String>) -> Self {
         Self { disk, name: name.into(), at: 0 }
     }

@@ -3,43 +3,71 @@
 use crate::disk::DiskError;
 
 /// A failed operation on the log.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LogError {
-    Disk(DiskError),
+    /// A file operation failed.
+    #[error(transparent)]
+    Disk(#[from] DiskError),
     /// The bytes are corrupt, and the cause is not a torn write.
+    #[error("log segment {segment} is damaged at byte {offset}: {what}")]
     Damaged {
+        /// The name of the segment's file.
         segment: String,
+        /// Bytes from the start of the file to the damage.
         offset: u64,
+        /// The check that failed.
         what: String,
     },
     /// Segments are missing between others.
+    #[error("the log lacks the segment before {before}")]
     Hole {
+        /// The name of the first file after the gap.
         before: String,
     },
     /// Written by a later Rutter.
+    #[error(
+        "log segment {segment} has format version {found}, this binary reads version 1: use a \
+         later Rutter"
+    )]
     Version {
+        /// The name of the segment's file.
         segment: String,
+        /// The format version in its header.
         found: u32,
     },
     /// The directory belongs to another cluster.
+    #[error(
+        "the log belongs to cluster {found:032x}, not {wanted:032x}: give the member its own \
+         directory, or an empty one"
+    )]
     Cluster {
+        /// The id of the member's cluster.
         wanted: u128,
+        /// The id that the log stores.
         found: u128,
     },
     /// The caller's indexes have a gap, or go back without a truncation.
+    #[error("the next index of the log is {wanted}, not {found}")]
     Order {
+        /// The index after the log's last entry.
         wanted: u64,
-        given: u64,
+        /// The index at which the caller tried to continue.
+        found: u64,
     },
     /// An entry or a vote exceeds its size limit.
+    #[error("{bytes} bytes exceed the size limit of a log entry: split the change")]
     TooLarge {
+        /// The size of the rejected payload.
         bytes: usize,
     },
     /// The entry is no longer retained.
+    #[error("entry {index} is no longer retained: ask for a later revision")]
     NotRetained {
+        /// The log index that was requested.
         index: u64,
     },
     /// The log refuses writes after an earlier error, until it is opened again.
+    #[error("the log refuses writes after an error ({0}): fix its cause and restart the member")]
     Failed(Box<LogError>),
 }
 
@@ -56,9 +84,7 @@ impl LogError {
             _ => false,
         }
     }
-}
 
-impl LogError {
     /// Whether existing bytes are corrupt.
     #[must_use]
     pub fn damaged(&self) -> bool {
@@ -69,51 +95,3 @@ impl LogError {
         }
     }
 }
-
-impl From<DiskError> for LogError {
-    fn from(error: DiskError) -> Self {
-        Self::Disk(error)
-    }
-}
-
-impl std::fmt::Display for LogError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Disk(error) => error.fmt(f),
-            Self::Damaged { segment, offset, what } => {
-                write!(f, "log segment {segment} is damaged at byte {offset}: {what}")
-            }
-            Self::Hole { before } => write!(f, "the log lacks the segment before {before}"),
-            Self::Version { segment, found } => {
-                write!(
-                    f,
-                    "log segment {segment} has format version {found}, this binary reads version \
-                     1: use a later Rutter"
-                )
-            }
-            Self::Cluster { wanted, found } => write!(
-                f,
-                "the log belongs to cluster {found:032x}, not {wanted:032x}: give the member its \
-                 own directory, or an empty one"
-            ),
-            Self::Order { wanted, given } => {
-                write!(f, "the next index of the log is {wanted}, not {given}")
-            }
-            Self::TooLarge { bytes } => {
-                write!(f, "{bytes} bytes exceed the size limit of a log entry: split the change")
-            }
-            Self::NotRetained { index } => {
-                write!(f, "entry {index} is no longer retained: ask for a later revision")
-            }
-            Self::Failed(error) => {
-                write!(
-                    f,
-                    "the log refuses writes after an error ({error}): fix its cause and restart \
-                     the member"
-                )
-            }
-        }
-    }
-}
-
-impl std::error::Error for LogError {}

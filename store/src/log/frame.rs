@@ -24,7 +24,9 @@ pub enum Kind {
     Blank = 2,
     /// Raft's membership, in consensus' own bytes.
     Membership = 3,
+    /// Raft's vote, in consensus' own bytes. The last one counts.
     Vote = 16,
+    /// Records that the entries up to `index` are committed.
     Committed = 17,
     /// Discards the entries after `index`.
     Truncate = 18,
@@ -90,22 +92,30 @@ impl ChainHash {
 /// Raft's log id: an entry's index, and the term and leader that put it there.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Position {
+    /// Counts the entries from 0, without gaps.
     pub index: u64,
+    /// The term in which the entry was proposed.
     pub term: u64,
+    /// Consensus writes 0, because a term has only one leader.
     pub leader: u64,
 }
 
 /// One entry as it is handed to the log and read back from it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Frame {
+    /// One more than that of the previous entry.
     pub index: u64,
     /// Term and leader are Raft's log id.
     pub term: u64,
+    /// See [`Position::leader`].
     pub leader: u64,
     /// The entry's timestamp, or 0 if it has none.
     pub time: Millis,
+    /// Determines how the payload is decoded.
     pub kind: Kind,
+    /// Stored unchanged. Consensus writes 0.
     pub flags: u8,
+    /// At most `FRAME_BYTES_MAX` bytes. The log does not interpret them.
     pub payload: Bytes,
 }
 
@@ -116,6 +126,7 @@ impl Frame {
         (self.kind == Kind::Normal).then_some(&self.payload)
     }
 
+    /// Returns the entry's log id.
     #[must_use]
     pub fn position(&self) -> Position {
         Position { index: self.index, term: self.term, leader: self.leader }
@@ -259,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn every_flipped_bit_and_every_cut_is_seen() {
+    fn every_bit_flip_and_truncation_of_a_frame_is_detected() {
         let mut bytes = Vec::new();
         write(&mut bytes, &head(), b"hello");
         for at in 0..bytes.len() {

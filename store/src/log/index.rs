@@ -133,6 +133,8 @@ impl LogIndex {
 
     /// Appends an entry whose order and size were checked.
     pub(crate) fn entry(&mut self, entry: &Frame) {
+        assert_eq!(entry.index, self.now.next, "entries are appended without a gap");
+
         let chain = self.now.chain.then(entry);
         let head = FrameHeader {
             length: 0,
@@ -201,6 +203,8 @@ impl LogIndex {
     /// Closes and returns the next batch to write, or `None` if all are written.
     pub(crate) fn take(&mut self) -> Option<WriteBatch> {
         let mut batch = self.pending.pop_front()?;
+        assert!(batch.frames > 0, "a batch is begun only for a frame");
+
         let mut head = self.mark(Kind::Footer, 0, Position::default());
         head.batch = batch.header.batch;
         close(&mut batch.bytes, &head, batch.frames);
@@ -241,6 +245,7 @@ impl LogIndex {
             self.recent_bytes -=
                 self.recent.remove(&index).map_or(0, |recent| recent.frame.payload.len());
         }
+        assert!(!self.recent.is_empty() || self.recent_bytes == 0, "an empty cache has no bytes");
     }
 
     /// The segment that holds `index`, as a position in `segments`.

@@ -149,9 +149,9 @@ impl Reader {
                 let segment = &log_index.segments[segment_of];
                 match &segment.offsets {
                     Some(offsets) => {
-                        let place =
+                        let locate =
                             |offset| EntryLocation::Disk { segment: segment.name.clone(), offset };
-                        return Ok(offsets.get(index).map(place));
+                        return Ok(offsets.get(index).map(locate));
                     }
                     None => (
                         segment.header.sequence,

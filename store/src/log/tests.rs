@@ -48,7 +48,7 @@ fn filled(disk: &MemoryDisk, count: u64) -> Log {
 }
 
 #[test]
-fn what_is_appended_reads_back_before_and_after_a_restart() {
+fn appended_entries_read_back_before_and_after_a_restart() {
     let disk = MemoryDisk::default();
     let log = filled(&disk, 100);
     assert!(disk.contents().len() > 5, "several segments");
@@ -62,7 +62,7 @@ fn what_is_appended_reads_back_before_and_after_a_restart() {
     assert_eq!(
         all(&log).expect("reads"),
         entries(0..100, 1),
-        "what was not flushed is gone, what was is there"
+        "exactly the flushed entries survive"
     );
     assert_eq!(log.reader().chain_at(60), Ok(chain));
     assert_eq!(log.reader().last(), Some(Position { index: 99, term: 1, leader: 1 }));
@@ -119,7 +119,7 @@ fn truncated_entries_never_come_back() {
 }
 
 #[test]
-fn chain_is_the_same_however_the_entries_came() {
+fn the_chain_hash_does_not_depend_on_how_entries_were_appended() {
     let (one, two) = (MemoryDisk::default(), MemoryDisk::default());
     let log = filled(&one, 20);
     log.truncate_after(Some(9)).expect("truncates");
@@ -132,7 +132,7 @@ fn chain_is_the_same_however_the_entries_came() {
 }
 
 #[test]
-fn log_goes_on_after_a_snapshot_ahead_of_it() {
+fn the_log_continues_after_a_snapshot_beyond_its_end() {
     let disk = MemoryDisk::default();
     let log = filled(&disk, 20);
     let upto = Position { index: 49, term: 3, leader: 2 };
@@ -162,13 +162,13 @@ fn log_goes_on_after_a_snapshot_ahead_of_it() {
     assert_eq!(
         log.delete_old_segments(&Retention { needed_from: 50, ..Retention::default() }),
         Ok(2),
-        "what lies before the gap"
+        "the entries before the gap"
     );
     assert_eq!(all(&open(&disk).expect("opens")).expect("reads"), entries(50..53, 4));
 }
 
 #[test]
-fn retention_takes_the_oldest_segments_and_no_more_than_asked() {
+fn retention_deletes_only_the_oldest_segments_beyond_its_limits() {
     let disk = MemoryDisk::default();
     let log = filled(&disk, 100);
     let bytes_max = log.bytes() / 2;
@@ -196,11 +196,11 @@ fn retention_takes_the_oldest_segments_and_no_more_than_asked() {
     assert_eq!(all(&log).expect("reads"), entries(start..100, 1));
     let old = Retention { needed_from: u64::MAX, bytes_max: None, since: Some(Millis(1_080)) };
     assert!(log.delete_old_segments(&old).expect("retires") > 0);
-    assert!(log.reader().start() <= 80, "nothing younger went");
+    assert!(log.reader().start() <= 80, "no newer entry was deleted");
 }
 
 #[test]
-fn what_was_taken_away_counts_as_purged_though_the_mark_was_lost() {
+fn deleted_entries_count_as_purged_if_the_purge_marker_was_lost() {
     let disk = MemoryDisk::default();
     let log = filled(&disk, 100);
     log.purge(Position { index: 99, term: 1, leader: 1 }, None).expect("purges");
@@ -214,12 +214,12 @@ fn what_was_taken_away_counts_as_purged_though_the_mark_was_lost() {
 }
 
 #[test]
-fn disorder_and_strangers_are_refused() {
+fn out_of_order_entries_and_logs_of_other_clusters_are_refused() {
     let disk = MemoryDisk::default();
     let log = filled(&disk, 30);
-    assert_eq!(log.append(&entries(31..32, 1)), Err(LogError::Order { wanted: 30, given: 31 }));
-    assert_eq!(log.append(&entries(29..30, 1)), Err(LogError::Order { wanted: 30, given: 29 }));
-    assert_eq!(log.truncate_after(Some(40)), Err(LogError::Order { wanted: 30, given: 41 }));
+    assert_eq!(log.append(&entries(31..32, 1)), Err(LogError::Order { wanted: 30, found: 31 }));
+    assert_eq!(log.append(&entries(29..30, 1)), Err(LogError::Order { wanted: 30, found: 29 }));
+    assert_eq!(log.truncate_after(Some(40)), Err(LogError::Order { wanted: 30, found: 41 }));
     assert!(matches!(log.save_vote(&[0; 2_000]), Err(LogError::TooLarge { .. })));
     let stranger = Log::open(Arc::new(disk.clone()), Options { cluster: Some(8), ..SMALL });
     assert_eq!(stranger.err(), Some(LogError::Cluster { wanted: 8, found: 7 }));
@@ -233,7 +233,7 @@ fn disorder_and_strangers_are_refused() {
 /// After a cut at any byte of the last segment, the log has only complete batches and accepts new
 /// ones.
 #[test]
-fn a_cut_at_every_byte_leaves_whole_batches() {
+fn truncation_at_any_byte_recovers_whole_batches() {
     let disk = MemoryDisk::default();
     filled(&disk, 32);
     let files = disk.contents();
@@ -247,7 +247,7 @@ fn a_cut_at_every_byte_leaves_whole_batches() {
         let log = open(&disk).expect("a torn end is no error");
         assert_eq!(all(&look), all(&log));
         let next = log.reader().next();
-        assert!(next % 3 == 0 || next == 32, "half a batch at {cut}");
+        assert!(next.is_multiple_of(3) || next == 32, "half a batch at {cut}");
         assert!(cut < bytes.len() || next == 32);
         assert_eq!(all(&log).expect("reads"), entries(0..next, 1));
         log.append(&entries(next..next + 2, 2)).expect("goes on");
@@ -272,7 +272,7 @@ fn a_later_version_is_not_taken_for_damage() {
 
 /// A flipped bit is reported as damage when the log is opened or read, also in the last batch.
 #[test]
-fn a_flipped_bit_anywhere_is_seen() {
+fn a_flipped_bit_anywhere_is_detected() {
     for count in [32, 1] {
         let disk = MemoryDisk::default();
         filled(&disk, count);
@@ -312,8 +312,8 @@ fn a_batch_torn_in_the_middle_is_cut() {
         sectors.len() > 6 && start % 512 != 0,
         "the batch begins within a sector and has several"
     );
-    for (place, from) in sectors.iter().enumerate() {
-        for to in &sectors[place + 1..] {
+    for (number, from) in sectors.iter().enumerate() {
+        for to in &sectors[number + 1..] {
             let mut files = after.clone();
             files.get_mut(last).expect("it is there")[(*from).max(start)..(*to).min(bytes.len())]
                 .fill(0);
@@ -326,7 +326,7 @@ fn a_batch_torn_in_the_middle_is_cut() {
 
 /// Recovery deletes a segment whose creation a power loss interrupted, but not a damaged segment.
 #[test]
-fn a_segment_is_taken_away_only_if_it_was_never_begun() {
+fn recovery_removes_a_segment_only_if_its_first_write_was_torn() {
     let disk = MemoryDisk::default();
     filled(&disk, 32);
     let files = disk.contents();

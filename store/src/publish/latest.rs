@@ -105,10 +105,10 @@ impl<T: Clone> Latest<T> {
             spin_loop();
         }
         let slot = &self.slots[at];
-        let old = slot.value.with_mut(|place| {
+        let old = slot.value.with_mut(|cell| {
             // SAFETY: the slot is claimed, so readers do not access the value and no other writer
             // can claim it.
-            unsafe { (*place).replace(value) }
+            unsafe { (*cell).replace(value) }
         });
         // Release: a reader that finds the slot unclaimed sees the complete value.
         slot.readers.fetch_sub(CLAIMED, Ordering::Release);
@@ -141,10 +141,10 @@ impl<'a, T> ReadGuard<'a, T> {
 
 impl<T: Clone> ReadGuard<'_, T> {
     fn clone_value(&self) -> Option<T> {
-        self.0.value.with(|place| {
+        self.0.value.with(|cell| {
             // SAFETY: the slot was unclaimed when this guard was created, and cannot be claimed
             // until the guard is dropped.
-            unsafe { (*place).clone() }
+            unsafe { (*cell).clone() }
         })
     }
 }

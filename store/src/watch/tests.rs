@@ -65,7 +65,7 @@ fn ready(revisions: &[u64], through: u64) -> Poll<Result<(Vec<u64>, u64), Revisi
 }
 
 #[test]
-fn each_is_told_what_it_wants() {
+fn each_watcher_receives_the_events_that_match_its_filter() {
     let hub = Hub::starting_at(Revision(10));
     let table: [(WatchFilter, &[u64]); 8] = [
         (filter("", "", "", ""), &[11, 12, 13, 14, 15]),
@@ -101,22 +101,22 @@ fn each_is_told_what_it_wants() {
             let rest: Vec<u64> =
                 wanted.iter().copied().filter(|revision| *revision > from).collect();
             let mut late = hub.watch(filter.clone(), Revision(from)).expect("in memory");
-            let told = if rest.is_empty() { Poll::Pending } else { ready(&rest, 15) };
-            assert_eq!(poll(&mut late, 99), told, "{filter:?} from {from}");
+            let delivered = if rest.is_empty() { Poll::Pending } else { ready(&rest, 15) };
+            assert_eq!(poll(&mut late, 99), delivered, "{filter:?} from {from}");
             assert_eq!(late.cursor(), Revision(from.max(15)));
         }
-        let mut told = Vec::new();
+        let mut delivered = Vec::new();
         while let Poll::Ready(Ok((revisions, through))) = poll(&mut early, 2) {
             assert!(revisions.len() <= 2 && through >= *revisions.last().expect("never empty"));
-            told.extend(revisions);
+            delivered.extend(revisions);
         }
-        assert_eq!(told, wanted, "{filter:?}");
+        assert_eq!(delivered, wanted, "{filter:?}");
         assert_eq!(early.cursor(), Revision(15));
     }
 }
 
 #[test]
-fn watcher_that_is_passed_is_behind_and_others_are_not() {
+fn only_a_watcher_behind_the_ring_gets_revision_too_old() {
     let hub = Hub::default();
     let mut slow = hub.watch(filter("pods", "", "", ""), Revision(0)).expect("in memory");
     let mut quiet = hub.watch(filter("secrets", "", "", ""), Revision(0)).expect("in memory");
@@ -145,7 +145,7 @@ fn watcher_that_is_passed_is_behind_and_others_are_not() {
 }
 
 #[test]
-fn a_batch_wakes_each_waiting_watcher_once_and_only_those_it_matters_to() {
+fn a_batch_wakes_only_matching_watchers_and_each_once() {
     let hub = Hub::default();
     let (matters, other) = (Arc::new(Count::default()), Arc::new(Count::default()));
     let (wake, wake_other) = (Waker::from(matters.clone()), Waker::from(other.clone()));
@@ -168,11 +168,14 @@ fn a_batch_wakes_each_waiting_watcher_once_and_only_those_it_matters_to() {
     hub.publish(&events, Revision(100));
     assert_eq!(matters.0.load(Ordering::SeqCst), 1_000);
     assert_eq!(other.0.load(Ordering::SeqCst), 1);
-    assert_eq!(poll(&mut pods[0], 1_000).map_ok(|(told, _)| told.len()), Poll::Ready(Ok(100)));
+    assert_eq!(
+        poll(&mut pods[0], 1_000).map_ok(|(delivered, _)| delivered.len()),
+        Poll::Ready(Ok(100))
+    );
 }
 
 #[test]
-fn a_dropped_watcher_leaves_nothing() {
+fn dropping_a_watcher_frees_its_topic_and_waker() {
     let hub = Hub::default();
     let count = Arc::new(Count::default());
     let waker = Waker::from(count.clone());
@@ -187,7 +190,7 @@ fn a_dropped_watcher_leaves_nothing() {
 }
 
 #[test]
-fn quiet_topics_let_old_events_go() {
+fn idle_topics_release_expired_events() {
     let hub = Hub::default();
     let kept = hub.watch(filter("pods", "", "old", ""), Revision(0)).expect("in memory");
     let old = pod(1, "a", "old", "");
@@ -215,16 +218,16 @@ fn no_wake_is_lost_between_threads() {
                 let waker = Waker::from(Arc::new(Unpark(std::thread::current())));
                 let mut watcher =
                     hub.watch(filter("pods", "", "", ""), Revision(0)).expect("in memory");
-                let mut told = Vec::new();
-                while told.len() < 5_000 {
+                let mut delivered = Vec::new();
+                while delivered.len() < 5_000 {
                     match watcher.poll(&mut Context::from_waker(&waker), 7) {
-                        Poll::Ready(batch) => told.extend(
+                        Poll::Ready(batch) => delivered.extend(
                             batch.expect("never behind").events.iter().map(|e| e.revision.0),
                         ),
                         Poll::Pending => std::thread::park(),
                     }
                 }
-                assert!(told.into_iter().eq(1..=5_000));
+                assert!(delivered.into_iter().eq(1..=5_000));
             });
         }
         for revision in 1..=5_000 {
@@ -234,7 +237,7 @@ fn no_wake_is_lost_between_threads() {
 }
 
 #[test]
-fn large_objects_push_out_earlier_ones() {
+fn large_objects_evict_earlier_events() {
     let hub = Hub::starting_at(Revision(0));
     let large = |revision: u64| {
         let object = object("configmaps", "n", "x", "", revision);
@@ -254,7 +257,7 @@ fn large_objects_push_out_earlier_ones() {
 
 /// A slow watcher holds few large objects at once, and misses none.
 #[test]
-fn a_batch_has_an_end_in_bytes() {
+fn a_batch_is_limited_in_bytes() {
     let hub = Hub::starting_at(Revision(0));
     let mut watcher = hub.watch(WatchFilter::default(), Revision(0)).expect("a watcher");
     for revision in 1..=9 {

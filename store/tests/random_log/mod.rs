@@ -1,7 +1,7 @@
 //! Generates random logs over a few keys, so that conditions hold and fail, objects are created,
 //! changed and deleted, and commands are retried.
 #![allow(dead_code, reason = "each test file uses its own part")]
-use model::command::{Change, Command, CommandId, Condition, Entry, Write};
+use model::command::{Change, Condition, Entry, Write};
 use model::object::Body;
 use model::object::facet::{Facet, Owner};
 use model::object::key::Key;
@@ -62,16 +62,8 @@ fn body(resource: &str, name: &str, value: u8, node: usize) -> Body {
 
 /// Entries in order; ids repeat now and then, as retries do.
 pub(crate) fn entries(most: usize) -> impl Strategy<Value = Vec<Entry>> {
-    let command =
-        (0..200_u128, prop::collection::vec(write(), 1..4)).prop_map(|(id, writes)| Command {
-            id: CommandId(id),
-            actor: "admin".into(),
-            agent: "test".into(),
-            cause: Revision(0),
-            read: Revision(0),
-            note: "".into(),
-            writes,
-        });
+    let command = (0..200_u128, prop::collection::vec(write(), 1..4))
+        .prop_map(|(id, writes)| store::testing::command(id, writes));
     let entry = (prop::collection::vec(command, 1..4), 0..3_u64);
     prop::collection::vec(entry, 1..most).prop_map(|entries| {
         let mut time = 1_000;
