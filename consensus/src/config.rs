@@ -37,6 +37,7 @@ pub struct Tuning {
     pub ring_events: usize,
     /// Bytes of a snapshot in one message.
     pub snapshot_part_bytes: usize,
+    /// How much of the log is kept as history.
     pub keep: RetentionPolicy,
     /// Injects a bug into this member alone. Has no effect in a release.
     pub bug: Option<Bug>,

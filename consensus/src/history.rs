@@ -6,11 +6,11 @@ pub(crate) mod entries;
 use crate::limits::{REPLAY_BATCH_EVENTS, WATCH_BATCH_EVENTS_MAX};
 use crate::read_index::Unavailable;
 use crate::state::{Health, MemberState};
-use futures::future::{Either, select};
+
 use model::command::Command;
 use model::revision::{Millis, Revision};
 use model::watch_event::WatchEvent;
-use std::pin::pin;
+
 use std::sync::Arc;
 use store::history::History;
 use store::log::error::LogError;
@@ -176,7 +176,11 @@ fn start_replay(
         read(&shared, history, move |_| Replayed::next(replay)).await
     });
     rt::spawn("watch replay", async move {
-        let Either::Right((found, _)) = select(pin!(sender.closed()), work).await else { return };
+        let cancelled = async {
+            sender.closed().await;
+            None
+        };
+        let Some(found) = rt::race(cancelled, async { Some(work.await) }).await else { return };
         match found {
             Ok(Some(replayed)) => drop(sender.send(replayed)),
             Ok(None) => {}
@@ -291,7 +295,7 @@ mod tests {
     use crate::limits::REBUILDS_MAX;
     use crate::member::standalone::StandaloneMember;
     use futures::FutureExt as _;
-    use model::command::{Change, Command, CommandId, Condition, Write};
+    use model::command::{Change, Condition, Write};
     use serde_json::json;
 
     fn member_with_two_objects() -> Arc<MemberState> {
@@ -306,10 +310,8 @@ mod tests {
             let key = model::object::key::Key::new("configmaps", "n", name);
             let writes =
                 vec![Write { key, condition: Condition::Absent, change: Change::Put(body) }];
-            let (actor, agent, note) = ("test".into(), "test".into(), "".into());
-            let (cause, read, id) = (Revision(0), Revision(0), CommandId(rt::unique()));
             standalone
-                .submit(&shared, Command { id, actor, agent, cause, read, note, writes })
+                .submit(&shared, store::testing::command(rt::unique(), writes))
                 .expect("it is written");
         }
         Arc::new(shared)
@@ -336,7 +338,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_past_waits_while_others_are_rebuilt() {
+    async fn concurrent_rebuilds_of_past_views_are_limited() {
         let shared = member_with_two_objects();
         let places = u32::try_from(REBUILDS_MAX).expect("few");
         let others =

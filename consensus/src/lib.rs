@@ -2,6 +2,7 @@
 //! order. `Member` is the entry point.
 //!
 //! This crate does not interpret commands, and exposes no type of openraft.
+#![warn(missing_docs)]
 mod config;
 mod divergence;
 mod history;
@@ -21,10 +22,12 @@ pub use config::{RetentionPolicy, Tuning};
 pub use history::Watch;
 pub use history::entries::{LogLine, Logged};
 pub use import::import_log;
+pub use member::raft_node::{Role, Status};
+pub use member::start::{Options, StartError};
 pub use member::{LeadershipWatch, Member};
 pub use membership::{ChangeError, MembershipEntry, decode_members};
 pub use raft::types::MemberInfo;
-pub use raft::{Options, Role, StartError, Status};
+
 pub use read_index::Unavailable;
 pub use rpc::server::wrong_member_response;
 pub use rpc::transport::{NoTransport, Transport, TransportError};

@@ -1,13 +1,16 @@
 //! `Member` is the handle through which other crates submit commands, read views and watch changes.
+pub(crate) mod raft_node;
 pub(crate) mod standalone;
+pub(crate) mod start;
 
 use crate::history::entries::LogLine;
 use crate::history::{Watch, find_change, lines, oldest, view_at, view_at_time};
+use crate::member::raft_node::{RaftNode, Role, Status};
 use crate::member::standalone::StandaloneMember;
+use crate::member::start::{Options, StartError};
 use crate::membership::{ChangeError, MembershipEntry};
 use crate::raft::runtime::WatchReceiver;
 use crate::raft::types::MemberInfo;
-use crate::raft::{Options, RaftNode, Role, StartError, Status};
 use crate::read_index::Unavailable;
 use crate::rpc::codec::MembershipChange;
 use crate::state::{Health, Leadership, MemberState};

@@ -13,39 +13,23 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The reason why a membership change failed.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ChangeError {
     /// The change is not allowed. Nothing changed.
+    #[error("refused: {0}")]
     Refused(String),
     /// No leader accepted the request. Nothing changed.
+    #[error("no leader accepted the membership change, try again: {0}")]
     Unavailable(String),
     /// The change may have happened, or may still happen. List the members, or repeat the request.
+    #[error("the outcome of the membership change is unknown, list the members to check: {0}")]
     Unknown(String),
 }
-
-impl std::fmt::Display for ChangeError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Refused(error) => write!(f, "refused: {error}"),
-            Self::Unavailable(error) => {
-                write!(f, "no leader accepted the membership change, try again: {error}")
-            }
-            Self::Unknown(error) => {
-                write!(
-                    f,
-                    "the outcome of the membership change is unknown, list the members to check: \
-                     {error}"
-                )
-            }
-        }
-    }
-}
-
-impl std::error::Error for ChangeError {}
 
 /// A member and its right to vote.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MembershipEntry {
+    /// The identity and addresses with which the member was added.
     pub info: MemberInfo,
     /// A voter counts towards the majority. Any other member is a learner that is catching up.
     pub voter: bool,

@@ -14,20 +14,9 @@ use store::view::View;
 use tokio::sync::{mpsc, oneshot};
 
 /// No majority confirmed that this member is up to date.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("this member cannot confirm that it is up to date, try again or use another member: {0}")]
 pub struct Unavailable(pub String);
-
-impl std::fmt::Display for Unavailable {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(
-            f,
-            "this member cannot confirm that it is up to date, try again or use another member: {}",
-            self.0
-        )
-    }
-}
-
-impl std::error::Error for Unavailable {}
 
 type PendingRead = oneshot::Sender<Result<u64, String>>;
 

@@ -8,7 +8,7 @@ use crate::limits::REBUILDS_MAX;
 use crate::raft::runtime::{WatchReceiver, WatchSender, watch_channel};
 use crate::state::watermark::Watermark;
 use crate::submit::pending::PendingCommands;
-use futures::future::{Either, select};
+use futures::FutureExt as _;
 use openraft_rt::{WatchReceiver as _, WatchSender as _};
 use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -22,6 +22,7 @@ use tokio::sync::Semaphore;
 /// A member's health. It serves requests only while it is `Healthy`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Health {
+    /// No failure was detected, and no stop was requested.
     #[default]
     Healthy,
     /// Its log can no longer be written or read.
@@ -30,9 +31,19 @@ pub enum Health {
     Damaged(String),
     /// Its state differs from that of a majority at this log index. It is marked and does not start
     /// again.
-    Diverged { index: u64, reason: String },
+    Diverged {
+        /// The log index at which the state hashes were compared.
+        index: u64,
+        /// The hashes that differ, for the operator.
+        reason: String,
+    },
     /// The members differ at this log index, and no state has a majority.
-    Disputed { index: u64, reason: String },
+    Disputed {
+        /// The log index at which the state hashes were compared.
+        index: u64,
+        /// The hashes that differ, for the operator.
+        reason: String,
+    },
     /// The member was removed from the cluster, and cannot join again with the same id.
     Removed,
     /// The member was asked to stop, or Raft had a fatal error.
@@ -42,7 +53,9 @@ pub enum Health {
 /// The leader and the term, as this member knows them.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Leadership {
+    /// The highest term that this member has seen.
     pub term: u64,
+    /// The leader's id; `None` during an election.
     pub leader: Option<u64>,
     /// This member leads, and its view holds everything that any leader before it acknowledged.
     pub here: bool,
@@ -242,10 +255,7 @@ impl MemberState {
             let same = |now: &Leadership| (now.term, now.leader) == (lead.term, lead.leader);
             while same(&leaderships.borrow_and_update()) && leaderships.changed().await.is_ok() {}
         };
-        match select(Box::pin(work), Box::pin(over)).await {
-            Either::Left((done, _)) => Some(done),
-            Either::Right(_) => None,
-        }
+        rt::race(Box::pin(work).map(Some), over.map(|()| None)).await
     }
 
     pub(crate) fn leaderships(&self) -> WatchReceiver<Leadership> {

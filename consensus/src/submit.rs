@@ -12,7 +12,7 @@ use crate::raft::state_machine::Raft;
 use crate::raft::types::{Record, Term, Types};
 use crate::rpc::codec::{Request, Response};
 use crate::state::{Leadership, MemberState};
-use futures::future::{BoxFuture, Either, join_all, select};
+use futures::future::{BoxFuture, join_all};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, Stream, StreamExt};
 use model::command::{Command, Entry, Outcome};
@@ -28,34 +28,20 @@ use std::task::Poll;
 use tokio::sync::{mpsc, oneshot};
 
 /// The reason why a command has no outcome.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SubmitError {
     /// The command was not applied and never will be: there is no leader, or the member is
     /// stopping.
+    #[error("not accepted, try again: {0}")]
     Unavailable(String),
     /// The command may have been applied, or may still be. Submit it again with the same id to
     /// learn its outcome.
+    #[error("accepted, but its outcome is unknown; ask again with the same id: {0}")]
     Unknown(String),
     /// The command exceeds a size limit.
+    #[error("too large, split it: {0}")]
     TooLarge(String),
 }
-
-impl std::fmt::Display for SubmitError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Unavailable(error) => write!(f, "not accepted, try again: {error}"),
-            Self::Unknown(error) => {
-                write!(
-                    f,
-                    "accepted, but its outcome is unknown; ask again with the same id: {error}"
-                )
-            }
-            Self::TooLarge(error) => write!(f, "too large, split it: {error}"),
-        }
-    }
-}
-
-impl std::error::Error for SubmitError {}
 
 /// The result of one attempt to append commands to the log.
 #[derive(Clone, Debug)]
@@ -111,7 +97,7 @@ impl Submitter {
             raft,
             peers,
             queue: receiver,
-            held: None,
+            deferred: None,
             stamped: Millis(0),
         };
         rt::spawn("submit", batcher.run());
@@ -189,12 +175,13 @@ impl Submitter {
             }
             if lead.leader.is_some() {
                 let result = self.enqueue(commands().cloned().collect(), bytes, epoch, false);
-                let result = select(&mut waiter.outcome, result);
+                let outcome = (&mut waiter.outcome).map(Progress::Outcome);
+                let result = rt::race(outcome, result.map(Progress::Proposal));
                 match rt::timeout(deadline.since(rt::now()), result).await {
-                    Some(Either::Left((Ok(outcome), _))) => return Ok(outcome),
+                    Some(Progress::Outcome(Ok(outcome))) => return Ok(outcome),
                     // The entry is committed, so it will reach this member unless the network is
                     // partitioned.
-                    Some(Either::Right((ProposalResult::Applied { index }, _))) => {
+                    Some(Progress::Proposal(ProposalResult::Applied { index })) => {
                         unknown = Some(format!(
                             "the command is committed at log index {index}, which this member has \
                              not reached"
@@ -205,11 +192,11 @@ impl Submitter {
                             return Ok(outcome);
                         }
                     }
-                    Some(Either::Right((ProposalResult::NotAccepted(error), _))) => refusal = error,
-                    Some(Either::Right((ProposalResult::Unknown(error), _))) => {
+                    Some(Progress::Proposal(ProposalResult::NotAccepted(error))) => refusal = error,
+                    Some(Progress::Proposal(ProposalResult::Unknown(error))) => {
                         unknown = Some(error)
                     }
-                    Some(Either::Left((Err(_), _))) => {
+                    Some(Progress::Outcome(Err(_))) => {
                         return Err(SubmitError::Unknown("this member is stopping".into()));
                     }
                     None => unknown = Some("no answer in time".into()),
@@ -219,10 +206,9 @@ impl Submitter {
             if left.is_zero() {
                 return Err(give_up(unknown, refusal));
             }
-            let change = Box::pin(leaderships.changed());
-            let pause =
-                rt::timeout(left.min(RETRY_PAUSE), select(&mut waiter.outcome, change)).await;
-            if let Some(Either::Left((Ok(outcome), _))) = pause {
+            let outcome = (&mut waiter.outcome).map(Result::ok);
+            let pause = rt::race(outcome, leaderships.changed().map(|_| None));
+            if let Some(Some(outcome)) = rt::timeout(left.min(RETRY_PAUSE), pause).await {
                 return Ok(outcome);
             }
         }
@@ -298,6 +284,14 @@ fn groups(mut commands: &[Command]) -> impl Iterator<Item = &[Command]> {
     })
 }
 
+/// What a caller learns first after it has queued a command.
+enum Progress {
+    /// This member has applied the command. An error means that the member is stopping.
+    Outcome(Result<Outcome, oneshot::error::RecvError>),
+    /// The leader has answered the proposal.
+    Proposal(ProposalResult),
+}
+
 fn give_up(unknown: Option<String>, refusal: String) -> SubmitError {
     match unknown {
         Some(error) => SubmitError::Unknown(error),
@@ -332,7 +326,7 @@ struct Batcher {
     peers: Peers,
     queue: mpsc::Receiver<QueuedCommands>,
     /// Commands that did not fit into the previous batch.
-    held: Option<QueuedCommands>,
+    deferred: Option<QueuedCommands>,
     /// The timestamp of the last entry that this member proposed.
     stamped: Millis,
 }
@@ -341,7 +335,7 @@ impl Batcher {
     async fn run(mut self) {
         let mut in_flight: FuturesUnordered<InFlightBatch> = FuturesUnordered::new();
         loop {
-            let first = match self.held.take() {
+            let first = match self.deferred.take() {
                 Some(group) => Some(group),
                 None => self.next(&mut in_flight).await,
             };
@@ -374,6 +368,8 @@ impl Batcher {
     /// Collects `first` and as many queued commands as fit into one entry. Refuses those that
     /// cannot be sent under `lead`.
     fn gather(&mut self, lead: Leadership, first: QueuedCommands) -> Vec<QueuedCommands> {
+        assert!(self.deferred.is_none(), "deferred commands are sent before later ones");
+
         let (mut batch, mut bytes, mut commands) = (Vec::new(), 0, 0);
         let waiting = std::iter::from_fn(|| self.queue.try_recv().ok());
         for group in std::iter::once(first).chain(waiting) {
@@ -384,7 +380,7 @@ impl Batcher {
             bytes += group.bytes;
             commands += group.commands.len();
             if !batch.is_empty() && (bytes > BATCH_BYTES_MAX || commands > ENTRY_COMMANDS_MAX) {
-                self.held = Some(group);
+                self.deferred = Some(group);
                 break;
             }
             batch.push(group);

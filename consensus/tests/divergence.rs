@@ -9,7 +9,7 @@ use store::disk::memory::MemoryDisk;
 
 type Test = Result<(), Box<dyn std::error::Error>>;
 
-async fn ill(member: &Member) -> Health {
+async fn wait_until_unhealthy(member: &Member) -> Health {
     for _ in 0..1_000 {
         let health = member.status().health;
         if health != Health::Healthy {
@@ -17,7 +17,7 @@ async fn ill(member: &Member) -> Health {
         }
         rt::sleep(Duration::from_millis(10)).await;
     }
-    panic!("it is still well: {:?}", member.status());
+    panic!("the member is still healthy: {:?}", member.status());
 }
 
 /// Submits commands, and then retries one of them.
@@ -48,10 +48,10 @@ async fn differing(leads: bool) -> (Network, Vec<Member>, Vec<MemoryDisk>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_that_differs_stops_for_good_whether_it_leads_or_not() -> Test {
+async fn a_diverged_leader_or_follower_stops_permanently() -> Test {
     for leads in [false, true] {
         let (network, members, disks) = differing(leads).await;
-        let health = ill(&members[2]).await;
+        let health = wait_until_unhealthy(&members[2]).await;
         assert!(matches!(health, Health::Diverged { .. }), "{health:?}");
         assert!(
             members[2].submit(put(2, "b", "x", Condition::Absent)).await.is_err(),
@@ -82,7 +82,7 @@ async fn a_member_that_differs_stops_for_good_whether_it_leads_or_not() -> Test 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn without_a_majority_nobody_is_condemned() -> Test {
+async fn without_a_majority_no_member_is_marked_as_diverged() -> Test {
     let network = Network::default();
     let wrong = Setup {
         tuning: Tuning { bug: Some(Bug::CommandAppliedTwice), ..Tuning::default() },
@@ -93,7 +93,7 @@ async fn without_a_majority_nobody_is_condemned() -> Test {
     let two = [members[0].clone(), members[2].clone()];
     twice(&members[0]).await;
     let old = leader(&two).await;
-    let health = ill(&two[old]).await;
+    let health = wait_until_unhealthy(&two[old]).await;
     assert!(matches!(health, Health::Disputed { .. }), "{health:?}");
     // The third member decides: the former leader may start again if it was right, and the diverged
     // member is found.
@@ -101,7 +101,7 @@ async fn without_a_majority_nobody_is_condemned() -> Test {
     network.start(2, disks[1].clone()).await;
     if old == 0 {
         let first = network.start(1, disks[0].clone()).await;
-        let health = ill(&members[2]).await;
+        let health = wait_until_unhealthy(&members[2]).await;
         assert!(matches!(health, Health::Diverged { .. }), "{health:?}");
         done(&first.submit(put(3, "c", "x", Condition::Absent)).await?);
     }

@@ -51,7 +51,7 @@ async fn a_retry_with_the_same_id_gets_the_first_outcome() -> Test {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn writing_goes_on_when_the_leader_dies_and_nothing_acknowledged_is_lost() -> Test {
+async fn a_leader_failure_loses_no_acknowledged_write_and_writes_resume() -> Test {
     let network = Network::default();
     let (members, disks) = network.three().await;
     for id in 0..20u32 {
@@ -65,7 +65,7 @@ async fn writing_goes_on_when_the_leader_dies_and_nothing_acknowledged_is_lost()
     let rest: Vec<Member> = members
         .iter()
         .enumerate()
-        .filter(|(place, _)| *place != old)
+        .filter(|(position, _)| *position != old)
         .map(|(_, m)| m.clone())
         .collect();
     let start = rt::now();
@@ -168,7 +168,7 @@ async fn members_join_leave_and_are_replaced() -> Test {
     let ids: Vec<u64> = four.members().iter().map(|entry| entry.info.id).collect();
     assert_eq!(ids, [1, 2, 4]);
     assert!(four.members().iter().all(|entry| entry.voter));
-    assert!(members[0].add(Network::info(3)).await.is_err(), "an id is given once");
+    assert!(members[0].add(Network::info(3)).await.is_err(), "an id is never reused");
     assert!(members[0].free_id() >= 5);
     let old = leader(&[members[0].clone(), members[1].clone(), four.clone()]).await;
     let old_id = [1, 2, 4][old];
@@ -192,7 +192,7 @@ async fn removed(member: &Member) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_was_removed_learns_it_and_serves_nothing_more() -> Test {
+async fn a_removed_member_learns_of_its_removal_and_stops_serving() -> Test {
     let network = Network::default();
     let (members, disks) = network.three().await;
     done(&members[0].submit(put(1, "a", "x", Condition::Absent)).await?);
@@ -219,7 +219,7 @@ async fn who_was_removed_learns_it_and_serves_nothing_more() -> Test {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_member_takes_place_and_name_of_a_lost_one() -> Test {
+async fn a_new_member_replaces_a_lost_member_of_the_same_name() -> Test {
     let network = Network::default();
     let (members, _) = network.three().await;
     done(&members[0].submit(put(1, "a", "x", Condition::Absent)).await?);
@@ -228,7 +228,7 @@ async fn a_new_member_takes_place_and_name_of_a_lost_one() -> Test {
     network.kill(lost_id).await;
     let namesake =
         move |id| consensus::MemberInfo { name: format!("m{lost_id}"), ..Network::info(id) };
-    assert!(other.add(namesake(4)).await.is_err(), "the name is taken, unless its member is to go");
+    assert!(other.add(namesake(4)).await.is_err(), "a name is reused only by a replacement");
     // A replacement that failed before it became a voter does not block the next one.
     network.isolate(4);
     network.start_as(namesake(4), MemoryDisk::default()).await;
@@ -250,7 +250,7 @@ async fn a_new_member_takes_place_and_name_of_a_lost_one() -> Test {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn changes_at_the_same_time_are_made_one_after_another() -> Test {
+async fn concurrent_membership_changes_are_serialized() -> Test {
     let network = Network::default();
     let (members, _) = network.three().await;
     let (at, id) = (leader(&members).await, |index: usize| index as u64 + 1);
@@ -267,12 +267,12 @@ async fn changes_at_the_same_time_are_made_one_after_another() -> Test {
     three?;
     let ids: Vec<u64> = network.member(5).members().iter().map(|entry| entry.info.id).collect();
     let wanted: Vec<u64> = (1..=5).filter(|id| *id != gone).collect();
-    assert_eq!(ids, wanted, "nobody's change undid another's");
+    assert_eq!(ids, wanted, "no membership change undid another");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn leadership_is_handed_over_and_seen() -> Test {
+async fn a_leadership_transfer_is_reported_to_subscribers() -> Test {
     let network = Network::default();
     let (members, _) = network.three().await;
     let old = leader(&members).await;
@@ -323,7 +323,7 @@ async fn commands_submitted_together_share_entries_and_fail_alone() -> Test {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn bad_bytes_are_answered_and_change_nothing() -> Test {
+async fn malformed_requests_get_a_response_and_change_nothing() -> Test {
     let network = Network::default();
     let (members, _) = network.three().await;
     done(&members[0].submit(put(1, "a", "x", Condition::Absent)).await?);
@@ -395,7 +395,7 @@ async fn many_callers_at_once_are_batched_and_watched_without_a_gap() -> Test {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_past_can_be_read_and_watched_from() -> Test {
+async fn past_revisions_can_be_read_and_watched() -> Test {
     let network = Network::default();
     let (members, disks) = network.three().await;
     let mut hashes = Vec::new();
@@ -444,7 +444,7 @@ fn any(id: u32) -> Condition {
 }
 
 #[tokio::test]
-async fn a_member_alone_has_a_past_too() -> Test {
+async fn a_standalone_member_serves_past_revisions() -> Test {
     let member = Member::standalone();
     let mut revisions = Vec::new();
     for id in 0..5u32 {

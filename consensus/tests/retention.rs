@@ -86,7 +86,7 @@ fn replayed(disk: &MemoryDisk) -> (Revision, StateHash, Revision) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_not_kept_goes_and_everything_else_stays_right() -> Test {
+async fn retention_deletes_old_entries_and_later_revisions_stay_readable() -> Test {
     let network = Network::default();
     let setup = small(Some(40 << 10));
     let (members, mut disks) =
@@ -98,8 +98,9 @@ async fn what_is_not_kept_goes_and_everything_else_stays_right() -> Test {
         let first = member.oldest();
         assert!(first > Revision(100) && first < made[590].0, "{first}");
         assert!(member.view_at(Revision(first.0 - 1)).await?.is_none(), "before what is kept");
-        let mut early =
-            member.watch(EVERYTHING, Revision(first.0 - 1)).expect("it is told when it reads");
+        let mut early = member
+            .watch(EVERYTHING, Revision(first.0 - 1))
+            .expect("the watch fails only when it is read");
         let behind = early.next().await.expect_err("it is gone");
         assert!(behind.oldest >= first);
         // Retention continues during the test. A read may fail only if its revision was deleted
@@ -111,7 +112,8 @@ async fn what_is_not_kept_goes_and_everything_else_stays_right() -> Test {
             }
         }
         let mut last = member.oldest();
-        let mut watch = member.watch(EVERYTHING, last).expect("it is told when it reads");
+        let mut watch =
+            member.watch(EVERYTHING, last).expect("the watch fails only when it is read");
         while last < made[599].0 {
             match watch.next().await {
                 Ok(batch) => {
@@ -126,7 +128,9 @@ async fn what_is_not_kept_goes_and_everything_else_stays_right() -> Test {
                         "{last} is kept"
                     );
                     last = behind.oldest;
-                    watch = member.watch(EVERYTHING, last).expect("it is told when it reads");
+                    watch = member
+                        .watch(EVERYTHING, last)
+                        .expect("the watch fails only when it is read");
                 }
             }
         }
@@ -157,7 +161,7 @@ async fn what_is_not_kept_goes_and_everything_else_stays_right() -> Test {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn who_joins_by_a_snapshot_has_all_it_needs_beside_its_log() -> Test {
+async fn a_member_that_joined_by_snapshot_needs_no_checkpoint_to_restart() -> Test {
     let network = Network::default();
     let setup = small(Some(40 << 10));
     let (members, disks) = network.three_with(&[setup.clone(), setup.clone(), setup.clone()]).await;
@@ -189,7 +193,7 @@ async fn who_joins_by_a_snapshot_has_all_it_needs_beside_its_log() -> Test {
     let four = network.try_start(4, disk.clone(), &setup).await?;
     let view = four.linearizable().await?;
     assert_eq!((view.hash(), view.hash()), (hash, members[0].linearizable().await?.hash()));
-    assert_eq!(four.members().len(), 3, "who the members are is known without the checkpoint");
+    assert_eq!(four.members().len(), 3, "the membership is known without the checkpoint");
     // Retention also works on the new member.
     write(&four, 460..900).await;
     eventually("the log shrinks", || shrunk(&disk)).await;
@@ -199,7 +203,7 @@ async fn who_joins_by_a_snapshot_has_all_it_needs_beside_its_log() -> Test {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_follower_that_was_away_is_waited_for_or_sent_a_snapshot() -> Test {
+async fn a_lagging_follower_catches_up_from_the_log_or_a_snapshot() -> Test {
     let network = Network::default();
     let setup = small(Some(40 << 10));
     let (members, disks) = network.three_with(&[setup.clone(), setup.clone(), setup.clone()]).await;
@@ -217,7 +221,7 @@ async fn a_follower_that_was_away_is_waited_for_or_sent_a_snapshot() -> Test {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_is_old_goes_and_what_is_young_stays() -> Test {
+async fn retention_by_age_deletes_only_old_entries() -> Test {
     let network = Network::default();
     let mut setup = small(None);
     // This is much longer than sixty writes take on a busy machine, so that none of them expires.
@@ -228,7 +232,7 @@ async fn what_is_old_goes_and_what_is_young_stays() -> Test {
     // Retention uses the log's timestamps, so entries expire only when new ones arrive.
     let young = write(&members[0], 300..360).await;
     let all_gone = || members.iter().all(|member| member.oldest() > old[250].0);
-    eventually("what is old goes", all_gone).await;
+    eventually("old entries are deleted", all_gone).await;
     for (member, disk) in members.iter().zip(&disks) {
         member.linearizable().await?;
         assert!(member.oldest() <= young[0].0, "{} of {}", member.oldest(), young[0].0);
@@ -240,7 +244,7 @@ async fn what_is_old_goes_and_what_is_young_stays() -> Test {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn by_itself_everything_stays() -> Test {
+async fn the_default_retention_keeps_a_short_log_whole() -> Test {
     let network = Network::default();
     let mut setup = small(None);
     setup.tuning.keep =
@@ -268,7 +272,7 @@ impl CheckpointStore for Broken {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn checkpoints_that_fail_stop_nobody_and_lose_nothing() -> Test {
+async fn failing_checkpoints_stop_no_member_and_lose_no_data() -> Test {
     for bytes in [None, Some(40 << 10)] {
         let network = Network::default();
         let broken = Setup { checkpoints: Some(Arc::new(Broken)), ..small(bytes) };

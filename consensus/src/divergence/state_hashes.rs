@@ -42,8 +42,8 @@ impl StateHashes {
 
     /// The revision and the hash after the entry at `index`, if it is one of the newest.
     pub(crate) fn state_at(&self, index: u64) -> Option<(Revision, StateHash)> {
-        let place = self.own.binary_search_by_key(&index, |(index, _, _)| *index).ok()?;
-        self.own.get(place).map(|(_, revision, hash)| (*revision, *hash))
+        let position = self.own.binary_search_by_key(&index, |(index, _, _)| *index).ok()?;
+        self.own.get(position).map(|(_, revision, hash)| (*revision, *hash))
     }
 
     pub(crate) fn newest(&self) -> Option<(u64, StateHash)> {
@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_difference_is_noticed_before_and_after_it_is_reached() {
+    fn a_hash_mismatch_is_detected_before_and_after_its_index_is_applied() {
         let mut hashes = StateHashes::default();
         assert_eq!(hashes.note(1, Revision(1), StateHash(10)), Ok(()));
         assert_eq!(hashes.expect(1, StateHash(10)), Ok(()));

@@ -11,18 +11,24 @@ use store::log::reader::Reader;
 /// One decoded entry of the log.
 #[derive(Clone, Debug)]
 pub struct LogLine {
+    /// The entry's position in the log, counted from 0.
     pub index: u64,
+    /// The term in which the entry was proposed.
     pub term: u64,
     /// The hash of the log up to and including this entry.
     pub chain: ChainHash,
+    /// The decoded payload.
     pub what: Logged,
 }
 
+/// The payload of a log entry.
 #[derive(Clone, Debug)]
 pub enum Logged {
     /// A new leader's first entry.
     Blank,
+    /// All voters and learners from this entry on.
     Membership(Vec<MemberInfo>),
+    /// A batch of commands.
     Entry(Entry),
     /// The entry cannot be decoded.
     Damaged(String),

@@ -10,7 +10,7 @@ use crate::rpc::transport::{Transport, TransportError};
 use crate::snapshot::StateSnapshot;
 use crate::state::{Health, MemberState};
 use bytes::Bytes;
-use futures::future::{BoxFuture, Either, select};
+use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{FutureExt, Stream, StreamExt};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
@@ -21,18 +21,21 @@ use openraft::raft::{
 };
 use openraft::{OptionalSend, RaftNetworkFactory, RaftNetworkV2};
 use std::collections::BTreeMap;
-use std::fmt;
 use std::future::Future;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 /// The reason why a member sent no response.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, thiserror::Error)]
 pub(crate) enum PeerError {
+    #[error(transparent)]
     Transport(TransportError),
+    #[error("the member did not answer within {0:?}")]
     Timeout(Duration),
+    #[error(transparent)]
     Malformed(Malformed),
+    #[error("member {0} is not known here")]
     UnknownMember(u64),
 }
 
@@ -42,19 +45,6 @@ impl PeerError {
         !matches!(self, Self::Transport(TransportError::Unreachable(_)) | Self::UnknownMember(_))
     }
 }
-
-impl fmt::Display for PeerError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Transport(error) => error.fmt(f),
-            Self::Timeout(limit) => write!(f, "the member did not answer within {limit:?}"),
-            Self::Malformed(error) => error.fmt(f),
-            Self::UnknownMember(id) => write!(f, "member {id} is not known here"),
-        }
-    }
-}
-
-impl std::error::Error for PeerError {}
 
 /// Sends requests to the members that this member knows.
 #[derive(Clone)]
@@ -326,10 +316,7 @@ impl RaftNetworkV2<Types> for Peer {
         _: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
         let sending = Box::pin(self.send_snapshot(vote, snapshot.snapshot));
-        match select(Box::pin(cancel), sending).await {
-            Either::Left((closed, _)) => Err(StreamingError::Closed(closed)),
-            Either::Right((sent, _)) => sent,
-        }
+        rt::race(async { Err(StreamingError::Closed(cancel.await)) }, sending).await
     }
 
     async fn transfer_leader(

@@ -71,14 +71,9 @@ impl openraft_rt::Instant for Instant {
 }
 
 /// A task ended without a result.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("the task panicked or was stopped")]
 pub(crate) struct JoinError;
-
-impl fmt::Display for JoinError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the task panicked or was stopped")
-    }
-}
 
 /// `rt::JoinHandle`, with an error that openraft can print.
 pub(crate) struct JoinHandle<T>(rt::JoinHandle<T>);
@@ -99,14 +94,9 @@ pub(crate) struct Timeout<T> {
 }
 
 /// The time limit passed.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("the time limit passed")]
 pub(crate) struct Elapsed;
-
-impl fmt::Display for Elapsed {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the time limit passed")
-    }
-}
 
 impl<T: Future> Future for Timeout<T> {
     type Output = Result<T::Output, Elapsed>;
@@ -208,12 +198,12 @@ impl AsyncRuntime for Runtime {
 
     /// Runs the work inline, because a thread would not be deterministic. openraft's work here is
     /// short.
-    fn spawn_blocking<F, T>(work: F) -> impl Future<Output = Result<T, io::Error>> + Send
+    async fn spawn_blocking<F, T>(work: F) -> Result<T, io::Error>
     where
         F: FnOnce() -> T + Send + 'static,
         T: Send + 'static,
     {
-        async move { Ok(work()) }
+        Ok(work())
     }
 }
 

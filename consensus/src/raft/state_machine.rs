@@ -253,6 +253,7 @@ impl StateMachine {
         if self.snapshots.tuning.injected(Bug::CommandAppliedTwice) {
             self.state.forget_outcomes();
         }
+        assert_eq!(commands.len(), applied.outcomes.len(), "each command has one outcome");
         self.note(&applied.events);
         batch.events.extend(applied.events);
         if !self.shared.pending.is_empty() {
@@ -272,11 +273,13 @@ impl StateMachine {
     /// can see the change.
     fn publish(&self, batch: &mut AppliedBatch) {
         let batch = std::mem::take(batch);
+        assert!(batch.responders.len() <= batch.entries, "only applied entries are acknowledged");
         let Some(applied) = self.applied else { return };
         let view = self.state.view();
         let revision = view.revision();
         self.shared.published.publish(view);
-        if !batch.events.is_empty() {
+        if let Some(last) = batch.events.last() {
+            assert_eq!(last.revision, revision, "a batch's events end at the revision of its view");
             self.shared.hub.publish(&batch.events, revision);
         }
         self.shared.applied.raise(applied.index);

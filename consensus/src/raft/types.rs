@@ -7,7 +7,9 @@ use std::fmt;
 /// The identity and addresses of a member. Its id is never reused.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct MemberInfo {
+    /// Raft's node id, counted from 1.
     pub id: u64,
+    /// The name that the operator chose. A replacement may take it over.
     pub name: String,
     /// Where other members and nodes reach it: `host:port` of its QUIC endpoint.
     pub link: String,

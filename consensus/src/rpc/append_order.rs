@@ -94,7 +94,7 @@ mod tests {
     use std::sync::Arc;
 
     #[tokio::test]
-    async fn one_that_overtook_waits_for_the_other() {
+    async fn an_append_that_arrives_early_waits_for_its_predecessor() {
         let streams = Arc::new(AppendOrder::default());
         assert!(streams.wait(1, (2, 7), 0).await);
         let second = rt::spawn("second", {
@@ -103,7 +103,7 @@ mod tests {
         });
         streams.advance(1, (2, 7), 0);
         assert!(second.await.expect("ends"));
-        assert!(!streams.wait(1, (2, 7), 3).await, "the one before it never came");
+        assert!(!streams.wait(1, (2, 7), 3).await, "its predecessor never arrived");
         assert!(streams.wait(1, (2, 8), 0).await, "another stream begins");
         streams.advance(1, (2, 8), 0);
         assert!(

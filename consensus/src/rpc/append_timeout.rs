@@ -46,7 +46,7 @@ mod tests {
     use model::revision::Millis;
 
     #[test]
-    fn what_waits_behind_much_may_take_long() {
+    fn the_append_timeout_grows_with_the_bytes_in_flight() {
         let entry = |bytes: usize| Entry {
             log_id: log_id(1, 1),
             payload: Payload::Normal(Record { time: Millis(0), bytes: vec![0; bytes].into() }),

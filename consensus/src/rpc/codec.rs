@@ -125,16 +125,9 @@ pub(crate) enum Response {
 }
 
 /// The bytes are not a message that this binary can decode.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("malformed message from a member: {0}")]
 pub(crate) struct Malformed(pub(crate) &'static str);
-
-impl std::fmt::Display for Malformed {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "malformed message from a member: {}", self.0)
-    }
-}
-
-impl std::error::Error for Malformed {}
 
 struct Encoder(BytesMut);
 

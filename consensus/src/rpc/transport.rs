@@ -17,24 +17,15 @@ pub trait Transport: Send + Sync + 'static {
 }
 
 /// The reason why a request has no response.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransportError {
     /// The request certainly did not arrive.
+    #[error("the member cannot be reached: {0}")]
     Unreachable(String),
     /// The request may have arrived.
+    #[error("the member did not answer: {0}")]
     Broken(String),
 }
-
-impl std::fmt::Display for TransportError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Unreachable(error) => write!(f, "the member cannot be reached: {error}"),
-            Self::Broken(error) => write!(f, "the member did not answer: {error}"),
-        }
-    }
-}
-
-impl std::error::Error for TransportError {}
 
 /// The transport of a member that has no others.
 pub struct NoTransport;

@@ -20,6 +20,7 @@ const UNFINISHED: &str = "checkpoint.new";
 
 /// The contents of a checkpoint.
 pub struct Checkpoint {
+    /// The objects and the stored outcomes after the last applied entry.
     pub state: State,
     /// The hash of the log up to the last applied entry.
     pub chain: ChainHash,

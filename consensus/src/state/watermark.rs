@@ -58,7 +58,7 @@ mod tests {
     use std::sync::Arc;
 
     #[tokio::test]
-    async fn wakes_those_who_are_satisfied() {
+    async fn raising_wakes_the_waiters_whose_value_is_reached() {
         let watermark = Arc::new(Watermark::default());
         watermark.raise(3);
         watermark.wait(2).await;

@@ -6,7 +6,7 @@ use consensus::{
     CheckpointStore, Member, MemberInfo, Options, StartError, Transport, TransportError, Tuning,
 };
 use futures::future::BoxFuture;
-use model::command::{Change, Command, CommandId, Condition, Outcome, Write};
+use model::command::{Change, Command, Condition, Outcome, Write};
 use model::object::Body;
 use model::object::facet::Facet;
 use model::object::key::Key;
@@ -172,15 +172,7 @@ pub fn put(id: u128, name: &str, value: &str, condition: Condition) -> Command {
         condition,
         change: Change::Put(body),
     };
-    Command {
-        id: CommandId(id),
-        actor: "test".into(),
-        agent: "test".into(),
-        cause: Revision(0),
-        read: Revision(0),
-        note: "".into(),
-        writes: vec![write],
-    }
+    store::testing::command(id, vec![write])
 }
 
 pub fn done(outcome: &Outcome) -> Revision {
@@ -193,8 +185,8 @@ pub fn done(outcome: &Outcome) -> Revision {
 /// The leader among these, once there is one.
 pub async fn leader(members: &[Member]) -> usize {
     for _ in 0..500 {
-        if let Some(place) = members.iter().position(|member| member.leading().is_some()) {
-            return place;
+        if let Some(position) = members.iter().position(|member| member.leading().is_some()) {
+            return position;
         }
         rt::sleep(Duration::from_millis(10)).await;
     }

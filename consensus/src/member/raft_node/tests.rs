@@ -1,16 +1,18 @@
 //! Tests of one member: its settings, its restarts, and its behaviour when it is unhealthy.
 use super::*;
+use crate::config::Tuning;
+use crate::member::start::{Options, config};
 use crate::rpc::codec::{decode_response, encode_request};
-use crate::rpc::transport::NoTransport;
+use crate::rpc::transport::{NoTransport, Transport};
 use crate::submit::SubmitError;
-use model::command::{Command, CommandId, Outcome};
+use model::command::{Command, Outcome};
 use std::sync::atomic::{AtomicBool, Ordering};
 use store::disk::memory::MemoryDisk;
 use store::disk::{Disk, DiskError};
 
 #[test]
 fn a_leader_is_never_restored_and_pre_vote_is_on() {
-    let config = super::config(&Tuning::default()).validate().expect("valid");
+    let config = config(&Tuning::default()).validate().expect("valid");
     assert_eq!((config.enable_leader_restore, config.enable_pre_vote), (Some(false), Some(true)));
 }
 
@@ -55,15 +57,7 @@ impl Disk for FillableDisk {
 }
 
 fn command(id: u128) -> Command {
-    Command {
-        id: CommandId(id),
-        actor: "test".into(),
-        agent: "test".into(),
-        cause: Revision(0),
-        read: Revision(0),
-        note: "".into(),
-        writes: Vec::new(),
-    }
+    store::testing::command(id, Vec::new())
 }
 
 async fn one(full: &Arc<AtomicBool>) -> RaftNode {
@@ -87,14 +81,14 @@ async fn one(full: &Arc<AtomicBool>) -> RaftNode {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_whose_disk_is_full_says_so_and_takes_no_part() {
+async fn a_member_with_a_full_disk_is_unhealthy_and_refuses_requests() {
     let full = Arc::default();
     let node = one(&full).await;
     full.store(true, Ordering::SeqCst);
     let outcome = node.submitter.submit(command(2), None).await;
     assert!(
         matches!(outcome, Err(SubmitError::Unknown(_))),
-        "it was taken, and is not acknowledged: {outcome:?}"
+        "the command was proposed but not acknowledged: {outcome:?}"
     );
     let Health::Disk(error) = node.status().health else { panic!("{:?}", node.status()) };
     assert!(error.contains("full"), "{error}");
@@ -126,7 +120,7 @@ async fn a_member_that_differs_from_the_majority_stops_serving() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_command_that_is_too_large_is_refused_before_it_is_taken() {
+async fn an_oversized_command_is_refused_before_it_is_proposed() {
     let node = one(&Arc::default()).await;
     let mut large = command(2);
     large.note = "x".repeat(crate::limits::COMMAND_BYTES_MAX + 1).into();
@@ -218,7 +212,7 @@ async fn a_member_joins_by_snapshot_and_restarts_from_its_checkpoint() {
 
 /// After its checkpoints are deleted, the member rebuilds the same state from the log.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_lost_checkpoint_costs_time_and_nothing_else() {
+async fn a_member_without_its_checkpoint_rebuilds_the_state_from_the_log() {
     let members = Arc::new(Members::default());
     let disk = MemoryDisk::default();
     let first = join(&members, 1, disk.clone()).await;

@@ -55,7 +55,7 @@ fn answers() -> Vec<Response> {
         Response::SnapshotInstalled { vote },
         Response::Forwarded { index: 7 },
         Response::NotAccepted("no".into()),
-        Response::Unknown("who knows".into()),
+        Response::Unknown("timed out".into()),
         Response::ReadIndex { index: 8 },
         Response::Changed { id: 3 },
         Response::Hash { hash: Some(5) },
@@ -77,7 +77,7 @@ fn every_frame_reads_back() {
 }
 
 #[test]
-fn a_cut_frame_and_a_longer_frame_are_refused() {
+fn truncated_frames_and_trailing_bytes_are_rejected() {
     for request in requests() {
         let bytes = encode_request(&request);
         for end in 0..bytes.len() {
@@ -93,7 +93,10 @@ fn a_cut_frame_and_a_longer_frame_are_refused() {
 
 proptest! {
     #[test]
-    fn no_bytes_make_the_reader_panic(bytes in prop::collection::vec(any::<u8>(), 0..300), kind in 0u8..18) {
+    fn decoding_arbitrary_bytes_never_panics(
+        bytes in prop::collection::vec(any::<u8>(), 0..300),
+        kind in 0u8..18,
+    ) {
         let mut bytes = bytes;
         let _ = (decode_request(bytes.clone().into()), decode_response(bytes.clone().into()));
         if bytes.len() > 1 {
@@ -104,10 +107,14 @@ proptest! {
     }
 
     #[test]
-    fn one_wrong_byte_is_an_error_or_another_frame(place in any::<prop::sample::Index>(), which in 0usize..13, bits in 1u8..) {
+    fn one_wrong_byte_is_an_error_or_another_frame(
+        position in any::<prop::sample::Index>(),
+        which in 0usize..13,
+        bits in 1u8..,
+    ) {
         let mut bytes = encode_request(&requests()[which]).to_vec();
-        let place = place.index(bytes.len());
-        bytes[place] ^= bits;
+        let position = position.index(bytes.len());
+        bytes[position] ^= bits;
         let _ = decode_request(bytes.into());
     }
 }

@@ -1,0 +1,208 @@
+//! A member that runs Raft: its membership changes, its status and its shutdown.
+use crate::history::entries::{LogLine, lines};
+use crate::limits::{MEMBERSHIP_WAIT_MAX, RETRY_PAUSE};
+use crate::membership::{ChangeError, MembershipEntry, change, members_of};
+use crate::raft::log_storage::LogStorage;
+use crate::raft::network::Peers;
+use crate::raft::state_machine::{Raft, SnapshotStore};
+use crate::raft::types::{MemberInfo, Types};
+use crate::read_index::{ReadIndexClient, Unavailable};
+use crate::rpc::codec::{MembershipChange, Request, Response};
+use crate::rpc::server::RpcServer;
+use crate::state::{Health, MemberState};
+use crate::submit::Submitter;
+use bytes::Bytes;
+use model::revision::Revision;
+use openraft_rt::WatchReceiver;
+use std::collections::BTreeMap;
+use std::sync::{Arc, PoisonError};
+use store::view::StateHash;
+
+/// A member's role in Raft.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// The member proposes entries and replicates them.
+    Leader,
+    /// The member votes, and receives entries from the leader.
+    Follower,
+    /// The member asks for votes to become the leader.
+    Candidate,
+    /// The member has no vote: it is catching up, or has not joined yet.
+    Learner,
+    /// Raft has shut down, on request or after an error.
+    Stopped,
+}
+
+/// A member's role, progress and health.
+#[derive(Clone, Debug)]
+pub struct Status {
+    /// The id from its [`MemberInfo`].
+    pub id: u64,
+    /// The name from its [`MemberInfo`].
+    pub name: String,
+    /// A member that is cut off may still report that it leads.
+    pub role: Role,
+    /// The highest term that it has seen.
+    pub term: u64,
+    /// The id of that term's leader, if it knows one.
+    pub leader: Option<u64>,
+    /// The last index in its log.
+    pub last: u64,
+    /// The log index that its view has reached.
+    pub applied: u64,
+    /// The revision that its view has reached.
+    pub revision: Revision,
+    /// A log index and the state hash there, the same on every member.
+    pub hash: (u64, StateHash),
+    /// Whether it serves requests, and if not, why.
+    pub health: Health,
+}
+
+/// The parts of a running member.
+pub(crate) struct RaftNode {
+    pub(super) info: MemberInfo,
+    pub(super) shared: Arc<MemberState>,
+    pub(super) raft: Raft,
+    pub(super) log: LogStorage,
+    pub(super) snapshots: SnapshotStore,
+    pub(super) peers: Peers,
+    pub(super) submitter: Submitter,
+    pub(super) reader: ReadIndexClient,
+    pub(super) server: RpcServer,
+}
+
+impl RaftNode {
+    /// Creates a cluster with this member as its only voter. Does nothing if the log already
+    /// belongs to a cluster.
+    pub(crate) async fn bootstrap(&self) -> Result<(), ChangeError> {
+        let unknown = |error: String| ChangeError::Unknown(error);
+        if self.raft.is_initialized().await.map_err(|error| unknown(error.to_string()))? {
+            return Ok(());
+        }
+        let members = BTreeMap::from([(self.info.id, self.info.clone())]);
+        self.raft.initialize(members).await.map_err(|error| unknown(error.to_string()))
+    }
+
+    pub(crate) async fn serve(&self, from: u64, frame: Bytes) -> Bytes {
+        self.server.serve(from, frame).await
+    }
+
+    pub(crate) fn id(&self) -> u64 {
+        self.info.id
+    }
+
+    pub(crate) fn members(&self) -> Vec<MembershipEntry> {
+        members_of(self.raft.metrics().borrow_watched().membership_config.membership())
+    }
+
+    /// Carries out a membership change, or forwards it to the leader.
+    pub(crate) async fn change(&self, wanted: MembershipChange) -> Result<u64, ChangeError> {
+        let deadline = rt::now().after(MEMBERSHIP_WAIT_MAX);
+        let mut leaderships = self.shared.leaderships();
+        loop {
+            let lead = *leaderships.borrow_and_update();
+            if let Some(reason) = self.shared.unhealthy_reason() {
+                return Err(ChangeError::Unavailable(reason));
+            }
+            let left = deadline.since(rt::now());
+            let error = match lead.leader {
+                _ if lead.here => match change(&self.raft, &self.shared, wanted.clone()).await {
+                    Err(ChangeError::Unavailable(error)) => error,
+                    done => return done,
+                },
+                None => "there is no leader".to_owned(),
+                Some(leader) if leader == self.info.id => "the leader is not ready yet".to_owned(),
+                Some(leader) => {
+                    match self.peers.call_id(leader, &Request::Change(wanted.clone()), left).await {
+                        Ok(Response::Changed { id }) => return Ok(id),
+                        Ok(Response::Refused(error)) => return Err(ChangeError::Refused(error)),
+                        Ok(Response::NotAccepted(error)) => error,
+                        Ok(Response::Removed) => {
+                            return Err(ChangeError::Unavailable("this member was removed".into()));
+                        }
+                        Ok(Response::Unknown(error)) => return Err(ChangeError::Unknown(error)),
+                        Ok(_) => {
+                            return Err(ChangeError::Unknown(
+                                "the leader sent an unexpected response".into(),
+                            ));
+                        }
+                        Err(error) if error.delivered() => {
+                            return Err(ChangeError::Unknown(error.to_string()));
+                        }
+                        Err(error) => error.to_string(),
+                    }
+                }
+            };
+            let left = deadline.since(rt::now());
+            if left.is_zero() {
+                return Err(ChangeError::Unavailable(error));
+            }
+            let _ = rt::timeout(left.min(RETRY_PAUSE), leaderships.changed()).await;
+        }
+    }
+
+    pub(crate) fn status(&self) -> Status {
+        let (role, term, leader) = {
+            let metrics = self.raft.metrics();
+            let metrics = metrics.borrow_watched();
+            let role = match metrics.state {
+                openraft::ServerState::Leader => Role::Leader,
+                openraft::ServerState::Follower => Role::Follower,
+                openraft::ServerState::Candidate => Role::Candidate,
+                openraft::ServerState::Learner => Role::Learner,
+                openraft::ServerState::Shutdown => Role::Stopped,
+            };
+            (role, metrics.current_term, metrics.current_leader)
+        };
+        let view = self.shared.published.view();
+        let newest = self.shared.hashes.lock().unwrap_or_else(PoisonError::into_inner).newest();
+        Status {
+            id: self.info.id,
+            name: self.info.name.clone(),
+            role,
+            term,
+            leader,
+            last: self.log.last().map_or(0, |last| last.index),
+            applied: self.shared.applied.reached(),
+            revision: view.revision(),
+            hash: newest.unwrap_or((view.index(), view.hash())),
+            health: self.shared.health(),
+        }
+    }
+
+    /// The revision and the state hash after the entry at `index`, if that is one of the newest.
+    pub(crate) fn state_at(&self, index: u64) -> Option<(Revision, StateHash)> {
+        self.shared.hashes.lock().unwrap_or_else(PoisonError::into_inner).state_at(index)
+    }
+
+    /// Returns at most `LOG_LINES_MAX` entries from index `from` to `to` inclusive, including those
+    /// that Raft has purged.
+    pub(crate) fn log(&self, from: u64, to: u64) -> Result<Vec<LogLine>, Unavailable> {
+        lines(self.log.store().reader(), from, to).map_err(|error| {
+            self.shared.check_damage(&error);
+            Unavailable(error.to_string())
+        })
+    }
+
+    /// Writes a checkpoint of the applied state and waits until it is durable.
+    pub(crate) async fn checkpoint(&self) -> Result<(), Unavailable> {
+        let unavailable = |error: &dyn std::fmt::Display| Unavailable(error.to_string());
+        let applied = self.shared.applied.reached();
+        self.snapshots.request_checkpoint();
+        self.raft.trigger().snapshot().await.map_err(|error| unavailable(&error))?;
+        let made = self.raft.wait(Some(MEMBERSHIP_WAIT_MAX));
+        let done = |metrics: &openraft::RaftMetrics<Types>| {
+            metrics.snapshot.is_some_and(|made| made.index >= applied)
+        };
+        made.metrics(done, "a checkpoint").await.map(|_| ()).map_err(|error| unavailable(&error))
+    }
+
+    pub(crate) async fn stop(&self) {
+        self.shared.mark_stopped();
+        // Raft may have stopped already.
+        let _ = self.raft.shutdown().await;
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,214 @@
+//! Starts openraft with its log storage, state machine and network, and the member's background
+//! tasks.
+use crate::config::Tuning;
+use crate::divergence::{self, marker};
+use crate::limits::{APPEND_ENTRIES_MAX, ELECTION_MS, HEARTBEAT_MS, SNAPSHOT_CHUNK_WAIT_MAX};
+use crate::member::raft_node::RaftNode;
+use crate::raft::log_storage::LogStorage;
+use crate::raft::network::Peers;
+use crate::raft::state_machine::{Raft, SnapshotStore, StateMachine};
+use crate::raft::timers;
+use crate::raft::types::MemberInfo;
+use crate::read_index::ReadIndexClient;
+use crate::retention::RetentionTask;
+use crate::rpc::server::RpcServer;
+use crate::rpc::transport::Transport;
+use crate::snapshot::checkpoint::{CheckpointStore, Checkpoints};
+use crate::snapshot::rebuild::io_error;
+use crate::state::{Health, Leadership, MemberState};
+use crate::submit::Submitter;
+use futures::FutureExt as _;
+use openraft::{Config, SnapshotPolicy};
+use openraft_rt::{WatchReceiver, WatchSender};
+use std::sync::Arc;
+use store::disk::Disk;
+use store::history::History;
+use store::log::error::LogError;
+
+/// The parts that a member needs to start.
+pub struct Options {
+    /// The member's identity. No other member may use its id, even after its removal.
+    pub info: MemberInfo,
+    /// The opened log, empty for a new member. Only this member may write to it.
+    pub log: store::log::Log,
+    /// The disk of the log. It also holds the checkpoints, unless `checkpoints` is set.
+    pub disk: Arc<dyn Disk>,
+    /// A store that keeps the checkpoints instead of files on `disk`.
+    pub checkpoints: Option<Arc<dyn CheckpointStore>>,
+    /// The transport to the other members.
+    pub transport: Arc<dyn Transport>,
+    /// Only simulations and tests change these values, except for the retention policy.
+    pub tuning: Tuning,
+}
+
+/// The reason why a member does not start.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum StartError {
+    /// Its log cannot be opened.
+    #[error("the member's log cannot be opened: {0}")]
+    Log(String),
+    /// Durable data is lost. The member must not continue from this log.
+    #[error("{0}")]
+    Lost(String),
+    /// The member's state differs from the majority's. It must not serve again.
+    #[error(
+        "this member's state was found to differ from the other members' {0}: it must not serve \
+         again"
+    )]
+    Diverged(String),
+    /// Raft refuses to start from this log.
+    #[error("the member cannot start from its log: {0}")]
+    Raft(String),
+}
+
+/// openraft's settings. Leader restore stays off: with it, a leader that lost its unsynced tail
+/// numbers new entries with ids that followers already hold, and members diverge without a sign.
+pub(crate) fn config(tuning: &Tuning) -> Config {
+    Config {
+        cluster_name: "rutter".into(),
+        heartbeat_interval: HEARTBEAT_MS,
+        election_timeout_min: ELECTION_MS.0,
+        election_timeout_max: ELECTION_MS.1,
+        max_payload_entries: APPEND_ENTRIES_MAX,
+        snapshot_policy: SnapshotPolicy::LogsSinceLast(tuning.checkpoint_entries),
+        max_in_snapshot_log_to_keep: tuning.entries_behind,
+        install_snapshot_timeout: u64::try_from(SNAPSHOT_CHUNK_WAIT_MAX.as_millis())
+            .unwrap_or(u64::MAX),
+        enable_leader_restore: Some(false),
+        enable_pre_vote: Some(true),
+        // If a follower's disk lost acknowledged entries, the leader sends them again. Stopping the
+        // leader would not help, because the next leader does not know what was acknowledged.
+        allow_log_reversion: Some(true),
+        ..Config::default()
+    }
+}
+
+impl RaftNode {
+    pub(crate) async fn start(options: Options) -> Result<Self, StartError> {
+        let Options { info, log, disk, checkpoints, transport, tuning } = options;
+        if let Some(error) =
+            marker::read(&*disk).map_err(|error| StartError::Log(error.to_string()))?
+        {
+            return Err(StartError::Diverged(error));
+        }
+        let history = History::open(log.reader().clone()).map_err(io_error).map_err(start_error)?;
+        let shared = Arc::new(
+            MemberState::new(history.clone(), disk.clone(), tuning.ring_events).of(info.id),
+        );
+        let snapshots = SnapshotStore::new(
+            Checkpoints::new(disk, checkpoints),
+            log.clone(),
+            history.clone(),
+            tuning,
+        );
+        let machine = StateMachine::open(shared.clone(), snapshots.clone()).map_err(start_error)?;
+        let inner = log.clone();
+        let log = LogStorage::new(log, snapshots.clone(), tuning, shared.clone());
+        let config =
+            config(&tuning).validate().map_err(|error| StartError::Raft(error.to_string()))?;
+        let peers = Peers::new(transport, shared.clone(), tuning.snapshot_part_bytes);
+        let raft = Raft::new(info.id, Arc::new(config), peers.clone(), log.clone(), machine).await;
+        let raft = raft.map_err(|error| match shared.health() {
+            Health::Damaged(error) => StartError::Lost(error),
+            _ => StartError::Raft(error.to_string()),
+        })?;
+        // Raft answers this call after it has published its metrics, so the membership is known
+        // afterwards.
+        raft.is_initialized().await.map_err(|error| StartError::Raft(error.to_string()))?;
+        let submitter = Submitter::start(info.id, shared.clone(), raft.clone(), peers.clone());
+        let reader = ReadIndexClient::start(info.id, shared.clone(), raft.clone(), peers.clone());
+        rt::spawn(
+            "leadership",
+            track_leadership(info.id, shared.clone(), raft.clone(), peers.clone()),
+        );
+        let tick_pause = timers::TickPause::default();
+        rt::spawn("timers", timers::run(raft.clone(), tick_pause.clone()));
+        rt::spawn("health", stop_when_unhealthy(shared.clone(), raft.clone()));
+        rt::spawn("compare", divergence::run(info.id, shared.clone(), raft.clone(), peers.clone()));
+        let retention = RetentionTask {
+            shared: shared.clone(),
+            raft: raft.clone(),
+            log: inner,
+            history,
+            snapshots: snapshots.clone(),
+            keep: tuning.keep,
+            entries_behind: tuning.entries_behind,
+        };
+        rt::spawn("keep", retention.run());
+        let server = RpcServer {
+            shared: shared.clone(),
+            raft: raft.clone(),
+            submitter: submitter.clone(),
+            reader: reader.clone(),
+            streams: Arc::default(),
+            incoming: Arc::default(),
+            tick_pause,
+        };
+        Ok(Self { info, shared, raft, log, snapshots, peers, submitter, reader, server })
+    }
+}
+
+/// Separates lost data from other errors, because an operator must treat them differently.
+fn start_error(error: std::io::Error) -> StartError {
+    let log = error.get_ref().and_then(|error| error.downcast_ref::<LogError>());
+    let lost = log.map_or(error.kind() == std::io::ErrorKind::NotFound, LogError::lost);
+    if lost { StartError::Lost(error.to_string()) } else { StartError::Log(error.to_string()) }
+}
+
+/// Copies the current leader and the membership from Raft's metrics, until Raft stops.
+async fn track_leadership(me: u64, shared: Arc<MemberState>, raft: Raft, peers: Peers) {
+    let mut metrics = raft.server_metrics();
+    let mut applied_term = shared.applied_term.subscribe();
+    loop {
+        let now = {
+            let metrics = metrics.borrow_and_update();
+            peers.set_members(metrics.membership_config.membership());
+            let term = metrics.vote.leader_id.term;
+            let leads = metrics.state.is_leader() && metrics.current_leader == Some(me);
+            let caught_up = *applied_term.borrow_and_update() == term;
+            Leadership {
+                term,
+                leader: metrics.current_leader,
+                here: leads && caught_up && shared.unhealthy_reason().is_none(),
+            }
+        };
+        if now.leader != shared.leadership().leader {
+            match now.leader {
+                Some(leader_id) => {
+                    tracing::info!(leader_id, term = now.term, "the cluster has a new leader")
+                }
+                None => tracing::info!(
+                    term = now.term,
+                    "no leader is known; writes wait for an election"
+                ),
+            }
+        }
+        shared.leadership.send_if_different(now);
+        let raft_stopped = metrics.changed().map(|changed| changed.is_err());
+        if rt::race(raft_stopped, applied_term.changed().map(|_| false)).await {
+            break;
+        }
+    }
+    let end = raft.metrics().borrow_watched().running_state.clone();
+    shared.leadership.send_if_modified(|leadership| {
+        leadership.leader = None;
+        leadership.here = false;
+        true
+    });
+    shared.mark_unhealthy(Health::Stopped(
+        end.err().map_or_else(|| "Raft ended".to_owned(), |error| error.to_string()),
+    ));
+}
+
+/// Stops Raft when the member becomes unhealthy, because it must then neither vote nor acknowledge
+/// entries.
+async fn stop_when_unhealthy(shared: Arc<MemberState>, raft: Raft) {
+    let mut health_changes = shared.health_changes();
+    while *health_changes.borrow_and_update() == Health::Healthy {
+        if health_changes.changed().await.is_err() {
+            return;
+        }
+    }
+    // Raft may have stopped already.
+    let _ = raft.shutdown().await;
+}
