@@ -37,7 +37,7 @@ fn ids(cluster: &Cluster, many: usize) -> Vec<(String, u64)> {
         agreed(&status, many)?;
         let members = status["members"].as_array()?.iter();
         let ids = members.map(|member| {
-            let votes = member["voter"] == true && member["health"] == "well";
+            let votes = member["voter"] == true && member["health"] == "healthy";
             votes.then_some((member["name"].as_str()?.to_owned(), member["id"].as_u64()?))
         });
         let mut ids: Vec<(String, u64)> = ids.collect::<Option<_>>()?;

@@ -43,10 +43,10 @@ fn converged_status(
     record: &Arc<Recording>,
 ) -> Option<Value> {
     let status = processes.ask(&["status"])?;
-    let well = status["members"].as_array()?.iter().all(|member| member["health"] == "well");
+    let healthy = status["members"].as_array()?.iter().all(|member| member["health"] == "healthy");
     let sessions =
         status["nodes"].as_array()?.iter().filter(|node| node["session"].is_object()).count();
-    cluster::agreed(&status, MEMBERS.len()).filter(|_| well && sessions == NODES.len())?;
+    cluster::agreed(&status, MEMBERS.len()).filter(|_| healthy && sessions == NODES.len())?;
     let asked = block_on(processes.topology, || async {
         Client::new(targets, 0, record).ask("GET", workload::PODS, Value::Null).await
     });

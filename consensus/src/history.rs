@@ -6,11 +6,9 @@ pub(crate) mod entries;
 use crate::limits::{REPLAY_BATCH_EVENTS, WATCH_BATCH_EVENTS_MAX};
 use crate::read_index::Unavailable;
 use crate::state::{Health, MemberState};
-
 use model::command::Command;
 use model::revision::{Millis, Revision};
 use model::watch_event::WatchEvent;
-
 use std::sync::Arc;
 use store::history::History;
 use store::log::error::LogError;

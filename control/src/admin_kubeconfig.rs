@@ -102,9 +102,10 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_good_certificate_is_kept() {
-        let (place, now) = (tempfile::tempdir().expect("a directory"), Millis(1_800_000_000_000));
-        let directory = Directory::open(place.path()).expect("opens");
+    fn a_valid_admin_certificate_is_not_reissued() {
+        let (temporary, now) =
+            (tempfile::tempdir().expect("a directory"), Millis(1_800_000_000_000));
+        let directory = Directory::open(temporary.path()).expect("opens");
         let authority = Arc::new(Authority::generate("c1", now).expect("founds"));
         let info = |api: &str| MemberInfo {
             id: 1,

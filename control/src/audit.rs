@@ -247,6 +247,6 @@ mod tests {
         assert!(!dir.path().join("audit.log.3").exists());
         drop(log_file);
         RotatingFile::open(&config).expect("it opens again").write(b"six\n").expect("written");
-        assert_eq!(read("audit.log"), "six\n", "what was there counts");
+        assert_eq!(read("audit.log"), "six\n", "the size of the existing file counts");
     }
 }

@@ -3,6 +3,8 @@
 use crate::controller_manager::MEMBER_ACTOR;
 use crate::limits::SETUP_RETRY_PAUSE;
 use crate::stop::Stop;
+use api::typed::core_v1::{ConfigMap, Endpoints, Namespace, Service};
+use api::typed::discovery_v1::EndpointSlice;
 use apiserver::server::ApiServer;
 use consensus::Member;
 use controllers::service_load_balancer::ports::LINK_PORTS;
@@ -14,8 +16,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use store::view::View;
 
-const SLICES: &str = "endpointslices.discovery.k8s.io";
-const ENDPOINTS: &str = "endpoints";
 /// The name of the API's Service, EndpointSlice and Endpoints.
 const API: &str = "kubernetes";
 const NAMESPACE: &str = "default";
@@ -64,7 +64,9 @@ impl ClusterBootstrap {
         let exists = |resource: &str, namespace: &str, name: &str| {
             view.get(resource, namespace, name).is_some()
         };
-        if exists("services", NAMESPACE, API) && exists("configmaps", "kube-system", "cluster-ca") {
+        if exists(Service::RESOURCE, NAMESPACE, API)
+            && exists(ConfigMap::RESOURCE, "kube-system", "cluster-ca")
+        {
             return;
         }
         let made = match apiserver::bootstrap::bootstrap(&self.api, self.own.1.port()).await {
@@ -145,10 +147,11 @@ fn slices(addresses: impl Iterator<Item = SocketAddr>) -> BTreeMap<String, Value
 /// load balancer controller the link ports.
 fn endpoints(slices: &BTreeMap<String, Value>, link_ports: &BTreeSet<&str>) -> Value {
     let subset = |slice: &Value| {
-        let addresses = slice["endpoints"].as_array().into_iter().flatten();
+        let slice = EndpointSlice::new(slice);
+        let endpoints = slice.endpoints().iter();
         let addresses: Vec<Value> =
-            addresses.map(|one| json!({"ip": one["addresses"][0]})).collect();
-        json!({"addresses": addresses, "ports": slice["ports"]})
+            endpoints.map(|endpoint| json!({"ip": endpoint.addresses().first()})).collect();
+        json!({"addresses": addresses, "ports": slice.ports().json()})
     };
     json!({
         "apiVersion": "v1", "kind": "Endpoints",
@@ -164,14 +167,16 @@ fn reconcile(
     wanted: &BTreeMap<String, Value>,
     link_ports: &BTreeSet<&str>,
 ) -> Vec<Write> {
-    if wanted.is_empty() || view.get("namespaces", "", NAMESPACE).is_none() {
+    if wanted.is_empty() || view.get(Namespace::RESOURCE, "", NAMESPACE).is_none() {
         return Vec::new();
     }
-    let mut writes: Vec<Write> =
-        wanted.iter().filter_map(|(name, slice)| put(view, SLICES, name, slice)).collect();
-    writes.extend(put(view, ENDPOINTS, API, &endpoints(wanted, link_ports)));
+    let mut writes: Vec<Write> = wanted
+        .iter()
+        .filter_map(|(name, slice)| put(view, EndpointSlice::RESOURCE, name, slice))
+        .collect();
+    writes.extend(put(view, Endpoints::RESOURCE, API, &endpoints(wanted, link_ports)));
     let ours = view
-        .list(SLICES, Some(NAMESPACE))
+        .list(EndpointSlice::RESOURCE, Some(NAMESPACE))
         .filter(|slice| slice.facet.label(MANAGER_LABEL) == Some(MANAGER));
     for slice in ours.filter(|slice| !wanted.contains_key(&*slice.key.name)) {
         let condition = Condition::Revision(slice.revision);
@@ -197,12 +202,7 @@ mod tests {
     use super::*;
 
     async fn write(member: &Member, writes: Vec<Write>) {
-        let (actor, agent, note) = ("test".into(), "test".into(), "".into());
-        let (cause, read, id) = (Revision(0), Revision(0), CommandId(rt::unique()));
-        member
-            .submit(Command { id, actor, agent, cause, read, note, writes })
-            .await
-            .expect("it is written");
+        member.submit(store::testing::command(rt::unique(), writes)).await.expect("it is written");
     }
 
     fn at(addresses: &[&str]) -> BTreeMap<String, Value> {
@@ -249,7 +249,7 @@ mod tests {
             write(&member, reconcile(&member.view(), &at(list))).await;
             let view = member.view();
             assert!(reconcile(&view, &at(list)).is_empty(), "nothing is written twice");
-            let shown = view.list(SLICES, None).map(|slice| {
+            let shown = view.list(EndpointSlice::RESOURCE, None).map(|slice| {
                 let value = slice.value();
                 let endpoints = value["endpoints"].as_array().expect("a list").iter();
                 let addresses: Vec<&str> =
@@ -265,7 +265,8 @@ mod tests {
                 .map(|(name, at, port)| (name.to_owned(), at.to_owned(), port))
                 .collect();
             assert_eq!(shown.collect::<Vec<_>>(), want);
-            let endpoints = view.get(ENDPOINTS, NAMESPACE, API).expect("Endpoints").value();
+            let endpoints =
+                view.get(Endpoints::RESOURCE, NAMESPACE, API).expect("Endpoints").value();
             assert_eq!(endpoints["metadata"]["labels"], json!({SKIP_MIRROR: "true"}));
             assert_eq!(endpoints["metadata"]["annotations"][LINK_PORTS], "6543,6544");
             let subsets = endpoints["subsets"].as_array().expect("a list").iter();
@@ -282,6 +283,9 @@ mod tests {
                 want.into_iter().map(|(_, at, port)| (at, port)).collect::<Vec<_>>()
             );
         }
-        assert!(reconcile(&member.view(), &at(&[])).is_empty(), "what is there is left");
+        assert!(
+            reconcile(&member.view(), &at(&[])).is_empty(),
+            "without addresses nothing changes"
+        );
     }
 }

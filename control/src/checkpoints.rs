@@ -83,10 +83,10 @@ mod tests {
     }
 
     #[test]
-    fn a_place_that_cannot_be_used_fails_and_is_tried_again() {
+    fn an_unusable_checkpoint_directory_fails_and_is_retried() {
         let directory = tempfile::tempdir().expect("a directory");
         let path = directory.path().join("state");
-        std::fs::write(&path, "a file stands there").expect("writes");
+        std::fs::write(&path, "the parent is a file").expect("writes");
         let checkpoints = Checkpoints::open(path.clone());
         assert!(checkpoints.newest().expect("none").is_none());
         assert!(checkpoints.save(&kept(b"one")).is_err());

@@ -27,6 +27,8 @@ pub struct Config {
     pub webhook: Option<PathBuf>,
     /// The parts that the member turns off for the whole cluster when it starts.
     pub disable: Vec<api::parts::Part>,
+    /// Serves the benchmarks' load generator at `/rutter/v1/load`.
+    pub load_generator: bool,
     pub begin: StartMode,
 }
 

@@ -24,6 +24,7 @@ use store::view::View;
 use store::watch::{Batch, RevisionTooOld, WatchFilter};
 use timings::SchedulerTimings;
 use tokio::sync::mpsc;
+use tracing::Instrument as _;
 use work_queue::{ControllerKey, SubmitResult, WorkQueue};
 
 /// The actor of the member's own commands: ticks, node liveness and tokens.
@@ -223,6 +224,10 @@ fn decide_batch(
         let Some(reconciler) = reconcilers.get_mut(item.0) else { continue };
         let view = member.view();
         let name = reconciler.name();
+        let revision = view.revision().0;
+        let span = tracing::debug_span!("decision", controller = name, key = %item.1, revision);
+        let _entered = span.enter();
+
         let began = reconciler.is_scheduler().then(rt::now);
         let decide = || reconciler.decide(Context::of(&view), &item.1);
         let Some(decision) = catch_panic(name, &item.1, decide) else {
@@ -237,6 +242,8 @@ fn decide_batch(
                 queue.reset_rate(&item);
             }
         }
+        tracing::debug!(commands = decision.commands.len(), cause = cause.0, "decided");
+
         let wake_at = decision.wake_at;
         if decision.commands.is_empty() {
             queue.finished(&item, wake_at, SubmitResult::Applied, now);
@@ -246,11 +253,12 @@ fn decide_batch(
         let origin =
             Command { cause, read: view.revision(), ..empty_command(reconciler.actor(), agent) };
         let (member, completions) = (member.clone(), completions.clone());
-        rt::spawn("decision", async move {
+        let submitting = async move {
             let result = submit_all(&member, term, &origin, decision.commands).await;
             // The receiving loop may have ended with its term.
             let _ = completions.send(Completion { item, wake_at, result });
-        });
+        };
+        rt::spawn("decision", submitting.instrument(span.clone()));
     }
 }
 

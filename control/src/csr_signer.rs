@@ -4,6 +4,9 @@
 use crate::limits::SETUP_RETRY_PAUSE;
 use crate::stop::Stop;
 use api::authorization::AuthorizationAttributes;
+use api::typed::List;
+use api::typed::certificates_v1::{CertificateSigningRequest, CertificateSigningRequestSpec};
+use api::typed::rbac_v1::{ClusterRole, ClusterRoleBinding};
 use api::user::UserInfo;
 use apiserver::server::ApiServer;
 use base64::Engine as _;
@@ -18,13 +21,9 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 use store::view::{ResourceSubset, View};
 
-const REQUESTS: &str = "certificatesigningrequests.certificates.k8s.io";
+const REQUESTS: &str = CertificateSigningRequest::RESOURCE;
 /// The resources on which the result depends: the requests, and the RBAC rules for auto-approval.
-const INPUT_RESOURCES: [&str; 3] = [
-    REQUESTS,
-    "clusterroles.rbac.authorization.k8s.io",
-    "clusterrolebindings.rbac.authorization.k8s.io",
-];
+const INPUT_RESOURCES: [&str; 3] = [REQUESTS, ClusterRole::RESOURCE, ClusterRoleBinding::RESOURCE];
 /// The actor of approvals and certificates in the log.
 const ACTOR: &str = "system:controller:certificate-controller";
 
@@ -77,35 +76,33 @@ impl CsrSigner {
 
     /// The updated request and a note for the log; `None` if it needs no change.
     fn advance(&self, view: &View, object: &Object, now: Millis) -> Option<(Value, String)> {
-        let mut request = object.value();
-        let signer = Signer::named(request["spec"]["signerName"].as_str()?)?;
-        let done = request["status"]["certificate"]
-            .as_str()
-            .is_some_and(|certificate| !certificate.is_empty());
-        if done || has_condition(&request, "Denied") || has_condition(&request, "Failed") {
+        let mut value = object.value();
+        let request = CertificateSigningRequest::new(&value);
+        let spec = request.spec();
+        let signer = Signer::named(spec.signer_name())?;
+        let is_signed = !request.status().certificate().is_empty();
+        if is_signed || has_condition(request, "Denied") || has_condition(request, "Failed") {
             return None;
         }
-        let pem = STANDARD.decode(request["spec"]["request"].as_str()?).ok()?;
-        let usages: Vec<String> = request["spec"]["usages"]
-            .as_array()?
-            .iter()
-            .filter_map(Value::as_str)
-            .map(str::to_owned)
-            .collect();
-        let usages: Vec<&str> = usages.iter().map(String::as_str).collect();
+        if spec.request().is_empty() || !spec.usages().json().is_array() {
+            return None;
+        }
+
+        let pem = STANDARD.decode(spec.request()).ok()?;
+        let usages: Vec<&str> = spec.usages().iter().collect();
         let csr = CertificateRequest::read(&pem);
-        if !has_condition(&request, "Approved") {
+        if !has_condition(request, "Approved") {
             let csr = csr.ok()?;
-            let how = self.auto_approval(view, &request, signer, &csr, &usages)?;
+            let how = self.auto_approval(view, spec, signer, &csr, &usages)?;
             let message = format!("Auto approving {how} after SubjectAccessReview.");
-            add_condition(&mut request, ("Approved", "AutoApproved", &message), now);
-            return Some((request, message));
+            add_condition(&mut value, ("Approved", "AutoApproved", &message), now);
+            return Some((value, message));
         }
         let objection = match &csr {
             Ok(csr) => signer.rejection(csr, &usages),
             Err(error) => Some(error.to_string()),
         };
-        let seconds = request["spec"]["expirationSeconds"].as_u64();
+        let seconds = spec.expiration_seconds().and_then(|seconds| u64::try_from(seconds).ok());
         let signed = match objection {
             Some(error) => Err(error),
             None => {
@@ -114,15 +111,16 @@ impl CsrSigner {
         };
         let note = match signed {
             Ok(certificate) => {
-                request["status"]["certificate"] = STANDARD.encode(certificate).into();
+                let field = CertificateSigningRequest::FIELD.status().certificate();
+                field.set(&mut value, STANDARD.encode(certificate));
                 format!("signed for {}", csr.map(|csr| csr.name).unwrap_or_default())
             }
             Err(error) => {
-                add_condition(&mut request, ("Failed", "SignerValidationFailure", &error), now);
+                add_condition(&mut value, ("Failed", "SignerValidationFailure", &error), now);
                 error
             }
         };
-        Some((request, note))
+        Some((value, note))
     }
 
     /// Describes the certificate if it can be auto-approved: a kubelet client certificate whose
@@ -130,7 +128,7 @@ impl CsrSigner {
     fn auto_approval(
         &self,
         view: &View,
-        request: &Value,
+        spec: CertificateSigningRequestSpec<'_>,
         signer: Signer,
         csr: &CertificateRequest,
         usages: &[&str],
@@ -138,7 +136,7 @@ impl CsrSigner {
         if signer != Signer::KubeletClient || signer.rejection(csr, usages).is_some() {
             return None;
         }
-        let user = requester(&request["spec"]);
+        let user = requester(spec);
         let may = |subresource: &str| {
             let (group, resource) = ("certificates.k8s.io", "certificatesigningrequests");
             let attempt = AuthorizationAttributes {
@@ -158,43 +156,33 @@ impl CsrSigner {
 }
 
 /// The requesting user, as the API server recorded it.
-fn requester(spec: &Value) -> UserInfo {
-    let texts = |value: &Value| -> Vec<Box<str>> {
-        value.as_array().into_iter().flatten().filter_map(Value::as_str).map(Into::into).collect()
-    };
-    let extra = spec["extra"].as_object().into_iter().flatten();
+fn requester(spec: CertificateSigningRequestSpec<'_>) -> UserInfo {
+    fn owned<'a>(list: List<'a, &'a str>) -> Vec<Box<str>> {
+        list.iter().map(Into::into).collect()
+    }
     UserInfo {
-        name: spec["username"].as_str().unwrap_or_default().into(),
-        uid: spec["uid"].as_str().unwrap_or_default().into(),
-        groups: texts(&spec["groups"]),
-        extra: extra.map(|(name, values)| (name.as_str().into(), texts(values))).collect(),
+        name: spec.username().into(),
+        uid: spec.uid().into(),
+        groups: owned(spec.groups()),
+        extra: spec.extra().iter().map(|(name, values)| (name.into(), owned(values))).collect(),
     }
 }
 
-fn has_condition(request: &Value, kind: &str) -> bool {
-    let conditions = request["status"]["conditions"].as_array().into_iter().flatten();
-    conditions
-        .into_iter()
-        .any(|condition| condition["type"] == kind && condition["status"] == "True")
+fn has_condition(request: CertificateSigningRequest<'_>, kind: &str) -> bool {
+    let mut conditions = request.status().conditions().iter();
+    conditions.any(|condition| condition.r#type() == kind && condition.status().is_true())
 }
 
 fn add_condition(request: &mut Value, (kind, reason, message): (&str, &str, &str), now: Millis) {
-    let now = now.rfc3339().to_string();
+    let now = now.rfc3339();
     let condition = json!({"type": kind, "status": "True", "reason": reason, "message": message,
         "lastUpdateTime": now, "lastTransitionTime": now});
-    if !request["status"].is_object() {
-        request["status"] = json!({});
-    }
-    match request["status"]["conditions"].as_array_mut() {
-        Some(conditions) => conditions.push(condition),
-        None => request["status"]["conditions"] = json!([condition]),
-    }
+    CertificateSigningRequest::FIELD.status().conditions().push(request, condition);
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use model::revision::Revision;
 
     /// A request for `CN=system:node:n9, O=system:nodes` over a P-256 key.
     const NODE: &str = include_str!("../tests/node.csr");
@@ -229,12 +217,7 @@ mod tests {
             condition: Condition::Absent,
             change: Change::Put(body),
         }];
-        let (actor, agent, note) = ("test".into(), "test".into(), "".into());
-        let (id, cause, read) = (CommandId(rt::unique()), Revision(0), Revision(0));
-        member
-            .submit(Command { id, actor, agent, cause, read, note, writes })
-            .await
-            .expect("it is written");
+        member.submit(store::testing::command(rt::unique(), writes)).await.expect("it is written");
         let certificates = CsrSigner { member: member.clone(), api, authority };
         for _ in 0..3 {
             certificates.reconcile(member.leading().expect("it leads"), &member.view()).await;
@@ -252,9 +235,9 @@ mod tests {
             "system:bootstrappers:kubeadm:default-node-token",
             "system:authenticated",
         ];
-        let nobody =
+        let unauthorized =
             after(&object(KUBELET, "bob", &["system:authenticated"], &CLIENT, json!([]))).await;
-        assert_eq!(nobody["certificate"], Value::Null, "nobody approved it");
+        assert_eq!(unauthorized["certificate"], Value::Null, "the request is not approved");
         let own = after(&object(
             KUBELET,
             "system:node:n9",
@@ -263,7 +246,7 @@ mod tests {
             json!([]),
         ))
         .await;
-        assert_eq!(own["certificate"], Value::Null, "nodes may renew only where a binding says so");
+        assert_eq!(own["certificate"], Value::Null, "renewal needs a binding that allows it");
         let approved = json!([{"type": "Approved", "status": "True"}]);
         let signed =
             after(&object(KUBELET, "system:bootstrap:x", &groups, &CLIENT, approved.clone())).await;

@@ -321,8 +321,8 @@ mod tests {
 
     #[test]
     fn a_directory_belongs_to_one_member_of_one_cluster() {
-        let place = tempfile::tempdir().expect("a directory");
-        let path = place.path().join("m1");
+        let temporary = tempfile::tempdir().expect("a directory");
+        let path = temporary.path().join("m1");
         let directory = Directory::open(&path).expect("opens");
         assert!(directory.identity("m1").expect("empty").is_none());
         let authority = Authority::generate("c1", rt::wall()).expect("founds");
@@ -357,8 +357,8 @@ mod tests {
 
     #[test]
     fn a_joining_member_keeps_its_key_and_gets_the_ca_last() {
-        let place = tempfile::tempdir().expect("a directory");
-        let directory = Directory::open(place.path()).expect("opens");
+        let temporary = tempfile::tempdir().expect("a directory");
+        let directory = Directory::open(temporary.path()).expect("opens");
         let key = directory.joining_key().expect("made").private_pem;
         assert!(directory.identity("m1").expect("reads").is_none(), "a key alone is no member");
         let authority = Authority::generate("c1", rt::wall()).expect("founds");
@@ -381,14 +381,15 @@ mod tests {
         );
         directory.save(&identity(), &Credentials::Authority(Arc::new(authority))).expect("writes");
         assert!(matches!(directory.identity("m1"), Ok(Some((_, Credentials::Authority(_))))));
-        assert!(!place.path().join(JOINING).exists());
+        assert!(!temporary.path().join(JOINING).exists());
     }
 
     #[test]
     fn a_path_under_a_file_is_an_error() {
-        let place = tempfile::NamedTempFile::new().expect("a file");
-        let error =
-            Directory::open(&place.path().join("m1")).map(|_| ()).expect_err("a file stands there");
+        let temporary = tempfile::NamedTempFile::new().expect("a file");
+        let error = Directory::open(&temporary.path().join("m1"))
+            .map(|_| ())
+            .expect_err("the parent is a file");
         assert!(matches!(error, ControlError::Directory { .. }));
     }
 }

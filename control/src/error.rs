@@ -1,94 +1,51 @@
 //! Errors that prevent a member from starting or force it to stop. Each has a one-line message and
 //! a remedy.
-use std::fmt;
 use std::path::PathBuf;
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ControlError {
     /// A file of the member's directory cannot be read or written.
-    Directory {
-        path: PathBuf,
-        why: String,
-    },
+    #[error("{}: {why}", path.display())]
+    Directory { path: PathBuf, why: String },
     /// The directory belongs to another member or has invalid content.
-    Foreign {
-        path: PathBuf,
-        why: String,
-    },
+    #[error("{}: {why}", path.display())]
+    Foreign { path: PathBuf, why: String },
     /// The directory is empty, and neither `--found` nor `--join` was given.
-    Nothing {
-        path: PathBuf,
-    },
-    Link(link::error::LinkError),
+    #[error("{} holds no member: found a cluster with --found, or join one with --join and \
+        --token-file", path.display())]
+    Nothing { path: PathBuf },
+    #[error(transparent)]
+    Link(#[from] link::error::LinkError),
     /// The audit policy or the audit log cannot be opened.
-    Audit {
-        path: PathBuf,
-        why: String,
-    },
+    #[error("audit: {}: {why}", path.display())]
+    Audit { path: PathBuf, why: String },
     /// The log cannot be opened or has failed.
+    #[error("{0}")]
     Log(String),
     /// Durable data is lost or the state is corrupt: this directory must not serve again.
+    #[error("{0}")]
     Lost(String),
     /// The members' states differ, and no majority agrees on one.
+    #[error("{0}")]
     Disputed(String),
     /// The API cannot be served.
+    #[error("{0}")]
     Api(String),
     /// An authentication configuration file is unreadable or invalid.
+    #[error("{0}")]
     Trust(String),
     /// The cluster has removed this member.
-    Removed {
-        name: String,
-        cluster: String,
-    },
+    #[error("member {name} was removed from cluster {cluster}")]
+    Removed { name: String, cluster: String },
     /// The join did not complete.
+    #[error("cannot join the cluster: {0}; check `rutter status`, then start this member again")]
     JoinFailed(String),
     /// The join was rejected for good: another member got this ID or made this replacement.
+    #[error("the cluster refused to add this member: {0}")]
     JoinRefused(String),
     /// The link address differs from the one in the cluster's membership.
-    Moved {
-        known: String,
-        given: String,
-    },
-}
-
-impl fmt::Display for ControlError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Directory { path, why } => {
-                write!(f, "{}: {why}", path.display())
-            }
-            Self::Foreign { path, why } => write!(f, "{}: {why}", path.display()),
-            Self::Nothing { path } => {
-                write!(
-                    f,
-                    "{} holds no member: found a cluster with --found, or join one with --join and \
-                     --token-file",
-                    path.display()
-                )
-            }
-            Self::Link(error) => error.fmt(f),
-            Self::Audit { path, why } => write!(f, "audit: {}: {why}", path.display()),
-            Self::Log(why)
-            | Self::Lost(why)
-            | Self::Disputed(why)
-            | Self::Api(why)
-            | Self::Trust(why) => f.write_str(why),
-            Self::Removed { name, cluster } => {
-                write!(f, "member {name} was removed from cluster {cluster}")
-            }
-            Self::JoinRefused(why) => write!(f, "the cluster refused to add this member: {why}"),
-            Self::Moved { known, given } => {
-                write!(f, "this member is registered at {known}, but was started at {given}")
-            }
-            Self::JoinFailed(why) => {
-                write!(
-                    f,
-                    "cannot join the cluster: {why}; check `rutter status`, then start this member \
-                     again"
-                )
-            }
-        }
-    }
+    #[error("this member is registered at {known}, but was started at {configured}")]
+    Moved { known: String, configured: String },
 }
 
 impl ControlError {
@@ -131,8 +88,6 @@ impl ControlError {
     }
 }
 
-impl std::error::Error for ControlError {}
-
 impl From<consensus::StartError> for ControlError {
     fn from(error: consensus::StartError) -> Self {
         match error {
@@ -141,11 +96,5 @@ impl From<consensus::StartError> for ControlError {
             }
             other => Self::Log(other.to_string()),
         }
-    }
-}
-
-impl From<link::error::LinkError> for ControlError {
-    fn from(error: link::error::LinkError) -> Self {
-        Self::Link(error)
     }
 }

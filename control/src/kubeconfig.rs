@@ -34,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_holds_what_kubectl_reads() {
+    fn the_kubeconfig_has_the_fields_that_kubectl_reads() {
         let identity = Identity {
             authority_pem: "A".into(),
             certificate_pem: "B".into(),

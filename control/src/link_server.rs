@@ -1,12 +1,15 @@
 //! Accepts link sessions and dispatches them by peer type: members, nodes, and machines that join
 //! with a token.
 use crate::limits::{HELLO_TIMEOUT, JOIN_TIMEOUT};
-use crate::member_protocol::{MemberRequest, MemberResponse, MemberStatus, NodeSession, StateAt};
+use crate::member_protocol::{
+    MemberHealth, MemberRequest, MemberResponse, MemberStatus, NodeSession, StateAt,
+};
 use crate::nodes::Nodes;
 use crate::operator::join_tokens;
 use crate::peers::CONSENSUS;
 use crate::stop::Stop;
 use crate::submit::{Actor, record_membership_change};
+use api::typed::core_v1::Node;
 use consensus::{ChangeError, Health, Member, MemberInfo};
 use link::authority::{Authority, CertificateSubject};
 use link::error::LinkError;
@@ -36,14 +39,31 @@ pub struct NodeServices {
     pub authority: Arc<Authority>,
 }
 
+fn describe(health: Health) -> MemberHealth {
+    MemberHealth::Unhealthy(match health {
+        Health::Healthy => return MemberHealth::Healthy,
+        Health::Disk(error) => format!("its disk failed: {error}"),
+        Health::Damaged(error) => format!("its log is damaged: {error}"),
+        Health::Diverged { index, reason } => {
+            format!("its state differs at log index {index}: {reason}")
+        }
+        Health::Disputed { index, reason } => {
+            format!("the members differ at log index {index}: {reason}")
+        }
+        Health::Removed => "it was removed".to_owned(),
+        Health::Stopped(reason) => format!("stopped: {reason}"),
+    })
+}
+
 /// A node may rejoin after losing its directory, but not while a Ready node has its name: the two
 /// would close each other's sessions.
 fn check_node_name(view: &View, name: &str) -> Result<(), LinkError> {
-    let Some(node) = view.get("nodes", "", name).map(|node| node.value()) else { return Ok(()) };
-    let conditions = node["status"]["conditions"].as_array().cloned().unwrap_or_default();
-    let ready = conditions
-        .iter()
-        .any(|condition| condition["type"] == "Ready" && condition["status"] == "True");
+    let Some(node) = view.get(Node::RESOURCE, "", name).map(|node| node.value()) else {
+        return Ok(());
+    };
+    let mut conditions = Node::new(&node).status().conditions().iter();
+    let ready =
+        conditions.any(|condition| condition.r#type() == "Ready" && condition.status().is_true());
     if !ready {
         return Ok(());
     }
@@ -78,11 +98,11 @@ impl LinkServer {
         let handshakes = Arc::new(Semaphore::new(HANDSHAKES_MAX));
         while let Some(Some(incoming)) = stop.unless(sessions.accept()).await {
             // Drop handshakes above the limit; the peer retries.
-            let Ok(place) = handshakes.clone().try_acquire_owned() else { continue };
+            let Ok(permit) = handshakes.clone().try_acquire_owned() else { continue };
             let link_server = self.clone();
             rt::spawn("session", async move {
                 let session = incoming.await;
-                drop(place);
+                drop(permit);
                 match session {
                     Ok(session) => link_server.serve(session).await,
                     Err(error) => tracing::info!(%error, "session handshake failed"),
@@ -181,11 +201,13 @@ impl LinkServer {
         // A retry is already recorded in the log.
         if !membership.iter().any(|entry| entry.info.id == info.id) {
             let named = |id| membership.iter().find(|entry| Some(entry.info.id) == id);
-            let place = named(replaces)
+            let replacing = named(replaces)
                 .map(|replaced| format!(" to replace id {}", replaced.info.id))
                 .unwrap_or_default();
-            let what =
-                format!("adding member {} (id {}, at {}){place}", info.name, info.id, info.link);
+            let what = format!(
+                "adding member {} (id {}, at {}){replacing}",
+                info.name, info.id, info.link
+            );
             let actor = format!("system:rutter:member:{}", info.name);
             if let Err(why) = record_membership_change(
                 &self.member,
@@ -218,19 +240,7 @@ impl LinkServer {
     #[must_use]
     pub fn status(&self) -> MemberStatus {
         let status = self.member.status();
-        let health = match status.health {
-            Health::Healthy => "well".to_owned(),
-            Health::Disk(why) => format!("its disk failed: {why}"),
-            Health::Damaged(why) => format!("its log is damaged: {why}"),
-            Health::Diverged { index, reason: why } => {
-                format!("its state differs at log index {index}: {why}")
-            }
-            Health::Disputed { index, reason: why } => {
-                format!("the members differ at log index {index}: {why}")
-            }
-            Health::Removed => "it was removed".to_owned(),
-            Health::Stopped(why) => format!("stopped: {why}"),
-        };
+
         MemberStatus {
             id: status.id,
             name: status.name,
@@ -240,7 +250,7 @@ impl LinkServer {
             last_index: status.last,
             applied_index: status.applied,
             revision: status.revision.0,
-            health,
+            health: describe(status.health),
             version: env!("CARGO_PKG_VERSION").into(),
             pid: std::process::id(),
             nodes: self.node_services().map_or(0, |node_services| node_services.nodes.count())
@@ -261,7 +271,7 @@ impl LinkServer {
         let (view, Ok(node_services)) = (self.member.view(), self.node_services()) else {
             return Vec::new();
         };
-        let sessions = view.list("nodes", None).filter_map(|node| {
+        let sessions = view.list(Node::RESOURCE, None).filter_map(|node| {
             let (since, remote, version) = node_services.nodes.session(&node.key.name)?;
             Some(NodeSession {
                 node: node.key.name.to_string(),

@@ -66,23 +66,16 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<RunningMember, ControlErro
             wait_for_release::retry_while_in_use(locked, || RealDisk::open(&directory.log())).await;
         let disk = Arc::new(disk.map_err(|error| ControlError::Log(error.to_string()))?);
         let log = open_log(&directory, disk.clone(), &cluster, config.keep.bytes)?;
-        if identity.entered && log.reader().last().is_none() && log.purged().is_none() {
+        let is_empty = log.reader().last().is_none() && log.purged().is_none();
+        if identity.entered && is_empty {
             // Acknowledged entries are lost, so it must not vote, or found a second cluster of the
             // same name.
-            let place = directory.log().display().to_string();
+            let path = directory.log().display().to_string();
             return Err(ControlError::Lost(format!(
-                "{place}: the log of this member is missing or empty"
+                "{path}: the log of this member is missing or empty"
             )));
         }
-        let untouched =
-            !identity.entered && log.reader().last().is_none() && log.purged().is_none();
-        let listener = SocketAddr::new(config.api.ip(), config.api.port());
-        let info = MemberInfo {
-            id: identity.id,
-            name: identity.name.clone(),
-            link: config.advertise_link.clone().unwrap_or_else(|| link.to_string()),
-            api: config.advertise_api.clone().unwrap_or_else(|| listener.to_string()),
-        };
+        let info = advertised(config, &identity, link);
         let checkpoints: Arc<dyn consensus::CheckpointStore> =
             Arc::new(Checkpoints::open(directory.state()));
         let parts = MemberParts {
@@ -99,11 +92,12 @@ pub fn start(config: &Config) -> BoxFuture<'_, Result<RunningMember, ControlErro
             tuning: Tuning { keep: config.keep, ..Tuning::default() },
             audit: config.audit.as_ref().map(crate::audit::open).transpose()?,
             others,
+            load_generator: config.load_generator,
         };
         let mut wired = match wire(parts).await {
             // A concurrent join won. This member has never acknowledged an entry, so it can start
             // over.
-            Err(ControlError::JoinRefused(error)) if untouched => {
+            Err(ControlError::JoinRefused(error)) if is_empty => {
                 directory.reset()?;
                 return Err(ControlError::JoinRefused(error));
             }
@@ -212,6 +206,17 @@ impl RunningMember {
         }
         member.stop().await;
         self.endpoint.close("the member is shutting down").await;
+    }
+}
+
+/// The addresses under which other machines reach the member. `link` is the bound link address.
+fn advertised(config: &Config, identity: &MemberIdentity, link: SocketAddr) -> MemberInfo {
+    let api = SocketAddr::new(config.api.ip(), config.api.port());
+    MemberInfo {
+        id: identity.id,
+        name: identity.name.clone(),
+        link: config.advertise_link.clone().unwrap_or_else(|| link.to_string()),
+        api: config.advertise_api.clone().unwrap_or_else(|| api.to_string()),
     }
 }
 

@@ -1,7 +1,8 @@
 //! Requests and responses between members, other than Raft's. Each request has its own stream.
 use link::message::NodeStream;
 use model::usage::{TimedSample, UsageSubject};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
+use std::fmt;
 
 /// The first message of a stream between members.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -69,12 +70,44 @@ pub struct MemberStatus {
     pub last_index: u64,
     pub applied_index: u64,
     pub revision: u64,
-    /// `well`, or a description of the failure.
-    pub health: String,
+    #[serde(serialize_with = "serialize_for_members")]
+    pub health: MemberHealth,
     pub version: String,
     pub pid: u32,
     /// How many nodes have a session with it.
     pub nodes: u64,
+}
+
+/// Whether a member serves requests. In JSON it is `healthy`, or the reason why it is not.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum MemberHealth {
+    #[serde(alias = "well")]
+    Healthy,
+    /// The member has failed or does not answer, for this reason.
+    #[serde(untagged)]
+    Unhealthy(String),
+}
+
+impl fmt::Display for MemberHealth {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Healthy => "healthy",
+            Self::Unhealthy(reason) => reason,
+        })
+    }
+}
+
+/// Members send each other `well` instead of `healthy`. Earlier versions take any other text for a
+/// failure, and would refuse membership changes during a rolling upgrade.
+fn serialize_for_members<S: Serializer>(
+    health: &MemberHealth,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(match health {
+        MemberHealth::Healthy => "well",
+        MemberHealth::Unhealthy(reason) => reason,
+    })
 }
 
 /// A member's state hash after one entry.
@@ -117,8 +150,7 @@ pub struct MemberLine {
     pub api: String,
     pub voter: bool,
     pub role: String,
-    /// `well`, or why the member is unhealthy or unreachable.
-    pub health: String,
+    pub health: MemberHealth,
     pub pid: Option<u32>,
     pub version: Option<String>,
     pub term: Option<u64>,
@@ -147,4 +179,46 @@ pub struct NodeSession {
     pub since: String,
     pub remote: String,
     pub version: String,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::{Value, json};
+
+    fn status_response(health: &str) -> Value {
+        json!({"status": {
+                "id": 1, "name": "m1", "role": "leader", "term": 2, "leader": 1,
+                "lastIndex": 9, "appliedIndex": 9, "revision": 5, "health": health,
+                "version": "0.1.0", "pid": 7, "nodes": 0,
+        }})
+    }
+
+    #[test]
+    fn members_exchange_health_in_the_words_of_earlier_versions() {
+        for (received, health, sent) in [
+            ("well", MemberHealth::Healthy, "well"),
+            ("healthy", MemberHealth::Healthy, "well"),
+            ("it was removed", MemberHealth::Unhealthy("it was removed".into()), "it was removed"),
+        ] {
+            let response = serde_json::from_value(status_response(received)).expect("decodes");
+            assert!(matches!(&response, MemberResponse::Status(status) if status.health == health));
+            assert_eq!(json!(response), status_response(sent));
+        }
+    }
+
+    #[test]
+    fn the_api_reports_healthy_and_the_cli_also_reads_the_old_word() {
+        for (received, shown) in
+            [("well", "healthy"), ("healthy", "healthy"), ("no answer", "no answer")]
+        {
+            let line = json!({
+                "id": 1, "name": "m1", "link": "l", "api": "a", "voter": true, "role": "leader",
+                "health": received,
+            });
+            let line: MemberLine = serde_json::from_value(line).expect("decodes");
+            assert_eq!(line.health.to_string(), shown);
+            assert_eq!(json!(line)["health"], shown);
+        }
+    }
 }

@@ -22,7 +22,6 @@ use crate::stop::Stop;
 use apiserver::authentication::signer::Signer;
 use bytes::Bytes;
 use consensus::{Member, Watch};
-use futures::future::select;
 use link::authority::Authority;
 use link::error::LinkError;
 use link::frame::FrameError;
@@ -33,6 +32,7 @@ use model::object::key::Key;
 use model::revision::{Millis, Revision};
 use model::usage::UsageReport;
 use routes::{ROUTES, RouteCache};
+use rt::race;
 use sessions::SessionTable;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -173,16 +173,10 @@ impl Nodes {
         let sending = std::pin::pin!(send(sender, queue));
         let closing = std::pin::pin!(session.closed());
         // Whichever ends first ends the session.
-        let tasks = select(select(feeding, receiving), select(writing, sending));
-        let error = select(tasks, closing).await;
+        let tasks = race(race(feeding, receiving), race(writing, sending));
+        let error = race(tasks, closing).await;
         self.table.remove(node, generation, rt::now());
-        use futures::future::Either::{Left, Right};
-        Ok(match error {
-            Right((error, _)) => error,
-            Left((Left((Left((error, _)) | Right((error, _)), _)), _)) => error,
-            Left((Right((Left((error, _)), _)), _)) => error,
-            Left((Right((Right((error, _)), _)), _)) => error,
-        })
+        Ok(error)
     }
 
     /// The leader's link address, as far as this member knows.
@@ -461,7 +455,7 @@ mod tests {
     use serde_json::value::RawValue;
 
     #[test]
-    fn an_object_is_framed_as_the_contract_says() {
+    fn a_set_frame_equals_the_serialized_message() {
         let object = RawValue::from_string(r#"{"a":[1,"x"]}"#.into()).expect("JSON");
         let written = set("pods", object.get().as_bytes());
         assert_eq!(written, json(&ToNode::Set { resource: "pods".into(), object }).expect("JSON"));

@@ -9,13 +9,14 @@ use crate::controller_manager::timings::SchedulerTimings;
 use crate::limits::{LOG_LINES_MAX, MEMBER_TOKEN_MS, NODE_TOKEN_MS, REQUEST_TIMEOUT};
 use crate::link_server::LinkServer;
 use crate::member_protocol::{
-    ClusterStatus, MemberLine, MemberRequest, MemberResponse, MemberStatus, NodeLine, NodeSession,
-    StateAt,
+    ClusterStatus, MemberHealth, MemberLine, MemberRequest, MemberResponse, MemberStatus, NodeLine,
+    NodeSession, StateAt,
 };
 use crate::peers::Peers;
 use crate::submit::Actor;
 use api::parts::Part;
 use api::status::Status;
+use api::typed::core_v1::Node;
 use apiserver::state::operator::{Operation, OperationOutput, explained_pod};
 use bytes::Bytes;
 use consensus::MembershipEntry;
@@ -36,6 +37,8 @@ pub struct Operator {
     pub peers: Peers,
     pub timings: SchedulerTimings,
     pub explainer: why::Explainer,
+    /// Whether the operation `load` exists.
+    pub serves_load_generator: bool,
 }
 
 impl apiserver::state::operator::Operator for Operator {
@@ -86,7 +89,7 @@ impl Operator {
             ("decisions", false) => Ok(OperationOutput::Value(value(
                 &self.timings.after(Revision(number("after").unwrap_or(0))),
             ))),
-            ("load", true) => {
+            ("load", true) if self.serves_load_generator => {
                 let load = load_generator::Load {
                     clients: number("clients").unwrap_or(1),
                     size: number("size").unwrap_or(1_024),
@@ -132,7 +135,7 @@ impl Operator {
                 .map(|((entry, response), state)| member_line(entry, response, state))
                 .collect(),
             nodes: view
-                .list("nodes", None)
+                .list(Node::RESOURCE, None)
                 .map(|node| node_line(&node.key.name, &sessions))
                 .collect(),
             parts: Part::ALL
@@ -262,10 +265,11 @@ fn member_line(
     state: Option<StateAt>,
 ) -> MemberLine {
     let info = entry.info.clone();
-    let (status, failure) = match response {
-        Ok(status) => (Some(status), String::new()),
-        Err(error) => (None, format!("no answer: {error}")),
+    let health = match &response {
+        Ok(status) => status.health.clone(),
+        Err(error) => MemberHealth::Unhealthy(format!("no answer: {error}")),
     };
+    let status = response.ok();
     let number = |of: fn(&MemberStatus) -> u64| status.as_ref().map(of);
     MemberLine {
         id: info.id,
@@ -274,7 +278,7 @@ fn member_line(
         api: info.api,
         voter: entry.voter,
         role: status.as_ref().map_or_else(|| "unknown".into(), |status| status.role.clone()),
-        health: status.as_ref().map_or(failure, |status| status.health.clone()),
+        health,
         pid: status.as_ref().map(|status| status.pid),
         version: status.as_ref().map(|status| status.version.clone()),
         term: number(|status| status.term),

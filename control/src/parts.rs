@@ -3,22 +3,23 @@ use crate::controller_manager::MEMBER_ACTOR;
 use crate::limits::{RESTART_PAUSE, SETUP_RETRY_PAUSE};
 use crate::submit::{self, Actor};
 use api::parts::{self, Choice, Part};
-use api::unstructured::set;
+use api::typed::core_v1::ConfigMap;
 use consensus::Member;
+use model::backoff::doubling;
 use model::command::{Change, Condition, Outcome, Write};
 use store::view::View;
 
 /// Turns the parts off. Retries until a majority has committed the change.
 pub(crate) async fn disable(member: &Member, parts: &[Part]) {
-    let mut pause = RESTART_PAUSE;
+    let mut failures = 0_u32;
     while !parts.is_empty() {
         if let Ok(view) = member.linearizable().await
             && ensure(member, &view, parts).await
         {
             return;
         }
-        rt::sleep(pause).await;
-        pause = (pause * 2).min(SETUP_RETRY_PAUSE);
+        rt::sleep(doubling(RESTART_PAUSE, failures, SETUP_RETRY_PAUSE)).await;
+        failures = failures.saturating_add(1);
     }
 }
 
@@ -31,7 +32,7 @@ pub(crate) async fn ensure(member: &Member, view: &View, disabled: &[Part]) -> b
     }
     let mut config_map = old.map_or_else(parts::initial, |old| old.value());
     for part in disabled {
-        set(&mut config_map, &["data", part.name()], Choice::Off.to_string());
+        ConfigMap::FIELD.data().insert(&mut config_map, part.name(), Choice::Off.to_string());
     }
     let Ok(body) = api::kinds::body(&key.resource, &config_map) else { return false };
     let condition = old.map_or(Condition::Absent, |old| Condition::Revision(old.revision));

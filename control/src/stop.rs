@@ -33,10 +33,11 @@ impl Stop {
 
     /// `work`'s output, or `None` if the stop came first.
     pub async fn unless<T>(&self, work: impl Future<Output = T>) -> Option<T> {
-        let (stopped, work) = (std::pin::pin!(self.stopped()), std::pin::pin!(work));
-        match futures::future::select(stopped, work).await {
-            futures::future::Either::Left(((), _)) => None,
-            futures::future::Either::Right((output, _)) => Some(output),
-        }
+        let work = std::pin::pin!(work);
+        let stopped = async {
+            self.stopped().await;
+            None
+        };
+        rt::race(stopped, async { Some(work.await) }).await
     }
 }

@@ -27,7 +27,7 @@ mod tests {
     use std::net::{Ipv4Addr, UdpSocket};
 
     #[tokio::test]
-    async fn what_is_given_back_in_time_is_had() {
+    async fn a_resource_that_is_released_in_time_is_acquired() {
         let first = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port");
         let address = first.local_addr().expect("its address");
         let taken = |error: &std::io::Error| error.kind() == std::io::ErrorKind::AddrInUse;
@@ -39,7 +39,7 @@ mod tests {
         let (second, ()) = futures::future::join(retry_while_in_use(taken, bind), given_back).await;
         let second = second.expect("it was waited for");
         let third = retry_while_in_use(taken, bind).await;
-        assert!(third.is_err_and(|error| taken(&error)), "nobody gives it back");
+        assert!(third.is_err_and(|error| taken(&error)), "the resource is never released");
         drop(second);
         let unasked =
             retry_while_in_use(taken, || Err::<(), _>(std::io::Error::other("another reason")))

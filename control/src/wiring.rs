@@ -47,6 +47,8 @@ pub struct MemberParts {
     pub audit: Option<AuditConfig>,
     /// Additional token authenticators.
     pub others: Vec<Arc<dyn Authenticator>>,
+    /// Serves the benchmarks' load generator at `/rutter/v1/load`.
+    pub load_generator: bool,
 }
 
 /// A member that has joined the cluster. The caller attaches a listener to its API server.
@@ -64,7 +66,7 @@ pub struct WiredMember {
 ///
 /// # Errors
 /// If its log is unusable or the join fails.
-pub fn wire(given: MemberParts) -> BoxFuture<'static, Result<WiredMember, ControlError>> {
+pub fn wire(parts: MemberParts) -> BoxFuture<'static, Result<WiredMember, ControlError>> {
     Box::pin(async move {
         let MemberParts {
             info,
@@ -77,7 +79,8 @@ pub fn wire(given: MemberParts) -> BoxFuture<'static, Result<WiredMember, Contro
             tuning,
             audit,
             others,
-        } = given;
+            load_generator,
+        } = parts;
         let peers = Peers::new(sessions.clone(), identity.id);
         let transport = Arc::new(peers.clone());
         let member = Member::start(Options {
@@ -116,6 +119,7 @@ pub fn wire(given: MemberParts) -> BoxFuture<'static, Result<WiredMember, Contro
             peers,
             timings: Default::default(),
             explainer: Explainer::new(member.clone()),
+            serves_load_generator: load_generator,
         };
         let (node_streams, operations) =
             (Some(Arc::new(nodes) as _), Some(Arc::new(operator.clone()) as _));
@@ -181,7 +185,7 @@ fn check_link_address(member: &Member, info: &MemberInfo) -> Result<(), ControlE
     let known = membership.iter().map(|entry| &entry.info).find(|known| known.id == info.id);
     match known {
         Some(known) if membership.len() > 1 && known.link != info.link => {
-            Err(ControlError::Moved { known: known.link.clone(), given: info.link.clone() })
+            Err(ControlError::Moved { known: known.link.clone(), configured: info.link.clone() })
         }
         _ => Ok(()),
     }
@@ -209,8 +213,8 @@ async fn join_cluster(
         for address in identity.members.iter().filter(|address| **address != info.link) {
             match peers.ask(address, &request, JOIN_TIMEOUT).await {
                 Ok(MemberResponse::Joined { authority: certificate, authority_key }) => {
-                    let given = || Authority::open(&certificate, &authority_key).map(Arc::new);
-                    return Ok(authority.map_or_else(given, Ok)?);
+                    let received = || Authority::open(&certificate, &authority_key).map(Arc::new);
+                    return Ok(authority.map_or_else(received, Ok)?);
                 }
                 Ok(MemberResponse::Refused { why }) => return Err(ControlError::JoinRefused(why)),
                 Ok(MemberResponse::Retry { why }) => last = why,

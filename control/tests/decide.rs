@@ -5,7 +5,7 @@ use control::controller_manager;
 use control::controller_manager::reconciler::Reconciler;
 use control::stop::Stop;
 use controllers::framework::controller::Controller;
-use model::command::{Change, Command, CommandId, Condition, Outcome, Write};
+use model::command::{Change, Condition, Outcome, Write};
 use model::decision::Decision;
 use model::object::key::Key;
 use model::revision::{Millis, Revision};
@@ -38,9 +38,7 @@ async fn put(member: &Member, name: &str, data: Value) -> Revision {
 }
 
 async fn submit(member: &Member, writes: Vec<Write>) -> Revision {
-    let (actor, agent, note) = ("test".into(), "test".into(), "".into());
-    let (cause, read) = (Revision(0), Revision(0));
-    let command = Command { id: CommandId(rt::unique()), actor, agent, cause, read, note, writes };
+    let command = store::testing::command(rt::unique(), writes);
     match member.submit(command).await {
         Ok(Outcome::Done { last, .. }) => last,
         other => panic!("{other:?}"),
@@ -82,7 +80,7 @@ fn all(view: &View) -> Vec<Key> {
 
 /// As `copy`, with a defect.
 fn copy_badly(context: Context<'_>, of: &Key) -> Decision {
-    assert!(&*of.name != "of-bad", "the defect of this test");
+    assert!(&*of.name != "of-bad", "this test panics on purpose");
     copy(context, of)
 }
 
@@ -99,7 +97,7 @@ async fn copied(member: &Member, name: &str, data: &Value) -> u64 {
 }
 
 #[tokio::test]
-async fn what_is_there_and_what_comes_is_decided() {
+async fn existing_and_new_objects_are_reconciled() {
     let (member, stop) = (Member::standalone(), Stop::default());
     put(&member, "of-a", json!({"x": "before"})).await;
     let running = rt::spawn(
@@ -131,7 +129,7 @@ async fn what_is_there_and_what_comes_is_decided() {
 }
 
 #[tokio::test]
-async fn a_timer_becomes_an_entry_and_is_kept() {
+async fn a_timer_appends_an_entry_and_fires_on_time() {
     let (member, stop) = (Member::standalone(), Stop::default());
     rt::spawn(
         "decide",
@@ -152,7 +150,7 @@ async fn a_timer_becomes_an_entry_and_is_kept() {
 }
 
 #[tokio::test]
-async fn under_contention_the_last_word_is_copied() {
+async fn a_controller_converges_despite_conflicting_writes() {
     let (member, stop) = (Member::standalone(), Stop::default());
     rt::spawn(
         "decide",
@@ -173,7 +171,7 @@ async fn under_contention_the_last_word_is_copied() {
 }
 
 #[tokio::test]
-async fn a_defect_in_one_decision_leaves_the_others_alone() {
+async fn a_panic_in_one_decision_does_not_stop_the_others() {
     let (member, stop) = (Member::standalone(), Stop::default());
     let clumsy = Controller { decide: |context, key| Ok(copy_badly(context, key)), ..COPIER };
     let running = rt::spawn(

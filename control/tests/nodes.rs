@@ -14,9 +14,8 @@ use link::message::{FromNode, NodeStream, RenewalRequest, RenewalResponse, Strea
 use link::peer::Peer;
 use link::renewal::node_is_due;
 use link::session::{Receiver, Sender, Session};
-use model::command::{Change, Command, CommandId, Condition, Write};
+use model::command::{Change, Condition, Write};
 use model::object::key::Key as ObjectKey;
-use model::revision::Revision;
 use model::usage::{Sample, Usage, UsageReport, UsageSubject};
 use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};
@@ -42,9 +41,7 @@ async fn put(member: &Member, resource: &str, value: Value) -> ObjectKey {
 }
 
 async fn write(member: &Member, write: Write) {
-    let (actor, agent, note) = ("test".into(), "test".into(), "".into());
-    let (cause, read, writes) = (Revision(0), Revision(0), vec![write]);
-    let command = Command { id: CommandId(rt::unique()), actor, agent, cause, read, note, writes };
+    let command = store::testing::command(rt::unique(), vec![write]);
     member.submit(command).await.expect("written");
 }
 
@@ -88,10 +85,10 @@ impl Agent {
     }
 
     async fn receive(&mut self) -> String {
-        let word = rt::timeout(Duration::from_secs(5), self.receiver.json::<ToNode>())
+        let message = rt::timeout(Duration::from_secs(5), self.receiver.json::<ToNode>())
             .await
             .expect("in time");
-        match word.expect("reads").expect("a word") {
+        match message.expect("reads").expect("a message") {
             ToNode::Welcome { full, .. } => format!("welcome full={full}"),
             ToNode::Set { resource, object } => {
                 let object: Value = serde_json::from_str(object.get()).expect("JSON");
@@ -118,8 +115,8 @@ impl Agent {
         assert_eq!(heard, expected);
     }
 
-    async fn send(&mut self, word: FromNode) {
-        self.sender.json(&word).await.expect("sends");
+    async fn send(&mut self, message: FromNode) {
+        self.sender.json(&message).await.expect("sends");
     }
 
     async fn closed(&self) -> String {
@@ -200,7 +197,7 @@ async fn a_deleted_node_is_not_registered_again() {
     else {
         panic!("not renewed")
     };
-    assert!(!node_is_due(&pem, now), "it holds for days, and makes no Node");
+    assert!(!node_is_due(&pem, now), "the certificate is valid for days and cannot create a Node");
     let base64: String = pem.lines().filter(|line| !line.starts_with('-')).collect();
     let user = apiserver::authentication::x509::user(
         &api::format::base64::decode(&base64).expect("base64"),
@@ -258,9 +255,9 @@ async fn a_reconnecting_node_receives_only_changes() {
     let nodes = Nodes::new(member.clone(), "m1", None);
     put(&member, "configmaps", settings("1")).await;
     put(&member, "pods", pod("old", "n1")).await;
-    let going = put(&member, "pods", pod("going", "n1")).await;
+    let deleted = put(&member, "pods", pod("deleted", "n1")).await;
     let seen = member.view().revision().0;
-    write(&member, Write { key: going, condition: Condition::Exists, change: Change::Delete })
+    write(&member, Write { key: deleted, condition: Condition::Exists, change: Change::Delete })
         .await;
     put(
         &member,
@@ -273,7 +270,7 @@ async fn a_reconnecting_node_receives_only_changes() {
     .await;
     let mut agent = Agent::connect(&nodes, "n1", seen).await;
     agent
-        .receive_all(&["welcome full=false", "gone pods going", "set services s", "through"])
+        .receive_all(&["welcome full=false", "gone pods deleted", "set services s", "through"])
         .await;
     // An unknown revision causes a full resync.
     let mut agent = Agent::connect(&nodes, "n1", seen + 1_000).await;
@@ -281,7 +278,7 @@ async fn a_reconnecting_node_receives_only_changes() {
 }
 
 #[tokio::test]
-async fn one_session_a_node_and_none_for_a_liar() {
+async fn a_node_has_one_session_and_cannot_claim_another_name() {
     let member = Member::standalone();
     let nodes = Nodes::new(member.clone(), "m1", None);
     let mut first = Agent::connect(&nodes, "n1", 0).await;
@@ -378,7 +375,7 @@ async fn a_silent_node_becomes_unknown_and_a_kubelet_does_not() {
     };
     let key = ObjectKey::new("nodes", "", "n1");
     rt::sleep(NODE_GRACE + NODE_POLL * 2).await;
-    assert_eq!(ready(&key), "True", "while it has a session it is what it says");
+    assert_eq!(ready(&key), "True", "a node with a session keeps its reported conditions");
     let quiet = member.view().revision();
     drop(agent);
     let began = rt::now();
@@ -389,7 +386,7 @@ async fn a_silent_node_becomes_unknown_and_a_kubelet_does_not() {
     assert!(rt::now().since(began) > NODE_GRACE - NODE_POLL);
     assert_eq!(ready(&kubelet), "True");
     rt::sleep(NODE_POLL * 2).await;
-    assert_eq!(member.view().revision(), quiet.next(), "said once");
+    assert_eq!(member.view().revision(), quiet.next(), "the condition is written once");
     stop.stop();
     watching.await.expect("no panic");
 }

@@ -25,18 +25,14 @@ fn config(name: &str, dir: &Path, begin: StartMode) -> Config {
         issuers: None,
         webhook: None,
         disable: Vec::new(),
+        load_generator: false,
         begin,
     }
 }
 
 async fn ask(running: &RunningMember, verb: &str, change: bool, body: Value) -> Value {
-    let operation = Operation {
-        actor: "somebody".into(),
-        verb: verb.into(),
-        change,
-        body,
-        ..Operation::default()
-    };
+    let operation =
+        Operation { actor: "ann".into(), verb: verb.into(), change, body, ..Operation::default() };
     match running.operator().call(operation).await {
         Ok(OperationOutput::Value(value)) => value,
         Ok(OperationOutput::Lines(_)) => panic!("lines"),
@@ -71,18 +67,18 @@ async fn within<T>(what: &str, mut look: impl AsyncFnMut() -> Option<T>) -> T {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn three_members_from_nothing_and_without_their_leader() {
+async fn three_members_form_a_cluster_and_survive_the_loss_of_the_leader() {
     let dir = tempfile::tempdir().expect("a directory");
     let first = start(&config("m1", dir.path(), StartMode::Found)).await.expect("founds");
     within("the first leads", async || first.member().leading()).await;
     let second = join("m2", dir.path(), &first).await;
     // The third joins through a follower.
     let third = join("m3", dir.path(), &second).await;
-    let status = within("all are well", async || {
+    let status = within("all are healthy", async || {
         let status = ask(&third, "status", false, Value::Null).await;
         let members = status["members"].as_array().expect("members").clone();
-        let well = |member: &Value| member["health"] == "well" && member["voter"] == true;
-        (members.len() == 3 && members.iter().all(well)).then_some(status)
+        let healthy = |member: &Value| member["health"] == "healthy" && member["voter"] == true;
+        (members.len() == 3 && members.iter().all(healthy)).then_some(status)
     })
     .await;
     assert_eq!((&status["leader"], &status["asked"]), (&json!("m1"), &json!("m3")));
@@ -142,7 +138,7 @@ async fn three_members_from_nothing_and_without_their_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn members_that_join_at_once_all_come_in() {
+async fn concurrent_joins_all_succeed() {
     let dir = tempfile::tempdir().expect("a directory");
     let first = start(&config("m1", dir.path(), StartMode::Found)).await.expect("founds");
     within("the first leads", async || first.member().leading()).await;
@@ -158,7 +154,7 @@ async fn members_that_join_at_once_all_come_in() {
             // Another member got this ID: retry with the same command.
             Err(ControlError::JoinRefused(why)) => {
                 println!("{}: {why}", join.name);
-                start(join).await.expect("it has a place now")
+                start(join).await.expect("the retried join succeeds")
             }
             Err(why) => panic!("{why}"),
         });
@@ -185,7 +181,7 @@ async fn a_member_is_replaced_by_one_of_its_name() {
     let third = join("m3", dir.path(), &first).await;
     let asked = async |force: bool, name: &str| {
         let body = json!({"name": name, "force": force});
-        let (actor, verb) = ("somebody".into(), "member/replace".into());
+        let (actor, verb) = ("ann".into(), "member/replace".into());
         let operation = Operation { actor, verb, change: true, body, ..Operation::default() };
         match second.operator().call(operation).await {
             Ok(OperationOutput::Value(value)) => {
@@ -197,48 +193,40 @@ async fn a_member_is_replaced_by_one_of_its_name() {
     };
     assert!(asked(true, "m7").await.expect_err("unknown").contains("m1, m2, m3"));
     assert!(asked(false, "m3").await.expect_err("alive").contains("--force"));
-    let place = asked(true, "m3").await.expect("a token");
+    let replacement = asked(true, "m3").await.expect("a token");
     let with = |token: &str| StartMode::Join {
         addresses: vec![second.link().to_string()],
         token: token.to_owned(),
     };
-    let other = start(&config("m4", dir.path(), with(&place)))
+    let other = start(&config("m4", dir.path(), with(&replacement)))
         .await
         .map(|_| ())
         .expect_err("of another name");
     assert!(other.to_string().contains("for a new member m3, not for m4"), "{other}");
-    let fresh = Config { dir: dir.path().join("fresh"), ..config("m3", dir.path(), with(&place)) };
-    let new = start(&fresh).await.expect("takes the place");
+    let fresh =
+        Config { dir: dir.path().join("fresh"), ..config("m3", dir.path(), with(&replacement)) };
+    let new = start(&fresh).await.expect("replaces the member");
     assert_eq!(new.member().id(), 4);
-    assert_eq!(second.member().members().len(), 3, "the old one went as the new one came");
+    assert_eq!(second.member().members().len(), 3, "the replacement is one membership change");
     // The old member learns of its removal and stops serving its data.
     let why = within("the old one ends", async || {
         rt::timeout(Duration::from_secs(1), third.failed()).await
     })
     .await;
     assert!(matches!(&why, ControlError::Removed { name, .. } if name == "m3"), "{why}");
-    let service = apiserver::server::ApiServer::new(apiserver::state::ServerConfig::new(
-        third.member().clone(),
-    ));
-    let request = apiserver::http::request::Request {
-        method: Default::default(),
-        uri: "/api/v1/namespaces?resourceVersion=0".parse().expect("a path"),
-        headers: Default::default(),
-        body: Default::default(),
-        user: Some(api::user::UserInfo::new("admin", &["system:masters"])),
-        from: None,
-    };
-    assert_eq!(service.handle(request).await.code, 503, "not even what need not be new");
+    assert_eq!(code_of_stale_read(&third).await, 503, "a removed member refuses even stale reads");
     third.stop().await;
     let again = start(&config("m3", dir.path(), StartMode::Resume))
         .await
         .map(|_| ())
         .expect_err("it was removed");
     assert!(again.to_string().starts_with("member m3 was removed from cluster rutter-"), "{again}");
-    the_log_names_members_and_who_changed_them(&second).await;
+    check_membership_changes_in_log(&second).await;
     // The token cannot be used again.
-    let late = Config { dir: dir.path().join("late"), ..config("m3", dir.path(), with(&place)) };
-    let late = start(&late).await.map(|_| ()).expect_err("the place is taken").to_string();
+    let late =
+        Config { dir: dir.path().join("late"), ..config("m3", dir.path(), with(&replacement)) };
+    let late =
+        start(&late).await.map(|_| ()).expect_err("the member was already replaced").to_string();
     assert!(late.contains("replaced or removed"), "{late}");
     // A restart at another address fails, and the error gives the registered address.
     second.stop().await;
@@ -266,7 +254,21 @@ async fn a_member_is_replaced_by_one_of_its_name() {
     new.stop().await;
 }
 
-async fn the_log_names_members_and_who_changed_them(running: &RunningMember) {
+/// Returns the HTTP status of a list that accepts any revision.
+async fn code_of_stale_read(running: &RunningMember) -> u16 {
+    let config = apiserver::state::ServerConfig::new(running.member().clone());
+    let request = apiserver::http::request::Request {
+        method: Default::default(),
+        uri: "/api/v1/namespaces?resourceVersion=0".parse().expect("a path"),
+        headers: Default::default(),
+        body: Default::default(),
+        user: Some(api::user::UserInfo::new("admin", &["system:masters"])),
+        from: None,
+    };
+    apiserver::server::ApiServer::new(config).handle(request).await.code.as_u16()
+}
+
+async fn check_membership_changes_in_log(running: &RunningMember) {
     let operation = Operation {
         verb: "log".into(),
         query: vec![("from".into(), "1".into())],
@@ -287,13 +289,13 @@ async fn the_log_names_members_and_who_changed_them(running: &RunningMember) {
         .iter()
         .skip_while(|line| line["kind"] != "entry")
         .all(|line| line["time"].is_string());
-    assert!(stamped, "what follows an entry came no earlier");
+    assert!(stamped, "timestamps never decrease");
     let commands =
         lines.iter().flat_map(|line| line["commands"].as_array().cloned().unwrap_or_default());
     let notes: Vec<(Value, Value)> =
         commands.map(|each| (each["actor"].clone(), each["note"].clone())).collect();
     let has_note = |actor: &str, note: &str| notes.contains(&(actor.into(), note.into()));
-    assert!(has_note("somebody", "preparing to replace member m3 (id 3)"), "{notes:?}");
+    assert!(has_note("ann", "preparing to replace member m3 (id 3)"), "{notes:?}");
     assert!(notes.iter().any(|(actor, note)| {
         actor == "system:rutter:member:m3"
             && note.as_str().is_some_and(|note| {
@@ -332,7 +334,7 @@ async fn a_member_resumes_from_its_directory() {
     .await;
     within("it leads again", async || again.member().leading()).await;
     assert_eq!(again.cluster(), cluster);
-    assert!(again.member().view().revision() >= revision, "what was acknowledged is there");
+    assert!(again.member().view().revision() >= revision, "acknowledged writes survive");
     let token = Token::parse(&made).expect("reads");
     let join = async |name: &str| {
         let key = Key::generate().expect("a key");
@@ -342,7 +344,7 @@ async fn a_member_resumes_from_its_directory() {
     assert!(joined.is_ok(), "a token outlives a restart: {joined:?}");
     for name in ["n1", "n2"] {
         let second =
-            join(name).await.map(|_| ()).expect_err("a token lets in one machine").to_string();
+            join(name).await.map(|_| ()).expect_err("a token admits one machine").to_string();
         assert!(second.contains("it was used by n1"), "{second}");
     }
     again.stop().await;
@@ -396,4 +398,20 @@ async fn startup_errors_have_one_line() {
         assert!(!text.contains('\n') && text.len() > 20, "{text}");
     }
     first.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_load_generator_is_served_only_if_enabled() {
+    let dir = tempfile::tempdir().expect("a directory");
+    for (name, load_generator, expected) in [("off", false, Err(404)), ("on", true, Ok(()))] {
+        let config = Config { load_generator, ..config(name, dir.path(), StartMode::Found) };
+        let running = start(&config).await.expect("founds");
+        within("the member leads", async || running.member().leading()).await;
+
+        let body = json!({"objects": 1});
+        let load = Operation { verb: "load".into(), change: true, body, ..Operation::default() };
+        let result = running.operator().call(load).await;
+        assert_eq!(result.map(drop).map_err(|status| status.code), expected, "{name}");
+        running.stop().await;
+    }
 }

@@ -372,6 +372,7 @@ impl Harness {
             tuning: self.tuning(node),
             audit: None,
             others: Vec::new(),
+            load_generator: false,
         };
         let mut wired = match wire(parts).await {
             Ok(wired) => wired,

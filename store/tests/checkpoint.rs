@@ -3,7 +3,6 @@
 mod random_log;
 
 use model::object::Object;
-
 use model::watch_event::EventType;
 use proptest::prelude::*;
 use std::path::Path;

@@ -46,6 +46,9 @@ pub(crate) struct Control {
     audit: AuditFlags,
     #[command(flatten)]
     authentication: AuthenticationFlags,
+    /// Serve the load generator of `rutter bench` at /rutter/v1/load.
+    #[arg(long, hide = true)]
+    load_generator: bool,
     /// Stop when the parent process exits.
     #[arg(long, hide = true)]
     with_parent: bool,
@@ -67,6 +70,7 @@ pub(crate) async fn run(flags: &Control) -> Result<(), Failure> {
         issuers: flags.authentication.authentication_config.clone(),
         webhook: flags.authentication.authentication_token_webhook_config_file.clone(),
         disable: flags.parts.disable.clone(),
+        load_generator: flags.load_generator,
         begin,
     };
     let running =

@@ -24,7 +24,7 @@ fn status_text(status: &ClusterStatus) -> String {
             _ => "-".into(),
         };
         let (name, role, health) =
-            (member.name.clone(), member.role.clone(), member.health.clone());
+            (member.name.clone(), member.role.clone(), member.health.to_string());
         vec![
             name,
             role,

@@ -111,6 +111,7 @@ pub(crate) async fn run(up: &Up, output: Output) -> Result<(), Failure> {
         retention: up.retention.clone(),
         audit: up.audit.absolute()?,
         authentication: up.authentication.clone(),
+        load_generator: false,
     };
     let target = members::start(&layout, &up.parts.disable, &mut children, &report).await?;
     let environment = write_environment(&kubeconfig::write(&layout)?)?;

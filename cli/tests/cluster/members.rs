@@ -238,14 +238,15 @@ impl Members {
                 Some((member["hashRevision"].as_u64()?, member["hash"].as_str()?.to_owned()))
             };
             let states: Vec<_> = members.iter().map(of).collect::<Option<_>>()?;
-            let well =
-                members.iter().all(|member| member["health"] == "well" && member["voter"] == true);
+            let healthy = members
+                .iter()
+                .all(|member| member["health"] == "healthy" && member["voter"] == true);
             let same = states.iter().all(|state| *state == states[0]);
             assert!(
                 same || states.iter().any(|state| state.0 != states[0].0),
                 "they differ: {status}"
             );
-            (members.len() == count && well && same).then(|| states[0].clone())
+            (members.len() == count && healthy && same).then(|| states[0].clone())
         })
     }
 }

@@ -49,7 +49,7 @@ fn final_states(status: &Value) -> Vec<FinalState> {
             index: number_of("hashIndex"),
             revision: number_of("hashRevision"),
             hash: StateHash(hash),
-            unhealthy_reason: (health != "well").then(|| health.to_owned()),
+            unhealthy_reason: (health != "healthy").then(|| health.to_owned()),
         }
     };
     (1..).zip(status["members"].as_array().expect("members")).map(one).collect()

@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn one_in_flight_and_once_more_for_all_that_happened_meanwhile() {
+    fn a_key_that_changes_in_flight_is_queued_again_once() {
         let mut queue = WorkQueue::default();
         queue.enqueue(item("a"), Revision(1));
         queue.enqueue(item("a"), Revision(2));
@@ -240,7 +240,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refused_decision_is_made_again_at_once_then_later_and_later() {
+    fn a_refused_decision_is_retried_at_once_and_then_with_backoff() {
         let mut queue = WorkQueue::default();
         queue.enqueue(item("a"), Revision(1));
         let mut waits = Vec::new();
@@ -282,7 +282,7 @@ mod tests {
     }
 
     #[test]
-    fn a_controller_that_answers_itself_is_slowed_down() {
+    fn a_controller_that_triggers_itself_is_throttled() {
         let mut queue = WorkQueue::default();
         let mut decided = 0;
         for step in 0..2_000u64 {

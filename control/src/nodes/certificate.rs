@@ -1,6 +1,7 @@
 //! Renews node certificates over the nodes' sessions. A node whose Node object was deleted gets no
 //! renewal and must rejoin with a new token.
 use crate::limits::REQUEST_TIMEOUT;
+use api::typed::core_v1::Node;
 use consensus::Member;
 use link::authority::{Authority, CertificateSubject};
 use link::error::LinkError;
@@ -39,7 +40,7 @@ async fn answer(
     authority: &Authority,
 ) -> Result<(), LinkError> {
     let Some(request) = receiver.json::<RenewalRequest>().await? else { return Ok(()) };
-    let known = member.view().get("nodes", "", node).is_some();
+    let known = member.view().get(Node::RESOURCE, "", node).is_some();
     let answer = match request.public_key {
         _ if !known && session.may_register() => RenewalResponse::NotRegistered,
         _ if !known => RenewalResponse::Deleted,

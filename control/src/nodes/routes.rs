@@ -1,5 +1,7 @@
 //! Extracts from each Node the route that other nodes need: its pod CIDR and address. Sending whole
 //! Nodes to all nodes would be quadratic work.
+use api::typed::NodeAddressType;
+use api::typed::core_v1::Node;
 use bytes::Bytes;
 use model::object::Object;
 use model::revision::Revision;
@@ -25,7 +27,7 @@ impl RouteCache {
         {
             return route.clone();
         }
-        let route = read(&node.value()).map(|route| Bytes::from(route.to_string()));
+        let route = read(Node::new(&node.value())).map(|route| Bytes::from(route.to_string()));
         known.insert(node.key.name.clone(), (node.revision, route.clone()));
         route
     }
@@ -36,14 +38,14 @@ impl RouteCache {
     }
 }
 
-fn read(node: &Value) -> Option<Value> {
-    let range = node["spec"]["podCIDR"].as_str().filter(|range| !range.is_empty())?;
-    let addresses = node["status"]["addresses"].as_array()?;
-    let own = addresses.iter().filter(|address| address["type"] == "InternalIP");
-    let address: Ipv4Addr =
-        own.filter_map(|address| address["address"].as_str()?.parse().ok()).next()?;
+fn read(node: Node<'_>) -> Option<Value> {
+    let range = Some(node.spec().pod_cidr()).filter(|range| !range.is_empty())?;
+    let addresses = node.status().addresses().iter();
+    let address: Ipv4Addr = addresses
+        .filter(|address| address.r#type() == NodeAddressType::InternalIP)
+        .find_map(|address| address.address().parse().ok())?;
     Some(json!({
-        "metadata": {"name": node["metadata"]["name"]},
+        "metadata": {"name": node.metadata().name()},
         "range": range, "address": address.to_string(),
     }))
 }

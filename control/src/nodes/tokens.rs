@@ -1,6 +1,7 @@
 //! Issues service account tokens for a node's pods. Each token is for the pod's account and is
 //! bound to the pod. Pure.
 use crate::nodes::report::Rejection;
+use api::typed::core_v1::Pod;
 use apiserver::authentication::signer::Signer;
 use apiserver::authentication::token_request::{BoundObjectRef, IssuedToken, TokenSpec, issue};
 use model::object::Uid;
@@ -26,7 +27,7 @@ pub(crate) fn for_pod(
     now: Millis,
     id: u128,
 ) -> Result<IssuedToken, Rejection> {
-    let key = Key::new("pods", request.namespace, request.pod);
+    let key = Key::new(Pod::RESOURCE, request.namespace, request.pod);
     let pod = view.get_key(&key).ok_or_else(|| format!("{key} not found"))?;
     if pod.facet.field("spec.nodeName") != Some(node) {
         return Err(format!("{key} is not on node {node}"));
@@ -35,8 +36,8 @@ pub(crate) fn for_pod(
         return Err(format!("{key} was recreated with uid {}", pod.uid));
     }
     let bound = BoundObjectRef {
-        api_version: "v1".into(),
-        kind: "Pod".into(),
+        api_version: Pod::API_VERSION.into(),
+        kind: Pod::KIND.into(),
         name: request.pod.to_owned(),
         uid: request.uid.to_owned(),
     };
@@ -62,8 +63,7 @@ pub(crate) fn for_pod(
 mod tests {
     use super::*;
     use consensus::Member;
-    use model::command::{Change, Command, CommandId, Condition, Write};
-    use model::revision::Revision;
+    use model::command::{Change, Condition, Write};
     use serde_json::{Value, json};
 
     async fn write(member: &Member, resource: &str, value: Value) -> String {
@@ -71,12 +71,7 @@ mod tests {
         let key = Key::new(resource, "d", &name);
         let change = Change::Put(api::kinds::body(resource, &value).expect("a body"));
         let writes = vec![Write { key: key.clone(), condition: Condition::Absent, change }];
-        let (actor, agent, note) = ("test".into(), "test".into(), "".into());
-        let (cause, read, id) = (Revision(0), Revision(0), CommandId(rt::unique()));
-        member
-            .submit(Command { id, actor, agent, cause, read, note, writes })
-            .await
-            .expect("it is written");
+        member.submit(store::testing::command(rt::unique(), writes)).await.expect("it is written");
         member.view().get_key(&key).expect("written").uid.to_string()
     }
 
@@ -106,8 +101,8 @@ mod tests {
             (ask("n1", "p", "00000000-0000-0000-0000-000000000001", 600), "was recreated"),
             (ask("n1", "p", &uid, 60), "may not specify a duration less than 10 minutes"),
         ];
-        for (refused, words) in table {
-            assert!(refused.expect_err(words).contains(words), "{words}");
+        for (refused, expected) in table {
+            assert!(refused.expect_err(expected).contains(expected), "{expected}");
         }
     }
 }

@@ -3,6 +3,10 @@
 use crate::nodes::routes::{ROUTES, RouteCache};
 use api::kinds::core::persistent_volume::bound_claim;
 use api::kinds::core::pod::references::needed_by_node;
+use api::typed::core_v1::{
+    ConfigMap, Node, PersistentVolume, PersistentVolumeClaim, Pod, Secret, Service,
+};
+use api::typed::discovery_v1::EndpointSlice;
 use bytes::Bytes;
 use controllers::cluster_dns::is_slice_of_other_node;
 use model::object::Object;
@@ -12,19 +16,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock};
 use store::view::View;
 
-pub(crate) const PODS: &str = "pods";
-pub(crate) const NODES: &str = "nodes";
-pub(crate) const VOLUMES: &str = "persistentvolumes";
-const CLAIMS: &str = "persistentvolumeclaims";
+pub(crate) const PODS: &str = Pod::RESOURCE;
+pub(crate) const NODES: &str = Node::RESOURCE;
+pub(crate) const VOLUMES: &str = PersistentVolume::RESOURCE;
+const CLAIMS: &str = PersistentVolumeClaim::RESOURCE;
 /// Resources that every node receives in full. Of other Nodes it receives only routes, because
 /// sending all Nodes to all nodes is quadratic work.
-pub(crate) const SHARED: [&str; 2] = ["services", "endpointslices.discovery.k8s.io"];
+pub(crate) const SHARED: [&str; 2] = [Service::RESOURCE, EndpointSlice::RESOURCE];
 /// Resources that a node receives only if one of its pods refers to them.
-pub(crate) const REFERENCED: [&str; 4] = ["configmaps", "secrets", CLAIMS, VOLUMES];
+pub(crate) const REFERENCED: [&str; 4] = [ConfigMap::RESOURCE, Secret::RESOURCE, CLAIMS, VOLUMES];
 
 /// The ConfigMaps that every node receives: the upstream DNS servers and the selection of parts.
 static SETTINGS: LazyLock<[Key; 2]> =
-    LazyLock::new(|| [Key::new("configmaps", "kube-system", "kube-dns"), api::parts::key()]);
+    LazyLock::new(|| [Key::new(ConfigMap::RESOURCE, "kube-system", "kube-dns"), api::parts::key()]);
 
 /// One update for a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,7 +47,7 @@ pub(crate) struct Feed {
     /// The routes that the node has.
     sent_routes: BTreeMap<Arc<str>, Bytes>,
     /// The objects that the node has, with their revisions.
-    held: BTreeMap<Key, Revision>,
+    sent: BTreeMap<Key, Revision>,
     /// The objects to which each of its pods and claims refers.
     named: BTreeMap<Key, BTreeSet<Key>>,
     /// The number of references to each object.
@@ -57,7 +61,7 @@ impl Feed {
             node: node.to_owned(),
             routes: routes.clone(),
             sent_routes,
-            held: BTreeMap::new(),
+            sent: BTreeMap::new(),
             named: BTreeMap::new(),
             counts: BTreeMap::new(),
         }
@@ -93,7 +97,7 @@ impl Feed {
                 again.insert(key);
                 continue;
             }
-            if self.held.remove(&key).is_none() {
+            if self.sent.remove(&key).is_none() {
                 // Do not reveal the names of Secrets that no pod of this node uses. A volume must
                 // go, because the node may hold a request to delete it that has been cancelled.
                 if &*key.resource == VOLUMES
@@ -110,7 +114,7 @@ impl Feed {
             for named in
                 direct.flat_map(|named| self.named.get(named).into_iter().flatten().chain([named]))
             {
-                self.held.remove(named);
+                self.sent.remove(named);
                 again.insert(named.clone());
             }
             again.insert(key);
@@ -141,12 +145,12 @@ impl Feed {
             }
             let pod = &*key.resource == PODS;
             match view.get_key(&key).filter(|object| self.concerns(object)) {
-                None if self.held.remove(&key).is_some() => {
+                None if self.sent.remove(&key).is_some() => {
                     if pod { &mut deleted_pods } else { &mut deleted }
                         .push(NodeUpdate::Delete(key));
                 }
-                Some(object) if self.held.get(&key).is_none_or(|held| *held < object.revision) => {
-                    self.held.insert(key, object.revision);
+                Some(object) if self.sent.get(&key).is_none_or(|sent| *sent < object.revision) => {
+                    self.sent.insert(key, object.revision);
                     if pod { &mut pods } else { &mut sets }.push(NodeUpdate::Set(object.clone()));
                 }
                 None | Some(_) => {}
@@ -231,29 +235,25 @@ fn named_by(object: &Object) -> BTreeSet<Key> {
     if &*object.key.resource == PODS {
         return needed_by_node(&value);
     }
-    let volume = value
-        .pointer("/spec/volumeName")
-        .and_then(serde_json::Value::as_str)
-        .filter(|name| !name.is_empty());
-    volume.map(|name| Key::new(VOLUMES, "", name)).into_iter().collect()
+    let volume = PersistentVolumeClaim::new(&value).spec().volume_name();
+    (!volume.is_empty()).then(|| Key::new(VOLUMES, "", volume)).into_iter().collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use model::command::{Change, Command, CommandId, Condition, Entry, Write};
+    use model::command::{Change, Condition, Write};
     use model::revision::Millis;
     use serde_json::{Value, json};
-    use store::state::State;
+    use store::testing::ViewBuilder;
 
     struct World {
-        state: State,
-        index: u64,
+        state: ViewBuilder,
     }
 
     impl World {
         fn new() -> Self {
-            Self { state: State::default(), index: 0 }
+            Self { state: ViewBuilder::default() }
         }
 
         fn write(
@@ -263,9 +263,8 @@ mod tests {
             name: &str,
             value: Option<Value>,
         ) -> Key {
-            self.index += 1;
             let key = Key::new(resource, namespace, name);
-            let held = self.state.view().get_key(&key).is_some();
+            let exists = self.state.view().get_key(&key).is_some();
             let change = match value {
                 None => Change::Delete,
                 Some(mut value) => {
@@ -273,22 +272,9 @@ mod tests {
                     Change::Put(api::kinds::body(resource, &value).expect("a body"))
                 }
             };
-            let condition = if held { Condition::Exists } else { Condition::Absent };
+            let condition = if exists { Condition::Exists } else { Condition::Absent };
             let writes = vec![Write { key: key.clone(), condition, change }];
-            let nobody = || Box::<str>::from("");
-            let (cause, read) = (Revision(0), Revision(0));
-            let id = CommandId(u128::from(self.index));
-            let command = Command {
-                id,
-                actor: nobody(),
-                agent: nobody(),
-                cause,
-                read,
-                note: nobody(),
-                writes,
-            };
-            let entry = Entry { time: Millis(self.index), epoch: 1, commands: vec![command] };
-            store::apply::apply(&mut self.state, self.index, &entry);
+            self.state.apply(Millis(0), writes);
             key
         }
 
@@ -308,12 +294,12 @@ mod tests {
     }
 
     fn describe(updates: &[NodeUpdate]) -> Vec<String> {
-        let word = |updates: &NodeUpdate| match updates {
+        let line = |update: &NodeUpdate| match update {
             NodeUpdate::Set(object) => format!("set {}", object.key),
             NodeUpdate::Route(route) => format!("route {}", String::from_utf8_lossy(route)),
             NodeUpdate::Delete(key) => format!("gone {key}"),
         };
-        updates.iter().map(word).collect()
+        updates.iter().map(line).collect()
     }
 
     fn one(key: &Key) -> BTreeSet<Key> {
@@ -357,7 +343,7 @@ mod tests {
         assert_eq!(
             describe(&feed.changed(&world.state.view(), both.clone())),
             Vec::<String>::new(),
-            "still there"
+            "the route is unchanged"
         );
         world.write(NODES, "", "n2", node("True", "10.0.0.3"));
         assert_eq!(describe(&feed.changed(&world.state.view(), both.clone())), [route("10.0.0.3")]);
@@ -397,7 +383,7 @@ mod tests {
             describe(&feed.changed(&world.state.view(), one(&used))),
             ["set configmaps/ns/used"]
         );
-        assert_eq!(feed.changed(&world.state.view(), one(&used)), [], "said once");
+        assert_eq!(feed.changed(&world.state.view(), one(&used)), [], "an update is sent once");
     }
 
     #[test]
@@ -476,7 +462,7 @@ mod tests {
     }
 
     #[test]
-    fn a_claim_leads_to_its_volume() {
+    fn a_node_receives_the_volume_that_is_bound_to_its_pods_claim() {
         let mut world = World::new();
         let mut feed = Feed::new("n1", &Arc::default());
         let bound_to = |claim: &str| {

@@ -1,4 +1,5 @@
 //! Keeps the newest usage report of each node in memory.
+use api::typed::core_v1::{Node, Pod};
 use model::revision::Millis;
 use model::usage::{Sample, TimedSample, UsageReport, UsageSubject};
 use std::collections::BTreeMap;
@@ -30,14 +31,14 @@ impl UsageTable {
 
     /// Replaces the report of `node`. Only the samples of pods that are bound to it are kept.
     pub(crate) fn record(&self, view: &View, node: &str, mut report: UsageReport) {
-        let own = view.list_by_field("pods", "spec.nodeName", node);
+        let own = view.list_by_field(Pod::RESOURCE, "spec.nodeName", node);
         let own = own.filter_map(|pod| report.pods.remove_entry(&pod.uid.to_string()));
         let pods = own.filter(|(_, sample)| is_within_limits(sample)).collect();
         let report = UsageReport { node: report.node.filter(is_within_limits), pods };
         let (at, mut table) = (rt::now(), self.lock());
         table.insert(node.to_owned(), Received { at, time: rt::wall(), report });
-        if table.len() > view.count("nodes", None) {
-            table.retain(|name, _| view.get("nodes", "", name).is_some());
+        if table.len() > view.count(Node::RESOURCE, None) {
+            table.retain(|name, _| view.get(Node::RESOURCE, "", name).is_some());
         }
     }
 
@@ -46,7 +47,7 @@ impl UsageTable {
         let (node, uid) = match subject {
             UsageSubject::Node { name } => (name.as_str(), None),
             UsageSubject::Pod { namespace, name } => {
-                let pod = view.get("pods", namespace, name)?;
+                let pod = view.get(Pod::RESOURCE, namespace, name)?;
                 (pod.facet.field("spec.nodeName")?, Some(pod.uid.to_string()))
             }
         };

@@ -1,5 +1,5 @@
 //! Reads and validates what a node writes over link as the API server does with the same object
-//! over HTTP: unknown fields go, wrong types and values are refused. Pure.
+//! over HTTP: unknown fields are dropped, wrong types and values are refused. Pure.
 use api::kind::Kind;
 use api::schema;
 use api::status::Status;
@@ -10,11 +10,11 @@ fn kind(resource: &str) -> Result<&'static Kind, String> {
     known.ok_or_else(|| format!("there is no resource {resource}"))
 }
 
-fn words(status: Status) -> String {
+fn message(status: Status) -> String {
     status.message.clone()
 }
 
-/// Adds the defaults of the members that `value` leaves out, as each write over HTTP does.
+/// Adds the defaults of the fields that `value` leaves out, as each write over HTTP does.
 pub(crate) fn complete(resource: &str, value: &mut Value) -> Result<(), String> {
     api::kinds::default(kind(resource)?, value);
     Ok(())
@@ -23,16 +23,16 @@ pub(crate) fn complete(resource: &str, value: &mut Value) -> Result<(), String> 
 /// Completes and validates a new object.
 pub(crate) fn created(resource: &str, value: &mut Value) -> Result<(), String> {
     let kind = kind(resource)?;
-    schema::check_fields(kind, value).map_err(words)?;
+    schema::check_fields(kind, value).map_err(message)?;
     api::kinds::default(kind, value);
-    api::validation::create(kind, value).map_err(words)
+    api::validation::create(kind, value).map_err(message)
 }
 
 /// Validates an object whose status is new. The quality of service of a pod stays, if the node does
-/// not tell it.
+/// not report it.
 pub(crate) fn updated(resource: &str, old: &Value, new: &mut Value) -> Result<(), String> {
     let kind = kind(resource)?;
-    schema::check_fields(kind, new).map_err(words)?;
+    schema::check_fields(kind, new).map_err(message)?;
     (api::kinds::strategy(kind).subresource("status").reset_fields)(old, new);
-    api::validation::update(kind, old, new, "status").map_err(words)
+    api::validation::update(kind, old, new, "status").map_err(message)
 }

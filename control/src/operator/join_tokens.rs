@@ -1,6 +1,7 @@
 //! Join tokens, each valid for one machine. They are stored as Secrets with the type and name of
 //! Kubernetes' bootstrap tokens, but with a keyed hash instead of the secret.
 use api::status::Status;
+use api::typed::core_v1::Secret;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use consensus::Member;
@@ -22,7 +23,7 @@ const USED_BY: &str = "used-by";
 const USED_KEY: &str = "used-key";
 
 fn key(id: &str) -> Key {
-    Key::new("secrets", NAMESPACE, &format!("{JOIN_TOKEN_PREFIX}{id}"))
+    Key::new(Secret::RESOURCE, NAMESPACE, &format!("{JOIN_TOKEN_PREFIX}{id}"))
 }
 
 /// Creates a token and stores its hash. `replaces` is the ID of the member that the new one
@@ -44,8 +45,8 @@ pub(crate) async fn create(
     let secret = (u128::from(rt::random()) << 64) | u128::from(rt::random());
     let token = Token::new(role, secret, rt::random(), expires, pin);
     let object = object(&token, &token.to_stored(&authority.token_key(), replaces));
-    let body =
-        api::kinds::body("secrets", &object).map_err(|why| Status::internal(why.to_string()))?;
+    let body = api::kinds::body(Secret::RESOURCE, &object)
+        .map_err(|why| Status::internal(why.to_string()))?;
     let writes = vec![Write {
         key: key(&token.id),
         condition: Condition::Absent,
@@ -72,23 +73,25 @@ fn object(token: &Token, kept: &StoredToken) -> Value {
         },
     });
     if let Some(id) = kept.replaces {
-        object["data"]["replaces"] = data(&id.to_string()).into();
+        Secret::FIELD.data().insert(&mut object, "replaces", data(&id.to_string()));
     }
     object
 }
 
-fn text(secret: &Value, member: &str) -> Option<String> {
-    String::from_utf8(STANDARD.decode(secret["data"][member].as_str()?).ok()?).ok()
+/// Decodes one entry of the Secret's data.
+fn decoded(secret: Secret<'_>, key: &str) -> Option<String> {
+    String::from_utf8(STANDARD.decode(secret.data().get(key)?).ok()?).ok()
 }
 
 /// The stored record of a token.
 pub(crate) fn kept(view: &View, id: &str) -> Option<StoredToken> {
     let secret = view.get_key(&key(id))?.value();
+    let secret = Secret::new(&secret);
     Some(StoredToken {
-        role: Role::parse(&text(&secret, "role")?)?,
-        expires: Millis::parse(&text(&secret, "expiration")?)?,
-        replaces: text(&secret, "replaces").and_then(|id| id.parse().ok()),
-        hash: text(&secret, JOIN_TOKEN_HASH)?,
+        role: Role::parse(&decoded(secret, "role")?)?,
+        expires: Millis::parse(&decoded(secret, "expiration")?)?,
+        replaces: decoded(secret, "replaces").and_then(|id| id.parse().ok()),
+        hash: decoded(secret, JOIN_TOKEN_HASH)?,
     })
 }
 
@@ -111,13 +114,14 @@ pub(crate) async fn redeem(
     let secret = view.get_key(&key).ok_or_else(|| used("another machine"))?;
     let (mut value, fingerprint) =
         (secret.value(), blake3::hash(public_pem.as_bytes()).to_hex().to_string());
-    if let Some(by) = text(&value, USED_BY) {
-        let same = by == name && text(&value, USED_KEY).as_deref() == Some(&fingerprint);
+    if let Some(by) = decoded(Secret::new(&value), USED_BY) {
+        let same =
+            by == name && decoded(Secret::new(&value), USED_KEY).as_deref() == Some(&fingerprint);
         return if same { Ok(()) } else { Err(used(&by)) };
     }
-    value["data"][USED_BY] = STANDARD.encode(name).into();
-    value["data"][USED_KEY] = STANDARD.encode(fingerprint).into();
-    let body = api::kinds::body("secrets", &value)
+    Secret::FIELD.data().insert(&mut value, USED_BY, STANDARD.encode(name));
+    Secret::FIELD.data().insert(&mut value, USED_KEY, STANDARD.encode(fingerprint));
+    let body = api::kinds::body(Secret::RESOURCE, &value)
         .map_err(|error| LinkError::Refused(error.to_string()))?;
     let writes = vec![Write {
         key,
@@ -138,11 +142,11 @@ pub(crate) async fn redeem(
 /// Lists the stored tokens without their hashes.
 pub(crate) fn list(view: &View) -> Vec<Value> {
     let names = view
-        .list("secrets", Some(NAMESPACE))
+        .list(Secret::RESOURCE, Some(NAMESPACE))
         .filter_map(|secret| secret.key.name.strip_prefix(JOIN_TOKEN_PREFIX));
     let shown = |id: &str| {
         let kept = kept(view, id)?;
-        let used = text(&view.get_key(&key(id))?.value(), USED_BY);
+        let used = decoded(Secret::new(&view.get_key(&key(id))?.value()), USED_BY);
         Some(json!({
             "id": id, "role": kept.role.text(), "expires": kept.expires.rfc3339(),
             "usedBy": used,
@@ -155,19 +159,19 @@ pub(crate) fn list(view: &View) -> Vec<Value> {
 mod tests {
     use super::*;
 
-    const BY: Actor<'_> = Actor { actor: "somebody", agent: "a test" };
+    const BY: Actor<'_> = Actor { actor: "ann", agent: "a test" };
 
     #[tokio::test]
-    async fn a_token_is_kept_without_its_secret_and_known_again() {
+    async fn a_token_is_stored_without_its_secret_and_verifies() {
         let (member, now) = (Member::standalone(), rt::wall());
         let authority = Authority::generate("c", now).expect("founds");
         let token = create(&member, BY, &authority, Role::Node, 60_000, None).await.expect("made");
-        let of_place =
+        let replacement =
             create(&member, BY, &authority, Role::Member, 60_000, Some(7)).await.expect("made");
         let (view, secret) = (member.view(), authority.token_key());
-        assert_eq!(kept(&view, &of_place.id).expect("kept").replaces, Some(7));
+        assert_eq!(kept(&view, &replacement.id).expect("kept").replaces, Some(7));
         assert_eq!(
-            of_place.check(kept(&view, &of_place.id).as_ref(), &secret, Role::Member, now),
+            replacement.check(kept(&view, &replacement.id).as_ref(), &secret, Role::Member, now),
             Ok(())
         );
         assert_eq!(token.check(kept(&view, &token.id).as_ref(), &secret, Role::Node, now), Ok(()));
@@ -185,7 +189,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_token_lets_in_one_machine() {
+    async fn a_token_admits_only_one_machine() {
         let member = Member::standalone();
         let authority = Authority::generate("c", rt::wall()).expect("founds");
         let token =

@@ -3,6 +3,7 @@
 use crate::controller_manager::MEMBER_ACTOR;
 use crate::submit::{Actor, submit};
 use api::status::Status;
+use api::typed::core_v1::ConfigMap;
 use consensus::Member;
 use model::command::{Change, Condition, Outcome, Write};
 use model::object::key::Key;
@@ -114,7 +115,7 @@ impl LoadWriter {
                 "metadata": {"namespace": &*key.namespace, "name": &*key.name},
                 "data": {"filler": filler},
             });
-            let Ok(body) = api::kinds::body("configmaps", &object) else { break };
+            let Ok(body) = api::kinds::body(ConfigMap::RESOURCE, &object) else { break };
             let began = rt::now();
             match self.put(&key, Condition::Absent, Change::Put(body)).await {
                 Ok(()) => {
@@ -140,7 +141,7 @@ impl LoadWriter {
     }
 
     fn key(&self, number: u64) -> Key {
-        Key::new("configmaps", "kube-system", &format!("{}-{number}", self.name))
+        Key::new(ConfigMap::RESOURCE, "kube-system", &format!("{}-{number}", self.name))
     }
 
     async fn put(&self, key: &Key, condition: Condition, change: Change) -> Result<(), String> {

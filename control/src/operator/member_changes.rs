@@ -1,5 +1,6 @@
 //! Operator requests to remove or replace a member and to transfer leadership. Removal and
 //! replacement first check that a healthy quorum remains.
+use crate::member_protocol::MemberHealth;
 use crate::operator::Operator;
 use crate::submit::{Actor, record_membership_change};
 use api::status::Status;
@@ -77,7 +78,10 @@ impl Operator {
         let membership = self.link_server.member.members();
         let voters = membership.iter().filter(|entry| entry.voter);
         let asked = voters.map(|entry| async {
-            let healthy = self.status_of(entry).await.is_ok_and(|status| status.health == "well");
+            let healthy = self
+                .status_of(entry)
+                .await
+                .is_ok_and(|status| status.health == MemberHealth::Healthy);
             Voter { id: entry.info.id, healthy }
         });
         join_all(asked).await
@@ -165,7 +169,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_majority_stays() {
+    fn a_member_may_leave_only_if_a_healthy_quorum_remains() {
         let voters = |health: &[bool]| -> Vec<Voter> {
             (1..).zip(health).map(|(id, healthy)| Voter { id, healthy: *healthy }).collect()
         };

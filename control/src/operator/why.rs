@@ -1,10 +1,9 @@
 //! Explains why a pod runs on its node, or why it waits. Nothing is stored for this: the scheduler
 //! makes its decision again, on the view that the bind had read or on the newest view.
 use crate::controller_manager::reconciler::SCHEDULER_ACTOR;
-use api::kinds::conditions;
 use api::kinds::core::pod::conditions::DISRUPTION_TARGET;
 use api::status::Status;
-use api::unstructured::text;
+use api::typed::core_v1::{Event, Pod};
 use consensus::{Member, Unavailable};
 use model::command::Command;
 use model::object::key::Key;
@@ -57,7 +56,7 @@ impl Explainer {
         let view = self.member.linearizable().await.map_err(unavailable)?;
         let Some(pod) = view.get_key(key) else {
             let preemption = last_preemption(&view, key)
-                .ok_or_else(|| Status::not_found("", "pods", &key.name))?;
+                .ok_or_else(|| Status::not_found("", Pod::RESOURCE, &key.name))?;
             return Ok(PodReport {
                 summary: vec!["The pod no longer exists.".into(), preemption],
                 ..PodReport::default()
@@ -72,10 +71,12 @@ impl Explainer {
             report.summary.push("The pod is not bound to a node.".into());
             self.explain(view.clone(), key, &mut report).await?;
         }
-        if let Some(disruption) = conditions::find(&pod.value(), DISRUPTION_TARGET)
-            .filter(|found| found["status"] == "True")
+        let pod = pod.value();
+        let mut conditions = Pod::new(&pod).status().conditions().iter();
+        if let Some(disruption) = conditions.find(|found| found.r#type() == DISRUPTION_TARGET)
+            && disruption.status().is_true()
         {
-            let (reason, message) = (text(disruption, "/reason"), text(disruption, "/message"));
+            let (reason, message) = (disruption.reason(), disruption.message());
             report.summary.push(format!("It is being terminated ({reason}): {message}."));
         }
         Ok(report)
@@ -167,8 +168,8 @@ fn rules_version(command: &Command) -> Option<u64> {
 /// Describes the preemption of the last pod that had this name, as far as the Events tell.
 fn last_preemption(view: &View, pod: &Key) -> Option<String> {
     let events = || {
-        view.list("events", Some(&pod.namespace)).filter(|event| {
-            event.facet.field("involvedObject.kind") == Some("Pod")
+        view.list(Event::RESOURCE, Some(&pod.namespace)).filter(|event| {
+            event.facet.field("involvedObject.kind") == Some(Pod::KIND)
                 && event.facet.field("involvedObject.name") == Some(&pod.name)
         })
     };
@@ -179,10 +180,11 @@ fn last_preemption(view: &View, pod: &Key) -> Option<String> {
                 && event.facet.field("involvedObject.uid") == uid
         })
         .max_by_key(|event| event.revision)?;
-    let mut message = text(&event.value(), "/message").to_owned();
+    let mut message = Event::new(&event.value()).message().to_owned();
     // The message has only the preemptor's uid. The user may see the names of this namespace.
     if let Some(uid) = message.split(' ').find_map(Uid::parse)
-        && let Some(preemptor) = view.list("pods", Some(&pod.namespace)).find(|pod| pod.uid == uid)
+        && let Some(preemptor) =
+            view.list(Pod::RESOURCE, Some(&pod.namespace)).find(|pod| pod.uid == uid)
     {
         message = message.replace(&uid.to_string(), &preemptor.key.name);
     }

@@ -25,6 +25,8 @@ pub(crate) struct Layout {
     pub(crate) retention: RetentionFlags,
     pub(crate) audit: AuditFlags,
     pub(crate) authentication: AuthenticationFlags,
+    /// Whether the members serve the load generator of `rutter bench`.
+    pub(crate) load_generator: bool,
 }
 
 /// Parses the first port of a local cluster. The cluster's other ports follow it, so they must
@@ -87,6 +89,7 @@ impl Layout {
         arguments.extend(self.retention.arguments());
         arguments.extend(self.audit.arguments(&self.member_dir(number)));
         arguments.extend(self.authentication.arguments());
+        arguments.extend(self.load_generator.then(|| "--load-generator".into()));
         let mut token = None;
         match mode {
             StartMode::Found => arguments.push("--found".into()),
