@@ -2,7 +2,7 @@
 //! of JSON; objects are embedded unchanged.
 mod error_field;
 
-use model::revision::Millis;
+pub use error_field::IssuedToken;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 
@@ -114,13 +114,6 @@ pub enum ToNode {
     Pong {
         sent: u64,
     },
-}
-
-/// A service account token for a pod's volume.
-#[derive(Debug, PartialEq, Eq)]
-pub struct IssuedToken {
-    pub token: String,
-    pub expires: Millis,
 }
 
 /// The first frame of a stream that a member opens to a node. It selects the protocol of the

@@ -1,14 +1,13 @@
 //! A store with a scheduler, and builders of objects.
-use model::command::{Change, Command, CommandId, Condition, Entry, Outcome, Write};
+use model::command::{Change, Condition, Outcome, Write};
 use model::decision::Decision;
 use model::object::key::Key;
-use model::revision::{Millis, Revision};
+use model::revision::Millis;
 use scheduler::Cache;
 use scheduler::explanation::Explanation;
 use serde_json::{Value, json};
-use store::apply::apply;
 use store::context::Context;
-use store::state::State;
+use store::testing::ViewBuilder;
 use store::view::View;
 
 pub const HOST: &str = "kubernetes.io/hostname";
@@ -20,12 +19,11 @@ pub const BUDGETS: &str = "poddisruptionbudgets.policy";
 
 #[derive(Default)]
 pub struct TestCluster {
-    state: State,
+    state: ViewBuilder,
     pub cache: Cache,
     pub now: u64,
     /// The number of events that asked for a decision.
     pub wakes: usize,
-    commands: u128,
 }
 
 impl TestCluster {
@@ -43,19 +41,7 @@ impl TestCluster {
     }
 
     pub fn submit(&mut self, writes: Vec<Write>) -> Outcome {
-        self.commands += 1;
-        let command = Command {
-            id: CommandId(self.commands),
-            actor: "test".into(),
-            agent: "test".into(),
-            cause: Revision(0),
-            read: self.view().revision(),
-            note: "".into(),
-            writes,
-        };
-        let index = self.view().index() + 1;
-        let entry = Entry { time: Millis(self.now), epoch: 1, commands: vec![command] };
-        let mut applied = apply(&mut self.state, index, &entry);
+        let mut applied = self.state.apply(Millis(self.now), writes);
         for event in &applied.events {
             self.wakes += scheduler::keys(event).len();
         }

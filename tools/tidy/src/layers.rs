@@ -210,8 +210,8 @@ fn shared_knowledge_has_one_implementation() {
     let mut folds = code_lines(&["store", "consensus", "control", "cli"], |line| {
         line.contains("apply::") && names(line.split_once("apply::").unwrap_or_default().1, "apply")
     });
-    // This benchmark builds a state from commands that are in no log.
-    folds.retain(|place| !place.starts_with("cli/src/bench/"));
+    // The builder for tests folds commands that are in no log.
+    folds.retain(|place| !place.starts_with("store/src/testing.rs"));
     assert_none(&folds, "use store::apply::apply_entry");
 }
 

@@ -1,6 +1,14 @@
 //! Encodes a `Result` as the protocol does: a field `error` that is empty on success. After an
 //! error, the fields of the value are empty or 0.
+use model::revision::Millis;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+/// A service account token for a pod's volume.
+#[derive(Debug, PartialEq, Eq)]
+pub struct IssuedToken {
+    pub token: String,
+    pub expires: Millis,
+}
 
 pub(super) fn serialize<S: Serializer>(
     result: &Result<(), String>,
@@ -18,9 +26,7 @@ pub(super) fn deserialize<'de, D: Deserializer<'de>>(
 
 /// A token, or the reason for refusing it.
 pub(super) mod token {
-    use super::{Deserialize, Deserializer, Serialize, Serializer};
-    use crate::message::IssuedToken;
-    use model::revision::Millis;
+    use super::{Deserialize, Deserializer, IssuedToken, Millis, Serialize, Serializer};
 
     #[derive(Serialize, Deserialize)]
     struct Fields {

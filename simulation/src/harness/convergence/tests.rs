@@ -5,15 +5,16 @@ use super::routes::check_routes;
 use super::services::check_services;
 use crate::adapters::services::SimulatedServices;
 use futures::FutureExt as _;
-use model::command::{Change, Command, CommandId, Condition, Entry, Write};
+use model::command::{Change, Condition, Write};
 use model::object::key::Key;
-use model::revision::{Millis, Revision};
+use model::revision::Millis;
 use node::dns::DnsInputs;
 use node::network::address::Cidr;
 use node::network::routes::{DesiredRoutes, Route};
 use node::service_proxy::ServiceProxy as _;
 use node::service_proxy::table::{Host, service_ports};
 use serde_json::{Value, json};
+use store::testing::ViewBuilder;
 use store::view::View;
 
 fn view(objects: &[(&str, Value)]) -> View {
@@ -26,24 +27,9 @@ fn view(objects: &[(&str, Value)]) -> View {
             change,
         }
     };
-    let (actor, agent, note, writes) =
-        ("test".into(), "test".into(), "".into(), objects.iter().map(write).collect());
-    let command = Command {
-        id: CommandId(1),
-        actor,
-        agent,
-        cause: Revision(0),
-        read: Revision(0),
-        note,
-        writes,
-    };
-    let mut state = store::state::State::default();
-    store::apply::apply(
-        &mut state,
-        1,
-        &Entry { time: Millis(1), epoch: 1, commands: vec![command] },
-    );
-    state.view()
+    let mut builder = ViewBuilder::default();
+    builder.apply(Millis(1), objects.iter().map(write).collect());
+    builder.view()
 }
 
 fn route(number: u8) -> Route {
