@@ -50,7 +50,7 @@ struct Group {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Place {
+struct Rank {
     group: u32,
     score: i64,
 }
@@ -65,7 +65,7 @@ pub(super) struct ClassIndex {
     groups: Vec<Group>,
     free_numbers: Vec<u32>,
     /// By row.
-    places: Vec<Option<Place>>,
+    ranks: Vec<Option<Rank>>,
 }
 
 impl ClassIndex {
@@ -76,13 +76,13 @@ impl ClassIndex {
             ..Self::default()
         };
         let mut key = GroupKey::default();
-        index.places = (0..cycle.cluster.row_count())
-            .map(|row| Some(index.place(cycle, cycle.cluster.at(row)?, &mut key)))
+        index.ranks = (0..cycle.cluster.row_count())
+            .map(|row| Some(index.rank(cycle, cycle.cluster.at(row)?, &mut key)))
             .collect();
         let mut members = vec![Vec::new(); index.groups.len()];
         for (id, row) in cycle.cluster.rows() {
-            if let Some(place) = index.places[row] {
-                members[place.group as usize].push((Reverse(place.score), id, row));
+            if let Some(rank) = index.ranks[row] {
+                members[rank.group as usize].push((Reverse(rank.score), id, row));
             }
         }
         for (key, number) in &index.numbers {
@@ -97,7 +97,7 @@ impl ClassIndex {
                 group.members = members.into_iter().collect();
             }
         }
-        *visits += index.places.len();
+        *visits += index.ranks.len();
         index
     }
 
@@ -112,26 +112,26 @@ impl ClassIndex {
             return;
         };
         self.position = cycle.cluster.position();
-        self.places.resize(cycle.cluster.row_count(), None);
+        self.ranks.resize(cycle.cluster.row_count(), None);
         let mut key = GroupKey::default();
         for (row, old_id) in self.affected_rows(cycle, changes) {
             *visits += 1;
             let new =
-                cycle.cluster.at(row).map(|node| (self.place(cycle, node, &mut key), node.info.id));
-            let old = std::mem::replace(&mut self.places[row], new.map(|(place, _)| place));
-            if old.map(|place| (place, old_id)) == new {
+                cycle.cluster.at(row).map(|node| (self.rank(cycle, node, &mut key), node.info.id));
+            let old = std::mem::replace(&mut self.ranks[row], new.map(|(rank, _)| rank));
+            if old.map(|rank| (rank, old_id)) == new {
                 continue;
             }
-            if let Some(place) = old {
-                let group = &mut self.groups[place.group as usize];
+            if let Some(rank) = old {
+                let group = &mut self.groups[rank.group as usize];
                 group.size -= 1;
-                group.members.remove(&(Reverse(place.score), old_id, row));
+                group.members.remove(&(Reverse(rank.score), old_id, row));
             }
-            if let Some((place, id)) = new {
-                let group = &mut self.groups[place.group as usize];
+            if let Some((rank, id)) = new {
+                let group = &mut self.groups[rank.group as usize];
                 group.size += 1;
                 group.members.extend(key.refusal.is_none().then_some((
-                    Reverse(place.score),
+                    Reverse(rank.score),
                     id,
                     row,
                 )));
@@ -142,7 +142,7 @@ impl ClassIndex {
         self.free_numbers.extend(emptied.map(|(_, number)| number));
     }
 
-    /// Returns each row whose place may have changed, with the id under which the index knows it.
+    /// Returns each row whose rank may have changed, with the id under which the index knows it.
     fn affected_rows<'a>(
         &self,
         cycle: Cycle<'_>,
@@ -177,7 +177,7 @@ impl ClassIndex {
     }
 
     /// Finds or creates the node's group, and leaves the group's key in `key`.
-    fn place(&mut self, cycle: Cycle<'_>, node: NodeRef<'_>, key: &mut GroupKey) -> Place {
+    fn rank(&mut self, cycle: Cycle<'_>, node: NodeRef<'_>, key: &mut GroupKey) -> Rank {
         key.describe(cycle, node, &self.small_domains);
         let mut score = 0;
         if key.refusal.is_none() {
@@ -191,7 +191,7 @@ impl ClassIndex {
             self.numbers.insert(key.clone(), number);
             number
         });
-        Place { group, score }
+        Rank { group, score }
     }
 
     fn groups(&self) -> impl Iterator<Item = (&GroupKey, &Group)> {
@@ -252,7 +252,7 @@ impl ClassIndex {
         /// The class, and the first allocation of each map.
         const FIXED_BYTES: usize = 4_096;
         let members: usize = self.groups.iter().map(|group| group.members.len()).sum();
-        FIXED_BYTES + size_of_val(&*self.places) + members * size_of::<Member>()
+        FIXED_BYTES + size_of_val(&*self.ranks) + members * size_of::<Member>()
     }
 }
 
