@@ -6,6 +6,8 @@ use crate::framework::controller::Controller;
 use crate::framework::objects::EncodeError;
 use crate::framework::writes::create;
 use api::kinds::core::service_account::{DEFAULT, default_account};
+use api::typed::core_v1::{Namespace, ServiceAccount};
+use api::typed::scheduling_v1::PriorityClass;
 use model::decision::Decision;
 use model::object::key::Key;
 use model::watch_event::{EventType, WatchEvent};
@@ -16,7 +18,6 @@ use store::view::View;
 pub(crate) const CONTROLLER: Controller = Controller { name: "bootstrap", keys, all, decide };
 
 const NAMESPACES: [&str; 4] = ["default", "kube-system", "kube-public", "kube-node-lease"];
-const CLASSES: &str = "priorityclasses.scheduling.k8s.io";
 
 fn key() -> Key {
     Key::new("bootstrap", "", "")
@@ -24,8 +25,9 @@ fn key() -> Key {
 
 fn keys(event: &WatchEvent, _view: &View) -> Vec<Key> {
     let object = &event.object.key;
-    let ours = matches!(&*object.resource, "namespaces" | CLASSES);
-    if ours && (event.event_type == EventType::Deleted || &*object.resource == "namespaces") {
+    let ours = matches!(&*object.resource, Namespace::RESOURCE | PriorityClass::RESOURCE);
+    if ours && (event.event_type == EventType::Deleted || &*object.resource == Namespace::RESOURCE)
+    {
         vec![key()]
     } else {
         Vec::new()
@@ -39,18 +41,18 @@ fn all(_view: &View) -> Vec<Key> {
 fn decide(Context { view, .. }: Context<'_>, _key: &Key) -> Result<Decision, EncodeError> {
     let mut writes = Vec::new();
     for name in NAMESPACES {
-        if view.get("namespaces", "", name).is_none() {
-            writes.push(create("namespaces", &namespace(name))?);
-            if view.get("serviceaccounts", name, DEFAULT).is_none() {
-                writes.push(create("serviceaccounts", &default_account(name))?);
+        if view.get(Namespace::RESOURCE, "", name).is_none() {
+            writes.push(create(Namespace::RESOURCE, &namespace(name))?);
+            if view.get(ServiceAccount::RESOURCE, name, DEFAULT).is_none() {
+                writes.push(create(ServiceAccount::RESOURCE, &default_account(name))?);
             }
         }
     }
     for (name, value) in
         [("system-cluster-critical", 2_000_000_000), ("system-node-critical", 2_000_001_000)]
     {
-        if view.get(CLASSES, "", name).is_none() {
-            writes.push(create(CLASSES, &priority_class(name, value))?);
+        if view.get(PriorityClass::RESOURCE, "", name).is_none() {
+            writes.push(create(PriorityClass::RESOURCE, &priority_class(name, value))?);
         }
     }
     Ok(Decision::one(writes, ""))
@@ -66,7 +68,7 @@ fn namespace(name: &str) -> Value {
 }
 
 fn priority_class(name: &str, value: i64) -> Value {
-    let what = if name == "system-node-critical" {
+    let description = if name == "system-node-critical" {
         "Used for system critical pods that must not be moved from their current node."
     } else {
         "Used for system critical pods that must run in the cluster, but can be moved to another \
@@ -75,6 +77,6 @@ fn priority_class(name: &str, value: i64) -> Value {
     json!({
         "apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass",
         "metadata": {"name": name, "generation": 1},
-        "value": value, "description": what, "preemptionPolicy": "PreemptLowerPriority",
+        "value": value, "description": description, "preemptionPolicy": "PreemptLowerPriority",
     })
 }

@@ -3,7 +3,7 @@
 use crate::framework::controller::Controller;
 use crate::framework::writes::remove;
 use crate::limits::{REQUEST_ANSWERED_MILLIS, REQUEST_OPEN_MILLIS, SWEEP_COMMANDS};
-use api::unstructured::{list, text};
+use api::typed::certificates_v1::CertificateSigningRequest;
 use model::decision::Decision;
 use model::object::Object;
 use model::object::key::Key;
@@ -11,8 +11,6 @@ use model::revision::Millis;
 use model::watch_event::{EventType, WatchEvent};
 use store::context::Context;
 use store::view::View;
-
-const RESOURCE: &str = "certificatesigningrequests.certificates.k8s.io";
 
 /// One key covers all requests, because there are few.
 pub(crate) const CONTROLLER: Controller = Controller {
@@ -23,7 +21,9 @@ pub(crate) const CONTROLLER: Controller = Controller {
 };
 
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
-    if &*event.object.key.resource == RESOURCE && event.event_type != EventType::Deleted {
+    if &*event.object.key.resource == CertificateSigningRequest::RESOURCE
+        && event.event_type != EventType::Deleted
+    {
         all(view)
     } else {
         Vec::new()
@@ -31,12 +31,12 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
 }
 
 fn all(_view: &View) -> Vec<Key> {
-    vec![Key::new(RESOURCE, "", "")]
+    vec![Key::new(CertificateSigningRequest::RESOURCE, "", "")]
 }
 
 fn decide(Context { view, now, .. }: Context<'_>, _key: &Key) -> Decision {
     let mut decision = Decision::default();
-    for object in view.list(RESOURCE, None) {
+    for object in view.list(CertificateSigningRequest::RESOURCE, None) {
         let end = expires_at(object);
         if end > now {
             decision.wake(end);
@@ -52,21 +52,14 @@ fn decide(Context { view, now, .. }: Context<'_>, _key: &Key) -> Decision {
 /// Returns when the request expires.
 fn expires_at(object: &Object) -> Millis {
     let value = object.value();
-    let conditions = list(&value, "/status/conditions");
+    let status = CertificateSigningRequest::new(&value).status();
     let since = |kind: &str| {
-        let found = conditions.iter().find(|condition| text(condition, "/type") == kind)?;
-        let stamps = ["/lastUpdateTime", "/lastTransitionTime"];
-        Some(
-            stamps
-                .iter()
-                .find_map(|stamp| Millis::parse(text(found, stamp)))
-                .unwrap_or(object.created),
-        )
+        let found = status.conditions().iter().find(|condition| condition.r#type() == kind)?;
+        let times = [found.last_update_time(), found.last_transition_time()];
+        Some(times.iter().find_map(|time| time.millis()).unwrap_or(object.created))
     };
-    let issued = !text(&value, "/status/certificate").is_empty();
-    let answered = since("Denied")
-        .or_else(|| since("Failed"))
-        .or_else(|| since("Approved").filter(|_| issued));
+    let issued = if status.certificate().is_empty() { None } else { since("Approved") };
+    let answered = since("Denied").or_else(|| since("Failed")).or(issued);
     match answered {
         Some(since) => Millis(since.0.saturating_add(REQUEST_ANSWERED_MILLIS)),
         None => Millis(object.created.0.saturating_add(REQUEST_OPEN_MILLIS)),

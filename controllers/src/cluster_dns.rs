@@ -8,8 +8,12 @@ use crate::framework::objects::{EncodeError, admit};
 use crate::framework::writes::{begin_deletion, create, remove, replace};
 use api::kinds::core::service::allocation;
 use api::parts::{self, Choice, Part};
-use api::unstructured::{at, text};
+use api::typed::core_v1::{Namespace, Node, Service};
+use api::typed::discovery_v1::EndpointSlice;
+use api::typed::networking_v1::IPAddress;
+use api::typed::{ServiceType, TrafficPolicy};
 use core::net::Ipv4Addr;
+use ipnet::Ipv4Net;
 use model::command::Write;
 use model::decision::Decision;
 use model::object::Object;
@@ -19,10 +23,6 @@ use serde_json::{Value, json};
 use store::context::Context;
 use store::view::View;
 
-const SERVICES: &str = "services";
-const ADDRESSES: &str = "ipaddresses.networking.k8s.io";
-const SLICES: &str = "endpointslices.discovery.k8s.io";
-const NODES: &str = "nodes";
 const NAMESPACE: &str = "kube-system";
 const NAME: &str = "kube-dns";
 /// The conventional address: the tenth of the service CIDR.
@@ -40,7 +40,7 @@ fn node_of(slice: &Object) -> Option<Key> {
     let ours =
         &*slice.key.namespace == NAMESPACE && slice.facet.label(MANAGER_LABEL) == Some(MANAGER);
     if ours {
-        Some(Key::new(NODES, "", slice.key.name.strip_prefix(NAME)?.strip_prefix('-')?))
+        Some(Key::new(Node::RESOURCE, "", slice.key.name.strip_prefix(NAME)?.strip_prefix('-')?))
     } else {
         None
     }
@@ -52,7 +52,7 @@ fn node_of(slice: &Object) -> Option<Key> {
 pub fn is_slice_of_other_node(object: &Object, node: &str) -> bool {
     let owner = object.key.name.strip_prefix(NAME).and_then(|rest| rest.strip_prefix('-'));
     owner.is_some_and(|owner| owner != node)
-        && (&*object.key.resource, &*object.key.namespace) == (SLICES, NAMESPACE)
+        && (&*object.key.resource, &*object.key.namespace) == (EndpointSlice::RESOURCE, NAMESPACE)
         && object.facet.label(MANAGER_LABEL) == Some(MANAGER)
 }
 
@@ -60,26 +60,26 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let key = &event.object.key;
     match &*key.resource {
         // A node's pod CIDR never changes.
-        NODES
+        Node::RESOURCE
             if event.event_type == EventType::Modified
-                && view.get(SLICES, NAMESPACE, &slice_name(key)).is_some() =>
+                && view.get(EndpointSlice::RESOURCE, NAMESPACE, &slice_name(key)).is_some() =>
         {
             Vec::new()
         }
-        NODES => vec![key.clone()],
-        SLICES => node_of(&event.object).into_iter().collect(),
-        SERVICES if *key == service() => all(view),
-        ADDRESSES if &*key.name == ADDRESS && event.event_type == EventType::Deleted => {
+        Node::RESOURCE => vec![key.clone()],
+        EndpointSlice::RESOURCE => node_of(&event.object).into_iter().collect(),
+        Service::RESOURCE if *key == service() => all(view),
+        IPAddress::RESOURCE if &*key.name == ADDRESS && event.event_type == EventType::Deleted => {
             vec![service()]
         }
-        "namespaces" if &*key.name == NAMESPACE => all(view),
+        Namespace::RESOURCE if &*key.name == NAMESPACE => all(view),
         _ if parts::is_key(key) => all(view),
         _ => Vec::new(),
     }
 }
 
 fn service() -> Key {
-    Key::new(SERVICES, NAMESPACE, NAME)
+    Key::new(Service::RESOURCE, NAMESPACE, NAME)
 }
 
 fn slice_name(node: &Key) -> String {
@@ -87,48 +87,53 @@ fn slice_name(node: &Key) -> String {
 }
 
 fn all(view: &View) -> Vec<Key> {
-    let slices = view.list(SLICES, Some(NAMESPACE)).filter_map(|slice| node_of(slice));
+    let slices =
+        view.list(EndpointSlice::RESOURCE, Some(NAMESPACE)).filter_map(|slice| node_of(slice));
     let left = slices.filter(|node| view.get_key(node).is_none());
-    let nodes = view.list(NODES, None).map(|node| node.key.clone());
+    let nodes = view.list(Node::RESOURCE, None).map(|node| node.key.clone());
     [service()].into_iter().chain(nodes).chain(left).collect()
 }
 
 fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
     if view
-        .get("namespaces", "", NAMESPACE)
+        .get(Namespace::RESOURCE, "", NAMESPACE)
         .is_none_or(|namespace| namespace.facet.deleting.is_some())
     {
         return Ok(Decision::idle());
     }
     if Part::Dns.choice(view.get_key(&parts::key())) != Choice::Builtin {
         let own = if *key == service() {
-            view.get_key(key).filter(|service| is_own(&service.value()))
+            view.get_key(key).filter(|service| is_own(Service::new(&service.value())))
         } else {
-            view.get(SLICES, NAMESPACE, &slice_name(key)).filter(|slice| node_of(slice).is_some())
+            view.get(EndpointSlice::RESOURCE, NAMESPACE, &slice_name(key))
+                .filter(|slice| node_of(slice).is_some())
         };
         let deletion = own.map_or(Ok(None), |object| begin_deletion(object, "", now))?;
         return Ok(Decision::one(deletion.into_iter().collect(), "the built-in DNS server is off"));
     }
-    let writes =
-        if *key == service() { found(view)? } else { endpoint(view, key)?.into_iter().collect() };
+    let writes = if *key == service() {
+        create_service(view)?
+    } else {
+        endpoint(view, key)?.into_iter().collect()
+    };
     Ok(Decision::one(writes, ""))
 }
 
-fn has_selector(service: &Value) -> bool {
-    at(service, "/spec/selector").as_object().is_some_and(|selector| !selector.is_empty())
-}
-
 /// Whether the Service is the one that leads to the nodes' own DNS servers.
-fn is_own(service: &Value) -> bool {
-    !has_selector(service) && text(service, "/spec/internalTrafficPolicy") == "Local"
+fn is_own(service: Service<'_>) -> bool {
+    let spec = service.spec();
+    spec.selector().is_empty() && spec.internal_traffic_policy() == TrafficPolicy::Local
 }
 
 /// Creates the Service and its IPAddress, unless the Service exists or another Service has the
 /// address.
-fn found(view: &View) -> Result<Vec<Write>, EncodeError> {
-    let claim = view.get(ADDRESSES, "", ADDRESS).map(|claim| claim.value());
-    let parent = json!({"group": "", "resource": SERVICES, "namespace": NAMESPACE, "name": NAME});
-    let others = claim.as_ref().is_some_and(|claim| *at(claim, "/spec/parentRef") != parent);
+fn create_service(view: &View) -> Result<Vec<Write>, EncodeError> {
+    let claim = view.get(IPAddress::RESOURCE, "", ADDRESS).map(|claim| claim.value());
+    let parent =
+        json!({"group": "", "resource": Service::RESOURCE, "namespace": NAMESPACE, "name": NAME});
+    let others = claim
+        .as_ref()
+        .is_some_and(|claim| *IPAddress::new(claim).spec().parent_ref().json() != parent);
     if others || view.get_key(&service()).is_some() {
         return Ok(Vec::new());
     }
@@ -151,40 +156,45 @@ fn found(view: &View) -> Result<Vec<Write>, EncodeError> {
         },
         "status": {"loadBalancer": {}},
     });
-    if admit(view, SERVICES, NAME, &mut value).is_err() {
+    if admit(view, Service::RESOURCE, NAME, &mut value).is_err() {
         return Ok(Vec::new());
     }
-    let address = allocation::record(&Key::new(ADDRESSES, "", ADDRESS), NAMESPACE, NAME);
-    let claimed = if claim.is_none() { Some(create(ADDRESSES, &address)?) } else { None };
-    Ok(claimed.into_iter().chain([create(SERVICES, &value)?]).collect())
+    let address = allocation::record(&Key::new(IPAddress::RESOURCE, "", ADDRESS), NAMESPACE, NAME);
+    let claimed = if claim.is_none() { Some(create(IPAddress::RESOURCE, &address)?) } else { None };
+    Ok(claimed.into_iter().chain([create(Service::RESOURCE, &value)?]).collect())
 }
 
 /// Reconciles the slice of one node. With a slice for each node, adding or removing a node changes
 /// one small object.
 fn endpoint(view: &View, key: &Key) -> Result<Option<Write>, EncodeError> {
     let name = slice_name(key);
-    let known = view.get(SLICES, NAMESPACE, &name);
+    let known = view.get(EndpointSlice::RESOURCE, NAMESPACE, &name);
     let ours = view
         .get_key(&service())
         .filter(|service| service.facet.deleting.is_none())
         .is_some_and(|service| {
             let service = service.value();
-            !has_selector(&service) && text(&service, "/spec/type") != "ExternalName"
+            let spec = Service::new(&service).spec();
+            spec.selector().is_empty() && spec.r#type() != ServiceType::ExternalName
         });
     let node = view
         .get_key(key)
         .filter(|node| ours && node.facet.deleting.is_none() && name.len() <= NAME_MAX);
-    Ok(match (node.and_then(|node| first(&node.value())), known) {
+    Ok(match (node.and_then(|node| server_address(Node::new(&node.value()))), known) {
         (None, known) => known.filter(|known| node_of(known).is_some()).map(|known| remove(known)),
-        (Some(address), None) => Some(create(SLICES, &slice(&name, &key.name, address))?),
+        (Some(address), None) => {
+            Some(create(EndpointSlice::RESOURCE, &slice(&name, &key.name, address))?)
+        }
         (Some(address), Some(known)) => replace(known, &slice(&name, &key.name, address))?,
     })
 }
 
 /// Returns the first address of the node's pod CIDR, where its DNS server listens.
-fn first(node: &Value) -> Option<Ipv4Addr> {
-    let (base, _) = text(node, "/spec/podCIDR").split_once('/')?;
-    Some(Ipv4Addr::from_bits(base.parse::<Ipv4Addr>().ok()?.to_bits().checked_add(1)?))
+fn server_address(node: Node<'_>) -> Option<Ipv4Addr> {
+    let text = node.spec().pod_cidr();
+    // `ipnet` accepts leading zeros, which other programs read as octal.
+    let cidr = text.parse::<Ipv4Net>().ok().filter(|cidr| cidr.to_string() == text)?;
+    Some(Ipv4Addr::from_bits(cidr.addr().to_bits().checked_add(1)?))
 }
 
 fn slice(name: &str, node: &str, address: Ipv4Addr) -> Value {

@@ -5,7 +5,7 @@ use crate::framework::objects::EncodeError;
 use crate::framework::writes::replace;
 use api::rbac::CLUSTER_ROLES;
 use api::rbac::aggregation::{selectors, union};
-use api::unstructured::{list, set};
+use api::typed::rbac_v1::ClusterRole;
 use model::decision::Decision;
 use model::object::Object;
 use model::object::key::Key;
@@ -37,9 +37,9 @@ fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Result<Decision, Enco
         others.filter(|other| selector.matches(&other.facet)).map(|other| other.value())
     });
     let rules = union(selected);
-    if list(&value, "/rules") == rules {
+    if ClusterRole::new(&value).rules().as_slice() == rules {
         return Ok(Decision::idle());
     }
-    set(&mut value, &["rules"], rules);
+    ClusterRole::FIELD.rules().set(&mut value, rules);
     Ok(Decision::one(replace(role, &value)?.into_iter().collect(), ""))
 }

@@ -5,14 +5,14 @@ use crate::framework::objects::EncodeError;
 use crate::framework::owner_references::{controlled, controller_key, controller_reference};
 use crate::framework::pods::generate_name;
 use crate::framework::selectors::of_labels;
-use crate::framework::service_endpoints::target;
+use crate::framework::service_endpoints::{hostname, live_ip, target, target_ref};
 use crate::framework::writes::{create, remove, replace};
 use crate::limits::SLICE_ENDPOINTS;
-use api::kinds::conditions::{find, is_true};
+use api::kinds::conditions::is_true;
 use api::kinds::core::pod::conditions::POD_READY;
-use api::typed::core_v1::Service;
-use api::typed::{self, FromJson};
-use api::unstructured::{at, flag, list, number, text};
+use api::typed::core_v1::{Node, Pod, Service};
+use api::typed::discovery_v1::{Endpoint, EndpointSlice};
+use api::typed::{FromJson, Map, ServiceType};
 use model::command::Write;
 use model::decision::Decision;
 use model::injected_bugs::{Bug, injected};
@@ -25,8 +25,6 @@ use std::sync::Arc;
 use store::context::Context;
 use store::view::View;
 
-const RESOURCE: &str = "services";
-const SLICES: &str = "endpointslices.discovery.k8s.io";
 const SERVICE_LABEL: &str = "kubernetes.io/service-name";
 const MANAGER_LABEL: &str = "endpointslice.kubernetes.io/managed-by";
 const MANAGER: &str = "endpointslice-controller.k8s.io";
@@ -37,21 +35,20 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let object = &event.object;
     let states = || [Some(object), event.before.as_ref()].into_iter().flatten();
     match &*object.key.resource {
-        RESOURCE => vec![object.key.clone()],
-        SLICES => states()
-            .find_map(|slice| controller_key(slice, "Service", RESOURCE))
+        Service::RESOURCE => vec![object.key.clone()],
+        EndpointSlice::RESOURCE => states()
+            .find_map(|slice| controller_key(slice, Service::KIND, Service::RESOURCE))
             .into_iter()
             .collect(),
-        "pods" => {
+        Pod::RESOURCE => {
             // A pod without an IP address is in no slice.
             if states().all(|pod| pod.facet.field("status.podIP").is_none()) {
                 return Vec::new();
             }
-            let services = view.list(RESOURCE, Some(&object.key.namespace));
+            let services = view.list(Service::RESOURCE, Some(&object.key.namespace));
             let selects = |service: &&Arc<Object>| {
-                let selector = of_labels(typed::Map::from_json(
-                    &Service::FIELD.spec().selector().decode(service),
-                ));
+                let labels = Service::FIELD.spec().selector().decode(service);
+                let selector = of_labels(Map::from_json(&labels));
                 selector.is_some_and(|selector| states().any(|pod| selector.matches(&pod.facet)))
             };
             services.filter(selects).map(|service| service.key.clone()).collect()
@@ -61,27 +58,29 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
 }
 
 fn all(view: &View) -> Vec<Key> {
-    view.list(RESOURCE, None).map(|object| object.key.clone()).collect()
+    view.list(Service::RESOURCE, None).map(|object| object.key.clone()).collect()
 }
 
 fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
     let Some(object) = view.get_key(key).filter(|object| object.facet.deleting.is_none()) else {
         return Ok(Decision::idle());
     };
-    let service = object.value();
-    if text(&service, "/spec/type") == "ExternalName" {
+    let value = object.value();
+    let service = Service::new(&value);
+    if service.spec().r#type() == ServiceType::ExternalName {
         return Ok(Decision::idle());
     }
-    let Some(selector) = of_labels(Service::new(&service).spec().selector()) else {
+    let Some(selector) = of_labels(service.spec().selector()) else {
         return Ok(Decision::idle());
     };
-    let pods = view.list("pods", Some(&key.namespace)).filter(|pod| selector.matches(&pod.facet));
+    let pods =
+        view.list(Pod::RESOURCE, Some(&key.namespace)).filter(|pod| selector.matches(&pod.facet));
     // A named target port can differ between pods. Each set of port numbers has its own slices.
     let mut groups: BTreeMap<String, (Vec<Value>, Vec<Value>)> = BTreeMap::new();
     for pod in pods {
         let pod = pod.value();
-        if let Some(endpoint) = endpoint(view, &service, &pod) {
-            let ports = ports(&service, &pod);
+        if let Some(endpoint) = endpoint(view, service, Pod::new(&pod)) {
+            let ports = ports(service, Pod::new(&pod));
             let signature = Value::from(ports.clone()).to_string();
             groups.entry(signature).or_insert_with(|| (ports, Vec::new())).1.push(endpoint);
         }
@@ -91,13 +90,13 @@ fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Result<Decision, Enco
         // reconciled.
         groups.insert(String::new(), (Vec::new(), Vec::new()));
     }
-    let slices: Vec<&Arc<Object>> = controlled(view, SLICES, object)
+    let slices: Vec<&Arc<Object>> = controlled(view, EndpointSlice::RESOURCE, object)
         .into_iter()
         .filter(|slice| {
             slice.facet.label(MANAGER_LABEL) == Some(MANAGER) && slice.facet.deleting.is_none()
         })
         .collect();
-    let writes = reconcile(view, object, &service, groups, &slices)?;
+    let writes = reconcile(view, object, service, groups, &slices)?;
     Ok(Decision::one(writes, ""))
 }
 
@@ -106,7 +105,7 @@ fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Result<Decision, Enco
 fn reconcile(
     view: &View,
     object: &Arc<Object>,
-    service: &Value,
+    service: Service<'_>,
     groups: BTreeMap<String, (Vec<Value>, Vec<Value>)>,
     slices: &[&Arc<Object>],
 ) -> Result<Vec<Write>, EncodeError> {
@@ -116,19 +115,21 @@ fn reconcile(
     for (ports, endpoints) in groups.into_values() {
         let mut left: BTreeMap<String, Value> = endpoints
             .into_iter()
-            .map(|endpoint| (text(&endpoint, "/targetRef/uid").to_owned(), endpoint))
+            .map(|endpoint| (Endpoint::new(&endpoint).target_ref().uid().to_owned(), endpoint))
             .collect();
-        let (own, others) =
-            spare.into_iter().partition(|slice| list(&slice.value(), "/ports") == ports);
+        let (own, others) = spare
+            .into_iter()
+            .partition(|slice| EndpointSlice::new(&slice.value()).ports().as_slice() == ports);
         spare = others;
         let own: Vec<&Arc<Object>> = own;
         let mut kept: Vec<(&Arc<Object>, Vec<Value>)> = Vec::new();
         for slice in own {
-            let contents = list(&slice.value(), "/endpoints")
+            let contents = EndpointSlice::new(&slice.value())
+                .endpoints()
                 .iter()
                 .filter_map(|old| {
-                    let stale = injected(Bug::EndpointsNotRemoved).then(|| old.clone());
-                    left.remove(text(old, "/targetRef/uid")).or(stale)
+                    let stale = injected(Bug::EndpointsNotRemoved).then(|| old.json().clone());
+                    left.remove(old.target_ref().uid()).or(stale)
                 })
                 .collect();
             kept.push((slice, contents));
@@ -138,18 +139,16 @@ fn reconcile(
             let capacity = SLICE_ENDPOINTS.saturating_sub(contents.len());
             contents.extend(new.by_ref().take(capacity));
         }
-        let empty_ones = kept.iter().filter(|(_, contents)| contents.is_empty()).count();
-        let all_empty = empty_ones == kept.len();
+        let all_empty = kept.iter().all(|(_, contents)| contents.is_empty());
         for (at, (slice, contents)) in kept.iter().enumerate() {
             // Delete empty slices, but keep one if all are empty.
             if contents.is_empty() && !(all_empty && at == 0) {
                 writes.push(remove(slice));
             } else {
-                let name = slice.key.name.to_string();
-                writes.extend(replace(
-                    slice,
-                    &slice_value(object, service, &name, &ports, contents, Some(&slice.value())),
-                )?);
+                let (name, old) = (&slice.key.name, slice.value());
+                let old = Some(EndpointSlice::new(&old));
+                let new = slice_value(object, service, name, &ports, contents, old);
+                writes.extend(replace(slice, &new)?);
             }
         }
         loop {
@@ -158,11 +157,17 @@ fn reconcile(
                 break;
             }
             let prefix = format!("{}-", object.key.name);
-            let name =
-                generate_name(view, SLICES, &object.key.namespace, &prefix, object.uid, &mut count);
+            let name = generate_name(
+                view,
+                EndpointSlice::RESOURCE,
+                &object.key.namespace,
+                &prefix,
+                object.uid,
+                &mut count,
+            );
             let more = !contents.is_empty();
             writes.push(create(
-                SLICES,
+                EndpointSlice::RESOURCE,
                 &slice_value(object, service, &name, &ports, &contents, None),
             )?);
             if !more || new.len() == 0 {
@@ -176,71 +181,61 @@ fn reconcile(
 
 fn slice_value(
     object: &Object,
-    service: &Value,
+    service: Service<'_>,
     name: &str,
     ports: &[Value],
     endpoints: &[Value],
-    old: Option<&Value>,
+    old: Option<EndpointSlice<'_>>,
 ) -> Value {
-    let mut labels = at(service, "/metadata/labels").as_object().cloned().unwrap_or_default();
+    let mut labels = service.metadata().labels().json().as_object().cloned().unwrap_or_default();
     labels.insert(SERVICE_LABEL.into(), (*object.key.name).into());
     labels.insert(MANAGER_LABEL.into(), MANAGER.into());
-    let headless = text(service, "/spec/clusterIP") == "None";
+    let headless = service.spec().cluster_ip() == "None";
     if headless {
         labels.insert("service.kubernetes.io/headless".into(), "".into());
     }
     let generation = old.map_or(1, |old| {
-        let same = list(old, "/endpoints") == endpoints && list(old, "/ports") == ports;
-        number(old, "/metadata/generation").unwrap_or(1) + i64::from(!same)
+        let same = old.endpoints().as_slice() == endpoints && old.ports().as_slice() == ports;
+        old.metadata().generation().unwrap_or(1) + i64::from(!same)
     });
     json!({
         "apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "addressType": "IPv4",
         "metadata": {
             "name": name, "generateName": format!("{}-", object.key.name),
             "namespace": &*object.key.namespace, "labels": labels, "generation": generation,
-            "ownerReferences": [controller_reference("v1", "Service", object)],
+            "ownerReferences": [controller_reference(Service::API_VERSION, Service::KIND, object)],
         },
         "ports": ports, "endpoints": endpoints,
     })
 }
 
 /// Returns the pod's endpoint, or `None` if the pod has no IP address or has finished.
-fn endpoint(view: &View, service: &Value, pod: &Value) -> Option<Value> {
-    let address = text(pod, "/status/podIP");
-    let phase = text(pod, "/status/phase");
-    if address.is_empty() || matches!(phase, "Succeeded" | "Failed") {
-        return None;
-    }
-    let terminating = !at(pod, "/metadata/deletionTimestamp").is_null();
-    let publish = flag(service, "/spec/publishNotReadyAddresses");
-    let serving = find(pod, POD_READY).is_some() && is_true(pod, POD_READY);
+fn endpoint(view: &View, service: Service<'_>, pod: Pod<'_>) -> Option<Value> {
+    let address = live_ip(pod)?;
+    let terminating = pod.metadata().deletion_timestamp().is_set();
+    let publish = service.spec().publish_not_ready_addresses();
+    let serving = is_true(pod.json(), POD_READY);
     let mut endpoint = json!({
         "addresses": [address],
         "conditions": {
             "ready": publish || (serving && !terminating), "serving": serving || publish,
             "terminating": terminating,
         },
-        "nodeName": text(pod, "/spec/nodeName"),
-        "targetRef": {
-            "kind": "Pod", "namespace": text(pod, "/metadata/namespace"),
-            "name": text(pod, "/metadata/name"), "uid": text(pod, "/metadata/uid"),
-        },
+        "nodeName": pod.spec().node_name(),
+        "targetRef": target_ref(pod),
     });
-    let node = view.get("nodes", "", text(pod, "/spec/nodeName"));
-    if let Some(zone) = node.and_then(|node| node.facet.label("topology.kubernetes.io/zone")) {
-        endpoint["zone"] = zone.into();
-    }
-    let hostname = text(pod, "/spec/hostname");
-    if !hostname.is_empty() && text(pod, "/spec/subdomain") == text(service, "/metadata/name") {
-        endpoint["hostname"] = hostname.into();
-    }
+
+    let node = view.get(Node::RESOURCE, "", pod.spec().node_name());
+    let zone = node.and_then(|node| node.facet.label("topology.kubernetes.io/zone"));
+    Endpoint::FIELD.zone().set_or_remove(&mut endpoint, zone);
+    Endpoint::FIELD.hostname().set_or_remove(&mut endpoint, hostname(service, pod));
     Some(endpoint)
 }
 
 /// Resolves the Service's target ports for this pod, omitting named ports that the pod lacks.
-fn ports(service: &Value, pod: &Value) -> Vec<Value> {
+fn ports(service: Service<'_>, pod: Pod<'_>) -> Vec<Value> {
     let mut ports: Vec<Value> =
-        list(service, "/spec/ports").iter().filter_map(|port| target(port, pod)).collect();
+        service.spec().ports().iter().filter_map(|port| target(port, pod)).collect();
     ports.sort_by_cached_key(Value::to_string);
     ports
 }

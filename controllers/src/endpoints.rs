@@ -4,13 +4,16 @@ use crate::framework::controller::Controller;
 use crate::framework::objects::EncodeError;
 use crate::framework::owner_references::controller_key;
 use crate::framework::selectors::of_labels;
-use crate::framework::service_endpoints::target;
+use crate::framework::service_endpoints::{hostname, live_ip, target, target_ref};
 use crate::framework::writes::{create, remove, replace};
 use crate::limits::ENDPOINTS_ADDRESSES;
 use api::kinds::conditions::{find, is_true};
 use api::kinds::core::pod::conditions::POD_READY;
-use api::typed::core_v1::Service;
-use api::unstructured::{at, flag, list, set, text, unset};
+use api::typed::ServiceType;
+use api::typed::core_v1::{
+    EndpointAddress, EndpointPort, EndpointSubset, Endpoints, Namespace, Pod, PodCondition, Service,
+};
+use api::typed::discovery_v1::EndpointSlice;
 use model::command::Write;
 use model::decision::Decision;
 use model::object::Object;
@@ -22,9 +25,6 @@ use std::sync::Arc;
 use store::context::Context;
 use store::view::View;
 
-const SERVICES: &str = "services";
-const RESOURCE: &str = "endpoints";
-const SLICES: &str = "endpointslices.discovery.k8s.io";
 const MANAGER_LABEL: &str = "endpoints.kubernetes.io/managed-by";
 const MANAGER: &str = "endpoint-controller";
 const HEADLESS: &str = "service.kubernetes.io/headless";
@@ -40,119 +40,114 @@ pub(crate) const CONTROLLER: Controller = Controller { name: "endpoints", keys, 
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let object = &event.object;
     match &*object.key.resource {
-        SERVICES => vec![object.key.clone()],
-        RESOURCE => {
-            let key = Key::new(SERVICES, &object.key.namespace, &object.key.name);
+        Service::RESOURCE => vec![object.key.clone()],
+        Endpoints::RESOURCE => {
+            let key = Key::new(Service::RESOURCE, &object.key.namespace, &object.key.name);
             if view.get_key(&key).is_some() { vec![key] } else { Vec::new() }
         }
         // Every relevant pod change also changes a slice, so pod events need not be matched a
         // second time.
-        SLICES => controller_key(object, "Service", SERVICES).into_iter().collect(),
+        EndpointSlice::RESOURCE => {
+            controller_key(object, Service::KIND, Service::RESOURCE).into_iter().collect()
+        }
         _ => Vec::new(),
     }
 }
 
 fn all(view: &View) -> Vec<Key> {
-    let services = view.list(SERVICES, None).map(|object| object.key.clone());
+    let services = view.list(Service::RESOURCE, None).map(|object| object.key.clone());
     let ours = view
-        .list(RESOURCE, None)
+        .list(Endpoints::RESOURCE, None)
         .filter(|object| object.facet.label(MANAGER_LABEL) == Some(MANAGER));
-    let left = ours.map(|object| Key::new(SERVICES, &object.key.namespace, &object.key.name));
+    let left =
+        ours.map(|object| Key::new(Service::RESOURCE, &object.key.namespace, &object.key.name));
     services.chain(left.filter(|key| view.get_key(key).is_none())).collect()
 }
 
 fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
-    let known = view.get(RESOURCE, &key.namespace, &key.name);
+    let known = view.get(Endpoints::RESOURCE, &key.namespace, &key.name);
     let Some(object) = view.get_key(key) else {
-        let left =
-            known.filter(|known| at(&known.value(), "/metadata/annotations").get(LEADER).is_none());
+        let left = known.filter(|known| {
+            Endpoints::new(&known.value()).metadata().annotations().get(LEADER).is_none()
+        });
         return Ok(Decision::one(
             left.map(|left| remove(left)).into_iter().collect(),
             "the Service was deleted",
         ));
     };
-    let service = object.value();
-    if object.facet.deleting.is_some() || text(&service, "/spec/type") == "ExternalName" {
+    let value = object.value();
+    let service = Service::new(&value);
+    if object.facet.deleting.is_some() || service.spec().r#type() == ServiceType::ExternalName {
         return Ok(Decision::idle());
     }
-    let Some(selector) = of_labels(Service::new(&service).spec().selector()) else {
+    let Some(selector) = of_labels(service.spec().selector()) else {
         return Ok(Decision::idle());
     };
-    let namespace = view.get("namespaces", "", &key.namespace);
+    let namespace = view.get(Namespace::RESOURCE, "", &key.namespace);
     if known.is_none() && namespace.is_some_and(|namespace| namespace.facet.deleting.is_some()) {
         return Ok(Decision::idle());
     }
     let pods: Vec<Value> = view
-        .list("pods", Some(&key.namespace))
+        .list(Pod::RESOURCE, Some(&key.namespace))
         .filter(|pod| selector.matches(&pod.facet))
         .map(|pod| pod.value())
         .collect();
-    Ok(Decision::one(reconcile(known, &service, &pods)?.into_iter().collect(), ""))
+    let pods: Vec<Pod<'_>> = pods.iter().map(Pod::new).collect();
+    Ok(Decision::one(reconcile(known, service, &pods)?.into_iter().collect(), ""))
 }
 
 fn reconcile(
     known: Option<&Arc<Object>>,
-    service: &Value,
-    pods: &[Value],
+    service: Service<'_>,
+    pods: &[Pod<'_>],
 ) -> Result<Option<Write>, EncodeError> {
     let mut subsets = subsets(service, pods);
     let over = truncate(&mut subsets);
     let labels = labels(service);
-    let old = known.map(|known| known.value());
-    if let Some(old) = &old
-        && list(old, "/subsets") == subsets
-        && at(old, "/metadata/labels").as_object() == Some(&labels)
-        && at(old, "/metadata/annotations").get(OVER_CAPACITY).is_some() == over
+    let stored = known.map(|known| known.value());
+    let old = stored.as_ref().map(Endpoints::new);
+    if let Some(old) = old
+        && old.subsets().as_slice() == subsets
+        && old.metadata().labels().json().as_object() == Some(&labels)
+        && old.metadata().annotations().get(OVER_CAPACITY).is_some() == over
     {
         return Ok(None);
     }
-    let mut value = old.clone().unwrap_or_else(|| {
+    let mut value = stored.clone().unwrap_or_else(|| {
+        let metadata = service.metadata();
         json!({
             "apiVersion": "v1", "kind": "Endpoints",
-            "metadata": {
-                "name": text(service, "/metadata/name"),
-                "namespace": text(service, "/metadata/namespace"),
-            },
+            "metadata": {"name": metadata.name(), "namespace": metadata.namespace()},
         })
     });
-    set(&mut value, &["metadata", "labels"], labels);
-    put(
-        &mut value,
-        &["metadata", "annotations", TRIGGERED],
-        triggered(old.as_ref(), service, pods),
-    );
-    put(
-        &mut value,
-        &["metadata", "annotations", OVER_CAPACITY],
-        over.then(|| "truncated".to_owned()),
-    );
-    if at(&value, "/metadata/annotations").as_object().is_some_and(Map::is_empty) {
-        unset(&mut value, &["metadata", "annotations"]);
+    Endpoints::FIELD.metadata().labels().set(&mut value, labels);
+    set_annotation(&mut value, TRIGGERED, triggered(old, service, pods));
+    set_annotation(&mut value, OVER_CAPACITY, over.then_some("truncated"));
+    Endpoints::FIELD.subsets().set_items(&mut value, subsets);
+    match known {
+        Some(known) => replace(known, &value),
+        None => create(Endpoints::RESOURCE, &value).map(Some),
     }
-    if subsets.is_empty() {
-        unset(&mut value, &["subsets"]);
-    } else {
-        set(&mut value, &["subsets"], subsets);
-    }
-    Ok(match known {
-        Some(known) => replace(known, &value)?,
-        None => Some(create(RESOURCE, &value)?),
-    })
 }
 
-fn put(value: &mut Value, path: &[&str], new: Option<String>) {
+/// Sets or removes an annotation. An empty map is removed too.
+fn set_annotation(endpoints: &mut Value, key: &str, new: Option<&str>) {
+    let annotations = Endpoints::FIELD.metadata().annotations();
     match new {
-        Some(new) => set(value, path, new),
-        None => unset(value, path),
+        Some(new) => annotations.insert(endpoints, key, new),
+        None => annotations.remove_key(endpoints, key),
+    }
+    if Endpoints::new(endpoints).metadata().annotations().is_empty() {
+        annotations.remove(endpoints);
     }
 }
 
 /// Returns the Service's labels plus the `managed-by` and `headless` labels.
-fn labels(service: &Value) -> Map<String, Value> {
-    let mut labels = at(service, "/metadata/labels").as_object().cloned().unwrap_or_default();
+fn labels(service: Service<'_>) -> Map<String, Value> {
+    let mut labels = service.metadata().labels().json().as_object().cloned().unwrap_or_default();
     labels.remove(HEADLESS);
     labels.insert(MANAGER_LABEL.into(), MANAGER.into());
-    if matches!(text(service, "/spec/clusterIP"), "" | "None") {
+    if matches!(service.spec().cluster_ip(), "" | "None") {
         labels.insert(HEADLESS.into(), "".into());
     }
     labels
@@ -160,45 +155,48 @@ fn labels(service: &Value) -> Map<String, Value> {
 
 /// Returns the trigger time: the Service's creation time for new Endpoints, otherwise the newest
 /// readiness change after the previous trigger time. Two changes in one update get the later time.
-fn triggered(old: Option<&Value>, service: &Value, pods: &[Value]) -> Option<String> {
+fn triggered<'a>(
+    old: Option<Endpoints<'_>>,
+    service: Service<'a>,
+    pods: &[Pod<'a>],
+) -> Option<&'a str> {
     let Some(old) = old else {
-        return Some(text(service, "/metadata/creationTimestamp").to_owned());
+        return Some(service.metadata().creation_timestamp().as_str().unwrap_or(""));
     };
-    let previous =
-        text(at(old, "/metadata/annotations").get(TRIGGERED).unwrap_or(&Value::Null), "");
+    let previous = old.metadata().annotations().get(TRIGGERED).unwrap_or("");
     let times = pods
         .iter()
-        .filter_map(|pod| find(pod, POD_READY))
-        .map(|ready| text(ready, "/lastTransitionTime"));
-    times.filter(|time| *time > previous).max().map(str::to_owned)
+        .filter_map(|pod| find(pod.json(), POD_READY))
+        .filter_map(|ready| PodCondition::new(ready).last_transition_time().as_str());
+    times.filter(|time| *time > previous).max()
 }
 
 /// An address and whether it is ready, by address and uid of its pod.
 type Addresses = BTreeMap<(String, String), (Value, bool)>;
 
 /// Groups the pods' addresses by their common ports.
-fn subsets(service: &Value, pods: &[Value]) -> Vec<Value> {
-    let publish = flag(service, "/spec/publishNotReadyAddresses");
+fn subsets(service: Service<'_>, pods: &[Pod<'_>]) -> Vec<Value> {
+    let publish = service.spec().publish_not_ready_addresses();
     let mut by_port: BTreeMap<String, (Option<Value>, Addresses)> = BTreeMap::new();
-    for pod in pods {
+    for &pod in pods {
         let Some(address) = address(service, pod, publish) else { continue };
-        let ready = publish || is_true(pod, POD_READY);
-        let name = (text(&address, "/ip").to_owned(), text(&address, "/targetRef/uid").to_owned());
-        let wanted = list(service, "/spec/ports");
+        let ready = publish || is_true(pod.json(), POD_READY);
+        let name = (pod.status().pod_ip().to_owned(), pod.metadata().uid().to_owned());
+        let wanted = service.spec().ports();
         let mut ports: Vec<Option<Value>> =
             wanted.iter().filter_map(|port| target(port, pod)).map(Some).collect();
-        if wanted.is_empty() && text(service, "/spec/clusterIP") == "None" {
+        if wanted.is_empty() && service.spec().cluster_ip() == "None" {
             ports.push(None);
         }
         for mut port in ports {
-            if let Some(port) =
-                port.as_mut().and_then(Value::as_object_mut).filter(|port| port["name"] == "")
+            if let Some(port) = &mut port
+                && EndpointPort::new(port).name().is_empty()
             {
-                port.remove("name");
+                EndpointPort::FIELD.name().remove(port);
             }
             let signature = port
                 .as_ref()
-                .map(|port| format!("{} {port}", text(port, "/name")))
+                .map(|port| format!("{} {port}", EndpointPort::new(port).name()))
                 .unwrap_or_default();
             let group = by_port.entry(signature).or_insert_with(|| (port, Addresses::new()));
             group.1.insert(name.clone(), (address.clone(), ready));
@@ -214,41 +212,27 @@ fn subsets(service: &Value, pods: &[Value]) -> Vec<Value> {
 }
 
 fn subset(ports: Vec<Value>, addresses: Addresses) -> Value {
-    let mut subset = Map::new();
-    for (member, wanted) in [("addresses", true), ("notReadyAddresses", false)] {
-        let some: Vec<Value> = addresses
-            .values()
-            .filter(|(_, ready)| *ready == wanted)
-            .map(|(address, _)| address.clone())
-            .collect();
-        if !some.is_empty() {
-            subset.insert(member.into(), some.into());
-        }
-    }
-    if !ports.is_empty() {
-        subset.insert("ports".into(), ports.into());
-    }
-    subset.into()
+    let with_readiness = |wanted: bool| {
+        let matching = addresses.values().filter(|(_, ready)| *ready == wanted);
+        matching.map(|(address, _)| address.clone()).collect()
+    };
+    let mut subset = json!({});
+    EndpointSubset::FIELD.addresses().set_items(&mut subset, with_readiness(true));
+    EndpointSubset::FIELD.not_ready_addresses().set_items(&mut subset, with_readiness(false));
+    EndpointSubset::FIELD.ports().set_items(&mut subset, ports);
+    subset
 }
 
 /// Returns the pod's address. Returns `None` if it has no IP, has finished, or is terminating and
 /// `publish` is false.
-fn address(service: &Value, pod: &Value, publish: bool) -> Option<Value> {
-    let ip = text(pod, "/status/podIP");
-    let terminating = !at(pod, "/metadata/deletionTimestamp").is_null();
-    if ip.is_empty()
-        || matches!(text(pod, "/status/phase"), "Succeeded" | "Failed")
-        || (terminating && !publish)
-    {
+fn address(service: Service<'_>, pod: Pod<'_>, publish: bool) -> Option<Value> {
+    let ip = live_ip(pod)?;
+    if pod.metadata().deletion_timestamp().is_set() && !publish {
         return None;
     }
-    let mut address = json!({"ip": ip, "nodeName": text(pod, "/spec/nodeName"),
-        "targetRef": {"kind": "Pod", "namespace": text(pod, "/metadata/namespace"),
-            "name": text(pod, "/metadata/name"), "uid": text(pod, "/metadata/uid")}});
-    let hostname = text(pod, "/spec/hostname");
-    if !hostname.is_empty() && text(pod, "/spec/subdomain") == text(service, "/metadata/name") {
-        address["hostname"] = hostname.into();
-    }
+    let mut address =
+        json!({"ip": ip, "nodeName": pod.spec().node_name(), "targetRef": target_ref(pod)});
+    EndpointAddress::FIELD.hostname().set_or_remove(&mut address, hostname(service, pod));
     Some(address)
 }
 
@@ -257,21 +241,22 @@ fn address(service: &Value, pod: &Value, publish: bool) -> Option<Value> {
 fn truncate(subsets: &mut Vec<Value>) -> bool {
     let mut capacity = ENDPOINTS_ADDRESSES;
     let mut over = false;
-    for member in ["addresses", "notReadyAddresses"] {
-        for subset in subsets.iter_mut().filter_map(Value::as_object_mut) {
-            let Some(addresses) = subset.get_mut(member).and_then(Value::as_array_mut) else {
+    for field in [EndpointSubset::FIELD.addresses(), EndpointSubset::FIELD.not_ready_addresses()] {
+        for subset in subsets.iter_mut() {
+            let Some(addresses) = field.json_mut(subset).and_then(Value::as_array_mut) else {
                 continue;
             };
             over |= addresses.len() > capacity;
             addresses.truncate(capacity);
             capacity -= addresses.len();
             if addresses.is_empty() {
-                subset.remove(member);
+                field.remove(subset);
             }
         }
     }
     subsets.retain(|subset| {
-        subset.get("addresses").is_some() || subset.get("notReadyAddresses").is_some()
+        let subset = EndpointSubset::new(subset);
+        !subset.addresses().is_empty() || !subset.not_ready_addresses().is_empty()
     });
     over
 }

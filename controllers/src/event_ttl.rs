@@ -3,7 +3,7 @@
 use crate::framework::controller::Controller;
 use crate::framework::writes::remove;
 use crate::limits::{EVENT_KEPT_MILLIS, EVENT_SWEEP_MILLIS, SWEEP_COMMANDS, SWEEP_WRITES};
-use api::unstructured::text;
+use api::typed::core_v1::Event;
 use model::decision::Decision;
 use model::object::Object;
 use model::object::key::Key;
@@ -11,8 +11,6 @@ use model::revision::Millis;
 use model::watch_event::WatchEvent;
 use store::context::Context;
 use store::view::View;
-
-const RESOURCE: &str = "events";
 
 pub(crate) const CONTROLLER: Controller = Controller {
     name: "event_retention",
@@ -27,14 +25,14 @@ fn keys(_event: &WatchEvent, _view: &View) -> Vec<Key> {
 }
 
 fn all(_view: &View) -> Vec<Key> {
-    vec![Key::new(RESOURCE, "", "")]
+    vec![Key::new(Event::RESOURCE, "", "")]
 }
 
 fn decide(Context { view, now, .. }: Context<'_>, _key: &Key) -> Decision {
     let mut decision = Decision::default();
     let mut next = Millis(now.0.saturating_add(EVENT_KEPT_MILLIS));
     let mut old = Vec::new();
-    for object in view.list(RESOURCE, None) {
+    for object in view.list(Event::RESOURCE, None) {
         let end = expires_at(object, now);
         if end <= now {
             old.push(object);
@@ -62,7 +60,8 @@ fn expires_at(object: &Object, now: Millis) -> Millis {
         return kept(object.created);
     }
     let value = object.value();
-    let stamps = ["/lastTimestamp", "/series/lastObservedTime", "/eventTime"];
-    let last = stamps.iter().filter_map(|stamp| Millis::parse(text(&value, stamp))).max();
+    let event = Event::new(&value);
+    let times = [event.last_timestamp(), event.series().last_observed_time(), event.event_time()];
+    let last = times.iter().filter_map(|time| time.millis()).max();
     kept(last.unwrap_or(object.created).max(object.created))
 }

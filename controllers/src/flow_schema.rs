@@ -5,7 +5,7 @@ use crate::framework::objects::EncodeError;
 use crate::framework::writes::replace;
 use api::flow_control::{LEVELS, SCHEMAS};
 use api::kinds::conditions::{StatusCondition, put};
-use api::unstructured::text;
+use api::typed::flowcontrol_v1::FlowSchema;
 use model::decision::Decision;
 use model::object::key::Key;
 use model::watch_event::{EventType, WatchEvent};
@@ -31,9 +31,8 @@ fn all(view: &View) -> Vec<Key> {
 fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
     let Some(schema) = view.get_key(key) else { return Ok(Decision::idle()) };
     let before = schema.value();
-    let level = text(&before, "/spec/priorityLevelConfiguration/name").to_owned();
-    let there = view.get(LEVELS, "", &level).is_some();
-    let (status, reason, end) = if there {
+    let level = FlowSchema::new(&before).spec().priority_level_configuration().name();
+    let (status, reason, end) = if view.get(LEVELS, "", level).is_some() {
         ("False", "Found", "and it exists")
     } else {
         ("True", "NotFound", "but there is no such object")

@@ -5,6 +5,7 @@ pub mod controller;
 pub(crate) mod controller_revisions;
 pub(crate) mod events;
 pub(crate) mod failure_backoff;
+pub(crate) mod fields;
 pub mod objects;
 pub(crate) mod owner_lookup;
 pub(crate) mod owner_references;

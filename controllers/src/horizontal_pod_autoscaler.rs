@@ -14,7 +14,7 @@ mod target;
 use crate::framework::controller::Controller;
 use crate::framework::objects::EncodeError;
 use api::kinds::autoscaling::horizontal_pod_autoscaler::RESOURCE;
-use api::unstructured::text;
+use api::typed::autoscaling_v2::HorizontalPodAutoscaler;
 use model::decision::Decision;
 use model::object::key::Key;
 use model::watch_event::{EventType, WatchEvent};
@@ -43,7 +43,14 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
         RESOURCE if spec_changed => {
             let versions = event.before.iter().chain([object]);
             versions
-                .flat_map(|version| naming(text(&version.value(), "/spec/scaleTargetRef/name")))
+                .flat_map(|version| {
+                    naming(
+                        HorizontalPodAutoscaler::new(&version.value())
+                            .spec()
+                            .scale_target_ref()
+                            .name(),
+                    )
+                })
                 .collect()
         }
         RESOURCE => vec![key.clone()],

@@ -15,7 +15,8 @@ use api::kinds::networking::ingress::route_table::{
     PROXY_NAME, PROXY_NAMESPACE, RouteTable, TABLE_KEY,
 };
 use api::parts;
-use api::unstructured::{annotation, list, set, text};
+use api::typed::core_v1::{ConfigMap, Event, Namespace, Pod, Secret, Service};
+use api::typed::networking_v1::{Ingress, IngressClass};
 use model::command::Write;
 use model::decision::Decision;
 use model::object::Object;
@@ -26,8 +27,6 @@ use store::context::Context;
 use store::view::View;
 use table::{ServedIngress, TableBuilder};
 
-const INGRESSES: &str = "ingresses.networking.k8s.io";
-const CLASSES: &str = "ingressclasses.networking.k8s.io";
 const CLASS: &str = "rutter";
 /// The `spec.controller` of the classes that this controller serves.
 const CLASS_CONTROLLER: &str = "rutter.dev/ingress";
@@ -39,13 +38,13 @@ pub(crate) const CONTROLLER: Controller =
 
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let key = &event.object.key;
-    let has_ingresses = |namespace: &str| view.count(INGRESSES, Some(namespace)) > 0;
+    let has_ingresses = |namespace: &str| view.count(Ingress::RESOURCE, Some(namespace)) > 0;
     let affected = match &*key.resource {
-        INGRESSES | CLASSES => true,
-        "services" | "secrets" => has_ingresses(&key.namespace),
-        "namespaces" => &*key.name == PROXY_NAMESPACE || has_ingresses(&key.name),
-        "pods" => proxy::is_pod(&event.object),
-        "events" => proxy::is_port_event(&event.object),
+        Ingress::RESOURCE | IngressClass::RESOURCE => true,
+        Service::RESOURCE | Secret::RESOURCE => has_ingresses(&key.namespace),
+        Namespace::RESOURCE => &*key.name == PROXY_NAMESPACE || has_ingresses(&key.name),
+        Pod::RESOURCE => proxy::is_pod(&event.object),
+        Event::RESOURCE => proxy::is_port_event(&event.object),
         _ => parts::is_key(key),
     };
     if affected || matches!(&*key.name, PROXY_NAME | permissions::TLS_ROLE) {
@@ -56,7 +55,7 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
 }
 
 fn all(_view: &View) -> Vec<Key> {
-    vec![Key::new(CLASSES, "", CLASS)]
+    vec![Key::new(IngressClass::RESOURCE, "", CLASS)]
 }
 
 fn decide(context: Context<'_>, _key: &Key) -> Decision {
@@ -88,7 +87,7 @@ fn decide(context: Context<'_>, _key: &Key) -> Decision {
     let mut writes = permissions::for_table(view, needed);
     writes.extend(permissions::ensure(
         view,
-        ("configmaps", PROXY_NAMESPACE, PROXY_NAME),
+        (ConfigMap::RESOURCE, PROXY_NAMESPACE, PROXY_NAME),
         needed.then_some(config_map),
     ));
     let proxy = match chosen.filter(|_| needed) {
@@ -104,7 +103,9 @@ fn decide(context: Context<'_>, _key: &Key) -> Decision {
     // token.
     decision.push(writes, "");
     for (reason, message) in proxy::problems(view) {
-        ingresses.iter_mut().for_each(|ingress| ingress.warn(reason, message.clone()));
+        for ingress in &mut ingresses {
+            ingress.warn(reason, message.clone());
+        }
     }
     let listed = ingresses.iter().filter(|ingress| table.ingresses.contains_key(&ingress.name()));
     let mut statuses = listed.filter_map(|ingress| {
@@ -133,16 +134,16 @@ fn decide(context: Context<'_>, _key: &Key) -> Decision {
 }
 
 fn is_active(view: &View, namespace: &str) -> bool {
-    view.get("namespaces", "", namespace)
+    view.get(Namespace::RESOURCE, "", namespace)
         .is_some_and(|namespace| namespace.facet.deleting.is_none())
 }
 
-fn is_own_class(class: &Value) -> bool {
-    text(class, "/spec/controller") == CLASS_CONTROLLER
+fn is_own_class(class: IngressClass<'_>) -> bool {
+    class.spec().controller() == CLASS_CONTROLLER
 }
 
-fn is_default_class(class: &Value) -> bool {
-    annotation(class, DEFAULT_CLASS) == "true"
+fn is_default_class(class: IngressClass<'_>) -> bool {
+    class.metadata().annotations().get(DEFAULT_CLASS) == Some("true")
 }
 
 /// Creates or deletes the class. It becomes the default unless another class is, and users may
@@ -151,10 +152,14 @@ fn reconcile_class(
     Context { view, now, .. }: Context<'_>,
     enabled: bool,
 ) -> Result<Option<Write>, EncodeError> {
-    Ok(match view.get(CLASSES, "", CLASS) {
-        Some(class) if !enabled && is_own_class(&class.value()) => begin_deletion(class, "", now)?,
+    Ok(match view.get(IngressClass::RESOURCE, "", CLASS) {
+        Some(class) if !enabled && is_own_class(IngressClass::new(&class.value())) => {
+            begin_deletion(class, "", now)?
+        }
         None if enabled => {
-            let default = !view.list(CLASSES, None).any(|class| is_default_class(&class.value()));
+            let default = !view
+                .list(IngressClass::RESOURCE, None)
+                .any(|class| is_default_class(IngressClass::new(&class.value())));
             let class = json!({
                 "apiVersion": "networking.k8s.io/v1", "kind": "IngressClass",
                 "metadata": {
@@ -163,7 +168,7 @@ fn reconcile_class(
                 },
                 "spec": {"controller": CLASS_CONTROLLER},
             });
-            Some(create(CLASSES, &class)?)
+            Some(create(IngressClass::RESOURCE, &class)?)
         }
         _ => None,
     })
@@ -173,16 +178,19 @@ fn reconcile_class(
 /// the default class.
 fn served_ingresses(view: &View) -> Vec<ServedIngress<'_>> {
     let classes: Vec<Value> =
-        view.list(CLASSES, None).map(|class| class.value()).filter(is_own_class).collect();
+        view.list(IngressClass::RESOURCE, None).map(|class| class.value()).collect();
+    let own = || classes.iter().map(IngressClass::new).filter(|class| is_own_class(*class));
     let is_served = |ingress: &Value| {
-        let legacy = annotation(ingress, "kubernetes.io/ingress.class");
-        match ingress["spec"]["ingressClassName"].as_str().unwrap_or(legacy) {
-            "" => classes.iter().any(is_default_class),
-            name => classes.iter().any(|class| text(class, "/metadata/name") == name),
+        let legacy =
+            || Ingress::new(ingress).metadata().annotations().get("kubernetes.io/ingress.class");
+        let class = Ingress::FIELD.spec().ingress_class_name().json(ingress).as_str();
+        match class.or_else(legacy).unwrap_or("") {
+            "" => own().any(is_default_class),
+            name => own().any(|class| class.metadata().name() == name),
         }
     };
     let live = view
-        .list(INGRESSES, None)
+        .list(Ingress::RESOURCE, None)
         .filter(|one| one.facet.deleting.is_none() && is_active(view, &one.key.namespace));
     let mut served: Vec<_> =
         live.map(|one| ServedIngress::new(one)).filter(|one| is_served(&one.value)).collect();
@@ -192,9 +200,10 @@ fn served_ingresses(view: &View) -> Vec<ServedIngress<'_>> {
 
 /// Returns the Ingresses that name a missing class, each with its warning.
 fn ingresses_without_class(view: &View) -> impl Iterator<Item = ServedIngress<'_>> {
-    view.list(INGRESSES, None).filter_map(|object| {
-        let class = object.value_at(&["spec", "ingressClassName"]);
-        let class = class.as_str().filter(|class| view.get(CLASSES, "", class).is_none())?;
+    view.list(Ingress::RESOURCE, None).filter_map(|object| {
+        let class = Ingress::FIELD.spec().ingress_class_name().decode(object);
+        let class =
+            class.as_str().filter(|class| view.get(IngressClass::RESOURCE, "", class).is_none())?;
         let message = format!(
             "The IngressClass {class} does not exist: install its controller, or set \
              ingressClassName to {CLASS}"
@@ -209,21 +218,21 @@ fn ingresses_without_class(view: &View) -> impl Iterator<Item = ServedIngress<'_
 /// `table`. These stay listed in `table` until that has succeeded.
 fn clear_addresses(view: &View, table: &mut RouteTable, addresses: &[Value]) -> Vec<Write> {
     let stored = view
-        .get("configmaps", PROXY_NAMESPACE, PROXY_NAME)
+        .get(ConfigMap::RESOURCE, PROXY_NAMESPACE, PROXY_NAME)
         .map(|stored| stored.value())
         .unwrap_or_default();
-    let stored: RouteTable =
-        serde_json::from_str(stored["data"][TABLE_KEY].as_str().unwrap_or("")).unwrap_or_default();
+    let stored = ConfigMap::new(&stored).data().get(TABLE_KEY).unwrap_or("");
+    let stored: RouteTable = serde_json::from_str(stored).unwrap_or_default();
     let mut writes = Vec::new();
     for (name, uid) in stored.ingresses {
         let removed = name.split_once('/').filter(|_| !table.ingresses.contains_key(&name));
         let Some(ingress) =
-            removed.and_then(|(namespace, name)| view.get(INGRESSES, namespace, name))
+            removed.and_then(|(namespace, name)| view.get(Ingress::RESOURCE, namespace, name))
         else {
             continue;
         };
         let value = ingress.value();
-        if list(&value, "/status/loadBalancer/ingress") == addresses
+        if Ingress::new(&value).status().load_balancer().ingress().as_slice() == addresses
             && let Some(write) = or_warning(view, view.time(), set_addresses(ingress, &value, &[]))
         {
             writes.push(write);
@@ -238,11 +247,11 @@ fn set_addresses(
     value: &Value,
     addresses: &[Value],
 ) -> Result<Option<Write>, EncodeError> {
-    if list(value, "/status/loadBalancer/ingress") == addresses {
+    if Ingress::new(value).status().load_balancer().ingress().as_slice() == addresses {
         return Ok(None);
     }
     let mut value = value.clone();
     let status = if addresses.is_empty() { json!({}) } else { json!({"ingress": addresses}) };
-    set(&mut value, &["status", "loadBalancer"], status);
+    Ingress::FIELD.status().load_balancer().set(&mut value, status);
     replace(ingress, &value)
 }

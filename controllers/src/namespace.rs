@@ -5,7 +5,8 @@ use crate::framework::objects::{EncodeError, or_warning};
 use crate::framework::writes::{batch, begin_deletion, remove, replace};
 use crate::limits::{MISSING_NAMESPACE_MILLIS, SWEEP_COMMANDS};
 use api::kinds::conditions::{StatusCondition, put};
-use api::unstructured::{list, set, unset};
+use api::typed::AnyObject;
+use api::typed::core_v1::{Namespace, Pod};
 use model::decision::Decision;
 use model::injected_bugs::{Bug, injected};
 use model::object::Object;
@@ -18,7 +19,6 @@ use std::sync::Arc;
 use store::context::Context;
 use store::view::View;
 
-const RESOURCE: &str = "namespaces";
 const FINALIZER: &str = "kubernetes";
 /// These conditions report failed API calls in Kubernetes. Reading a view cannot fail, but clients
 /// wait for them.
@@ -44,28 +44,30 @@ pub(crate) const CONTROLLER: Controller = Controller { name: "namespace", keys, 
 
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let key = &event.object.key;
-    let name = if &*key.resource == RESOURCE { &key.name } else { &key.namespace };
+    let name = if &*key.resource == Namespace::RESOURCE { &key.name } else { &key.namespace };
     if name.is_empty() {
         return Vec::new();
     }
     // These events can change the remaining content of a terminating namespace.
-    let matters = &*key.resource == RESOURCE
+    let matters = &*key.resource == Namespace::RESOURCE
         || matches!(event.event_type, EventType::Added | EventType::Deleted)
         || !event.object.facet.finalizers;
-    let concerned = match view.get(RESOURCE, "", name) {
-        None => event.event_type != EventType::Deleted || &*key.resource == RESOURCE,
+    let concerned = match view.get(Namespace::RESOURCE, "", name) {
+        None => event.event_type != EventType::Deleted || &*key.resource == Namespace::RESOURCE,
         Some(namespace) => matters && namespace.facet.deleting.is_some(),
     };
-    if concerned { vec![Key::new(RESOURCE, "", name)] } else { Vec::new() }
+    if concerned { vec![Key::new(Namespace::RESOURCE, "", name)] } else { Vec::new() }
 }
 
 fn all(view: &View) -> Vec<Key> {
-    let ending = view.list(RESOURCE, None).filter(|object| object.facet.deleting.is_some());
-    let ending = ending.map(|object| object.key.clone());
+    let terminating =
+        view.list(Namespace::RESOURCE, None).filter(|object| object.facet.deleting.is_some());
+    let terminating = terminating.map(|object| object.key.clone());
     let named: BTreeSet<&str> =
         view.resources().flat_map(|resource| view.namespaces(resource)).collect();
-    let deleted = named.into_iter().filter(|name| view.get(RESOURCE, "", name).is_none());
-    ending.chain(deleted.map(|name| Key::new(RESOURCE, "", name))).collect()
+    let deleted =
+        named.into_iter().filter(|name| view.get(Namespace::RESOURCE, "", name).is_none());
+    terminating.chain(deleted.map(|name| Key::new(Namespace::RESOURCE, "", name))).collect()
 }
 
 fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
@@ -77,7 +79,7 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision,
     let mut left: Vec<(&str, usize)> =
         view.resources().map(|resource| (resource, view.count(resource, Some(name)))).collect();
     left.retain(|(resource, count)| {
-        *count > 0 && (!injected(Bug::NamespaceRemovedEarly) || *resource == "pods")
+        *count > 0 && (!injected(Bug::NamespaceRemovedEarly) || *resource == Pod::RESOURCE)
     });
     if left.is_empty() {
         return finish(object);
@@ -87,9 +89,11 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision,
     let mut decision = Decision::default();
     decision.push(replace(object, &value)?.into_iter().collect(), "");
     // Delete pods first, because the objects that they use must outlive them.
-    let pods = view.count("pods", Some(name)) > 0;
-    let resources =
-        left.iter().map(|(resource, _)| *resource).filter(|resource| !pods || *resource == "pods");
+    let pods = view.count(Pod::RESOURCE, Some(name)) > 0;
+    let resources = left
+        .iter()
+        .map(|(resource, _)| *resource)
+        .filter(|resource| !pods || *resource == Pod::RESOURCE);
     let content = resources.flat_map(|resource| view.list(resource, Some(name)));
     let mut writes =
         content.filter_map(|object| or_warning(view, now, begin_deletion(object, "", now)));
@@ -108,7 +112,9 @@ fn delete_leftovers(view: &View, name: &str, now: Millis) -> Decision {
         |object: &Arc<Object>| Millis(object.created.0.saturating_add(MISSING_NAMESPACE_MILLIS));
     let (late, young): (Vec<_>, Vec<_>) = content.partition(|object| due(object) <= now);
     let mut decision = Decision::default();
-    young.into_iter().for_each(|object| decision.wake(due(object)));
+    for object in young {
+        decision.wake(due(object));
+    }
     let mut writes = late
         .into_iter()
         .filter_map(|object| or_warning(view, now, begin_deletion(object, "", now)));
@@ -122,19 +128,12 @@ fn delete_leftovers(view: &View, name: &str, now: Millis) -> Decision {
 /// remains.
 fn finish(object: &Arc<Object>) -> Result<Decision, EncodeError> {
     let mut value = object.value();
-    let left: Vec<Value> = list(&value, "/spec/finalizers")
-        .iter()
-        .filter(|name| *name != FINALIZER)
-        .cloned()
-        .collect();
+    let mut left = Namespace::new(&value).spec().finalizers().as_slice().to_vec();
+    left.retain(|name| name != FINALIZER);
     if left.is_empty() && !object.facet.finalizers {
         return Ok(Decision::one(vec![remove(object)], "the namespace is empty"));
     }
-    if left.is_empty() {
-        unset(&mut value, &["spec", "finalizers"]);
-    } else {
-        set(&mut value, &["spec", "finalizers"], left);
-    }
+    Namespace::FIELD.spec().finalizers().set_items(&mut value, left);
     Ok(Decision::one(replace(object, &value)?.into_iter().collect(), "the namespace is empty"))
 }
 
@@ -146,7 +145,7 @@ fn set_conditions(
     left: &[(&str, usize)],
     now: Millis,
 ) {
-    set(namespace, &["status", "phase"], "Terminating");
+    Namespace::FIELD.status().phase().set(namespace, "Terminating");
     for (kind, reason, message) in NEVER_FAIL {
         put(namespace, StatusCondition { kind, status: "False", reason, message }, now, false);
     }
@@ -160,24 +159,16 @@ fn set_conditions(
         message: &message,
     };
     put(namespace, remaining, now, false);
-    let mut held: Vec<String> = Vec::new();
-    for object in left
-        .iter()
-        .flat_map(|(resource, _)| view.list(resource, Some(name)))
-        .filter(|object| object.facet.finalizers)
-    {
-        for finalizer in
-            list(&object.value(), "/metadata/finalizers").iter().filter_map(Value::as_str)
-        {
-            if !held.iter().any(|known| known == finalizer) {
-                held.push(finalizer.to_owned());
-            }
-        }
+    let content = left.iter().flat_map(|(resource, _)| view.list(resource, Some(name)));
+    let mut names = BTreeSet::new();
+    for object in content.filter(|object| object.facet.finalizers) {
+        let value = object.value();
+        names.extend(AnyObject::new(&value).metadata().finalizers().iter().map(str::to_owned));
     }
-    held.sort();
+    let names = Vec::from_iter(names);
     let message =
-        format!("Some content in the namespace has finalizers remaining: {}", held.join(", "));
-    let finalizers = match held.is_empty() {
+        format!("Some content in the namespace has finalizers remaining: {}", names.join(", "));
+    let finalizers = match names.is_empty() {
         true => StatusCondition {
             kind: "NamespaceFinalizersRemaining",
             status: "False",

@@ -9,7 +9,10 @@ use crate::framework::events;
 use crate::framework::objects::{EncodeError, or_warning};
 use crate::framework::writes::{create, remove, replace};
 use api::event_recorder::{KubernetesEvent, reference};
-use api::unstructured::set;
+use api::typed::core_v1::{ConfigMap, Event, Node, NodeSpec};
+use core::net::Ipv4Addr;
+use core::ops::RangeInclusive;
+use ipnet::{Ipv4Net, Ipv4Subnets};
 use model::decision::Decision;
 use model::injected_bugs::{Bug, injected};
 use model::object::key::Key;
@@ -21,9 +24,10 @@ use std::collections::BTreeSet;
 use store::context::Context;
 use store::view::View;
 
-const RESOURCE: &str = "nodes";
-/// The second octet of the CIDRs. This is enough for 3,072 nodes.
-const SECOND: std::ops::RangeInclusive<u8> = 244..=255;
+/// The addresses of all pod CIDRs. They are enough for 3,072 nodes.
+const POOL: RangeInclusive<Ipv4Addr> =
+    Ipv4Addr::new(10, 244, 0, 0)..=Ipv4Addr::new(10, 255, 255, 255);
+const PREFIX_BITS: u8 = 24;
 /// The namespace and name of the ConfigMap that exists while no CIDR is free.
 const EXHAUSTED: (&str, &str) = ("kube-system", "pod-cidrs-exhausted");
 const NOT_AVAILABLE: KubernetesEvent<'static> = KubernetesEvent {
@@ -31,35 +35,34 @@ const NOT_AVAILABLE: KubernetesEvent<'static> = KubernetesEvent {
     warning: true,
     reason: "CIDRNotAvailable",
     message: "all 3072 pod CIDRs from 10.244.0.0 to 10.255.255.255 are in use; delete a Node that \
-        has one, \
-        or set spec.podCIDR and spec.podCIDRs of the waiting Node to an unused range outside of \
-        these",
+        has one, or set spec.podCIDR and spec.podCIDRs of the waiting Node to an unused range \
+        outside of these",
 };
 
 pub(crate) const CONTROLLER: Controller = Controller { name: "node_ipam", keys, all, decide };
 
 fn allocator() -> Key {
-    Key::new(RESOURCE, "", "")
+    Key::new(Node::RESOURCE, "", "")
 }
 
 fn exhausted(view: &View) -> Option<&Object> {
-    view.get("configmaps", EXHAUSTED.0, EXHAUSTED.1).map(AsRef::as_ref)
+    view.get(ConfigMap::RESOURCE, EXHAUSTED.0, EXHAUSTED.1).map(AsRef::as_ref)
 }
 
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let (object, key) = (&event.object, &event.object.key);
     // A pod CIDR never changes. Only a new node needs one, and only a deleted node frees one.
     match (&*key.resource, event.event_type) {
-        (RESOURCE, EventType::Added) if waits(object) => {
+        (Node::RESOURCE, EventType::Added) if waits(object) => {
             vec![exhausted(view).map_or_else(allocator, |_| key.clone())]
         }
-        (RESOURCE, EventType::Deleted) if ranges(object).any(is_in_pool) => vec![allocator()],
-        ("configmaps", _) if (&*key.namespace, &*key.name) == EXHAUSTED => all(view),
+        (Node::RESOURCE, EventType::Deleted) if ranges(object).any(is_in_pool) => vec![allocator()],
+        (ConfigMap::RESOURCE, _) if (&*key.namespace, &*key.name) == EXHAUSTED => all(view),
         // An expired Event is recorded again. Its name is that of its object, a dot and a hash.
-        ("events", EventType::Deleted) if exhausted(view).is_some() => key
+        (Event::RESOURCE, EventType::Deleted) if exhausted(view).is_some() => key
             .name
             .rsplit_once('.')
-            .map(|(node, _)| Key::new(RESOURCE, "", node))
+            .map(|(node, _)| Key::new(Node::RESOURCE, "", node))
             .into_iter()
             .collect(),
         _ => Vec::new(),
@@ -69,7 +72,7 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
 fn all(view: &View) -> Vec<Key> {
     let waiting = exhausted(view)
         .into_iter()
-        .flat_map(|_| view.list(RESOURCE, None))
+        .flat_map(|_| view.list(Node::RESOURCE, None))
         .filter(|node| waits(node));
     [allocator()].into_iter().chain(waiting.map(|node| node.key.clone())).collect()
 }
@@ -80,14 +83,19 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision,
     }
     let node = view.get_key(key).filter(|node| waits(node) && exhausted(view).is_some());
     let event = node.and_then(|node| {
-        events::write_once(view, &reference("v1", "Node", node), NOT_AVAILABLE, now)
+        events::write_once(
+            view,
+            &reference(Node::API_VERSION, Node::KIND, node),
+            NOT_AVAILABLE,
+            now,
+        )
     });
     Ok(Decision::one(event.into_iter().collect(), "no pod CIDR is free"))
 }
 
 fn allocate(view: &View, now: Millis) -> Result<Decision, EncodeError> {
     let (mut taken, mut waiting) = (Vec::new(), Vec::new());
-    for node in view.list(RESOURCE, None) {
+    for node in view.list(Node::RESOURCE, None) {
         let known = taken.len();
         taken.extend(ranges(node));
         if taken.len() == known && node.facet.deleting.is_none() {
@@ -95,8 +103,8 @@ fn allocate(view: &View, now: Millis) -> Result<Decision, EncodeError> {
         }
     }
     let taken = BTreeSet::from_iter(taken);
-    let mut free = SECOND
-        .flat_map(|second| (0..=255).map(move |third| format!("10.{second}.{third}.0/24")))
+    let mut free = Ipv4Subnets::new(*POOL.start(), *POOL.end(), PREFIX_BITS)
+        .map(|range| range.to_string())
         .filter(|range| injected(Bug::PodCidrAssignedTwice) || !taken.contains(range.as_bytes()));
     let allocated: Vec<String> = free.by_ref().take(waiting.len()).collect();
     let mut decision = Decision::default();
@@ -104,8 +112,8 @@ fn allocate(view: &View, now: Millis) -> Result<Decision, EncodeError> {
     // a CIDR through all of them.
     for (object, range) in waiting[waiting.len() - allocated.len()..].iter().zip(allocated) {
         let mut value = object.value();
-        set(&mut value, &["spec", "podCIDRs"], json!([range]));
-        set(&mut value, &["spec", "podCIDR"], range.as_str());
+        Node::FIELD.spec().pod_cidrs().set(&mut value, json!([range]));
+        Node::FIELD.spec().pod_cidr().set(&mut value, range.as_str());
         decision.push(or_warning(view, now, replace(object, &value)).into_iter().collect(), range);
     }
     match (free.next(), exhausted(view)) {
@@ -118,7 +126,7 @@ fn allocate(view: &View, now: Millis) -> Result<Decision, EncodeError> {
                 "data": {"message": NOT_AVAILABLE.message},
                 "metadata": {"namespace": EXHAUSTED.0, "name": EXHAUSTED.1},
             });
-            decision.push(vec![create("configmaps", &config_map)?], "no pod CIDR is free");
+            decision.push(vec![create(ConfigMap::RESOURCE, &config_map)?], "no pod CIDR is free");
         }
         _ => {}
     }
@@ -130,14 +138,15 @@ fn waits(node: &Object) -> bool {
 }
 
 fn is_in_pool(range: &[u8]) -> bool {
-    SECOND.into_iter().any(|second| range.starts_with(format!("10.{second}.").as_bytes()))
+    let range = str::from_utf8(range).ok().and_then(|range| range.parse::<Ipv4Net>().ok());
+    range.is_some_and(|range| POOL.contains(&range.addr()))
 }
 
 /// Returns the pod CIDRs of a node without decoding it, because an allocation reads all nodes.
 fn ranges(node: &Object) -> impl Iterator<Item = &[u8]> {
-    let spec = raw::get(&node.bytes, &["spec"]).unwrap_or_default();
-    let quoted = raw::items(raw::get(spec, &["podCIDRs"]).unwrap_or_default())
-        .chain(raw::get(spec, &["podCIDR"]));
+    let spec = raw::get(&node.bytes, &Node::FIELD.spec()).unwrap_or_default();
+    let quoted = raw::items(raw::get(spec, &NodeSpec::FIELD.pod_cidrs()).unwrap_or_default())
+        .chain(raw::get(spec, &NodeSpec::FIELD.pod_cidr()));
     quoted
         .filter_map(|range| range.strip_prefix(b"\"")?.strip_suffix(b"\""))
         .filter(|range| !range.is_empty())

@@ -5,6 +5,8 @@
 use crate::framework::controller::Controller;
 use crate::framework::objects::EncodeError;
 use crate::framework::writes::create;
+use api::typed::coordination_v1::Lease;
+use api::typed::core_v1::{Namespace, Node};
 use model::decision::Decision;
 use model::object::key::Key;
 use model::watch_event::{EventType, WatchEvent};
@@ -12,8 +14,6 @@ use serde_json::json;
 use store::context::Context;
 use store::view::View;
 
-const NODES: &str = "nodes";
-const LEASES: &str = "leases.coordination.k8s.io";
 const NAMESPACE: &str = "kube-node-lease";
 
 pub(crate) const CONTROLLER: Controller = Controller { name: "node_lease", keys, all, decide };
@@ -21,25 +21,26 @@ pub(crate) const CONTROLLER: Controller = Controller { name: "node_lease", keys,
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let key = &event.object.key;
     match (&*key.resource, event.event_type) {
-        (NODES, EventType::Added) => vec![key.clone()],
-        (LEASES, EventType::Deleted) if &*key.namespace == NAMESPACE => {
-            vec![Key::new(NODES, "", &key.name)]
+        (Node::RESOURCE, EventType::Added) => vec![key.clone()],
+        (Lease::RESOURCE, EventType::Deleted) if &*key.namespace == NAMESPACE => {
+            vec![Key::new(Node::RESOURCE, "", &key.name)]
         }
-        ("namespaces", EventType::Added) if &*key.name == NAMESPACE => all(view),
+        (Namespace::RESOURCE, EventType::Added) if &*key.name == NAMESPACE => all(view),
         _ => Vec::new(),
     }
 }
 
 fn all(view: &View) -> Vec<Key> {
-    view.list(NODES, None).map(|object| object.key.clone()).collect()
+    view.list(Node::RESOURCE, None).map(|object| object.key.clone()).collect()
 }
 
 fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
     let namespace = view
-        .get("namespaces", "", NAMESPACE)
+        .get(Namespace::RESOURCE, "", NAMESPACE)
         .filter(|namespace| namespace.facet.deleting.is_none());
     let node = view.get_key(key).filter(|node| node.facet.deleting.is_none());
-    let (Some(node), Some(_), None) = (node, namespace, view.get(LEASES, NAMESPACE, &key.name))
+    let (Some(node), Some(_), None) =
+        (node, namespace, view.get(Lease::RESOURCE, NAMESPACE, &key.name))
     else {
         return Ok(Decision::idle());
     };
@@ -49,5 +50,5 @@ fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Result<Decision, Enco
     let lease = json!({"apiVersion": "coordination.k8s.io/v1", "kind": "Lease",
         "metadata": {"name": &*key.name, "namespace": NAMESPACE, "ownerReferences": [owner]},
         "spec": {"holderIdentity": &*key.name}});
-    Ok(Decision::one(vec![create(LEASES, &lease)?], ""))
+    Ok(Decision::one(vec![create(Lease::RESOURCE, &lease)?], ""))
 }

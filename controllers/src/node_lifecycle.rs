@@ -10,7 +10,9 @@ use crate::limits::{EVICTION_SECONDS, PAUSED_EVICTION_MILLIS};
 use api::event_recorder::KubernetesEvent;
 use api::kinds::conditions::{StatusCondition, find, is_true, put};
 use api::kinds::core::pod::conditions::{CONTAINERS_READY, POD_READY, mark_disrupted};
-use api::unstructured::{flag, list, number, set, text, unset};
+use api::typed::TaintEffect::{self, NoExecute, NoSchedule};
+use api::typed::core_v1::{Node, NodeCondition, Pod, PodCondition, Taint, Toleration};
+use api::typed::{ConditionStatus, PodPhase};
 use model::decision::Decision;
 use model::injected_bugs::{Bug, injected};
 use model::object::Object;
@@ -22,7 +24,6 @@ use std::sync::Arc;
 use store::context::Context;
 use store::view::View;
 
-const RESOURCE: &str = "nodes";
 const NOT_READY: &str = "node.kubernetes.io/not-ready";
 const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
 /// The reason of a pod's `Ready` condition while its node is not ready.
@@ -47,13 +48,13 @@ pub(crate) const CONTROLLER: Controller = Controller {
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let object = &event.object;
     match &*object.key.resource {
-        RESOURCE if event.event_type != EventType::Deleted => vec![object.key.clone()],
-        "pods" if event.event_type != EventType::Deleted => {
+        Node::RESOURCE if event.event_type != EventType::Deleted => vec![object.key.clone()],
+        Pod::RESOURCE if event.event_type != EventType::Deleted => {
             // Only a newly bound pod has not been checked yet. An unready node has a `NoExecute`
             // taint, or soon gets one.
             let before = event.before.as_ref().and_then(|pod| pod.facet.field("spec.nodeName"));
             let name = object.facet.field("spec.nodeName").filter(|name| before != Some(name));
-            let node = name.and_then(|name| view.get(RESOURCE, "", name));
+            let node = name.and_then(|name| view.get(Node::RESOURCE, "", name));
             node.filter(|node| has_no_execute_taint(node))
                 .map(|node| node.key.clone())
                 .into_iter()
@@ -64,11 +65,11 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
 }
 
 fn has_no_execute_taint(node: &Object) -> bool {
-    node.mentions(&["spec", "taints"], "NoExecute")
+    node.mentions(&Node::FIELD.spec().taints(), NoExecute.as_str())
 }
 
 fn all(view: &View) -> Vec<Key> {
-    view.list(RESOURCE, None).map(|object| object.key.clone()).collect()
+    view.list(Node::RESOURCE, None).map(|object| object.key.clone()).collect()
 }
 
 fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
@@ -78,13 +79,7 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
     update_taints(&mut node, now);
     let mut decision = Decision::default();
     let mut writes: Vec<_> = or_warning(view, now, replace(object, &node)).into_iter().collect();
-    let had =
-        |key: &str| list(&before, "/spec/taints").iter().any(|taint| is(taint, key, "NoExecute"));
-    let has =
-        |key: &str| list(&node, "/spec/taints").iter().any(|taint| is(taint, key, "NoExecute"));
-    if [NOT_READY, UNREACHABLE].iter().any(|key| has(key))
-        && ![NOT_READY, UNREACHABLE].iter().any(|key| had(key))
-    {
+    if has_lost_taint(Node::new(&node)) && !has_lost_taint(Node::new(&before)) {
         let message = format!("Node {} status is now: NodeNotReady", object.key.name);
         let report = KubernetesEvent {
             component: "node-controller",
@@ -95,33 +90,26 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
         writes.extend(events::write(view, &node, report, now));
     }
     decision.push(writes, "taints");
-    let pods: Vec<&Arc<Object>> =
-        view.list_by_field("pods", "spec.nodeName", &object.key.name).collect();
-    let execute: Vec<&Value> = list(&node, "/spec/taints")
-        .iter()
-        .filter(|taint| text(taint, "/effect") == "NoExecute")
-        .collect();
-    for pod in pods {
-        if pod.facet.deleting.is_some()
-            || matches!(pod.facet.field("status.phase"), Some("Succeeded" | "Failed"))
-        {
+    let taints = Node::new(&node).spec().taints();
+    let execute: Vec<Taint<'_>> =
+        taints.iter().filter(|taint| taint.effect() == NoExecute).collect();
+    for pod in view.list_by_field(Pod::RESOURCE, "spec.nodeName", &object.key.name) {
+        let phase = PodPhase::parse(pod.facet.field("status.phase").unwrap_or_default());
+        if pod.facet.deleting.is_some() || phase.is_terminal() {
             continue;
         }
-        if execute.is_empty() && !pod.mentions(&["status", "conditions"], NODE_NOT_READY) {
+        if execute.is_empty() && !pod.mentions(&Pod::FIELD.status().conditions(), NODE_NOT_READY) {
             continue;
         }
         let value = pod.value();
-        match eviction_time(&value, &execute) {
+        match eviction_time(Pod::new(&value), &execute) {
             Some(due) if due <= now && may_evict(view, &execute) => {
                 evict(view, pod, &value, now, &mut decision)
             }
             due => {
                 if let Some(due) = due {
-                    decision.wake(due.max(Millis(now.0.saturating_add(if due <= now {
-                        PAUSED_EVICTION_MILLIS
-                    } else {
-                        0
-                    }))));
+                    let paused = Millis(now.0.saturating_add(PAUSED_EVICTION_MILLIS));
+                    decision.wake(if due <= now { paused } else { due });
                 }
                 mark_ready(view, pod, value, is_true(&node, "Ready"), now, &mut decision);
             }
@@ -130,101 +118,98 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
     decision
 }
 
-fn is(taint: &Value, key: &str, effect: &str) -> bool {
-    text(taint, "/key") == key && text(taint, "/effect") == effect
+fn is(taint: &Value, key: &str, effect: TaintEffect) -> bool {
+    let taint = Taint::new(taint);
+    taint.key() == key && taint.effect() == effect
+}
+
+/// Whether the taint says that its node is not ready or unreachable.
+fn is_lost(taint: Taint<'_>) -> bool {
+    matches!(taint.key(), NOT_READY | UNREACHABLE)
+}
+
+fn has_lost_taint(node: Node<'_>) -> bool {
+    node.spec().taints().iter().any(|taint| is_lost(taint) && taint.effect() == NoExecute)
+}
+
+/// Whether the taint is one of those that derive from conditions.
+fn is_managed(taint: Taint<'_>) -> bool {
+    let is_pressure = || PRESSURES.iter().any(|(_, key)| *key == taint.key());
+    match taint.effect() {
+        NoExecute => is_lost(taint),
+        NoSchedule => is_lost(taint) || taint.key() == CORDONED || is_pressure(),
+        _ => false,
+    }
 }
 
 /// Updates the taints that derive from conditions, and keeps all others.
 fn update_taints(node: &mut Value, now: Millis) {
-    let lost = match find(node, "Ready").map(|condition| text(condition, "/status")) {
-        Some("True") => None,
-        Some("Unknown") => Some(UNREACHABLE),
+    let lost = match find(node, "Ready").map(|condition| NodeCondition::new(condition).status()) {
+        Some(ConditionStatus::True) => None,
+        Some(ConditionStatus::Unknown) => Some(UNREACHABLE),
         _ => Some(NOT_READY),
     };
-    let mut wanted: Vec<(&str, &str)> = Vec::new();
-    wanted.extend(lost.iter().flat_map(|key| [(*key, "NoSchedule"), (*key, "NoExecute")]));
+    let mut wanted: Vec<(&str, TaintEffect)> = Vec::new();
+    wanted.extend(lost.iter().flat_map(|key| [(*key, NoSchedule), (*key, NoExecute)]));
     wanted.extend(
-        PRESSURES
-            .iter()
-            .filter(|(kind, _)| is_true(node, kind))
-            .map(|(_, key)| (*key, "NoSchedule")),
+        PRESSURES.iter().filter(|(kind, _)| is_true(node, kind)).map(|(_, key)| (*key, NoSchedule)),
     );
-    if flag(node, "/spec/unschedulable") {
-        wanted.push((CORDONED, "NoSchedule"));
+    if Node::new(node).spec().unschedulable() {
+        wanted.push((CORDONED, NoSchedule));
     }
-    let ours = |taint: &Value| {
-        let key = text(taint, "/key");
-        let effect = text(taint, "/effect");
-        let lifecycle =
-            [NOT_READY, UNREACHABLE].contains(&key) && matches!(effect, "NoSchedule" | "NoExecute");
-        lifecycle
-            || (effect == "NoSchedule"
-                && (key == CORDONED || PRESSURES.iter().any(|(_, known)| *known == key)))
-    };
-    let mut taints = list(node, "/spec/taints").to_vec();
+    let mut taints = Node::new(node).spec().taints().as_slice().to_vec();
     taints.retain(|taint| {
         injected(Bug::TaintsNotRemoved)
-            || !ours(taint)
-            || wanted.iter().any(|(key, effect)| is(taint, key, effect))
+            || !is_managed(Taint::new(taint))
+            || wanted.iter().any(|(key, effect)| is(taint, key, *effect))
     });
     for (key, effect) in wanted {
         if !taints.iter().any(|taint| is(taint, key, effect)) {
-            taints.push(json!({"key": key, "effect": effect}));
+            taints.push(json!({"key": key, "effect": effect.as_str()}));
         }
     }
     // `tolerationSeconds` counts from `timeAdded`.
-    for taint in taints.iter_mut().filter(|taint| text(taint, "/effect") == "NoExecute") {
-        if text(taint, "/timeAdded").is_empty() {
-            taint["timeAdded"] = now.rfc3339().into();
+    for value in &mut taints {
+        let taint = Taint::new(value);
+        if taint.effect() == NoExecute && taint.time_added().as_str().is_none_or(str::is_empty) {
+            Taint::FIELD.time_added().set(value, now.rfc3339());
         }
     }
-    if taints.is_empty() {
-        unset(node, &["spec", "taints"]);
-    } else {
-        set(node, &["spec", "taints"], taints);
-    }
+    Node::FIELD.spec().taints().set_items(node, taints);
 }
 
 /// Returns when the `NoExecute` taints evict the pod, or `None` if it tolerates them without a time
 /// limit.
-fn eviction_time(pod: &Value, taints: &[&Value]) -> Option<Millis> {
-    let leave = |taint: &&Value| {
-        let since = Millis::parse(text(taint, "/timeAdded")).unwrap_or(Millis(0));
-        let tolerates = |toleration: &&Value| {
-            let (key, exists) =
-                (text(toleration, "/key"), text(toleration, "/operator") == "Exists");
-            let keyed = key == text(taint, "/key") || (key.is_empty() && exists);
-            keyed
-                && matches!(text(toleration, "/effect"), "" | "NoExecute")
-                && (exists || text(toleration, "/value") == text(taint, "/value"))
-        };
-        let tolerations: Vec<&Value> =
-            list(pod, "/spec/tolerations").iter().filter(tolerates).collect();
-        let seconds = if tolerations.is_empty() {
-            // Use the default that the admission plug-in `DefaultTolerationSeconds` adds.
-            let lost = [NOT_READY, UNREACHABLE].contains(&text(taint, "/key"));
-            Some(if lost { EVICTION_SECONDS } else { 0 })
-        } else {
-            tolerations
-                .iter()
-                .filter_map(|toleration| number(toleration, "/tolerationSeconds"))
-                .min()
-        };
-        seconds.map(|seconds| {
-            Millis(
-                since.0.saturating_add(u64::try_from(seconds).unwrap_or(0).saturating_mul(1_000)),
-            )
-        })
+fn eviction_time(pod: Pod<'_>, taints: &[Taint<'_>]) -> Option<Millis> {
+    let due = |taint: &Taint<'_>| {
+        let since = taint.time_added().millis().unwrap_or(Millis(0));
+        let seconds = u64::try_from(toleration_seconds(pod, *taint)?).unwrap_or(0);
+        Some(Millis(since.0.saturating_add(seconds.saturating_mul(1_000))))
     };
-    taints.iter().filter_map(leave).min()
+    taints.iter().filter_map(due).min()
+}
+
+/// Returns how long the pod tolerates a `NoExecute` taint, or `None` if there is no limit.
+fn toleration_seconds(pod: Pod<'_>, taint: Taint<'_>) -> Option<i64> {
+    let tolerates = |toleration: &Toleration<'_>| {
+        let exists = toleration.operator() == "Exists";
+        (toleration.key() == taint.key() || toleration.key().is_empty() && exists)
+            && matches!(toleration.effect(), TaintEffect::Unset | NoExecute)
+            && (exists || toleration.value() == taint.value())
+    };
+    let mut tolerations = pod.spec().tolerations().iter().filter(tolerates).peekable();
+    if tolerations.peek().is_none() {
+        // Use the default that the admission plug-in `DefaultTolerationSeconds` adds.
+        return Some(if is_lost(taint) { EVICTION_SECONDS } else { 0 });
+    }
+    tolerations.filter_map(Toleration::toleration_seconds).min()
 }
 
 /// Pauses evictions from unready nodes while no node is ready, because the fault is then probably
 /// in the control plane.
-fn may_evict(view: &View, taints: &[&Value]) -> bool {
-    let lost = |taint: &&Value| [NOT_READY, UNREACHABLE].contains(&text(taint, "/key"));
-    !taints.iter().all(lost)
-        || view.list(RESOURCE, None).any(|node| is_true(&node.value(), "Ready"))
+fn may_evict(view: &View, taints: &[Taint<'_>]) -> bool {
+    !taints.iter().copied().all(is_lost)
+        || view.list(Node::RESOURCE, None).any(|node| is_true(&node.value(), "Ready"))
 }
 
 fn evict(view: &View, pod: &Arc<Object>, value: &Value, now: Millis, decision: &mut Decision) {
@@ -260,8 +245,8 @@ fn mark_ready(
     decision: &mut Decision,
 ) {
     let mut event = None;
-    let marked =
-        find(&value, POD_READY).is_some_and(|ready| text(ready, "/reason") == NODE_NOT_READY);
+    let marked = find(&value, POD_READY)
+        .is_some_and(|ready| PodCondition::new(ready).reason() == NODE_NOT_READY);
     if !node_ready && is_true(&value, POD_READY) {
         let wanted = StatusCondition {
             kind: POD_READY,

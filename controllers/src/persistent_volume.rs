@@ -15,6 +15,8 @@ use api::admission::default_storage_class::default_class;
 use api::kinds::core::persistent_volume::CLAIM_FIELD;
 use api::kinds::core::pod::references::volume_claims;
 use api::kinds::storage::storage_class::{IS_DEFAULT, LOCAL_PATH_PROVISIONER};
+use api::typed::ClaimPhase;
+use api::typed::core_v1::{Node, Pod};
 use api::volume_binding::local_path;
 use api::volume_binding::objects::{
     CLAIMS, CLASSES, Claim, VOLUMES, Volume, is_enabled, may_use_claims,
@@ -42,7 +44,7 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
         event.before.as_ref().and_then(|old| old.facet.field(path)) != object.facet.field(path)
     };
     match &*object.key.resource {
-        "pods"
+        Pod::RESOURCE
             if view.count(CLAIMS, None) > 0
                 && changed("spec.nodeName")
                 && may_use_claims(object) =>
@@ -69,7 +71,7 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
                 .collect()
         }
         CLASSES => unbound_claims(view).chain([Key::new(CLASSES, "", CLASS)]).collect(),
-        "nodes" if event.event_type != EventType::Modified => {
+        Node::RESOURCE if event.event_type != EventType::Modified => {
             released_volumes(view).chain(unbound_claims(view)).collect()
         }
         _ if api::parts::is_key(&object.key) => all(view),
@@ -78,7 +80,7 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
 }
 
 fn is_bound(claim: &Object) -> bool {
-    claim.facet.field("status.phase") == Some("Bound")
+    claim.facet.field("status.phase") == Some(ClaimPhase::Bound.as_str())
 }
 
 /// Returns the namespace and the name in the volume's `claimRef`.

@@ -7,7 +7,7 @@ use crate::framework::controller::Controller;
 use crate::framework::objects::{EncodeError, or_warning};
 use crate::framework::writes::{create, replace};
 use api::kinds::core::service_account::{AUTHORITY, DEFAULT, ROOT_CA, default_account, root_ca};
-use api::unstructured::{set, text};
+use api::typed::core_v1::{ConfigMap, Namespace, ServiceAccount};
 use model::decision::Decision;
 use model::object::Object;
 use model::object::key::Key;
@@ -17,23 +17,23 @@ use std::sync::Arc;
 use store::context::Context;
 use store::view::View;
 
-const RESOURCE: &str = "namespaces";
-
 pub(crate) const CONTROLLER: Controller = Controller { name: "service_account", keys, all, decide };
 
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let key = &event.object.key;
-    let of_namespace = |name: &str| vec![Key::new(RESOURCE, "", name)];
+    let of_namespace = |name: &str| vec![Key::new(Namespace::RESOURCE, "", name)];
     match (&*key.resource, &*key.name) {
-        (RESOURCE, name) => of_namespace(name),
-        ("serviceaccounts", DEFAULT) | ("configmaps", ROOT_CA) => of_namespace(&key.namespace),
-        ("configmaps", name) if (&*key.namespace, name) == AUTHORITY => all(view),
+        (Namespace::RESOURCE, name) => of_namespace(name),
+        (ServiceAccount::RESOURCE, DEFAULT) | (ConfigMap::RESOURCE, ROOT_CA) => {
+            of_namespace(&key.namespace)
+        }
+        (ConfigMap::RESOURCE, name) if (&*key.namespace, name) == AUTHORITY => all(view),
         _ => Vec::new(),
     }
 }
 
 fn all(view: &View) -> Vec<Key> {
-    view.list(RESOURCE, None).map(|object| object.key.clone()).collect()
+    view.list(Namespace::RESOURCE, None).map(|object| object.key.clone()).collect()
 }
 
 fn decide(Context { view, now }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
@@ -42,18 +42,21 @@ fn decide(Context { view, now }: Context<'_>, key: &Key) -> Result<Decision, Enc
         return Ok(Decision::idle());
     };
     let mut decision = Decision::default();
-    if view.get("serviceaccounts", namespace, DEFAULT).is_none() {
-        decision.push(vec![create("serviceaccounts", &default_account(namespace))?], "");
+    if view.get(ServiceAccount::RESOURCE, namespace, DEFAULT).is_none() {
+        decision.push(vec![create(ServiceAccount::RESOURCE, &default_account(namespace))?], "");
     }
-    let source = view.get("configmaps", AUTHORITY.0, AUTHORITY.1).map(|object| object.value());
-    let authority =
-        source.as_ref().map(|value| text(value, "/data/ca.crt")).filter(|text| !text.is_empty());
+    let source =
+        view.get(ConfigMap::RESOURCE, AUTHORITY.0, AUTHORITY.1).map(|object| object.value());
+    let authority = source
+        .as_ref()
+        .and_then(|value| ConfigMap::new(value).data().get("ca.crt"))
+        .filter(|text| !text.is_empty());
     let Some(authority) = authority else { return Ok(decision) };
-    let write = match view.get("configmaps", namespace, ROOT_CA) {
-        None => Some(create("configmaps", &root_ca(namespace, authority))?),
+    let write = match view.get(ConfigMap::RESOURCE, namespace, ROOT_CA) {
+        None => Some(create(ConfigMap::RESOURCE, &root_ca(namespace, authority))?),
         Some(object) => {
             let mut value = object.value();
-            set(&mut value, &["data"], json!({"ca.crt": authority}));
+            ConfigMap::FIELD.data().set(&mut value, json!({"ca.crt": authority}));
             or_warning(view, now, replace(object, &value))
         }
     };

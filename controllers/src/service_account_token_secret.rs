@@ -4,6 +4,7 @@ use crate::framework::controller::Controller;
 use crate::framework::objects::EncodeError;
 use crate::framework::writes::begin_deletion;
 use api::kinds::core::service_account::{ACCOUNT_NAME, ACCOUNT_UID, TOKEN_SECRET};
+use api::typed::core_v1::{Secret, ServiceAccount};
 use model::decision::Decision;
 use model::object::Object;
 use model::object::key::Key;
@@ -11,23 +12,21 @@ use model::watch_event::{EventType, WatchEvent};
 use store::context::Context;
 use store::view::View;
 
-const RESOURCE: &str = "secrets";
-
 pub(crate) const CONTROLLER: Controller = Controller { name: "token_secrets", keys, all, decide };
 
 fn holds_token(secret: &Object) -> bool {
-    &*secret.key.resource == RESOURCE && secret.facet.field("type") == Some(TOKEN_SECRET)
+    &*secret.key.resource == Secret::RESOURCE && secret.facet.field("type") == Some(TOKEN_SECRET)
 }
 
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let object = &event.object;
     match &*object.key.resource {
-        RESOURCE if event.event_type != EventType::Deleted && holds_token(object) => {
+        Secret::RESOURCE if event.event_type != EventType::Deleted && holds_token(object) => {
             vec![object.key.clone()]
         }
-        "serviceaccounts" if event.event_type != EventType::Modified => {
+        ServiceAccount::RESOURCE if event.event_type != EventType::Modified => {
             let all = view
-                .list(RESOURCE, Some(&object.key.namespace))
+                .list(Secret::RESOURCE, Some(&object.key.namespace))
                 .filter(|secret| holds_token(secret));
             all.map(|secret| secret.key.clone()).collect()
         }
@@ -36,7 +35,7 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
 }
 
 fn all(view: &View) -> Vec<Key> {
-    view.list(RESOURCE, None)
+    view.list(Secret::RESOURCE, None)
         .filter(|secret| holds_token(secret))
         .map(|secret| secret.key.clone())
         .collect()
@@ -48,8 +47,8 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision,
     };
     let value = secret.value();
     let annotation =
-        |name: &str| value["metadata"]["annotations"][name].as_str().unwrap_or_default();
-    let account = view.get("serviceaccounts", &key.namespace, annotation(ACCOUNT_NAME));
+        |name: &str| Secret::new(&value).metadata().annotations().get(name).unwrap_or_default();
+    let account = view.get(ServiceAccount::RESOURCE, &key.namespace, annotation(ACCOUNT_NAME));
     let uid = annotation(ACCOUNT_UID);
     if account.is_some_and(|account| uid.is_empty() || account.uid.to_string() == uid) {
         return Ok(Decision::idle());

@@ -15,7 +15,10 @@ use api::event_recorder::KubernetesEvent;
 use api::kinds::conditions::{self, StatusCondition};
 use api::kinds::core::service::allocation::PORTS;
 use api::parts::{self, Choice, Part};
-use api::unstructured::{list, set, text, unset};
+use api::typed::ServiceType;
+use api::typed::core_v1::{Endpoints, LoadBalancerIngress, Node, Service};
+use api::typed::discovery_v1::EndpointSlice;
+use api::typed::meta_v1::Condition;
 use model::command::Write;
 use model::decision::Decision;
 use model::object::Object;
@@ -29,32 +32,30 @@ use store::view::View;
 pub const CONDITION: &str = "rutter.dev/LoadBalancerReady";
 /// The reason of the condition and of the Event if a port is refused.
 const REFUSED: &str = "PortUnavailable";
-const SERVICES: &str = "services";
-const INGRESS: [&str; 3] = ["status", "loadBalancer", "ingress"];
 
 /// A key is a Service, which may be deleted.
 pub(crate) const CONTROLLER: Controller =
     Controller { name: "service_load_balancer", keys, all, decide };
 
 fn is_load_balancer(service: &Object) -> bool {
-    service.facet.field("spec.type") == Some("LoadBalancer")
+    service.facet.field("spec.type") == Some(ServiceType::LoadBalancer.as_str())
 }
 
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let (object, key) = (&event.object, &event.object.key);
     let (before, deleted) = (event.before.as_deref(), event.event_type == EventType::Deleted);
     match &*key.resource {
-        SERVICES if is_load_balancer(object) || before.is_some_and(is_load_balancer) => {
+        Service::RESOURCE if is_load_balancer(object) || before.is_some_and(is_load_balancer) => {
             vec![key.clone()]
         }
-        addresses::SLICES => {
+        EndpointSlice::RESOURCE => {
             let name = object.facet.label(addresses::SERVICE_LABEL).unwrap_or_default();
             let service = view
-                .get(SERVICES, &key.namespace, name)
+                .get(Service::RESOURCE, &key.namespace, name)
                 .filter(|service| is_load_balancer(service));
             service.map(|service| service.key.clone()).into_iter().collect()
         }
-        "nodes" => {
+        Node::RESOURCE => {
             let services = load_balancers(view);
             let unchanged =
                 || !deleted && before.and_then(addresses::of_node) == addresses::of_node(object);
@@ -64,11 +65,12 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
         // holder.
         PORTS => {
             let refused = |key: &Key| {
-                view.get_key(key).is_some_and(|service| service.mentions(&["status"], REFUSED))
+                view.get_key(key)
+                    .is_some_and(|service| service.mentions(&Service::FIELD.status(), REFUSED))
             };
             load_balancers(view).into_iter().filter(refused).collect()
         }
-        "endpoints" if (&*key.namespace, &*key.name) == ("default", "kubernetes") => {
+        Endpoints::RESOURCE if (&*key.namespace, &*key.name) == ("default", "kubernetes") => {
             load_balancers(view)
         }
         _ if parts::is_key(key) => load_balancers(view),
@@ -77,7 +79,7 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
 }
 
 fn load_balancers(view: &View) -> Vec<Key> {
-    view.list(SERVICES, None)
+    view.list(Service::RESOURCE, None)
         .filter(|service| is_load_balancer(service))
         .map(|service| service.key.clone())
         .collect()
@@ -94,7 +96,7 @@ fn decide(context: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
         return Ok(Decision::one(release().collect(), "the Service was deleted"));
     };
     let service = object.value();
-    Ok(match reason_to_ignore(view, object, &service) {
+    Ok(match reason_to_ignore(view, object, Service::new(&service)) {
         None => serve(context, object, service)?,
         Some(_)
             if conditions::find(&service, CONDITION).is_none() && release().next().is_none() =>
@@ -108,12 +110,12 @@ fn decide(context: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
     })
 }
 
-fn reason_to_ignore(view: &View, object: &Object, service: &Value) -> Option<&'static str> {
+fn reason_to_ignore(view: &View, object: &Object, service: Service<'_>) -> Option<&'static str> {
     if !is_load_balancer(object) || object.facet.deleting.is_some() {
         Some("the Service no longer needs a load balancer")
     } else if Part::LoadBalancer.choice(view.get_key(&parts::key())) != Choice::Builtin {
         Some("the built-in load balancer is off")
-    } else if !text(service, "/spec/loadBalancerClass").is_empty() || has_foreign_entries(service) {
+    } else if !service.spec().load_balancer_class().is_empty() || has_foreign_entries(service) {
         // Overwriting another controller's addresses would make both controllers write for ever.
         Some("another controller provides the load balancer")
     } else {
@@ -121,18 +123,14 @@ fn reason_to_ignore(view: &View, object: &Object, service: &Value) -> Option<&'s
     }
 }
 
-fn entries(service: &Value) -> &[Value] {
-    list(service, "/status/loadBalancer/ingress")
+fn has_foreign_entries(service: Service<'_>) -> bool {
+    let mut entries = service.status().load_balancer().ingress().iter();
+    entries
+        .any(|entry| !is_own_entry(entry) || conditions::find(service.json(), CONDITION).is_none())
 }
 
-fn has_foreign_entries(service: &Value) -> bool {
-    entries(service)
-        .iter()
-        .any(|entry| !is_own_entry(entry) || conditions::find(service, CONDITION).is_none())
-}
-
-fn is_own_entry(entry: &Value) -> bool {
-    entry["ipMode"] == "Proxy" && entry["ports"].is_array()
+fn is_own_entry(entry: LoadBalancerIngress<'_>) -> bool {
+    entry.ip_mode() == "Proxy" && entry.ports().json().is_array()
 }
 
 fn serve(
@@ -140,11 +138,11 @@ fn serve(
     object: &Object,
     mut service: Value,
 ) -> Result<Decision, EncodeError> {
-    let assignment = ports::assign(view, &object.key, &service)?;
+    let assignment = ports::assign(view, &object.key, Service::new(&service))?;
     let addresses = if assignment.status.is_empty() {
         Vec::new()
     } else {
-        addresses::of_service(view, &service)
+        addresses::of_service(view, Service::new(&service))
     };
     let (status, reason, message) = if !assignment.refusals.is_empty() {
         ("False", REFUSED, assignment.refusals.join("; "))
@@ -162,11 +160,12 @@ fn serve(
         )
     };
     let repeated = conditions::find(&service, CONDITION)
-        .is_some_and(|condition| condition["message"] == message);
+        .is_some_and(|condition| Condition::new(condition).message() == message);
     // With `ipMode: VIP`, every node would intercept the traffic to whatever address another node
     // reports.
     let entry = |address| json!({"ip": address, "ipMode": "Proxy", "ports": assignment.status});
-    set_list(&mut service, &INGRESS, addresses.iter().map(entry).collect());
+    let entries = addresses.iter().map(entry).collect();
+    Service::FIELD.status().load_balancer().ingress().set_items(&mut service, entries);
     conditions::put(
         &mut service,
         StatusCondition { kind: CONDITION, status, reason, message: &message },
@@ -189,17 +188,13 @@ fn serve(
 
 /// Removes this controller's addresses and its condition.
 fn clear_status(object: &Object, mut service: Value) -> Result<Option<Write>, EncodeError> {
-    let others = entries(&service).iter().filter(|entry| !is_own_entry(entry)).cloned().collect();
-    set_list(&mut service, &INGRESS, others);
-    let others = list(&service, "/status/conditions")
-        .iter()
-        .filter(|one| one["type"] != CONDITION)
-        .cloned()
-        .collect();
-    set_list(&mut service, &["status", "conditions"], others);
-    replace(object, &service)
-}
+    let status = Service::new(&service).status();
+    let entries = status.load_balancer().ingress().iter().filter(|entry| !is_own_entry(*entry));
+    let entries = entries.map(|entry| entry.json().clone()).collect();
+    let conditions = status.conditions().iter().filter(|condition| condition.r#type() != CONDITION);
+    let conditions = conditions.map(|condition| condition.json().clone()).collect();
 
-fn set_list(service: &mut Value, path: &[&str], items: Vec<Value>) {
-    if items.is_empty() { unset(service, path) } else { set(service, path, items) }
+    Service::FIELD.status().load_balancer().ingress().set_items(&mut service, entries);
+    Service::FIELD.status().conditions().set_items(&mut service, conditions);
+    replace(object, &service)
 }

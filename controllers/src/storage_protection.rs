@@ -7,16 +7,14 @@ use crate::framework::controller::Controller;
 use crate::framework::writes::drop_finalizer;
 use api::admission::storage_object_in_use_protection::{CLAIM, VOLUME};
 use api::kinds::core::pod::references::volume_claims;
-use api::unstructured::{list, text};
+use api::typed::core_v1::{PersistentVolume, PersistentVolumeClaim, Pod};
+use api::typed::{AnyObject, VolumePhase};
 use model::decision::Decision;
 use model::object::Object;
 use model::object::key::Key;
 use model::watch_event::{EventType, WatchEvent};
 use store::context::Context;
 use store::view::View;
-
-const CLAIMS: &str = "persistentvolumeclaims";
-const VOLUMES: &str = "persistentvolumes";
 
 /// Keys are claims and volumes that are being deleted.
 pub(crate) const CONTROLLER: Controller = Controller {
@@ -26,7 +24,7 @@ pub(crate) const CONTROLLER: Controller = Controller {
     decide: |context, key| Ok(decide(context, key)),
 };
 
-fn going(object: &Object) -> bool {
+fn is_finalizing(object: &Object) -> bool {
     object.facet.deleting.is_some() && object.facet.finalizers
 }
 
@@ -34,32 +32,42 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let object = &event.object;
     let ending = event.event_type == EventType::Deleted || object.facet.deleting.is_some();
     match &*object.key.resource {
-        CLAIMS | VOLUMES if event.event_type != EventType::Deleted && going(object) => {
+        PersistentVolumeClaim::RESOURCE | PersistentVolume::RESOURCE
+            if event.event_type != EventType::Deleted && is_finalizing(object) =>
+        {
             vec![object.key.clone()]
         }
         // A pod releases its claims when it is deleted, and its ephemeral claims when it has shut
         // down.
-        "pods" if ending && view.count(CLAIMS, Some(&object.key.namespace)) > 0 => {
+        Pod::RESOURCE
+            if ending
+                && view.count(PersistentVolumeClaim::RESOURCE, Some(&object.key.namespace)) > 0 =>
+        {
             let pod = object.value();
-            let claims = volume_claims(&pod)
-                .map(|claim| Key::new(CLAIMS, &object.key.namespace, &claim.name));
-            claims.filter(|key| view.get_key(key).is_some_and(|claim| going(claim))).collect()
+            let claims = volume_claims(&pod).map(|claim| {
+                Key::new(PersistentVolumeClaim::RESOURCE, &object.key.namespace, &claim.name)
+            });
+            claims
+                .filter(|key| view.get_key(key).is_some_and(|claim| is_finalizing(claim)))
+                .collect()
         }
         _ => Vec::new(),
     }
 }
 
 fn all(view: &View) -> Vec<Key> {
-    let objects = view.list(CLAIMS, None).chain(view.list(VOLUMES, None));
-    objects.filter(|object| going(object)).map(|object| object.key.clone()).collect()
+    let objects = view
+        .list(PersistentVolumeClaim::RESOURCE, None)
+        .chain(view.list(PersistentVolume::RESOURCE, None));
+    objects.filter(|object| is_finalizing(object)).map(|object| object.key.clone()).collect()
 }
 
 fn used(view: &View, claim: &Object) -> bool {
-    let pods = view.list("pods", Some(&claim.key.namespace));
+    let pods = view.list(Pod::RESOURCE, Some(&claim.key.namespace));
     // An unbound pod is never scheduled with a claim that is being deleted.
-    let mut placed =
+    let mut bound =
         pods.filter(|pod| pod.facet.field("spec.nodeName").is_some_and(|node| !node.is_empty()));
-    placed.any(|pod| pod_uses_claim(pod, claim))
+    bound.any(|pod| pod_uses_claim(pod, claim))
 }
 
 /// An ephemeral claim counts only if the pod controls it and has not shut down. Otherwise, a
@@ -68,23 +76,23 @@ fn pod_uses_claim(pod: &Object, claim: &Object) -> bool {
     let value = pod.value();
     let controlled =
         claim.facet.owners.iter().any(|owner| owner.controller && owner.uid == pod.uid.0);
-    let shut_down =
-        pod.facet.deleting.is_some() && value["metadata"]["deletionGracePeriodSeconds"] == 0;
+    let shut_down = pod.facet.deleting.is_some()
+        && Pod::new(&value).metadata().deletion_grace_period_seconds() == Some(0);
     volume_claims(&value).any(|mounted| {
         *mounted.name == *claim.key.name && (!mounted.ephemeral || controlled && !shut_down)
     })
 }
 
 fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Decision {
-    let Some(object) = view.get_key(key).filter(|object| going(object)) else {
+    let Some(object) = view.get_key(key).filter(|object| is_finalizing(object)) else {
         return Decision::idle();
     };
     let value = object.value();
     let (finalizer, used) = match &*key.resource {
-        CLAIMS => (CLAIM, used(view, object)),
-        _ => (VOLUME, text(&value, "/status/phase") == "Bound"),
+        PersistentVolumeClaim::RESOURCE => (CLAIM, used(view, object)),
+        _ => (VOLUME, PersistentVolume::new(&value).status().phase() == VolumePhase::Bound),
     };
-    if used || !list(&value, "/metadata/finalizers").iter().any(|held| held == finalizer) {
+    if used || !AnyObject::new(&value).metadata().finalizers().contains(finalizer) {
         return Decision::idle();
     }
     Decision::one(drop_finalizer(object, finalizer).into_iter().collect(), "no longer in use")

@@ -2,7 +2,7 @@
 use crate::framework::controller::Controller;
 use crate::framework::writes::remove;
 use crate::limits::SWEEP_COMMANDS;
-use api::unstructured::text;
+use api::typed::core_v1::Secret;
 use model::decision::Decision;
 use model::object::Object;
 use model::object::key::Key;
@@ -32,18 +32,18 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
 
 fn is_token(object: &Object) -> bool {
     let key = &object.key;
-    &*key.resource == "secrets"
+    &*key.resource == Secret::RESOURCE
         && &*key.namespace == NAMESPACE
         && key.name.starts_with(JOIN_TOKEN_PREFIX)
 }
 
 fn all(_view: &View) -> Vec<Key> {
-    vec![Key::new("secrets", NAMESPACE, "")]
+    vec![Key::new(Secret::RESOURCE, NAMESPACE, "")]
 }
 
 fn decide(Context { view, now, .. }: Context<'_>, _key: &Key) -> Decision {
     let mut decision = Decision::default();
-    for object in view.list("secrets", Some(NAMESPACE)).filter(|object| is_token(object)) {
+    for object in view.list(Secret::RESOURCE, Some(NAMESPACE)).filter(|object| is_token(object)) {
         let Some(end) = expires(object) else { continue };
         if end > now {
             decision.wake(end);
@@ -60,8 +60,10 @@ fn decide(Context { view, now, .. }: Context<'_>, _key: &Key) -> Decision {
 /// deleted.
 fn expires(object: &Object) -> Option<Millis> {
     let value = object.value();
-    let data = api::format::base64::decode(text(&value, "/data/expiration"))?;
-    let token =
-        text(&value, "/type") == "bootstrap.kubernetes.io/token" && object.facet.deleting.is_none();
-    Millis::parse(std::str::from_utf8(&data).ok()?).filter(|_| token)
+    let secret = Secret::new(&value);
+    if secret.r#type() != "bootstrap.kubernetes.io/token" || object.facet.deleting.is_some() {
+        return None;
+    }
+    let expiration = api::format::base64::decode(secret.data().get("expiration")?)?;
+    Millis::parse(std::str::from_utf8(&expiration).ok()?)
 }

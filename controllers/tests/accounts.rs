@@ -14,7 +14,7 @@ fn account(name: &str) -> Value {
 }
 
 #[test]
-fn pods_are_made_once_their_account_is_there() {
+fn pods_are_created_once_their_service_account_exists() {
     let mut cluster = Cluster::new(1);
     let mut set = replica_set("web", 2);
     set["spec"]["template"]["spec"]["serviceAccountName"] = "robot".into();
@@ -29,7 +29,7 @@ fn pods_are_made_once_their_account_is_there() {
         .find(|event| event["reason"] == "FailedCreate");
     let want = "Error creating: pods \"web-\" is forbidden: error looking up service account \
         default/robot: serviceaccount \"robot\" not found";
-    assert_eq!(recorded.expect("told")["message"], want);
+    assert_eq!(recorded.expect("the Event exists")["message"], want);
     cluster.create(ACCOUNTS, account("robot"));
     cluster.settle();
     let pods = cluster.active("default");

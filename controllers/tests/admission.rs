@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 
 fn set(name: &str, container: Value) -> Value {
     let mut one = json!({"name": "c", "image": "i"});
-    for (member, value) in container.as_object().into_iter().flatten() {
-        one[member] = value.clone();
+    for (field, value) in container.as_object().into_iter().flatten() {
+        one[field] = value.clone();
     }
     json!({
         "apiVersion": "apps/v1", "kind": "ReplicaSet",
@@ -35,7 +35,7 @@ fn enforce(cluster: &mut Cluster, level: &str) {
 }
 
 #[test]
-fn pods_that_violate_a_policy_are_not_made_until_they_do_not() {
+fn pods_are_not_created_while_they_violate_a_policy() {
     let mut cluster = Cluster::new(1);
     enforce(&mut cluster, "baseline");
     cluster.create("replicasets.apps", set("w", json!({"securityContext": {"privileged": true}})));
@@ -93,7 +93,7 @@ fn pods_are_completed_by_limit_ranges_and_runtime_classes() {
 }
 
 #[test]
-fn a_job_and_a_stateful_set_tell_what_is_refused() {
+fn a_job_and_a_stateful_set_report_pods_that_admission_refuses() {
     let mut cluster = Cluster::new(1);
     enforce(&mut cluster, "restricted");
     let template = json!({

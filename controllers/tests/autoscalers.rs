@@ -207,7 +207,7 @@ fn an_unknown_metric_is_reported_once_and_prevents_only_scaling_down() {
     });
     let mut memory = cpu();
     memory["resource"]["name"] = "memory".into();
-    for (metric, reason, words) in [
+    for (metric, reason, expected) in [
         (queue, "FailedGetExternalMetric", "is not served"),
         (memory, "FailedGetResourceMetric", "missing request for memory in container c"),
     ] {
@@ -217,7 +217,7 @@ fn an_unknown_metric_is_reported_once_and_prevents_only_scaling_down() {
         assert_eq!(web.reason("ScalingActive"), reason);
         assert!(matches!(
             &web.events(reason)[..],
-            [event] if event.starts_with("1 ") && event.contains(words)
+            [event] if event.starts_with("1 ") && event.contains(expected)
         ));
         assert_eq!(web.after(&[70, 70]), 3);
     }
@@ -330,7 +330,7 @@ fn any_kind_with_a_scale_is_a_target_as_soon_as_it_exists() {
 }
 
 #[test]
-fn a_second_autoscaler_and_the_switch_each_stop_scaling_until_they_are_removed() {
+fn scaling_stops_while_a_second_autoscaler_exists_or_the_part_is_off() {
     let parts = json!({
         "apiVersion": "v1", "kind": "ConfigMap",
         "metadata": {"name": "parts", "namespace": "kube-system"},

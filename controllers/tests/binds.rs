@@ -61,7 +61,7 @@ fn an_ordinary_bind_queues_no_controller() {
 }
 
 #[test]
-fn a_bind_to_an_evicting_node_or_out_of_the_selector_is_acted_on() {
+fn a_bind_to_an_evicting_node_or_out_of_the_selector_queues_a_controller() {
     let mut set = replica_set("web", 1);
     let evicting = json!([{"key": "leave", "effect": "NoExecute"}]);
     assert_eq!(

@@ -14,7 +14,7 @@ fn endpoints(cluster: &Cluster) -> Vec<(String, String)> {
 }
 
 #[test]
-fn each_node_is_an_endpoint_as_long_as_it_is_there() {
+fn each_node_is_an_endpoint_of_kube_dns_until_it_is_deleted() {
     let mut cluster = Cluster::new(2);
     let service = cluster.get("services", "kube-system", "kube-dns").expect("the Service");
     assert_eq!(service["spec"]["clusterIP"], "10.96.0.10");
@@ -33,7 +33,7 @@ fn each_node_is_an_endpoint_as_long_as_it_is_there() {
 }
 
 #[test]
-fn who_gives_it_a_selector_has_its_endpoints() {
+fn a_selector_on_kube_dns_replaces_the_node_endpoints() {
     let mut cluster = Cluster::new(1);
     cluster.update("services", "kube-system", "kube-dns", |service| {
         service["spec"]["selector"] = json!({"k8s-app": "coredns"})
@@ -48,7 +48,7 @@ fn who_gives_it_a_selector_has_its_endpoints() {
 }
 
 #[test]
-fn the_service_comes_back_unless_another_has_its_address() {
+fn kube_dns_is_recreated_unless_another_service_has_its_cluster_ip() {
     let mut cluster = Cluster::new(1);
     cluster.delete("services", "kube-system", "kube-dns", "");
     cluster.settle();
@@ -63,7 +63,7 @@ fn the_service_comes_back_unless_another_has_its_address() {
 }
 
 #[test]
-fn another_dns_server_gets_the_name_and_the_address() {
+fn turning_dns_off_frees_the_name_and_cluster_ip_of_kube_dns() {
     let mut cluster = Cluster::new(1);
     let mut service = cluster.get("services", "kube-system", "kube-dns").expect("the Service");
     cluster.select_part("dns", "coredns");

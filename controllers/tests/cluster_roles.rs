@@ -18,7 +18,7 @@ fn role(name: &str, to: &str, of: &str, rules: Value) -> Value {
 }
 
 #[test]
-fn rules_follow_the_roles_that_are_selected() {
+fn an_aggregated_role_has_the_rules_of_the_selected_roles() {
     let mut cluster = Cluster::new(0);
     cluster.create(CLUSTER_ROLES, role("top", "", "b", json!([])));
     cluster.create(CLUSTER_ROLES, role("middle", "b", "a", json!([rule("own")])));

@@ -39,18 +39,18 @@ fn endpoints(cluster: &Cluster, name: &str) -> Value {
     cluster.get("endpoints", "default", name).expect("Endpoints")
 }
 
-fn addresses(subset: &Value, member: &str) -> usize {
-    subset[member].as_array().map_or(0, Vec::len)
+fn addresses(subset: &Value, field: &str) -> usize {
+    subset[field].as_array().map_or(0, Vec::len)
 }
 
 #[test]
-fn endpoints_say_who_answers() {
+fn endpoints_list_ready_and_not_ready_pods() {
     let mut cluster = Cluster::new(2);
     cluster.create("services", web());
     cluster.settle();
     let empty = endpoints(&cluster, "web");
-    let created =
-        cluster.get("services", "default", "web").expect("a service")["metadata"]["creationTimestamp"].clone();
+    let stored = cluster.get("services", "default", "web").expect("a service");
+    let created = stored["metadata"]["creationTimestamp"].clone();
     assert_eq!(
         empty["metadata"]["labels"],
         json!({"team": "x", "endpoints.kubernetes.io/managed-by": "endpoint-controller"})
@@ -110,7 +110,7 @@ fn endpoints_say_who_answers() {
 }
 
 #[test]
-fn ports_that_the_same_pods_have_stand_together() {
+fn ports_with_the_same_pods_share_a_subset() {
     let mut cluster = Cluster::new(1);
     let ports = json!([
         {"name": "a", "port": 80, "targetPort": "http"},
@@ -155,7 +155,7 @@ fn ports_that_the_same_pods_have_stand_together() {
 }
 
 #[test]
-fn what_one_object_cannot_hold_is_left_out() {
+fn endpoints_over_capacity_are_truncated() {
     let mut cluster = Cluster::new(1);
     cluster.create("services", web());
     for number in 0..1_002 {
@@ -179,7 +179,7 @@ fn what_one_object_cannot_hold_is_left_out() {
 }
 
 #[test]
-fn endpoints_made_by_hand_are_mirrored() {
+fn user_written_endpoints_are_mirrored_into_slices() {
     let mut cluster = Cluster::new(1);
     let own = |labels: Value| {
         json!({
@@ -220,7 +220,8 @@ fn endpoints_made_by_hand_are_mirrored() {
         (
             &json!({
                 "tier": "y", "kubernetes.io/service-name": "ext",
-                "endpointslice.kubernetes.io/managed-by": "endpointslicemirroring-controller.k8s.io",
+                "endpointslice.kubernetes.io/managed-by":
+                    "endpointslicemirroring-controller.k8s.io",
             }),
             &json!({"own": "x"}),
             &json!("Endpoints")
@@ -259,7 +260,7 @@ fn endpoints_made_by_hand_are_mirrored() {
 }
 
 #[test]
-fn each_node_has_a_lease_that_says_no_time() {
+fn each_node_has_a_lease_without_timestamps() {
     let mut cluster = Cluster::new(2);
     let leases = cluster.list(LEASES, "kube-node-lease");
     let node = cluster.get("nodes", "", "n1").expect("a node");

@@ -5,7 +5,7 @@ use api::flow_control::{LEVELS, SCHEMAS};
 use serde_json::json;
 
 #[test]
-fn a_schema_says_whether_its_level_is_there() {
+fn a_flow_schema_is_dangling_while_its_priority_level_is_missing() {
     let mut cluster = Cluster::new(0);
     let version = "flowcontrol.apiserver.k8s.io/v1";
     let level = json!({

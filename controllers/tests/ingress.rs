@@ -113,7 +113,7 @@ fn the_proxy_exists_only_while_an_ingress_of_its_class_does() {
 }
 
 #[test]
-fn the_switch_replaces_the_proxy_and_keeps_the_edits_of_users() {
+fn choosing_another_proxy_replaces_its_containers_and_keeps_the_edits_of_users() {
     let mut cluster = Cluster::new(1);
     let metadata = json!({"namespace": "kube-system", "name": "parts"});
     cluster.create(
@@ -178,7 +178,7 @@ fn exact_paths_come_first_then_long_ones_then_older_ingresses() {
 }
 
 #[test]
-fn what_cannot_be_served_is_explained_and_the_rest_is_served() {
+fn unusable_rules_get_events_and_the_other_rules_are_served() {
     let mut cluster = Cluster::new(1);
     let rules = [
         rule("h", &"/x".repeat(300), "Prefix", "web"),
@@ -248,7 +248,7 @@ fn a_full_table_drops_ingresses_of_the_largest_namespace() {
 }
 
 #[test]
-fn an_ingress_says_that_the_load_balancer_is_off() {
+fn an_ingress_gets_an_event_if_the_load_balancer_is_off() {
     let mut cluster = Cluster::new(1);
     create(&mut cluster, "default", "web", json!({"defaultBackend": backend("web")}));
     let mut parts = api::parts::initial();
@@ -263,7 +263,7 @@ fn an_ingress_says_that_the_load_balancer_is_off() {
 }
 
 #[test]
-fn an_ingress_names_the_service_that_has_its_port() {
+fn an_ingress_gets_an_event_if_another_service_has_the_port() {
     let mut cluster = Cluster::new(1);
     let spec = json!({"type": "LoadBalancer", "ports": [{"port": 443, "protocol": "TCP"}]});
     let metadata = json!({"namespace": "default", "name": "first"});
@@ -281,7 +281,7 @@ fn an_ingress_names_the_service_that_has_its_port() {
 }
 
 #[test]
-fn an_ingress_says_that_its_class_does_not_exist() {
+fn an_ingress_gets_an_event_if_its_class_does_not_exist() {
     let mut cluster = Cluster::new(1);
     let class = json!({
         "apiVersion": "networking.k8s.io/v1", "kind": "IngressClass",

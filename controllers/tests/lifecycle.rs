@@ -28,7 +28,7 @@ fn names(objects: &[Value]) -> Vec<&str> {
 }
 
 #[test]
-fn a_cluster_begins_with_what_clients_expect() {
+fn a_new_cluster_has_the_standard_namespaces_and_their_default_objects() {
     let mut cluster = Cluster::new(0);
     assert_eq!(
         names(&cluster.list("namespaces", "")),
@@ -51,25 +51,23 @@ fn a_cluster_begins_with_what_clients_expect() {
     cluster.create("namespaces", namespace("team"));
     cluster.settle();
     for name in ["default", "team"] {
-        assert_eq!(
-            cluster.get("configmaps", name, "kube-root-ca.crt").expect("the authority")["data"]["ca.crt"],
-            "A"
-        );
+        let root_ca =
+            cluster.get("configmaps", name, "kube-root-ca.crt").expect("the ConfigMap exists");
+        assert_eq!(root_ca["data"]["ca.crt"], "A");
     }
     cluster.update("configmaps", "kube-system", "cluster-ca", |value| {
         value["data"]["ca.crt"] = "B".into()
     });
     cluster.delete("serviceaccounts", "team", "default", "");
     cluster.settle();
-    assert_eq!(
-        cluster.get("configmaps", "team", "kube-root-ca.crt").expect("the authority")["data"]["ca.crt"],
-        "B"
-    );
+    let root_ca =
+        cluster.get("configmaps", "team", "kube-root-ca.crt").expect("the ConfigMap exists");
+    assert_eq!(root_ca["data"]["ca.crt"], "B");
     assert!(cluster.get("serviceaccounts", "team", "default").is_some());
 }
 
 #[test]
-fn what_comes_into_a_namespace_after_its_end_is_deleted_too() {
+fn objects_created_in_a_deleted_namespace_are_deleted() {
     let mut cluster = Cluster::new(1);
     let mut late = config_map("late", json!([]));
     late["metadata"]["namespace"] = "team".into();
@@ -87,7 +85,7 @@ fn what_comes_into_a_namespace_after_its_end_is_deleted_too() {
 }
 
 #[test]
-fn a_namespace_ends_after_its_content() {
+fn a_namespace_is_removed_after_its_content() {
     let mut cluster = Cluster::new(1);
     cluster.create("namespaces", namespace("team"));
     let mut value = deployment("web", 3);
@@ -122,7 +120,7 @@ fn a_namespace_ends_after_its_content() {
 }
 
 #[test]
-fn deleting_a_deployment_takes_its_pods_along() {
+fn deleting_a_deployment_deletes_its_pods() {
     let mut cluster = Cluster::new(1);
     cluster.create(DEPLOYMENTS, deployment("web", 2));
     cluster.settle();
@@ -135,7 +133,7 @@ fn deleting_a_deployment_takes_its_pods_along() {
 }
 
 #[test]
-fn in_the_foreground_the_owner_is_deleted_last() {
+fn foreground_deletion_removes_the_owner_last() {
     let mut cluster = Cluster::new(1);
     cluster.create(DEPLOYMENTS, deployment("web", 2));
     cluster.settle();
@@ -152,7 +150,7 @@ fn in_the_foreground_the_owner_is_deleted_last() {
 }
 
 #[test]
-fn orphans_are_let_go() {
+fn orphan_deletion_keeps_the_dependents() {
     let mut cluster = Cluster::new(1);
     cluster.create(SETS, replica_set("web", 2));
     cluster.settle();
@@ -165,7 +163,7 @@ fn orphans_are_let_go() {
 }
 
 #[test]
-fn an_object_stays_while_one_owner_does() {
+fn a_dependent_stays_while_one_owner_exists() {
     let mut cluster = Cluster::new(0);
     for name in ["a", "b"] {
         cluster.create("configmaps", config_map(name, json!([])));
@@ -182,7 +180,7 @@ fn an_object_stays_while_one_owner_does() {
 }
 
 #[test]
-fn an_owner_of_the_same_name_is_not_the_owner() {
+fn an_object_with_the_owners_name_and_another_uid_is_not_the_owner() {
     let mut cluster = Cluster::new(0);
     cluster.create("configmaps", config_map("a", json!([])));
     let old = owner(&cluster, "a", false);
@@ -202,7 +200,7 @@ fn an_owner_of_the_same_name_is_not_the_owner() {
 }
 
 #[test]
-fn an_owner_in_another_namespace_is_none_and_an_object_of_the_cluster_stays() {
+fn an_owner_in_another_namespace_counts_as_missing_and_a_cluster_scoped_dependent_stays() {
     let mut cluster = Cluster::new(0);
     cluster.create("namespaces", namespace("team"));
     cluster.create("configmaps", config_map("a", json!([])));
@@ -234,7 +232,7 @@ fn an_owner_in_another_namespace_is_none_and_an_object_of_the_cluster_stays() {
 }
 
 #[test]
-fn a_circle_of_owners_can_be_deleted_in_the_foreground() {
+fn a_cycle_of_owners_can_be_deleted_in_the_foreground() {
     let mut cluster = Cluster::new(0);
     for name in ["a", "b", "c"] {
         cluster.create("configmaps", config_map(name, json!([])));
@@ -311,7 +309,7 @@ fn pods_of_a_lost_node_are_replaced_after_their_toleration() {
 }
 
 #[test]
-fn a_node_that_answers_again_keeps_its_pods() {
+fn a_node_that_becomes_ready_again_keeps_its_pods() {
     let mut cluster = Cluster::new(2);
     cluster.create(SETS, replica_set("web", 4));
     cluster.settle();
@@ -328,7 +326,7 @@ fn a_node_that_answers_again_keeps_its_pods() {
 }
 
 #[test]
-fn when_all_nodes_are_lost_nobody_is_evicted() {
+fn no_pod_is_evicted_while_no_node_is_ready() {
     let mut cluster = Cluster::new(2);
     cluster.create(SETS, replica_set("web", 2));
     cluster.settle();
@@ -366,7 +364,7 @@ fn a_taint_of_the_operator_evicts_pods_that_do_not_tolerate_it() {
 }
 
 #[test]
-fn every_node_has_a_range_of_its_own() {
+fn each_node_gets_its_own_pod_cidr() {
     let mut cluster = Cluster::new(3);
     let range = |cluster: &Cluster, name: &str| {
         cluster.get("nodes", "", name).expect("the node")["spec"]["podCIDR"].clone()
@@ -380,7 +378,7 @@ fn every_node_has_a_range_of_its_own() {
 }
 
 #[test]
-fn nodes_beyond_the_last_range_get_an_event_and_cause_no_scan_of_all_nodes() {
+fn nodes_beyond_the_last_pod_cidr_get_an_event_and_cause_no_scan_of_all_nodes() {
     const RANGES: usize = 3_072;
     const NODES: usize = 5_000;
     let name = |number: usize| format!("n{number:06}");
@@ -430,7 +428,7 @@ fn nodes_beyond_the_last_range_get_an_event_and_cause_no_scan_of_all_nodes() {
 }
 
 #[test]
-fn a_cordoned_node_bears_its_taint() {
+fn a_cordoned_node_gets_the_unschedulable_taint() {
     let mut cluster = Cluster::new(1);
     cluster.update("nodes", "", "n1", |value| value["spec"]["unschedulable"] = true.into());
     cluster.settle();
@@ -441,7 +439,7 @@ fn a_cordoned_node_bears_its_taint() {
 }
 
 #[test]
-fn a_pod_deleted_before_it_had_a_node_is_deleted() {
+fn a_terminating_pod_without_a_node_is_removed() {
     let mut cluster = Cluster::new(0);
     cluster.create("pods", pod("a", json!({})));
     cluster.settle();
@@ -451,7 +449,7 @@ fn a_pod_deleted_before_it_had_a_node_is_deleted() {
 }
 
 #[test]
-fn events_are_forgotten_after_an_hour() {
+fn events_are_deleted_after_an_hour() {
     let mut cluster = Cluster::new(1);
     cluster.create(SETS, replica_set("web", 2));
     cluster.settle();
@@ -463,7 +461,7 @@ fn events_are_forgotten_after_an_hour() {
 }
 
 #[test]
-fn a_definition_ends_after_its_objects() {
+fn a_custom_resource_definition_is_removed_after_its_objects() {
     const DEFINITIONS: &str = "customresourcedefinitions.apiextensions.k8s.io";
     let mut cluster = Cluster::new(0);
     cluster.create(
@@ -498,8 +496,11 @@ fn a_definition_ends_after_its_objects() {
     cluster.settle();
     assert_eq!(names(&cluster.list("boats.rutter.dev", "")), ["b7"]);
     assert!(cluster.get(DEFINITIONS, "", "boats.rutter.dev").is_some(), "it waits for the last");
-    let anchored =
-        cluster.view().get("boats.rutter.dev", "default", "b7").cloned().expect("it is held");
+    let anchored = cluster
+        .view()
+        .get("boats.rutter.dev", "default", "b7")
+        .cloned()
+        .expect("a finalizer blocks the deletion");
     cluster.update("boats.rutter.dev", "default", "b7", |boat| {
         boat["metadata"]["finalizers"] = json!([])
     });
@@ -510,7 +511,7 @@ fn a_definition_ends_after_its_objects() {
 }
 
 #[test]
-fn names_go_to_who_waits_for_them() {
+fn a_waiting_definition_gets_its_names_when_they_become_free() {
     const DEFINITIONS: &str = "customresourcedefinitions.apiextensions.k8s.io";
     let mut cluster = Cluster::new(0);
     let definition = |plural: &str, short: &str, status: serde_json::Value| {

@@ -128,7 +128,7 @@ fn the_second_service_waits_for_the_port() {
 }
 
 #[test]
-fn reserved_ports_and_node_ports_are_never_given() {
+fn reserved_ports_and_node_ports_are_refused() {
     let mut cluster = cluster();
     cluster.create(
         "endpoints",
@@ -181,7 +181,7 @@ fn the_addresses_follow_nodes_and_local_endpoints() {
 }
 
 #[test]
-fn the_services_of_other_controllers_are_left_alone() {
+fn services_of_other_load_balancers_are_ignored() {
     let mut cluster = cluster();
     let mut classed = service("classed", &[(80, "TCP")]);
     classed["spec"]["loadBalancerClass"] = "example.com/pool".into();
@@ -209,7 +209,7 @@ fn the_services_of_other_controllers_are_left_alone() {
 }
 
 #[test]
-fn the_part_is_switched_off_and_on() {
+fn the_load_balancer_can_be_turned_off_and_on() {
     let mut cluster = cluster();
     create(&mut cluster, "web", &[(80, "TCP")]);
     for choice in ["off", "metallb"] {

@@ -25,7 +25,7 @@ fn event_messages(cluster: &Cluster, reason: &str) -> Vec<String> {
 }
 
 #[test]
-fn what_is_there_is_counted_and_given_back() {
+fn quota_usage_counts_existing_objects_and_falls_after_deletions() {
     let mut cluster = Cluster::new(1);
     cluster.create("pods", pod("a", json!({})));
     cluster.create("pods", pod("b", json!({})));
@@ -71,7 +71,7 @@ fn a_replica_set_fills_the_quota_and_reports_the_rest() {
 }
 
 #[test]
-fn a_pod_that_does_not_say_what_is_counted_is_not_made() {
+fn a_pod_without_the_requests_that_a_quota_counts_is_not_created() {
     let mut cluster = Cluster::new(1);
     cluster.create(QUOTAS, quota(json!({"requests.cpu": "1"})));
     cluster.create(SETS, replica_set("web", 2));
@@ -84,7 +84,7 @@ fn a_pod_that_does_not_say_what_is_counted_is_not_made() {
 }
 
 #[test]
-fn whatever_a_controller_makes_is_charged() {
+fn objects_that_controllers_create_are_charged_to_the_quota() {
     let mut cluster = Cluster::new(1);
     cluster.create(QUOTAS, quota(json!({"count/replicasets.apps": "0"})));
     cluster.create("deployments.apps", deployment("web", 1));

@@ -32,7 +32,7 @@ fn ready(cluster: &Cluster) -> usize {
 }
 
 #[test]
-fn a_slice_holds_the_pods_that_answer() {
+fn an_endpoint_slice_lists_the_selected_pods_with_their_readiness() {
     let mut cluster = Cluster::new(2);
     cluster.create(
         "services",

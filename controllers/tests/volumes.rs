@@ -120,14 +120,14 @@ impl Storage {
         self.0.view().list_by_field(VOLUMES, "spec.nodeName", node).count()
     }
 
-    fn assert_event(&self, name: &str, words: &str) {
+    fn assert_event(&self, name: &str, expected: &str) {
         let events = self
             .0
             .list("events", "default")
             .into_iter()
             .filter(|event| event["involvedObject"]["name"] == name);
         let messages: Vec<String> = events.map(|event| event["message"].to_string()).collect();
-        assert!(messages.iter().any(|message| message.contains(words)), "{name}: {messages:?}");
+        assert!(messages.iter().any(|message| message.contains(expected)), "{name}: {messages:?}");
     }
 
     /// Takes the scheduler's steps for one pod and one node.
@@ -202,11 +202,11 @@ fn a_claim_gets_the_smallest_volume_that_fits_and_a_retained_volume_can_be_reuse
 }
 
 #[test]
-fn a_claim_that_cannot_be_bound_says_why() {
+fn a_claim_that_cannot_be_bound_gets_an_event_with_the_reason() {
     let mut storage = Storage::new();
     storage.volume("small", "1Gi", json!({}));
     let bound = storage.provision("first");
-    for (name, spec, words) in [
+    for (name, spec, expected) in [
         ("waits", json!({}), "waiting for first consumer"),
         ("many", json!({"accessModes": ["ReadWriteMany"]}), "use the access mode ReadWriteOnce"),
         ("block", json!({"volumeMode": "Block"}), "use volumeMode Filesystem"),
@@ -218,12 +218,12 @@ fn a_claim_that_cannot_be_bound_says_why() {
     ] {
         storage.claim(name, spec);
         assert_eq!(storage.phase(CLAIMS, name), "Pending");
-        storage.assert_event(name, words);
+        storage.assert_event(name, expected);
     }
 }
 
 #[test]
-fn a_provisioned_volume_grows_is_protected_and_goes_after_its_data() {
+fn a_provisioned_volume_is_expanded_protected_and_deleted_after_its_data() {
     let mut storage = Storage::new();
     for delete_first in [false, true] {
         let volume = &storage.provision("c");
@@ -280,7 +280,7 @@ fn a_static_volume_is_recycled_by_its_only_node_and_never_deleted() {
 }
 
 #[test]
-fn the_switch_works_in_both_directions_and_a_claim_gets_a_later_default_class() {
+fn storage_can_be_turned_off_and_on_and_a_claim_gets_a_later_default_class() {
     let mut storage = Storage::new();
     storage.provision("old");
     let metadata = json!({"namespace": "kube-system", "name": "parts"});

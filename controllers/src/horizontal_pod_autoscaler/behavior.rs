@@ -2,7 +2,7 @@
 //! in the autoscaler, so it survives a change of leader.
 use super::metric::Tolerance;
 use api::quantity::thousandths;
-use api::unstructured::{annotation, at, list, set, text};
+use api::typed::autoscaling_v2::{HPAScalingPolicy, HPAScalingRules, HorizontalPodAutoscaler};
 use model::revision::Millis;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -15,8 +15,8 @@ const SCALE_UP_LIMIT_MIN: u32 = 4;
 
 /// An autoscaler's rules for both directions, and its history.
 pub(super) struct Behavior<'a> {
-    up: &'a Value,
-    down: &'a Value,
+    up: HPAScalingRules<'a>,
+    down: HPAScalingRules<'a>,
     history: ScalingHistory,
 }
 
@@ -31,21 +31,24 @@ struct ScalingHistory {
 }
 
 impl<'a> Behavior<'a> {
-    pub(super) fn read(autoscaler: &'a Value) -> Self {
+    pub(super) fn read(autoscaler: HorizontalPodAutoscaler<'a>) -> Self {
+        let history = autoscaler.metadata().annotations().get(ANNOTATION).unwrap_or("");
         Self {
-            up: at(autoscaler, "/spec/behavior/scaleUp"),
-            down: at(autoscaler, "/spec/behavior/scaleDown"),
-            history: serde_json::from_str(annotation(autoscaler, ANNOTATION)).unwrap_or_default(),
+            up: autoscaler.spec().behavior().scale_up(),
+            down: autoscaler.spec().behavior().scale_down(),
+            history: serde_json::from_str(history).unwrap_or_default(),
         }
     }
 
     pub(super) fn write(&self, autoscaler: &mut Value) {
-        set(autoscaler, &["metadata", "annotations", ANNOTATION], json!(self.history).to_string());
+        let annotations = HorizontalPodAutoscaler::FIELD.metadata().annotations();
+        annotations.insert(autoscaler, ANNOTATION, json!(self.history).to_string());
     }
 
     pub(super) fn tolerance(&self) -> Tolerance {
-        let of = |rules: &Value| {
-            rules["tolerance"]
+        let of = |rules: HPAScalingRules<'_>| {
+            rules
+                .tolerance()
                 .as_str()
                 .map_or(TOLERANCE_THOUSANDTHS, |text| thousandths(text).unsigned_abs())
         };
@@ -55,8 +58,8 @@ impl<'a> Behavior<'a> {
     /// Records a recommendation. Returns the number nearest to it that all recommendations in the
     /// stabilization window support.
     pub(super) fn stabilize(&mut self, current: u32, recommended: u32, now: Millis) -> u32 {
-        let window = |rules: &Value, default| {
-            rules["stabilizationWindowSeconds"].as_u64().unwrap_or(default)
+        let window = |rules: HPAScalingRules<'_>, default| {
+            unsigned(rules.stabilization_window_seconds()).unwrap_or(default)
         };
         let (up, down) = (window(self.up, 0), window(self.down, SCALE_DOWN_WINDOW_SECONDS));
         let expired = |all: &[(Millis, u32)], seconds| {
@@ -82,9 +85,8 @@ impl<'a> Behavior<'a> {
     pub(super) fn limit_rate(&self, current: u32, wanted: u32, now: Millis) -> u32 {
         let grows = wanted > current;
         let rules = if grows { self.up } else { self.down };
-        let steps =
-            list(rules, "/policies").iter().map(|policy| self.step(policy, current, grows, now));
-        let step = match text(rules, "/selectPolicy") {
+        let steps = rules.policies().iter().map(|policy| self.step(policy, current, grows, now));
+        let step = match rules.select_policy() {
             "Disabled" => Some(0),
             "Min" => steps.min(),
             _ => steps.max(),
@@ -96,12 +98,12 @@ impl<'a> Behavior<'a> {
     }
 
     /// Returns how many more pods a policy allows to be added or removed in its period.
-    fn step(&self, policy: &Value, current: u32, grows: bool, now: Millis) -> u32 {
+    fn step(&self, policy: HPAScalingPolicy<'_>, current: u32, grows: bool, now: Millis) -> u32 {
         let recent =
             self.history.scalings.iter().filter(|(time, ..)| is_within(*time, period(policy), now));
         let added: i64 = recent.map(|(_, from, to)| i64::from(*to) - i64::from(*from)).sum();
-        let mut budget = policy["value"].as_u64().unwrap_or(0);
-        if policy["type"] == "Percent" {
+        let mut budget = unsigned(policy.value()).unwrap_or(0);
+        if policy.r#type() == "Percent" {
             budget = budget
                 .saturating_mul(u64::from(current).saturating_add_signed(-added))
                 .div_ceil(100);
@@ -111,11 +113,8 @@ impl<'a> Behavior<'a> {
     }
 
     pub(super) fn record_scaling(&mut self, from: u32, to: u32, now: Millis) {
-        let longest = list(self.up, "/policies")
-            .iter()
-            .chain(list(self.down, "/policies"))
-            .map(period)
-            .fold(0, u64::max);
+        let longest =
+            self.up.policies().iter().chain(self.down.policies()).map(period).fold(0, u64::max);
         self.history.scalings.retain(|(time, ..)| is_within(*time, longest, now));
         self.history.scalings.push((now, from, to));
     }
@@ -126,8 +125,12 @@ impl<'a> Behavior<'a> {
     }
 }
 
-fn period(policy: &Value) -> u64 {
-    policy["periodSeconds"].as_u64().unwrap_or(0)
+fn period(policy: HPAScalingPolicy<'_>) -> u64 {
+    unsigned(policy.period_seconds()).unwrap_or(0)
+}
+
+fn unsigned(number: Option<i64>) -> Option<u64> {
+    number?.try_into().ok()
 }
 
 fn is_within(time: Millis, seconds: u64, now: Millis) -> bool {

@@ -1,6 +1,6 @@
 //! A measurement of an autoscaler's pods, as it is stored in the autoscaler. It holds sums, so its
 //! size does not grow with the pods.
-use api::unstructured::{annotation, set};
+use api::typed::autoscaling_v2::HorizontalPodAutoscaler;
 use model::revision::Millis;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -49,11 +49,12 @@ impl Group {
 }
 
 impl Measurement {
-    pub(super) fn read(autoscaler: &Value) -> Option<Self> {
-        serde_json::from_str(annotation(autoscaler, ANNOTATION)).ok()
+    pub(super) fn read(autoscaler: HorizontalPodAutoscaler<'_>) -> Option<Self> {
+        serde_json::from_str(autoscaler.metadata().annotations().get(ANNOTATION)?).ok()
     }
 
     pub(super) fn write(&self, autoscaler: &mut Value) {
-        set(autoscaler, &["metadata", "annotations", ANNOTATION], json!(self).to_string());
+        let annotations = HorizontalPodAutoscaler::FIELD.metadata().annotations();
+        annotations.insert(autoscaler, ANNOTATION, json!(self).to_string());
     }
 }

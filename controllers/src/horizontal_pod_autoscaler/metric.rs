@@ -5,8 +5,12 @@ use super::measurement::{Group, Measurement, Totals};
 use api::kinds::autoscaling::horizontal_pod_autoscaler::source_field;
 use api::kinds::conditions;
 use api::kinds::core::pod::conditions::POD_READY;
-use api::quantity::{canonical, thousandths};
-use api::unstructured::{at, list, text};
+use api::quantity::canonical;
+use api::typed::autoscaling_v2::{
+    ContainerResourceMetricStatus, HorizontalPodAutoscaler, MetricSpec,
+};
+use api::typed::core_v1::{Container, Pod, PodCondition, ResourceRequirements};
+use api::typed::{Amount, PodPhase, RestartPolicy};
 use model::revision::Millis;
 use model::usage::Sample;
 use serde_json::{Value, json};
@@ -46,22 +50,32 @@ pub(super) struct Tolerance {
 }
 
 impl<'a> Metric<'a> {
-    pub(super) fn all(autoscaler: &'a Value) -> impl Iterator<Item = Self> {
-        list(autoscaler, "/spec/metrics").iter().map(|metric| {
-            let field = source_field(metric);
-            let (resource, target) = (text(&metric[field], "/name"), &metric[field]["target"]);
-            let goal = match target["averageUtilization"].as_u64() {
-                Some(percent) => Goal::Utilization(u32::try_from(percent).unwrap_or(u32::MAX)),
-                None => Goal::Average(amount(resource, text(target, "/averageValue"))),
-            };
-            Self {
-                kind: text(metric, "/type"),
-                field,
-                resource,
-                container: metric[field]["container"].as_str(),
-                goal,
+    pub(super) fn all(autoscaler: HorizontalPodAutoscaler<'a>) -> impl Iterator<Item = Self> {
+        autoscaler.spec().metrics().iter().map(Self::read)
+    }
+
+    fn read(metric: MetricSpec<'a>) -> Self {
+        let (resource, container, target) = match metric.r#type() {
+            "Resource" => (metric.resource().name(), None, metric.resource().target()),
+            "ContainerResource" => {
+                let source = metric.container_resource();
+                (source.name(), Some(source.container()), source.target())
             }
-        })
+            "Object" => ("", None, metric.object().target()),
+            "Pods" => ("", None, metric.pods().target()),
+            _ => ("", None, metric.external().target()),
+        };
+        let goal = match target.average_utilization() {
+            Some(percent) => Goal::Utilization(u32::try_from(percent).unwrap_or(u32::MAX)),
+            None => Goal::Average(amount(resource, target.average_value())),
+        };
+        Self {
+            kind: metric.r#type(),
+            field: source_field(metric.json()),
+            resource,
+            container,
+            goal,
+        }
     }
 
     /// Sums the metric over `pods`. `since` is the start of the earliest window among their
@@ -82,6 +96,7 @@ impl<'a> Metric<'a> {
         }
         let mut totals = Totals::default();
         for (pod, sample) in pods {
+            let pod = Pod::new(pod);
             let group = match (
                 self.readiness(pod, since),
                 sample.as_ref().and_then(|sample| self.usage(sample)),
@@ -107,21 +122,20 @@ impl<'a> Metric<'a> {
         }
     }
 
-    fn readiness(&self, pod: &Value, since: Millis) -> Readiness {
-        if text(pod, "/status/phase") == "Pending" {
+    fn readiness(&self, pod: Pod<'_>, since: Millis) -> Readiness {
+        if pod.status().phase() == PodPhase::Pending {
             return Readiness::Unready;
         }
         if self.resource != "cpu" {
             return Readiness::Established;
         }
-        let changed = conditions::find(pod, POD_READY)
-            .and_then(|ready| Millis::parse(text(ready, "/lastTransitionTime")));
-        let Some((changed, started)) = changed.zip(Millis::parse(text(pod, "/status/startTime")))
-        else {
+        let changed = conditions::find(pod.json(), POD_READY)
+            .and_then(|ready| PodCondition::new(ready).last_transition_time().millis());
+        let Some((changed, started)) = changed.zip(pod.status().start_time().millis()) else {
             return Readiness::Unready;
         };
         let initializing = since.0 < started.0 + CPU_INITIALIZATION_MILLIS;
-        match conditions::is_true(pod, POD_READY) {
+        match conditions::is_true(pod.json(), POD_READY) {
             true if initializing && changed > since => Readiness::JustReady,
             false if initializing || changed.0 < started.0 + INITIAL_READINESS_MILLIS => {
                 Readiness::Unready
@@ -140,30 +154,30 @@ impl<'a> Metric<'a> {
 
     /// Returns the request of the named container, or of the pod, or the sum over its containers
     /// and sidecars.
-    fn request(&self, pod: &Value) -> Result<u64, String> {
+    fn request(&self, pod: Pod<'_>) -> Result<u64, String> {
         if matches!(self.goal, Goal::Average(_)) {
             return Ok(0);
         }
-        let (resource, name) = (self.resource, text(pod, "/metadata/name"));
-        let of = |owner: &Value| {
-            at(owner, "/resources/requests")[resource].as_str().map(|text| amount(resource, text))
+        let (resource, name) = (self.resource, pod.metadata().name());
+        let of = |resources: ResourceRequirements<'_>| {
+            resources.requests().get(resource).map(|request| amount(resource, request))
         };
-        let required = |container: &Value| {
-            let missing = || {
-                format!(
-                    "missing request for {resource} in container {} of Pod {name}",
-                    text(container, "/name")
-                )
-            };
-            of(container).ok_or_else(missing)
+        let required = |container: Container<'_>| {
+            of(container.resources()).ok_or_else(|| {
+                let container = container.name();
+                format!("missing request for {resource} in container {container} of Pod {name}")
+            })
         };
-        let sidecars = list(pod, "/spec/initContainers")
+
+        let spec = pod.spec();
+        let sidecars = spec
+            .init_containers()
             .iter()
-            .filter(|init| init["restartPolicy"] == "Always");
-        let mut containers = list(pod, "/spec/containers").iter().chain(sidecars);
-        match (self.container, of(&pod["spec"])) {
+            .filter(|init| init.restart_policy() == RestartPolicy::Always);
+        let mut containers = spec.containers().iter().chain(sidecars);
+        match (self.container, of(spec.resources())) {
             (Some(wanted), _) => {
-                containers.find(|container| container["name"] == wanted).map_or_else(
+                containers.find(|container| container.name() == wanted).map_or_else(
                     || Err(format!("container {wanted} not found in Pod {name}")),
                     required,
                 )
@@ -222,12 +236,12 @@ impl<'a> Metric<'a> {
         let Some(totals) = totals else { return json!({"type": ""}) };
         let mut source =
             json!({"name": self.resource, "current": {"averageValue": self.average(totals)}});
+        // The status of a `Resource` metric has the same fields, without the container.
+        let fields = ContainerResourceMetricStatus::FIELD;
         if matches!(self.goal, Goal::Utilization(_)) {
-            source["current"]["averageUtilization"] = utilization(totals).into();
+            fields.current().average_utilization().set(&mut source, utilization(totals));
         }
-        if let Some(container) = self.container {
-            source["container"] = container.into();
-        }
+        fields.container().set_or_remove(&mut source, self.container);
         json!({"type": self.kind, self.field: source})
     }
 
@@ -292,12 +306,10 @@ enum Readiness {
 }
 
 /// Converts a quantity to millicores or bytes.
-fn amount(resource: &str, quantity: &str) -> u64 {
-    u64::try_from(thousandths(quantity)).unwrap_or(0).div_ceil(if resource == "cpu" {
-        1
-    } else {
-        1_000
-    })
+fn amount(resource: &str, amount: Amount<'_>) -> u64 {
+    let thousandths = amount.quantity().map_or(0, |quantity| quantity.thousandths());
+    let unit = if resource == "cpu" { 1 } else { 1_000 };
+    u64::try_from(thousandths).unwrap_or(0).div_ceil(unit)
 }
 
 fn utilization(totals: &Totals) -> i32 {
@@ -306,7 +318,10 @@ fn utilization(totals: &Totals) -> i32 {
 }
 
 /// Describes a measurement for the log.
-pub(super) fn describe(autoscaler: &Value, measurement: &Measurement) -> String {
+pub(super) fn describe(
+    autoscaler: HorizontalPodAutoscaler<'_>,
+    measurement: &Measurement,
+) -> String {
     let metrics =
         Metric::all(autoscaler).zip(&measurement.metrics).map(|(metric, totals)| match totals {
             Ok(totals) => metric.describe(totals),

@@ -5,7 +5,9 @@ use super::metric::{Metric, describe};
 use super::reconcile;
 use super::target::Target;
 use crate::framework::writes::replace;
-use api::unstructured::set;
+use api::typed::PodPhase;
+use api::typed::autoscaling_v2::HorizontalPodAutoscaler;
+use api::typed::core_v1::Pod;
 use model::decision::ProposedCommand;
 use model::object::Object;
 use model::object::key::Key;
@@ -31,14 +33,15 @@ impl<'a> Query<'a> {
     pub fn new(view: &'a View, key: &Key) -> Option<Self> {
         let object = reconcile::active(view, key)?;
         let value = object.value();
-        let target = Target::find(view, &value).ok()?;
+        let target = Target::find(view, HorizontalPodAutoscaler::new(&value)).ok()?;
         let selector = target.selector()?;
         let counts = |pod: &&Arc<Object>| {
             selector.matches(&pod.facet)
                 && pod.facet.deleting.is_none()
-                && !matches!(pod.facet.field("status.phase"), Some("Failed" | "Succeeded"))
+                && !PodPhase::parse(pod.facet.field("status.phase").unwrap_or_default())
+                    .is_terminal()
         };
-        let pods = view.list("pods", Some(&key.namespace)).filter(counts).collect();
+        let pods = view.list(Pod::RESOURCE, Some(&key.namespace)).filter(counts).collect();
         Some(Self { view, object, value, replicas: target.replicas, pods })
     }
 
@@ -59,10 +62,10 @@ impl<'a> Query<'a> {
         let measurement = self.measure(samples, now);
         let mut new = self.value.clone();
         measurement.write(&mut new);
-        let metrics = Metric::all(&self.value).zip(&measurement.metrics);
+        let metrics = Metric::all(self.autoscaler()).zip(&measurement.metrics);
         let shown: Value =
             metrics.map(|(metric, totals)| metric.status(totals.as_ref().ok())).collect();
-        set(&mut new, &["status", "currentMetrics"], shown);
+        HorizontalPodAutoscaler::FIELD.status().current_metrics().set(&mut new, shown);
         let write = match replace(self.object, &new) {
             Ok(write) => write?,
             Err(error) => {
@@ -75,8 +78,12 @@ impl<'a> Query<'a> {
                 .is_ok_and(|decision| decision.commands.is_empty());
         matters.then(|| ProposedCommand {
             writes: vec![write],
-            note: describe(&self.value, &measurement),
+            note: describe(self.autoscaler(), &measurement),
         })
+    }
+
+    fn autoscaler(&self) -> HorizontalPodAutoscaler<'_> {
+        HorizontalPodAutoscaler::new(&self.value)
     }
 
     fn measure(
@@ -97,8 +104,9 @@ impl<'a> Query<'a> {
                 .map(|(pod, timed)| (pod.value(), timed.map(|timed| timed.sample)))
                 .collect()
         });
-        let metrics =
-            Metric::all(&self.value).map(|metric| metric.sum(pods.as_ref()?, since)).collect();
+        let metrics = Metric::all(self.autoscaler())
+            .map(|metric| metric.sum(pods.as_ref()?, since))
+            .collect();
         Measurement {
             time,
             since,
@@ -109,10 +117,10 @@ impl<'a> Query<'a> {
     }
 
     fn has_moved(&self, new: &Measurement) -> bool {
-        let old = Measurement::read(&self.value)
+        let old = Measurement::read(self.autoscaler())
             .filter(|old| old.generation == new.generation && old.time >= self.object.created);
         old.is_none_or(|old| {
-            Metric::all(&self.value).zip(old.metrics.iter().zip(&new.metrics)).any(
+            Metric::all(self.autoscaler()).zip(old.metrics.iter().zip(&new.metrics)).any(
                 |(metric, pair)| match pair {
                     (Ok(old), Ok(new)) => metric.has_moved(old, new),
                     (old, new) => old.is_ok() != new.is_ok(),

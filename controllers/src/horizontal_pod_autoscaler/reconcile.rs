@@ -10,7 +10,10 @@ use crate::framework::writes::replace;
 use api::event_recorder::KubernetesEvent;
 use api::kinds::conditions::{self, StatusCondition};
 use api::parts::{self, Choice, Part};
-use api::unstructured::{at, set};
+use api::typed::Field;
+use api::typed::autoscaling_v2::{
+    HorizontalPodAutoscaler, HorizontalPodAutoscalerCondition, HorizontalPodAutoscalerStatus,
+};
 use model::command::Write;
 use model::decision::Decision;
 use model::object::Object;
@@ -20,6 +23,8 @@ use serde_json::Value;
 use std::cmp::Ordering;
 use store::view::View;
 
+const STATUS: Field<HorizontalPodAutoscalerStatus<'static>> =
+    HorizontalPodAutoscaler::FIELD.status();
 const ABLE: &str = "AbleToScale";
 const ACTIVE: &str = "ScalingActive";
 const LIMITED: &str = "ScalingLimited";
@@ -42,24 +47,23 @@ pub(super) fn decide(
     old: Value,
     now: Millis,
 ) -> Result<Decision, EncodeError> {
-    let bound = |pointer| {
-        at(&old, pointer).as_u64().and_then(|bound| u32::try_from(bound).ok()).unwrap_or(1)
-    };
-    let min = bound("/spec/minReplicas");
+    let autoscaler = HorizontalPodAutoscaler::new(&old);
+    let bound = |bound: Option<i64>| bound.and_then(|bound| u32::try_from(bound).ok()).unwrap_or(1);
+    let min = bound(autoscaler.spec().min_replicas());
     let mut sync = AutoscalerSync {
         view,
         now,
         generation: object.facet.generation,
         min,
-        max: bound("/spec/maxReplicas").max(min),
-        old: &old,
+        max: bound(autoscaler.spec().max_replicas()).max(min),
+        old: autoscaler,
         new: old.clone(),
-        behavior: Behavior::read(&old),
+        behavior: Behavior::read(autoscaler),
         writes: Vec::new(),
         note: String::new(),
         wake_at: None,
     };
-    match Target::find(view, &old) {
+    match Target::find(view, autoscaler) {
         Ok(target) => sync.reconcile(&target),
         Err(error) => {
             let message =
@@ -68,7 +72,7 @@ pub(super) fn decide(
         }
     }
     let AutoscalerSync { mut new, behavior, mut writes, note, wake_at, .. } = sync;
-    set(&mut new, &["status", "observedGeneration"], object.facet.generation);
+    STATUS.observed_generation().set(&mut new, object.facet.generation);
     behavior.write(&mut new);
     let write = if new == old { None } else { replace(object, &new)? };
     match write {
@@ -85,7 +89,7 @@ struct AutoscalerSync<'a> {
     generation: u64,
     min: u32,
     max: u32,
-    old: &'a Value,
+    old: HorizontalPodAutoscaler<'a>,
     new: Value,
     behavior: Behavior<'a>,
     writes: Vec<Write>,
@@ -96,9 +100,9 @@ struct AutoscalerSync<'a> {
 impl AutoscalerSync<'_> {
     fn reconcile(&mut self, target: &Target<'_>) {
         let current = target.replicas;
-        set(&mut self.new, &["status", "currentReplicas"], current);
-        set(&mut self.new, &["status", "desiredReplicas"], current);
-        if conditions::find(self.old, ABLE).is_none_or(|able| able["reason"] == "FailedGetScale") {
+        STATUS.current_replicas().set(&mut self.new, current);
+        STATUS.desired_replicas().set(&mut self.new, current);
+        if self.old_condition(ABLE).is_none_or(|able| able.reason() == "FailedGetScale") {
             self.set(
                 ABLE,
                 true,
@@ -143,7 +147,9 @@ impl AutoscalerSync<'_> {
 
     fn enforce_bounds(&mut self, target: &Target<'_>) {
         let due = Millis(self.behavior.last_scaling().0.saturating_add(CORRECTION_PAUSE_MILLIS));
-        if due > self.now && self.old["status"]["observedGeneration"] == self.generation {
+        let observed =
+            self.old.status().observed_generation() == Some(self.generation.cast_signed());
+        if due > self.now && observed {
             self.wake_at = Some(due);
             return;
         }
@@ -262,8 +268,8 @@ impl AutoscalerSync<'_> {
             }
         }
         self.behavior.record_scaling(target.replicas, replicas, time);
-        set(&mut self.new, &["status", "desiredReplicas"], replicas);
-        set(&mut self.new, &["status", "lastScaleTime"], self.now.rfc3339());
+        STATUS.desired_replicas().set(&mut self.new, replicas);
+        STATUS.last_scale_time().set(&mut self.new, self.now.rfc3339());
         let message =
             format!("the HPA controller was able to update the target scale to {replicas}");
         self.set(ABLE, true, "SucceededRescale", &message);
@@ -273,6 +279,10 @@ impl AutoscalerSync<'_> {
             &format!("New size: {replicas}; reason: {reason}"),
         );
         self.note = format!("scaled from {} to {replicas}: {}", target.replicas, self.note);
+    }
+
+    fn old_condition(&self, kind: &str) -> Option<HorizontalPodAutoscalerCondition<'_>> {
+        self.old.status().conditions().iter().find(|condition| condition.r#type() == kind)
     }
 
     fn set(&mut self, kind: &str, holds: bool, reason: &str, message: &str) {
@@ -288,7 +298,7 @@ impl AutoscalerSync<'_> {
     /// Sets a condition to false, and records a warning if the failure is new.
     fn fail(&mut self, kind: &str, reason: &str, message: &str) {
         self.set(kind, false, reason, message);
-        if conditions::find(self.old, kind).is_none_or(|old| old["message"] != message) {
+        if self.old_condition(kind).is_none_or(|old| old.message() != message) {
             self.record_event(true, reason, message);
         }
     }
@@ -296,6 +306,6 @@ impl AutoscalerSync<'_> {
     fn record_event(&mut self, warning: bool, reason: &str, message: &str) {
         let event =
             KubernetesEvent { component: "horizontal-pod-autoscaler", warning, reason, message };
-        self.writes.extend(events::write(self.view, self.old, event, self.now));
+        self.writes.extend(events::write(self.view, self.old.json(), event, self.now));
     }
 }

@@ -7,11 +7,14 @@ use api::kinds::autoscaling::horizontal_pod_autoscaler::RESOURCE;
 use api::selector::LabelSelector;
 use api::server_side_apply::schema_path::SchemaPath;
 use api::server_side_apply::{FieldManager, record_update};
-use api::typed::meta_v1::{self, OwnerReference};
-use api::typed::{FromJson, Map};
+use api::typed::apps_v1::ReplicaSet;
+use api::typed::autoscaling_v2::{CrossVersionObjectReference, HorizontalPodAutoscaler};
+use api::typed::core_v1::ReplicationController;
+use api::typed::meta_v1::OwnerReference;
 use api::unstructured::{at, bump_generation, set, text};
 use model::command::Write;
 use model::object::Object;
+use model::object::key::Key;
 use model::revision::Millis;
 use serde_json::Value;
 use std::sync::Arc;
@@ -35,16 +38,15 @@ impl<'a> Target<'a> {
     ///
     /// # Errors
     /// The kind is unknown or has no scale, or the object does not exist.
-    pub(super) fn find(view: &'a View, autoscaler: &Value) -> Result<Self, String> {
-        let reference = at(autoscaler, "/spec/scaleTargetRef");
-        let api_version = text(reference, "/apiVersion");
-        let key = owner_lookup::key(
-            view,
-            text(autoscaler, "/metadata/namespace"),
-            OwnerReference::new(reference),
-        )
-        .ok_or_else(|| {
-            format!("no matches for kind {} in version {api_version:?}", reference["kind"])
+    pub(super) fn find(
+        view: &'a View,
+        autoscaler: HorizontalPodAutoscaler<'_>,
+    ) -> Result<Self, String> {
+        let reference = autoscaler.spec().scale_target_ref();
+        let api_version = reference.api_version();
+        let key = resolve(view, autoscaler.metadata().namespace(), reference).ok_or_else(|| {
+            let kind = Value::from(reference.kind());
+            format!("no matches for kind {kind} in version {api_version:?}")
         })?;
         let kind = scalable_kind(view, &key.resource, api_version).ok_or_else(|| {
             format!("{} is not a namespaced resource with a scale subresource", key.resource)
@@ -62,10 +64,10 @@ impl<'a> Target<'a> {
     /// Returns the selector of the target's pods, unless it is missing, empty or malformed.
     pub(super) fn selector(&self) -> Option<LabelSelector> {
         let Some(paths) = &self.kind.scale else {
-            // A ReplicationController has a plain map of labels.
-            let selector = at(&self.value, "/spec/selector");
-            return selectors::read(meta_v1::LabelSelector::new(selector))
-                .or_else(|| selectors::of_labels(Map::from_json(selector)));
+            // A ReplicationController has a plain map of labels, the other kinds a label selector.
+            let labels = ReplicationController::new(&self.value).spec().selector();
+            return selectors::read(ReplicaSet::new(&self.value).spec().selector())
+                .or_else(|| selectors::of_labels(labels));
         };
         let selector = text(&self.value, &paths.label_selector.as_ref()?.replace('.', "/"));
         LabelSelector::parse(selector).ok().filter(|selector| !selector.requirements.is_empty())
@@ -76,11 +78,9 @@ impl<'a> Target<'a> {
     pub(super) fn autoscalers<'v>(&self, view: &'v View) -> Vec<&'v str> {
         let key = &self.object.key;
         let scales_it = |autoscaler: &&Arc<Object>| {
-            let target = owner_lookup::key(
-                view,
-                &key.namespace,
-                OwnerReference::new(at(&autoscaler.value(), "/spec/scaleTargetRef")),
-            );
+            let value = autoscaler.value();
+            let reference = HorizontalPodAutoscaler::new(&value).spec().scale_target_ref();
+            let target = resolve(view, &key.namespace, reference);
             autoscaler.facet.deleting.is_none() && target.as_ref() == Some(key)
         };
         let found = autoscalers_naming(view, &key.namespace, &key.name).filter(scales_it);
@@ -111,6 +111,15 @@ impl<'a> Target<'a> {
         let write = replace(self.object, &new).map_err(|error| error.to_string())?;
         Ok(write.expect("a new generation changes the object"))
     }
+}
+
+/// Returns the target's key. An owner reference has the same fields, and some more.
+fn resolve(
+    view: &View,
+    namespace: &str,
+    reference: CrossVersionObjectReference<'_>,
+) -> Option<Key> {
+    owner_lookup::key(view, namespace, OwnerReference::new(reference.json()))
 }
 
 fn replicas_path(kind: &Kind) -> &str {

@@ -3,6 +3,9 @@
 use crate::framework::objects::or_warning;
 use crate::framework::writes::{create, remove, replace};
 use api::kinds::networking::ingress::route_table::{PROXY_NAME, PROXY_NAMESPACE, RouteTable};
+use api::typed::AnyObject;
+use api::typed::core_v1::ServiceAccount;
+use api::typed::rbac_v1::{Role, RoleBinding};
 use model::command::Write;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -21,13 +24,14 @@ pub(super) fn ensure(
 ) -> Option<Write> {
     let existing = view.get(resource, namespace, name);
     let Some(mut desired) = desired else { return existing.map(|existing| remove(existing)) };
+    let metadata = AnyObject::FIELD.metadata();
     if let Some(existing) = existing {
-        desired["metadata"] = existing.value()["metadata"].take();
+        metadata.set(&mut desired, AnyObject::new(&existing.value()).metadata().json().clone());
         return or_warning(view, view.time(), replace(existing, &desired));
     }
-    desired["metadata"] = json!({"name": name});
+    metadata.set(&mut desired, json!({"name": name}));
     if !namespace.is_empty() {
-        desired["metadata"]["namespace"] = namespace.into();
+        metadata.namespace().set(&mut desired, namespace);
     }
     or_warning(view, view.time(), create(resource, &desired))
 }
@@ -49,9 +53,13 @@ pub(super) fn for_table(view: &View, needed: bool) -> Vec<Write> {
     let mut writes = grant(view, PROXY_NAMESPACE, PROXY_NAME, needed.then_some(table));
     writes.extend(grant(view, "", PROXY_NAME, needed.then_some(slices)));
     // An existing account is not replaced, so users can add the credentials of a registry.
-    if needed != view.get("serviceaccounts", PROXY_NAMESPACE, PROXY_NAME).is_some() {
+    if needed != view.get(ServiceAccount::RESOURCE, PROXY_NAMESPACE, PROXY_NAME).is_some() {
         let account = needed.then(|| json!({"apiVersion": "v1", "kind": "ServiceAccount"}));
-        writes.extend(ensure(view, ("serviceaccounts", PROXY_NAMESPACE, PROXY_NAME), account));
+        writes.extend(ensure(
+            view,
+            (ServiceAccount::RESOURCE, PROXY_NAMESPACE, PROXY_NAME),
+            account,
+        ));
     }
     writes
 }
@@ -59,8 +67,8 @@ pub(super) fn for_table(view: &View, needed: bool) -> Vec<Write> {
 /// Returns one command for each namespace, so that the quota of one namespace cannot delay the
 /// others.
 pub(super) fn for_secrets(view: &View, table: &RouteTable) -> Vec<Vec<Write>> {
-    let roles = view.namespaces("roles.rbac.authorization.k8s.io");
-    let namespaces = roles.chain(view.namespaces("rolebindings.rbac.authorization.k8s.io"));
+    let roles = view.namespaces(Role::RESOURCE);
+    let namespaces = roles.chain(view.namespaces(RoleBinding::RESOURCE));
     let mut secrets: BTreeMap<&str, Vec<&str>> =
         namespaces.map(|namespace| (namespace, Vec::new())).collect();
     for (namespace, name) in table.secrets.keys().filter_map(|secret| secret.split_once('/')) {

@@ -1,5 +1,6 @@
 //! The proxy's Deployment and Service. Users may edit both: only another program or image replaces
 //! the containers.
+use crate::framework::fields;
 use crate::framework::objects::{admit, or_warning};
 use crate::framework::writes::{begin_deletion, create, replace};
 use api::admission::request::{AdmissionRequest, Operation};
@@ -8,7 +9,12 @@ use api::kinds::networking::ingress::route_table::{
     HTTP_PORT, HTTPS_PORT, PROXY_NAME, PROXY_NAMESPACE, STATE_DIR,
 };
 use api::parts::{self, Choice, Part};
-use api::unstructured::{annotation, at, bump_generation, list, set, text};
+use api::typed::ConditionStatus;
+use api::typed::apps_v1::Deployment;
+use api::typed::core_v1::{
+    ConfigMap, Container, Event, LoadBalancerIngress, Pod, PodSpec, PodStatus, Service,
+};
+use api::unstructured::bump_generation;
 use api::user::UserInfo;
 use model::command::Write;
 use model::object::Object;
@@ -16,8 +22,6 @@ use serde_json::{Value, json};
 use store::context::Context;
 use store::view::View;
 
-const DEPLOYMENTS: &str = "deployments.apps";
-const SERVICES: &str = "services";
 const NAME_LABEL: &str = "app.kubernetes.io/name";
 const PORT_UNAVAILABLE: &str = "PortUnavailable";
 const BUILTIN_IMAGE: &str = "rutter.dev/hello";
@@ -35,12 +39,15 @@ const ALLOCATION_OFFSET: u64 = 2_080;
 /// If admission rejects an object, or no address or node port is free.
 pub(super) fn run(context: Context<'_>, program: &str, image: &str) -> Result<Vec<Write>, String> {
     let view = context.view;
-    let has_service = view.get(SERVICES, PROXY_NAMESPACE, PROXY_NAME).is_some();
+    let has_service = view.get(Service::RESOURCE, PROXY_NAMESPACE, PROXY_NAME).is_some();
     let mut writes = if has_service { Vec::new() } else { create_service(context)? };
     let generated_for = format!("{program} {image}");
-    let existing =
-        view.get(DEPLOYMENTS, PROXY_NAMESPACE, PROXY_NAME).map(|object| (object, object.value()));
-    if existing.as_ref().is_some_and(|(_, value)| annotation(value, GENERATED_FOR) == generated_for)
+    let existing = view
+        .get(Deployment::RESOURCE, PROXY_NAMESPACE, PROXY_NAME)
+        .map(|object| (object, object.value()));
+    if let Some((_, value)) = &existing
+        && Deployment::new(value).metadata().annotations().get(GENERATED_FOR)
+            == Some(&*generated_for)
     {
         return Ok(writes);
     }
@@ -56,21 +63,18 @@ pub(super) fn run(context: Context<'_>, program: &str, image: &str) -> Result<Ve
         },
         "status": {},
     });
-    admit(view, DEPLOYMENTS, PROXY_NAME, &mut desired)?;
+    admit(view, Deployment::RESOURCE, PROXY_NAME, &mut desired)?;
     let write = match existing {
-        None => create(DEPLOYMENTS, &desired).map(Some),
+        None => create(Deployment::RESOURCE, &desired).map(Some),
         Some((object, mut value)) => {
-            if let Some(spec) = value["spec"]["template"]["spec"].as_object_mut() {
-                for field in ["containers", "initContainers"] {
-                    spec.remove(field);
-                    spec.extend(
-                        at(&desired, "/spec/template/spec")
-                            .get(field)
-                            .map(|new| (field.into(), new.clone())),
-                    );
-                }
-            }
-            set(&mut value, &["metadata", "annotations", GENERATED_FOR], generated_for);
+            let spec = Deployment::FIELD.spec().template().spec();
+            fields::copy(spec.containers(), &desired, &mut value);
+            fields::copy(spec.init_containers(), &desired, &mut value);
+            Deployment::FIELD.metadata().annotations().insert(
+                &mut value,
+                GENERATED_FOR,
+                generated_for,
+            );
             bump_generation(&mut value);
             replace(object, &value)
         }
@@ -88,18 +92,19 @@ pub(super) fn stop(Context { view, now, .. }: Context<'_>) -> Vec<Write> {
             begin_deletion(view.get(resource, PROXY_NAMESPACE, PROXY_NAME)?, "", now),
         )
     };
-    delete(DEPLOYMENTS).into_iter().chain(delete(SERVICES)).collect()
+    delete(Deployment::RESOURCE).into_iter().chain(delete(Service::RESOURCE)).collect()
 }
 
 /// Returns the load balancer addresses of the proxy's Service, in the form of an Ingress's status.
 pub(super) fn addresses(view: &View) -> Vec<Value> {
     let service = view
-        .get(SERVICES, PROXY_NAMESPACE, PROXY_NAME)
+        .get(Service::RESOURCE, PROXY_NAMESPACE, PROXY_NAME)
         .map(|service| service.value())
         .unwrap_or_default();
-    let mut addresses = list(&service, "/status/loadBalancer/ingress").to_vec();
-    for address in addresses.iter_mut().filter_map(Value::as_object_mut) {
-        address.remove("ipMode");
+    let mut addresses =
+        Service::new(&service).status().load_balancer().ingress().as_slice().to_vec();
+    for address in &mut addresses {
+        LoadBalancerIngress::FIELD.ip_mode().remove(address);
     }
     addresses
 }
@@ -127,18 +132,22 @@ pub(super) fn is_port_event(event: &Object) -> bool {
 
 /// Repeats a node's report that it cannot open a port, and names the node ports.
 fn closed_port(view: &View) -> Option<String> {
-    let service = view.get(SERVICES, PROXY_NAMESPACE, PROXY_NAME)?;
+    let service = view.get(Service::RESOURCE, PROXY_NAMESPACE, PROXY_NAME)?;
     let (uid, service) = (service.uid.to_string(), service.value());
-    let events = view.list("events", Some(PROXY_NAMESPACE)).filter(|event| is_port_event(event));
+    let events =
+        view.list(Event::RESOURCE, Some(PROXY_NAMESPACE)).filter(|event| is_port_event(event));
     let mut events = events
         .filter(|event| event.facet.field("involvedObject.uid") == Some(&uid))
         .map(|one| one.value());
     // The load balancer's own Events belong to `missing_address`.
-    let event = events.find(|event| !text(event, "/source/host").is_empty())?;
-    let node_ports = list(&service, "/spec/ports")
+    let event = events.find(|event| !Event::new(event).source().host().is_empty())?;
+    let node_ports = Service::new(&service)
+        .spec()
+        .ports()
         .iter()
-        .map(|port| format!("{} for {}", port["nodePort"], port["port"]));
-    let (report, node_ports) = (text(&event, "/message"), Vec::from_iter(node_ports).join(", "));
+        .map(|port| format!("{} for {}", json!(port.node_port()), json!(port.port())));
+    let (report, node_ports) =
+        (Event::new(&event).message(), Vec::from_iter(node_ports).join(", "));
     Some(format!(
         "The proxy's Service got this report: {report}. Its node ports also reach the proxy: \
          {node_ports}"
@@ -146,41 +155,41 @@ fn closed_port(view: &View) -> Option<String> {
 }
 
 fn failing_pod(view: &View) -> Option<String> {
-    view.list("pods", Some(PROXY_NAMESPACE))
-        .filter(|pod| is_pod(pod) && pod.facet.deleting.is_none())
-        .find_map(|pod| {
-            let (name, status) = (&pod.key.name, pod.value_at(&["status"]));
-            let containers = ["/initContainerStatuses", "/containerStatuses"]
-                .into_iter()
-                .flat_map(|at| list(&status, at));
-            let mut reasons = containers.map(|container| text(container, "/state/waiting/reason"));
-            reasons.any(|reason| !matches!(
-            reason, "" | "ContainerCreating" | "PodInitializing"
-        )).then(|| {
-            format!(
-                "A pod of the proxy cannot start: `kubectl -n {PROXY_NAMESPACE} describe pod \
-                 {name}` says why. \
-                The key ingress-image of the ConfigMap kube-system/parts selects its image"
-            )
-        })
-        })
+    let mut pods = view.list(Pod::RESOURCE, Some(PROXY_NAMESPACE));
+    let pod = pods.find(|pod| is_pod(pod) && pod.facet.deleting.is_none() && cannot_start(pod))?;
+    Some(format!(
+        "A pod of the proxy cannot start: `kubectl -n {PROXY_NAMESPACE} describe pod {}` says why. \
+         The key ingress-image of the ConfigMap kube-system/parts selects its image",
+        pod.key.name
+    ))
+}
+
+fn cannot_start(pod: &Object) -> bool {
+    let status = Pod::FIELD.status().decode(pod);
+    let status = PodStatus::new(&status);
+    let containers = status.init_container_statuses().iter().chain(status.container_statuses());
+    containers
+        .map(|container| container.state().waiting().reason())
+        .any(|reason| !matches!(reason, "" | "ContainerCreating" | "PodInitializing"))
 }
 
 /// Returns the load balancer's reason why the proxy's Service has no address, such as a port that
 /// is taken.
 fn missing_address(view: &View) -> Option<String> {
-    let service = view.get(SERVICES, PROXY_NAMESPACE, PROXY_NAME)?.value();
+    let service = view.get(Service::RESOURCE, PROXY_NAMESPACE, PROXY_NAME)?.value();
+    let status = Service::new(&service).status();
     let reason = match Part::LoadBalancer.choice(view.get_key(&parts::key())) {
         Choice::Off => {
             "load-balancer is off in the ConfigMap kube-system/parts; turn it on, or use the node \
              ports"
         }
-        _ => text(
-            list(&service, "/status/conditions").iter().find(|one| one["status"] == "False")?,
-            "/message",
-        ),
+        _ => status
+            .conditions()
+            .iter()
+            .find(|condition| condition.status() == ConditionStatus::False)?
+            .message(),
     };
-    let pending = list(&service, "/status/loadBalancer/ingress").is_empty();
+    let pending = status.load_balancer().ingress().is_empty();
     pending.then(|| format!("Service {PROXY_NAMESPACE}/{PROXY_NAME} has no address: {reason}"))
 }
 
@@ -198,8 +207,9 @@ pub(super) fn chosen(view: &View) -> Option<(&'static str, String)> {
         Choice::Builtin => ("builtin", BUILTIN_IMAGE),
         Choice::Named(_) | Choice::Off => return None,
     };
-    let chosen = parts["data"][parts::INGRESS_IMAGE]
-        .as_str()
+    let chosen = ConfigMap::new(&parts)
+        .data()
+        .get(parts::INGRESS_IMAGE)
         .map(str::trim)
         .filter(|image| !image.is_empty());
     Some((program, chosen.unwrap_or(image).to_owned()))
@@ -230,25 +240,29 @@ fn pod_spec(program: &str, image: &str) -> Value {
         let copy = format!("{STATE_DIR}/program");
         let install =
             container("install", BUILTIN_IMAGE, &["/rutter", "ingress", "--install", &copy]);
-        spec["initContainers"] = json!([install]);
-        proxy["command"] = json!([
+        PodSpec::FIELD.init_containers().push(&mut spec, install);
+        let command = json!([
             format!("{copy}/loader"),
             "--library-path",
             format!("{copy}/lib"),
             format!("{copy}/rutter")
         ]);
+        Container::FIELD.command().set(&mut proxy, command);
     }
-    proxy["args"] = json!(["ingress", "--with", program]);
-    proxy["ports"] = json!([
+
+    let ports = json!([
         {"name": "http", "containerPort": HTTP_PORT},
         {"name": "https", "containerPort": HTTPS_PORT},
     ]);
     // The proxy listens only when it has a configuration.
-    proxy["startupProbe"] = json!({
+    let probe = json!({
         "tcpSocket": {"port": "http"},
         "initialDelaySeconds": 1, "periodSeconds": 1, "failureThreshold": 300,
     });
-    spec["containers"] = json!([proxy]);
+    Container::FIELD.args().set(&mut proxy, ["ingress", "--with", program]);
+    Container::FIELD.ports().set(&mut proxy, ports);
+    Container::FIELD.startup_probe().set(&mut proxy, probe);
+    PodSpec::FIELD.containers().push(&mut spec, proxy);
     spec
 }
 
@@ -260,12 +274,12 @@ fn create_service(Context { view, now, .. }: Context<'_>) -> Result<Vec<Write>, 
         "spec": {"type": "LoadBalancer", "externalTrafficPolicy": "Local", "selector": labels(),
             "ports": [port("http", 80), port("https", 443)]},
         "status": {"loadBalancer": {}}});
-    admit(view, SERVICES, PROXY_NAME, &mut value)?;
+    admit(view, Service::RESOURCE, PROXY_NAME, &mut value)?;
     let request = AdmissionRequest {
         operation: Operation::Create,
         kind: api::kinds::builtin()
             .iter()
-            .find(|kind| &*kind.resource == SERVICES)
+            .find(|kind| &*kind.resource == Service::RESOURCE)
             .expect("Service is built in"),
         subresource: "",
         namespace: PROXY_NAMESPACE,
@@ -284,7 +298,7 @@ fn create_service(Context { view, now, .. }: Context<'_>) -> Result<Vec<Write>, 
     let records =
         allocations.iter().map(|allocation| create(&allocation.key.resource, &allocation.object));
     records
-        .chain([create(SERVICES, &value)])
+        .chain([create(Service::RESOURCE, &value)])
         .collect::<Result<_, _>>()
         .map_err(|error| error.to_string())
 }

@@ -1,9 +1,13 @@
 //! Merges Ingresses into one routing table, and explains each rule that cannot be served.
+use crate::framework::service_endpoints::protocol_or_tcp;
 use api::kinds::networking::ingress::route_table::{
     PathRoute, RouteTable, ServiceBackend, TlsSecret,
 };
-use api::unstructured::{at, list, text};
+use api::typed::core_v1::{Secret, Service};
+use api::typed::networking_v1::{HTTPIngressPath, Ingress, IngressBackend, IngressSpec};
+use api::typed::{ServiceType, TrafficPolicy};
 use model::object::Object;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +21,17 @@ const PATH_BYTES_MAX: usize = 512;
 const WARNINGS_MAX: usize = 8;
 /// Parts of the names of annotations that configure other ingress controllers.
 const FOREIGN_ANNOTATIONS: [&str; 3] = ["ingress.kubernetes.io/", "haproxy.org/", "nginx.org/"];
+
+/// The bytes that a client encodes in a path (RFC 3986, section 3.3), apart from `%`.
+const ENCODED_IN_PATHS: &AsciiSet = &{
+    let mut set = NON_ALPHANUMERIC.remove(b'%');
+    let mut literal: &[u8] = b"/-._~!$&'()*+,;=:@";
+    while let [byte, rest @ ..] = literal {
+        set = set.remove(*byte);
+        literal = rest;
+    }
+    set
+};
 
 /// The table of one Ingress, and the route to its default backend for each of its hosts and for all
 /// hosts.
@@ -151,33 +166,33 @@ fn find_fitting(ingresses: &[ServedIngress<'_>], translated: &[IngressRules]) ->
 }
 
 fn translate(view: &View, ingress: &mut ServedIngress<'_>) -> IngressRules {
-    let spec = ingress.value["spec"].clone();
+    let spec = Ingress::new(&ingress.value).spec().json().clone();
+    let spec = IngressSpec::new(&spec);
     let mut table = RouteTable::default();
     table.ingresses.insert(ingress.name(), ingress.object.uid.to_string());
-    for rule in list(&spec, "/rules") {
-        for entry in list(rule, "/http/paths") {
+    for rule in spec.rules() {
+        for entry in rule.http().paths() {
             let Some((path, exact)) = translate_path(ingress, entry) else { continue };
-            let backend = add_backend(view, ingress, &entry["backend"], &mut table);
-            table.routes.entry(text(rule, "/host").into()).or_default().push(PathRoute {
+            let backend = add_backend(view, ingress, entry.backend(), &mut table);
+            table.routes.entry(rule.host().into()).or_default().push(PathRoute {
                 path,
                 exact,
                 backend,
             });
         }
     }
-    let mut hosts: BTreeSet<&str> =
-        list(&spec, "/rules").iter().map(|rule| text(rule, "/host")).collect();
+    let mut hosts: BTreeSet<&str> = spec.rules().iter().map(|rule| rule.host()).collect();
     let mut defaults = BTreeMap::new();
-    if spec["defaultBackend"].is_object() {
+    if let Some(backend) = spec.default_backend().present() {
         hosts.insert("");
-        let backend = add_backend(view, ingress, &spec["defaultBackend"], &mut table);
+        let backend = add_backend(view, ingress, backend, &mut table);
         let route = PathRoute { path: String::new(), exact: false, backend };
         defaults.extend(hosts.iter().map(|host| ((*host).to_owned(), route.clone())));
     }
-    for tls in list(&spec, "/tls").iter().filter(|tls| !text(tls, "/secretName").is_empty()) {
-        let name = text(tls, "/secretName");
+    for tls in spec.tls().iter().filter(|tls| !tls.secret_name().is_empty()) {
+        let name = tls.secret_name();
         let revision = view
-            .get("secrets", &ingress.object.key.namespace, name)
+            .get(Secret::RESOURCE, &ingress.object.key.namespace, name)
             .map(|secret| secret.revision.0);
         if revision.is_none() {
             ingress.warn(
@@ -192,19 +207,17 @@ fn translate(view: &View, ingress: &mut ServedIngress<'_>) -> IngressRules {
         table
             .secrets
             .insert(ingress.qualify(name), TlsSecret { revision, ingress: ingress.name() });
-        let named: BTreeSet<&str> = list(tls, "/hosts").iter().filter_map(Value::as_str).collect();
+        let named: BTreeSet<&str> = tls.hosts().iter().collect();
         // The first entry without hosts applies to the hosts of the rules.
         for host in if named.is_empty() { std::mem::take(&mut hosts) } else { named } {
             table.tls.entry(host.to_owned()).or_insert_with(|| ingress.qualify(name));
         }
     }
-    let annotations = at(&ingress.value, "/metadata/annotations")
-        .as_object()
-        .into_iter()
-        .flat_map(|all| all.keys());
+    let annotations =
+        Ingress::new(&ingress.value).metadata().annotations().iter().map(|(name, _)| name);
     let foreign =
         annotations.filter(|name| FOREIGN_ANNOTATIONS.iter().any(|part| name.contains(part)));
-    for name in foreign.cloned().collect::<Vec<_>>() {
+    for name in foreign.map(str::to_owned).collect::<Vec<_>>() {
         ingress.warn(
             "AnnotationIgnored",
             format!(
@@ -217,16 +230,13 @@ fn translate(view: &View, ingress: &mut ServedIngress<'_>) -> IngressRules {
 }
 
 /// Returns the path as a client sends it (RFC 3986, section 3.3), and whether it is exact.
-fn translate_path(ingress: &mut ServedIngress<'_>, entry: &Value) -> Option<(String, bool)> {
-    let (path, exact) = (text(entry, "/path"), entry["pathType"] == "Exact");
-    let mut encoded = String::new();
-    for byte in if exact { path } else { path.trim_end_matches('/') }.bytes() {
-        if byte.is_ascii_alphanumeric() || b"/-._~!$&'()*+,;=:@%".contains(&byte) {
-            encoded.push(byte.into());
-        } else {
-            encoded.push_str(&format!("%{byte:02X}"));
-        }
-    }
+fn translate_path(
+    ingress: &mut ServedIngress<'_>,
+    entry: HTTPIngressPath<'_>,
+) -> Option<(String, bool)> {
+    let (path, exact) = (entry.path(), entry.path_type() == "Exact");
+    let trimmed = if exact { path } else { path.trim_end_matches('/') };
+    let encoded = utf8_percent_encode(trimmed, ENCODED_IN_PATHS).to_string();
     if encoded.len() > PATH_BYTES_MAX {
         ingress.warn(
             "PathTooLong",
@@ -234,7 +244,7 @@ fn translate_path(ingress: &mut ServedIngress<'_>, entry: &Value) -> Option<(Str
         );
         return None;
     }
-    if entry["pathType"] == "ImplementationSpecific" && path.contains(['*', '(', '[']) {
+    if entry.path_type() == "ImplementationSpecific" && path.contains(['*', '(', '[']) {
         ingress.warn(
             "PathIsLiteral",
             format!("The path {path:?} is matched as a literal prefix: patterns are not supported"),
@@ -248,14 +258,14 @@ fn translate_path(ingress: &mut ServedIngress<'_>, entry: &Value) -> Option<(Str
 fn add_backend(
     view: &View,
     ingress: &mut ServedIngress<'_>,
-    backend: &Value,
+    backend: IngressBackend<'_>,
     table: &mut RouteTable,
 ) -> String {
-    let (service, port) = (text(backend, "/service/name"), at(backend, "/service/port"));
-    let port = if text(port, "/name").is_empty() {
-        port["number"].to_string()
-    } else {
-        text(port, "/name").to_owned()
+    let (service, port) = (backend.service().name(), backend.service().port());
+    let port = match port.name() {
+        // A resource backend has no number, and its name ends with `null`.
+        "" => Value::from(port.number()).to_string(),
+        name => name.to_owned(),
     };
     let name = format!("{}:{port}", ingress.qualify(service));
     if !table.backends.contains_key(&name) {
@@ -279,38 +289,39 @@ fn resolve_backend(
     if name.is_empty() {
         return Err("resource backends are not supported: name a Service".into());
     }
-    let service = view.get("services", &ingress.object.key.namespace, name);
+    let service = view.get(Service::RESOURCE, &ingress.object.key.namespace, name);
     let service = service
         .ok_or_else(|| format!("Service {name} does not exist: create it or correct the name"))?
         .value();
-    if text(&service, "/spec/type") == "ExternalName" {
+    let spec = Service::new(&service).spec();
+    if spec.r#type() == ServiceType::ExternalName {
         return Err(format!(
             "Service {name} has the type ExternalName: use a Service with endpoints"
         ));
     }
-    let mut tcp = list(&service, "/spec/ports")
-        .iter()
-        .filter(|one| matches!(text(one, "/protocol"), "" | "TCP"));
-    let found = tcp.find(|one| {
-        port.parse().map_or_else(|_| one["name"] == port, |number: u16| one["port"] == number)
+    let mut tcp = spec.ports().iter().filter(|one| protocol_or_tcp(one.protocol()) == "TCP");
+    let found = tcp.find(|one| match port.parse::<u16>() {
+        Ok(number) => one.port() == Some(number.into()),
+        Err(_) => one.name() == port,
     });
     let found = found
         .ok_or_else(|| format!("Service {name} has no TCP port {port}: name one of its ports"))?;
-    let http2 = match text(found, "/appProtocol") {
+    let http2 = match found.app_protocol() {
         "https" | "kubernetes.io/wss" => {
             return Err(format!(
                 "port {port} of Service {name} expects TLS: name a port for plain HTTP"
             ));
         }
-        "" => text(found, "/name") == "grpc",
+        "" => found.name() == "grpc",
         protocol => matches!(protocol, "kubernetes.io/h2c" | "grpc"),
     };
-    let address = format!("{}:{}", text(&service, "/spec/clusterIP"), found["port"]);
-    let cluster_address =
-        address.parse().ok().filter(|_| text(&service, "/spec/internalTrafficPolicy") != "Local");
+    let cluster_address = match (spec.internal_traffic_policy(), found.port()) {
+        (TrafficPolicy::Local, _) | (_, None) => None,
+        (_, Some(port)) => format!("{}:{port}", spec.cluster_ip()).parse().ok(),
+    };
     Ok(ServiceBackend {
         service: ingress.qualify(name),
-        port: text(found, "/name").to_owned(),
+        port: found.name().to_owned(),
         http2,
         cluster_address,
     })

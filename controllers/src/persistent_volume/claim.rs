@@ -8,7 +8,10 @@ use api::admission::default_storage_class::default_class;
 use api::kinds::conditions;
 use api::kinds::core::persistent_volume::source_name;
 use api::kinds::core::pod::references::volume_claims;
-use api::unstructured::{annotation, at, list, set, text};
+use api::typed::ClaimPhase;
+use api::typed::core_v1::{Node, PersistentVolume, PersistentVolumeClaim, Pod};
+use api::typed::{Amount, Map};
+use api::unstructured::annotation;
 use api::volume_binding::objects::{
     BIND_COMPLETED, Claim, Class, SELECTED_NODE, VOLUMES, Volume, may_use_claims,
     remove_annotation, wants_default_class,
@@ -35,14 +38,14 @@ pub(super) fn decide(context: Context<'_>, claim: &Claim) -> Result<Decision, En
         |reason, message: String| report(context, &claim.value, warning(reason, &message), None);
     let lose = |reason, message| {
         let mut value = claim.value.clone();
-        set(&mut value, &["status"], serde_json::json!({"phase": "Lost"}));
+        PersistentVolumeClaim::FIELD.status().set(&mut value, serde_json::json!({"phase": "Lost"}));
         Ok(report(context, &value, warning(reason, message), replace(&claim.object, &value)?))
     };
     Ok(match context.view.get(VOLUMES, "", name).cloned().map(Volume::new) {
         Some(volume) if volume.belongs_to(&claim.object) => bind(context, claim, &volume)?,
         Some(volume) if !volume.is_claimed() => match claim.check_volume(&volume) {
             // A bound claim keeps its volume when somebody removes the `claimRef`.
-            Err(error) if claim.phase() != "Bound" => refuse(
+            Err(error) if claim.phase() != ClaimPhase::Bound.as_str() => refuse(
                 "VolumeMismatch",
                 format!("Cannot bind to requested volume {name:?}: {error}"),
             ),
@@ -85,22 +88,28 @@ fn expand(context: Context<'_>, claim: &Claim, volume: &Volume) -> Result<Decisi
                 volume, raise its capacity";
             return Ok(report(context, &claim.value, normal("ExternalExpanding", message), None));
         }
-        let request = text(&claim.value, "/spec/resources/requests/storage");
-        set(&mut new_volume, &["spec", "capacity", "storage"], request);
+        let requests = PersistentVolumeClaim::new(&claim.value).spec().resources().requests();
+        PersistentVolume::FIELD.spec().capacity().insert(
+            &mut new_volume,
+            "storage",
+            storage(requests),
+        );
     }
-    set(&mut new_claim, &["status", "capacity"], at(&new_volume, "/spec/capacity").clone());
+    let capacity = PersistentVolume::new(&new_volume).spec().capacity();
+    PersistentVolumeClaim::FIELD.status().capacity().set(&mut new_claim, capacity.json().clone());
     if new_claim == claim.value || !matches!(source_name(&volume.value), "hostPath" | "local") {
         return Ok(Decision::idle());
     }
-    let message = format!(
-        "volume {} now has {}",
-        volume.object.key.name,
-        text(&new_volume, "/spec/capacity/storage")
-    );
+    let message = format!("volume {} now has {}", volume.object.key.name, storage(capacity));
     let writes = replace(&volume.object, &new_volume)?
         .into_iter()
         .chain(replace(&claim.object, &new_claim)?);
     Ok(report(context, &claim.value, normal("VolumeResizeSuccessful", &message), writes))
+}
+
+/// Returns the amount of storage as it is written.
+fn storage<'a>(amounts: Map<'a, Amount<'a>>) -> &'a str {
+    amounts.get("storage").and_then(Amount::as_str).unwrap_or("")
 }
 
 fn find_volume(context: Context<'_>, claim: &Claim) -> Result<Decision, EncodeError> {
@@ -113,7 +122,7 @@ fn find_volume(context: Context<'_>, claim: &Claim) -> Result<Decision, EncodeEr
     let node = claim
         .selected_node()
         .or_else(|| waits.then(|| node_of_consumer(view, &claim.object)).flatten());
-    let node = node.and_then(|name| view.get("nodes", "", name)).map(Arc::as_ref);
+    let node = node.and_then(|name| view.get(Node::RESOURCE, "", name)).map(Arc::as_ref);
     let usable = |volume: &&Volume| {
         volume.is_claimed() || node.map_or(!waits, |node| volume.is_reachable_from(node))
     };
@@ -125,7 +134,7 @@ fn find_volume(context: Context<'_>, claim: &Claim) -> Result<Decision, EncodeEr
         return update(&value, "the selected node does not exist");
     }
     if let Some(name) = wants_default_class(&value).then(|| default_class(view)).flatten() {
-        set(&mut value, &["spec", "storageClassName"], name);
+        PersistentVolumeClaim::FIELD.spec().storage_class_name().set(&mut value, name);
         return update(&value, "the default class");
     }
     Ok(match class {
@@ -144,7 +153,7 @@ fn find_volume(context: Context<'_>, claim: &Claim) -> Result<Decision, EncodeEr
 
 /// Returns the node of a pod that uses the claim, but got its node without the claim being bound.
 fn node_of_consumer<'a>(view: &'a View, claim: &Object) -> Option<&'a str> {
-    view.list("pods", Some(&claim.key.namespace)).find_map(|pod| {
+    view.list(Pod::RESOURCE, Some(&claim.key.namespace)).find_map(|pod| {
         let node = pod
             .facet
             .field("spec.nodeName")
@@ -187,7 +196,7 @@ fn provision(
     if !class.builtin {
         let annotations = PROVISIONER.map(|name| (name, provisioner)).into_iter();
         for (name, text) in annotations.chain(node.map(|node| (SELECTED_NODE, &*node.key.name))) {
-            set(&mut value, &["metadata", "annotations", name], text);
+            PersistentVolumeClaim::FIELD.metadata().annotations().insert(&mut value, name, text);
         }
         let message = format!(
             "waiting for the external provisioner {provisioner:?} to create a volume; check that \
@@ -224,13 +233,16 @@ fn provision(
 /// Chooses a ready node without taints for a class that does not wait for a pod. A hash spreads the
 /// claims.
 fn any_node<'a>(view: &'a View, claim: &Claim, class: &Class) -> Option<&'a Object> {
-    let mut nodes: Vec<&Object> =
-        view.list("nodes", None).map(Arc::as_ref).filter(|node| class.allows(node)).collect();
+    let mut nodes: Vec<&Object> = view
+        .list(Node::RESOURCE, None)
+        .map(Arc::as_ref)
+        .filter(|node| class.allows(node))
+        .collect();
     nodes.sort_by_cached_key(|node| {
         model::object::hash(&claim.object.key, node.key.name.as_bytes())
     });
     nodes.into_iter().find(|node| {
         let node = node.value();
-        conditions::is_true(&node, "Ready") && list(&node, "/spec/taints").is_empty()
+        conditions::is_true(&node, "Ready") && Node::new(&node).spec().taints().is_empty()
     })
 }

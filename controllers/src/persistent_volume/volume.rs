@@ -9,7 +9,9 @@ use crate::framework::writes::{begin_deletion_as, drop_finalizer, replace, witho
 use api::admission::storage_object_in_use_protection::VOLUME;
 use api::kinds::core::persistent_volume::{RECLAIM_NODE, RECLAIMED, bound_claim, source_name};
 use api::kinds::storage::storage_class::LOCAL_PATH_PROVISIONER;
-use api::unstructured::{annotation, set, text, unset};
+use api::typed::core_v1::{Node, PersistentVolume, PersistentVolumeStatus};
+use api::typed::{ReclaimPolicy, VolumePhase};
+use api::unstructured::annotation;
 use api::volume_binding::local_path::{self, FINALIZER};
 use api::volume_binding::objects::{
     BOUND_BY_CONTROLLER, Claim, PROVISIONED_BY, Volume, remove_annotation, set_phase,
@@ -24,15 +26,16 @@ pub(super) fn decide(context: Context<'_>, volume: &Volume) -> Result<Decision, 
     let Context { view, now, .. } = context;
     let claim = bound_claim(&volume.value).and_then(|key| view.get_key(&key).cloned());
     let claim = claim.filter(|claim| volume.belongs_to(claim)).map(Claim::new);
-    let was_bound = !text(&volume.value, "/spec/claimRef/uid").is_empty();
+    let was_bound = has_claim_uid(volume);
     let own = |claim: &Claim| ["", &*volume.object.key.name].contains(&claim.volume_name());
     if was_bound && claim.as_ref().is_some_and(own) {
         // The claim's decision binds both.
         return Ok(Decision::idle());
     }
-    let deletes = was_bound && policy(volume) == "Delete";
-    let node = local_path::node_of(&volume.value).and_then(|node| view.get("nodes", "", node));
-    let waits_for_node = deletes && node.is_some() && volume.value["status"]["reason"] != RECLAIMED;
+    let deletes = was_bound && policy(volume) == ReclaimPolicy::Delete;
+    let node =
+        local_path::node_of(&volume.value).and_then(|node| view.get(Node::RESOURCE, "", node));
+    let waits_for_node = deletes && node.is_some() && status(volume).reason() != RECLAIMED;
     if volume.object.facet.deleting.is_some()
         && !waits_for_node
         && let Some(write) = drop_finalizer(&volume.object, FINALIZER)
@@ -50,25 +53,34 @@ pub(super) fn decide(context: Context<'_>, volume: &Volume) -> Result<Decision, 
     ))
 }
 
-fn policy(volume: &Volume) -> &str {
-    text(&volume.value, "/spec/persistentVolumeReclaimPolicy")
+fn policy(volume: &Volume) -> ReclaimPolicy {
+    PersistentVolume::new(&volume.value).spec().persistent_volume_reclaim_policy()
+}
+
+fn status(volume: &Volume) -> PersistentVolumeStatus<'_> {
+    PersistentVolume::new(&volume.value).status()
+}
+
+/// A `claimRef` with a uid is a binding, and one without is a reservation.
+fn has_claim_uid(volume: &Volume) -> bool {
+    !PersistentVolume::new(&volume.value).spec().claim_ref().uid().is_empty()
 }
 
 /// Returns the volume without its claim. A reservation that a user wrote stays.
 fn available(volume: &Volume, now: Millis) -> Value {
     let mut value = volume.value.clone();
-    if !text(&value, "/spec/claimRef/uid").is_empty() {
-        unset(&mut value, &["spec", "claimRef", "uid"]);
+    if has_claim_uid(volume) {
+        PersistentVolume::FIELD.spec().claim_ref().uid().remove(&mut value);
         if [BOUND_BY_CONTROLLER, PROVISIONED_BY]
             .iter()
             .any(|name| !annotation(&value, name).is_empty())
         {
-            unset(&mut value, &["spec", "claimRef"]);
+            PersistentVolume::FIELD.spec().claim_ref().remove(&mut value);
         }
     }
     remove_annotation(&mut value, BOUND_BY_CONTROLLER);
     remove_annotation(&mut value, RECLAIM_NODE);
-    set_phase(&mut value, "Available", now);
+    set_phase(&mut value, VolumePhase::Available.as_str(), now);
     value
 }
 
@@ -78,8 +90,8 @@ fn reclaim(context: Context<'_>, volume: &Volume) -> Result<Decision, EncodeErro
         "" => source_name(&value) == "csi",
         provisioner => provisioner != LOCAL_PATH_PROVISIONER,
     };
-    let reason = match (policy(volume), value["status"]["reason"] == RECLAIMED) {
-        ("Delete", true) => {
+    let reason = match (policy(volume), status(volume).reason() == RECLAIMED) {
+        (ReclaimPolicy::Delete, true) => {
             let write = begin_deletion_as(
                 &volume.object,
                 [FINALIZER, VOLUME].into_iter().fold(value, without_finalizer),
@@ -87,15 +99,15 @@ fn reclaim(context: Context<'_>, volume: &Volume) -> Result<Decision, EncodeErro
             )?;
             return Ok(Decision::one(write.into_iter().collect(), "the node has deleted the data"));
         }
-        ("Recycle", true) => {
+        (ReclaimPolicy::Recycle, true) => {
             let write = replace(&volume.object, &available(volume, now))?;
             return Ok(report(context, &value, normal("VolumeRecycled", "Volume recycled"), write));
         }
-        ("Delete", false) if !external => "VolumeFailedDelete",
-        ("Recycle", false) => "VolumeFailedRecycle",
+        (ReclaimPolicy::Delete, false) if !external => "VolumeFailedDelete",
+        (ReclaimPolicy::Recycle, false) => "VolumeFailedRecycle",
         _ => {
             remove_annotation(&mut value, RECLAIM_NODE);
-            set_phase(&mut value, "Released", now);
+            set_phase(&mut value, VolumePhase::Released.as_str(), now);
             return Ok(Decision::one(
                 replace(&volume.object, &value)?.into_iter().collect(),
                 "released",
@@ -105,11 +117,11 @@ fn reclaim(context: Context<'_>, volume: &Volume) -> Result<Decision, EncodeErro
     match node_with_data(view, volume) {
         // The node has reported a failure, and tries again by itself.
         Ok(node)
-            if annotation(&value, RECLAIM_NODE) == node && value["status"]["phase"] == "Failed" => {
-        }
+            if annotation(&value, RECLAIM_NODE) == node
+                && status(volume).phase() == VolumePhase::Failed => {}
         Ok(node) => {
-            set(&mut value, &["metadata", "annotations", RECLAIM_NODE], node);
-            set_phase(&mut value, "Released", now);
+            PersistentVolume::FIELD.metadata().annotations().insert(&mut value, RECLAIM_NODE, node);
+            set_phase(&mut value, VolumePhase::Released.as_str(), now);
             return Ok(Decision::one(
                 replace(&volume.object, &value)?.into_iter().collect(),
                 "released",
@@ -117,14 +129,14 @@ fn reclaim(context: Context<'_>, volume: &Volume) -> Result<Decision, EncodeErro
         }
         Err(message) => {
             remove_annotation(&mut value, RECLAIM_NODE);
-            set_phase(&mut value, "Failed", now);
-            set(&mut value, &["status", "message"], message);
+            set_phase(&mut value, VolumePhase::Failed.as_str(), now);
+            PersistentVolume::FIELD.status().message().set(&mut value, message);
         }
     }
     Ok(report(
         context,
         &value,
-        warning(reason, text(&value, "/status/message")),
+        warning(reason, PersistentVolume::new(&value).status().message()),
         replace(&volume.object, &value)?,
     ))
 }
@@ -132,16 +144,16 @@ fn reclaim(context: Context<'_>, volume: &Volume) -> Result<Decision, EncodeErro
 /// Returns the node that can apply the reclaim policy, or a message that tells the user what to do.
 fn node_with_data<'a>(view: &'a View, volume: &'a Volume) -> Result<&'a str, String> {
     if let Some(node) = local_path::node_of(&volume.value) {
-        return view.get("nodes", "", node).map(|_| node).ok_or_else(|| {
+        return view.get(Node::RESOURCE, "", node).map(|_| node).ok_or_else(|| {
             format!(
                 "the data is on node {node}, which was deleted; let the node join again, or \
                 delete this volume"
             )
         });
     }
-    let mut nodes = view.list("nodes", None).filter(|node| volume.is_reachable_from(node));
+    let mut nodes = view.list(Node::RESOURCE, None).filter(|node| volume.is_reachable_from(node));
     let problem = match (policy(volume), source_name(&volume.value), nodes.next(), nodes.next()) {
-        ("Delete", ..) => "Rutter deletes only the volumes that it has provisioned",
+        (ReclaimPolicy::Delete, ..) => "Rutter deletes only the volumes that it has provisioned",
         (_, "hostPath" | "local", Some(node), None) => return Ok(&node.key.name),
         (_, "hostPath" | "local", ..) => {
             "a volume is recycled only if its nodeAffinity selects exactly one node"

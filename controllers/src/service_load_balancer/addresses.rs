@@ -1,14 +1,15 @@
 //! Chooses the nodes whose addresses a load balancer has.
 use crate::limits::LOAD_BALANCER_NODES;
-use api::unstructured::{list, text};
+use api::typed::core_v1::{Node, NodeAddress, NodeCondition, Service};
+use api::typed::discovery_v1::{Endpoint, EndpointSlice};
+use api::typed::{FromJson, List, NodeAddressType, TrafficPolicy};
 use core::net::Ipv4Addr;
 use model::object::Object;
-use serde_json::Value;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use store::view::View;
 
-pub(super) const SLICES: &str = "endpointslices.discovery.k8s.io";
 pub(super) const SERVICE_LABEL: &str = "kubernetes.io/service-name";
 pub(super) const EXCLUDE_LABEL: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
 
@@ -18,23 +19,26 @@ pub(super) fn of_node(node: &Object) -> Option<Ipv4Addr> {
         return None;
     }
     // This runs for every change of a Node, so it decodes only two fields.
-    let addresses = node.value_at(&["status", "addresses"]);
-    let mut internal =
-        addresses.as_array()?.iter().filter(|address| address["type"] == "InternalIP");
-    let address = internal.find_map(|address| text(address, "/address").parse().ok())?;
-    let is_ready =
-        |condition: &Value| condition["type"] == "Ready" && condition["status"] == "True";
-    node.value_at(&["status", "conditions"]).as_array()?.iter().any(is_ready).then_some(address)
+    let addresses = Node::FIELD.status().addresses().decode(node);
+    let address = List::<NodeAddress<'_>>::from_json(&addresses)
+        .iter()
+        .filter(|address| address.r#type() == NodeAddressType::InternalIP)
+        .find_map(|address| address.address().parse().ok())?;
+    let conditions = Node::FIELD.status().conditions().decode(node);
+    List::<NodeCondition<'_>>::from_json(&conditions)
+        .iter()
+        .any(|condition| condition.r#type() == "Ready" && condition.status().is_true())
+        .then_some(address)
 }
 
 /// Returns the Service's addresses, sorted. Under `externalTrafficPolicy: Local` they belong to the
 /// nodes with a serving endpoint. Until there is such a node any node qualifies, so that the
 /// Service has an address before its pods start.
-pub(super) fn of_service(view: &View, service: &Value) -> Vec<Ipv4Addr> {
-    let local = service["spec"]["externalTrafficPolicy"] == "Local";
+pub(super) fn of_service(view: &View, service: Service<'_>) -> Vec<Ipv4Addr> {
+    let local = service.spec().external_traffic_policy() == TrafficPolicy::Local;
     let names = if local { nodes_with_endpoints(view, service) } else { BTreeSet::new() };
-    let preferred = of_nodes(names.iter().filter_map(|name| view.get("nodes", "", name)));
-    if preferred.is_empty() { of_nodes(view.list("nodes", None)) } else { preferred }
+    let preferred = of_nodes(names.iter().filter_map(|name| view.get(Node::RESOURCE, "", name)));
+    if preferred.is_empty() { of_nodes(view.list(Node::RESOURCE, None)) } else { preferred }
 }
 
 fn of_nodes<'a>(nodes: impl Iterator<Item = &'a Arc<Object>>) -> Vec<Ipv4Addr> {
@@ -45,23 +49,20 @@ fn of_nodes<'a>(nodes: impl Iterator<Item = &'a Arc<Object>>) -> Vec<Ipv4Addr> {
 }
 
 /// A terminating endpoint counts while it serves, so that its node answers until the pod stops.
-fn nodes_with_endpoints(view: &View, service: &Value) -> BTreeSet<String> {
-    let (namespace, name) = (text(service, "/metadata/namespace"), text(service, "/metadata/name"));
-    let serves = |endpoint: &&Value| {
-        endpoint["conditions"]["ready"] != false || endpoint["conditions"]["serving"] == true
+fn nodes_with_endpoints(view: &View, service: Service<'_>) -> BTreeSet<String> {
+    let (namespace, name) = (service.metadata().namespace(), service.metadata().name());
+    let serves = |endpoint: &Endpoint<'_>| {
+        endpoint.conditions().ready() != Some(false)
+            || endpoint.conditions().serving() == Some(true)
     };
     let mut nodes = BTreeSet::new();
     for slice in view
-        .list(SLICES, Some(namespace))
+        .list(EndpointSlice::RESOURCE, Some(namespace))
         .filter(|slice| slice.facet.label(SERVICE_LABEL) == Some(name))
     {
         let slice = slice.value();
-        nodes.extend(
-            list(&slice, "/endpoints")
-                .iter()
-                .filter(serves)
-                .map(|one| text(one, "/nodeName").to_owned()),
-        );
+        let serving = EndpointSlice::new(&slice).endpoints().iter().filter(serves);
+        nodes.extend(serving.map(|endpoint| endpoint.node_name().to_owned()));
     }
     nodes
 }

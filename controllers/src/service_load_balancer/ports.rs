@@ -1,9 +1,12 @@
 //! Claims the ports of load balancers. A claim has the same form as the record of a node port.
 use crate::framework::objects::EncodeError;
+use crate::framework::service_endpoints::protocol_or_tcp;
 use crate::framework::writes::{create, remove};
 use crate::limits::LOAD_BALANCER_PORTS;
 use api::kinds::core::service::allocation::{self, NODE_PORTS, PORTS};
-use api::unstructured::{annotation, list, set, text};
+use api::typed::AnyObject;
+use api::typed::core_v1::{Endpoints, PortStatus, Service};
+use api::typed::networking_v1::IPAddress;
 use model::command::Write;
 use model::object::Object;
 use model::object::key::Key;
@@ -35,7 +38,7 @@ fn holder(claim: &Object) -> Option<(&str, &str)> {
 /// Returns the Service of each claim.
 pub fn holders(view: &View) -> impl Iterator<Item = Key> {
     let holders = view.list(PORTS, None).filter_map(|claim| holder(claim));
-    holders.map(|(namespace, name)| Key::new("services", namespace, name))
+    holders.map(|(namespace, name)| Key::new(Service::RESOURCE, namespace, name))
 }
 
 pub(super) fn claims<'a>(view: &'a View, service: &'a Key) -> impl Iterator<Item = &'a Object> {
@@ -45,35 +48,39 @@ pub(super) fn claims<'a>(view: &'a View, service: &'a Key) -> impl Iterator<Item
 
 /// A new Service gets all its ports or none. A Service that is already served keeps its ports if an
 /// added one is refused.
-pub(super) fn assign(view: &View, key: &Key, service: &Value) -> Result<Assignment, EncodeError> {
+pub(super) fn assign(
+    view: &View,
+    key: &Key,
+    service: Service<'_>,
+) -> Result<Assignment, EncodeError> {
     let members = view
-        .get("endpoints", "default", "kubernetes")
+        .get(Endpoints::RESOURCE, "default", "kubernetes")
         .map(|object| object.value())
         .unwrap_or_default();
     let (mut assignment, mut granted) = (Assignment::default(), Vec::new());
-    let ports = list(service, "/spec/ports");
+    let ports = service.spec().ports();
     if ports.len() > LOAD_BALANCER_PORTS {
         assignment.refusals.push(format!(
             "a load balancer has at most {LOAD_BALANCER_PORTS} ports: split the Service"
         ));
     }
     for port in ports.iter().take(LOAD_BALANCER_PORTS) {
-        let (number, protocol) =
-            (port["port"].as_u64().unwrap_or(0), port["protocol"].as_str().unwrap_or("TCP"));
+        let number = port.port().and_then(|number| number.try_into().ok()).unwrap_or(0);
+        let protocol = protocol_or_tcp(port.protocol());
         let claim = allocation::port_key(number, protocol);
         let mut status = json!({"port": number, "protocol": protocol});
         // A claim in this range would use up a node port without counting against the quota of node
         // ports.
         let in_range = u16::try_from(number).is_ok_and(|number| NODE_PORTS.contains(&number))
-            && port["nodePort"] != number;
-        let reserved = reserved_for(&members, number, protocol)
+            && port.node_port() != port.port();
+        let reserved = reserved_for(Endpoints::new(&members), number, protocol)
             .or(in_range.then_some("node ports, unless nodePort is the same number"));
         let reserved =
             reserved.map(|purpose| format!("is reserved for {purpose}: choose another port"));
-        match reserved.or_else(|| held_by_other(view, &claim, key)) {
+        match reserved.or_else(|| claimed_by_other(view, &claim, key)) {
             None => granted.push(claim),
             Some(reason) => {
-                status["error"] = "rutter.dev/PortUnavailable".into();
+                PortStatus::FIELD.error().set(&mut status, "rutter.dev/PortUnavailable");
                 assignment.refusals.push(format!("port {number}/{protocol} {reason}"));
             }
         }
@@ -87,11 +94,8 @@ pub(super) fn assign(view: &View, key: &Key, service: &Value) -> Result<Assignme
     }
     let added = granted.iter().filter(|claim| view.get_key(claim).is_none()).map(|claim| {
         let mut record = allocation::record(claim, &key.namespace, &key.name);
-        set(
-            &mut record,
-            &["metadata", "labels", HOLDER_LABEL],
-            format!("{}.{}", key.namespace, key.name),
-        );
+        let holder = format!("{}.{}", key.namespace, key.name);
+        AnyObject::FIELD.metadata().labels().insert(&mut record, HOLDER_LABEL, holder);
         create(PORTS, &record)
     });
     assignment.writes =
@@ -100,27 +104,27 @@ pub(super) fn assign(view: &View, key: &Key, service: &Value) -> Result<Assignme
 }
 
 /// A rule for one of these ports would cut a machine off, even if its program is only restarting.
-fn reserved_for(members: &Value, number: u64, protocol: &str) -> Option<&'static str> {
-    let api_ports = || list(members, "/subsets").iter().flat_map(|subset| list(subset, "/ports"));
+fn reserved_for(members: Endpoints<'_>, number: u64, protocol: &str) -> Option<&'static str> {
+    let api_ports = || members.subsets().iter().flat_map(|subset| subset.ports());
+    let link_ports = || members.metadata().annotations().get(LINK_PORTS).unwrap_or("").split(',');
     match (number, protocol) {
         (22, "TCP") => Some("SSH"),
         (8_472, "UDP") => Some("the pod network's VXLAN tunnel"),
-        (_, "TCP") if api_ports().any(|port| port["port"] == number) => Some("the API server"),
-        (_, "UDP")
-            if annotation(members, LINK_PORTS)
-                .split(',')
-                .any(|port| port.parse() == Ok(number)) =>
-        {
+        (_, "TCP") if api_ports().any(|port| port.port() == Some(number.cast_signed())) => {
+            Some("the API server")
+        }
+        (_, "UDP") if link_ports().any(|port| port.parse() == Ok(number)) => {
             Some("the sessions between members and nodes")
         }
         _ => None,
     }
 }
 
-fn held_by_other(view: &View, claim: &Key, service: &Key) -> Option<String> {
+fn claimed_by_other(view: &View, claim: &Key, service: &Key) -> Option<String> {
     let claim = view.get_key(claim)?.value();
-    let (namespace, name) =
-        (text(&claim, "/spec/parentRef/namespace"), text(&claim, "/spec/parentRef/name"));
+    // The record of a port has the spec of an IPAddress.
+    let parent = IPAddress::new(&claim).spec().parent_ref();
+    let (namespace, name) = (parent.namespace(), parent.name());
     let remedy = if (namespace, name) == ("kube-system", "rutter-ingress") {
         r#"create an Ingress instead, or set ingress to "off" in the ConfigMap kube-system/parts"#
     } else {
