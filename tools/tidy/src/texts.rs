@@ -58,7 +58,7 @@ fn the_project_speaks_only_of_itself() {
 
 /// Words that a reader who knows Kubernetes, Raft and QUIC would not understand, each with its
 /// replacement.
-const JARGON: [(&str, &str); 16] = [
+const JARGON: [(&str, &str); 23] = [
     ("room", "crate, module, state or capacity"),
     ("desk", "pending commands"),
     ("seat", "pending command"),
@@ -75,19 +75,40 @@ const JARGON: [(&str, &str); 16] = [
     ("twin", "simulated implementation"),
     ("exam", "contract test"),
     ("whoever", "the client, the caller or the controller"),
+    ("well", "healthy"),
+    ("calm", "recovery or availability"),
+    ("storm", "fault phase"),
+    ("dull", "stalled watchers"),
+    ("rot", "bit rot"),
+    ("rotten", "bit rot"),
+    ("temper", "failure rates"),
 ];
+
+/// Standard phrases that contain such a word.
+const STANDARD_PHRASES: [&str; 4] = ["as well", "well known", "well formed", "bit rot"];
+
+/// The files that must name old words: old scenario files still run, and the changelog
+/// tells users what was renamed.
+const WITH_OLD_WORDS: [&str; 2] = ["simulation/src/scenario/old_names.rs", "docs/CHANGELOG.md"];
+
+/// Returns the words of a line in lower case, without the standard phrases.
+fn words(line: &str) -> Vec<String> {
+    let letters = line.to_ascii_lowercase().replace(|c: char| !c.is_ascii_alphabetic(), " ");
+    let letters = STANDARD_PHRASES.iter().fold(letters, |text, phrase| text.replace(phrase, " "));
+    letters.split_whitespace().map(str::to_owned).collect()
+}
 
 #[test]
 fn code_and_documents_use_standard_words() {
     let mut found = Vec::new();
-    for path in all_sources().into_iter().chain(documents()) {
-        for (number, line) in (1..).zip(read(&path).to_ascii_lowercase().lines()) {
-            // Scenario files and reports keep the value `twin` for simulated sessions.
-            let line = ["sessions twin", "\"twin\"", "`twin`"]
-                .iter()
-                .fold(line.to_owned(), |line, kept| line.replace(kept, ""));
-            for word in line.split(|c: char| !c.is_ascii_alphabetic()) {
-                let singular = word.strip_suffix('s').unwrap_or(word);
+    let scenarios =
+        ["scenarios", "seeds"].map(|folder| files(&root().join("simulation").join(folder)));
+    let mut texts = [all_sources(), documents(), scenarios.concat()].concat();
+    texts.retain(|path| !WITH_OLD_WORDS.iter().any(|exempt| relative(path) == *exempt));
+    for path in texts {
+        for (number, line) in (1..).zip(read(&path).lines()) {
+            for word in words(line) {
+                let singular = word.strip_suffix('s').unwrap_or(&word);
                 let jargon =
                     JARGON.iter().find(|(jargon, _)| *jargon == word || *jargon == singular);
                 found.extend(jargon.map(|(_, better)| {
