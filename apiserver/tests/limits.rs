@@ -186,10 +186,10 @@ async fn deepest() {
     let free = json!({"type": "object", "x-kubernetes-preserve-unknown-fields": true});
     let kind = json!({
         "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
-        "metadata": {"name": "wells.rutter.dev"},
+        "metadata": {"name": "nests.rutter.dev"},
         "spec": {
             "group": "rutter.dev", "scope": "Namespaced",
-            "names": {"plural": "wells", "kind": "Well"},
+            "names": {"plural": "nests", "kind": "Nest"},
             "versions": [{
                 "name": "v1", "served": true, "storage": true,
                 "schema": {"openAPIV3Schema": {"type": "object", "properties": {"spec": free}}},
@@ -198,29 +198,29 @@ async fn deepest() {
     });
     let definitions = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
     assert_eq!(ask(&server, "POST", definitions, &[], kind.to_string()).await.code, 201);
-    let (wells, object) = (
-        "/apis/rutter.dev/v1/namespaces/default/wells",
-        "/apis/rutter.dev/v1/namespaces/default/wells/w",
+    let (nests, object) = (
+        "/apis/rutter.dev/v1/namespaces/default/nests",
+        "/apis/rutter.dev/v1/namespaces/default/nests/w",
     );
     let body = |levels: usize, bottom: u32| {
         let spec = "{\"a\":".repeat(levels) + &bottom.to_string() + &"}".repeat(levels);
         format!(
-            r#"{{"apiVersion":"rutter.dev/v1","kind":"Well","metadata":{{"name":"w"}},
+            r#"{{"apiVersion":"rutter.dev/v1","kind":"Nest","metadata":{{"name":"w"}},
             "spec":{spec}}}"#
         )
     };
     // Managed fields are nested a little deeper than the fields that they describe.
     let levels = JSON_DEPTH_MAX - 7;
-    let refused = ask(&server, "POST", wells, &[], body(JSON_DEPTH_MAX - 2, 1)).await;
+    let refused = ask(&server, "POST", nests, &[], body(JSON_DEPTH_MAX - 2, 1)).await;
     assert_eq!(refused.code, 400, "{}", &refused.body[..200.min(refused.body.len())]);
-    let made = ask(&server, "POST", wells, &[], body(levels, 1)).await;
+    let made = ask(&server, "POST", nests, &[], body(levels, 1)).await;
     assert_eq!(made.code, 201, "{}", &made.body[..200.min(made.body.len())]);
     let deep = "{\"a\":".repeat(levels) + "1";
     for accept in
         ["application/json", "application/yaml", "application/json;as=Table;v=v1;g=meta.k8s.io"]
     {
         let header = format!("Accept: {accept}");
-        for path in [wells, object] {
+        for path in [nests, object] {
             let found = ask(&server, "GET", path, &[&header], "").await;
             assert_eq!(found.code, 200, "{accept} {path}");
             assert!(accept != "application/json" || found.body.contains(&deep));
@@ -238,7 +238,7 @@ async fn deepest() {
         assert_eq!(changed.code, 200, "{header} {}", &changed.body[..200.min(changed.body.len())]);
     }
     let applied =
-        r#"{"apiVersion":"rutter.dev/v1","kind":"Well","metadata":{"name":"w"},"spec":{"b":1}}"#;
+        r#"{"apiVersion":"rutter.dev/v1","kind":"Nest","metadata":{"name":"w"},"spec":{"b":1}}"#;
     let header = "Content-Type: application/apply-patch+yaml";
     let applied =
         ask(&server, "PATCH", &format!("{object}?fieldManager=t"), &[header], applied).await;
@@ -258,8 +258,8 @@ async fn deep_built_in() {
             + &"}}".repeat(levels);
         format!(
             r#"{{"apiVersion":"apiextensions.k8s.io/v1","kind":"CustomResourceDefinition",
-            "metadata":{{"name":"wells.rutter.dev"}}, "spec":{{"group":"rutter.dev",
-            "scope":"Namespaced","names":{{"plural":"wells","kind":"Well"}},
+            "metadata":{{"name":"nests.rutter.dev"}}, "spec":{{"group":"rutter.dev",
+            "scope":"Namespaced","names":{{"plural":"nests","kind":"Nest"}},
             "versions":[{{"name":"v1", "served":true,"storage":true,
             "schema":{{"openAPIV3Schema":{schema}}}}}]}}}}"#
         )
@@ -276,13 +276,13 @@ async fn deep_built_in() {
     assert_eq!(made.code, 201, "{}", &made.body[..300.min(made.body.len())]);
     let spec = "{\"a\":".repeat(levels) + "\"x\"" + &"}".repeat(levels);
     let object = format!(
-        r#"{{"apiVersion":"rutter.dev/v1","kind":"Well","metadata":{{"name":"w"}},{}"#,
+        r#"{{"apiVersion":"rutter.dev/v1","kind":"Nest","metadata":{{"name":"w"}},{}"#,
         &spec[1..]
     );
-    let wells = "/apis/rutter.dev/v1/namespaces/default/wells";
-    let made = ask(&server, "POST", wells, &[], object).await;
+    let nests = "/apis/rutter.dev/v1/namespaces/default/nests";
+    let made = ask(&server, "POST", nests, &[], object).await;
     assert_eq!(made.code, 201, "{}", &made.body[..300.min(made.body.len())]);
-    for path in ["/openapi/v3/apis/rutter.dev/v1", "/openapi/v2", wells] {
+    for path in ["/openapi/v3/apis/rutter.dev/v1", "/openapi/v2", nests] {
         assert_eq!(ask(&server, "GET", path, &[], "").await.code, 200, "{path}");
     }
     let levels = JSON_DEPTH_MAX - 10;

@@ -87,9 +87,10 @@ const JARGON: [(&str, &str); 23] = [
 /// Standard phrases that contain such a word.
 const STANDARD_PHRASES: [&str; 4] = ["as well", "well known", "well formed", "bit rot"];
 
-/// The files that must name old words: old scenario files still run, and the changelog
-/// tells users what was renamed.
-const WITH_OLD_WORDS: [&str; 2] = ["simulation/src/scenario/old_names.rs", "docs/CHANGELOG.md"];
+/// The files that must name old words: old scenario files still run, members of earlier versions
+/// expect the old name of their health, and the changelog tells users what was renamed.
+const WITH_OLD_WORDS: [&str; 3] =
+    ["simulation/src/scenario/old_names.rs", "control/src/member_protocol.rs", "docs/CHANGELOG.md"];
 
 /// Returns the words of a line in lower case, without the standard phrases.
 fn words(line: &str) -> Vec<String> {

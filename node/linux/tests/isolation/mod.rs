@@ -182,7 +182,7 @@ pub(super) async fn termination_messages(fixture: &RuntimeFixture, runtime: &dyn
             true,
             "disk is full\n",
         ),
-        ("fine", "echo all is well", true, ""),
+        ("fine", "echo no error", true, ""),
         ("silent", "cat /proc/self/oom_score_adj > /dev/termination-log; exit 4", false, "897\n"),
     ];
     for (index, (name, script, termination_log, message)) in (0..).zip(table) {
