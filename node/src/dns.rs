@@ -5,7 +5,39 @@ pub mod zone;
 
 use crate::network::NetworkFuture;
 use crate::network::address::Cidr;
+use crate::network::nft::NftError;
+use crate::system_error::SystemError;
+use config::PORT;
 use serde_json::Value;
+use std::io;
+use std::net::Ipv4Addr;
+use std::path::PathBuf;
+
+/// Why the DNS server does not have the current records, or cannot be removed.
+#[derive(Debug, thiserror::Error)]
+pub enum DnsError {
+    /// `serving` says whether a running server has got the records all the same.
+    #[error(
+        "cannot save {path}: {source}; {}; free space on that disk or repair it",
+        if *.serving { "names still resolve" } else { "the DNS server cannot start" }
+    )]
+    Save { path: PathBuf, source: io::Error, serving: bool },
+    #[error("cannot start the DNS server: {stderr}")]
+    Exited { stderr: String },
+    #[error("cannot start the DNS server: it did not become ready in time{stderr}")]
+    StartTimedOut { stderr: String },
+    #[error("the DNS server does not respond: {0}")]
+    NoResponse(#[source] io::Error),
+    #[error(
+        "port {PORT} of {address} is in use by another program, and DNS queries cannot be \
+         redirected to another port: {source}"
+    )]
+    Redirect { address: Ipv4Addr, source: NftError },
+    #[error("timed out waiting for the DNS server to exit")]
+    ExitTimedOut,
+    #[error(transparent)]
+    System(#[from] SystemError),
+}
 
 /// The cluster objects and settings from which the DNS records are built.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -29,21 +61,24 @@ pub trait ClusterDns: Send + Sync {
     fn apply<'a>(
         &'a self,
         inputs: &'a DnsInputs,
-    ) -> NetworkFuture<'a, Result<Option<String>, String>>;
+    ) -> NetworkFuture<'a, Result<Option<String>, DnsError>>;
 
     /// Stops serving DNS. Idempotent.
-    fn remove(&self) -> NetworkFuture<'_, Result<(), String>>;
+    fn remove(&self) -> NetworkFuture<'_, Result<(), DnsError>>;
 }
 
 /// Serves no DNS. For nodes without a pod network.
 pub struct NoDns;
 
 impl ClusterDns for NoDns {
-    fn apply<'a>(&'a self, _: &'a DnsInputs) -> NetworkFuture<'a, Result<Option<String>, String>> {
+    fn apply<'a>(
+        &'a self,
+        _: &'a DnsInputs,
+    ) -> NetworkFuture<'a, Result<Option<String>, DnsError>> {
         Box::pin(async { Ok(None) })
     }
 
-    fn remove(&self) -> NetworkFuture<'_, Result<(), String>> {
+    fn remove(&self) -> NetworkFuture<'_, Result<(), DnsError>> {
         Box::pin(async { Ok(()) })
     }
 }

@@ -1,5 +1,8 @@
 //! Image references and digests.
+mod error;
 pub mod reference;
+
+pub use error::ImageError;
 
 use sha2::{Digest as _, Sha256};
 
@@ -29,12 +32,12 @@ pub fn digest_text(digest: &[u8]) -> String {
 }
 
 /// The hex digits of a sha256 digest, validated so that they are safe as a file name.
-pub fn hex(digest: &str) -> Result<&str, String> {
+pub fn hex(digest: &str) -> Result<&str, ImageError> {
     digest
         .strip_prefix("sha256:")
         .filter(|hex| {
             hex.len() == 64
                 && hex.bytes().all(|byte| byte.is_ascii_digit() || (b'a'..=b'f').contains(&byte))
         })
-        .ok_or_else(|| format!("{digest:?} is not a sha256 digest"))
+        .ok_or_else(|| ImageError::InvalidDigest(digest.to_owned()))
 }

@@ -10,4 +10,5 @@ pub mod runtime;
 pub mod service_proxy;
 pub mod state_file;
 pub mod streams;
+pub mod system_error;
 pub mod volume;

@@ -1,14 +1,37 @@
 //! The pod network interface, which gives each pod of a node a network namespace and an IP address.
 pub mod address;
+pub mod nft;
 pub mod plan;
 pub mod routes;
 
 use crate::runtime::SandboxSpec;
+use crate::system_error::SystemError;
+use address::{Cidr, CidrError};
+use nft::NftError;
 use std::future::Future;
 use std::path::PathBuf;
 use std::pin::Pin;
 
 pub type NetworkFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+
+/// Why the pod network cannot be set up or changed.
+#[derive(Debug, thiserror::Error)]
+pub enum NetworkError {
+    #[error(transparent)]
+    InvalidPodCidr(#[from] CidrError),
+    #[error("the node has no podCIDR yet")]
+    NoPodCidr,
+    #[error("no free pod IP in {range}")]
+    NoFreeAddress { range: Cidr },
+    #[error("network interface {name} not found")]
+    LinkNotFound { name: String },
+    #[error("the thread in the pod's network namespace died")]
+    NamespaceThreadDied,
+    #[error(transparent)]
+    Nft(#[from] NftError),
+    #[error(transparent)]
+    System(#[from] SystemError),
+}
 
 /// The network namespace and addresses of a pod.
 #[derive(Clone, Debug)]
@@ -23,18 +46,18 @@ pub trait PodNetwork: Send + Sync {
     ///
     /// # Errors
     /// If it is not an IPv4 CIDR that is large enough for a pod.
-    fn set_pod_cidr(&self, cidr: &str) -> Result<(), String>;
+    fn set_pod_cidr(&self, cidr: &str) -> Result<(), NetworkError>;
     /// Gives the sandbox `id` a network namespace with an address: `spec.address` if that is free.
     /// After an error, `detach` cleans up.
     fn attach<'a>(
         &'a self,
         id: &'a str,
         spec: &'a SandboxSpec,
-    ) -> NetworkFuture<'a, Result<Attachment, String>>;
+    ) -> NetworkFuture<'a, Result<Attachment, NetworkError>>;
     /// Undoes `attach`. Idempotent.
     fn detach<'a>(&'a self, id: &'a str) -> NetworkFuture<'a, ()>;
     /// Restores rules that another program deleted, as a reload of the host's nftables rules does.
-    fn restore(&self) -> NetworkFuture<'_, Result<(), String>> {
+    fn restore(&self) -> NetworkFuture<'_, Result<(), NetworkError>> {
         Box::pin(async { Ok(()) })
     }
     /// Removes all namespaces, links and rules.

@@ -2,7 +2,10 @@
 pub mod container_log;
 pub mod exec_output;
 
+use crate::image::ImageError;
+use crate::network::NetworkError;
 use crate::pod::resources::Limits;
+use crate::system_error::SystemError;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -19,34 +22,36 @@ pub trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
 pub type BoxDuplex = Box<dyn Duplex>;
 
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// Why a call to the runtime failed. A variant with a text classifies a message that may come from
+/// another process: a shim, a CRI runtime or a registry.
+#[derive(Debug, thiserror::Error)]
 pub enum RuntimeError {
     /// No such sandbox, container or image.
+    #[error("{0}")]
     NotFound(String),
     /// The image's name or content is invalid: a retry alone does not help.
-    InvalidImage(String),
+    #[error(transparent)]
+    InvalidImage(ImageError),
     /// The image could not be downloaded.
+    #[error("{0}")]
     Pull(String),
     /// The runtime cannot run this configuration: `CreateContainerConfigError`.
+    #[error("{0}")]
     Config(String),
     /// The container is in the wrong state, for example not running for an exec.
+    #[error("{0}")]
     State(String),
+    /// The local image store cannot be read or changed.
+    #[error(transparent)]
+    ImageStore(ImageError),
+    #[error(transparent)]
+    Network(#[from] NetworkError),
+    #[error(transparent)]
+    System(#[from] SystemError),
+    /// Any other failure, such as a timeout.
+    #[error("{0}")]
     Failed(String),
 }
-
-impl std::fmt::Display for RuntimeError {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let (Self::NotFound(text)
-        | Self::InvalidImage(text)
-        | Self::Pull(text)
-        | Self::Config(text)
-        | Self::State(text)
-        | Self::Failed(text)) = self;
-        f.write_str(text)
-    }
-}
-
-impl std::error::Error for RuntimeError {}
 
 /// Describes the runtime, for the node's `nodeInfo` and conditions.
 #[derive(Clone, Debug, Default)]

@@ -3,4 +3,6 @@
 mod interface;
 pub mod table;
 
-pub use interface::{ProxyFuture, ServiceProxy, UnservedPort, remove_taken_ports};
+pub use interface::{
+    ProxyFuture, ServiceProxy, ServiceProxyError, UnservedPort, remove_taken_ports,
+};

@@ -2,16 +2,28 @@
 //! member answers. The kubelet has no equivalent. The agent encodes and verifies the content
 //! itself.
 use futures::future::BoxFuture;
+use std::io;
+use std::path::PathBuf;
+
+/// Why the state file cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum StateFileError {
+    #[error("cannot read {path}: {source}")]
+    Read { path: PathBuf, source: io::Error },
+    /// `operation` is a verb, such as `write` or `remove`.
+    #[error("cannot {operation} {path}: {source}")]
+    Change { operation: &'static str, path: PathBuf, source: io::Error },
+}
 
 /// Stores one byte string, which contains Secrets, across reboots. Calls may block. The agent never
-/// runs two changes at once. Each error names the file and the cause.
+/// runs two changes at once.
 pub trait StateFile: Send + Sync {
     /// Returns the content, or `None` if there is no file.
-    fn read(&self) -> BoxFuture<'_, Result<Option<Vec<u8>>, String>>;
+    fn read(&self) -> BoxFuture<'_, Result<Option<Vec<u8>>, StateFileError>>;
     /// Replaces the content. After `Ok` it survives a power loss. Otherwise the file has the old or
     /// the new content.
-    fn replace(&self, content: Vec<u8>) -> BoxFuture<'_, Result<(), String>>;
+    fn replace(&self, content: Vec<u8>) -> BoxFuture<'_, Result<(), StateFileError>>;
     /// Removes the file, even from a full disk. After `Ok` a power loss does not bring it back.
     /// Idempotent.
-    fn remove(&self) -> BoxFuture<'_, Result<(), String>>;
+    fn remove(&self) -> BoxFuture<'_, Result<(), StateFileError>>;
 }

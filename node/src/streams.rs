@@ -148,7 +148,7 @@ fn refused(error: RuntimeError) -> StreamReply {
     let code = match &error {
         RuntimeError::NotFound(_) => 404,
         RuntimeError::State(_) | RuntimeError::Config(_) => 400,
-        RuntimeError::InvalidImage(_) | RuntimeError::Pull(_) | RuntimeError::Failed(_) => 500,
+        _ => 500,
     };
     refuse(code, &error.to_string())
 }

@@ -1,5 +1,8 @@
 //! The interfaces to the volumes of pods.
 pub mod driver;
+mod error;
+
+pub use error::{DriverError, HostPathError, ReclaimRefusal, SubPathError, VolumeError};
 
 use crate::pod::env::Sources;
 use crate::pod::spec::{Container, Pod};
@@ -19,7 +22,7 @@ pub trait Volumes: Send + Sync {
         &'a self,
         pod: &'a Pod,
         sources: &'a Sources,
-    ) -> BoxFuture<'a, Result<(), String>>;
+    ) -> BoxFuture<'a, Result<(), VolumeError>>;
     /// The container's mounts, parent paths first. `environment` is used for `subPathExpr`.
     ///
     /// # Errors
@@ -29,12 +32,12 @@ pub trait Volumes: Send + Sync {
         pod: &Pod,
         container: &Container,
         environment: &[(String, String)],
-    ) -> Result<Vec<Mount>, String>;
+    ) -> Result<Vec<Mount>, VolumeError>;
     /// Removes the pod's volumes. Idempotent.
     ///
     /// # Errors
     /// If a volume is still in use. Files behind a remaining mount are never deleted.
-    fn remove(&self, uid: &str) -> Result<(), String>;
+    fn remove(&self, uid: &str) -> Result<(), VolumeError>;
     /// UIDs of the pods that have volumes on this node.
     fn uids(&self) -> Vec<String>;
     /// The disk usage of the pod's emptyDir volumes and of its container logs under `logs`.
@@ -43,5 +46,5 @@ pub trait Volumes: Send + Sync {
     ///
     /// # Errors
     /// On an I/O error.
-    fn remove_logs(&self, logs: &Path) -> Result<(), String>;
+    fn remove_logs(&self, logs: &Path) -> Result<(), VolumeError>;
 }

@@ -1,5 +1,6 @@
 //! The contract of `ClusterDns`. `dns.rs` runs it on the real server, and the simulation crate on
 //! the simulated one.
+use node::dns::DnsError;
 use node::dns::DnsInputs;
 use node::network::address::Cidr;
 use serde_json::json;
@@ -8,8 +9,8 @@ use serde_json::json;
 pub(crate) const OWN: &str = "10.244.201.1";
 
 pub(crate) trait DnsFixture {
-    async fn apply(&self, inputs: &DnsInputs) -> Result<Option<String>, String>;
-    async fn remove(&self) -> Result<(), String>;
+    async fn apply(&self, inputs: &DnsInputs) -> Result<Option<String>, DnsError>;
+    async fn remove(&self) -> Result<(), DnsError>;
     /// Makes updates fail, or work again.
     fn set_broken(&self, broken: bool);
     /// The first address that a pod gets for the name, or `NameError`. `None` if no server answers.
@@ -44,18 +45,21 @@ pub(crate) async fn check(dns: &impl DnsFixture) {
         || ["old", "new", "db-0.db"].map(|name| resolve(name).expect("the server answers"));
     let (old, new) =
         (["10.96.0.7", "NameError", "10.244.9.7"], ["NameError", "10.96.0.8", "10.244.9.8"]);
-    assert_eq!(dns.remove().await, Ok(()), "nothing runs yet");
-    assert_eq!(dns.apply(&DnsInputs { range: None, ..inputs("old", 7) }).await, Ok(None));
+    dns.remove().await.expect("nothing runs yet");
+    assert_eq!(
+        dns.apply(&DnsInputs { range: None, ..inputs("old", 7) }).await.expect("succeeds"),
+        None
+    );
     assert_eq!(resolve("old"), None, "the server needs a pod range");
     for _ in 0..2 {
-        assert_eq!(dns.apply(&inputs("old", 7)).await, Ok(None));
+        assert_eq!(dns.apply(&inputs("old", 7)).await.expect("succeeds"), None);
         assert_eq!(answers(), old);
     }
     dns.set_broken(true);
     assert!(dns.apply(&inputs("new", 8)).await.is_err());
     assert_eq!(answers(), old, "a failed update changes nothing");
     dns.set_broken(false);
-    assert_eq!(dns.apply(&inputs("new", 8)).await, Ok(None));
+    assert_eq!(dns.apply(&inputs("new", 8)).await.expect("succeeds"), None);
     assert_eq!(answers(), new);
 
     let invalid =
@@ -64,8 +68,9 @@ pub(crate) async fn check(dns: &impl DnsFixture) {
     assert!(warning.contains("stubDomains is not valid JSON"), "{warning}");
     assert_eq!(answers(), old, "the records are applied despite the warning");
     for _ in 0..2 {
-        assert_eq!((dns.remove().await, resolve("old")), (Ok(()), None));
+        dns.remove().await.expect("succeeds");
+        assert_eq!(resolve("old"), None);
     }
-    assert_eq!(dns.apply(&inputs("old", 7)).await, Ok(None));
+    assert_eq!(dns.apply(&inputs("old", 7)).await.expect("succeeds"), None);
     assert_eq!(answers(), old, "the server starts again");
 }

@@ -1,12 +1,13 @@
 //! The contract of `Routes`. `routes.rs` runs it on the tunnel and on direct routes, and the
 //! simulation crate on the simulated routes. Machines and pod ranges have the numbers 1 to 3.
 use node::network::address::Cidr;
+use node::network::routes::RoutesError;
 use node::network::routes::{DesiredRoutes, Route};
 
 /// The routes of machine 1.
 pub(crate) trait RoutesFixture {
-    fn apply(&self, desired: &DesiredRoutes) -> Result<Option<String>, String>;
-    fn remove(&self) -> Result<(), String>;
+    fn apply(&self, desired: &DesiredRoutes) -> Result<Option<String>, RoutesError>;
+    fn remove(&self) -> Result<(), RoutesError>;
     /// Deletes the routes, as another program may.
     fn flush(&self);
     /// The address of the machine that gets the packets for this pod range.
@@ -47,7 +48,7 @@ pub(crate) fn check(routes: &dyn RoutesFixture) {
         (&[route(2, 3)], [Some(3), None], "after a range has moved and a node has left"),
         (&[], [None, None], "after all nodes have left"),
     ] {
-        assert_eq!(apply(others), Ok(None), "{when}");
+        assert_eq!(apply(others).expect("succeeds"), None, "{when}");
         expect(machines, when);
     }
     for (invalid, problem) in [
@@ -59,15 +60,18 @@ pub(crate) fn check(routes: &dyn RoutesFixture) {
         assert!(warning.contains("node n3") && warning.contains(problem), "{warning}");
         expect([Some(2), None], problem);
     }
-    assert_eq!(apply(&both), Ok(None));
+    assert_eq!(apply(&both).expect("succeeds"), None);
     routes.flush();
     expect([None, None], "after a flush");
-    assert_eq!(apply(&both), Ok(None));
+    assert_eq!(apply(&both).expect("succeeds"), None);
     expect([Some(2), Some(3)], "after the same update again");
     for _ in 0..2 {
-        assert_eq!(routes.remove(), Ok(()));
+        routes.remove().expect("succeeds");
         expect([None, None], "after the removal");
     }
-    assert_eq!(routes.apply(&DesiredRoutes { own: None, others: both.to_vec() }), Ok(None));
+    assert_eq!(
+        routes.apply(&DesiredRoutes { own: None, others: both.to_vec() }).expect("succeeds"),
+        None
+    );
     expect([None, None], "without a pod range");
 }

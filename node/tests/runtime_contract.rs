@@ -94,10 +94,10 @@ async fn exit_codes(host: &impl Host, runtime: &dyn Runtime) {
 
     assert!(runtime.start(&failing).await.is_err(), "a container runs only once");
     assert!(matches!(exec(runtime, &failing).await, Err(RuntimeError::State(_))));
-    assert_eq!(runtime.stop(&failing, 0).await, Ok(()));
+    runtime.stop(&failing, 0).await.expect("succeeds");
     assert_eq!(view(runtime, &pod.uid).await, ended);
     for _ in 0..2 {
-        assert_eq!(runtime.remove(&failing).await, Ok(()));
+        runtime.remove(&failing).await.expect("succeeds");
         assert_eq!(view(runtime, &pod.uid).await.containers, ended.containers[..1]);
     }
     runtime.remove_sandbox(&id).await.expect("removes");
@@ -108,12 +108,12 @@ async fn stopping_and_listing(host: &impl Host, runtime: &dyn Runtime) {
     let id =
         runtime.run_sandbox(SandboxSpec { attempt: 1, ..pod.clone() }).await.expect("a sandbox");
     let running = run(runtime, &id, host.container("a", None)).await;
-    assert_eq!(runtime.resize(&running, LIMITS).await, Ok(()));
+    runtime.resize(&running, LIMITS).await.expect("succeeds");
     assert!(
         view(runtime, &pod.uid).await.containers[0].limits.is_none_or(|limits| limits == LIMITS)
     );
     for _ in 0..2 {
-        assert_eq!(runtime.stop_sandbox(&id).await, Ok(()));
+        runtime.stop_sandbox(&id).await.expect("succeeds");
         let stopped = view(runtime, &pod.uid).await;
         assert!(!stopped.ready && stopped.ips.is_empty(), "{stopped:?}");
         assert_eq!(exits(&stopped), [Some((137, "Error"))]);
@@ -127,7 +127,7 @@ async fn stopping_and_listing(host: &impl Host, runtime: &dyn Runtime) {
     }
     assert!(ids(Some(&pod.uid[..2])).await.is_empty(), "another pod");
     for id in [&id, &earlier, &id] {
-        assert_eq!(runtime.remove_sandbox(id).await, Ok(()));
+        runtime.remove_sandbox(id).await.expect("succeeds");
         assert!(!ids(None).await.contains(id));
     }
 }
@@ -140,7 +140,7 @@ async fn unknown_names(host: &impl Host, runtime: &dyn Runtime) {
         !image.id.is_empty()
             && runtime.images().await.expect("lists").iter().any(|listed| listed.id == image.id)
     );
-    assert_eq!(runtime.image(&missing.image).await, Ok(None));
+    assert_eq!(runtime.image(&missing.image).await.expect("succeeds"), None);
     assert!(matches!(runtime.pull("NO NAME", None).await, Err(RuntimeError::InvalidImage(_))));
     let id = runtime.run_sandbox(host.sandbox("unknown")).await.expect("a sandbox");
     let results = [
@@ -156,8 +156,8 @@ async fn unknown_names(host: &impl Host, runtime: &dyn Runtime) {
     );
     // CRI leaves the choice to the runtime.
     assert!(matches!(runtime.stop("nothing", 0).await, Ok(()) | Err(RuntimeError::NotFound(_))));
-    assert_eq!(runtime.remove("nothing").await, Ok(()));
-    assert_eq!(runtime.stop_sandbox("nothing").await, Ok(()));
+    runtime.remove("nothing").await.expect("succeeds");
+    runtime.stop_sandbox("nothing").await.expect("succeeds");
     runtime.remove_sandbox(&id).await.expect("removes");
 }
 

@@ -53,11 +53,7 @@ pub async fn check(storage: &dyn Storage, [volume, other]: &[Value; 2]) {
     let unpublish = async |uid| storage.driver().unpublish(uid).await.expect("it is unpublished");
     assert!(storage.driver().supports(volume));
     assert!(!storage.driver().supports(&json!({"spec": {"csi": {"driver": "unknown.example"}}})));
-    assert_eq!(
-        storage.driver().reclaim(volume).await,
-        Ok(()),
-        "a volume that no pod has used can be reclaimed"
-    );
+    storage.driver().reclaim(volume).await.expect("a volume that no pod has used can be reclaimed");
 
     let (path, other_path) = (publish(volume, "first").await, publish(other, "neighbor").await);
     storage.write(&path, "data");
@@ -84,9 +80,10 @@ pub async fn check(storage: &dyn Storage, [volume, other]: &[Value; 2]) {
         "the data outlives its pods"
     );
 
-    assert_eq!(storage.driver().check(volume).await, Ok(()));
+    storage.driver().check(volume).await.expect("succeeds");
     if storage.fill(&path) {
-        let problem = storage.driver().check(volume).await.expect_err("the disk is full");
+        let problem =
+            storage.driver().check(volume).await.expect_err("the disk is full").to_string();
         assert!(problem.contains("the disk is full"), "{problem}");
         // A restarted agent publishes the volumes of running pods again.
         publish(volume, "third").await;
@@ -94,11 +91,11 @@ pub async fn check(storage: &dyn Storage, [volume, other]: &[Value; 2]) {
 
     unpublish("third").await;
     for _ in 0..2 {
-        assert_eq!(
-            storage.driver().reclaim(volume).await,
-            Ok(()),
-            "reclaiming is idempotent, and needs no space"
-        );
+        storage
+            .driver()
+            .reclaim(volume)
+            .await
+            .expect("reclaiming is idempotent, and needs no space");
     }
     let recycled = volume["spec"]["persistentVolumeReclaimPolicy"] == "Recycle";
     assert_eq!(storage.has(&path, "data"), recycled.then_some(false));

@@ -12,3 +12,8 @@ pub mod services;
 pub mod sessions;
 pub mod state_file;
 pub mod volumes;
+
+/// The error of a simulated system call.
+fn injected(kind: std::io::ErrorKind, text: &str) -> node::system_error::SystemError {
+    std::io::Error::new(kind, text).into()
+}

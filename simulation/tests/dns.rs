@@ -1,6 +1,7 @@
 //! The simulated DNS server passes the contract test of the real one.
 use crate::dns_contract::{self, DnsFixture};
 use futures::FutureExt as _;
+use node::dns::DnsError;
 use node::dns::zone::{Lookup, RecordData, Zone};
 use node::dns::{ClusterDns as _, DnsInputs};
 use simulation::adapters::services::Applied;
@@ -8,11 +9,11 @@ use simulation::adapters::services::Applied;
 struct Simulated(Applied<DnsInputs>);
 
 impl DnsFixture for Simulated {
-    async fn apply(&self, inputs: &DnsInputs) -> Result<Option<String>, String> {
+    async fn apply(&self, inputs: &DnsInputs) -> Result<Option<String>, DnsError> {
         self.0.apply(inputs).await
     }
 
-    async fn remove(&self) -> Result<(), String> {
+    async fn remove(&self) -> Result<(), DnsError> {
         self.0.remove().await
     }
 

@@ -1,17 +1,18 @@
 //! The simulated routes pass the contract test of the real ones.
 use crate::routes_contract::{self, RoutesFixture, range};
 use futures::FutureExt as _;
+use node::network::routes::RoutesError;
 use node::network::routes::{DesiredRoutes, Routes as _};
 use simulation::adapters::services::Applied;
 
 struct Simulated(Applied<DesiredRoutes>);
 
 impl RoutesFixture for Simulated {
-    fn apply(&self, desired: &DesiredRoutes) -> Result<Option<String>, String> {
+    fn apply(&self, desired: &DesiredRoutes) -> Result<Option<String>, RoutesError> {
         self.0.apply(desired).now_or_never().expect("the call does not block")
     }
 
-    fn remove(&self) -> Result<(), String> {
+    fn remove(&self) -> Result<(), RoutesError> {
         self.0.remove().now_or_never().expect("the call does not block")
     }
 

@@ -22,7 +22,7 @@ pub(crate) async fn run(flags: &Ingress, output: Output) -> Result<(), Failure> 
             docs/parts/ingress.md";
         return program::run(&flags.with, Box::pin(crate::stopped()))
             .await
-            .map_err(|error| Failure::new(error.to_string(), next));
+            .map_err(|error| Failure::new(error, next));
     };
     std::env::current_exe()
         .and_then(|binary| node_linux::image::builtin::install(dir, &binary))

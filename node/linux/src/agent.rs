@@ -1,4 +1,9 @@
 //! Puts an agent together from the Linux implementations, and removes all that it has created.
+mod error;
+
+pub use error::AgentError;
+
+use crate::context::Context as _;
 use crate::dns::supervisor::{self, DnsSupervisor};
 use crate::host::{self, HostMeter};
 use crate::image::endpoint;
@@ -103,13 +108,10 @@ impl LinuxAgent {
     ///
     /// # Errors
     /// One line that tells the operator what to fix.
-    pub fn open(config: &Config) -> BoxFuture<'_, Result<Self, String>> {
+    pub fn open(config: &Config) -> BoxFuture<'_, Result<Self, AgentError>> {
         Box::pin(async move {
             create_private_dir(&config.dir)?;
-            let dir = config
-                .dir
-                .canonicalize()
-                .map_err(|error| format!("{}: {error}", config.dir.display()))?;
+            let dir = config.dir.canonicalize().at(&config.dir)?;
             let lock = lock_dir(&dir)?;
             let presence = presence::announce(&config.name);
             let agent = open_agent(config, &dir).await?;
@@ -124,9 +126,9 @@ impl LinuxAgent {
     }
 }
 
-async fn open_agent(config: &Config, dir: &Path) -> Result<Agent, String> {
+async fn open_agent(config: &Config, dir: &Path) -> Result<Agent, AgentError> {
     let identity = load_or_join(config, dir).await?;
-    let endpoint = Endpoint::dial(&identity.identity()).map_err(|error| error.to_string())?;
+    let endpoint = Endpoint::dial(&identity.identity())?;
     let towards = match identity.members.first() {
         Some(address) => {
             tokio::net::lookup_host(address).await.ok().and_then(|mut found| found.next())
@@ -174,51 +176,45 @@ async fn open_agent(config: &Config, dir: &Path) -> Result<Agent, String> {
 
 /// Creates the agent's directory with mode 0700, because it holds the pods' Secrets and root file
 /// systems.
-fn create_private_dir(dir: &Path) -> Result<(), String> {
+fn create_private_dir(dir: &Path) -> Result<(), AgentError> {
     let made = std::fs::create_dir_all(dir)
         .and_then(|()| std::fs::set_permissions(dir, std::fs::Permissions::from_mode(0o700)));
-    made.map_err(|error| format!("{}: {error}", dir.display()))
+    Ok(made.at(dir)?)
 }
 
 /// Locks the directory against a second agent.
-fn lock_dir(dir: &Path) -> Result<std::fs::File, String> {
+fn lock_dir(dir: &Path) -> Result<std::fs::File, AgentError> {
     let path = dir.join("agent.lock");
     let opened = std::fs::OpenOptions::new().create(true).append(true).open(&path);
-    let file = opened.map_err(|error| format!("{}: {error}", path.display()))?;
+    let file = opened.at(&path)?;
     match file.try_lock() {
         Ok(()) => Ok(file),
-        Err(_) => Err(format!(
-            "{} is in use by another agent: stop that one, or choose another --dir",
-            dir.display()
-        )),
+        Err(_) => Err(AgentError::DirectoryInUse { dir: dir.to_owned() }),
     }
 }
 
 /// Loads the node's identity. Joins with the token if there is no identity or its certificate has
 /// expired.
-async fn load_or_join(config: &Config, dir: &Path) -> Result<NodeIdentity, String> {
-    let before = NodeIdentity::read(dir)?;
+async fn load_or_join(config: &Config, dir: &Path) -> Result<NodeIdentity, AgentError> {
+    let before = NodeIdentity::read(dir).map_err(|error| AgentError::Identity(error.into()))?;
     let expired = |identity: &NodeIdentity| {
         expires(&identity.certificate).is_none_or(|end| end <= rt::wall())
     };
     if let Some(mut identity) = before.clone() {
         if identity.node != config.name {
-            return Err(format!(
-                "{} is the directory of node {}, not of {}; choose another --dir",
-                dir.display(),
-                identity.node,
-                config.name
-            ));
+            return Err(AgentError::OtherNode {
+                dir: dir.to_owned(),
+                owner: identity.node,
+                node: config.name.clone(),
+            });
         }
         if let Some(token) = &config.token {
-            let token = Token::parse(token).map_err(|error| error.to_string())?;
-            if token.pin != pin(&identity.authority).map_err(|error| error.to_string())? {
-                return Err(format!(
-                    "{} is the directory of a node of cluster {}, but the token belongs to another \
-                     cluster; choose another --dir",
-                    dir.display(),
-                    identity.cluster
-                ));
+            let token = Token::parse(token)?;
+            if token.pin != pin(&identity.authority)? {
+                return Err(AgentError::OtherCluster {
+                    dir: dir.to_owned(),
+                    cluster: identity.cluster,
+                });
             }
         }
         for address in &config.join {
@@ -231,18 +227,13 @@ async fn load_or_join(config: &Config, dir: &Path) -> Result<NodeIdentity, Strin
         }
     }
     let Some(token) = &config.token else {
-        let error = if before.is_some() {
-            "was offline for too long: its certificate has expired"
-        } else {
-            "has not joined a cluster"
-        };
-        return Err(format!(
-            "{} {error}; give --join and --token-file (make a token with `rutter token --role \
-             node`)",
-            dir.display()
-        ));
+        let dir = dir.to_owned();
+        return Err(match before {
+            Some(_) => AgentError::CertificateExpired { dir },
+            None => AgentError::NotJoined { dir },
+        });
     };
-    let token = Token::parse(token).map_err(|error| error.to_string())?;
+    let token = Token::parse(token)?;
     let mut members = config.join.clone();
     members.extend(
         before
@@ -252,7 +243,9 @@ async fn load_or_join(config: &Config, dir: &Path) -> Result<NodeIdentity, Strin
     );
     // The saved objects belong to an earlier identity, perhaps of another cluster.
     DiskStateFile::new(dir).remove().await?;
-    join_cluster(dir, &config.name, &members, &token, &config.runtime.to_string()).await
+    join_cluster(dir, &config.name, &members, &token, &config.runtime.to_string())
+        .await
+        .map_err(|error| AgentError::Identity(error.into()))
 }
 
 /// A short id for the names of this agent's bridges, links and nftables tables. Several agents may
@@ -285,23 +278,16 @@ async fn open_runtime(
     dir: &Path,
     binary: &Path,
     registries: &[endpoint::RegistryEndpoint],
-) -> Result<OpenedRuntime, String> {
+) -> Result<OpenedRuntime, AgentError> {
     let root = nix::unistd::geteuid().is_root();
     let (engine, reason) = match choice {
         RuntimeChoice::Cri(_) if !registries.is_empty() => {
-            return Err(
-                "--registry has no effect on a CRI runtime: name mirrors in the runtime's own \
-                 configuration"
-                    .into(),
-            );
+            return Err(AgentError::RegistryWithCri);
         }
         RuntimeChoice::Cri(socket) => {
-            let opened = Cri::open(socket).await.map_err(|error| {
-                format!(
-                    "{}: {error}; check that the runtime listens on this socket",
-                    socket.display()
-                )
-            })?;
+            let opened = Cri::open(socket)
+                .await
+                .map_err(|source| AgentError::CriUnreachable { socket: socket.clone(), source })?;
             let (cni, network) = (opened.cni.clone(), Arc::new(pods));
             return Ok(OpenedRuntime {
                 runtime: Arc::new(opened),
@@ -310,7 +296,7 @@ async fn open_runtime(
             });
         }
         RuntimeChoice::Oci if !root => {
-            return Err("--runtime oci needs root; run as root, or choose --runtime process".into());
+            return Err(AgentError::OciNeedsRoot);
         }
         RuntimeChoice::Oci => (Engine::Oci, ""),
         RuntimeChoice::Process => (Engine::Process, "--runtime process"),
@@ -323,9 +309,7 @@ async fn open_runtime(
         ImageStore::open(&dir.join("images"), binary)?.with_endpoints(registries.to_vec()),
     );
     let network = Arc::new(pods);
-    let opened = Embedded::open(dir, binary, engine, images, network.clone(), limitations)
-        .await
-        .map_err(|error| error.to_string())?;
+    let opened = Embedded::open(dir, binary, engine, images, network.clone(), limitations).await?;
     Ok(OpenedRuntime {
         runtime: Arc::new(opened),
         network: (engine == Engine::Oci).then_some(network),
@@ -391,10 +375,17 @@ fn name_server(node: &str, dir: &Path, binary: &Path, foreign_pods: bool) -> Dns
 ///
 /// # Errors
 /// If something could not be removed.
-pub fn purge<'a>(dir: &'a Path, binary: &'a Path) -> BoxFuture<'a, Result<Vec<String>, String>> {
+pub fn purge<'a>(
+    dir: &'a Path,
+    binary: &'a Path,
+) -> BoxFuture<'a, Result<Vec<String>, AgentError>> {
     Box::pin(async move {
-        let dir = dir.canonicalize().map_err(|error| format!("{}: {error}", dir.display()))?;
-        let Some(identity) = NodeIdentity::read(&dir)? else { return Ok(Vec::new()) };
+        let dir = dir.canonicalize().at(dir)?;
+        let Some(identity) =
+            NodeIdentity::read(&dir).map_err(|error| AgentError::Identity(error.into()))?
+        else {
+            return Ok(Vec::new());
+        };
         let _lock = lock_dir(&dir)?;
         DiskStateFile::new(&dir).remove().await?;
         let choice = match identity.runtime.parse() {
@@ -420,7 +411,10 @@ pub fn purge<'a>(dir: &'a Path, binary: &'a Path) -> BoxFuture<'a, Result<Vec<St
             drivers: volume_drivers(&dir),
             logs: dir.join("logs"),
         };
-        let pods = interfaces.remove_all_pods().await?;
+        let pods = interfaces
+            .remove_all_pods()
+            .await
+            .map_err(|error| AgentError::RemovePods(error.into()))?;
         volumes.release()?;
         services.remove().await?;
         routes.remove().await?;
@@ -441,14 +435,14 @@ mod tests {
     use crate::shim::protocol::write_file;
 
     #[test]
-    fn root_writes_rules_for_pods_of_any_runtime() {
+    fn the_nftables_proxy_needs_root_and_a_pod_network() {
         let name = |network, root| open_service_proxy("n", Path::new("/"), network, root).name();
         assert_eq!([name(true, true), name(true, false)], ["nftables", "userspace"]);
         assert_eq!([name(false, true), name(false, false)], ["userspace", "userspace"]);
     }
 
     #[test]
-    fn the_directory_is_private() {
+    fn only_the_owner_can_read_the_agent_directory() {
         let dir = tempfile::tempdir().expect("a directory");
         let (own, file) = (dir.path().join("node"), dir.path().join("node/container.json"));
         let mode =

@@ -34,7 +34,7 @@ mod tests {
     use super::bytes;
 
     #[test]
-    fn files_count_once_and_links_lead_nowhere() {
+    fn hard_links_count_once_and_symlinks_are_not_followed() {
         let dir = tempfile::tempdir().expect("a directory");
         let (inner, outer) = (dir.path().join("in/deep"), dir.path().join("out"));
         std::fs::create_dir_all(&inner).expect("makes");

@@ -105,8 +105,8 @@ fn respond(mut stream: TcpStream, page: &str) {
 }
 
 fn fetch(other: &str) -> std::io::Result<String> {
-    let place = if other.contains(':') { other.to_owned() } else { format!("{other}:80") };
-    let mut stream = TcpStream::connect(place)?;
+    let address = if other.contains(':') { other.to_owned() } else { format!("{other}:80") };
+    let mut stream = TcpStream::connect(address)?;
     stream.set_read_timeout(Some(Duration::from_secs(5)))?;
     write!(stream, "GET / HTTP/1.1\r\nhost: {other}\r\nconnection: close\r\n\r\n")?;
     let mut answer = String::new();
@@ -143,8 +143,8 @@ fn listen_on(family: AddressFamily, address: &dyn SockaddrLike) -> std::io::Resu
 }
 
 fn page(pod: &str, node: &str) -> String {
-    let place = if node.is_empty() { String::new() } else { format!(" on node {node}") };
-    format!("Hello from pod {pod}{place}.\n")
+    let location = if node.is_empty() { String::new() } else { format!(" on node {node}") };
+    format!("Hello from pod {pod}{location}.\n")
 }
 
 fn env_var(name: &str) -> Option<String> {

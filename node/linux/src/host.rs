@@ -103,14 +103,14 @@ fn interface_address() -> Option<IpAddr> {
 fn parse_resolv_conf(text: &str) -> Dns {
     let mut dns = Dns::default();
     for line in text.lines() {
-        let mut words = line.split_whitespace();
-        let into = match words.next() {
+        let mut fields = line.split_whitespace();
+        let into = match fields.next() {
             Some("nameserver") => &mut dns.servers,
             Some("search") => &mut dns.searches,
             Some("options") => &mut dns.options,
             _ => continue,
         };
-        into.extend(words.map(str::to_owned));
+        into.extend(fields.map(str::to_owned));
     }
     dns
 }
@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn files_of_the_machine_are_read() {
+    fn meminfo_and_resolv_conf_are_parsed() {
         assert_eq!(
             meminfo_bytes("MemTotal:       1024 kB\nMemFree: 1 kB", "MemTotal:"),
             Some(1 << 20)

@@ -1,4 +1,5 @@
-//! All limits and intervals of the Linux implementations. Durations are in milliseconds.
+//! All limits and intervals of the Linux implementations.
+use std::time::Duration;
 
 /// Bytes of a termination message (kubelet: 4096).
 pub const TERMINATION_MESSAGE_BYTES: usize = 4_096;
@@ -29,30 +30,30 @@ pub const IMAGE_FILES_MAX: u64 = 2_000_000;
 /// Redirects followed for one blob.
 pub const REDIRECTS_MAX: usize = 5;
 /// The timeout for the start of a registry's HTTP response.
-pub const REGISTRY_WAIT: u64 = 30_000;
+pub const REGISTRY_WAIT: Duration = Duration::from_secs(30);
 /// How long a whole pull may take.
-pub const PULL_TIME_MAX: u64 = 3_600_000;
+pub const PULL_TIME_MAX: Duration = Duration::from_secs(3_600);
 /// Images that are unpacked at the same time: more would only wait for the disk.
 pub const UNPACKS_MAX: usize = 4;
 /// How long a shim may take to answer.
-pub const SHIM_WAIT: u64 = 15_000;
+pub const SHIM_WAIT: Duration = Duration::from_secs(15);
 /// How long a port of a pod may take to accept a forwarded connection.
-pub const FORWARD_CONNECT_WAIT: u64 = 5_000;
+pub const FORWARD_CONNECT_WAIT: Duration = Duration::from_secs(5);
 /// The timeouts of a CRI call, a CRI pull and a CRI exec. An exec returns only when its command has
 /// exited.
-pub const CRI_WAIT: u64 = 120_000;
-pub const CRI_PULL_WAIT: u64 = 1_800_000;
-pub const CRI_EXEC_MAX: u64 = 600_000;
+pub const CRI_WAIT: Duration = Duration::from_secs(120);
+pub const CRI_PULL_WAIT: Duration = Duration::from_secs(1_800);
+pub const CRI_EXEC_MAX: Duration = Duration::from_secs(600);
 /// How often the agent checks that a CRI runtime's network is ready before a sandbox fails, and the
 /// interval.
 pub const CRI_NETWORK_TRIES: u32 = 20;
-pub const CRI_NETWORK_WAIT: u64 = 100;
+pub const CRI_NETWORK_WAIT: Duration = Duration::from_millis(100);
 /// Bytes of one CRI response, which may hold the whole output of an exec (kubelet: 16 MiB).
 pub const CRI_MESSAGE_MAX: usize = 16 * 1024 * 1024;
 /// Bytes of one request to a shim.
 pub const SHIM_REQUEST_MAX: usize = 1024 * 1024;
 /// How long a peer may leave pings unanswered before the agent reports it.
-pub const ROUTES_SILENT: u64 = 5_000;
+pub const ROUTES_SILENT: Duration = Duration::from_secs(5);
 /// Up to this many endpoints of a Service get an nftables rule each. A map chooses among more.
 pub const SERVICE_CHOICES_BY_RULE: usize = 32;
 /// Characters of a Service's name in the names of its chains.
@@ -61,18 +62,18 @@ pub const SERVICE_NAME_SHOWN: usize = 100;
 /// process.
 pub const SERVICE_FLOWS_CUT_MAX: usize = 256;
 /// How long an endpoint may take to accept a forwarded connection before the next is tried.
-pub const SERVICE_CONNECT_WAIT: u64 = 3_000;
+pub const SERVICE_CONNECT_WAIT: Duration = Duration::from_secs(3);
 /// The pause after `accept` failed, for example for lack of file descriptors.
-pub const SERVICE_ACCEPT_WAIT: u64 = 50;
+pub const SERVICE_ACCEPT_WAIT: Duration = Duration::from_millis(50);
 /// Concurrent connections of the userspace proxy.
 pub const SERVICE_FORWARDS_MAX: usize = 4_096;
 /// Open connections to all `healthCheckNodePort`s of a node.
 pub const SERVICE_HEALTH_CHECKS_MAX: usize = 256;
 /// The timeout for one upstream DNS server; the longest time that its answer is cached; and how
 /// long a stale answer is used while no server responds.
-pub const DNS_UPSTREAM_WAIT: u64 = 2_000;
-pub const DNS_FRESH_MAX: u64 = 30_000;
-pub const DNS_STALE_MAX: u64 = 3_600_000;
+pub const DNS_UPSTREAM_WAIT: Duration = Duration::from_secs(2);
+pub const DNS_FRESH_MAX: Duration = Duration::from_secs(30);
+pub const DNS_STALE_MAX: Duration = Duration::from_secs(3_600);
 /// Upstream answers in the DNS cache.
 pub const DNS_KEPT_MAX: usize = 1_000;
 /// Concurrent forwarded DNS queries, of all clients and of one client.
@@ -80,11 +81,11 @@ pub const DNS_ASKED_MAX: usize = 1_000;
 pub const DNS_ASKED_BY_ONE_MAX: usize = 200;
 /// Concurrent TCP connections to the DNS server, and their idle timeout.
 pub const DNS_CONNECTIONS_MAX: usize = 200;
-pub const DNS_IDLE_MAX: u64 = 10_000;
+pub const DNS_IDLE_MAX: Duration = Duration::from_secs(10);
 /// How often the agent checks that the host has the DNS server's address before it starts the
 /// server, and the interval.
 pub const DNS_ADDRESS_LOOKS: u32 = 30;
-pub const DNS_ADDRESS_EVERY: u64 = 100;
+pub const DNS_ADDRESS_EVERY: Duration = Duration::from_millis(100);
 /// The first and the longest back-off between starts of the DNS server.
-pub const DNS_START_WAIT_FIRST: u64 = 500;
-pub const DNS_START_WAIT_MAX: u64 = 10_000;
+pub const DNS_START_WAIT_FIRST: Duration = Duration::from_millis(500);
+pub const DNS_START_WAIT_MAX: Duration = Duration::from_secs(10);

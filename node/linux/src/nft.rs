@@ -1,4 +1,5 @@
 //! Runs `nft -f -`: one process for each transaction.
+use node::network::nft::NftError;
 use std::process::Stdio;
 use std::time::Duration;
 use tokio::io::AsyncWriteExt as _;
@@ -13,7 +14,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 ///
 /// # Errors
 /// If nft fails, times out or is not installed.
-pub(crate) async fn apply(text: &str) -> Result<(), String> {
+pub(crate) async fn apply(text: &str) -> Result<(), NftError> {
     let mut command = tokio::process::Command::new("nft");
     command
         .args(["-f", "-"])
@@ -21,8 +22,7 @@ pub(crate) async fn apply(text: &str) -> Result<(), String> {
         .stdout(Stdio::null())
         .stderr(Stdio::piped())
         .kill_on_drop(true);
-    let mut child =
-        command.spawn().map_err(|error| format!("cannot run nft ({error}); install nftables"))?;
+    let mut child = command.spawn().map_err(NftError::Start)?;
     let work = async {
         if let Some(mut stdin) = child.stdin.take() {
             stdin.write_all(text.as_bytes()).await?;
@@ -30,13 +30,14 @@ pub(crate) async fn apply(text: &str) -> Result<(), String> {
         child.wait_with_output().await
     };
     match rt::timeout(TIMEOUT, work).await {
-        None => Err("nft timed out".into()),
-        Some(Err(error)) => Err(format!("nft: {error}")),
+        None => Err(NftError::TimedOut),
+        Some(Err(error)) => Err(NftError::Pipe(error)),
         Some(Ok(output)) if output.status.success() => Ok(()),
-        Some(Ok(output)) => Err(format!(
-            "nft: {}",
-            String::from_utf8_lossy(&output.stderr).chars().take(500).collect::<String>().trim()
-        )),
+        Some(Ok(output)) => {
+            let stderr: String =
+                String::from_utf8_lossy(&output.stderr).chars().take(500).collect();
+            Err(NftError::Rejected { output: stderr.trim().to_owned() })
+        }
     }
 }
 

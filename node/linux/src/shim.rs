@@ -6,6 +6,7 @@ mod connection;
 mod console;
 mod device_filter;
 mod engine;
+mod error;
 mod event_loop;
 mod exec_seccomp;
 mod log;
@@ -16,6 +17,8 @@ mod propagation;
 pub mod protocol;
 mod working_directory;
 
+use crate::context::Context as _;
+use error::ShimError;
 use protocol::SandboxRecord;
 use std::path::{Path, PathBuf};
 
@@ -36,25 +39,22 @@ pub fn main(args: &[String]) -> i32 {
     }
 }
 
-fn run(dir: &Path) -> Result<(), String> {
+fn run(dir: &Path) -> Result<(), ShimError> {
     let record: SandboxRecord = protocol::read_file(&dir.join(protocol::SANDBOX_FILE))
-        .map_err(|error| format!("cannot read the sandbox's record: {error}"))?;
+        .cannot("read the sandbox's record")?;
     // Close descriptors inherited from the agent's parent, which the shim would otherwise keep
     // open.
     // SAFETY: this process has no open files of its own yet, so no owned descriptor is closed.
     unsafe { nix::libc::close_range(3, u32::MAX, 0) };
     // Leave the agent's session and terminal. This fails harmlessly for a process group leader.
     let _ = nix::unistd::setsid();
-    nix::sys::prctl::set_child_subreaper(true)
-        .map_err(|error| format!("cannot become a child subreaper: {error}"))?;
-    let _lock = protocol::lock(&dir.join(protocol::LOCK_FILE))
-        .map_err(|error| format!("another shim serves this pod: {error}"))?;
+    nix::sys::prctl::set_child_subreaper(true).cannot("become a child subreaper")?;
+    let _lock = protocol::lock(&dir.join(protocol::LOCK_FILE)).map_err(ShimError::Locked)?;
     engine::enter(dir, &record)?;
-    let listener = protocol::listen(dir)
-        .map_err(|error| format!("cannot listen on the shim's socket: {error}"))?;
+    let listener = protocol::listen(dir).cannot("listen on the shim's socket")?;
     // The agent waits for this line and reads no further output.
     println!("ready");
-    discard_stdout().map_err(|error| format!("cannot redirect stdout: {error}"))?;
+    discard_stdout().cannot("redirect stdout")?;
     event_loop::EventLoop::new(dir.to_owned(), record, listener).run()
 }
 

@@ -1,6 +1,6 @@
 //! The agent's state file on disk.
 use futures::future::BoxFuture;
-use node::state_file::StateFile;
+use node::state_file::{StateFile, StateFileError};
 use std::fs::File;
 use std::io::{self, ErrorKind, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -39,27 +39,28 @@ impl DiskStateFile {
         File::open(&self.dir)?.sync_all()
     }
 
-    fn describe(&self, verb: &str, error: &io::Error) -> String {
-        format!("cannot {verb} {}: {error}", self.dir.join(FILE).display())
+    fn change_failed(&self, operation: &'static str, source: io::Error) -> StateFileError {
+        StateFileError::Change { operation, path: self.dir.join(FILE), source }
     }
 }
 
 impl StateFile for DiskStateFile {
-    fn read(&self) -> BoxFuture<'_, Result<Option<Vec<u8>>, String>> {
+    fn read(&self) -> BoxFuture<'_, Result<Option<Vec<u8>>, StateFileError>> {
         Box::pin(async {
-            unless_missing(std::fs::read(self.dir.join(FILE)))
-                .map_err(|error| self.describe("read", &error))
+            let path = self.dir.join(FILE);
+            unless_missing(std::fs::read(&path))
+                .map_err(|source| StateFileError::Read { path, source })
         })
     }
 
-    fn replace(&self, content: Vec<u8>) -> BoxFuture<'_, Result<(), String>> {
+    fn replace(&self, content: Vec<u8>) -> BoxFuture<'_, Result<(), StateFileError>> {
         Box::pin(
-            async move { self.write(&content).map_err(|error| self.describe("write", &error)) },
+            async move { self.write(&content).map_err(|error| self.change_failed("write", error)) },
         )
     }
 
-    fn remove(&self) -> BoxFuture<'_, Result<(), String>> {
-        Box::pin(async { self.delete().map_err(|error| self.describe("remove", &error)) })
+    fn remove(&self) -> BoxFuture<'_, Result<(), StateFileError>> {
+        Box::pin(async { self.delete().map_err(|error| self.change_failed("remove", error)) })
     }
 }
 

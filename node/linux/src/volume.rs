@@ -9,6 +9,7 @@ mod mount;
 pub(crate) mod subpath;
 mod tree;
 
+use crate::context::Context as _;
 use crate::disk_usage;
 use futures::future::BoxFuture;
 use node::pod::env::{self, Sources};
@@ -16,8 +17,10 @@ use node::pod::spec::{Container, Pod, Volume, VolumeMount};
 use node::pod::storage::DiskUsage;
 use node::pod::volume_files;
 use node::runtime::{Mount, Propagation};
+use node::volume::SubPathError;
+use node::volume::VolumeError;
 use node::volume::Volumes;
-use node::volume::driver::describe;
+
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -43,11 +46,11 @@ impl Directory {
     ///
     /// # Errors
     /// If a mount remains.
-    pub fn release(&self) -> Result<(), String> {
+    pub fn release(&self) -> Result<(), VolumeError> {
         mount::unmount_below(&self.dir)
     }
 
-    fn home(&self, uid: &str) -> Result<PathBuf, String> {
+    fn home(&self, uid: &str) -> Result<PathBuf, VolumeError> {
         path_component(uid).map(|uid| self.dir.join(uid))
     }
 
@@ -55,18 +58,19 @@ impl Directory {
     ///
     /// # Errors
     /// As [`Volumes::set_up`].
-    pub fn make(&self, pod: &Pod, sources: &Sources) -> Result<(), String> {
+    pub fn make(&self, pod: &Pod, sources: &Sources) -> Result<(), VolumeError> {
         let home = self.home(&pod.metadata.uid)?;
         if pod.spec.volumes.is_empty() {
             return Ok(());
         }
-        mount::directory(&home, 0o755).map_err(|error| describe(&home, &error))?;
+        mount::directory(&home, 0o755).map_err(|error| VolumeError::disk(&home, error))?;
         mount::share(&self.dir)?;
         for volume in &pod.spec.volumes {
             let made = path_component(&volume.name)
                 .and_then(|name| make_one(pod, volume, sources, &home.join(name)));
-            made.map_err(|error| {
-                format!("MountVolume.SetUp failed for volume \"{}\" : {error}", volume.name)
+            made.map_err(|error| VolumeError::SetUp {
+                volume: volume.name.clone(),
+                source: error.into(),
             })?;
         }
         Ok(())
@@ -78,7 +82,7 @@ impl Volumes for Directory {
         &'a self,
         pod: &'a Pod,
         sources: &'a Sources,
-    ) -> BoxFuture<'a, Result<(), String>> {
+    ) -> BoxFuture<'a, Result<(), VolumeError>> {
         Box::pin(async move { self.make(pod, sources) })
     }
 
@@ -87,19 +91,19 @@ impl Volumes for Directory {
         pod: &Pod,
         container: &Container,
         environment: &[(String, String)],
-    ) -> Result<Vec<Mount>, String> {
+    ) -> Result<Vec<Mount>, VolumeError> {
         let home = self.home(&pod.metadata.uid)?;
         let mut mounts = Vec::new();
         for (at, volume_mount) in container.volume_mounts.iter().enumerate() {
             let volume = pod.spec.volumes.iter().find(|volume| volume.name == volume_mount.name);
-            let volume =
-                volume.ok_or_else(|| format!("the pod has no volume \"{}\"", volume_mount.name))?;
+            let volume = volume
+                .ok_or_else(|| VolumeError::NotInPod { volume: volume_mount.name.clone() })?;
             let read_only = is_projected(volume) || volume.image.is_some();
             let base = match &volume.host_path {
                 Some(host) => PathBuf::from(&host.path),
                 None if volume.has_claim() => {
                     std::fs::read_link(home.join(path_component(&volume.name)?))
-                        .map_err(|_| format!("volume \"{}\" is not set up yet", volume.name))?
+                        .map_err(|_| VolumeError::NotSetUp { volume: volume.name.clone() })?
                 }
                 None => home.join(path_component(&volume.name)?),
             };
@@ -111,16 +115,13 @@ impl Volumes for Directory {
                         .join(SUB_PATHS)
                         .join(path_component(&container.name)?)
                         .join(at.to_string());
-                    self::sub_source(&base, sub_path, !read_only, &location).map_err(|error| {
-                        format!(
-                            "failed to prepare subPath for volumeMount \"{}\": {error}",
-                            volume_mount.name
-                        )
+                    self::sub_source(&base, sub_path, !read_only, &location).map_err(|source| {
+                        VolumeError::SubPath { volume: volume_mount.name.clone(), source }
                     })?
                 }
             };
             if std::fs::symlink_metadata(&source).is_err() {
-                return Err(format!("volume \"{}\" is not set up yet", volume_mount.name));
+                return Err(VolumeError::NotSetUp { volume: volume_mount.name.clone() });
             }
             let target = format!("/{}", volume_mount.mount_path.trim_start_matches('/'));
             let propagation = match volume_mount.mount_propagation.as_str() {
@@ -129,12 +130,10 @@ impl Volumes for Directory {
                 _ => Propagation::None,
             };
             if propagation != Propagation::None && mount::is_root() && !mount::shared(&source)? {
-                return Err(format!(
-                    "mountPropagation {}: {} is not on a shared mount; make it one with `mount \
-                     --make-rshared /`",
-                    volume_mount.mount_propagation,
-                    source.display()
-                ));
+                return Err(VolumeError::NotShared {
+                    propagation: volume_mount.mount_propagation.clone(),
+                    path: source,
+                });
             }
             let (read_only, recursive) = (
                 volume_mount.read_only || read_only || volume.has_read_only_claim(),
@@ -147,16 +146,16 @@ impl Volumes for Directory {
         Ok(mounts)
     }
 
-    fn remove(&self, uid: &str) -> Result<(), String> {
+    fn remove(&self, uid: &str) -> Result<(), VolumeError> {
         let home = self.home(uid)?;
-        match std::fs::symlink_metadata(&home) {
+        let meta = match std::fs::symlink_metadata(&home) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
-            Err(error) => return Err(format!("cannot read the volumes of pod {uid}: {error}")),
-            Ok(meta) if !meta.is_dir() => {
-                return Err(format!("{} is not a directory", home.display()));
-            }
-            Ok(_) => {}
+            result => result.cannot(format_args!("read the volumes of pod {uid}"))?,
+        };
+        if !meta.is_dir() {
+            return Err(VolumeError::NotADirectory(home));
         }
+
         mount::unmount_below(&home)?;
         // subPath mounts may show host directories, so never delete them recursively. Removing a
         // mount point that is still mounted fails.
@@ -170,7 +169,7 @@ impl Volumes for Directory {
             }
             std::fs::remove_dir(&home)
         });
-        removed.map_err(|error| format!("cannot remove the volumes of pod {uid}: {error}"))
+        Ok(removed.cannot(format_args!("remove the volumes of pod {uid}"))?)
     }
 
     fn uids(&self) -> Vec<String> {
@@ -200,12 +199,10 @@ impl Volumes for Directory {
         }
     }
 
-    fn remove_logs(&self, logs: &Path) -> Result<(), String> {
+    fn remove_logs(&self, logs: &Path) -> Result<(), VolumeError> {
         match std::fs::remove_dir_all(logs) {
-            Err(error) if error.kind() != ErrorKind::NotFound => {
-                Err(format!("cannot remove {}: {error}", logs.display()))
-            }
-            Ok(()) | Err(_) => Ok(()),
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            result => Ok(result.cannot_on("remove", logs)?),
         }
     }
 }
@@ -222,8 +219,13 @@ fn is_projected(volume: &Volume) -> bool {
         || volume.projected.is_some()
 }
 
-fn make_one(pod: &Pod, volume: &Volume, sources: &Sources, location: &Path) -> Result<(), String> {
-    if let Some(files) = volume_files::render(pod, volume, sources)? {
+fn make_one(
+    pod: &Pod,
+    volume: &Volume,
+    sources: &Sources,
+    location: &Path,
+) -> Result<(), VolumeError> {
+    if let Some(files) = volume_files::render(pod, volume, sources).map_err(VolumeError::Content)? {
         if volume.secret.is_some() || volume.projected.is_some() {
             atomic_writer::keep_off_disk(location)?;
         }
@@ -233,7 +235,7 @@ fn make_one(pod: &Pod, volume: &Volume, sources: &Sources, location: &Path) -> R
         return empty_dir::make(location, empty, group(pod));
     }
     if let Some(host) = &volume.host_path {
-        return host_path::check(host);
+        return Ok(host_path::check(host)?);
     }
     if let Some(image) = &volume.image {
         return image::make(location, sources.images.get(&image.reference).map(Vec::as_slice));
@@ -242,15 +244,12 @@ fn make_one(pod: &Pod, volume: &Volume, sources: &Sources, location: &Path) -> R
         return sources.published.get(&volume.name).map_or(Ok(()), |path| link(path, location));
     }
     let kind = volume.other.keys().next().map_or("a volume without a source", String::as_str);
-    Err(format!(
-        "{kind} is not supported by this node; use a PersistentVolumeClaim, a hostPath or an \
-         emptyDir"
-    ))
+    Err(VolumeError::UnsupportedKind { kind: kind.to_owned() })
 }
 
 /// Records the path of a published volume as a symlink, so that the removal of the pod cannot reach
 /// the data.
-fn link(path: &Path, location: &Path) -> Result<(), String> {
+fn link(path: &Path, location: &Path) -> Result<(), VolumeError> {
     let removed = match std::fs::read_link(location) {
         Ok(old) if old == path => return Ok(()),
         Ok(_) => std::fs::remove_file(location),
@@ -258,14 +257,14 @@ fn link(path: &Path, location: &Path) -> Result<(), String> {
     };
     removed
         .and_then(|()| std::os::unix::fs::symlink(path, location))
-        .map_err(|error| describe(location, &error))
+        .map_err(|error| VolumeError::disk(location, error))
 }
 
 /// The subPath with its variables expanded; empty for the whole volume.
 fn sub_path(
     volume_mount: &VolumeMount,
     environment: &[(String, String)],
-) -> Result<String, String> {
+) -> Result<String, VolumeError> {
     if volume_mount.sub_path_expr.is_empty() {
         return Ok(volume_mount.sub_path.clone());
     }
@@ -278,7 +277,7 @@ fn sub_path(
         if let Some(after) = rest.strip_prefix('$') {
             rest = after;
         } else if let Some(name) = name.filter(|name| !known.contains_key(*name)) {
-            return Err(format!("missing value for \"{name}\""));
+            return Err(VolumeError::MissingVariable(name.to_owned()));
         }
     }
     Ok(env::expand(&volume_mount.sub_path_expr, &known))
@@ -291,14 +290,12 @@ fn sub_source(
     sub_path: &str,
     create: bool,
     location: &Path,
-) -> Result<PathBuf, String> {
+) -> Result<PathBuf, SubPathError> {
     let found = subpath::open(base, sub_path, create)?;
-    match mount::is_root() {
-        true => {
-            Ok(if mount::bind(&found.handle, location)? { location.to_owned() } else { found.path })
-        }
-        false => Ok(found.path),
-    }
+    let bound = mount::is_root()
+        && mount::bind(&found.handle, location)
+            .map_err(|error| SubPathError::Mount(error.into()))?;
+    Ok(if bound { location.to_owned() } else { found.path })
 }
 
 /// Removes the mount points `<container>/<number>` under `dir`, without recursion into them.

@@ -7,7 +7,7 @@ use std::path::Path;
 const MILLIS_MAX: u128 = 5_000;
 
 #[test]
-fn every_question_that_is_kept_is_taken() {
+fn every_query_of_the_fuzz_corpus_is_handled() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tools/fuzz/corpus/dns");
     let mut files: Vec<_> = std::fs::read_dir(folder)
         .expect("a folder")

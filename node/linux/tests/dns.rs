@@ -6,6 +6,7 @@ use crate::test_network::{EXTERNAL, NODE, TestNetwork, thread};
 use nix::sys::signal::{Signal, kill};
 use nix::sys::socket::{getsockopt, sockopt};
 use nix::unistd::Pid;
+use node::dns::DnsError;
 use node::dns::{ClusterDns as _, DnsInputs};
 use node::network::address::Cidr;
 use node_linux::dns::supervisor::DnsSupervisor;
@@ -163,11 +164,11 @@ struct Server<'a> {
 }
 
 impl DnsFixture for Server<'_> {
-    async fn apply(&self, inputs: &DnsInputs) -> Result<Option<String>, String> {
+    async fn apply(&self, inputs: &DnsInputs) -> Result<Option<String>, DnsError> {
         self.names.apply(inputs).await
     }
 
-    async fn remove(&self) -> Result<(), String> {
+    async fn remove(&self) -> Result<(), DnsError> {
         self.names.remove().await
     }
 
@@ -187,7 +188,7 @@ impl DnsFixture for Server<'_> {
 }
 
 #[test]
-fn the_server_keeps_the_contract() {
+fn the_dns_server_passes_the_contract() {
     let Some(net) = TestNetwork::open(1) else { return };
     let node = Node::new();
     run(&net, async {
@@ -208,13 +209,13 @@ fn new_records_resolve_although_they_cannot_be_saved() {
             .expect("a directory blocks the file");
         let error =
             server.apply(&known("10.96.0.8", None)).await.expect_err("the file cannot be written");
-        assert!(error.contains("names still resolve"), "{error}");
+        assert!(error.to_string().contains("names still resolve"), "{error}");
         assert_eq!(net.in_pod(0, || udp(WEB)), is("10.96.0.8"));
     });
 }
 
 #[test]
-fn pods_and_the_machine_resolve_names_and_strangers_do_not() {
+fn pods_and_the_host_resolve_names_and_other_clients_do_not() {
     let Some(net) = TestNetwork::open(1) else { return };
     let node = Node::new();
     net.outside(|| {
@@ -226,7 +227,7 @@ fn pods_and_the_machine_resolve_names_and_strangers_do_not() {
     });
     run(&net, async {
         let names = node.names();
-        assert_eq!(names.apply(&known("10.96.0.7", None)).await, Ok(None));
+        assert_eq!(names.apply(&known("10.96.0.7", None)).await.expect("succeeds"), None);
         for ask in [udp, tcp] {
             assert_eq!(
                 (net.in_pod(0, || ask(WEB)), net.in_node(|| ask(WEB))),
@@ -247,7 +248,7 @@ fn pods_and_the_machine_resolve_names_and_strangers_do_not() {
         assert_eq!(net.in_pod(0, || udp("out.shop.svc.cluster.local")), is("203.0.113.1"));
         let stubs =
             json!({"data": {"stubDomains": format!("{{\"corp\": [\"{EXTERNAL}:5300\"]}}")}});
-        assert_eq!(names.apply(&known("10.96.0.8", Some(stubs))).await, Ok(None));
+        assert_eq!(names.apply(&known("10.96.0.8", Some(stubs))).await.expect("succeeds"), None);
         assert_eq!(net.in_pod(0, || udp("db.corp")), is("203.0.113.2"));
         assert_eq!(net.in_pod(0, || udp(WEB)), is("10.96.0.8"));
         names.remove().await.expect("ends it");
@@ -256,7 +257,7 @@ fn pods_and_the_machine_resolve_names_and_strangers_do_not() {
 }
 
 #[test]
-fn it_outlives_the_agent_and_comes_back_when_killed() {
+fn the_dns_server_outlives_the_agent_and_is_restarted_when_killed() {
     let Some(net) = TestNetwork::open(1) else { return };
     let node = Node::new();
     run(&net, async { node.names().apply(&known("10.96.0.7", None)).await }).expect("starts");
@@ -303,7 +304,9 @@ fn a_port_in_use_and_a_missing_address_are_reported() {
             DnsInputs { range: Cidr::parse("10.244.202.0/24").ok(), ..known("10.96.0.7", None) };
         let error = names.apply(&elsewhere).await.expect_err("the address is not there");
         assert!(
-            error.contains("the DNS address 10.244.202.1 is not assigned to this host yet"),
+            error
+                .to_string()
+                .contains("the DNS address 10.244.202.1 is not assigned to this host yet"),
             "{error}"
         );
         let others = (
@@ -324,8 +327,8 @@ fn a_port_in_use_and_a_missing_address_are_reported() {
         }
         drop(others);
         assert_eq!(
-            names.apply(&known("10.96.0.7", None)).await,
-            Ok(None),
+            names.apply(&known("10.96.0.7", None)).await.expect("succeeds"),
+            None,
             "the port is free again"
         );
         assert_eq!(net.in_pod(0, || udp(WEB)), is("10.96.0.7"));

@@ -2,6 +2,7 @@
 //! Each step uses a new agent, so only state on the host carries over. Needs root, nft and ip.
 use crate::addresses::{self, Addresses};
 use crate::runtime_fixture::containerd::Containerd;
+use crate::test_network::Answer;
 use crate::test_network::netns::{NetworkNamespace, is_supported, must};
 use crate::test_network::{EXTERNAL, NODE, ask_tcp, listen, wait};
 use node::network::PodNetwork as _;
@@ -126,7 +127,7 @@ impl Host {
         );
         cni.set_pod_cidr(self.range).expect("a range");
         let reach = DesiredRoutes { own: Cidr::parse(self.range).ok(), others: Vec::new() };
-        assert_eq!(cni.apply(&reach).await, Ok(None));
+        assert_eq!(cni.apply(&reach).await.expect("succeeds"), None);
         let uid = spec.uid.clone();
         let id = runtime.run_sandbox(spec).await.expect("a sandbox");
         let view = runtime.list(Some(&uid)).await.expect("lists").pop().expect("the sandbox");
@@ -178,24 +179,13 @@ impl Addresses for Host {
     }
 }
 
-fn check_contract(mut host: Host) {
-    host.start("one", Vec::new());
-    host.start("two", Vec::new());
-    let port =
-        HostPort { host: 54_323, container: 8080, protocol: "tcp".into(), address: String::new() };
-    host.start("three", vec![port]);
-    let seen = |name: &str, by: &str| Ok((name.to_owned(), by.to_owned()));
-    let [one, two, three] = [0, 1, 2].map(|index| host.pods[index].ip.clone());
-    let pod = |index: usize, ip: &str, port| host.pods[index].namespace.run(|| ask_tcp(ip, port));
-    assert_eq!(pod(0, &two, 8080), seen("two", &one), "from pod to pod, seen as who it is");
-    assert_eq!(
-        pod(0, GATEWAY, 8080),
-        seen("node", &one),
-        "to the node's first address, where the name server is"
-    );
-    assert_eq!(pod(0, NODE, 8080), seen("node", &one), "to the node");
-    assert_eq!(host.node.run(|| ask_tcp(&one, 8080)), seen("one", GATEWAY), "from the node");
+/// The response of the server `name` to a client whose address it sees as `client`.
+fn seen(name: &str, client: &str) -> Answer {
+    Ok((name.to_owned(), client.to_owned()))
+}
 
+/// Creates a Service at `CLUSTER` whose only endpoint is the pod with the address `endpoint`.
+fn apply_service(host: &Host, endpoint: &str) -> Nftables {
     let services = Nftables::new(&format!("test{}", std::process::id()));
     services.set_pod_ranges(&[Cidr::parse(RANGE).expect("a range")]);
     let service = json!({
@@ -204,7 +194,7 @@ fn check_contract(mut host: Host) {
     });
     let slice = json!({
         "addressType": "IPv4",
-        "endpoints": [{"addresses": [one], "nodeName": "here"}],
+        "endpoints": [{"addresses": [endpoint], "nodeName": "here"}],
         "ports": [{"port": 8080}],
         "metadata": {
             "namespace": "test", "name": "web",
@@ -214,17 +204,43 @@ fn check_contract(mut host: Host) {
     host.node
         .run(|| wait(services.apply(&service_ports(&[service], &[slice], "here"))))
         .expect("applies");
+    services
+}
+
+fn check_contract(mut host: Host) {
+    host.start("one", Vec::new());
+    host.start("two", Vec::new());
+    let port =
+        HostPort { host: 54_323, container: 8080, protocol: "tcp".into(), address: String::new() };
+    host.start("three", vec![port]);
+
+    let [one, two, three] = [0, 1, 2].map(|index| host.pods[index].ip.clone());
+    let pod = |index: usize, ip: &str, port| host.pods[index].namespace.run(|| ask_tcp(ip, port));
+    assert_eq!(
+        pod(0, &two, 8080),
+        seen("two", &one),
+        "from pod to pod, with the client's own address"
+    );
+    assert_eq!(
+        pod(0, GATEWAY, 8080),
+        seen("node", &one),
+        "to the node's first address, where the name server is"
+    );
+    assert_eq!(pod(0, NODE, 8080), seen("node", &one), "to the node");
+    assert_eq!(host.node.run(|| ask_tcp(&one, 8080)), seen("one", GATEWAY), "from the node");
+
+    let _services = apply_service(&host, &one);
     assert_eq!(pod(0, CLUSTER, 80), seen("one", GATEWAY), "to itself through a Service");
     assert_eq!(
         pod(1, CLUSTER, 80),
         seen("one", &two),
-        "to another through a Service, seen as who it is"
+        "to another through a Service, with the client's own address"
     );
 
     assert_eq!(
         host.outside.run(|| ask_tcp(NODE, 54_323)),
         seen("three", EXTERNAL),
-        "a host port shows who asks"
+        "a host port keeps the client's address"
     );
     for index in [0, 2] {
         // The `portmap` plug-in masquerades connections from other pods, so only the name is
@@ -253,7 +269,7 @@ fn check_contract(mut host: Host) {
     for turn in 0..5 {
         host.start(&format!("next-{turn}"), Vec::new());
         let next = host.pods[2].ip.clone();
-        assert!(next != one && next != two && next != GATEWAY, "{next} is given twice");
+        assert!(next != one && next != two && next != GATEWAY, "{next} is allocated twice");
         assert_eq!(host.pods[2].namespace.run(|| ask_tcp(&one, 8080)), seen("one", &next));
         host.stop(2);
     }

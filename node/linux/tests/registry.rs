@@ -86,7 +86,7 @@ fn store(dir: &Path) -> ImageStore {
 }
 
 #[tokio::test]
-async fn a_private_registry_wants_the_right_name_and_password() {
+async fn a_private_registry_requires_valid_credentials() {
     let dir = tempfile::tempdir().expect("a directory");
     let images = Arc::new(store(dir.path()));
     let name = format!("{}/team/app:1", registry(image("team/app"), true).await);
@@ -96,13 +96,13 @@ async fn a_private_registry_wants_the_right_name_and_password() {
         assert!(matches!(pull(&images, &name, wrong).await, Err(RuntimeError::Pull(_))));
     }
     assert_eq!(
-        pull(&images, &name, known("secret")).await.map(|image| image.names),
-        Ok(vec![name])
+        pull(&images, &name, known("secret")).await.map(|image| image.names).expect("succeeds"),
+        vec![name]
     );
 }
 
 #[tokio::test]
-async fn a_mirror_is_asked_before_the_registry_itself() {
+async fn a_pull_tries_a_mirror_before_the_registry() {
     let dir = tempfile::tempdir().expect("a directory");
     let (empty, mirror) =
         (registry(BTreeMap::new(), false).await, registry(image("hub/library/app"), false).await);
@@ -110,13 +110,13 @@ async fn a_mirror_is_asked_before_the_registry_itself() {
     let endpoints = endpoints.map(|text| text.parse::<RegistryEndpoint>().expect("an address"));
     let images = Arc::new(store(dir.path()).with_endpoints(endpoints.to_vec()));
     assert_eq!(
-        pull(&images, "app:1", None).await.map(|image| image.names),
-        Ok(vec!["docker.io/library/app:1".into()])
+        pull(&images, "app:1", None).await.map(|image| image.names).expect("succeeds"),
+        vec!["docker.io/library/app:1"]
     );
 }
 
 #[tokio::test]
-async fn a_slow_image_holds_up_no_other() {
+async fn a_slow_pull_does_not_block_other_pulls() {
     let dir = tempfile::tempdir().expect("a directory");
     let images = Arc::new(store(dir.path()));
     let address = registry(image("app"), false).await;

@@ -5,6 +5,7 @@ use crate::routes_contract::{self, RoutesFixture, address, range, route};
 use crate::test_network::netns::{NetworkNamespace, is_supported, must};
 use crate::test_network::{Answer, ask_tcp, ask_udp, listen, thread, wait};
 use node::network::PodNetwork as _;
+use node::network::routes::RoutesError;
 use node::network::routes::{DesiredRoutes, Routes as _};
 use node::runtime::SandboxSpec;
 use node_linux::limits::ROUTES_SILENT;
@@ -39,18 +40,18 @@ fn reach(own: u8, others: &[u8]) -> DesiredRoutes {
     DesiredRoutes { own: Some(range(own)), others: others.collect() }
 }
 
-fn routes(number: u8, means: RoutingMode) -> KernelRoutes {
+fn routes(number: u8, mode: RoutingMode) -> KernelRoutes {
     KernelRoutes::new(
         "test",
         &format!("agent{number}"),
         &address(number),
-        means,
+        mode,
         Some("pods".into()),
     )
 }
 
 impl Host {
-    fn new(switch: &NetworkNamespace, number: u8, means: RoutingMode) -> Self {
+    fn new(switch: &NetworkNamespace, number: u8, mode: RoutingMode) -> Self {
         let (namespace, dir) = (NetworkNamespace::new(), tempfile::tempdir().expect("a directory"));
         switch.run(|| {
             must(&format!(
@@ -64,13 +65,13 @@ impl Host {
             must(&format!("ip address add {}/24 dev eth0", address(number)));
             must("ip link set eth0 up");
         });
-        let mtu = namespace.run(|| wait(mtu(&address(number), means)));
+        let mtu = namespace.run(|| wait(mtu(&address(number), mode)));
         let network =
             Bridge::new(dir.path(), &format!("host{number}x{}", std::process::id()), "pods")
                 .with_mtu(mtu);
         network.set_pod_cidr(&range(number).to_string()).expect("a range");
         let mut host =
-            Self { number, dir, namespace, network, routes: routes(number, means), pod: None };
+            Self { number, dir, namespace, network, routes: routes(number, mode), pod: None };
         let attached = host
             .namespace
             .run(|| wait(host.network.attach("pod", &SandboxSpec::default())))
@@ -94,10 +95,10 @@ impl Host {
         self.pod.as_ref().expect("a pod").run(body)
     }
 
-    fn ip(&self, words: &str) -> String {
+    fn ip(&self, arguments: &str) -> String {
         let output = self
             .namespace
-            .run(|| Command::new("ip").args(words.split(' ')).output())
+            .run(|| Command::new("ip").args(arguments.split(' ')).output())
             .expect("ip runs");
         String::from_utf8_lossy(&output.stdout).into_owned()
     }
@@ -106,9 +107,10 @@ impl Host {
     fn changes(&self, body: impl FnOnce()) -> String {
         let file = self.dir.path().join("changes");
         let out = File::create(&file).expect("a file");
-        let words = ["-4", "monitor", "link", "address", "route"];
-        let monitor =
-            self.namespace.run(|| Command::new("ip").args(words).stdout(Stdio::from(out)).spawn());
+        let arguments = ["-4", "monitor", "link", "address", "route"];
+        let monitor = self
+            .namespace
+            .run(|| Command::new("ip").args(arguments).stdout(Stdio::from(out)).spawn());
         let mut monitor = monitor.expect("ip runs");
         std::thread::sleep(Duration::from_millis(200));
         body();
@@ -119,11 +121,11 @@ impl Host {
 }
 
 impl RoutesFixture for Host {
-    fn apply(&self, desired: &DesiredRoutes) -> Result<Option<String>, String> {
+    fn apply(&self, desired: &DesiredRoutes) -> Result<Option<String>, RoutesError> {
         self.namespace.run(|| wait(self.routes.apply(desired)))
     }
 
-    fn remove(&self) -> Result<(), String> {
+    fn remove(&self) -> Result<(), RoutesError> {
         self.namespace.run(|| wait(self.routes.remove()))
     }
 
@@ -143,7 +145,7 @@ impl Drop for Host {
     }
 }
 
-fn hosts(count: u8, means: RoutingMode) -> Option<(NetworkNamespace, Vec<Host>)> {
+fn hosts(count: u8, mode: RoutingMode) -> Option<(NetworkNamespace, Vec<Host>)> {
     if !is_supported() {
         return None;
     }
@@ -152,10 +154,10 @@ fn hosts(count: u8, means: RoutingMode) -> Option<(NetworkNamespace, Vec<Host>)>
         must("ip link add lan type bridge");
         must("ip link set lan up");
     });
-    let hosts: Vec<Host> = (1..=count).map(|number| Host::new(&switch, number, means)).collect();
+    let hosts: Vec<Host> = (1..=count).map(|number| Host::new(&switch, number, mode)).collect();
     let all: Vec<u8> = (1..=count).collect();
     for host in &hosts {
-        assert_eq!(host.apply(&reach(host.number, &all)), Ok(None));
+        assert_eq!(host.apply(&reach(host.number, &all)).expect("succeeds"), None);
     }
     Some((switch, hosts))
 }
@@ -191,7 +193,7 @@ fn all_reach_all(hosts: &[Host]) {
 }
 
 #[test]
-fn the_tunnel_and_direct_routes_keep_the_contract() {
+fn vxlan_and_direct_routes_pass_the_contract() {
     for mode in [RoutingMode::Vxlan, RoutingMode::Direct] {
         let Some((_switch, hosts)) = hosts(3, mode) else { return };
         routes_contract::check(&hosts[0]);
@@ -210,12 +212,15 @@ fn pods_of_all_machines_reach_each_other_through_the_tunnel() {
     // A restarted agent with the same routes changes nothing.
     let again = routes(1, RoutingMode::Vxlan);
     let changes = one.changes(|| {
-        assert_eq!(one.namespace.run(|| wait(again.apply(&reach(1, &[2, 3])))), Ok(None))
+        assert_eq!(
+            one.namespace.run(|| wait(again.apply(&reach(1, &[2, 3])))).expect("succeeds"),
+            None
+        )
     });
     assert_eq!(changes, "");
     // Once the first node drops the third, neither reaches the other, even though the third keeps
     // its route.
-    assert_eq!(one.apply(&reach(1, &[2])), Ok(None));
+    assert_eq!(one.apply(&reach(1, &[2])).expect("succeeds"), None);
     assert!(
         one.in_pod(|| ask_tcp(&pod(3), 8080)).is_err()
             && three.in_pod(|| ask_tcp(&pod(1), 8080)).is_err()
@@ -229,45 +234,46 @@ fn pods_of_all_machines_reach_each_other_through_the_tunnel() {
 }
 
 #[test]
-fn a_tunnel_that_is_blocked_is_found_and_a_machine_that_is_off_is_no_finding() {
+fn a_blocked_tunnel_is_reported_but_a_host_that_is_down_is_not() {
     let Some((_switch, hosts)) = hosts(2, RoutingMode::Vxlan) else { return };
     let (one, two) = (&hosts[0], &hosts[1]);
-    assert_eq!(one.apply(&reach(1, &[2])), Ok(None));
+    assert_eq!(one.apply(&reach(1, &[2])).expect("succeeds"), None);
     two.namespace.run(|| {
         must("nft add table inet wall");
         must("nft add chain inet wall in { type filter hook input priority 0 ; }");
         must("nft add rule inet wall in udp dport 8472 drop");
     });
-    assert_eq!(one.apply(&reach(1, &[2])), Ok(None), "it may not be ready yet");
-    std::thread::sleep(Duration::from_millis(ROUTES_SILENT));
+    assert_eq!(one.apply(&reach(1, &[2])).expect("succeeds"), None, "it may not be ready yet");
+    std::thread::sleep(ROUTES_SILENT);
     let found = one.apply(&reach(1, &[2])).expect("written").expect("something is wrong");
     assert!(found.contains("n2") && found.contains("8472/udp"), "{found}");
     two.namespace.run(|| must("ip link set eth0 down"));
-    assert_eq!(one.apply(&reach(1, &[2])), Ok(None));
+    assert_eq!(one.apply(&reach(1, &[2])).expect("succeeds"), None);
 }
 
 #[test]
-fn pods_reach_each_other_directly_where_the_network_lets_them() {
+fn direct_routes_connect_pods_if_the_network_forwards_their_traffic() {
     let Some((_switch, hosts)) = hosts(2, RoutingMode::Direct) else { return };
     all_reach_all(&hosts);
     assert!(!hosts[0].ip("link").contains("ruv"));
 }
 
 #[test]
-fn agents_of_one_machine_share_the_tunnel_and_leave_each_other_alone() {
+fn agents_of_one_host_share_the_tunnel_and_keep_separate_routes() {
     let Some((_switch, hosts)) = hosts(2, RoutingMode::Vxlan) else { return };
     let (one, two) = (&hosts[0], &hosts[1]);
     // A second agent on the first machine, without pods yet.
     let second =
         KernelRoutes::new("test", "second", &address(1), RoutingMode::Vxlan, Some("others".into()));
     let desired = DesiredRoutes { own: Some(range(9)), others: vec![route(1, 1), route(2, 2)] };
-    assert_eq!(one.namespace.run(|| wait(second.apply(&desired))), Ok(None));
+    assert_eq!(one.namespace.run(|| wait(second.apply(&desired))).expect("succeeds"), None);
     assert_eq!(
-        one.apply(&DesiredRoutes { own: Some(range(1)), others: vec![route(9, 1)] }),
-        Ok(None)
+        one.apply(&DesiredRoutes { own: Some(range(1)), others: vec![route(9, 1)] })
+            .expect("succeeds"),
+        None
     );
-    assert!(one.in_pod(|| ask_tcp(&pod(2), 8080)).is_ok(), "the second still knows the way");
-    assert_eq!(one.apply(&reach(1, &[2])), Ok(None));
+    assert!(one.in_pod(|| ask_tcp(&pod(2), 8080)).is_ok(), "the second agent keeps its route");
+    assert_eq!(one.apply(&reach(1, &[2])).expect("succeeds"), None);
     one.namespace.run(|| wait(second.remove())).expect("removes");
     assert_eq!(one.in_pod(|| ask_tcp(&pod(2), 8080)), sees(2, &pod(1)));
     assert_eq!(two.in_pod(|| ask_tcp(&pod(1), 8080)), sees(1, &pod(2)));

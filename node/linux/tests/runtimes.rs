@@ -7,6 +7,7 @@ use crate::runtime_contract::{self, Host, until, view};
 use crate::runtime_fixture;
 use crate::runtime_fixture::RuntimeFixture;
 use node::pod::resources::Limits;
+use node::runtime::SandboxView;
 use node::runtime::exec_output::collect;
 use node::runtime::{ContainerSpec, Credentials, ExecSpec, Runtime, RuntimeError, SandboxSpec};
 use std::time::Duration;
@@ -120,15 +121,30 @@ async fn output_and_signals(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
             .map(|end| end.code),
         Some(5)
     );
-    // A container that ignores SIGTERM is killed.
+    let done = kill_after_grace_period(fixture, runtime, &uid, &id).await;
+    runtime.remove(&one).await.expect("removes");
+    assert!(
+        !done.containers.iter().any(|c| c.id == one && c.log.exists()),
+        "a container's log goes with it"
+    );
+    runtime.remove_sandbox(&id).await.expect("removes");
+}
+
+/// A container that ignores SIGTERM is killed. Returns the sandbox after its exit.
+async fn kill_after_grace_period(
+    fixture: &RuntimeFixture,
+    runtime: &dyn Runtime,
+    uid: &str,
+    id: &str,
+) -> SandboxView {
     let three = runtime
-        .create(&id, shell(fixture, "three", "trap '' TERM; while :; do sleep 0.05; done"))
+        .create(id, shell(fixture, "three", "trap '' TERM; while :; do sleep 0.05; done"))
         .await
         .expect("creates");
     runtime.start(&three).await.expect("starts");
     rt::sleep(Duration::from_millis(200)).await;
     runtime.stop(&three, 200).await.expect("kills");
-    let done = until(runtime, &uid, "killed", |view| {
+    let done = until(runtime, uid, "killed", |view| {
         view.containers.iter().any(|c| c.id == three && c.end.is_some())
     })
     .await;
@@ -140,12 +156,7 @@ async fn output_and_signals(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
             .map(|end| end.code),
         Some(137)
     );
-    runtime.remove(&one).await.expect("removes");
-    assert!(
-        !done.containers.iter().any(|c| c.id == one && c.log.exists()),
-        "a container's log goes with it"
-    );
-    runtime.remove_sandbox(&id).await.expect("removes");
+    done
 }
 
 /// A resize changes the limits of a running container, if the runtime sets limits.

@@ -134,7 +134,7 @@ fn a_service_without_endpoints_rejects_at_once() {
 }
 
 #[test]
-fn policies_affinity_and_ranges_are_kept() {
+fn traffic_policies_session_affinity_and_source_ranges_apply() {
     let Some(net) = TestNetwork::open(3) else { return };
     let [one, two, three] = [0, 1, 2].map(|index| net.pod(index));
     let local = service("web", spec(CLUSTER, json!({"externalTrafficPolicy": "Local"})));
@@ -176,7 +176,7 @@ fn policies_affinity_and_ranges_are_kept() {
 }
 
 #[test]
-fn rules_that_were_taken_away_come_back_and_nothing_stays() {
+fn deleted_rules_are_restored_and_removal_leaves_none() {
     let Some(net) = TestNetwork::open(2) else { return };
     let [one, two] = [0, 1].map(|index| net.pod(index));
     let services = [service("web", spec(CLUSTER, json!({})))];
@@ -327,7 +327,7 @@ fn greeting(port: u16) -> Result<String, String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn without_root_node_ports_lead_to_endpoints_in_turn() {
+async fn the_userspace_proxy_forwards_node_ports_in_round_robin_order() {
     let services = Userspace::new();
     let free = TcpListener::bind("127.0.0.1:0")
         .and_then(|listener| listener.local_addr())
@@ -448,11 +448,11 @@ fn check_contract(proxy: Box<dyn ServiceProxy>) {
 }
 
 #[test]
-fn nftables_keeps_the_contract() {
+fn the_nftables_proxy_passes_the_contract() {
     check_contract(Box::new(Nftables::new("contract")));
 }
 
 #[test]
-fn userspace_keeps_the_contract() {
+fn the_userspace_proxy_passes_the_contract() {
     check_contract(Box::new(Userspace::new()));
 }

@@ -234,7 +234,7 @@ fn line(second: u32, word: &str) -> String {
 }
 
 #[tokio::test]
-async fn logs_as_they_are_asked_for() {
+async fn logs_follow_the_options_of_the_request() {
     let dir = tempfile::tempdir().expect("a directory");
     let at = |name: &str| dir.path().join(name);
     add(&at("0.log"), &line(1, "first life"));
@@ -300,15 +300,15 @@ async fn a_followed_log_ends_when_its_client_disconnects() {
     let session = member(runtime.clone());
     let follow = logs("u", "c", LogOptions { follow: true, ..LogOptions::default() });
     let (one, two) = (ready(&session, &follow).await, ready(&session, &follow).await);
-    let held = || Arc::strong_count(&runtime);
+    let references = || Arc::strong_count(&runtime);
     let until = async |what: &str, count: usize| {
         for _ in 0..200 {
-            if held() == count {
+            if references() == count {
                 return;
             }
             rt::sleep(Duration::from_millis(20)).await;
         }
-        panic!("{what}: {} hold the runtime, not {count}", held());
+        panic!("{what}: {} hold the runtime, not {count}", references());
     };
     until("two streams", 4).await;
     drop(one);
@@ -396,7 +396,7 @@ fn reply_after_close(what: String, stream: DuplexStream) {
 }
 
 #[tokio::test]
-async fn a_forwarded_connection_closes_half_by_half() {
+async fn a_forwarded_connection_supports_half_close() {
     let session = member(fake_runtime(vec![], reply_after_close));
     let (mut sender, receiver) = ready(&session, &forward("u", 80)).await;
     sender.write_all(&[7; 100_000]).await.expect("writes");
@@ -405,7 +405,7 @@ async fn a_forwarded_connection_closes_half_by_half() {
 }
 
 #[tokio::test]
-async fn refusals_in_kubernetes_words() {
+async fn invalid_stream_requests_get_the_messages_of_kubernetes() {
     let log = Path::new("/none");
     let mut ended = container("ended", 0, log);
     ended.end = Some(ContainerExit::default());
@@ -455,25 +455,25 @@ async fn refusals_in_kubernetes_words() {
 }
 
 #[tokio::test]
-async fn only_so_many_at_once() {
+async fn concurrent_streams_are_limited() {
     let session = member(fake_runtime(vec![], echo));
-    let mut held = Vec::new();
+    let mut open_streams = Vec::new();
     for _ in 0..node::limits::STREAMS_MAX {
-        held.push(ready(&session, &forward("u", 80)).await);
+        open_streams.push(ready(&session, &forward("u", 80)).await);
     }
     assert_eq!(refusal(&session, &forward("u", 80)).await.0, 503);
-    held.clear();
+    open_streams.clear();
     for _ in 0..200 {
         if matches!(open(&session, &forward("u", 80)).await.0, StreamReply::Ready) {
             return;
         }
         rt::sleep(Duration::from_millis(20)).await;
     }
-    panic!("places that were left are not given again");
+    panic!("closed streams still count against the limit");
 }
 
 #[tokio::test]
-async fn against_a_real_shim() {
+async fn streams_work_with_a_real_shim() {
     let fixture = match runtime_fixture::RuntimeFixture::process() {
         Ok(fixture) => fixture,
         Err(error) => return eprintln!("SKIPPED: {error}"),

@@ -181,9 +181,9 @@ async fn reclaiming_deletes_nothing_outside_the_volume() {
     let disk = Disk::new();
     let (driver, [[provisioned, _], [mut local, _], _]) =
         (disk.driver(), directory_volumes(disk.dir.path()));
-    let refused = async |volume: &serde_json::Value, words: &str| {
-        let error = driver.reclaim(volume).await.expect_err(words);
-        assert!(error.contains(words), "{error}");
+    let refused = async |volume: &serde_json::Value, expected: &str| {
+        let error = driver.reclaim(volume).await.expect_err(expected);
+        assert!(error.to_string().contains(expected), "{error}");
     };
     // The provisioned volume names this path, but the driver uses its own root.
     let outside = disk.dir.path().join("a");
@@ -194,12 +194,12 @@ async fn reclaiming_deletes_nothing_outside_the_volume() {
     local["spec"]["persistentVolumeReclaimPolicy"] = "Delete".into();
     refused(&local, "only provisioned volumes").await;
     local["spec"]["persistentVolumeReclaimPolicy"] = "Recycle".into();
-    for (target, words) in [
+    for (target, expected) in [
         (&*path.join("link"), "symlink"),
         (disk.dir.path(), "belongs to the system or to the agent"),
     ] {
         local["spec"]["local"]["path"] = json!(target);
-        refused(&local, words).await;
+        refused(&local, expected).await;
     }
     fs::create_dir_all(path.join("d/".repeat(3 * node_linux::limits::VOLUME_DEPTH_MAX)))
         .expect("a deep tree");
@@ -208,7 +208,7 @@ async fn reclaiming_deletes_nothing_outside_the_volume() {
         refused(&provisioned, "another file system").await;
         umount2(&path.join("disk"), MntFlags::MNT_DETACH).expect("it is unmounted");
     }
-    assert_eq!(driver.reclaim(&provisioned).await, Ok(()));
+    driver.reclaim(&provisioned).await.expect("succeeds");
     assert_eq!((path.exists(), disk.has(&outside, "data")), (false, Some(true)));
 }
 
@@ -225,10 +225,10 @@ async fn a_volume_whose_disk_is_missing_is_neither_replaced_nor_reported_as_recl
             driver.reclaim(volume).await,
         ] {
             assert!(result.is_err_and(|error| {
-                error.ends_with("create the directory on the node, or mount its disk")
+                error.to_string().ends_with("create the directory on the node, or mount its disk")
             }));
         }
         fs::create_dir(&path).expect("a directory");
-        assert_eq!(driver.reclaim(volume).await, Ok(()));
+        driver.reclaim(volume).await.expect("succeeds");
     }
 }

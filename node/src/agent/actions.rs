@@ -69,7 +69,7 @@ impl PodInterfaces {
     /// Gives the node's podCIDR to the pod network. May block.
     pub(crate) fn set_pod_cidr(&self, cidr: &str) {
         if let Some(Err(error)) = self.network.as_ref().map(|network| network.set_pod_cidr(cidr)) {
-            tracing::warn!(cidr, error, "cannot use the node's podCIDR; new pods get no address");
+            tracing::warn!(cidr, %error, "cannot use the node's podCIDR; new pods get no address");
         }
     }
 }
@@ -301,12 +301,15 @@ pub(crate) async fn remove(
         runtime.stop_sandbox(&view.id).await.map_err(|error| error.to_string())?;
         runtime.remove_sandbox(&view.id).await.map_err(|error| error.to_string())?;
     }
-    interfaces.volumes.remove(uid)?;
+    interfaces.volumes.remove(uid).map_err(|error| error.to_string())?;
     for driver in &interfaces.drivers {
-        driver.unpublish(uid).await?;
+        driver.unpublish(uid).await.map_err(|error| error.to_string())?;
     }
     if let Some(pod) = pod {
-        interfaces.volumes.remove_logs(&log_dir(&interfaces.logs, pod))?;
+        interfaces
+            .volumes
+            .remove_logs(&log_dir(&interfaces.logs, pod))
+            .map_err(|error| error.to_string())?;
     }
     Ok(())
 }
@@ -338,13 +341,14 @@ async fn set_up_volumes(interfaces: &PodInterfaces, request: &ActionRequest) -> 
             );
         } else if let Some(persistent) = request.sources.persistent_volumes.get(&volume.name) {
             let persistent = persistent.clone().map_err(failed)?;
-            let driver = driver::find(&interfaces.drivers, &persistent).map_err(failed)?;
+            let driver = driver::find(&interfaces.drivers, &persistent)
+                .map_err(|error| failed(error.to_string()))?;
             let path =
                 driver.publish(&persistent, &request.pod, volume.has_read_only_claim()).await;
-            published.insert(volume.name.clone(), path.map_err(failed)?);
+            published.insert(volume.name.clone(), path.map_err(|error| failed(error.to_string()))?);
         }
     }
-    match images.is_empty() && published.is_empty() {
+    let set_up = match images.is_empty() && published.is_empty() {
         true => interfaces.volumes.set_up(&request.pod, &request.sources).await,
         false => {
             interfaces
@@ -352,7 +356,8 @@ async fn set_up_volumes(interfaces: &PodInterfaces, request: &ActionRequest) -> 
                 .set_up(&request.pod, &Sources { images, published, ..request.sources.clone() })
                 .await
         }
-    }
+    };
+    set_up.map_err(|error| error.to_string())
 }
 
 /// Makes an image present, following its pull policy. `name` is a container's name, or
@@ -523,8 +528,10 @@ async fn create_and_start(
             }
         }
     }
-    let mounts =
-        interfaces.volumes.mounts(&request.pod, container, &env).map_err(RuntimeError::Config)?;
+    let mounts = interfaces
+        .volumes
+        .mounts(&request.pod, container, &env)
+        .map_err(|error| RuntimeError::Config(error.to_string()))?;
     let start = StartOptions { attempt, level, env, mounts, defaults: &request.defaults };
     let spec = runtime_spec::container(&request.pod, container, start);
     let id = interfaces.runtime.create(&request.sandbox, spec).await?;

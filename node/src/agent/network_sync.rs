@@ -108,15 +108,16 @@ impl NetworkSync {
                 }
                 Box::pin(async move {
                     // Another program may have flushed the nftables rules.
-                    interfaces.services.restore().await?;
+                    interfaces.services.restore().await.map_err(|error| error.to_string())?;
                     if let Some(network) = &interfaces.network {
-                        network.restore().await?;
+                        network.restore().await.map_err(|error| error.to_string())?;
                     }
                     interfaces
                         .routes
                         .apply(&DesiredRoutes { own: range, others })
                         .await
                         .map(Applied::Warning)
+                        .map_err(|error| error.to_string())
                 })
             }
             NetworkPart::Services => {
@@ -140,19 +141,30 @@ impl NetworkSync {
                         .apply(&service_ports(&services, &slices, host))
                         .await
                         .map(Applied::Unserved)
+                        .map_err(|error| error.to_string())
                 })
             }
-            NetworkPart::Dns if dns_is_off => {
-                Box::pin(
-                    async move { interfaces.names.remove().await.map(|()| Applied::Warning(None)) },
-                )
-            }
+            NetworkPart::Dns if dns_is_off => Box::pin(async move {
+                interfaces
+                    .names
+                    .remove()
+                    .await
+                    .map(|()| Applied::Warning(None))
+                    .map_err(|error| error.to_string())
+            }),
             NetworkPart::Dns => {
                 let (services, slices) = (list("services"), list(ENDPOINT_SLICES));
                 let settings = cache.get(&dns_config_key()).cloned();
                 let input =
                     DnsInputs { domain: domain.to_owned(), range, services, slices, settings };
-                Box::pin(async move { interfaces.names.apply(&input).await.map(Applied::Warning) })
+                Box::pin(async move {
+                    interfaces
+                        .names
+                        .apply(&input)
+                        .await
+                        .map(Applied::Warning)
+                        .map_err(|error| error.to_string())
+                })
             }
         }
     }

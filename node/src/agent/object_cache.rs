@@ -76,8 +76,10 @@ impl ObjectCache {
         let invalid = |error: serde_json::Error| format!("{resource}: {error}");
         let key = if resource == ROUTES {
             let route: RouteMessage = serde_json::from_str(json).map_err(invalid)?;
-            self.routes
-                .insert(route.metadata.name.clone(), (Cidr::parse(&route.range)?, route.address));
+            self.routes.insert(
+                route.metadata.name.clone(),
+                (Cidr::parse(&route.range).map_err(|error| error.to_string())?, route.address),
+            );
             ObjectKey { resource, namespace: String::new(), name: route.metadata.name }
         } else {
             let object: Value = serde_json::from_str(json).map_err(invalid)?;

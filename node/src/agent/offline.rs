@@ -58,18 +58,21 @@ pub(super) async fn save(file: &dyn StateFile, saved: Option<SavedState>) -> Sav
         return file
             .remove()
             .await
+            .map_err(|error| error.to_string())
             .map_or_else(SaveResult::Outdated, |()| SaveResult::Saved { bytes: 0 });
     };
     let write = async {
         let content = saved.encode()?;
         let bytes = content.len() as u64;
-        file.replace(content).await.map(|()| bytes)
+        file.replace(content).await.map(|()| bytes).map_err(|error| error.to_string())
     };
     match write.await {
         Ok(bytes) => SaveResult::Saved { bytes },
-        Err(error) => {
-            file.remove().await.map_or_else(SaveResult::Outdated, |()| SaveResult::Removed(error))
-        }
+        Err(error) => file
+            .remove()
+            .await
+            .map_err(|error| error.to_string())
+            .map_or_else(SaveResult::Outdated, |()| SaveResult::Removed(error)),
     }
 }
 

@@ -694,7 +694,8 @@ impl SyncLoop {
         let (volumes, sources, uid) =
             (self.interfaces.volumes.clone(), self.sources(&self.pods[uid]), uid.to_owned());
         self.spawn("volume refresh", async move {
-            LoopEvent::VolumesRefreshed(uid, volumes.set_up(&pod, &sources).await)
+            let result = volumes.set_up(&pod, &sources).await;
+            LoopEvent::VolumesRefreshed(uid, result.map_err(|error| error.to_string()))
         });
     }
 

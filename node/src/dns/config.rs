@@ -32,7 +32,13 @@ impl ServerConfig {
         upstreams.own = own_addresses(inputs, range.gateway());
         let zone = Zone::new(inputs);
         (
-            Self { address: range.gateway(), length: range.length, foreign_pods, zone, upstreams },
+            Self {
+                address: range.gateway(),
+                length: range.length(),
+                foreign_pods,
+                zone,
+                upstreams,
+            },
             warnings,
         )
     }

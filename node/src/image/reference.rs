@@ -1,5 +1,6 @@
 //! Parses image references (registry, repository, tag, digest) as Docker's distribution project
 //! does. Pure.
+use super::ImageError;
 use std::fmt;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,8 +20,8 @@ impl Reference {
     ///
     /// # Errors
     /// The message for `InvalidImageName`.
-    pub fn parse(text: &str) -> Result<Self, String> {
-        let wrong = |error: &str| Err(format!("couldn't parse image name {text:?}: {error}"));
+    pub fn parse(text: &str) -> Result<Self, ImageError> {
+        let wrong = |reason| Err(ImageError::InvalidName { name: text.to_owned(), reason });
         if text.is_empty() || text.len() > 512 {
             return wrong("it is empty or too long");
         }
@@ -125,8 +126,8 @@ mod tests {
         ];
         for (text, full) in table {
             assert_eq!(
-                Reference::parse(text).map(|reference| reference.to_string()),
-                Ok(full),
+                Reference::parse(text).map(|reference| reference.to_string()).ok(),
+                Some(full),
                 "{text}"
             );
         }

@@ -1,13 +1,22 @@
 //! IPv4 CIDRs and the allocation of pod addresses. Pure.
+use ipnet::{IpNet, Ipv4Net};
 use std::collections::BTreeSet;
 use std::fmt;
 use std::net::Ipv4Addr;
 
 /// An IPv4 range as CIDR.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Cidr {
-    base: u32,
-    pub length: u8,
+pub struct Cidr(Ipv4Net);
+
+/// Why a text is not a pod CIDR.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum CidrError {
+    #[error("podCIDR {0:?} is not in CIDR notation")]
+    Malformed(String),
+    #[error("podCIDR {0:?}: only IPv4 ranges are supported")]
+    NotIpv4(String),
+    #[error("podCIDR {0:?}: the prefix length must be 8 to 29")]
+    PrefixLength(String),
 }
 
 impl Cidr {
@@ -15,45 +24,42 @@ impl Cidr {
     ///
     /// # Errors
     /// If it is invalid, or its prefix length is not 8 to 29.
-    pub fn parse(text: &str) -> Result<Self, String> {
-        let (ip, length) = text
-            .split_once('/')
-            .ok_or_else(|| format!("podCIDR {text:?} is not in CIDR notation"))?;
-        let ip: Ipv4Addr =
-            ip.parse().map_err(|_| format!("podCIDR {text:?}: only IPv4 ranges are supported"))?;
-        let length: u8 =
-            length.parse().map_err(|_| format!("podCIDR {text:?} has no prefix length"))?;
-        if !(8..=29).contains(&length) {
-            return Err(format!("podCIDR {text:?}: the prefix length must be 8 to 29"));
+    pub fn parse(text: &str) -> Result<Self, CidrError> {
+        match text.parse() {
+            Ok(IpNet::V4(net)) if (8..=29).contains(&net.prefix_len()) => Ok(Self(net.trunc())),
+            Ok(IpNet::V4(_)) => Err(CidrError::PrefixLength(text.to_owned())),
+            Ok(IpNet::V6(_)) => Err(CidrError::NotIpv4(text.to_owned())),
+            Err(_) => Err(CidrError::Malformed(text.to_owned())),
         }
-        Ok(Self { base: ip.to_bits() & (u32::MAX << (32 - length)), length })
     }
 
     /// The CIDR that contains `ip`. Any prefix length is allowed.
     #[must_use]
     pub fn around(ip: Ipv4Addr, length: u8) -> Self {
-        let length = length.min(32);
-        Self {
-            base: ip.to_bits() & u32::MAX.checked_shl(32 - u32::from(length)).unwrap_or(0),
-            length,
-        }
+        Self(Ipv4Net::new_assert(ip, length.min(32)).trunc())
+    }
+
+    /// The prefix length in bits.
+    #[must_use]
+    pub fn length(self) -> u8 {
+        self.0.prefix_len()
     }
 
     /// The network address, which no pod gets.
     #[must_use]
     pub fn network(self) -> Ipv4Addr {
-        Ipv4Addr::from_bits(self.base)
+        self.0.addr()
     }
 
     #[must_use]
     pub fn holds(self, ip: Ipv4Addr) -> bool {
-        Self::around(ip, self.length).base == self.base
+        self.0.contains(&ip)
     }
 
     /// Whether `other` is a subnet of this CIDR or equal to it.
     #[must_use]
     pub fn contains(self, other: Self) -> bool {
-        self.length <= other.length && self.holds(other.network())
+        self.0.contains(&other.0)
     }
 
     #[must_use]
@@ -61,20 +67,24 @@ impl Cidr {
         self.contains(other) || other.contains(self)
     }
 
+    fn base(self) -> u32 {
+        self.network().to_bits()
+    }
+
     fn size(self) -> u32 {
-        1 << (32 - u32::from(self.length))
+        1 << (32 - u32::from(self.length()))
     }
 
     /// The node's address in the pod network: the first host address.
     #[must_use]
     pub fn gateway(self) -> Ipv4Addr {
-        Ipv4Addr::from_bits(self.base + 1)
+        Ipv4Addr::from_bits(self.base() + 1)
     }
 
     /// Whether a pod can get `ip`.
     #[must_use]
     pub fn is_free(self, ip: Ipv4Addr, used: &BTreeSet<Ipv4Addr>) -> bool {
-        (self.base + 2..self.base + (self.size() - 1)).contains(&ip.to_bits())
+        (self.base() + 2..self.base() + (self.size() - 1)).contains(&ip.to_bits())
             && !used.contains(&ip)
     }
 
@@ -83,7 +93,7 @@ impl Cidr {
     #[must_use]
     pub fn next(self, used: &BTreeSet<Ipv4Addr>, last: Option<Ipv4Addr>) -> Option<Ipv4Addr> {
         // Skip the network, gateway and broadcast addresses.
-        let (first, count) = (self.base + 2, self.size() - 3);
+        let (first, count) = (self.base() + 2, self.size() - 3);
         let after = last
             .map(Ipv4Addr::to_bits)
             .filter(|last| (first..first + count).contains(last))
@@ -96,7 +106,7 @@ impl Cidr {
 
 impl fmt::Display for Cidr {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", Ipv4Addr::from_bits(self.base), self.length)
+        self.0.fmt(f)
     }
 }
 
@@ -106,7 +116,7 @@ mod tests {
     use proptest::prelude::*;
 
     #[test]
-    fn ranges_are_read_or_refused() {
+    fn a_pod_cidr_is_ipv4_with_a_prefix_length_of_8_to_29() {
         assert_eq!(
             Cidr::parse("10.244.3.7/24")
                 .map(|range| (range.to_string(), range.gateway().to_string())),
@@ -120,11 +130,8 @@ mod tests {
     }
 
     #[test]
-    fn ranges_hold_and_overlap() {
-        let range = |text: &str| {
-            let (ip, length) = text.split_once('/').expect("a range");
-            Cidr::around(ip.parse().expect("an address"), length.parse().expect("a length"))
-        };
+    fn cidrs_contain_their_subnets_and_overlap_them() {
+        let range = |text: &str| Cidr(text.parse::<Ipv4Net>().expect("a range").trunc());
         let pods = range("10.244.3.0/24");
         assert!(
             pods.contains(range("10.244.3.9/32"))
@@ -137,16 +144,17 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_address_is_given_once_and_then_none(length in 26_u8..=29, start in any::<u32>()) {
-            let range = Cidr::parse(&format!("{}/{length}", Ipv4Addr::from_bits(start))).expect("a range");
+        fn each_pod_ip_is_allocated_exactly_once(length in 26_u8..=29, start in any::<u32>()) {
+            let text = format!("{}/{length}", Ipv4Addr::from_bits(start));
+            let range = Cidr::parse(&text).expect("a range");
             let (mut used, mut last) = (BTreeSet::new(), None);
             while let Some(ip) = range.next(&used, last) {
-                prop_assert!(
-                    range.is_free(ip, &used) && used.insert(ip) && ip != range.gateway() && range.holds(ip)
-                );
+                prop_assert!(range.is_free(ip, &used) && used.insert(ip));
+                prop_assert!(ip != range.gateway() && range.holds(ip));
                 last = Some(ip);
             }
-            let mut nearby = (0..=range.size()).map(|step| Ipv4Addr::from_bits(range.base.wrapping_add(step)));
+            let mut nearby =
+                (0..=range.size()).map(|step| Ipv4Addr::from_bits(range.base().wrapping_add(step)));
             prop_assert!(!nearby.any(|ip| range.is_free(ip, &used)));
             prop_assert_eq!(used.len(), (1 << (32 - length)) - 3);
         }

@@ -1,7 +1,44 @@
 //! The interface for routing traffic to the pods of other nodes. Members send the list of nodes.
+use super::NetworkError;
 use super::NetworkFuture;
 use super::address::Cidr;
+use super::nft::NftError;
+use crate::system_error::SystemError;
 use std::net::Ipv4Addr;
+
+/// Why the routes cannot be written or removed.
+#[derive(Debug, thiserror::Error)]
+pub enum RoutesError {
+    /// This node's pod CIDR overlaps another network of the host. The message names both.
+    #[error("{0}")]
+    PodCidrConflict(String),
+    #[error("this host has no loopback interface")]
+    NoLoopback,
+    #[error(
+        "the VXLAN tunnel needs an IPv4 node address, but this node does not reach the members \
+         over IPv4"
+    )]
+    NoIpv4Address,
+    #[error(
+        "cannot create the VXLAN device (UDP port {port}): {source}; if this kernel lacks VXLAN, \
+         choose --pod-routes direct"
+    )]
+    CreateTunnel { port: u16, source: std::io::Error },
+    #[error("the VXLAN device was deleted right after its creation")]
+    TunnelDeleted,
+    #[error(
+        "cannot assign pod addresses: the CNI plug-in {name} is not in {}; install \
+         containernetworking-plugins, or set `bin_dir` in containerd's configuration",
+        .dirs.join(", ")
+    )]
+    MissingCniPlugin { name: &'static str, dirs: Vec<String> },
+    #[error(transparent)]
+    Network(#[from] NetworkError),
+    #[error(transparent)]
+    Nft(#[from] NftError),
+    #[error(transparent)]
+    System(#[from] SystemError),
+}
 
 /// The pod CIDR and host address of another node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,10 +65,10 @@ pub trait Routes: Send + Sync {
     fn apply<'a>(
         &'a self,
         reach: &'a DesiredRoutes,
-    ) -> NetworkFuture<'a, Result<Option<String>, String>>;
+    ) -> NetworkFuture<'a, Result<Option<String>, RoutesError>>;
 
     /// Removes all routes. Idempotent.
-    fn remove(&self) -> NetworkFuture<'_, Result<(), String>>;
+    fn remove(&self) -> NetworkFuture<'_, Result<(), RoutesError>>;
 }
 
 /// Installs no routes. For nodes without a pod network.
@@ -41,11 +78,11 @@ impl Routes for NoRoutes {
     fn apply<'a>(
         &'a self,
         _: &'a DesiredRoutes,
-    ) -> NetworkFuture<'a, Result<Option<String>, String>> {
+    ) -> NetworkFuture<'a, Result<Option<String>, RoutesError>> {
         Box::pin(async { Ok(None) })
     }
 
-    fn remove(&self) -> NetworkFuture<'_, Result<(), String>> {
+    fn remove(&self) -> NetworkFuture<'_, Result<(), RoutesError>> {
         Box::pin(async { Ok(()) })
     }
 }

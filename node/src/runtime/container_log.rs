@@ -1,6 +1,7 @@
 //! The log files of a container. They are removed with the container, so that a crash loop cannot
 //! fill the disk.
 use super::RuntimeError;
+use crate::system_error::SystemError;
 use std::path::{Path, PathBuf};
 
 /// The older file of a log that was rotated.
@@ -12,15 +13,14 @@ pub fn rotated(log: &Path) -> PathBuf {
 /// Removes the log at `log` and its rotated file.
 ///
 /// # Errors
-/// `Failed` if an existing file cannot be removed.
+/// If an existing file cannot be removed.
 pub fn remove(log: &Path) -> Result<(), RuntimeError> {
     for file in [log.to_owned(), rotated(log)] {
         match std::fs::remove_file(&file) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                return Err(RuntimeError::Failed(format!(
-                    "cannot remove the log {}: {error}",
-                    file.display()
-                )));
+            Err(source) if source.kind() != std::io::ErrorKind::NotFound => {
+                return Err(
+                    SystemError::File { operation: "remove the log", path: file, source }.into()
+                );
             }
             _ => {}
         }

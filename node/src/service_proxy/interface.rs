@@ -2,12 +2,24 @@
 //! half-written state, and does not take a load balancer's port from a process of the machine.
 use super::table::{Endpoint, Protocol, ServicePort};
 use crate::network::address::Cidr;
+use crate::network::nft::NftError;
+use crate::system_error::SystemError;
 use std::future::Future;
 use std::io::{Error, ErrorKind};
 use std::net::SocketAddrV4;
 use std::pin::Pin;
 
-pub type ProxyFuture<'a, T = ()> = Pin<Box<dyn Future<Output = Result<T, String>> + Send + 'a>>;
+pub type ProxyFuture<'a, T = ()> =
+    Pin<Box<dyn Future<Output = Result<T, ServiceProxyError>> + Send + 'a>>;
+
+/// Why the rules for Services cannot be written or removed.
+#[derive(Debug, thiserror::Error)]
+pub enum ServiceProxyError {
+    #[error(transparent)]
+    Nft(#[from] NftError),
+    #[error(transparent)]
+    System(#[from] SystemError),
+}
 
 /// Makes Services reachable on this node.
 pub trait ServiceProxy: Send + Sync {

@@ -2,6 +2,7 @@
 //! skipped.
 use crate::dns::config::{self, is_cluster_dns};
 use crate::limits::SERVICE_AFFINITY_SECONDS;
+use crate::network::address::Cidr;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -83,7 +84,7 @@ impl ServicePort {
     #[must_use]
     pub fn admits(&self, client: Ipv4Addr) -> bool {
         self.sources.as_ref().is_none_or(|ranges| {
-            ranges.iter().any(|(base, length)| network(client, *length) == *base)
+            ranges.iter().any(|(base, length)| Cidr::around(*base, *length).holds(client))
         })
     }
 
@@ -342,15 +343,8 @@ fn sources(service: &Value) -> Option<BTreeSet<SourceRange>> {
 }
 
 fn source(text: &str) -> Option<SourceRange> {
-    let (ip, length) = text.trim().split_once('/')?;
-    let (ip, length) =
-        (ip.parse::<Ipv4Addr>().ok()?, length.parse::<u8>().ok().filter(|length| *length <= 32)?);
-    Some((network(ip, length), length))
-}
-
-/// The first `length` bits of the address.
-fn network(ip: Ipv4Addr, length: u8) -> Ipv4Addr {
-    Ipv4Addr::from(u32::from(ip) & u32::MAX.checked_shl(32 - u32::from(length)).unwrap_or(0))
+    let range: ipnet::Ipv4Net = text.trim().parse().ok()?;
+    Some((range.network(), range.prefix_len()))
 }
 
 fn affinity(service: &Value) -> Option<u64> {

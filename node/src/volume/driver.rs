@@ -1,16 +1,18 @@
 //! The interface between the agent and the storage behind PersistentVolumes. Its calls follow the
 //! node service of the Container Storage Interface.
+use super::DriverError;
 use crate::pod::spec::Pod;
 use api::kinds::core::persistent_volume::source_name;
+use api::typed::core_v1::PersistentVolume;
 use futures::future::BoxFuture;
 use serde_json::Value;
-use std::io::{Error, ErrorKind};
-use std::path::{Path, PathBuf};
+
+use std::path::PathBuf;
 use std::sync::Arc;
 
 /// The result of a driver's call. The error appears in an Event, so it should say how to mend the
 /// problem.
-pub type DriverFuture<'a, T> = BoxFuture<'a, Result<T, String>>;
+pub type DriverFuture<'a, T> = BoxFuture<'a, Result<T, DriverError>>;
 
 /// Makes one type of PersistentVolume available to the pods of a node. `volume` is always the whole
 /// object.
@@ -46,26 +48,9 @@ pub trait VolumeDriver: Send + Sync {
 pub(crate) fn find<'a>(
     drivers: &'a [Arc<dyn VolumeDriver>],
     volume: &Value,
-) -> Result<&'a dyn VolumeDriver, String> {
+) -> Result<&'a dyn VolumeDriver, DriverError> {
     drivers.iter().find(|driver| driver.supports(volume)).map(Arc::as_ref).ok_or_else(|| {
-        let (name, source) = (&volume["metadata"]["name"], source_name(volume));
-        format!(
-            "this node has no driver for the {source} volume {name}; use the class local-path, \
-            or a hostPath or local volume"
-        )
+        let name = PersistentVolume::new(volume).metadata().name();
+        DriverError::NoDriver { kind: source_name(volume).to_owned(), volume: name.to_owned() }
     })
-}
-
-/// Describes an I/O error at `path`, with advice if there is any.
-#[must_use]
-pub fn describe(path: &Path, error: &Error) -> String {
-    let advice = match error.kind() {
-        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => {
-            "; the disk is full: delete files or unused claims on this node, or enlarge the disk"
-        }
-        ErrorKind::NotFound => "; create the directory on the node, or mount its disk",
-        ErrorKind::PermissionDenied => "; give the agent's user access to the directory",
-        _ => "",
-    };
-    format!("{}: {error}{advice}", path.display())
 }

@@ -1,9 +1,13 @@
 //! The simulated `PodNetwork`. It allocates addresses from the node's pod CIDR and keeps them
 //! across agent restarts. It carries no traffic.
+use node::network::NetworkError;
+
+use super::injected;
 use node::network::address::Cidr;
 use node::network::{Attachment, NetworkFuture, PodNetwork};
 use node::runtime::SandboxSpec;
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -41,20 +45,21 @@ impl SimulatedPodNetwork {
         self.lock().range = None;
     }
 
-    fn allocate(&self, id: &str, wanted: Option<Ipv4Addr>) -> Result<Attachment, String> {
+    fn allocate(&self, id: &str, wanted: Option<Ipv4Addr>) -> Result<Attachment, NetworkError> {
         let mut allocations = self.lock();
         if allocations.broken {
-            return Err("the bridge does not exist".into());
+            return Err(injected(ErrorKind::NotFound, "the bridge does not exist").into());
         }
-        let range = allocations.range.ok_or("the node has no podCIDR yet")?;
+        let range = allocations.range.ok_or(NetworkError::NoPodCidr)?;
         let used = allocations.addresses.values().copied().collect();
         let known = allocations
             .addresses
             .get(id)
             .copied()
             .or(wanted.filter(|ip| range.is_free(*ip, &used)));
-        let ip =
-            known.or_else(|| range.next(&used, allocations.last)).ok_or("no address is free")?;
+        let ip = known
+            .or_else(|| range.next(&used, allocations.last))
+            .ok_or_else(|| injected(ErrorKind::AddrNotAvailable, "no address is free"))?;
         allocations.addresses.insert(id.to_owned(), ip);
         if known.is_none() {
             allocations.last = Some(ip);
@@ -64,7 +69,7 @@ impl SimulatedPodNetwork {
 }
 
 impl PodNetwork for SimulatedPodNetwork {
-    fn set_pod_cidr(&self, cidr: &str) -> Result<(), String> {
+    fn set_pod_cidr(&self, cidr: &str) -> Result<(), NetworkError> {
         self.lock().range = Some(Cidr::parse(cidr)?);
         Ok(())
     }
@@ -73,7 +78,7 @@ impl PodNetwork for SimulatedPodNetwork {
         &'a self,
         id: &'a str,
         spec: &'a SandboxSpec,
-    ) -> NetworkFuture<'a, Result<Attachment, String>> {
+    ) -> NetworkFuture<'a, Result<Attachment, NetworkError>> {
         Box::pin(async move { self.allocate(id, spec.address) })
     }
 

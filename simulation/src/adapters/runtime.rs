@@ -42,7 +42,7 @@ impl SimulatedRuntime {
         self.work("creating a sandbox").await?;
         let ips = match spec.host_network {
             true => Vec::new(),
-            false => self.network.attach(&id, &spec).await.map_err(RuntimeError::Failed)?.ips,
+            false => self.network.attach(&id, &spec).await?.ips,
         };
         self.machine.add_sandbox(&id, spec, ips);
         let late = self.work("waiting for the sandbox").await;

@@ -1,13 +1,16 @@
 //! The simulated Service proxy, routes and DNS server of a node. Each keeps the last configuration
 //! that the agent applied, and can refuse updates. The proxy also answers connections.
+use node::dns::DnsError;
 use node::dns::config::Upstreams;
 use node::dns::{ClusterDns, DnsInputs};
 use node::network::NetworkFuture;
 use node::network::address::Cidr;
 use node::network::plan::valid_routes;
+use node::network::routes::RoutesError;
 use node::network::routes::{DesiredRoutes, Routes};
 use node::service_proxy::table::{Endpoint, Protocol, ServicePort, TrafficPolicy};
 use node::service_proxy::{ProxyFuture, ServiceProxy, UnservedPort, remove_taken_ports};
+use node::system_error::SystemError;
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
@@ -96,15 +99,16 @@ impl ServiceProxy for SimulatedServices {
             let unserved =
                 remove_taken_ports(&mut table, |_, address| Some(address.port()) == taken);
             self.rules.set(Some(table.clone()))?;
-            self.remembered.set(Some(table)).map(|()| unserved)
+            self.remembered.set(Some(table))?;
+            Ok(unserved)
         })
     }
 
     fn restore(&self) -> ProxyFuture<'_> {
         let deleted = self.rules.lock().last.is_none();
-        Box::pin(
-            async move { if deleted { self.rules.set(self.remembered.last()) } else { Ok(()) } },
-        )
+        Box::pin(async move {
+            if deleted { Ok(self.rules.set(self.remembered.last())?) } else { Ok(()) }
+        })
     }
 
     fn remove<'a>(&'a self) -> ProxyFuture<'a> {
@@ -156,16 +160,19 @@ impl<T: Clone> Applied<T> {
 
     /// Accepts an update without a change, as the real routes and DNS server do while the node has
     /// no pod range.
-    fn skip(&self) -> Result<Option<String>, String> {
+    fn skip<E>(&self) -> Result<Option<String>, E> {
         self.lock().failed = false;
         Ok(None)
     }
 
-    fn set(&self, applied: Option<T>) -> Result<(), String> {
+    fn set(&self, applied: Option<T>) -> Result<(), SystemError> {
         let mut state = self.lock();
         state.failed = state.broken;
         if state.broken {
-            return Err("the machine refused the update".into());
+            return Err(super::injected(
+                std::io::ErrorKind::Other,
+                "the machine refused the update",
+            ));
         }
         state.last = applied;
         Ok(())
@@ -176,7 +183,7 @@ impl Routes for Applied<DesiredRoutes> {
     fn apply<'a>(
         &'a self,
         routes: &'a DesiredRoutes,
-    ) -> NetworkFuture<'a, Result<Option<String>, String>> {
+    ) -> NetworkFuture<'a, Result<Option<String>, RoutesError>> {
         Box::pin(async move {
             let Some(own) = routes.own else { return self.skip() };
             // Most updates repeat the routes in effect, which are valid.
@@ -186,12 +193,13 @@ impl Routes for Applied<DesiredRoutes> {
             } else {
                 valid_routes(own, &routes.others)
             };
-            self.set(Some(DesiredRoutes { own: routes.own, others })).map(|()| warning)
+            self.set(Some(DesiredRoutes { own: routes.own, others }))?;
+            Ok(warning)
         })
     }
 
-    fn remove(&self) -> NetworkFuture<'_, Result<(), String>> {
-        Box::pin(async move { self.set(None) })
+    fn remove(&self) -> NetworkFuture<'_, Result<(), RoutesError>> {
+        Box::pin(async move { Ok(self.set(None)?) })
     }
 }
 
@@ -199,17 +207,18 @@ impl ClusterDns for Applied<DnsInputs> {
     fn apply<'a>(
         &'a self,
         inputs: &'a DnsInputs,
-    ) -> NetworkFuture<'a, Result<Option<String>, String>> {
+    ) -> NetworkFuture<'a, Result<Option<String>, DnsError>> {
         Box::pin(async move {
             if inputs.range.is_none() {
                 return self.skip();
             }
             let (_, warning) = Upstreams::read(inputs.settings.as_ref());
-            self.set(Some(inputs.clone())).map(|()| warning)
+            self.set(Some(inputs.clone()))?;
+            Ok(warning)
         })
     }
 
-    fn remove(&self) -> NetworkFuture<'_, Result<(), String>> {
-        Box::pin(async move { self.set(None) })
+    fn remove(&self) -> NetworkFuture<'_, Result<(), DnsError>> {
+        Box::pin(async move { Ok(self.set(None)?) })
     }
 }

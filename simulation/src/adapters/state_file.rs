@@ -2,7 +2,8 @@
 //! that dies meanwhile may lose it. The disk can be full, read-only or stalled, and the file can be
 //! damaged.
 use futures::future::BoxFuture;
-use node::state_file::StateFile;
+use node::state_file::{StateFile, StateFileError};
+use std::io::{self, ErrorKind};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -45,17 +46,26 @@ impl SimulatedStateFile {
         (disk.full, disk.read_only, disk.stalled) = (false, false, false);
     }
 
-    async fn change(&self, content: Option<Vec<u8>>) -> Result<(), String> {
+    async fn change(&self, content: Option<Vec<u8>>) -> Result<(), StateFileError> {
         rt::sleep(SYNC_TAKES).await;
         while self.lock().stalled {
             rt::sleep(SYNC_TAKES).await;
         }
+        let failed = |operation, kind, text| StateFileError::Change {
+            operation,
+            path: "the state file".into(),
+            source: io::Error::new(kind, text),
+        };
         match &mut *self.lock() {
             disk if disk.read_only => {
-                return Err("cannot change the state file: Read-only file system".into());
+                return Err(failed(
+                    "change",
+                    ErrorKind::ReadOnlyFilesystem,
+                    "Read-only file system",
+                ));
             }
             disk if disk.full && content.is_some() => {
-                return Err("cannot write the state file: No space left on device".into());
+                return Err(failed("write", ErrorKind::StorageFull, "No space left on device"));
             }
             disk => (disk.content, disk.changes) = (content, disk.changes + 1),
         }
@@ -65,15 +75,15 @@ impl SimulatedStateFile {
 }
 
 impl StateFile for SimulatedStateFile {
-    fn read(&self) -> BoxFuture<'_, Result<Option<Vec<u8>>, String>> {
+    fn read(&self) -> BoxFuture<'_, Result<Option<Vec<u8>>, StateFileError>> {
         Box::pin(async { Ok(self.lock().content.clone()) })
     }
 
-    fn replace(&self, content: Vec<u8>) -> BoxFuture<'_, Result<(), String>> {
+    fn replace(&self, content: Vec<u8>) -> BoxFuture<'_, Result<(), StateFileError>> {
         Box::pin(self.change(Some(content)))
     }
 
-    fn remove(&self) -> BoxFuture<'_, Result<(), String>> {
+    fn remove(&self) -> BoxFuture<'_, Result<(), StateFileError>> {
         Box::pin(self.change(None))
     }
 }

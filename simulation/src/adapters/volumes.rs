@@ -4,6 +4,7 @@
 //! Only PersistentVolumes have content: a list of file names. Each pod reads the list when it gets
 //! the volume, and adds its uid. The invariant `volume_data` checks what the pods have found.
 use super::host_faults::{HostCall, HostFaults, POLL_EVERY};
+use super::injected;
 use api::kinds::core::persistent_volume::source_name;
 use api::unstructured::text;
 use api::volume_binding::local_path;
@@ -12,8 +13,9 @@ use node::pod::env::Sources;
 use node::pod::spec::{Container, Pod};
 use node::pod::storage::DiskUsage;
 use node::runtime::Mount;
+use node::volume::VolumeError;
 use node::volume::Volumes;
-use node::volume::driver::{DriverFuture, VolumeDriver, describe};
+use node::volume::driver::{DriverFuture, VolumeDriver};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
@@ -107,18 +109,20 @@ impl SimulatedVolumes {
         self.lock().uses.clone()
     }
 
-    fn works(&self, needs_space: bool) -> Result<(), String> {
+    fn works(&self, needs_space: bool) -> Result<(), VolumeError> {
         match self.lock().fault {
-            Some(VolumeFault::Broken) => Err("the disk of volumes does not answer".into()),
+            Some(VolumeFault::Broken) => {
+                Err(injected(ErrorKind::TimedOut, "the disk of volumes does not answer").into())
+            }
             Some(VolumeFault::Full) if needs_space => {
-                Err(describe(Path::new("volumes"), &ErrorKind::StorageFull.into()))
+                Err(VolumeError::disk(Path::new("volumes"), ErrorKind::StorageFull))
             }
             _ => Ok(()),
         }
     }
 
     /// Waits while the disk hangs, and then fails if it has another fault.
-    async fn access(&self, needs_space: bool) -> Result<(), String> {
+    async fn access(&self, needs_space: bool) -> Result<(), VolumeError> {
         while self.lock().fault == Some(VolumeFault::Hung) {
             rt::sleep(POLL_EVERY).await;
         }
@@ -177,7 +181,7 @@ impl VolumeDriver for SimulatedVolumes {
     }
 
     fn check<'a>(&'a self, _: &'a Value) -> DriverFuture<'a, ()> {
-        Box::pin(self.access(true))
+        Box::pin(async { Ok(self.access(true).await?) })
     }
 
     fn reclaim<'a>(&'a self, volume: &'a Value) -> DriverFuture<'a, ()> {
@@ -185,12 +189,16 @@ impl VolumeDriver for SimulatedVolumes {
             self.access(false).await?;
             let (path, mut state) = (directory(volume), self.lock());
             if state.published.values().any(|paths| paths.contains(&path)) {
-                return Err("a pod still uses the volume".into());
+                let error = injected(ErrorKind::ResourceBusy, "a pod still uses the volume");
+                return Err(VolumeError::from(error).into());
             }
             match text(volume, "/spec/persistentVolumeReclaimPolicy") {
                 "Delete" if path.is_relative() => _ = state.directories.remove(&path),
                 "Recycle" => _ = state.directories.entry(path).and_modify(Vec::clear),
-                policy => return Err(format!("the policy {policy} does not apply to this volume")),
+                policy => {
+                    let text = format!("the policy {policy} does not apply to this volume");
+                    return Err(VolumeError::from(injected(ErrorKind::InvalidInput, &text)).into());
+                }
             }
             Ok(())
         })
@@ -202,12 +210,13 @@ impl Volumes for SimulatedVolumes {
         &'a self,
         pod: &'a Pod,
         sources: &'a Sources,
-    ) -> BoxFuture<'a, Result<(), String>> {
+    ) -> BoxFuture<'a, Result<(), VolumeError>> {
         Box::pin(async move {
             self.1.wait(HostCall::Mount(pod.metadata.name.clone())).await;
             for volume in &pod.spec.volumes {
                 // Fail if a ConfigMap or Secret is missing, as the real implementation does.
-                node::pod::volume_files::render(pod, volume, sources)?;
+                node::pod::volume_files::render(pod, volume, sources)
+                    .map_err(VolumeError::Content)?;
             }
             if !pod.spec.volumes.is_empty() {
                 self.access(true).await?;
@@ -222,7 +231,7 @@ impl Volumes for SimulatedVolumes {
         pod: &Pod,
         container: &Container,
         _: &[(String, String)],
-    ) -> Result<Vec<Mount>, String> {
+    ) -> Result<Vec<Mount>, VolumeError> {
         let home = PathBuf::from("volumes").join(&pod.metadata.uid);
         let mounts = container.volume_mounts.iter().map(|asked| Mount {
             source: home.join(&asked.name),
@@ -233,7 +242,7 @@ impl Volumes for SimulatedVolumes {
         Ok(mounts.collect())
     }
 
-    fn remove(&self, uid: &str) -> Result<(), String> {
+    fn remove(&self, uid: &str) -> Result<(), VolumeError> {
         if self.lock().uids.contains(uid) {
             self.works(false)?;
         }
@@ -249,7 +258,7 @@ impl Volumes for SimulatedVolumes {
         DiskUsage::default()
     }
 
-    fn remove_logs(&self, _: &Path) -> Result<(), String> {
+    fn remove_logs(&self, _: &Path) -> Result<(), VolumeError> {
         Ok(())
     }
 }

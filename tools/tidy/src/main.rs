@@ -11,6 +11,8 @@ mod layers;
 #[cfg(test)]
 mod repository;
 #[cfg(test)]
+mod string_errors;
+#[cfg(test)]
 mod string_paths;
 #[cfg(test)]
 mod texts;

@@ -63,7 +63,7 @@ async fn start(dir: &std::path::Path, services: usize) -> Result<(Child, SocketA
             "spec": {"clusterIP": address},
         })
     };
-    let range = Cidr::parse(RANGE)?;
+    let range = Cidr::parse(RANGE).expect("the constant is a pod CIDR");
     let services = (0..services).map(service).collect();
     let known = DnsInputs {
         domain: "cluster.local".into(),

@@ -130,22 +130,23 @@ impl Forwarder {
     ) -> Vec<u8> {
         let response = try_servers(servers, bytes, tcp).await;
         let (mut state, now) = (self.state(), rt::now());
-        let reply =
-            match response {
-                Some(reply) => {
-                    state.cache_response(&key, &reply, now);
-                    reply
+        let reply = match response {
+            Some(reply) => {
+                state.cache_response(&key, &reply, now);
+                reply
+            }
+            // A stale response is better than none.
+            None => {
+                match state
+                    .cached
+                    .get(&key)
+                    .filter(|cached| now.since(cached.since) < DNS_STALE_MAX)
+                {
+                    Some(cached) => cached.reply.clone(),
+                    None => server_failure(bytes),
                 }
-                // A stale response is better than none.
-                None => {
-                    match state.cached.get(&key).filter(|cached| {
-                        now.since(cached.since) < Duration::from_millis(DNS_STALE_MAX)
-                    }) {
-                        Some(cached) => cached.reply.clone(),
-                        None => server_failure(bytes),
-                    }
-                }
-            };
+            }
+        };
         for one in state.in_flight.remove(&key).into_iter().flatten() {
             // The client may have stopped waiting.
             let _ = one.send(reply.clone());
@@ -156,8 +157,7 @@ impl Forwarder {
 
 impl ForwarderState {
     fn cache_response(&mut self, key: &[u8], reply: &[u8], now: rt::Instant) {
-        let fresh = Duration::from_secs(u64::from(cache_ttl(reply)))
-            .min(Duration::from_millis(DNS_FRESH_MAX));
+        let fresh = Duration::from_secs(u64::from(cache_ttl(reply))).min(DNS_FRESH_MAX);
         if fresh.is_zero() {
             return;
         }
@@ -190,9 +190,7 @@ fn with_id(reply: &[u8], bytes: &[u8]) -> Vec<u8> {
 async fn try_servers(servers: &[SocketAddr], bytes: &[u8], tcp: bool) -> Option<Vec<u8>> {
     let mut last = None;
     for server in servers.iter().cycle().take(servers.len().clamp(2, 4)) {
-        match rt::timeout(Duration::from_millis(DNS_UPSTREAM_WAIT), exchange(*server, bytes, tcp))
-            .await
-        {
+        match rt::timeout(DNS_UPSTREAM_WAIT, exchange(*server, bytes, tcp)).await {
             Some(Ok(reply)) if is_conclusive(&reply) => return Some(reply),
             Some(Ok(reply)) => last = Some(reply),
             Some(Err(error)) => tracing::debug!(%server, %error, "upstream DNS query failed"),

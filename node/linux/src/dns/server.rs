@@ -2,6 +2,7 @@
 //! configures. It outlives the agent and drops root privileges after it has bound its ports.
 use super::answer::{QueryAction, answer, merge_response, query_for_target};
 use super::forward::{Forwarder, read, write};
+use crate::context::Context as _;
 use crate::limits::{DNS_CONNECTIONS_MAX, DNS_IDLE_MAX};
 use crate::shim::{discard_stdout, protocol};
 use nix::errno::Errno;
@@ -10,6 +11,7 @@ use nix::sys::socket::{
 };
 use nix::unistd::{Gid, Uid};
 use node::dns::config::{PORT, ServerConfig};
+use node::system_error::SystemError;
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4, TcpListener, UdpSocket};
 use std::os::fd::{AsRawFd as _, OwnedFd};
@@ -47,6 +49,17 @@ pub(super) struct ListenAddress {
     pub(super) port: u16,
 }
 
+/// Why the server cannot start.
+#[derive(Debug, thiserror::Error)]
+enum ServerError {
+    #[error("the DNS address {0} is not assigned to this host yet")]
+    AddressMissing(Ipv4Addr),
+    #[error("cannot listen on any port of {address}: {source}")]
+    NoPort { address: Ipv4Addr, source: Errno },
+    #[error(transparent)]
+    System(#[from] SystemError),
+}
+
 /// Runs the server: `args` are its directory and the machine's `resolv.conf`.
 #[must_use]
 pub fn main(args: &[String]) -> i32 {
@@ -63,18 +76,17 @@ pub fn main(args: &[String]) -> i32 {
     }
 }
 
-fn run(dir: &Path, resolver: PathBuf) -> Result<(), String> {
-    let config: ServerConfig = protocol::read_file(&dir.join(CONFIG_FILE))
-        .map_err(|error| format!("cannot read the DNS configuration: {error}"))?;
+fn run(dir: &Path, resolver: PathBuf) -> Result<(), ServerError> {
+    let config: ServerConfig =
+        protocol::read_file(&dir.join(CONFIG_FILE)).cannot("read the DNS configuration")?;
     // SAFETY: this process has no open files of its own yet, so no owned descriptor is closed.
     unsafe { nix::libc::close_range(3, u32::MAX, 0) };
     // Leave the agent's session and terminal. This fails harmlessly for a process group leader.
     let _ = nix::unistd::setsid();
     let (udp, tcp, port) = listen(config.address)?;
     stop_previous(dir);
-    let agent = protocol::listen(dir)
-        .map_err(|error| format!("cannot listen on the control socket: {error}"))?;
-    drop_privileges().map_err(|error| format!("cannot drop root privileges: {error}"))?;
+    let agent = protocol::listen(dir).cannot("listen on the control socket")?;
+    drop_privileges().cannot("drop root privileges")?;
     let address = config.address;
     let at = ListenAddress { address, port };
     let server = Arc::new(DnsServer {
@@ -87,15 +99,14 @@ fn run(dir: &Path, resolver: PathBuf) -> Result<(), String> {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build()
-        .map_err(|error| error.to_string())?;
+        .map_err(SystemError::from)?;
     runtime.block_on(async {
-        let failed = |error: std::io::Error| format!("cannot listen: {error}");
-        let udp = tokio::net::UdpSocket::from_std(udp).map_err(failed)?;
-        let tcp = tokio::net::TcpListener::from_std(tcp).map_err(failed)?;
-        let agent = tokio::net::UnixListener::from_std(agent).map_err(failed)?;
+        let udp = tokio::net::UdpSocket::from_std(udp).cannot("listen")?;
+        let tcp = tokio::net::TcpListener::from_std(tcp).cannot("listen")?;
+        let agent = tokio::net::UnixListener::from_std(agent).cannot("listen")?;
         // The agent waits for this line and reads no further output.
         println!("ready {address}:{port}");
-        discard_stdout().map_err(failed)?;
+        discard_stdout().cannot("listen")?;
         rt::spawn("udp", server.clone().serve_udp(Arc::new(udp)));
         rt::spawn("tcp", server.clone().serve_tcp(tcp));
         server.serve_control_socket(agent).await;
@@ -105,18 +116,18 @@ fn run(dir: &Path, resolver: PathBuf) -> Result<(), String> {
 
 /// Binds port 53, or a free port if another program uses it. The previous Rutter server shares the
 /// port (`SO_REUSEPORT`) until it exits.
-fn listen(address: Ipv4Addr) -> Result<(UdpSocket, TcpListener, u16), String> {
+fn listen(address: Ipv4Addr) -> Result<(UdpSocket, TcpListener, u16), ServerError> {
     let mut error = Errno::EADDRINUSE;
     for port in std::iter::once(PORT).chain(std::iter::repeat_n(0, PORT_ATTEMPTS)) {
         match listen_at(address, port) {
             Ok(found) => return Ok(found),
             Err(Errno::EADDRNOTAVAIL) => {
-                return Err(format!("the DNS address {address} is not assigned to this host yet"));
+                return Err(ServerError::AddressMissing(address));
             }
             Err(other) => error = other,
         }
     }
-    Err(format!("cannot listen on any port of {address}: {error}"))
+    Err(ServerError::NoPort { address, source: error })
 }
 
 /// Binds the same port for UDP and TCP.
@@ -268,7 +279,7 @@ impl DnsServer {
 
     /// Serves queries in order until the client closes the connection or is idle.
     async fn serve_connection(&self, mut stream: TcpStream, client: SocketAddr) {
-        let idle = Duration::from_millis(DNS_IDLE_MAX);
+        let idle = DNS_IDLE_MAX;
         while let Some(Ok(Some(question))) = rt::timeout(idle, read(&mut stream)).await {
             let config = self.config();
             let step = answer(

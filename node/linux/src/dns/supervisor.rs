@@ -1,20 +1,21 @@
 //! Supervises the DNS server process, which outlives the agent: starts it, sends it changes, and
 //! restarts it if it exits.
 use super::server::{CONFIG_FILE, ControlRequest, ListenAddress, is_local, listen_at};
+use crate::context::Context as _;
 use crate::limits::{
     DNS_ADDRESS_EVERY, DNS_ADDRESS_LOOKS, DNS_START_WAIT_FIRST, DNS_START_WAIT_MAX, SHIM_WAIT,
 };
 use crate::nft;
 use crate::shim::protocol;
+use model::backoff::doubling;
+use node::dns::DnsError;
 use node::dns::config::{PORT, ServerConfig};
 use node::dns::{ClusterDns, DnsInputs};
 use node::network::NetworkFuture;
-use node::pod::backoff::doubling;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::{Arc, Weak};
-use std::time::Duration;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::UnixStream;
 
@@ -74,11 +75,11 @@ impl ClusterDns for DnsSupervisor {
     fn apply<'a>(
         &'a self,
         inputs: &'a DnsInputs,
-    ) -> NetworkFuture<'a, Result<Option<String>, String>> {
+    ) -> NetworkFuture<'a, Result<Option<String>, DnsError>> {
         Box::pin(self.0.apply(inputs))
     }
 
-    fn remove(&self) -> NetworkFuture<'_, Result<(), String>> {
+    fn remove(&self) -> NetworkFuture<'_, Result<(), DnsError>> {
         Box::pin(self.0.remove())
     }
 }
@@ -106,23 +107,18 @@ async fn supervise(server: Weak<ServerProcess>) {
                 }
                 Err(error) => {
                     failures += 1;
-                    tracing::warn!(error, "cannot restart the DNS server, will retry");
+                    tracing::warn!(%error, "cannot restart the DNS server, will retry");
                 }
             }
         }
         drop(last);
         drop(one);
-        rt::sleep(Duration::from_millis(doubling(
-            DNS_START_WAIT_FIRST,
-            DNS_START_WAIT_MAX,
-            failures,
-        )))
-        .await;
+        rt::sleep(doubling(DNS_START_WAIT_FIRST, failures, DNS_START_WAIT_MAX)).await;
     }
 }
 
 impl ServerProcess {
-    async fn apply(&self, inputs: &DnsInputs) -> Result<Option<String>, String> {
+    async fn apply(&self, inputs: &DnsInputs) -> Result<Option<String>, DnsError> {
         let Some(range) = inputs.range else { return Ok(None) };
         let (config, warning) = ServerConfig::new(inputs, range, self.foreign_pods);
         let mut last = self.last.lock().await;
@@ -136,14 +132,9 @@ impl ServerProcess {
         // A running server gets the records through its socket, so a full disk does not hide new
         // Services.
         let running = self.ensure_running(config, &mut last).await;
-        if let Err(error) = written {
+        if let Err(source) = written {
             last.config = None;
-            let effect =
-                if running.is_ok() { "names still resolve" } else { "the DNS server cannot start" };
-            return Err(format!(
-                "cannot save {}: {error}; {effect}; free space on that disk or repair it",
-                file.display()
-            ));
+            return Err(DnsError::Save { path: file, source, serving: running.is_ok() });
         }
         let taken = running?;
         let both: Vec<String> = taken.into_iter().chain(warning).collect();
@@ -156,7 +147,7 @@ impl ServerProcess {
         &self,
         config: ServerConfig,
         last: &mut AppliedConfig,
-    ) -> Result<Option<String>, String> {
+    ) -> Result<Option<String>, DnsError> {
         last.config = None;
         let at = match self.send_config(&config).await {
             // Restart on port 53 if that port has become free.
@@ -172,32 +163,30 @@ impl ServerProcess {
                     if is_local(config.address) {
                         break;
                     }
-                    rt::sleep(Duration::from_millis(DNS_ADDRESS_EVERY)).await;
+                    rt::sleep(DNS_ADDRESS_EVERY).await;
                 }
                 self.start().await?;
-                self.send_config(&config)
-                    .await
-                    .map_err(|error| format!("the DNS server does not respond: {error}"))?
+                self.send_config(&config).await.map_err(DnsError::NoResponse)?
             }
         };
-        let taken = || format!("port {PORT} of {} is in use by another program", at.address);
+
         // The rules contain the Service's cluster IP, which may have changed.
         if last.port != Some(at.port) || at.port != PORT {
             let done = nft::apply(&redirect_rules(&self.table, &config, at)).await;
             // On port 53 a failure is harmless: a host without nft has no old rules to remove.
             if at.port != PORT {
-                done.map_err(|error| {
-                    format!(
-                        "{}, and DNS queries cannot be redirected to another port: {error}",
-                        taken()
-                    )
-                })?;
+                done.map_err(|source| DnsError::Redirect { address: at.address, source })?;
             }
             last.port = Some(at.port);
         }
         last.config = Some(config);
-        Ok((at.port != PORT)
-            .then(|| format!("{}; DNS queries are redirected to port {}", taken(), at.port)))
+        Ok((at.port != PORT).then(|| {
+            format!(
+                "port {PORT} of {} is in use by another program; DNS queries are \
+                redirected to port {}",
+                at.address, at.port
+            )
+        }))
     }
 
     fn connect(&self) -> std::io::Result<UnixStream> {
@@ -217,7 +206,7 @@ impl ServerProcess {
             BufReader::new(stream).read_line(&mut line).await?;
             Ok(serde_json::from_str(&line)?)
         };
-        rt::timeout(Duration::from_millis(SHIM_WAIT), exchange)
+        rt::timeout(SHIM_WAIT, exchange)
             .await
             .unwrap_or_else(|| Err(std::io::ErrorKind::TimedOut.into()))
     }
@@ -229,10 +218,9 @@ impl ServerProcess {
         pid.is_some_and(|pid| file(Path::new(&format!("/proc/{pid}/exe"))) == file(&self.binary))
     }
 
-    async fn start(&self) -> Result<(), String> {
+    async fn start(&self) -> Result<(), DnsError> {
         let path = self.dir.join("log");
-        let log =
-            std::fs::File::create(&path).map_err(|error| format!("{}: {error}", path.display()))?;
+        let log = std::fs::File::create(&path).at(&path)?;
         let mut command = tokio::process::Command::new(&self.binary);
         command.arg("node-dns").arg(&self.dir).arg(&self.resolver);
         command
@@ -241,44 +229,41 @@ impl ServerProcess {
             .stderr(log)
             .env_clear()
             .current_dir("/");
-        let mut child =
-            command.spawn().map_err(|error| format!("cannot start the DNS server: {error}"))?;
+        let mut child = command.spawn().cannot("start the DNS server")?;
         let mut line = String::new();
-        let out = child.stdout.take().ok_or("the DNS server has no stdout pipe")?;
-        let read =
-            rt::timeout(Duration::from_millis(SHIM_WAIT), BufReader::new(out).read_line(&mut line))
-                .await;
+        let out = child.stdout.take().expect("stdout is piped");
+        let read = rt::timeout(SHIM_WAIT, BufReader::new(out).read_line(&mut line)).await;
         if !line.starts_with("ready ") {
             // It may have exited already.
             let _ = child.start_kill();
-            let stderr = std::fs::read_to_string(&path).unwrap_or_default();
-            let late = if read.is_none() { "it did not become ready in time" } else { "" };
-            return Err(format!("cannot start the DNS server: {late}{}", stderr.trim()));
+            let stderr = std::fs::read_to_string(&path).unwrap_or_default().trim().to_owned();
+            return Err(match read {
+                Some(_) => DnsError::Exited { stderr },
+                None => DnsError::StartTimedOut { stderr },
+            });
         }
         // Reap the child when it exits. It keeps running if the agent exits first.
         rt::spawn("DNS server exit", async move { child.wait().await });
         Ok(())
     }
 
-    async fn remove(&self) -> Result<(), String> {
+    async fn remove(&self) -> Result<(), DnsError> {
         let mut last = self.last.lock().await;
         if !self.dir.exists() {
             return Ok(());
         }
         // Remove the file first, so that the server is not restarted.
         match std::fs::remove_file(self.dir.join(CONFIG_FILE)) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                return Err(format!("{}: {error}", self.dir.display()));
-            }
-            _ => {}
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
+            result => result.at(&self.dir)?,
         }
         if let Ok(mut stream) = self.connect() {
             let end = async {
                 send(&mut stream, &ControlRequest::End).await?;
                 stream.read(&mut [0]).await
             };
-            if rt::timeout(Duration::from_millis(SHIM_WAIT), end).await.is_none() {
-                return Err("timed out waiting for the DNS server to exit".into());
+            if rt::timeout(SHIM_WAIT, end).await.is_none() {
+                return Err(DnsError::ExitTimedOut);
             }
         }
         if std::mem::take(&mut *last).port != Some(PORT) {

@@ -2,15 +2,47 @@
 //! digests in it are untrusted.
 use super::store::ImageStore;
 use super::{Descriptor, Image, Index};
+use crate::context::Context as _;
 use crate::limits::{LAYER_BYTES_MAX, MANIFEST_BYTES_MAX};
+use node::image::ImageError;
 use node::image::digest_text;
 use node::image::reference::Reference;
+use node::system_error::SystemError;
 use serde::Deserialize;
 use serde_json::json;
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeMap;
+use std::io;
 use std::io::{Read, Write as _};
 use std::path::Path;
+use std::path::PathBuf;
+
+/// Why the images of an archive cannot be loaded.
+#[derive(Debug, thiserror::Error)]
+pub enum ArchiveError {
+    #[error("{0} is not a tar archive")]
+    NotTar(PathBuf),
+    #[error("{path} is damaged: {source}")]
+    Damaged { path: PathBuf, source: io::Error },
+    #[error("{path} is truncated or damaged: {file} has digest {digest}")]
+    WrongDigest { path: PathBuf, file: String, digest: String },
+    #[error("{0} is not an image archive: it has neither index.json nor manifest.json")]
+    NoManifest(PathBuf),
+    #[error("a file in the archive is larger than {LAYER_BYTES_MAX} bytes")]
+    FileTooLarge,
+    #[error("the archive refers to {0} but does not contain it")]
+    MissingFile(String),
+    #[error("the archive contains no image")]
+    NoImage,
+    #[error("the image in the archive has no name; give it one")]
+    NoName,
+    #[error("the image has too many layers")]
+    TooManyLayers,
+    #[error(transparent)]
+    Image(#[from] ImageError),
+    #[error(transparent)]
+    System(#[from] SystemError),
+}
 
 /// One image in Docker's `manifest.json`.
 #[derive(Deserialize)]
@@ -26,21 +58,22 @@ struct DockerManifest {
 ///
 /// # Errors
 /// If the archive is corrupt or lacks a file that it refers to.
-pub fn load(images: &ImageStore, path: &Path, name: Option<&str>) -> Result<Vec<Image>, String> {
-    let _held = images.hold()?;
+pub fn load(
+    images: &ImageStore,
+    path: &Path,
+    name: Option<&str>,
+) -> Result<Vec<Image>, ArchiveError> {
+    let _lock = images.hold()?;
     let file = super::progress::open(path, "reading the archive", &images.progress)
-        .map_err(|error| format!("cannot open {}: {error}", path.display()))?;
+        .cannot_on("open", path)?;
     let mut archive = tar::Archive::new(file);
     let mut files: BTreeMap<String, (String, u64)> = BTreeMap::new();
-    for entry in archive
-        .entries()
-        .map_err(|error| format!("{} is not a tar archive: {error}", path.display()))?
-    {
+    for entry in archive.entries().map_err(SystemError::from)? {
         let mut entry = entry.map_err(|error| {
             if files.is_empty() {
-                format!("{} is not a tar archive", path.display())
+                ArchiveError::NotTar(path.to_owned())
             } else {
-                format!("{} is damaged: {error}", path.display())
+                ArchiveError::Damaged { path: path.to_owned(), source: error }
             }
         })?;
         if !entry.header().entry_type().is_file() {
@@ -48,7 +81,7 @@ pub fn load(images: &ImageStore, path: &Path, name: Option<&str>) -> Result<Vec<
         }
         let inside = entry
             .path()
-            .map_err(|error| error.to_string())?
+            .map_err(SystemError::from)?
             .to_string_lossy()
             .trim_start_matches("./")
             .to_owned();
@@ -56,11 +89,11 @@ pub fn load(images: &ImageStore, path: &Path, name: Option<&str>) -> Result<Vec<
         if let Some(claimed) = inside.strip_prefix("blobs/sha256/")
             && stored.0 != format!("sha256:{claimed}")
         {
-            return Err(format!(
-                "{} is truncated or damaged: {inside} has digest {}",
-                path.display(),
-                stored.0
-            ));
+            return Err(ArchiveError::WrongDigest {
+                path: path.to_owned(),
+                file: inside,
+                digest: stored.0,
+            });
         }
         files.insert(inside, stored);
     }
@@ -69,31 +102,28 @@ pub fn load(images: &ImageStore, path: &Path, name: Option<&str>) -> Result<Vec<
     }
     match files.get("manifest.json") {
         Some((digest, _)) => load_docker_archive(images, digest, &files, name),
-        None => Err(format!(
-            "{} is not an image archive: it has neither index.json nor manifest.json",
-            path.display()
-        )),
+        None => Err(ArchiveError::NoManifest(path.to_owned())),
     }
 }
 
 /// Streams one file into the store and returns its digest and size.
-fn store_file(images: &ImageStore, from: &mut impl Read) -> Result<(String, u64), String> {
-    let failed = |error: std::io::Error| format!("cannot copy a file from the archive: {error}");
+fn store_file(images: &ImageStore, from: &mut impl Read) -> Result<(String, u64), ArchiveError> {
+    const OPERATION: &str = "copy a file from the archive";
     let temporary = images.temporary_path();
-    let mut file = std::fs::File::create(&temporary).map_err(failed)?;
+    let mut file = std::fs::File::create(&temporary).cannot(OPERATION)?;
     let (mut digest, mut size, mut buffer) = (Sha256::new(), 0_u64, vec![0; 64 * 1024]);
     loop {
-        let count = from.read(&mut buffer).map_err(failed)?;
+        let count = from.read(&mut buffer).cannot(OPERATION)?;
         if count == 0 {
             break;
         }
         size += count as u64;
         if size > LAYER_BYTES_MAX {
             let _ = std::fs::remove_file(&temporary);
-            return Err(format!("a file in the archive is larger than {LAYER_BYTES_MAX} bytes"));
+            return Err(ArchiveError::FileTooLarge);
         }
         digest.update(&buffer[..count]);
-        file.write_all(&buffer[..count]).map_err(failed)?;
+        file.write_all(&buffer[..count]).cannot(OPERATION)?;
     }
     let digest = digest_text(&digest.finalize());
     images.commit_blob(&temporary, &digest)?;
@@ -104,32 +134,29 @@ fn load_oci_layout(
     images: &ImageStore,
     digest: &str,
     name: Option<&str>,
-) -> Result<Vec<Image>, String> {
+) -> Result<Vec<Image>, ArchiveError> {
     let index: Index = images.read_json(digest)?;
     let mut loaded = Vec::new();
     for descriptor in &index.manifests {
         let annotated = ["io.containerd.image.name", "org.opencontainers.image.ref.name"]
             .iter()
             .find_map(|key| descriptor.annotations.get(*key));
-        let name = name
-            .or(annotated.map(String::as_str))
-            .ok_or("the image in the archive has no name; give it one")?;
+        let name = name.or(annotated.map(String::as_str)).ok_or(ArchiveError::NoName)?;
         let manifest = resolve(images, descriptor)?;
         loaded.push(images.register(&Reference::parse(name)?, &manifest)?);
     }
-    if loaded.is_empty() { Err("the archive contains no image".into()) } else { Ok(loaded) }
+    if loaded.is_empty() { Err(ArchiveError::NoImage) } else { Ok(loaded) }
 }
 
 /// The digest of the manifest for this platform. Follows at most one index.
-fn resolve(images: &ImageStore, descriptor: &Descriptor) -> Result<String, String> {
+fn resolve(images: &ImageStore, descriptor: &Descriptor) -> Result<String, ArchiveError> {
     if !descriptor.media_type.contains("index") && !descriptor.media_type.contains("manifest.list")
     {
         return Ok(descriptor.digest.clone());
     }
     let index: Index = images.read_json(&descriptor.digest)?;
-    let chosen = index.choose().ok_or_else(|| {
-        format!("the image has no manifest for linux/{}", node::image::architecture())
-    })?;
+    let chosen =
+        index.choose().ok_or_else(|| ImageError::NoPlatform { image: "the image".into() })?;
     Ok(chosen.digest.clone())
 }
 
@@ -138,13 +165,10 @@ fn load_docker_archive(
     digest: &str,
     files: &BTreeMap<String, (String, u64)>,
     name: Option<&str>,
-) -> Result<Vec<Image>, String> {
+) -> Result<Vec<Image>, ArchiveError> {
     let all: Vec<DockerManifest> = images.read_json(digest)?;
-    let find = |path: &String| {
-        files
-            .get(path)
-            .ok_or_else(|| format!("the archive refers to {path} but does not contain it"))
-    };
+    let find =
+        |path: &String| files.get(path).ok_or_else(|| ArchiveError::MissingFile(path.clone()));
     let mut loaded = Vec::new();
     for saved in &all {
         let (config, size) = find(&saved.config)?;
@@ -160,7 +184,7 @@ fn load_docker_archive(
         })
         .to_string();
         if manifest.len() > MANIFEST_BYTES_MAX {
-            return Err("the image has too many layers".into());
+            return Err(ArchiveError::TooManyLayers);
         }
         let digest = node::image::digest_of(manifest.as_bytes());
         images.put(&digest, manifest.as_bytes())?;
@@ -173,9 +197,5 @@ fn load_docker_archive(
             loaded.push(images.register(&Reference::parse(name)?, &digest)?);
         }
     }
-    if loaded.is_empty() {
-        Err("the image in the archive has no name; give it one".into())
-    } else {
-        Ok(loaded)
-    }
+    if loaded.is_empty() { Err(ArchiveError::NoName) } else { Ok(loaded) }
 }

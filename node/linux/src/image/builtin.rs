@@ -1,6 +1,8 @@
 //! The built-in image `rutter.dev/hello`, made of the running binary and its shared libraries. It
 //! needs no registry.
 use super::{Image, ImageConfig};
+use crate::context::Context as _;
+use node::image::ImageError;
 use node::image::reference::Reference;
 use std::path::{Path, PathBuf};
 
@@ -8,9 +10,8 @@ use std::path::{Path, PathBuf};
 ///
 /// # Errors
 /// If the binary or its libraries cannot be linked or copied.
-pub fn image(dir: &Path, binary: &Path, reference: &Reference) -> Result<Image, String> {
-    let meta = std::fs::metadata(binary)
-        .map_err(|error| format!("cannot read the binary {}: {error}", binary.display()))?;
+pub fn image(dir: &Path, binary: &Path, reference: &Reference) -> Result<Image, ImageError> {
+    let meta = std::fs::metadata(binary).cannot_on("read the binary", binary)?;
     let stamp = meta
         .modified()
         .ok()
@@ -22,8 +23,7 @@ pub fn image(dir: &Path, binary: &Path, reference: &Reference) -> Result<Image, 
     let layer_dir = dir.join("layers").join(format!("builtin-{}", &mark["sha256:".len()..][..16]));
     if !layer_dir.is_dir() {
         let temporary = dir.join("coming").join(format!("{:016x}.builtin", rt::random()));
-        fill(&temporary, binary)
-            .map_err(|error| format!("cannot create the built-in image: {error}"))?;
+        fill(&temporary, binary).cannot("create the built-in image")?;
         if std::fs::rename(&temporary, &layer_dir).is_err() {
             // Another pull was faster.
             let _ = std::fs::remove_dir_all(&temporary);
@@ -135,7 +135,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_loader_is_found_and_damage_is_none() {
+    fn the_elf_interpreter_is_found_unless_the_file_is_damaged() {
         let elf = std::fs::read("/proc/self/exe").expect("ourselves");
         assert!(interpreter(&elf).is_none_or(|path| path.is_absolute()));
         for cut in [0, 3, 5, 40, 60, 64, 100] {
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn the_loaders_listing_is_read() {
+    fn library_paths_are_parsed_from_the_loader_output() {
         let listing =
             "\tlinux-vdso.so.1 (0x1)\n\tlibc.so.6 => /lib/libc.so.6 (0x2)\n\t/lib64/ld.so (0x3)\n";
         assert_eq!(libraries(listing), [PathBuf::from("/lib/libc.so.6")]);

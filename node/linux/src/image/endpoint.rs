@@ -106,25 +106,25 @@ mod tests {
         assert_eq!(
             addresses("reg.corp"),
             ["http://reg.corp a/b"],
-            "plain HTTP where a setting says so"
+            "plain HTTP if it is configured"
         );
         assert_eq!(addresses("127.0.0.2:5000"), ["http://127.0.0.2:5000 a/b"]);
         assert_eq!(
             addresses("127.example.com"),
             ["https://127.example.com a/b"],
-            "a name is no loopback address"
+            "a host name is not a loopback address"
         );
         assert_eq!(addresses("quay.io"), ["https://quay.io a/b"]);
         assert_eq!(addresses("localhost:5000"), ["http://localhost:5000 a/b"]);
         assert_eq!(
             settings[0].to_string().parse().as_ref(),
             Ok(&settings[0]),
-            "another process is given the same"
+            "the displayed text parses to the same endpoint"
         );
     }
 
     #[test]
-    fn what_is_no_address_is_refused() {
+    fn an_invalid_registry_endpoint_is_rejected() {
         for text in [
             "",
             "docker.io",

@@ -2,7 +2,10 @@
 //! has moved.
 use super::store::ImageStore;
 use super::{Image, Manifest};
+use crate::context::Context as _;
+use node::image::ImageError;
 use node::image::hex;
+use node::system_error::SystemError;
 use std::collections::BTreeSet;
 use std::fs::{File, TryLockError};
 use std::path::{Path, PathBuf};
@@ -13,15 +16,15 @@ impl ImageStore {
     ///
     /// # Errors
     /// On an I/O error.
-    pub fn hold(&self) -> Result<File, String> {
+    pub fn hold(&self) -> Result<File, SystemError> {
         let file = self.lock_file()?;
-        file.lock_shared().map_err(|error| format!("cannot lock the image store: {error}"))?;
+        file.lock_shared().cannot("lock the image store")?;
         Ok(file)
     }
 
-    fn lock_file(&self) -> Result<File, String> {
+    fn lock_file(&self) -> Result<File, SystemError> {
         let opened = File::options().create(true).append(true).open(self.dir.join("lock"));
-        opened.map_err(|error| format!("cannot lock the image store: {error}"))
+        opened.cannot("lock the image store")
     }
 
     /// Removes the temporary files of interrupted loads and pulls. Does nothing while the store is
@@ -34,8 +37,7 @@ impl ImageStore {
         let left = files(&self.dir.join("coming")).unwrap_or_default();
         for path in left.iter().filter(|path| path.extension().is_none()) {
             if let Err(error) = remove(path) {
-                tracing::warn!(
-                    error,
+                tracing::warn!(%error,
                     "cannot remove a part of an unfinished image; the next start tries again"
                 );
             }
@@ -47,14 +49,11 @@ impl ImageStore {
     ///
     /// # Errors
     /// If the store cannot be read or changed.
-    pub fn remove_unused(&self, used: &BTreeSet<PathBuf>) -> Result<usize, String> {
+    pub fn remove_unused(&self, used: &BTreeSet<PathBuf>) -> Result<usize, ImageError> {
         let lock = self.lock_file()?;
         match lock.try_lock() {
-            Ok(()) => {}
             Err(TryLockError::WouldBlock) => return Ok(0),
-            Err(TryLockError::Error(error)) => {
-                return Err(format!("cannot lock the image store: {error}"));
-            }
+            result => result.map_err(std::io::Error::from).cannot("lock the image store")?,
         }
         let file_name =
             |path: &PathBuf| path.file_name().map(|name| name.to_string_lossy().into_owned());
@@ -63,10 +62,8 @@ impl ImageStore {
         // Image volumes mount layers too.
         let mounts = std::fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
         for name in files(&self.dir.join("names"))? {
-            let bytes = std::fs::read(&name)
-                .map_err(|error| format!("cannot read {}: {error}", name.display()))?;
-            let image: Image = serde_json::from_slice(&bytes)
-                .map_err(|error| format!("{}: {error}", name.display()))?;
+            let bytes = std::fs::read(&name).cannot_on("read", &name)?;
+            let image: Image = serde_json::from_slice(&bytes).at(&name)?;
             layers.extend(image.lowers.iter().filter_map(file_name));
             let Some((_, digest)) = image.id.split_once('@') else { continue };
             let manifest: Manifest = self.read_json(digest)?;
@@ -90,8 +87,7 @@ impl ImageStore {
             for path in files(&dir)?.into_iter().filter(unused) {
                 // Deleting is slow, so only rename while the lock is held.
                 let temporary = self.temporary_path();
-                std::fs::rename(&path, &temporary)
-                    .map_err(|error| format!("cannot remove {}: {error}", path.display()))?;
+                std::fs::rename(&path, &temporary).cannot_on("remove", &path)?;
                 unlinked.push(temporary);
             }
         }
@@ -101,23 +97,16 @@ impl ImageStore {
     }
 }
 
-fn remove(path: &Path) -> Result<(), String> {
+fn remove(path: &Path) -> Result<(), SystemError> {
     match if path.is_dir() { std::fs::remove_dir_all(path) } else { std::fs::remove_file(path) } {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-            Err(format!("cannot remove {}: {error}", path.display()))
-        }
-        _ => Ok(()),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
+        result => result.cannot_on("remove", path),
     }
 }
 
-fn files(dir: &Path) -> Result<Vec<PathBuf>, String> {
-    let entries = std::fs::read_dir(dir)
-        .map_err(|error| format!("cannot list {}: {error}", dir.display()))?;
-    entries
-        .map(|entry| {
-            entry.map(|entry| entry.path()).map_err(|error| format!("{}: {error}", dir.display()))
-        })
-        .collect()
+fn files(dir: &Path) -> Result<Vec<PathBuf>, SystemError> {
+    let entries = std::fs::read_dir(dir).cannot_on("list", dir)?;
+    entries.map(|entry| entry.map(|entry| entry.path()).at(dir)).collect()
 }
 
 #[cfg(test)]
@@ -130,9 +119,10 @@ mod tests {
     fn layers_stay_while_an_image_or_a_container_needs_them() {
         let dir = tempfile::tempdir().expect("a directory");
         let images = ImageStore::open(dir.path(), Path::new("/none")).expect("opens");
-        let [named, held, old] = ["named", "held", "old"].map(|text| digest_of(text.as_bytes()));
+        let [named, in_use, old] =
+            ["named", "in_use", "old"].map(|text| digest_of(text.as_bytes()));
         let layer = |digest: &str| dir.path().join("layers").join(&digest["sha256:".len()..]);
-        for digest in [&named, &held, &old] {
+        for digest in [&named, &in_use, &old] {
             std::fs::create_dir_all(layer(digest).join("etc")).expect("a layer");
         }
         let builtin = dir.path().join("layers/builtin");
@@ -148,14 +138,14 @@ mod tests {
             Image { id: format!("r@{digest}"), lowers: vec![layer(&named)], ..Image::default() };
         std::fs::write(dir.path().join("names/r"), serde_json::to_vec(&image).expect("JSON"))
             .expect("a name");
-        let used = BTreeSet::from([layer(&held)]);
+        let used = BTreeSet::from([layer(&in_use)]);
         let temporary = images.hold().expect("holds");
-        assert_eq!(images.remove_unused(&used), Ok(0), "an image comes in");
+        assert_eq!(images.remove_unused(&used).ok(), Some(0), "an image is being added");
         drop(temporary);
-        assert_eq!(images.remove_unused(&used), Ok(2), "a layer and a blob");
+        assert_eq!(images.remove_unused(&used).ok(), Some(2), "a layer and a blob");
         assert!(
             layer(&named).is_dir()
-                && layer(&held).is_dir()
+                && layer(&in_use).is_dir()
                 && builtin.is_dir()
                 && !layer(&old).exists()
         );

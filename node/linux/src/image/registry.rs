@@ -3,6 +3,7 @@
 use super::endpoint::RegistryEndpoint;
 use super::store::ImageStore;
 use super::{Descriptor, Image, Index, Manifest};
+use crate::context::Context as _;
 use crate::limits::{
     LAYER_BYTES_MAX, MANIFEST_BYTES_MAX, PULL_TIME_MAX, REDIRECTS_MAX, REGISTRY_WAIT,
 };
@@ -11,14 +12,15 @@ use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full};
 use hyper::header::{ACCEPT, AUTHORIZATION, LOCATION, WWW_AUTHENTICATE};
 use hyper::{Request, Response, StatusCode, Uri, body::Incoming};
+use node::image::ImageError;
 use node::image::reference::Reference;
 use node::image::{digest_of, digest_text};
 use node::runtime::{Credentials, RuntimeError};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use sha2::{Digest as _, Sha256};
 use std::io::Write as _;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
 const MANIFEST_TYPES: &str = "application/vnd.oci.image.manifest.v1+json, \
     application/vnd.oci.image.index.v1+json, \
@@ -49,14 +51,12 @@ pub async fn pull(
         return found.ok_or_else(|| RuntimeError::Failed("the built-in image is missing".into()));
     }
     let _lock = images.fetching.hold(&reference.to_string()).await;
-    let _held = images.hold().map_err(RuntimeError::Failed)?;
-    let fetched =
-        rt::timeout(Duration::from_millis(PULL_TIME_MAX), fetch(images, &reference, credentials))
-            .await;
+    let _store_lock = images.hold()?;
+    let fetched = rt::timeout(PULL_TIME_MAX, fetch(images, &reference, credentials)).await;
     let manifest = fetched.ok_or_else(|| {
         RuntimeError::Pull(format!(
             "failed to pull {reference}: it took longer than {} minutes",
-            PULL_TIME_MAX / 60_000
+            PULL_TIME_MAX.as_secs() / 60
         ))
     })??;
     let store = images.clone();
@@ -70,13 +70,13 @@ pub async fn pull(
 /// Looks up a local image. The first lookup of the built-in image creates it.
 ///
 /// # Errors
-/// `Failed` if the image's metadata cannot be read.
+/// `ImageStore` if the image's metadata cannot be read.
 pub async fn find(images: &Arc<ImageStore>, name: &str) -> Result<Option<Image>, RuntimeError> {
     let (store, name) = (images.clone(), name.to_owned());
     let found = rt::blocking("image-find", move || store.find(&name)).await;
     found
         .map_err(|_| RuntimeError::Failed("the image lookup task was aborted".into()))?
-        .map_err(RuntimeError::Failed)
+        .map_err(RuntimeError::ImageStore)
 }
 
 /// Downloads the image from the first endpoint that has it, and returns the manifest's digest.
@@ -115,17 +115,15 @@ impl Registry<'_> {
         let (mut digest, mut bytes) = self.manifest(reference.version()).await?;
         if let Ok(index) = serde_json::from_slice::<Index>(&bytes) {
             let chosen = index.choose().ok_or_else(|| {
-                RuntimeError::InvalidImage(format!(
-                    "{reference} has no manifest for linux/{}",
-                    node::image::architecture()
-                ))
+                RuntimeError::InvalidImage(ImageError::NoPlatform { image: reference.to_string() })
             })?;
             (digest, bytes) = self.manifest(&chosen.digest).await?;
         }
         let manifest: Manifest = serde_json::from_slice(&bytes).map_err(|error| {
-            RuntimeError::InvalidImage(format!(
-                "the manifest of {reference} cannot be read: {error}"
-            ))
+            RuntimeError::InvalidImage(ImageError::MalformedManifest {
+                image: reference.to_string(),
+                source: error,
+            })
         })?;
         images.put(&digest, &bytes).map_err(RuntimeError::InvalidImage)?;
         for blob in std::iter::once(&manifest.config).chain(&manifest.layers) {
@@ -147,9 +145,11 @@ impl Registry<'_> {
         let bytes = read_body(response).await?;
         let digest = digest_of(&bytes);
         if version.starts_with("sha256:") && digest != version {
-            return Err(RuntimeError::InvalidImage(format!(
-                "the registry sent a manifest with digest {digest} for {version}"
-            )));
+            return Err(RuntimeError::InvalidImage(ImageError::RegistryDigest {
+                content: "a manifest",
+                found: digest,
+                expected: version.to_owned(),
+            }));
         }
         Ok((digest, bytes))
     }
@@ -166,20 +166,21 @@ impl Registry<'_> {
             return Ok(());
         }
         if descriptor.size > LAYER_BYTES_MAX {
-            return Err(RuntimeError::InvalidImage(format!(
-                "a layer has {} bytes; the limit is {LAYER_BYTES_MAX}",
-                descriptor.size
-            )));
+            return Err(RuntimeError::InvalidImage(ImageError::LayerDeclaredTooLarge {
+                bytes: descriptor.size,
+                limit: LAYER_BYTES_MAX,
+            }));
         }
         let response = self.get(&self.address(&format!("blobs/{}", descriptor.digest))).await?;
         let temporary = TemporaryFile(images.temporary_path());
         let digest = download(response, &temporary.0).await?;
         match digest == descriptor.digest {
-            true => images.commit_blob(&temporary.0, &digest).map_err(RuntimeError::Failed),
-            false => Err(RuntimeError::InvalidImage(format!(
-                "the registry sent content with digest {digest} for {}",
-                descriptor.digest
-            ))),
+            true => images.commit_blob(&temporary.0, &digest).map_err(RuntimeError::ImageStore),
+            false => Err(RuntimeError::InvalidImage(ImageError::RegistryDigest {
+                content: "content",
+                found: digest,
+                expected: descriptor.digest.clone(),
+            })),
         }
     }
 
@@ -220,7 +221,7 @@ impl Registry<'_> {
                     };
                 }
                 status => {
-                    let words = read_body(response)
+                    let message = read_body(response)
                         .await
                         .map(|bytes| error_message(&bytes))
                         .unwrap_or_default();
@@ -232,7 +233,7 @@ impl Registry<'_> {
                         _ => "the registry returned an error",
                     };
                     return Err(RuntimeError::Pull(format!(
-                        "failed to pull {}: {what} ({status}{words})",
+                        "failed to pull {}: {what} ({status}{message})",
                         self.reference
                     )));
                 }
@@ -257,7 +258,7 @@ impl Registry<'_> {
         }
         let request =
             request.body(Full::default()).map_err(|error| RuntimeError::Pull(error.to_string()))?;
-        match rt::timeout(Duration::from_millis(REGISTRY_WAIT), self.http.request(request)).await {
+        match rt::timeout(REGISTRY_WAIT, self.http.request(request)).await {
             Some(Ok(response)) => Ok(response),
             Some(Err(error)) => {
                 let cause = std::error::Error::source(&error)
@@ -347,15 +348,9 @@ fn parameter(text: &str, name: &str) -> Option<String> {
 }
 
 fn escape(text: &str) -> String {
-    use std::fmt::Write as _;
-    text.bytes().fold(String::new(), |mut out, byte| {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            out.push(char::from(byte));
-        } else {
-            let _ = write!(out, "%{byte:02X}");
-        }
-        out
-    })
+    const RESERVED: &AsciiSet =
+        &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    utf8_percent_encode(text, RESERVED).to_string()
 }
 
 /// The message in the registry's error response.
@@ -370,7 +365,7 @@ fn error_message(bytes: &[u8]) -> String {
 /// Reads a small body into memory.
 async fn read_body(response: Response<Incoming>) -> Result<Bytes, RuntimeError> {
     let body = http_body_util::Limited::new(response.into_body(), MANIFEST_BYTES_MAX);
-    match rt::timeout(Duration::from_millis(REGISTRY_WAIT), body.collect()).await {
+    match rt::timeout(REGISTRY_WAIT, body.collect()).await {
         Some(Ok(body)) => Ok(body.to_bytes()),
         Some(Err(error)) => Err(RuntimeError::Pull(format!(
             "the registry's response is incomplete or too large: {error}"
@@ -384,12 +379,10 @@ async fn download(
     response: Response<Incoming>,
     into: &std::path::Path,
 ) -> Result<String, RuntimeError> {
-    let words =
-        |error: std::io::Error| RuntimeError::Failed(format!("cannot write a layer: {error}"));
-    let mut file = std::fs::File::create(into).map_err(words)?;
+    let mut file = std::fs::File::create(into).cannot("write a layer")?;
     let (mut digest, mut size, mut body) = (Sha256::new(), 0_u64, response.into_body());
     loop {
-        let frame = rt::timeout(Duration::from_millis(REGISTRY_WAIT), body.frame()).await;
+        let frame = rt::timeout(REGISTRY_WAIT, body.frame()).await;
         let frame =
             frame.ok_or_else(|| RuntimeError::Pull("the download of a layer stalled".into()))?;
         let Some(frame) = frame else { break };
@@ -399,12 +392,12 @@ async fn download(
         let Some(bytes) = frame.data_ref() else { continue };
         size += bytes.len() as u64;
         if size > LAYER_BYTES_MAX {
-            return Err(RuntimeError::InvalidImage(format!(
-                "a layer is larger than {LAYER_BYTES_MAX} bytes"
-            )));
+            return Err(RuntimeError::InvalidImage(ImageError::LayerTooLarge {
+                limit: LAYER_BYTES_MAX,
+            }));
         }
         digest.update(bytes);
-        file.write_all(bytes).map_err(words)?;
+        file.write_all(bytes).cannot("write a layer")?;
     }
     Ok(digest_text(&digest.finalize()))
 }
@@ -414,8 +407,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn challenges_and_addresses() {
-        let challenge = r#"realm="https://auth.example/token",service="registry.example",scope="repository:a/b:pull""#;
+    fn authentication_challenges_urls_and_error_responses_are_parsed() {
+        let challenge = concat!(
+            r#"realm="https://auth.example/token",service="registry.example","#,
+            r#"scope="repository:a/b:pull""#
+        );
         assert_eq!(parameter(challenge, "service").as_deref(), Some("registry.example"));
         assert_eq!(parameter("realm=", "realm"), None);
         assert_eq!(origin_of("https://a.example:1/x/y"), "https://a.example:1");

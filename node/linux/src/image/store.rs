@@ -4,7 +4,9 @@ use super::endpoint::RegistryEndpoint;
 use super::progress::{self, Progress};
 use super::unpack;
 use super::{Image, ImageConfig, Manifest};
+use crate::context::Context as _;
 use crate::limits::UNPACKS_MAX;
+use node::image::ImageError;
 use node::image::reference::Reference;
 use node::image::{digest_of, hex};
 use node::runtime::ImageInfo;
@@ -48,13 +50,12 @@ impl ImageStore {
     ///
     /// # Errors
     /// If the directory cannot be used.
-    pub fn open(dir: &Path, binary: &Path) -> Result<Self, String> {
+    pub fn open(dir: &Path, binary: &Path) -> Result<Self, ImageError> {
         for part in ["blobs/sha256", "layers", "names", "coming"] {
-            std::fs::create_dir_all(dir.join(part))
-                .map_err(|error| format!("cannot create the image store: {error}"))?;
+            std::fs::create_dir_all(dir.join(part)).cannot("create the image store")?;
         }
         // The path must be absolute: the shim mounts layers from another working directory.
-        let dir = dir.canonicalize().map_err(|error| format!("{}: {error}", dir.display()))?;
+        let dir = dir.canonicalize().at(dir)?;
         let images = Self {
             dir,
             binary: binary.to_owned(),
@@ -83,18 +84,21 @@ impl ImageStore {
     ///
     /// # Errors
     /// If the name is invalid or the metadata cannot be read.
-    pub fn find(&self, name: &str) -> Result<Option<Image>, String> {
+    pub fn find(&self, name: &str) -> Result<Option<Image>, ImageError> {
         let reference = Reference::parse(name)?;
         if reference.is_builtin() {
             return builtin::image(&self.dir, &self.binary, &reference).map(Some);
         }
         let path = self.dir.join("names").join(reference.file());
         match std::fs::read(&path) {
-            Ok(bytes) => self.read(&bytes).map_err(|error| {
-                format!("the metadata of image {name} is corrupt ({error}); pull it again")
-            }),
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(format!("cannot read the metadata of image {name}: {error}")),
+            result => {
+                let bytes = result.cannot(format_args!("read the metadata of image {name}"))?;
+                self.read(&bytes).map_err(|source| ImageError::CorruptMetadata {
+                    image: name.to_owned(),
+                    source,
+                })
+            }
         }
     }
 
@@ -102,9 +106,8 @@ impl ImageStore {
     ///
     /// # Errors
     /// If the store cannot be read.
-    pub fn all(&self) -> Result<Vec<ImageInfo>, String> {
-        let entries = std::fs::read_dir(self.dir.join("names"))
-            .map_err(|error| format!("cannot list images: {error}"))?;
+    pub fn all(&self) -> Result<Vec<ImageInfo>, ImageError> {
+        let entries = std::fs::read_dir(self.dir.join("names")).cannot("list images")?;
         let mut by_id: BTreeMap<String, ImageInfo> = BTreeMap::new();
         for entry in entries.flatten() {
             let Some(image) =
@@ -125,15 +128,18 @@ impl ImageStore {
     ///
     /// # Errors
     /// If a blob is missing or does not match the manifest.
-    pub fn register(&self, reference: &Reference, manifest_digest: &str) -> Result<Image, String> {
+    pub fn register(
+        &self,
+        reference: &Reference,
+        manifest_digest: &str,
+    ) -> Result<Image, ImageError> {
         let manifest: Manifest = self.read_json(manifest_digest)?;
         let config: ConfigFile = self.read_json(&manifest.config.digest)?;
         if config.rootfs.diff_ids.len() != manifest.layers.len() {
-            return Err(format!(
-                "the image manifest has {} layers, but its configuration lists {}",
-                manifest.layers.len(),
-                config.rootfs.diff_ids.len()
-            ));
+            return Err(ImageError::LayerCount {
+                manifest: manifest.layers.len(),
+                config: config.rootfs.diff_ids.len(),
+            });
         }
         let mut lowers = Vec::new();
         for (layer, diff) in manifest.layers.iter().zip(&config.rootfs.diff_ids) {
@@ -153,7 +159,7 @@ impl ImageStore {
         let names =
             image.lowers.iter().filter_map(|lower| lower.file_name()).map(PathBuf::from).collect();
         let text = serde_json::to_vec(&Image { lowers: names, ..image.clone() })
-            .map_err(|error| error.to_string())?;
+            .cannot("encode the image's metadata")?;
         self.write(&self.dir.join("names").join(reference.file()), &text)?;
         Ok(image)
     }
@@ -172,18 +178,16 @@ impl ImageStore {
     ///
     /// # Errors
     /// On an I/O error.
-    pub fn remove(&self, name: &str) -> Result<(), String> {
+    pub fn remove(&self, name: &str) -> Result<(), ImageError> {
         let reference = Reference::parse(name)?;
         match std::fs::remove_file(self.dir.join("names").join(reference.file())) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-                Err(format!("cannot remove image {name}: {error}"))
-            }
-            _ => Ok(()),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
+            result => Ok(result.cannot(format_args!("remove image {name}"))?),
         }
     }
 
     /// Returns the layer's directory, unpacking it if necessary.
-    fn layer(&self, digest: &str, diff: &str, step: &str) -> Result<PathBuf, String> {
+    fn layer(&self, digest: &str, diff: &str, step: &str) -> Result<PathBuf, ImageError> {
         let blob = self.blob(digest)?;
         let layer_dir = self.dir.join("layers").join(hex(diff)?);
         if layer_dir.is_dir() {
@@ -192,7 +196,7 @@ impl ImageStore {
         let temporary = self.dir.join("coming").join(format!("{:016x}", rt::random()));
         let unpacked = std::fs::create_dir_all(&temporary)
             .and_then(|()| progress::open(&blob, step, &self.progress))
-            .map_err(|error| format!("{step}: {error}"))
+            .map_err(|source| ImageError::OpenLayer { step: step.to_owned(), source })
             .and_then(|blob| unpack::layer(blob, &temporary));
         let unpacked = unpacked.and_then(|digest| match digest == diff {
             true => match std::fs::rename(&temporary, &layer_dir) {
@@ -201,12 +205,9 @@ impl ImageStore {
                     let _ = std::fs::remove_dir_all(&temporary);
                     Ok(())
                 }
-                done => done
-                    .map_err(|error| format!("cannot move a layer into the image store: {error}")),
+                done => Ok(done.cannot("move a layer into the image store")?),
             },
-            false => Err(format!(
-                "a layer has digest {digest}, but the image configuration expects {diff}"
-            )),
+            false => Err(ImageError::LayerDigest { found: digest, expected: diff.to_owned() }),
         });
         if let Err(error) = unpacked {
             let _ = std::fs::remove_dir_all(&temporary);
@@ -219,7 +220,7 @@ impl ImageStore {
     ///
     /// # Errors
     /// If the digest is not sha256.
-    pub fn blob(&self, digest: &str) -> Result<PathBuf, String> {
+    pub fn blob(&self, digest: &str) -> Result<PathBuf, ImageError> {
         Ok(self.dir.join("blobs/sha256").join(hex(digest)?))
     }
 
@@ -227,10 +228,10 @@ impl ImageStore {
     ///
     /// # Errors
     /// If the bytes do not match the digest.
-    pub fn put(&self, digest: &str, bytes: &[u8]) -> Result<(), String> {
+    pub fn put(&self, digest: &str, bytes: &[u8]) -> Result<(), ImageError> {
         let found = digest_of(bytes);
         if found != digest {
-            return Err(format!("a blob has digest {found}, expected {digest}"));
+            return Err(ImageError::BlobDigest { found, expected: digest.to_owned() });
         }
         self.write(&self.blob(digest)?, bytes)
     }
@@ -245,26 +246,26 @@ impl ImageStore {
     ///
     /// # Errors
     /// On an I/O error.
-    pub fn commit_blob(&self, temporary: &Path, digest: &str) -> Result<(), String> {
+    pub fn commit_blob(&self, temporary: &Path, digest: &str) -> Result<(), ImageError> {
         std::fs::rename(temporary, self.blob(digest)?)
-            .map_err(|error| format!("cannot move a blob into the image store: {error}"))
+            .cannot("move a blob into the image store")?;
+        Ok(())
     }
 
     pub(super) fn read_json<T: serde::de::DeserializeOwned>(
         &self,
         digest: &str,
-    ) -> Result<T, String> {
-        let bytes = std::fs::read(self.blob(digest)?)
-            .map_err(|error| format!("cannot read blob {digest}: {error}"))?;
-        serde_json::from_slice(&bytes)
-            .map_err(|error| format!("cannot parse blob {digest}: {error}"))
+    ) -> Result<T, ImageError> {
+        let bytes = std::fs::read(self.blob(digest)?).cannot(format_args!("read blob {digest}"))?;
+        Ok(serde_json::from_slice(&bytes).cannot(format_args!("parse blob {digest}"))?)
     }
 
-    fn write(&self, path: &Path, bytes: &[u8]) -> Result<(), String> {
+    fn write(&self, path: &Path, bytes: &[u8]) -> Result<(), ImageError> {
         let temporary = self.temporary_path();
         std::fs::write(&temporary, bytes)
             .and_then(|()| std::fs::rename(&temporary, path))
-            .map_err(|error| format!("cannot write {}: {error}", path.display()))
+            .cannot_on("write", path)?;
+        Ok(())
     }
 }
 
@@ -296,14 +297,14 @@ mod tests {
         })
         .to_string();
         for bytes in [&layer[..], config.as_bytes(), manifest.as_bytes()] {
-            images.put(&digest_of(bytes), bytes).expect("keeps");
+            images.put(&digest_of(bytes), bytes).expect("the blob is stored");
         }
         let reference = Reference::parse("localhost/a:1").expect("a name");
         images.register(&reference, &digest_of(manifest.as_bytes())).expect("an image")
     }
 
     #[test]
-    fn what_a_killed_load_has_left_is_removed_at_the_next_start() {
+    fn temporary_files_of_an_interrupted_load_are_removed_at_the_next_start() {
         let dir = tempfile::tempdir().expect("a directory");
         let open = || ImageStore::open(dir.path(), Path::new("/none")).expect("opens");
         let (loading, part) = (open().hold(), open().temporary_path());
@@ -320,7 +321,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let (report, reports) = std::sync::mpsc::channel();
         let progress = move |step: &str, done, total| {
-            report.send((step.to_owned(), done, total)).expect("is heard")
+            report.send((step.to_owned(), done, total)).expect("the receiver exists")
         };
         load(
             &ImageStore::open(dir.path(), Path::new("/none"))
@@ -334,11 +335,11 @@ mod tests {
     }
 
     #[test]
-    fn an_image_is_whole_wherever_its_store_is_named_from_or_moved_to() {
+    fn images_are_found_in_a_store_that_has_a_relative_path_or_was_moved() {
         let dir = tempfile::tempdir().expect("a directory");
         let here = std::env::current_dir().expect("a working directory");
         let up: PathBuf = here.components().skip(1).map(|_| "..").collect();
-        let relative = up.join(dir.path().strip_prefix("/").expect("a whole path")).join("old");
+        let relative = up.join(dir.path().strip_prefix("/").expect("an absolute path")).join("old");
         let made = load(&ImageStore::open(&relative, Path::new("/none")).expect("opens"));
         assert!(made.lowers.iter().all(|lower| lower.is_absolute() && lower.is_dir()), "{made:?}");
 
@@ -356,13 +357,13 @@ mod tests {
         let file =
             moved.dir.join("names").join(Reference::parse("localhost/a:1").expect("a name").file());
         std::fs::write(&file, serde_json::to_vec(&old).expect("encodes")).expect("writes");
-        assert_eq!(moved.find("localhost/a:1"), Ok(Some(found.clone())));
+        assert_eq!(moved.find("localhost/a:1").expect("reads"), Some(found.clone()));
 
         std::fs::remove_dir_all(&found.lowers[0]).expect("removes");
         assert_eq!(
-            (moved.find("localhost/a:1"), moved.all()),
-            (Ok(None), Ok(vec![])),
-            "what cannot run is not there"
+            (moved.find("localhost/a:1").expect("reads"), moved.all().expect("lists")),
+            (None, vec![]),
+            "an image without its layer is not found"
         );
     }
 }

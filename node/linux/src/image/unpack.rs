@@ -4,6 +4,7 @@
 use crate::limits::{IMAGE_FILES_MAX, LAYER_BYTES_MAX};
 use flate2::read::MultiGzDecoder;
 use nix::libc;
+use node::image::ImageError;
 use sha2::{Digest as _, Sha256};
 use std::ffi::CString;
 use std::io::{self, Read};
@@ -35,14 +36,9 @@ impl<R: Read> Read for HashingReader<R> {
 ///
 /// # Errors
 /// If the layer is corrupt, has a path outside its root, or cannot be written.
-pub fn layer(mut blob: impl io::BufRead, into: &Path) -> Result<String, String> {
-    let failed = |error: io::Error| {
-        let cause =
-            std::error::Error::source(&error).map(|cause| format!(": {cause}")).unwrap_or_default();
-        format!("cannot unpack a layer: {error}{cause}")
-    };
+pub fn layer(mut blob: impl io::BufRead, into: &Path) -> Result<String, ImageError> {
     let mut head = [0; 4];
-    let known = blob.read(&mut head).map_err(failed)?;
+    let known = blob.read(&mut head).map_err(ImageError::Unpack)?;
     let file = head[..known].chain(blob);
     let inner: Box<dyn Read + '_> = match head {
         [0x1f, 0x8b, ..] => Box::new(MultiGzDecoder::new(file)),
@@ -50,10 +46,10 @@ pub fn layer(mut blob: impl io::BufRead, into: &Path) -> Result<String, String> 
         _ => Box::new(file),
     };
     let mut measured = HashingReader { inner, digest: Sha256::new(), bytes: 0 };
-    let into = std::fs::canonicalize(into).map_err(failed)?;
-    unpack(&mut measured, &into).map_err(failed)?;
+    let into = std::fs::canonicalize(into).map_err(ImageError::Unpack)?;
+    unpack(&mut measured, &into).map_err(ImageError::Unpack)?;
     // The digest also covers bytes after the end of the archive.
-    io::copy(&mut measured, &mut io::sink()).map_err(failed)?;
+    io::copy(&mut measured, &mut io::sink()).map_err(ImageError::Unpack)?;
     Ok(node::image::digest_text(&measured.digest.finalize()))
 }
 
@@ -184,7 +180,7 @@ mod tests {
         builder.into_inner().expect("an archive")
     }
 
-    fn unpacked(bytes: &[u8]) -> (tempfile::TempDir, Result<String, String>) {
+    fn unpacked(bytes: &[u8]) -> (tempfile::TempDir, Result<String, ImageError>) {
         let dir = tempfile::tempdir().expect("a directory");
         std::fs::create_dir(dir.path().join("l")).expect("makes");
         let result = layer(bytes, &dir.path().join("l"));
@@ -202,7 +198,7 @@ mod tests {
         );
         for bytes in [plain.clone(), gzip.finish().expect("gzip"), zstd] {
             let (dir, digest) = unpacked(&bytes);
-            assert_eq!(digest, Ok(node::image::digest_of(&plain)));
+            assert_eq!(digest.expect("unpacks"), node::image::digest_of(&plain));
             assert_eq!(std::fs::read(dir.path().join("l/a/b")).expect("a file"), b"text");
             if nix::unistd::geteuid().is_root() {
                 let gone = std::fs::symlink_metadata(dir.path().join("l/a/gone")).expect("a mark");
@@ -212,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn a_hostile_layer_stays_inside_or_is_refused() {
+    fn a_layer_cannot_write_outside_its_directory() {
         for entries in [
             &[("../evil", b"x" as &[u8])][..],
             &[("a/../../evil", b"x")],
@@ -238,7 +234,7 @@ mod tests {
         bytes.extend(archive(&[("out/evil/.wh.x", b"")]));
         let (dir, result) = unpacked(&bytes);
         assert!(
-            result.as_ref().is_err_and(|error| error.contains("follows a symlink out")),
+            result.as_ref().is_err_and(|error| error.to_string().contains("follows a symlink out")),
             "{result:?}"
         );
         assert!(!dir.path().join("evil").exists());

@@ -1,13 +1,17 @@
 //! The pod network on a Linux bridge: a network namespace and a veth pair for each pod, with an
 //! address from the pod CIDR. Allocations are on disk and survive a restart of the agent.
 use super::{links, netns};
+use crate::context::Context as _;
 use crate::nft;
+use node::network::NetworkError;
 use node::network::address::Cidr;
+use node::network::nft::NftError;
 use node::network::{Attachment, NetworkFuture, PodNetwork};
 use node::runtime::{HostPort, SandboxSpec};
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
+use std::sync::PoisonError;
 
 pub struct Bridge {
     dir: PathBuf,
@@ -51,7 +55,7 @@ impl Bridge {
     ///
     /// # Errors
     /// If the pod CIDR is unknown or the kernel returns an error.
-    pub async fn ensure(&self) -> Result<(), String> {
+    pub async fn ensure(&self) -> Result<(), NetworkError> {
         let range = self.range()?;
         let mut ready = self.ready.lock().await;
         self.prepare(range).await?;
@@ -64,12 +68,11 @@ impl Bridge {
         Self { mtu, ..self }
     }
 
-    fn range(&self) -> Result<Cidr, String> {
-        let range = self.range.lock().map_err(|_| "the pod CIDR lock is poisoned")?;
-        range.ok_or_else(|| "the node has no podCIDR yet".to_owned())
+    fn range(&self) -> Result<Cidr, NetworkError> {
+        self.range.lock().unwrap_or_else(PoisonError::into_inner).ok_or(NetworkError::NoPodCidr)
     }
 
-    async fn attach_pod(&self, id: &str, spec: &SandboxSpec) -> Result<Attachment, String> {
+    async fn attach_pod(&self, id: &str, spec: &SandboxSpec) -> Result<Attachment, NetworkError> {
         let range = self.range()?;
         let mut ready = self.ready.lock().await;
         if *ready != Some(range) {
@@ -85,7 +88,7 @@ impl Bridge {
         if !spec.ports.is_empty() {
             let rules = self.port_rules(id, ip, &spec.ports);
             std::fs::write(self.dir.join("ports").join(id), &rules)
-                .map_err(|error| format!("cannot save the hostPort rules: {error}"))?;
+                .cannot("save the hostPort rules")?;
             nft::apply(&rules).await?;
         }
         Ok(Attachment { netns, ips: vec![ip.to_string()] })
@@ -93,18 +96,18 @@ impl Bridge {
 
     async fn detach_pod(&self, id: &str) {
         let netns = self.dir.join("netns").join(id);
-        let given = self.allocation(id);
-        if !netns.exists() && given.is_none() {
+        let allocation = self.allocation(id);
+        if !netns.exists() && allocation.is_none() {
             return;
         }
         // The kernel deletes the link with its namespace, but deleting it first frees the address
         // at once.
         if let Err(error) = links::remove(&veth_names(id).0).await {
-            tracing::debug!(id, error, "cannot remove the veth pair of a sandbox");
+            tracing::debug!(id, %error, "cannot remove the veth pair of a sandbox");
         }
         netns::remove(&netns);
         let _ = std::fs::remove_file(self.dir.join("ports").join(id));
-        if given.is_some_and(|(_, ports)| ports) {
+        if allocation.is_some_and(|(_, ports)| ports) {
             let table = &self.table;
             let drop: String = port_chains(id)
                 .iter()
@@ -114,7 +117,7 @@ impl Bridge {
                 .collect();
             let drop = format!("add table ip {table}\n{drop}");
             if let Err(error) = nft::apply(&drop).await {
-                tracing::debug!(id, error, "cannot remove the hostPort rules of a sandbox");
+                tracing::debug!(id, %error, "cannot remove the hostPort rules of a sandbox");
             }
         }
         if let Some((path, _)) = self.allocation(id) {
@@ -123,7 +126,7 @@ impl Bridge {
     }
 
     /// Restores the bridge and hostPort rules if their table was deleted.
-    async fn restore_rules(&self) -> Result<(), String> {
+    async fn restore_rules(&self) -> Result<(), NetworkError> {
         let _lock = self.ready.lock().await;
         if !self.dir.join("netns").exists() || nft::table_exists(&self.table).await {
             return Ok(());
@@ -138,8 +141,8 @@ impl Bridge {
         for file in
             files.filter(|file| netns::is_namespace(&self.dir.join("netns").join(file.file_name())))
         {
-            let rules = std::fs::read_to_string(file.path())
-                .map_err(|error| format!("cannot read the saved hostPort rules: {error}"))?;
+            let rules =
+                std::fs::read_to_string(file.path()).cannot("read the saved hostPort rules")?;
             nft::apply(&rules).await?;
         }
         Ok(())
@@ -156,10 +159,10 @@ impl Bridge {
         let _ = std::fs::remove_dir_all(&self.dir);
     }
 
-    async fn prepare(&self, range: Cidr) -> Result<(), String> {
+    async fn prepare(&self, range: Cidr) -> Result<(), NetworkError> {
         for part in ["netns", "addresses", "ports"] {
             std::fs::create_dir_all(self.dir.join(part))
-                .map_err(|error| format!("cannot create the network's directory: {error}"))?;
+                .cannot("create the network's directory")?;
         }
         links::bridge(&self.bridge, range).await?;
         if let Err(error) = std::fs::write("/proc/sys/net/ipv4/ip_forward", "1") {
@@ -179,7 +182,7 @@ impl Bridge {
                  loopback"
             );
         }
-        self.write_rules().await
+        Ok(self.write_rules().await?)
     }
 
     /// Writes the rules without creating the bridge. The masquerade rule that Services need applies
@@ -187,7 +190,7 @@ impl Bridge {
     ///
     /// # Errors
     /// If nft fails.
-    pub async fn write_rules(&self) -> Result<(), String> {
+    pub async fn write_rules(&self) -> Result<(), NftError> {
         let (table, bridge) = (&self.table, &self.bridge);
         nft::apply(&format!(
             "add table ip {table}\nadd chain ip {table} post {{ type nat hook postrouting priority \
@@ -256,7 +259,7 @@ impl Bridge {
         id: &str,
         range: Cidr,
         wanted: Option<Ipv4Addr>,
-    ) -> Result<Ipv4Addr, String> {
+    ) -> Result<Ipv4Addr, NetworkError> {
         let dir = self.dir.join("addresses");
         if let Some((path, _)) = self.allocation(id)
             && let Some(ip) =
@@ -264,16 +267,14 @@ impl Bridge {
         {
             return Ok(ip);
         }
-        let entries = std::fs::read_dir(&dir)
-            .map_err(|error| format!("cannot read the pod IP allocations: {error}"))?
-            .flatten();
+        let entries = std::fs::read_dir(&dir).cannot("read the pod IP allocations")?.flatten();
         let used = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect();
         let last =
             std::fs::read_to_string(self.dir.join("last")).ok().and_then(|text| text.parse().ok());
         let wanted = wanted.filter(|ip| range.is_free(*ip, &used));
         let ip = wanted
             .or_else(|| range.next(&used, last))
-            .ok_or_else(|| format!("no free pod IP in {range}"))?;
+            .ok_or(NetworkError::NoFreeAddress { range })?;
         std::fs::write(dir.join(ip.to_string()), id)
             .and_then(|()| {
                 if wanted.is_some() {
@@ -282,15 +283,15 @@ impl Bridge {
                     std::fs::write(self.dir.join("last"), ip.to_string())
                 }
             })
-            .map_err(|error| format!("cannot save a pod IP allocation: {error}"))?;
+            .cannot("save a pod IP allocation")?;
         Ok(ip)
     }
 }
 
 impl PodNetwork for Bridge {
-    fn set_pod_cidr(&self, cidr: &str) -> Result<(), String> {
+    fn set_pod_cidr(&self, cidr: &str) -> Result<(), NetworkError> {
         let range = Cidr::parse(cidr)?;
-        *self.range.lock().map_err(|_| "the pod CIDR lock is poisoned")? = Some(range);
+        *self.range.lock().unwrap_or_else(PoisonError::into_inner) = Some(range);
         Ok(())
     }
 
@@ -298,7 +299,7 @@ impl PodNetwork for Bridge {
         &'a self,
         id: &'a str,
         spec: &'a SandboxSpec,
-    ) -> NetworkFuture<'a, Result<Attachment, String>> {
+    ) -> NetworkFuture<'a, Result<Attachment, NetworkError>> {
         Box::pin(self.attach_pod(id, spec))
     }
 
@@ -306,7 +307,7 @@ impl PodNetwork for Bridge {
         Box::pin(self.detach_pod(id))
     }
 
-    fn restore(&self) -> NetworkFuture<'_, Result<(), String>> {
+    fn restore(&self) -> NetworkFuture<'_, Result<(), NetworkError>> {
         Box::pin(self.restore_rules())
     }
 

@@ -1,10 +1,14 @@
 //! Writes the CNI configuration (bridge and pod CIDR) for runtimes that call CNI plug-ins
 //! themselves, such as containerd. It never changes another program's configuration.
 use super::bridge::Bridge;
+use crate::context::Context as _;
+use node::network::NetworkError;
 use node::network::address::Cidr;
+use node::network::routes::RoutesError;
 use node::network::routes::{DesiredRoutes, Routes};
 use node::network::{Attachment, NetworkFuture, PodNetwork};
 use node::runtime::SandboxSpec;
+use node::system_error::SystemError;
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -137,7 +141,7 @@ impl Cni {
         self.paths.configurations.join(FILE)
     }
 
-    async fn write(&self, desired: &DesiredRoutes) -> Result<Option<String>, String> {
+    async fn write(&self, desired: &DesiredRoutes) -> Result<Option<String>, RoutesError> {
         let own = match desired.own {
             Some(range) => self.configure(range).await?,
             None => None,
@@ -147,7 +151,7 @@ impl Cni {
         Ok(Some(both.join("; ")).filter(|text| !text.is_empty()))
     }
 
-    async fn configure(&self, range: Cidr) -> Result<Option<String>, String> {
+    async fn configure(&self, range: Cidr) -> Result<Option<String>, RoutesError> {
         self.bridge.set_pod_cidr(&range.to_string())?;
         let ours = self.own_file();
         if let Some(file) = self.paths.foreign_configuration() {
@@ -158,11 +162,7 @@ impl Cni {
         if let Some(name) = self.paths.missing_plugin() {
             let dirs: Vec<String> =
                 self.paths.plugins.iter().map(|dir| dir.display().to_string()).collect();
-            return Err(format!(
-                "cannot assign pod addresses: the CNI plug-in {name} is not in {}; install \
-                 containernetworking-plugins, or set `bin_dir` in containerd's configuration",
-                dirs.join(", ")
-            ));
+            return Err(RoutesError::MissingCniPlugin { name, dirs });
         }
         self.bridge.ensure().await?;
         let text = format!("{:#}\n", self.configuration(range));
@@ -174,7 +174,8 @@ impl Cni {
         let written = std::fs::create_dir_all(&self.paths.configurations)
             .and_then(|()| std::fs::write(&new, &text))
             .and_then(|()| std::fs::rename(&new, &ours));
-        written.map(|()| None).map_err(|error| format!("cannot write {}: {error}", ours.display()))
+        written.cannot_on("write", &ours)?;
+        Ok(None)
     }
 
     /// Uses CNI 0.4.0, which old and new plug-ins support. `ipMasq` is off, because only Rutter
@@ -195,7 +196,7 @@ impl Cni {
             "plugins": [bridge, {"type": "portmap", "capabilities": {"portMappings": true}}]})
     }
 
-    async fn clear(&self) -> Result<(), String> {
+    async fn clear(&self) -> Result<(), RoutesError> {
         remove(&self.own_file())?;
         let _ = std::fs::remove_dir_all(&self.addresses);
         self.routes.remove().await
@@ -206,11 +207,11 @@ impl Routes for Cni {
     fn apply<'a>(
         &'a self,
         desired: &'a DesiredRoutes,
-    ) -> NetworkFuture<'a, Result<Option<String>, String>> {
+    ) -> NetworkFuture<'a, Result<Option<String>, RoutesError>> {
         Box::pin(self.write(desired))
     }
 
-    fn remove(&self) -> NetworkFuture<'_, Result<(), String>> {
+    fn remove(&self) -> NetworkFuture<'_, Result<(), RoutesError>> {
         Box::pin(self.clear())
     }
 }
@@ -218,11 +219,11 @@ impl Routes for Cni {
 impl PodNetwork for Cni {
     /// Deletes a configuration for another CIDR at once, so that the runtime starts no pods until
     /// `apply` writes the new one.
-    fn set_pod_cidr(&self, cidr: &str) -> Result<(), String> {
+    fn set_pod_cidr(&self, cidr: &str) -> Result<(), NetworkError> {
         self.bridge.set_pod_cidr(cidr)?;
         let text = format!("{:#}\n", self.configuration(Cidr::parse(cidr)?));
         match std::fs::read_to_string(self.own_file()) {
-            Ok(before) if before != text => remove(&self.own_file()),
+            Ok(before) if before != text => Ok(remove(&self.own_file())?),
             _ => Ok(()),
         }
     }
@@ -231,7 +232,7 @@ impl PodNetwork for Cni {
         &'a self,
         id: &'a str,
         spec: &'a SandboxSpec,
-    ) -> NetworkFuture<'a, Result<Attachment, String>> {
+    ) -> NetworkFuture<'a, Result<Attachment, NetworkError>> {
         self.bridge.attach(id, spec)
     }
 
@@ -239,7 +240,7 @@ impl PodNetwork for Cni {
         self.bridge.detach(id)
     }
 
-    fn restore(&self) -> NetworkFuture<'_, Result<(), String>> {
+    fn restore(&self) -> NetworkFuture<'_, Result<(), NetworkError>> {
         self.bridge.restore()
     }
 
@@ -248,12 +249,10 @@ impl PodNetwork for Cni {
     }
 }
 
-fn remove(file: &Path) -> Result<(), String> {
+fn remove(file: &Path) -> Result<(), SystemError> {
     match std::fs::remove_file(file) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-            Err(format!("cannot remove {}: {error}", file.display()))
-        }
-        _ => Ok(()),
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
+        result => result.cannot_on("remove", file),
     }
 }
 
@@ -262,7 +261,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_configuration_of_somebody_else_is_found_and_judged() {
+    fn a_foreign_cni_configuration_is_found_and_checked_against_the_pod_cidr() {
         let dir = tempfile::tempdir().expect("a directory");
         let paths = CniPaths { configurations: dir.path().into(), plugins: Vec::new() };
         let write = |name: &str, text: &Value| {
@@ -295,7 +294,7 @@ mod tests {
     }
 
     #[test]
-    fn places_are_read_or_the_usual_ones() {
+    fn cni_paths_come_from_the_runtime_status_or_the_defaults() {
         let status = json!({"PluginDirs": ["/p"], "PluginConfDir": "/c"});
         assert_eq!(
             CniPaths::read(&status),

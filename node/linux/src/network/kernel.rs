@@ -9,11 +9,11 @@ use crate::nft;
 use node::network::NetworkFuture;
 use node::network::address::Cidr;
 use node::network::plan::{RoutePlan, own_cidr_conflict, plan};
+use node::network::routes::RoutesError;
 use node::network::routes::{DesiredRoutes, Routes};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Write as _};
 use std::net::Ipv4Addr;
-use std::time::Duration;
 
 /// How many peers each connectivity check samples.
 const PEERS_SAMPLED: usize = 3;
@@ -96,15 +96,15 @@ impl KernelRoutes {
         }
     }
 
-    async fn write(&self, desired: &DesiredRoutes) -> Result<Option<String>, String> {
+    async fn write(&self, desired: &DesiredRoutes) -> Result<Option<String>, RoutesError> {
         // A node without a pod CIDR needs no routes.
         let Some(own) = desired.own else { return Ok(None) };
         let mut unreachable_since = self.unreachable_since.lock().await;
         let table = RoutingTable::read().await?;
         let mut networks = table.networks();
         networks.retain(|network| network.link != self.device);
-        if let Some(clash) = own_cidr_conflict(own, self.bridge.as_deref(), &networks) {
-            return Err(clash);
+        if let Some(conflict) = own_cidr_conflict(own, self.bridge.as_deref(), &networks) {
+            return Err(RoutesError::PodCidrConflict(conflict));
         }
         let plan = plan(own, &desired.others, self.ip, &networks);
         // Add the address first: cleanup uses it to detect that this agent has changed anything.
@@ -134,14 +134,11 @@ impl KernelRoutes {
         &self,
         table: &RoutingTable,
         plan: &RoutePlan,
-    ) -> Result<Option<u32>, String> {
+    ) -> Result<Option<u32>, RoutesError> {
         if self.mode != RoutingMode::Vxlan || plan.routes.is_empty() {
             return Ok(None);
         }
-        let local = self.ip.ok_or(
-            "the VXLAN tunnel needs an IPv4 node address, but this node does not reach the \
-                members over IPv4",
-        )?;
+        let local = self.ip.ok_or(RoutesError::NoIpv4Address)?;
         let mtu = table.mtu(local).unwrap_or(MTU) - OVERHEAD;
         let device =
             Device { name: self.device.clone(), vni: self.vni, local, mtu }.ensure().await?;
@@ -152,10 +149,10 @@ impl KernelRoutes {
     }
 
     /// Removes the tunnel if no other agent uses it.
-    async fn remove_unused_tunnel(&self, table: &RoutingTable) -> Result<(), String> {
+    async fn remove_unused_tunnel(&self, table: &RoutingTable) -> Result<(), RoutesError> {
         match table.device(&self.device) {
             Some(device) if table.gateways_of_others(self.agent, device).is_empty() => {
-                links::remove(&self.device).await
+                Ok(links::remove(&self.device).await?)
             }
             _ => Ok(()),
         }
@@ -194,7 +191,7 @@ impl KernelRoutes {
         &self,
         plan: &RoutePlan,
         unreachable_since: &mut BTreeMap<String, rt::Instant>,
-    ) -> Result<Vec<String>, String> {
+    ) -> Result<Vec<String>, RoutesError> {
         unreachable_since.retain(|node, _| plan.routes.values().any(|(known, _)| known == node));
         let all: Vec<(&Cidr, &(String, Ipv4Addr))> = plan.routes.iter().collect();
         let start = usize::try_from(rt::random()).unwrap_or_default() % all.len().max(1);
@@ -215,7 +212,7 @@ impl KernelRoutes {
             }
             // The peer may not have its route to this node yet.
             let since = *unreachable_since.entry(node.to_owned()).or_insert_with(rt::now);
-            if rt::now().since(since) >= Duration::from_millis(ROUTES_SILENT) {
+            if rt::now().since(since) >= ROUTES_SILENT {
                 warnings.push(self.unreachable_message(node, machine));
             }
         }
@@ -237,7 +234,7 @@ impl KernelRoutes {
         format!("the pods of node {node} ({machine}) cannot be reached: {remedy}")
     }
 
-    async fn clear(&self) -> Result<(), String> {
+    async fn clear(&self) -> Result<(), RoutesError> {
         let _lock = self.unreachable_since.lock().await;
         let table = RoutingTable::read().await?;
         if !table.labelled(&self.label) {
@@ -254,11 +251,11 @@ impl Routes for KernelRoutes {
     fn apply<'a>(
         &'a self,
         desired: &'a DesiredRoutes,
-    ) -> NetworkFuture<'a, Result<Option<String>, String>> {
+    ) -> NetworkFuture<'a, Result<Option<String>, RoutesError>> {
         Box::pin(self.write(desired))
     }
 
-    fn remove(&self) -> NetworkFuture<'_, Result<(), String>> {
+    fn remove(&self) -> NetworkFuture<'_, Result<(), RoutesError>> {
         Box::pin(self.clear())
     }
 }

@@ -1,22 +1,25 @@
 //! Linux network namespaces, persisted by a bind mount. Only dedicated threads create and enter
 //! them.
+use crate::context::Context as _;
+use node::network::NetworkError;
+
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, setns, unshare};
 use std::path::Path;
 
 /// Creates a namespace at `path` unless one exists there.
-pub(super) async fn make(path: &Path) -> Result<(), String> {
+pub(super) async fn make(path: &Path) -> Result<(), NetworkError> {
     if is_namespace(path) {
         return Ok(());
     }
     let mount_point = path.to_owned();
     inside(None, move || async move {
-        let failed =
-            |error: std::io::Error| format!("cannot mount the pod's network namespace: {error}");
-        std::fs::File::create(&mount_point).map_err(failed)?;
+        const OPERATION: &str = "mount the pod's network namespace";
+        std::fs::File::create(&mount_point).cannot(OPERATION)?;
         let ours = Path::new("/proc/thread-self/ns/net");
         mount(Some(ours), &mount_point, None::<&str>, MsFlags::MS_BIND, None::<&str>)
-            .map_err(|error| failed(error.into()))
+            .cannot(OPERATION)?;
+        Ok(())
     })
     .await
 }
@@ -34,31 +37,24 @@ pub(super) fn is_namespace(path: &Path) -> bool {
 
 /// Runs `body` on a new thread in the namespace at `path`, or in a new namespace. The thread is
 /// never reused.
-pub(super) async fn inside<T, F, R>(path: Option<&Path>, body: F) -> Result<T, String>
+pub(super) async fn inside<T, F, R>(path: Option<&Path>, body: F) -> Result<T, NetworkError>
 where
     T: Send + 'static,
     F: FnOnce() -> R + Send + 'static,
-    R: Future<Output = Result<T, String>>,
+    R: Future<Output = Result<T, NetworkError>>,
 {
-    let file = path
-        .map(std::fs::File::open)
-        .transpose()
-        .map_err(|error| format!("cannot open the pod's network namespace: {error}"))?;
+    let file =
+        path.map(std::fs::File::open).transpose().cannot("open the pod's network namespace")?;
     let (send, receive) = tokio::sync::oneshot::channel();
     let work = move || {
         let moved = match &file {
             Some(file) => setns(file, CloneFlags::CLONE_NEWNET),
             None => unshare(CloneFlags::CLONE_NEWNET),
         };
-        let done = moved
-            .map_err(|error| format!("cannot enter the pod's network namespace: {error}"))
-            .and_then(|()| {
-                let runtime = tokio::runtime::Builder::new_current_thread()
-                    .enable_all()
-                    .build()
-                    .map_err(|error| error.to_string())?;
-                runtime.block_on(body())
-            });
+        let runtime = moved.cannot("enter the pod's network namespace").and_then(|()| {
+            Ok(tokio::runtime::Builder::new_current_thread().enable_all().build()?)
+        });
+        let done = runtime.map_err(NetworkError::from).and_then(|runtime| runtime.block_on(body()));
         let _ = send.send(done);
     };
     #[expect(
@@ -67,5 +63,5 @@ where
             leave its own"
     )]
     std::thread::spawn(work);
-    receive.await.map_err(|_| "the thread in the pod's network namespace died".to_owned())?
+    receive.await.or(Err(NetworkError::NamespaceThreadDied))?
 }

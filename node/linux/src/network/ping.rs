@@ -1,5 +1,7 @@
 //! Checks with ICMP echo which addresses are reachable.
+use crate::context::Context as _;
 use nix::sys::socket::{AddressFamily, SockFlag, SockProtocol, SockType, socket};
+use node::system_error::SystemError;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
@@ -10,13 +12,16 @@ const ATTEMPTS: u32 = 3;
 const TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Returns the addresses that reply.
-pub(super) async fn reachable(targets: &BTreeSet<Ipv4Addr>) -> Result<BTreeSet<Ipv4Addr>, String> {
-    let words = |error: std::io::Error| format!("cannot ping other nodes: {error}");
+pub(super) async fn reachable(
+    targets: &BTreeSet<Ipv4Addr>,
+) -> Result<BTreeSet<Ipv4Addr>, SystemError> {
+    const OPERATION: &str = "ping other nodes";
     let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
     let raw = socket(AddressFamily::Inet, SockType::Raw, flags, SockProtocol::Icmp)
-        .map_err(|error| words(error.into()))?;
+        .map_err(std::io::Error::from)
+        .cannot(OPERATION)?;
     // `sendto` and `recvfrom` are the same for raw and UDP sockets.
-    let socket = UdpSocket::from_std(raw.into()).map_err(words)?;
+    let socket = UdpSocket::from_std(raw.into()).cannot(OPERATION)?;
     #[expect(clippy::cast_possible_truncation, reason = "any 16 bits do")]
     let identifier = rt::random() as u16;
     let mut replied = BTreeSet::new();
@@ -65,13 +70,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_request_has_a_right_sum_and_only_its_reply_answers() {
+    fn an_echo_request_has_a_valid_checksum_and_matches_only_its_reply() {
         for identifier in [0, 1, 0x1234, 0xf7ff, 0xf800, 0xffff] {
-            let words = request(identifier)
+            let sum = request(identifier)
                 .chunks(2)
                 .map(|pair| u32::from(u16::from_be_bytes([pair[0], pair[1]])))
                 .sum::<u32>();
-            assert_eq!((words & 0xffff) + (words >> 16), 0xffff, "{identifier}");
+            assert_eq!((sum & 0xffff) + (sum >> 16), 0xffff, "{identifier}");
             let mut packet = vec![0x45; 20];
             packet.extend(request(identifier));
             assert!(!is_reply(&packet, identifier), "a request is none");

@@ -1,8 +1,10 @@
 //! Reads and changes the host's routing table and the node's pod gateway address with rtnetlink.
-use super::links::{context, open};
+use super::links::open;
+use crate::context::Context as _;
 use futures::TryStreamExt as _;
 use node::network::address::Cidr;
 use node::network::plan::HostNetwork;
+use node::network::routes::RoutesError;
 use rtnetlink::packet_route::address::{AddressAttribute, AddressMessage};
 use rtnetlink::packet_route::link::LinkAttribute;
 use rtnetlink::packet_route::route::{
@@ -82,19 +84,19 @@ impl RouteEntry {
 }
 
 impl RoutingTable {
-    pub(super) async fn read() -> Result<Self, String> {
+    pub(super) async fn read() -> Result<Self, RoutesError> {
         let handle = open()?;
-        let failed = context("cannot read the routing table");
+        const OPERATION: &str = "read the routing table";
         let all = handle.route().get(RouteMessageBuilder::<Ipv4Addr>::new().build()).execute();
         let entries = all
             .try_collect::<Vec<_>>()
             .await
-            .map_err(&failed)?
+            .cannot(OPERATION)?
             .into_iter()
             .filter_map(RouteEntry::read)
             .collect();
         let mut links = BTreeMap::new();
-        for link in handle.link().get().execute().try_collect::<Vec<_>>().await.map_err(&failed)? {
+        for link in handle.link().get().execute().try_collect::<Vec<_>>().await.cannot(OPERATION)? {
             let mut read = Link::default();
             for attribute in link.attributes {
                 match attribute {
@@ -105,7 +107,7 @@ impl RoutingTable {
             }
             links.insert(link.header.index, read);
         }
-        let addresses = handle.address().get().execute().try_collect().await.map_err(&failed)?;
+        let addresses = handle.address().get().execute().try_collect().await.cannot(OPERATION)?;
         Ok(Self { handle, entries, links, addresses })
     }
 
@@ -114,7 +116,7 @@ impl RoutingTable {
         let foreign = self
             .entries
             .iter()
-            .filter(|entry| entry.message.header.protocol != PROTOCOL && entry.range.length > 0);
+            .filter(|entry| entry.message.header.protocol != PROTOCOL && entry.range.length() > 0);
         let network = |entry: &RouteEntry| HostNetwork {
             range: entry.range,
             link: self.links.get(&entry.device).map(|link| link.name.clone()).unwrap_or_default(),
@@ -134,7 +136,7 @@ impl RoutingTable {
         &self,
         agent: u32,
         routes: &BTreeSet<PodRoute>,
-    ) -> Result<(), String> {
+    ) -> Result<(), RoutesError> {
         let ours = |entry: &&RouteEntry| {
             entry.message.header.protocol == PROTOCOL && entry.priority == agent
         };
@@ -150,7 +152,7 @@ impl RoutingTable {
         }) {
             let PodRoute { range, via, device, source } = *pod_route;
             let mut route = RouteMessageBuilder::<Ipv4Addr>::new()
-                .destination_prefix(range.network(), range.length)
+                .destination_prefix(range.network(), range.length())
                 .gateway(via)
                 .pref_source(source)
                 .protocol(PROTOCOL)
@@ -159,15 +161,13 @@ impl RoutingTable {
                 route = route.output_interface(device).onlink();
             }
             let written = self.handle.route().add(route.build()).replace().execute().await;
-            written
-                .map_err(|error| format!("cannot write the route to {range} via {via}: {error}"))?;
+            written.cannot(format_args!("write the route to {range} via {via}"))?;
         }
         let wanted =
             |entry: &&RouteEntry| routes.iter().any(|pod_route| pod_route.range == entry.range);
         for entry in self.entries.iter().filter(ours).filter(|entry| !wanted(entry)) {
             let deleted = self.handle.route().del(entry.message.clone()).execute().await;
-            deleted
-                .map_err(|error| format!("cannot remove the route to {}: {error}", entry.range))?;
+            deleted.cannot(format_args!("remove the route to {}", entry.range))?;
         }
         Ok(())
     }
@@ -195,9 +195,9 @@ impl RoutingTable {
         label: &str,
         ip: Option<Ipv4Addr>,
         bridge: Option<&str>,
-    ) -> Result<(), String> {
+    ) -> Result<(), RoutesError> {
         let Some(lo) = self.device("lo") else {
-            return Err("this host has no loopback interface".into());
+            return Err(RoutesError::NoLoopback);
         };
         let bridge = bridge.and_then(|name| self.device(name));
         let mut exists = false;
@@ -208,13 +208,14 @@ impl RoutingTable {
                 exists = true;
             } else if (ours || former) && local(one) != ip {
                 let deleted = self.handle.address().del(one.clone()).execute().await;
-                deleted.map_err(context("cannot remove an old pod gateway address"))?;
+                deleted.cannot("remove an old pod gateway address")?;
             }
         }
         let Some(ip) = ip.filter(|_| !exists) else { return Ok(()) };
         let mut request = self.handle.address().add(lo, IpAddr::V4(ip), 32).replace();
         request.message_mut().attributes.push(AddressAttribute::Label(label.to_owned()));
-        request.execute().await.map_err(context("cannot assign the pod gateway address"))
+        request.execute().await.cannot("assign the pod gateway address")?;
+        Ok(())
     }
 }
 

@@ -1,8 +1,12 @@
 //! The VXLAN tunnel: one device for all agents of a cluster on a host. It needs neither learning
 //! nor ARP: each peer has permanent FDB and neighbor entries, with a MAC address derived from its
 //! IP address.
-use super::links::{context, index, open};
+use super::links::{index, open};
+use crate::context::Context as _;
+use crate::context::IntoIoError as _;
 use futures::TryStreamExt as _;
+use node::network::routes::RoutesError;
+use node::system_error::SystemError;
 use rtnetlink::packet_route::AddressFamily;
 use rtnetlink::packet_route::link::{InfoData, InfoVxlan, LinkAttribute, LinkInfo, LinkMessage};
 use rtnetlink::packet_route::neighbour::{
@@ -34,7 +38,7 @@ fn mac_address(ip: Ipv4Addr) -> Vec<u8> {
 
 impl Device {
     /// Creates the device, or replaces it if its settings differ. Returns its link index.
-    pub(super) async fn ensure(&self) -> Result<u32, String> {
+    pub(super) async fn ensure(&self) -> Result<u32, RoutesError> {
         let handle = open()?;
         let found = handle
             .link()
@@ -50,20 +54,18 @@ impl Device {
                 return Ok(link.header.index);
             }
             let deleted = handle.link().del(link.header.index).execute().await;
-            deleted.map_err(context("cannot remove an outdated VXLAN device"))?;
+            deleted.cannot("remove an outdated VXLAN device")?;
         }
         let device =
             LinkVxlan::new(&self.name, self.vni).port(PORT).local(self.local).learning(false);
         let device = device.address(mac_address(self.local)).mtu(self.mtu).up().build();
-        handle.link().add(device).execute().await.map_err(|error| {
-            format!(
-                "cannot create the VXLAN device (UDP port {PORT}): {error}; if this kernel lacks \
-                 VXLAN, choose --pod-routes direct"
-            )
-        })?;
-        index(&handle, &self.name)
+        handle
+            .link()
+            .add(device)
+            .execute()
             .await
-            .ok_or_else(|| "the VXLAN device was deleted right after its creation".to_owned())
+            .map_err(|error| RoutesError::CreateTunnel { port: PORT, source: error.into_io() })?;
+        index(&handle, &self.name).await.ok_or(RoutesError::TunnelDeleted)
     }
 
     fn matches(&self, link: &LinkMessage) -> bool {
@@ -91,7 +93,7 @@ impl Device {
 }
 
 /// Replaces the device's permanent FDB and neighbor entries.
-pub(super) async fn set_peers(device: u32, wanted: &BTreeSet<Ipv4Addr>) -> Result<(), String> {
+pub(super) async fn set_peers(device: u32, wanted: &BTreeSet<Ipv4Addr>) -> Result<(), RoutesError> {
     let handle = open()?;
     for family in [AddressFamily::Bridge, AddressFamily::Inet] {
         let mut known = BTreeSet::new();
@@ -101,7 +103,7 @@ pub(super) async fn set_peers(device: u32, wanted: &BTreeSet<Ipv4Addr>) -> Resul
                 _ if entry.header.state != NeighbourState::Permanent => {}
                 _ => {
                     let deleted = handle.neighbours().del(entry).execute().await;
-                    deleted.map_err(context("cannot remove a VXLAN peer"))?;
+                    deleted.cannot("remove a VXLAN peer")?;
                 }
             }
         }
@@ -115,7 +117,7 @@ pub(super) async fn set_peers(device: u32, wanted: &BTreeSet<Ipv4Addr>) -> Resul
                     .add(device, IpAddr::V4(*ip))
                     .link_layer_address(&mac_address(*ip))
             };
-            request.replace().execute().await.map_err(context("cannot add a VXLAN peer"))?;
+            request.replace().execute().await.cannot("add a VXLAN peer")?;
         }
     }
     Ok(())
@@ -125,10 +127,9 @@ async fn entries(
     handle: &Handle,
     device: u32,
     family: AddressFamily,
-) -> Result<Vec<NeighbourMessage>, String> {
+) -> Result<Vec<NeighbourMessage>, SystemError> {
     let all = handle.neighbours().get().set_address_family(family).execute();
-    let all: Vec<NeighbourMessage> =
-        all.try_collect().await.map_err(context("cannot list the VXLAN peers"))?;
+    let all: Vec<NeighbourMessage> = all.try_collect().await.cannot("list the VXLAN peers")?;
     Ok(all.into_iter().filter(|entry| entry.header.ifindex == device).collect())
 }
 

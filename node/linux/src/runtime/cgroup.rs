@@ -107,9 +107,9 @@ pub(super) fn view(bundle: &Path, cgroup: &str, privileged: bool) -> io::Result<
     if unified() {
         return Ok(vec![mount(root, "cgroup", Path::new("cgroup"))]);
     }
-    let place = bundle.join(VIEW);
-    std::fs::create_dir_all(&place)?;
-    let mut mounts = vec![mount(root, "bind", &place)];
+    let view_dir = bundle.join(VIEW);
+    std::fs::create_dir_all(&view_dir)?;
+    let mut mounts = vec![mount(root, "bind", &view_dir)];
     for entry in std::fs::read_dir(root)? {
         let entry = entry?;
         let name = entry.file_name();
@@ -118,9 +118,9 @@ pub(super) fn view(bundle: &Path, cgroup: &str, privileged: bool) -> io::Result<
             continue;
         }
         if entry.file_type()?.is_symlink() {
-            symlink(std::fs::read_link(entry.path())?, place.join(&name))?;
+            symlink(std::fs::read_link(entry.path())?, view_dir.join(&name))?;
         } else {
-            std::fs::create_dir_all(place.join(&name))?;
+            std::fs::create_dir_all(view_dir.join(&name))?;
             mounts.push(mount(
                 &root.join(&name),
                 "bind",

@@ -6,10 +6,12 @@ mod spec;
 mod stream;
 
 use super::{cgroup, oci};
+use crate::context::Context as _;
 use crate::limits::{CRI_NETWORK_TRIES, CRI_NETWORK_WAIT, CRI_PULL_WAIT, CRI_WAIT};
 use crate::network::cni::CniPaths;
 use client::CriClient;
 use messages as cri;
+use node::image::ImageError;
 use node::image::reference::Reference;
 use node::pod::resources::Limits;
 use node::runtime::{
@@ -106,7 +108,7 @@ impl Cri {
         let pulled =
             self.client.call_within(CRI_PULL_WAIT, method!(image "PullImage"), request).await;
         let pulled: cri::PullImageResponse = pulled.map_err(|error| match error {
-            RuntimeError::Config(error) => RuntimeError::InvalidImage(error),
+            RuntimeError::Config(error) => RuntimeError::InvalidImage(ImageError::Refused(error)),
             error => RuntimeError::Pull(error.to_string()),
         })?;
         let found = self.image_status(&pulled.image_ref).await?;
@@ -139,7 +141,7 @@ impl Cri {
                 return Err(RuntimeError::Failed(error));
             }
             tries += 1;
-            rt::sleep(Duration::from_millis(CRI_NETWORK_WAIT)).await;
+            rt::sleep(CRI_NETWORK_WAIT).await;
         }
     }
 
@@ -147,9 +149,7 @@ impl Cri {
         if !spec.host_network {
             self.wait_for_network().await?;
         }
-        std::fs::create_dir_all(&spec.log_dir).map_err(|error| {
-            RuntimeError::Failed(format!("cannot create the pod's log directory: {error}"))
-        })?;
+        std::fs::create_dir_all(&spec.log_dir).cannot("create the pod's log directory")?;
         let request = cri::RunSandboxRequest { config: Some(spec::sandbox(&spec)) };
         let response: cri::RunSandboxResponse =
             self.client.call(method!("RunPodSandbox"), request).await?;
@@ -173,7 +173,8 @@ impl Cri {
         let stop = || self.client.call(method!("StopPodSandbox"), request.clone());
         ignore_not_found(match stop().await {
             // containerd 1.6 sometimes loses the connection to the shim that it is stopping. The
-            // call is idempotent.
+            // call is idempotent. The status has the code `Unknown`, so only its message shows the
+            // cause.
             Err(RuntimeError::Failed(error)) if error.contains("ttrpc: closed") => stop().await,
             done => done,
         })
@@ -220,9 +221,7 @@ impl Cri {
             ));
         }
         let ips = spec::sandbox_view(status, Vec::new()).ips;
-        let files = write_files(&pod, &spec, &ips).map_err(|error| {
-            RuntimeError::Failed(format!("cannot create the container's files: {error}"))
-        })?;
+        let files = write_files(&pod, &spec, &ips).cannot("create the container's files")?;
         let mut config = spec::container(&pod, &spec, &files);
         if !spec.target.is_empty()
             && let Some(target) = spec.target_in(&self.view(sandbox).await?)?
@@ -464,7 +463,7 @@ impl Runtime for Cri {
             // Round up to whole seconds, because 0 would kill at once.
             let timeout = i64::try_from(grace.div_ceil(1_000)).unwrap_or(i64::MAX);
             let request = cri::StopContainerRequest { container_id: container.to_owned(), timeout };
-            let wait = grace.saturating_add(CRI_WAIT);
+            let wait = Duration::from_millis(grace).saturating_add(CRI_WAIT);
             self.client
                 .call_within(wait, method!("StopContainer"), request)
                 .await

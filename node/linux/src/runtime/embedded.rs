@@ -1,5 +1,6 @@
 //! The built-in runtime: one shim process for each pod. `oci` and `process` have the
 //! engine-specific parts. All state is on disk, so a restarted agent finds the running containers.
+use crate::context::Context as _;
 use crate::disk_usage;
 use crate::image::registry;
 use crate::image::store::ImageStore;
@@ -9,6 +10,7 @@ use crate::shim::protocol::{
     self, CONTAINER_FILE, CONTAINERS, ContainerRecord, Engine, LOST_FILE, ProcessSpec,
     SANDBOX_FILE, STATE_FILE, SandboxRecord, ShimReply, ShimRequest, StateRecord,
 };
+use model::backoff::doubling;
 use node::network::PodNetwork;
 use node::pod::resources::Limits;
 use node::runtime::container_log;
@@ -51,7 +53,7 @@ impl Embedded {
         limitations: Vec<String>,
     ) -> Result<Self, RuntimeError> {
         let dir = dir.join("sandboxes");
-        std::fs::create_dir_all(&dir).map_err(failed("cannot create the runtime's directory"))?;
+        std::fs::create_dir_all(&dir).cannot("create the runtime's directory")?;
         if engine == Engine::Oci {
             cgroup::prepare();
         }
@@ -127,8 +129,7 @@ impl Embedded {
                 Ok(0) => {}
                 Ok(count) => tracing::info!(count, "removed unused image layers and blobs"),
                 Err(error) => {
-                    tracing::warn!(
-                        error,
+                    tracing::warn!(%error,
                         "cannot remove unused image layers, will retry after the next pull"
                     )
                 }
@@ -138,8 +139,7 @@ impl Embedded {
 
     async fn start_shim(&self, id: &str) -> Result<(), RuntimeError> {
         let dir = self.sandbox_dir(id);
-        let log = std::fs::File::create(dir.join("shim.log"))
-            .map_err(failed("cannot create the shim's log"))?;
+        let log = std::fs::File::create(dir.join("shim.log")).cannot("create the shim's log")?;
         let mut command = tokio::process::Command::new(&self.shim);
         command
             .arg("pod-shim")
@@ -149,15 +149,10 @@ impl Embedded {
             .stderr(log)
             .env_clear()
             .current_dir("/");
-        let mut child = command.spawn().map_err(failed("cannot start the pod's shim"))?;
+        let mut child = command.spawn().cannot("start the pod's shim")?;
         let mut line = String::new();
-        let out = child
-            .stdout
-            .take()
-            .ok_or_else(|| RuntimeError::Failed("the shim has no stdout pipe".into()))?;
-        let read =
-            rt::timeout(Duration::from_millis(SHIM_WAIT), BufReader::new(out).read_line(&mut line))
-                .await;
+        let out = child.stdout.take().expect("stdout is piped");
+        let read = rt::timeout(SHIM_WAIT, BufReader::new(out).read_line(&mut line)).await;
         if line.trim() != "ready" {
             let _ = child.start_kill();
             let stderr = std::fs::read_to_string(dir.join("shim.log")).unwrap_or_default();
@@ -188,7 +183,7 @@ impl Embedded {
             let reply: ShimReply = serde_json::from_slice(&read_line(&mut stream).await?)?;
             Ok::<_, std::io::Error>((stream, reply))
         };
-        match rt::timeout(Duration::from_millis(SHIM_WAIT), exchange).await {
+        match rt::timeout(SHIM_WAIT, exchange).await {
             None => {
                 Err(RuntimeError::Failed(format!("the shim of sandbox {sandbox} does not respond")))
             }
@@ -221,12 +216,7 @@ impl Embedded {
             };
             let _ = listen.await;
             // A killed process closes its files one by one, so the lock may outlast the socket.
-            for _ in 0..SHIM_WAIT / 20 {
-                if !protocol::alive(&dir) {
-                    break;
-                }
-                rt::sleep(Duration::from_millis(20)).await;
-            }
+            wait_for_exit(&dir).await;
             if !protocol::alive(&dir) {
                 // Kill its containers, because their exit can no longer be recorded.
                 match engine {
@@ -241,14 +231,11 @@ impl Embedded {
     async fn create_sandbox(&self, spec: SandboxSpec) -> Result<String, RuntimeError> {
         let id = format!("{}{:08x}", prefix(&spec.uid), rt::random() >> 32);
         let dir = self.sandbox_dir(&id);
-        std::fs::create_dir_all(dir.join(CONTAINERS))
-            .map_err(failed("cannot create the sandbox's directory"))?;
+        std::fs::create_dir_all(dir.join(CONTAINERS)).cannot("create the sandbox's directory")?;
         let followed = spec.clone();
         let made = async {
             let address = match (self.engine, spec.host_network) {
-                (Engine::Oci, false) => {
-                    Some(self.network.attach(&id, &spec).await.map_err(RuntimeError::Failed)?)
-                }
+                (Engine::Oci, false) => Some(self.network.attach(&id, &spec).await?),
                 _ => None,
             };
             let (netns, ips) =
@@ -266,7 +253,7 @@ impl Embedded {
                 oci::write_pod_files(&dir, &record).map_err(RuntimeError::Failed)?;
             }
             protocol::write_file(&dir.join(SANDBOX_FILE), &record)
-                .map_err(failed("cannot save the sandbox's record"))?;
+                .cannot("save the sandbox's record")?;
             self.start_shim(&id).await
         };
         if let Err(error) = made.await {
@@ -283,12 +270,7 @@ impl Embedded {
         let dir = self.sandbox_dir(id);
         if protocol::alive(&dir) {
             let _ = self.call_shim(id, &ShimRequest::End).await;
-            for _ in 0..SHIM_WAIT / 20 {
-                if !protocol::alive(&dir) {
-                    break;
-                }
-                rt::sleep(Duration::from_millis(20)).await;
-            }
+            wait_for_exit(&dir).await;
             if protocol::alive(&dir) {
                 return Err(RuntimeError::Failed(format!(
                     "timed out waiting for the shim of sandbox {id} to exit"
@@ -311,7 +293,7 @@ impl Embedded {
             record.stopped = true;
             record.ips.clear();
             protocol::write_file(&dir.join(SANDBOX_FILE), &record)
-                .map_err(failed("cannot save the sandbox's record"))?;
+                .cannot("save the sandbox's record")?;
         }
         Ok(())
     }
@@ -329,8 +311,8 @@ impl Embedded {
             return Ok(None);
         };
         let state = self.container(&target)?.1.join(STATE_FILE);
-        let state: StateRecord = protocol::read_file(&state)
-            .map_err(failed("cannot read the target container's state"))?;
+        let state: StateRecord =
+            protocol::read_file(&state).cannot("read the target container's state")?;
         Ok(Some(format!("/proc/{}/ns/pid", state.pid).into()))
     }
 
@@ -340,14 +322,14 @@ impl Embedded {
         spec: ContainerSpec,
     ) -> Result<String, RuntimeError> {
         let record = self.sandbox(sandbox)?;
-        let _held = self.images.hold().map_err(RuntimeError::Failed)?;
+        let _store_lock = self.images.hold()?;
         let processes = self.target_pid_namespace(sandbox, &spec)?;
         let image = registry::find(&self.images, &spec.image)
             .await?
             .ok_or_else(|| RuntimeError::NotFound(format!("image {} not found", spec.image)))?;
         let id = format!("{sandbox}.{:016x}", rt::random());
         let dir = self.sandbox_dir(sandbox).join(CONTAINERS).join(&id);
-        std::fs::create_dir_all(&dir).map_err(failed("cannot create the container's directory"))?;
+        std::fs::create_dir_all(&dir).cannot("create the container's directory")?;
         let log = record.spec.log_dir.join(&spec.log_path);
         let made = match self.engine {
             Engine::Oci => oci::resolve(&record, &spec, &image).and_then(|run| {
@@ -380,7 +362,8 @@ impl Embedded {
         };
         let written = made.and_then(|container| {
             protocol::write_file(&dir.join(CONTAINER_FILE), &container)
-                .map_err(failed("cannot save the container's record"))
+                .cannot("save the container's record")?;
+            Ok(())
         });
         if let Err(error) = written {
             let _ = std::fs::remove_dir_all(&dir);
@@ -400,12 +383,12 @@ impl Embedded {
         };
         let soft =
             if record.run.stop_signal == 0 { nix::libc::SIGTERM } else { record.run.stop_signal };
-        let steps = [(soft, grace), (nix::libc::SIGKILL, SHIM_WAIT)];
+        let steps = [(soft, Duration::from_millis(grace)), (nix::libc::SIGKILL, SHIM_WAIT)];
         for (signal, wait) in steps {
             if ended() {
                 return Ok(());
             }
-            if wait == 0 {
+            if wait.is_zero() {
                 continue;
             }
             match self.call_shim(&sandbox, &ShimRequest::Signal { id: id.to_owned(), signal }).await
@@ -413,11 +396,11 @@ impl Embedded {
                 Ok(_) | Err(RuntimeError::State(_)) => {}
                 Err(error) => return Err(error),
             }
-            let until = rt::now().after(Duration::from_millis(wait));
-            let mut pause = 5;
+            let until = rt::now().after(wait);
+            let mut pause = Duration::from_millis(5);
             while !ended() && rt::now() < until {
-                rt::sleep(Duration::from_millis(pause)).await;
-                pause = (pause * 2).min(100);
+                rt::sleep(pause).await;
+                pause = doubling(pause, 1, Duration::from_millis(100));
             }
         }
         if ended() {
@@ -505,8 +488,7 @@ impl Embedded {
             cgroup::limit(&cgroup::dirs(&oci::cgroup(&self.sandbox(&sandbox)?, id)), limits)?;
         }
         container.spec.set_limits(limits);
-        protocol::write_file(&path, &container)
-            .map_err(failed("cannot save the container's record"))?;
+        protocol::write_file(&path, &container).cannot("save the container's record")?;
         self.limit_pod(&sandbox);
         Ok(())
     }
@@ -592,16 +574,20 @@ fn lost_since(dir: &Path) -> u64 {
 
 fn remove_tree(dir: &Path) -> Result<(), RuntimeError> {
     match std::fs::remove_dir_all(dir) {
-        Ok(()) => Ok(()),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
-        Err(error) => {
-            Err(RuntimeError::Failed(format!("cannot remove {}: {error}", dir.display())))
-        }
+        result => Ok(result.cannot_on("remove", dir)?),
     }
 }
 
-fn failed(message: &'static str) -> impl Fn(std::io::Error) -> RuntimeError {
-    move |error| RuntimeError::Failed(format!("{message}: {error}"))
+/// Waits until the shim in `dir` has exited, but at most for `SHIM_WAIT`.
+async fn wait_for_exit(dir: &Path) {
+    const INTERVAL: Duration = Duration::from_millis(20);
+    for _ in 0..SHIM_WAIT.as_millis() / INTERVAL.as_millis() {
+        if !protocol::alive(dir) {
+            break;
+        }
+        rt::sleep(INTERVAL).await;
+    }
 }
 
 /// Reads one line without buffering, because the caller reads the bytes after it.
@@ -640,7 +626,7 @@ impl Runtime for Embedded {
     }
 
     fn images(&self) -> RuntimeFuture<'_, Vec<ImageInfo>> {
-        Box::pin(async move { self.images.all().map_err(RuntimeError::Failed) })
+        Box::pin(async move { self.images.all().map_err(RuntimeError::ImageStore) })
     }
 
     fn layers<'a>(&'a self, name: &'a str) -> RuntimeFuture<'a, Vec<PathBuf>> {

@@ -506,7 +506,7 @@ mod tests {
     }
 
     #[test]
-    fn capabilities_follow_the_pod_and_the_machine() {
+    fn capabilities_follow_the_security_context_and_the_bounding_set() {
         assert_eq!(caps(ContainerSpec::default()).len(), 14);
         assert_eq!(
             caps(ContainerSpec {
@@ -551,7 +551,7 @@ mod tests {
     }
 
     #[test]
-    fn names_of_signals() {
+    fn stop_signals_are_parsed_by_name() {
         for (text, number) in [
             ("", 0),
             ("SIGQUIT", 3),

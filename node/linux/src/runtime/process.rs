@@ -1,6 +1,7 @@
 //! Prepares containers that the shim runs as plain processes: no namespaces, no mounts, the host's
 //! network.
 use super::user;
+use crate::context::Context as _;
 use crate::image::Image;
 use crate::shim::protocol::{self, CONTAINERS, ProcessSpec, STATE_FILE, StateRecord};
 use model::reserved_names::mount_variable;
@@ -27,7 +28,7 @@ pub fn limitations(cause: &str) -> Vec<String> {
 /// Resolves command, user and environment, and copies the image's files to `dir`.
 ///
 /// # Errors
-/// `Config` if there is no command or the user is invalid, `Failed` if the copy fails.
+/// `Config` if there is no command or the user is invalid, `System` if the copy fails.
 pub fn resolve(
     spec: &ContainerSpec,
     image: &Image,
@@ -57,9 +58,7 @@ pub fn resolve(
         false => {
             let root = dir.join("root");
             for lower in image.lowers.iter().rev() {
-                merge(lower, &root).map_err(|cause| {
-                    RuntimeError::Failed(format!("cannot copy the image's files: {cause}"))
-                })?;
+                merge(lower, &root).cannot("copy the image's files")?;
             }
             Some(root)
         }

@@ -51,13 +51,15 @@ fn local_profile(name: &str) -> Result<Value, RuntimeError> {
 }
 
 fn default_profile(capabilities: &[String]) -> Value {
-    let held = |name: &str| capabilities.iter().any(|held| held.strip_prefix("CAP_") == Some(name));
+    let has = |name: &str| {
+        capabilities.iter().any(|capability| capability.strip_prefix("CAP_") == Some(name))
+    };
     let lines = DEFAULT
         .lines()
         .filter(|line| !line.starts_with('#'))
         .filter_map(|line| line.split_once(' '));
     let names: Vec<&str> = lines
-        .filter(|(who, _)| *who == "always" || held(who))
+        .filter(|(condition, _)| *condition == "always" || has(condition))
         .flat_map(|(_, names)| names.split(' '))
         .collect();
     let allow = |name: &str, operator: &str, value: u64, second: u64| {
@@ -71,7 +73,7 @@ fn default_profile(capabilities: &[String]) -> Value {
         allow("socket", "SCMP_CMP_GT", AF_VSOCK, 0),
     ];
     calls.extend(PERSONALITIES.map(|value| allow("personality", "SCMP_CMP_EQ", value, 0)));
-    if !held("SYS_ADMIN") {
+    if !has("SYS_ADMIN") {
         calls.push(allow("clone", "SCMP_CMP_MASKED_EQ", NEW_NAMESPACES, 0));
         // A filter cannot read the flags of `clone3`, which are in memory. On ENOSYS, C libraries
         // fall back to `clone`.
@@ -107,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn calls_follow_the_capabilities() {
+    fn the_default_profile_allows_system_calls_by_capability() {
         let names = |capabilities: &[&str]| {
             let capabilities: Vec<String> = capabilities.iter().map(|&name| name.into()).collect();
             let spec = ContainerSpec {
@@ -136,9 +138,9 @@ mod tests {
             filter(&ContainerSpec { seccomp, privileged, ..ContainerSpec::default() }, &[])
                 .map(|found| found.is_some())
         };
-        assert_eq!(filtered(None, false), Ok(false));
-        assert_eq!(filtered(Some(SeccompProfile::Unconfined), false), Ok(false));
-        assert_eq!(filtered(Some(SeccompProfile::RuntimeDefault), true), Ok(false));
+        assert_eq!(filtered(None, false).ok(), Some(false));
+        assert_eq!(filtered(Some(SeccompProfile::Unconfined), false).ok(), Some(false));
+        assert_eq!(filtered(Some(SeccompProfile::RuntimeDefault), true).ok(), Some(false));
         for name in ["../x.json", "/etc/x.json", "none.json"] {
             assert!(matches!(
                 filtered(Some(SeccompProfile::Localhost(name.into())), false),

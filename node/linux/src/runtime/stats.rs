@@ -16,7 +16,7 @@ fn read(path: impl AsRef<Path>) -> String {
 fn field(text: &str, label: &str) -> Option<u64> {
     let mut lines = text.lines().map(str::split_whitespace);
     lines.find_map(
-        |mut words| if words.next()? == label { words.next()?.parse().ok() } else { None },
+        |mut fields| if fields.next()? == label { fields.next()?.parse().ok() } else { None },
     )
 }
 

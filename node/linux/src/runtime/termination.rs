@@ -57,7 +57,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_end_counts() {
+    fn termination_message_keeps_the_end_of_a_long_text() {
         let dir = tempfile::tempdir().expect("a directory");
         let (file, log) = (dir.path().join("file"), dir.path().join("log"));
         let messages = |written: &str, logged: &str| {

@@ -114,7 +114,7 @@ mod tests {
     use crate::image::ImageConfig;
 
     #[test]
-    fn numbers_names_and_root() {
+    fn users_and_groups_resolve_by_number_or_name_and_run_as_non_root_is_enforced() {
         let dir = tempfile::tempdir().expect("a directory");
         std::fs::create_dir(dir.path().join("etc")).expect("makes");
         std::fs::write(
@@ -146,14 +146,17 @@ mod tests {
             ask("app", ContainerSpec { user: Some(5), group: Some(6), ..spec() }),
             Ok((5, 6))
         );
-        let groups = |spec| resolve(&spec, &image("app")).map(|(_, _, groups)| groups);
+        let groups = |spec| resolve(&spec, &image("app")).map(|(_, _, groups)| groups).ok();
         let asked = ContainerSpec { groups: vec![2_000, 4], ..spec() };
-        assert_eq!(groups(asked.clone()), Ok(vec![4, 8, 1_002, 2_000]));
+        assert_eq!(groups(asked.clone()), Some(vec![4, 8, 1_002, 2_000]));
         assert_eq!(
             groups(ContainerSpec { groups_strict: true, ..asked }),
-            Ok(vec![4, 1_002, 2_000])
+            Some(vec![4, 1_002, 2_000])
         );
-        assert_eq!(groups(ContainerSpec { user: Some(7), group: Some(9), ..spec() }), Ok(vec![9]));
+        assert_eq!(
+            groups(ContainerSpec { user: Some(7), group: Some(9), ..spec() }),
+            Some(vec![9])
+        );
         assert!(ask("nobody", spec()).is_err_and(|error| error.contains("passwd")));
         assert!(
             ask("", ContainerSpec { must_not_be_root: true, ..spec() })

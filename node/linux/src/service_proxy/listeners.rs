@@ -12,7 +12,6 @@ use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{Mutex, Semaphore, watch};
 
@@ -90,7 +89,7 @@ async fn accept(
                 tracing::debug!(
                     %error, "cannot accept a connection on the port of a Service, will retry"
                 );
-                rt::sleep(Duration::from_millis(SERVICE_ACCEPT_WAIT)).await;
+                rt::sleep(SERVICE_ACCEPT_WAIT).await;
                 continue;
             }
         };
@@ -150,5 +149,5 @@ async fn answer_health_check(client: TcpStream, port: Arc<ServicePort>) {
     let serving =
         http1::Builder::new().keep_alive(false).serve_connection(TokioIo::new(client), respond);
     // An error concerns only this client.
-    let _ = rt::timeout(Duration::from_millis(SERVICE_CONNECT_WAIT), serving).await;
+    let _ = rt::timeout(SERVICE_CONNECT_WAIT, serving).await;
 }

@@ -7,6 +7,7 @@ use super::conntrack;
 use super::listeners::HealthChecks;
 use crate::nft;
 use node::network::address::Cidr;
+use node::network::nft::NftError;
 use node::service_proxy::table::{Protocol, ServicePort};
 use node::service_proxy::{ProxyFuture, ServiceProxy, UnservedPort, remove_taken_ports};
 use render::{NodeNetwork, render};
@@ -52,7 +53,7 @@ impl Nftables {
         NodeNetwork { pod_ranges, bridge_netfilter: seen }
     }
 
-    async fn write(&self, servers: Vec<ServicePort>) -> Result<(), String> {
+    async fn write(&self, servers: Vec<ServicePort>) -> Result<(), NftError> {
         let ruleset = render(&servers, &self.node_network());
         let mut written = self.written.lock().await;
         if written.ruleset.as_ref() == Some(&ruleset) {
@@ -62,8 +63,7 @@ impl Nftables {
         match written.ruleset.take() {
             Some(before) => {
                 if let Err(error) = nft::apply(&ruleset.diff_script(&before, &self.table)).await {
-                    tracing::warn!(
-                        error,
+                    tracing::warn!(%error,
                         "incremental update of the Service rules failed; rewriting the whole \
                          nftables table"
                     );
@@ -78,7 +78,7 @@ impl Nftables {
         Ok(())
     }
 
-    async fn restore_rules(&self) -> Result<(), String> {
+    async fn restore_rules(&self) -> Result<(), NftError> {
         let written = self.written.lock().await;
         match &written.ruleset {
             Some(ruleset) if !nft::table_exists(&self.table).await => {
@@ -91,7 +91,7 @@ impl Nftables {
         }
     }
 
-    async fn clear(&self) -> Result<(), String> {
+    async fn clear(&self) -> Result<(), NftError> {
         self.health_checks.apply(&[]).await;
         let mut written = self.written.lock().await;
         *written = AppliedRules::default();
@@ -124,11 +124,11 @@ impl ServiceProxy for Nftables {
     }
 
     fn restore(&self) -> ProxyFuture<'_> {
-        Box::pin(self.restore_rules())
+        Box::pin(async { Ok(self.restore_rules().await?) })
     }
 
     fn remove<'a>(&'a self) -> ProxyFuture<'a> {
-        Box::pin(self.clear())
+        Box::pin(async { Ok(self.clear().await?) })
     }
 
     fn set_pod_ranges(&self, ranges: &[Cidr]) {

@@ -10,7 +10,6 @@ use node::service_proxy::{ProxyFuture, ServiceProxy, UnservedPort};
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::net::TcpStream;
 
 pub struct Userspace {
@@ -106,9 +105,7 @@ async fn forward(mut client: TcpStream, port: Arc<ServicePort>, count: usize) {
     let (later, first) = targets.split_at(count.checked_rem(targets.len()).unwrap_or(0));
     for target in first.iter().chain(later) {
         let connect = TcpStream::connect((target.ip, target.port));
-        if let Some(Ok(mut upstream)) =
-            rt::timeout(Duration::from_millis(SERVICE_CONNECT_WAIT), connect).await
-        {
+        if let Some(Ok(mut upstream)) = rt::timeout(SERVICE_CONNECT_WAIT, connect).await {
             // An error concerns only the two peers.
             let _ = client.set_nodelay(true).and(upstream.set_nodelay(true));
             let _ = tokio::io::copy_bidirectional(&mut client, &mut upstream).await;

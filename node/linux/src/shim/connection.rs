@@ -1,12 +1,13 @@
 //! The state and buffers of one connection to the shim. The event loop does its I/O.
 use super::protocol::ShimReply;
+use crate::context::Context as _;
 use crate::limits::FORWARD_CONNECT_WAIT;
 use nix::errno::Errno;
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, SockaddrIn, connect, socket};
+use node::system_error::SystemError;
 use std::net::TcpStream;
 use std::os::fd::AsRawFd as _;
 use std::os::unix::net::UnixStream;
-use std::time::Duration;
 
 pub(super) enum SessionState {
     AwaitingRequest,
@@ -57,15 +58,15 @@ impl Session {
     }
 
     /// Starts connecting to a port of the pod without blocking the shim's only thread.
-    pub(super) fn connect(&mut self, port: u16) -> Result<(), String> {
-        let failed = |error: Errno| format!("cannot connect to port {port} in the pod: {error}");
+    pub(super) fn connect(&mut self, port: u16) -> Result<(), SystemError> {
+        let operation = format!("connect to port {port} in the pod");
         let flags = SockFlag::SOCK_NONBLOCK | SockFlag::SOCK_CLOEXEC;
-        let peer = socket(AddressFamily::Inet, SockType::Stream, flags, None).map_err(failed)?;
+        let peer = socket(AddressFamily::Inet, SockType::Stream, flags, None).cannot(&operation)?;
         match connect(peer.as_raw_fd(), &SockaddrIn::new(127, 0, 0, 1, port)) {
-            Ok(()) | Err(Errno::EINPROGRESS) => {}
-            Err(error) => return Err(failed(error)),
+            Err(Errno::EINPROGRESS) => {}
+            result => result.cannot(&operation)?,
         }
-        let until = rt::now().after(Duration::from_millis(FORWARD_CONNECT_WAIT));
+        let until = rt::now().after(FORWARD_CONNECT_WAIT);
         self.state = SessionState::Connecting { peer: peer.into(), port, until };
         Ok(())
     }

@@ -1,15 +1,16 @@
 //! Pseudoterminals: opening, resizing, and the OCI console socket.
+use crate::context::Context as _;
 use nix::libc;
 use nix::sys::socket::{ControlMessageOwned, MsgFlags, recvmsg};
+use node::system_error::SystemError;
 use std::io::IoSliceMut;
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
 use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 
 /// A new terminal: (master, slave).
-pub(super) fn open() -> Result<(OwnedFd, OwnedFd), String> {
-    let pair = nix::pty::openpty(None, None)
-        .map_err(|error| format!("cannot open a terminal: {error}"))?;
+pub(super) fn open() -> Result<(OwnedFd, OwnedFd), SystemError> {
+    let pair = nix::pty::openpty(None, None).cannot("open a terminal")?;
     Ok((pair.master, pair.slave))
 }
 
@@ -37,24 +38,23 @@ pub(super) struct ConsoleSocket {
 }
 
 impl ConsoleSocket {
-    pub(super) fn open(dir: &Path) -> Result<Self, String> {
-        let failed =
-            |error: std::io::Error| format!("cannot listen on the console socket: {error}");
+    pub(super) fn open(dir: &Path) -> Result<Self, SystemError> {
+        const OPERATION: &str = "listen on the console socket";
         let path = dir.join("console.sock");
         let _ = std::fs::remove_file(&path);
         // A socket's path has at most 107 bytes, so it is named through the open directory.
-        let open = std::fs::File::open(dir).map_err(failed)?;
+        let open = std::fs::File::open(dir).cannot(OPERATION)?;
         let listener =
             UnixListener::bind(format!("/proc/self/fd/{}/console.sock", open.as_raw_fd()))
-                .map_err(failed)?;
+                .cannot(OPERATION)?;
         Ok(Self { path, listener })
     }
 
-    pub(super) fn receive(self) -> Result<OwnedFd, String> {
-        let failed = |error: &dyn std::fmt::Display| format!("cannot receive a terminal: {error}");
-        self.listener.set_nonblocking(true).map_err(|error| failed(&error))?;
+    pub(super) fn receive(self) -> Result<OwnedFd, SystemError> {
+        const OPERATION: &str = "receive a terminal";
+        self.listener.set_nonblocking(true).cannot(OPERATION)?;
         // The container has connected before its start returned; if not, it never will.
-        let (stream, _) = self.listener.accept().map_err(|error| failed(&error))?;
+        let (stream, _) = self.listener.accept().cannot(OPERATION)?;
         let _ = std::fs::remove_file(&self.path);
         let mut bytes = [0; 4096];
         let mut parts = [IoSliceMut::new(&mut bytes)];
@@ -65,8 +65,8 @@ impl ConsoleSocket {
             Some(&mut space),
             MsgFlags::MSG_CMSG_CLOEXEC,
         )
-        .map_err(|error| failed(&error))?;
-        for control in message.cmsgs().map_err(|error| failed(&error))? {
+        .cannot(OPERATION)?;
+        for control in message.cmsgs().cannot(OPERATION)? {
             if let ControlMessageOwned::ScmRights(fds) = control
                 && let Some(fd) = fds.first()
             {
@@ -74,6 +74,6 @@ impl ConsoleSocket {
                 return Ok(unsafe { OwnedFd::from_raw_fd(*fd) });
             }
         }
-        Err(failed(&"the message has no file descriptor"))
+        Err(std::io::Error::other("the message has no file descriptor")).cannot(OPERATION)
     }
 }

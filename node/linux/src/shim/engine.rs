@@ -1,16 +1,17 @@
 //! Dispatches the shim's process operations to the sandbox's engine: libcontainer or plain child
 //! processes.
 use super::child::ChildProcess;
+use super::error::ShimError;
 use super::protocol::{ContainerRecord, Engine, ProcessSpec, SandboxRecord};
 use super::{oci, process};
 use node::runtime::ExecSpec;
 use std::path::Path;
 
 /// Enters the pod's namespaces. Must run before any container starts.
-pub(super) fn enter(dir: &Path, record: &SandboxRecord) -> Result<(), String> {
+pub(super) fn enter(dir: &Path, record: &SandboxRecord) -> Result<(), ShimError> {
     match record.engine {
         Engine::Process => Ok(()),
-        Engine::Oci => oci::enter(dir, record),
+        Engine::Oci => oci::enter(dir, record).map_err(ShimError::Oci),
     }
 }
 
@@ -18,10 +19,10 @@ pub(super) fn start(
     engine: Engine,
     dir: &Path,
     record: &ContainerRecord,
-) -> Result<ChildProcess, String> {
+) -> Result<ChildProcess, ShimError> {
     match engine {
         Engine::Process => process::start(&record.run, record.spec.tty, record.spec.stdin),
-        Engine::Oci => oci::start(dir, record),
+        Engine::Oci => oci::start(dir, record).map_err(ShimError::Oci),
     }
 }
 
@@ -30,13 +31,13 @@ pub(super) fn exec(
     dir: &Path,
     record: &ContainerRecord,
     exec: &ExecSpec,
-) -> Result<ChildProcess, String> {
+) -> Result<ChildProcess, ShimError> {
     match engine {
         Engine::Process => {
             let run = ProcessSpec { args: exec.command.clone(), ..record.run.clone() };
             process::start(&run, exec.tty, exec.stdin)
         }
-        Engine::Oci => oci::exec(dir, record, exec),
+        Engine::Oci => oci::exec(dir, record, exec).map_err(ShimError::Oci),
     }
 }
 

@@ -4,11 +4,13 @@ use super::child::ChildProcess;
 use super::connection::{Session, SessionState};
 use super::console;
 use super::engine;
+use super::error::ShimError;
 use super::log::LogWriter;
 use super::protocol::{
     self, CONTAINER_FILE, CONTAINERS, ContainerRecord, Engine, STATE_FILE, SandboxRecord,
     ShimReply, ShimRequest, StateRecord, frame, take_frame,
 };
+use crate::context::Context as _;
 use crate::limits::SHIM_REQUEST_MAX;
 use link::message::ExecExit;
 use nix::errno::Errno;
@@ -23,14 +25,15 @@ use std::io::{ErrorKind, Read, Write};
 use std::os::fd::{AsFd, FromRawFd, OwnedFd};
 use std::os::unix::net::UnixListener;
 use std::path::PathBuf;
+use std::time::Duration;
 
 /// Bytes buffered for a slow reader before backpressure applies.
 const PENDING_MAX: usize = 256 * 1024;
 /// An attached client that is this far behind is disconnected, so that it never blocks the
 /// container.
 const ATTACH_PENDING_MAX: usize = 4 * 1024 * 1024;
-/// Orphans are reaped at least this often, milliseconds.
-const TICK: u16 = 1_000;
+/// Orphans are reaped at least this often.
+const TICK: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug)]
 enum Token {
@@ -79,7 +82,7 @@ impl EventLoop {
     }
 
     /// Runs until the sandbox is stopped.
-    pub(super) fn run(mut self) -> Result<(), String> {
+    pub(super) fn run(mut self) -> Result<(), ShimError> {
         loop {
             for (token, flags) in self.wait()? {
                 self.handle_event(token, flags);
@@ -96,7 +99,7 @@ impl EventLoop {
         }
     }
 
-    fn wait(&self) -> Result<Vec<(Token, PollFlags)>, String> {
+    fn wait(&self) -> Result<Vec<(Token, PollFlags)>, ShimError> {
         let mut tokens = vec![Token::Listener];
         let mut fds = vec![PollFd::new(self.listener.as_fd(), PollFlags::POLLIN)];
         for (key, session) in &self.sessions {
@@ -149,9 +152,9 @@ impl EventLoop {
                 fds.push(PollFd::new(pidfd.as_fd(), PollFlags::POLLIN));
             }
         }
-        match poll(&mut fds, PollTimeout::from(TICK)) {
+        match poll(&mut fds, PollTimeout::try_from(TICK).unwrap_or(PollTimeout::MAX)) {
             Ok(_) | Err(Errno::EINTR) => {}
-            Err(error) => return Err(format!("poll failed: {error}")),
+            Err(error) => return Err(ShimError::Poll(error)),
         }
         let ready = tokens.into_iter().zip(&fds).filter_map(|(token, fd)| {
             Some((token, fd.revents()?)).filter(|(_, flags)| !flags.is_empty())
@@ -293,7 +296,7 @@ impl EventLoop {
             Ok(ShimRequest::Forward { port }) => match session.connect(port) {
                 // The reply is sent when the connection attempt completes.
                 Ok(()) => return,
-                Err(error) => ShimReply::Failed(error),
+                Err(error) => ShimReply::Failed(error.to_string()),
             },
             Ok(request) => self.handle_request(key, session, request),
             Err(error) => ShimReply::Failed(format!("invalid request: {error}")),
@@ -327,7 +330,7 @@ impl EventLoop {
                         session.state = SessionState::Exec { child };
                         ShimReply::Done
                     }
-                    Err(error) => ShimReply::Failed(error),
+                    Err(error) => ShimReply::Failed(error.to_string()),
                 }
             }
             ShimRequest::Attach { id, stdin } => {
@@ -398,7 +401,8 @@ impl EventLoop {
         }
         let started = rt::wall().0;
         let streams = LogWriter::open(&record.log)
-            .map_err(|error| format!("cannot open the container's log: {error}"))
+            .cannot("open the container's log")
+            .map_err(ShimError::from)
             .and_then(|log| {
                 engine::start(self.record.engine, &dir, &record).map(|streams| (log, streams))
             });
@@ -429,7 +433,7 @@ impl EventLoop {
                     code: 128,
                     signal: 0,
                     reason: "StartError".into(),
-                    message: error.clone(),
+                    message: error.to_string(),
                     finished: started,
                 };
                 let _ = protocol::write_file(
@@ -437,7 +441,7 @@ impl EventLoop {
                     &StateRecord { started, end: Some(end), ..StateRecord::default() },
                 );
                 self.notify_change(id);
-                ShimReply::Failed(error)
+                ShimReply::Failed(error.to_string())
             }
         }
     }

@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lines_are_stamped_and_long_ones_cut() {
+    fn log_lines_get_timestamps_and_long_lines_are_split() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("a/0.log");
         let mut log = LogWriter::open(&path).expect("opens");

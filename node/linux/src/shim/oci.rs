@@ -51,7 +51,8 @@ pub(super) fn enter(dir: &Path, record: &SandboxRecord) -> Result<(), String> {
     mount(none, "/", none, MsFlags::MS_REC | MsFlags::MS_SLAVE, none)
         .map_err(context("cannot stop the pod's mounts from propagating to the host"))?;
     if record.spec.share_processes {
-        pause::start(&dir.join(PID_NAMESPACE_FILE), &dir.join("shm"))?;
+        pause::start(&dir.join(PID_NAMESPACE_FILE), &dir.join("shm"))
+            .map_err(|error| error.to_string())?;
     }
     if !record.spec.host_ipc {
         let flags = MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
@@ -83,7 +84,11 @@ pub(super) fn start(dir: &Path, record: &ContainerRecord) -> Result<ChildProcess
     mount_root(dir, &record.run.lowers, record.spec.privileged)?;
     working_directory::make(&dir.join("rootfs"), &record.spec.mounts, &record.run.cwd);
     let tty = record.spec.tty;
-    let listener = if tty { Some(console::ConsoleSocket::open(dir)?) } else { None };
+    let listener = if tty {
+        Some(console::ConsoleSocket::open(dir).map_err(|error| error.to_string())?)
+    } else {
+        None
+    };
     let (mut ours, mut theirs) = pipes(tty, record.spec.stdin)?;
     let mut builder = container_builder(dir, &record.id)?
         .with_console_socket(listener.as_ref().map(|listener| listener.path.clone()));
@@ -102,7 +107,7 @@ pub(super) fn start(dir: &Path, record: &ContainerRecord) -> Result<ChildProcess
     propagation::apply(machine, ours.pid, &record.spec.mounts)?;
     container.start().map_err(|error| error_chain(&error))?;
     if let Some(listener) = listener {
-        ours.stdout = Some(listener.receive()?);
+        ours.stdout = Some(listener.receive().map_err(|error| error.to_string())?);
     }
     Ok(ours)
 }
@@ -129,7 +134,11 @@ pub(super) fn exec(
     let file = dir.join("exec.json");
     write_private(&file, process.to_string().as_bytes())
         .map_err(|error| format!("cannot write the exec's process spec: {error}"))?;
-    let listener = if exec.tty { Some(console::ConsoleSocket::open(dir)?) } else { None };
+    let listener = if exec.tty {
+        Some(console::ConsoleSocket::open(dir).map_err(|error| error.to_string())?)
+    } else {
+        None
+    };
     let (mut ours, mut theirs) = pipes(exec.tty, exec.stdin)?;
     let mut builder = container_builder(dir, &record.id)?
         .with_console_socket(listener.as_ref().map(|listener| listener.path.clone()));
@@ -144,7 +153,7 @@ pub(super) fn exec(
         .build()
         .map_err(|error| error_chain(&error))?;
     if let Some(listener) = listener {
-        ours.stdout = Some(listener.receive()?);
+        ours.stdout = Some(listener.receive().map_err(|error| error.to_string())?);
     }
     ours.pid = pid.as_raw();
     set_oom_score(ours.pid, record.spec.oom_score);
@@ -165,10 +174,10 @@ fn set_oom_score(pid: i32, score: i32) {
 /// Removes the container's cgroup and state. Returns true if there was an OOM kill.
 pub(super) fn clean_up(dir: &Path, record: &ContainerRecord) -> bool {
     let oom_killed = oom_killed(dir);
-    if let Ok(mut container) = Container::load(dir.join(STATE).join(&record.id)) {
-        if let Err(error) = container.delete(true) {
-            eprintln!("cannot delete container {}: {}", record.id, error_chain(&error));
-        }
+    if let Ok(mut container) = Container::load(dir.join(STATE).join(&record.id))
+        && let Err(error) = container.delete(true)
+    {
+        eprintln!("cannot delete container {}: {}", record.id, error_chain(&error));
     }
     oom_killed
 }

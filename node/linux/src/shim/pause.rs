@@ -1,10 +1,12 @@
 //! The pause process: PID 1 of a pod with `shareProcessNamespace`. It keeps the PID namespace alive
 //! and reaps orphans.
+use crate::context::Context as _;
 use nix::libc;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, setns, unshare};
 use nix::sys::signal::{SigHandler, Signal, signal};
 use nix::unistd::{ForkResult, Gid, Uid};
+use node::system_error::SystemError;
 use std::fs::File;
 use std::path::Path;
 
@@ -16,14 +18,12 @@ const NOBODY: u32 = 65_534;
 ///
 /// # Errors
 /// If a system call fails.
-pub(super) fn start(mount_point: &Path, empty: &Path) -> Result<(), String> {
-    let context = |what: &'static str| move |error: nix::Error| format!("{what}: {error}");
-    let file = |path: &Path, error: std::io::Error| format!("{}: {error}", path.display());
+pub(super) fn start(mount_point: &Path, empty: &Path) -> Result<(), SystemError> {
     let own = Path::new("/proc/self/ns/pid");
-    let own = File::open(own).map_err(|error| file(own, error))?;
-    unshare(CloneFlags::CLONE_NEWPID).map_err(context("cannot create the pod's PID namespace"))?;
+    let own = File::open(own).at(own)?;
+    unshare(CloneFlags::CLONE_NEWPID).cannot("create the pod's PID namespace")?;
     // SAFETY: this process has one thread, so the child may call any function.
-    match unsafe { nix::unistd::fork() }.map_err(context("cannot start the pod's pause process"))? {
+    match unsafe { nix::unistd::fork() }.cannot("start the pod's pause process")? {
         ForkResult::Child => {
             let _ = confine(empty);
             // Exit if confinement failed.
@@ -31,12 +31,11 @@ pub(super) fn start(mount_point: &Path, empty: &Path) -> Result<(), String> {
         }
         ForkResult::Parent { .. } => {}
     }
-    File::create(mount_point).map_err(|error| file(mount_point, error))?;
+    File::create(mount_point).at(mount_point)?;
     let children = Some("/proc/self/ns/pid_for_children");
     mount(children, mount_point, None::<&str>, MsFlags::MS_BIND, None::<&str>)
-        .map_err(context("cannot mount the pod's PID namespace"))?;
-    setns(own, CloneFlags::CLONE_NEWPID)
-        .map_err(context("cannot return to the host's PID namespace"))
+        .cannot("mount the pod's PID namespace")?;
+    setns(own, CloneFlags::CLONE_NEWPID).cannot("return to the host's PID namespace")
 }
 
 /// Drops the host's files, the root user and all capabilities, because containers can see this
@@ -59,7 +58,8 @@ fn confine(empty: &Path) -> nix::Result<std::convert::Infallible> {
     nix::unistd::setresuid(user, user, user)?;
     // Exit with the shim. That also kills all containers in the namespace.
     nix::sys::prctl::set_pdeathsig(Signal::SIGKILL)?;
-    // SAFETY: no handler is installed. Ignoring SIGCHLD makes the kernel reap the children.
+    // Ignoring SIGCHLD makes the kernel reap the children.
+    // SAFETY: `SigIgn` runs no code of this process, and the previous handler is discarded.
     unsafe { signal(Signal::SIGCHLD, SigHandler::SigIgn) }?;
     loop {
         nix::unistd::pause();

@@ -1,16 +1,18 @@
 //! The process engine: runs each container as a plain child process in its own session. It does not
 //! need root.
 use super::child::ChildProcess;
+use super::error::ShimError;
 use super::protocol::ProcessSpec;
 use super::{console, working_directory};
+use crate::context::Context as _;
 use nix::libc;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-pub(super) fn start(run: &ProcessSpec, tty: bool, stdin: bool) -> Result<ChildProcess, String> {
-    let program = run.args.first().ok_or("there is no command to run")?;
+pub(super) fn start(run: &ProcessSpec, tty: bool, stdin: bool) -> Result<ChildProcess, ShimError> {
+    let program = run.args.first().ok_or(ShimError::NoCommand)?;
     let path = find_executable(program, run)?;
     let mut command = Command::new(&path);
     command
@@ -33,8 +35,7 @@ pub(super) fn start(run: &ProcessSpec, tty: bool, stdin: bool) -> Result<ChildPr
         (ChildProcess { pid: 0, stdin: None, stdout: None, stderr: None, tty }, None);
     if tty {
         let (master, end) = console::open()?;
-        let copy =
-            || end.try_clone().map_err(|error| format!("cannot share the terminal: {error}"));
+        let copy = || end.try_clone().cannot("share the terminal");
         command.stdin(copy()?).stdout(copy()?).stderr(copy()?);
         ours.stdout = Some(master);
         slave = Some(end);
@@ -47,8 +48,8 @@ pub(super) fn start(run: &ProcessSpec, tty: bool, stdin: bool) -> Result<ChildPr
     let (user, group, cwd) = (run.user, run.group, PathBuf::from(cwd));
     let master = ours.stdout.as_ref().map(AsRawFd::as_raw_fd);
     let change = nix::unistd::geteuid().is_root();
-    // SAFETY: between fork and exec only system calls are made: this process has one thread, so no
-    // lock can be held by another.
+    // SAFETY: the shim has one thread, so the child inherits no lock that is taken, and may even
+    // allocate. `master` is the child's own copy of the descriptor, which nothing uses before exec.
     unsafe {
         command.pre_exec(move || {
             nix::unistd::setsid()?;
@@ -70,7 +71,8 @@ pub(super) fn start(run: &ProcessSpec, tty: bool, stdin: bool) -> Result<ChildPr
             Ok(())
         });
     }
-    let mut child = command.spawn().map_err(|error| format!("exec {program:?} failed: {error}"))?;
+    let mut child =
+        command.spawn().map_err(|source| ShimError::Exec { program: program.clone(), source })?;
     drop(slave);
     ours.pid = child.id().cast_signed();
     ours.stdin = child.stdin.take().map(OwnedFd::from);
@@ -81,7 +83,7 @@ pub(super) fn start(run: &ProcessSpec, tty: bool, stdin: bool) -> Result<ChildPr
 
 /// Finds the executable, using the container's PATH for a bare name. Without chroot the result
 /// includes the root directory.
-fn find_executable(program: &str, run: &ProcessSpec) -> Result<PathBuf, String> {
+fn find_executable(program: &str, run: &ProcessSpec) -> Result<PathBuf, ShimError> {
     let path = run
         .env
         .iter()
@@ -101,5 +103,5 @@ fn find_executable(program: &str, run: &ProcessSpec) -> Result<PathBuf, String> 
             return Ok(if run.chroot { candidate.clone() } else { outside });
         }
     }
-    Err(format!("exec: {program:?}: executable file not found"))
+    Err(ShimError::ExecutableNotFound { program: program.to_owned() })
 }

@@ -30,9 +30,7 @@ pub(super) fn apply(machine: &File, pid: i32, mounts: &[Mount]) -> Result<(), St
     };
     // This process has one thread, so `setns` affects no other code.
     let done = enter(machine)
-        .and_then(|()| {
-            mounts.iter().map(|mount| clone_shared_mount(mount)).collect::<Result<Vec<_>, _>>()
-        })
+        .and_then(|()| mounts.iter().map(clone_shared_mount).collect::<Result<Vec<_>, _>>())
         .and_then(|copies| enter(&container).map(|()| copies))
         .and_then(|copies| {
             mounts.iter().zip(copies).try_for_each(|(mount, copy)| set_propagation(mount, copy))

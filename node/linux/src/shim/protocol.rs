@@ -224,15 +224,20 @@ pub fn frame(channel: u8, bytes: &[u8]) -> Vec<u8> {
     frame
 }
 
+/// A frame whose head declares more bytes than the limit.
+#[derive(Debug, thiserror::Error)]
+#[error("a frame of {0} bytes is too large")]
+pub struct FrameTooLarge(usize);
+
 /// Removes and returns the first complete frame in `buffer`.
 ///
 /// # Errors
 /// If the frame's length exceeds the limit.
-pub fn take_frame(buffer: &mut Vec<u8>) -> Result<Option<(u8, Vec<u8>)>, String> {
+pub fn take_frame(buffer: &mut Vec<u8>) -> Result<Option<(u8, Vec<u8>)>, FrameTooLarge> {
     let Some(head) = buffer.first_chunk::<5>() else { return Ok(None) };
     let length = u32::from_be_bytes([head[1], head[2], head[3], head[4]]) as usize;
     if length > node::limits::STREAM_FRAME_MAX * 16 {
-        return Err(format!("a frame of {length} bytes is too large"));
+        return Err(FrameTooLarge(length));
     }
     if buffer.len() < 5 + length {
         return Ok(None);
@@ -248,16 +253,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn asking_whether_a_shim_lives_never_hinders_one() {
+    fn checking_the_lock_of_a_shim_never_blocks_a_starting_shim() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join(LOCK_FILE);
         std::thread::scope(|scope| {
-            let asks = || (0..20_000).for_each(|_| _ = alive(dir.path()));
-            scope.spawn(asks);
+            let checks = || (0..20_000).for_each(|_| _ = alive(dir.path()));
+            scope.spawn(checks);
             for _ in 0..2_000 {
-                let held = lock(&path).expect("nobody else takes it");
+                let file = lock(&path).expect("the lock is free");
                 assert!(alive(dir.path()) && lock(&path).is_err());
-                drop(held);
+                drop(file);
             }
         });
         assert!(!alive(dir.path()));

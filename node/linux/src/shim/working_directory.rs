@@ -26,7 +26,7 @@ mod tests {
     use node::runtime::Propagation;
 
     #[test]
-    fn it_is_made_in_the_innermost_volume_or_in_the_root() {
+    fn the_working_directory_is_created_in_the_innermost_volume_or_the_root() {
         let dir = tempfile::tempdir().expect("a directory");
         let at = |name: &str| dir.path().join(name);
         for name in ["root", "outer", "inner", "fixed"] {

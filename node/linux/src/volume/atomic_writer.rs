@@ -2,7 +2,9 @@
 //! the symlink `..data` to it, and a symlink through `..data` for each name. Programs rely on this
 //! layout.
 use super::mount;
+use crate::context::Context as _;
 use node::pod::volume_files::{File, Files};
+use node::volume::VolumeError;
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _, symlink};
@@ -15,19 +17,17 @@ const DATA_NEW: &str = "..data_tmp";
 ///
 /// # Errors
 /// On an I/O error.
-pub(super) fn write(location: &Path, files: &Files, group: Option<u32>) -> Result<(), String> {
-    update(location, files, group)
-        .map_err(|error| format!("cannot write {}: {error}", location.display()))
+pub(super) fn write(location: &Path, files: &Files, group: Option<u32>) -> Result<(), VolumeError> {
+    Ok(update(location, files, group).cannot_on("write", location)?)
 }
 
 /// Mounts a tmpfs for Secrets and tokens, if mounting is allowed and the directory is empty.
 ///
 /// # Errors
 /// If a system call fails.
-pub(super) fn keep_off_disk(location: &Path) -> Result<(), String> {
-    let failed = |error: io::Error| format!("{}: {error}", location.display());
-    mount::directory(location, 0o755).map_err(failed)?;
-    let empty = std::fs::read_dir(location).map_err(failed)?.next().is_none();
+pub(super) fn keep_off_disk(location: &Path) -> Result<(), VolumeError> {
+    mount::directory(location, 0o755).at(location)?;
+    let empty = std::fs::read_dir(location).at(location)?.next().is_none();
     if mount::is_root() && empty && !mount::mounted(location)? {
         mount::tmpfs(location, 0o755, None, None)?;
     }

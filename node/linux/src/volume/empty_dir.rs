@@ -1,19 +1,23 @@
 //! `emptyDir` volumes on disk or in memory. An existing volume is never changed, not even its mode.
 use super::mount;
+use crate::context::Context as _;
 use node::pod::resources::thousandths;
 use node::pod::spec::{EmptyDir, Quantity};
+use node::volume::VolumeError;
 use std::io;
 use std::path::Path;
 
 /// # Errors
 /// If the medium is unsupported, the size limit is invalid, or a system call fails.
-pub(super) fn make(mount_point: &Path, empty: &EmptyDir, group: Option<u32>) -> Result<(), String> {
+pub(super) fn make(
+    mount_point: &Path,
+    empty: &EmptyDir,
+    group: Option<u32>,
+) -> Result<(), VolumeError> {
     let fresh = std::fs::symlink_metadata(mount_point).is_err();
-    let made = || {
-        directory(mount_point, group).map_err(|error| format!("{}: {error}", mount_point.display()))
-    };
+    let made = || directory(mount_point, group).at(mount_point);
     match empty.medium.as_str() {
-        "" => made(),
+        "" => Ok(made()?),
         "Memory" => {
             let limit = empty.size_limit.as_ref().map(bytes).transpose()?;
             made()?;
@@ -30,15 +34,13 @@ pub(super) fn make(mount_point: &Path, empty: &EmptyDir, group: Option<u32>) -> 
             }
             Ok(())
         }
-        medium => {
-            Err(format!("the medium {medium:?} of an emptyDir is not supported by this node"))
-        }
+        medium => Err(VolumeError::UnsupportedMedium(medium.to_owned())),
     }
 }
 
-fn bytes(limit: &Quantity) -> Result<u64, String> {
+fn bytes(limit: &Quantity) -> Result<u64, VolumeError> {
     let bytes = thousandths(limit).and_then(|limit| u64::try_from(limit / 1_000).ok());
-    bytes.ok_or_else(|| "sizeLimit is not a valid number of bytes".into())
+    bytes.ok_or(VolumeError::InvalidSizeLimit)
 }
 
 /// Writable by any user. With `fsGroup`, new files inherit the group.

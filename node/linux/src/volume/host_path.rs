@@ -1,6 +1,7 @@
 //! `hostPath` volumes: checks the path's type, and creates the path if the type allows it. Nothing
 //! is ever removed.
 use node::pod::spec::HostPath;
+use node::volume::HostPathError;
 use std::fs::{File, FileType};
 use std::io::ErrorKind;
 use std::os::unix::fs::FileTypeExt as _;
@@ -8,15 +9,15 @@ use std::path::{Component, Path};
 
 /// # Errors
 /// The kubelet's message if the path has another type.
-pub(super) fn check(host: &HostPath) -> Result<(), String> {
+pub(super) fn check(host: &HostPath) -> Result<(), HostPathError> {
     let path = Path::new(&host.path);
     if !path.is_absolute()
         || path.components().any(|part| part == Component::ParentDir)
         || host.path.contains('\0')
     {
-        return Err(format!("hostPath {:?} must be an absolute path without '..'", host.path));
+        return Err(HostPathError::InvalidPath(host.path.clone()));
     }
-    let failed = |error: std::io::Error| format!("hostPath {}: {error}", path.display());
+    let failed = |source| HostPathError::Io { path: path.to_owned(), source };
     let kind: Option<FileType> = match std::fs::metadata(path) {
         Ok(meta) => Some(meta.file_type()),
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
@@ -24,9 +25,10 @@ pub(super) fn check(host: &HostPath) -> Result<(), String> {
         }
         Err(error) => return Err(failed(error)),
     };
-    let must = |fine: fn(&FileType) -> bool, words: &str| match kind.as_ref().is_some_and(fine) {
+    let must = |has_type: fn(&FileType) -> bool, expected| match kind.as_ref().is_some_and(has_type)
+    {
         true => Ok(()),
-        false => Err(format!("hostPath type check failed: {} is not {words}", path.display())),
+        false => Err(HostPathError::WrongType { path: path.to_owned(), expected }),
     };
     match host.kind.as_str() {
         "" if kind.is_some() => Ok(()),
@@ -39,6 +41,6 @@ pub(super) fn check(host: &HostPath) -> Result<(), String> {
         "Socket" => must(FileType::is_socket, "a socket file"),
         "CharDevice" => must(FileType::is_char_device, "a character device"),
         "BlockDevice" => must(FileType::is_block_device, "a block device"),
-        other => Err(format!("hostPath type check failed: {other} is an invalid volume type")),
+        other => Err(HostPathError::InvalidType(other.to_owned())),
     }
 }

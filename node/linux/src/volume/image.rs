@@ -1,7 +1,9 @@
 //! `image` volumes: a read-only overlay of a local image's layers.
 use super::mount;
+use crate::context::Context as _;
 use crate::runtime::process;
 use nix::fcntl::OFlag;
+use node::volume::VolumeError;
 use std::fs::File;
 use std::io;
 use std::os::fd::AsRawFd as _;
@@ -12,22 +14,21 @@ use std::path::{Path, PathBuf};
 ///
 /// # Errors
 /// If there are no layers or a system call fails.
-pub(super) fn make(mount_point: &Path, layers: Option<&[PathBuf]>) -> Result<(), String> {
-    let failed = |error: io::Error| format!("{}: {error}", mount_point.display());
+pub(super) fn make(mount_point: &Path, layers: Option<&[PathBuf]>) -> Result<(), VolumeError> {
     let exists = if mount::is_root() { mount::mounted(mount_point)? } else { mount_point.is_dir() };
     if exists {
         return Ok(());
     }
-    let layers = layers.filter(|layers| !layers.is_empty()).ok_or("its image is not pulled yet")?;
+    let layers = layers.filter(|layers| !layers.is_empty()).ok_or(VolumeError::ImageNotPulled)?;
     if mount::is_root() {
-        mount::directory(mount_point, 0o755).map_err(failed)?;
+        mount::directory(mount_point, 0o755).at(mount_point)?;
         // An overlay without an upper directory needs at least two lower ones.
         let none = mount_point.with_file_name(".none");
-        mount::directory(&none, 0o755).map_err(failed)?;
+        mount::directory(&none, 0o755).at(mount_point)?;
         let opened =
             layers.iter().chain([&none]).map(|layer| open(layer)).collect::<io::Result<Vec<_>>>();
         // Use descriptors, because full paths may not fit into one page of mount options.
-        let opened = opened.map_err(failed)?;
+        let opened = opened.at(mount_point)?;
         let lowers: Vec<String> =
             opened.iter().map(|layer| format!("/proc/self/fd/{}", layer.as_raw_fd())).collect();
         if mount::overlay(mount_point, &lowers)? {
@@ -40,7 +41,8 @@ pub(super) fn make(mount_point: &Path, layers: Option<&[PathBuf]>) -> Result<(),
         mount_point.file_name().unwrap_or_default().to_string_lossy()
     ));
     let copied = layers.iter().rev().try_for_each(|layer| process::merge(layer, &temporary));
-    copied.and_then(|()| std::fs::rename(&temporary, mount_point)).map_err(failed)
+    copied.and_then(|()| std::fs::rename(&temporary, mount_point)).at(mount_point)?;
+    Ok(())
 }
 
 fn open(layer: &Path) -> io::Result<File> {

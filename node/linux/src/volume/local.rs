@@ -7,10 +7,13 @@ use super::tree::{self, ignore_missing, path_component};
 use super::{empty_dir, host_path, mount};
 use crate::limits::VOLUME_FREE_BYTES_MIN;
 use api::kinds::core::persistent_volume::source_name;
-use api::unstructured::text;
+use api::typed::ReclaimPolicy;
+use api::typed::core_v1::PersistentVolume;
+use node::volume::{DriverError, ReclaimRefusal, VolumeError};
+
 use api::volume_binding::local_path;
 use node::pod::spec::{HostPath, Pod};
-use node::volume::driver::{DriverFuture, VolumeDriver, describe};
+use node::volume::driver::{DriverFuture, VolumeDriver};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -59,13 +62,16 @@ impl LocalDriver {
     }
 
     /// Returns the volume's name and directory.
-    fn locate<'a>(&self, volume: &'a Value) -> Result<(&'a str, PathBuf), String> {
-        let name = path_component(text(volume, "/metadata/name"))?;
-        let path = Path::new(text(&volume["spec"][source_name(volume)], "/path"));
-        match local_path::node_of(volume) {
+    fn locate<'a>(&self, volume: PersistentVolume<'a>) -> Result<(&'a str, PathBuf), DriverError> {
+        let name = path_component(volume.metadata().name())?;
+        let host = volume.spec().host_path().present();
+        let path = Path::new(host.map_or(volume.spec().local().path(), |host| host.path()));
+        match local_path::node_of(volume.json()) {
             Some(_) => Ok((name, self.root.join(name))),
             None if path.is_absolute() => Ok((name, path.to_owned())),
-            None => Err(format!("the path {path:?} of volume {name} must be absolute")),
+            None => {
+                Err(DriverError::RelativePath { path: path.to_owned(), volume: name.to_owned() })
+            }
         }
     }
 
@@ -82,13 +88,13 @@ impl LocalDriver {
     /// Prepares a `local` volume for a pod that has not used it yet.
     fn prepare(
         &self,
-        volume: &Value,
+        volume: PersistentVolume<'_>,
         name: &str,
         path: &Path,
         writer: Option<&Pod>,
     ) -> io::Result<()> {
         let marks = self.agent_dir.join(PROVISIONED);
-        if local_path::node_of(volume).is_some() && !marks.join(name).try_exists()? {
+        if local_path::node_of(volume.json()).is_some() && !marks.join(name).try_exists()? {
             empty_dir::directory(path, None)?;
             // A program that syncs its files expects them to survive a power loss.
             File::open(&self.root)?.sync_all()?;
@@ -112,36 +118,34 @@ impl LocalDriver {
         }
     }
 
-    fn remove_data(&self, volume: &Value, name: &str, path: &Path) -> io::Result<()> {
-        let refuse = |message: &str| Err(io::Error::other(message));
-        let provisioned = local_path::node_of(volume).is_some();
-        let delete = match text(volume, "/spec/persistentVolumeReclaimPolicy") {
-            "Delete" if provisioned => true,
-            "Recycle" => false,
-            _ => {
-                return refuse(
-                    "the node deletes only provisioned volumes whose reclaim policy is Delete",
-                );
-            }
+    /// Deletes or empties the directory. The inner error says why its data must stay.
+    fn remove_data(
+        &self,
+        volume: PersistentVolume<'_>,
+        name: &str,
+        path: &Path,
+    ) -> io::Result<Result<(), ReclaimRefusal>> {
+        let provisioned = local_path::node_of(volume.json()).is_some();
+        let delete = match volume.spec().persistent_volume_reclaim_policy() {
+            ReclaimPolicy::Delete if provisioned => true,
+            ReclaimPolicy::Recycle => false,
+            _ => return Ok(Err(ReclaimRefusal::Policy)),
         };
         if self.is_published(name)? {
-            return refuse("a pod still uses the volume; the node will try again");
+            return Ok(Err(ReclaimRefusal::InUse));
         }
         let mark = self.agent_dir.join(PROVISIONED).join(name);
         if provisioned && !mark.try_exists()? && !path.try_exists()? {
-            return Ok(());
+            return Ok(Ok(()));
         }
         // Any other missing directory is an error, because its data may return with its disk.
         let real = path.canonicalize()?;
         if real != if provisioned { self.root.canonicalize()?.join(name) } else { path.to_owned() }
         {
-            return refuse("the path leads through a symlink; remove the data yourself");
+            return Ok(Err(ReclaimRefusal::Symlink));
         }
         if !provisioned && self.is_protected(&real) {
-            return refuse(
-                "the directory belongs to the system or to the agent; change the reclaim policy to \
-                 Retain",
-            );
+            return Ok(Err(ReclaimRefusal::Protected));
         }
         // A recycled volume may be a whole disk.
         if mount::below(&real)
@@ -149,7 +153,7 @@ impl LocalDriver {
             .iter()
             .any(|(_, itself)| delete || !itself)
         {
-            return refuse("another file system is mounted in the directory; unmount it");
+            return Ok(Err(ReclaimRefusal::NestedMount));
         }
         tree::empty(&real)?;
         if delete {
@@ -157,7 +161,7 @@ impl LocalDriver {
             fs::remove_dir(&real)?;
         }
         // After a power loss, the next claim must not find the old files.
-        File::open(if delete { &self.root } else { &real })?.sync_all()
+        File::open(if delete { &self.root } else { &real })?.sync_all().map(Ok)
     }
 
     fn is_protected(&self, dir: &Path) -> bool {
@@ -183,16 +187,18 @@ impl VolumeDriver for LocalDriver {
         read_only: bool,
     ) -> DriverFuture<'a, PathBuf> {
         Box::pin(async move {
+            let volume = PersistentVolume::new(volume);
             let (name, path) = self.locate(volume)?;
             let _guard = self.lock(name).await;
             let marks = self.agent_dir.join(PUBLISHED).join(path_component(&pod.metadata.uid)?);
-            let (mark, failed) = (marks.join(name), |error| describe(&path, &error));
-            if let Some(host) = volume["spec"].get("hostPath") {
+            let (mark, failed) = (marks.join(name), |error| VolumeError::disk(&path, error));
+            if let Some(host) = volume.spec().host_path().present() {
                 // As in Kubernetes, an fsGroup does not apply to a hostPath.
                 host_path::check(&HostPath {
-                    path: text(host, "/path").into(),
-                    kind: text(host, "/type").into(),
-                })?;
+                    path: host.path().into(),
+                    kind: host.r#type().into(),
+                })
+                .map_err(VolumeError::from)?;
             } else if mark.exists() {
                 fs::metadata(&path).map_err(failed)?;
             } else {
@@ -200,7 +206,7 @@ impl VolumeDriver for LocalDriver {
             }
             fs::create_dir_all(&marks)
                 .and_then(|()| File::create(&mark))
-                .map_err(|error| describe(&self.agent_dir, &error))?;
+                .map_err(|error| VolumeError::disk(&self.agent_dir, error))?;
             Ok(path)
         })
     }
@@ -208,7 +214,9 @@ impl VolumeDriver for LocalDriver {
     fn unpublish<'a>(&'a self, pod_uid: &'a str) -> DriverFuture<'a, ()> {
         Box::pin(async move {
             let marks = self.agent_dir.join(PUBLISHED).join(path_component(pod_uid)?);
-            ignore_missing(fs::remove_dir_all(&marks)).map_err(|error| describe(&marks, &error))
+            ignore_missing(fs::remove_dir_all(&marks))
+                .map_err(|error| VolumeError::disk(&marks, error))?;
+            Ok(())
         })
     }
 
@@ -219,16 +227,16 @@ impl VolumeDriver for LocalDriver {
 
     fn check<'a>(&'a self, volume: &'a Value) -> DriverFuture<'a, ()> {
         Box::pin(async move {
-            let (_, path) = self.locate(volume)?;
+            let (_, path) = self.locate(PersistentVolume::new(volume))?;
             let disk = nix::sys::statvfs::statvfs(&path)
-                .map_err(|error| describe(&path, &error.into()))?;
+                .map_err(|error| VolumeError::disk(&path, error))?;
             let bytes = |blocks: u64| blocks.saturating_mul(disk.fragment_size());
             let full = bytes(disk.blocks_available())
                 < VOLUME_FREE_BYTES_MIN.min(bytes(disk.blocks()) / 100)
                 || (disk.files() > 0 && disk.files_available() == 0);
             let writable = !disk.flags().contains(nix::sys::statvfs::FsFlags::ST_RDONLY);
             if full && writable {
-                Err(describe(&path, &ErrorKind::StorageFull.into()))
+                Err(VolumeError::disk(&path, ErrorKind::StorageFull).into())
             } else {
                 Ok(())
             }
@@ -237,9 +245,12 @@ impl VolumeDriver for LocalDriver {
 
     fn reclaim<'a>(&'a self, volume: &'a Value) -> DriverFuture<'a, ()> {
         Box::pin(async move {
+            let volume = PersistentVolume::new(volume);
             let (name, path) = self.locate(volume)?;
             let _guard = self.lock(name).await;
-            self.remove_data(volume, name, &path).map_err(|error| describe(&path, &error))
+            let removed = self.remove_data(volume, name, &path);
+            let removed = removed.map_err(|error| VolumeError::disk(&path, error))?;
+            removed.map_err(|reason| DriverError::NotReclaimed { path, reason })
         })
     }
 }

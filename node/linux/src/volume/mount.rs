@@ -1,6 +1,9 @@
 //! Mount operations for volumes: tmpfs, overlay, bind mounts and the mount table.
+use crate::context::Context as _;
 use nix::errno::Errno;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use node::system_error::SystemError;
+use node::volume::VolumeError;
 use std::fs::{File, Permissions};
 use std::io::{self, ErrorKind};
 use std::os::fd::{AsRawFd as _, OwnedFd};
@@ -31,7 +34,7 @@ pub(super) fn tmpfs(
     mode: u32,
     group: Option<u32>,
     limit: Option<u64>,
-) -> Result<bool, String> {
+) -> Result<bool, SystemError> {
     let mut options = format!("mode={mode:04o}");
     if let Some(group) = group {
         options += &format!(",gid={group}");
@@ -48,7 +51,7 @@ pub(super) fn tmpfs(
 
 /// Makes `dir` a shared mount, so that later mounts under it propagate into the mount namespaces of
 /// running shims. With systemd all mounts are shared already.
-pub(super) fn share(dir: &Path) -> Result<(), String> {
+pub(super) fn share(dir: &Path) -> Result<(), SystemError> {
     // Pods are set up in parallel, and each would otherwise add a mount of its own.
     static ONE_AT_A_TIME: std::sync::Mutex<()> = std::sync::Mutex::new(());
     let _guard = ONE_AT_A_TIME.lock();
@@ -65,7 +68,7 @@ pub(super) fn share(dir: &Path) -> Result<(), String> {
 
 /// Mounts a read-only overlay, the first directory on top. Returns false if mounting is not
 /// permitted.
-pub(super) fn overlay(mount_point: &Path, lowers: &[String]) -> Result<bool, String> {
+pub(super) fn overlay(mount_point: &Path, lowers: &[String]) -> Result<bool, SystemError> {
     let options = format!("lowerdir={}", lowers.join(":"));
     let flags = MsFlags::MS_RDONLY | MsFlags::MS_NOSUID | MsFlags::MS_NODEV | MsFlags::MS_NOEXEC;
     allowed(
@@ -75,44 +78,41 @@ pub(super) fn overlay(mount_point: &Path, lowers: &[String]) -> Result<bool, Str
 }
 
 /// Bind-mounts `handle`, replacing any previous mount. Returns false if mounting is not permitted.
-pub(super) fn bind(handle: &OwnedFd, mount_point: &Path) -> Result<bool, String> {
-    let failed = |error: io::Error| format!("{}: {error}", mount_point.display());
-    let meta = nix::sys::stat::fstat(handle).map_err(|error| failed(error.into()))?;
+pub(super) fn bind(handle: &OwnedFd, mount_point: &Path) -> Result<bool, VolumeError> {
+    let meta = nix::sys::stat::fstat(handle).map_err(io::Error::from).at(mount_point)?;
     unmount_below(mount_point)?;
     let parent = mount_point.parent().unwrap_or(mount_point);
-    directory(parent, 0o755).map_err(failed)?;
+    directory(parent, 0o755).at(mount_point)?;
     let is_dir = meta.st_mode & nix::libc::S_IFMT == nix::libc::S_IFDIR;
     match std::fs::symlink_metadata(mount_point) {
-        Ok(old) if old.is_dir() && !is_dir => std::fs::remove_dir(mount_point).map_err(failed)?,
-        Ok(old) if !old.is_dir() && is_dir => std::fs::remove_file(mount_point).map_err(failed)?,
+        Ok(old) if old.is_dir() && !is_dir => std::fs::remove_dir(mount_point).at(mount_point)?,
+        Ok(old) if !old.is_dir() && is_dir => std::fs::remove_file(mount_point).at(mount_point)?,
         _ => {}
     }
     match is_dir {
-        true => directory(mount_point, 0o755).map_err(failed)?,
+        true => directory(mount_point, 0o755).at(mount_point)?,
         false => File::options()
             .create(true)
             .append(true)
             .open(mount_point)
             .map(|_| ())
-            .map_err(failed)?,
+            .at(mount_point)?,
     }
     let source = format!("/proc/self/fd/{}", handle.as_raw_fd());
-    allowed(
-        mount(Some(source.as_str()), mount_point, None::<&str>, MsFlags::MS_BIND, None::<&str>),
-        mount_point,
-    )
+    let none = None::<&str>;
+    let bound = mount(Some(source.as_str()), mount_point, none, MsFlags::MS_BIND, none);
+    Ok(allowed(bound, mount_point)?)
 }
 
-fn allowed(done: nix::Result<()>, mount_point: &Path) -> Result<bool, String> {
+fn allowed(done: nix::Result<()>, mount_point: &Path) -> Result<bool, SystemError> {
     match done {
-        Ok(()) => Ok(true),
         Err(Errno::EPERM | Errno::EACCES) => Ok(false),
-        Err(error) => Err(format!("cannot mount at {}: {error}", mount_point.display())),
+        done => done.map(|()| true).cannot_on("mount at", mount_point),
     }
 }
 
 /// Whether the path is a mount point.
-pub(super) fn mounted(mount_point: &Path) -> Result<bool, String> {
+pub(super) fn mounted(mount_point: &Path) -> Result<bool, SystemError> {
     Ok(below(mount_point)?.iter().any(|(_, itself)| *itself))
 }
 
@@ -120,30 +120,29 @@ pub(super) fn mounted(mount_point: &Path) -> Result<bool, String> {
 ///
 /// # Errors
 /// If a mount remains.
-pub(super) fn unmount_below(dir: &Path) -> Result<(), String> {
+pub(super) fn unmount_below(dir: &Path) -> Result<(), VolumeError> {
     // The table is in the order of mounting.
     for (mount_point, _) in below(dir)?.iter().rev() {
         detach(mount_point)?;
     }
     match below(dir)?.first() {
-        Some((mount_point, _)) => Err(format!("{} is still mounted", mount_point.display())),
+        Some((mount_point, _)) => Err(VolumeError::StillMounted(mount_point.clone())),
         None => Ok(()),
     }
 }
 
-fn detach(mount_point: &Path) -> Result<(), String> {
+fn detach(mount_point: &Path) -> Result<(), SystemError> {
     match umount2(mount_point, MntFlags::MNT_DETACH | MntFlags::UMOUNT_NOFOLLOW) {
-        Ok(()) | Err(Errno::EINVAL | Errno::ENOENT) => Ok(()),
-        Err(error) => Err(format!("cannot unmount {}: {error}", mount_point.display())),
+        Err(Errno::EINVAL | Errno::ENOENT) => Ok(()),
+        done => done.cannot_on("unmount", mount_point),
     }
 }
 
 /// Mounts at or below `dir`, and whether each is at `dir` itself.
-pub(super) fn below(dir: &Path) -> Result<Vec<(PathBuf, bool)>, String> {
+pub(super) fn below(dir: &Path) -> Result<Vec<(PathBuf, bool)>, SystemError> {
     let dir = match dir.canonicalize() {
-        Ok(dir) => dir,
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
-        Err(error) => return Err(format!("{}: {error}", dir.display())),
+        result => result.at(dir)?,
     };
     let mount_points = table()?.into_iter().map(|(mount_point, _)| mount_point);
     Ok(mount_points
@@ -153,8 +152,8 @@ pub(super) fn below(dir: &Path) -> Result<Vec<(PathBuf, bool)>, String> {
 }
 
 /// Whether the mount that holds `dir` is shared.
-pub(super) fn shared(dir: &Path) -> Result<bool, String> {
-    let dir = dir.canonicalize().map_err(|error| format!("{}: {error}", dir.display()))?;
+pub(super) fn shared(dir: &Path) -> Result<bool, SystemError> {
+    let dir = dir.canonicalize().at(dir)?;
     let holding = table()?.into_iter().filter(|(mount_point, _)| dir.starts_with(mount_point));
     // Of several mounts at one path, the last is visible.
     Ok(holding
@@ -163,9 +162,8 @@ pub(super) fn shared(dir: &Path) -> Result<bool, String> {
 }
 
 /// Every mount in the order of mounting, and whether it is shared (proc_pid_mountinfo(5)).
-fn table() -> Result<Vec<(PathBuf, bool)>, String> {
-    let table = std::fs::read("/proc/self/mountinfo")
-        .map_err(|error| format!("cannot read the mounts: {error}"))?;
+fn table() -> Result<Vec<(PathBuf, bool)>, SystemError> {
+    let table = std::fs::read("/proc/self/mountinfo").cannot("read the mounts")?;
     let read = |line: &[u8]| {
         let mut fields = line.split(|byte| *byte == b' ').skip(4);
         let mount_point = PathBuf::from(std::ffi::OsString::from_vec(unescaped(fields.next()?)));
@@ -205,7 +203,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn escapes_of_the_table() {
+    fn octal_escapes_of_mountinfo_are_decoded() {
         let table: [(&str, &str); 4] =
             [("/a", "/a"), ("/a\\040b", "/a b"), ("\\134\\011", "\\\t"), ("\\9\\04", "\\9\\04")];
         for (text, expected) in table {

@@ -1,8 +1,10 @@
 //! Opens a subPath one component at a time, so that a container's symlinks cannot lead outside the
 //! volume.
+use crate::context::Context as _;
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, openat};
 use nix::sys::stat::{Mode, mkdirat};
+use node::volume::SubPathError;
 use std::fs::File;
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
@@ -21,47 +23,41 @@ pub(crate) struct OpenedSubPath {
 /// # Errors
 /// If the path is absolute, contains `..`, leaves `base` through a symlink, or changes during the
 /// call.
-pub(crate) fn open(base: &Path, sub_path: &str, create: bool) -> Result<OpenedSubPath, String> {
+pub(crate) fn open(
+    base: &Path,
+    sub_path: &str,
+    create: bool,
+) -> Result<OpenedSubPath, SubPathError> {
     let sub_path = Path::new(sub_path);
     for component in sub_path.components() {
         match component {
             Component::Normal(_) | Component::CurDir => {}
             Component::ParentDir => {
-                return Err(format!("subPath {}: must not contain '..'", sub_path.display()));
+                return Err(SubPathError::HasParent(sub_path.to_owned()));
             }
             Component::RootDir | Component::Prefix(_) => {
-                return Err(format!(
-                    "subPath {}: must not be an absolute path",
-                    sub_path.display()
-                ));
+                return Err(SubPathError::Absolute(sub_path.to_owned()));
             }
         }
     }
-    let failed = |what: &Path, error: std::io::Error| format!("{}: {error}", what.display());
-    let base = base.canonicalize().map_err(|error| failed(base, error))?;
+
+    let base = base.canonicalize().at(base)?;
     let existing = existing_prefix(&base, sub_path);
-    let full = base
-        .join(&existing)
-        .canonicalize()
-        .map_err(|error| failed(&base.join(&existing), error))?;
+    let full = base.join(&existing).canonicalize().at(&base.join(&existing))?;
     let Ok(inside) = full.strip_prefix(&base) else {
-        return Err(format!("subpath {:?} not within volume path {:?}", full, base));
+        return Err(SubPathError::Outside { path: full, volume: base });
     };
     let mut handle = File::options()
         .read(true)
         .custom_flags(OFlag::O_PATH.bits())
         .open(&base)
         .map(OwnedFd::from)
-        .map_err(|error| failed(&base, error))?;
+        .at(&base)?;
     let look = OFlag::O_PATH | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
     for name in inside.components() {
-        handle = openat(handle.as_fd(), name.as_os_str(), look, Mode::empty())
-            .map_err(|error| format!("{}: {error}", full.display()))?;
-        if is_symlink(&handle)? {
-            return Err(format!(
-                "{} was replaced by a symlink while it was opened",
-                full.display()
-            ));
+        handle = openat(handle.as_fd(), name.as_os_str(), look, Mode::empty()).at(&full)?;
+        if is_symlink(&handle).at(&full)? {
+            return Err(SubPathError::Replaced(full));
         }
     }
     let missing = sub_path.strip_prefix(&existing).unwrap_or(Path::new(""));
@@ -69,11 +65,10 @@ pub(crate) fn open(base: &Path, sub_path: &str, create: bool) -> Result<OpenedSu
         return Ok(OpenedSubPath { handle, path: full });
     }
     if !create {
-        return Err(format!("subPath {} does not exist", sub_path.display()));
+        return Err(SubPathError::Missing(sub_path.to_owned()));
     }
-    let mode = std::fs::metadata(&base).map_err(|error| failed(&base, error))?.permissions();
-    let made =
-        create_dirs(handle, missing, &mode).map_err(|error| failed(&full.join(missing), error))?;
+    let mode = std::fs::metadata(&base).at(&base)?.permissions();
+    let made = create_dirs(handle, missing, &mode).at(&full.join(missing))?;
     Ok(OpenedSubPath { handle: made, path: full.join(missing) })
 }
 
@@ -88,9 +83,8 @@ fn existing_prefix(base: &Path, sub_path: &Path) -> PathBuf {
     existing
 }
 
-fn is_symlink(handle: &OwnedFd) -> Result<bool, String> {
-    let meta = nix::sys::stat::fstat(handle).map_err(|error| error.to_string())?;
-    Ok(meta.st_mode & nix::libc::S_IFMT == nix::libc::S_IFLNK)
+fn is_symlink(handle: &OwnedFd) -> nix::Result<bool> {
+    Ok(nix::sys::stat::fstat(handle)?.st_mode & nix::libc::S_IFMT == nix::libc::S_IFLNK)
 }
 
 fn create_dirs(

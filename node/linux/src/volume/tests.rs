@@ -52,7 +52,7 @@ fn mode(path: &Path) -> u32 {
 }
 
 #[test]
-fn files_are_swapped_as_a_whole() {
+fn volume_files_are_replaced_atomically() {
     let fixture = Fixture::new();
     let volumes = json!([{
         "name": "v",
@@ -132,13 +132,14 @@ fn setup_errors_name_the_volume_and_the_cause() {
         (json!({"name": "v", "hostPath": {"path": "/a/../b"}}), "absolute"),
         (json!({"name": "v", "hostPath": {"path": "/", "type": "Tape"}}), "invalid volume type"),
     ];
-    for (volume, words) in table {
+    for (volume, expected) in table {
         let error =
             fixture.volumes.make(&pod(json!([volume]), json!([]), json!({})), &Sources::default());
-        let error = error.expect_err(words);
+        let error = error.expect_err(expected).to_string();
         assert!(
-            error.starts_with("MountVolume.SetUp failed for volume \"v\"") && error.contains(words),
-            "{error} / {words}"
+            error.starts_with("MountVolume.SetUp failed for volume \"v\"")
+                && error.contains(expected),
+            "{error} / {expected}"
         );
     }
     for uid in ["", "..", ".", "a/b", ".hidden"] {
@@ -147,7 +148,7 @@ fn setup_errors_name_the_volume_and_the_cause() {
 }
 
 #[test]
-fn an_image_shows_the_files_of_all_its_layers_and_takes_none() {
+fn an_image_volume_has_the_files_of_all_layers_and_is_read_only() {
     let fixture = Fixture::new();
     let layers = ["top", "bottom"].map(|name| fixture.dir.path().join(name));
     for (layer, files) in layers.iter().zip([&["a", "dir/b"][..], &["a", "c"]]) {
@@ -163,7 +164,11 @@ fn an_image_shows_the_files_of_all_its_layers_and_takes_none() {
         {"name": "w", "image": {"reference": "i:2"}},
     ]);
     let pod = pod(volumes, json!([{"name": "v", "mountPath": "/v"}]), json!({}));
-    let error = fixture.volumes.make(&pod, &Sources::default()).expect_err("the image is not here");
+    let error = fixture
+        .volumes
+        .make(&pod, &Sources::default())
+        .expect_err("the image is not here")
+        .to_string();
     assert!(error.contains("volume \"v\"") && error.contains("not pulled yet"), "{error}");
     let images =
         [("i:1".to_owned(), layers.to_vec()), ("i:2".to_owned(), layers[1..].to_vec())].into();
@@ -187,7 +192,7 @@ fn an_image_shows_the_files_of_all_its_layers_and_takes_none() {
 }
 
 #[test]
-fn host_paths_are_checked_and_made() {
+fn host_paths_are_checked_and_created_by_type() {
     let fixture = Fixture::new();
     let at = |name: &str| fixture.dir.path().join(name);
     let make = |path: &Path, kind: &str| {
@@ -198,6 +203,7 @@ fn host_paths_are_checked_and_made() {
             .volumes
             .make(&pod, &Sources::default())
             .and_then(|()| fixture.volumes.mounts(&pod, &pod.spec.containers[0], &[]))
+            .map_err(|error| error.to_string())
     };
     let expected = |path: &Path| {
         Ok(vec![Mount {
@@ -219,11 +225,11 @@ fn host_paths_are_checked_and_made() {
     assert_eq!(make(Path::new("/dev/null"), "CharDevice"), expected(Path::new("/dev/null")));
     assert!(at("a/f").is_file() && at("new").is_dir());
     fixture.volumes.remove("u1").expect("removed");
-    assert!(at("a/f").is_file(), "what is the machine's stays");
+    assert!(at("a/f").is_file(), "a hostPath is never removed");
 }
 
 #[test]
-fn empty_directories_keep_what_is_in_them() {
+fn an_empty_dir_keeps_its_files_when_it_is_set_up_again() {
     let fixture = Fixture::new();
     let volumes = json!([
         {"name": "disk", "emptyDir": {}},
@@ -265,7 +271,7 @@ fn empty_directories_keep_what_is_in_them() {
 }
 
 #[test]
-fn files_belong_to_the_group() {
+fn volume_files_belong_to_the_fs_group() {
     if !mount::is_root() {
         return eprintln!("needs root");
     }
@@ -282,7 +288,7 @@ fn files_belong_to_the_group() {
 }
 
 #[test]
-fn sub_paths_stay_inside() {
+fn a_sub_path_cannot_leave_its_volume() {
     let fixture = Fixture::new();
     let volumes = json!([{"name": "e", "emptyDir": {}}, {"name": "m", "configMap": {"name": "m"}}]);
     let mounts = |name: &str, sub_path: &str, expression: &str| {
@@ -335,9 +341,9 @@ fn sub_paths_stay_inside() {
         ("m", "none", "", "does not exist"),
         ("other", "", "", "has no volume"),
     ];
-    for (volume, sub_path, expression, words) in table {
-        let error = mounts(volume, sub_path, expression).expect_err(words);
-        assert!(error.contains(words), "{error} / {words}");
+    for (volume, sub_path, expression, expected) in table {
+        let error = mounts(volume, sub_path, expression).expect_err(expected).to_string();
+        assert!(error.contains(expected), "{error} / {expected}");
     }
     assert_eq!(std::fs::read_dir(&outside).expect("reads").count(), 0);
     fixture.volumes.remove("u1").expect("removed");
@@ -398,7 +404,7 @@ fn secrets_are_not_on_the_disk() {
 }
 
 #[test]
-fn mounts_are_not_propagated_from_a_private_one() {
+fn mount_propagation_requires_a_shared_mount() {
     let fixture = Fixture::new();
     let host = fixture.dir.path().join("host");
     std::fs::create_dir(&host).expect("made");
@@ -410,14 +416,25 @@ fn mounts_are_not_propagated_from_a_private_one() {
     }
     let kind =
         |flags| nix::mount::mount(none, &host, none, flags, none).expect("changes the mount");
-    for way in ["HostToContainer", "Bidirectional", "None"] {
-        let mounts = json!([{"name": "v", "mountPath": "/v", "mountPropagation": way}]);
+    for propagation in ["HostToContainer", "Bidirectional", "None"] {
+        let mounts = json!([{"name": "v", "mountPath": "/v", "mountPropagation": propagation}]);
         let pod = pod(json!([{"name": "v", "hostPath": {"path": host}}]), mounts, json!({}));
         kind(nix::mount::MsFlags::MS_PRIVATE);
-        let refused =
-            fixture.volumes.mounts(&pod, &pod.spec.containers[0], &[]).err().unwrap_or_default();
-        assert_eq!(refused.contains("is not on a shared mount"), way != "None", "{way}: {refused}");
+        let refused = fixture
+            .volumes
+            .mounts(&pod, &pod.spec.containers[0], &[])
+            .err()
+            .map(|error| error.to_string())
+            .unwrap_or_default();
+        assert_eq!(
+            refused.contains("is not on a shared mount"),
+            propagation != "None",
+            "{propagation}: {refused}"
+        );
         kind(nix::mount::MsFlags::MS_SHARED);
-        assert!(fixture.volumes.mounts(&pod, &pod.spec.containers[0], &[]).is_ok(), "{way}");
+        assert!(
+            fixture.volumes.mounts(&pod, &pod.spec.containers[0], &[]).is_ok(),
+            "{propagation}"
+        );
     }
 }

@@ -2,6 +2,7 @@
 //! so every step goes through an open handle and no symlink is followed.
 use crate::limits::VOLUME_DEPTH_MAX;
 use nix::fcntl::OFlag;
+use node::volume::VolumeError;
 use std::cell::Cell;
 use std::fs::{self, File, Metadata, Permissions};
 use std::io::{self, ErrorKind};
@@ -10,9 +11,9 @@ use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as
 use std::path::{Path, PathBuf};
 
 /// Checks that `name` is a single path component.
-pub(super) fn path_component(name: &str) -> Result<&str, String> {
-    let fine = !name.is_empty() && !name.starts_with('.') && !name.contains(['/', '\0']);
-    if fine { Ok(name) } else { Err(format!("{name:?} cannot be a file name")) }
+pub(super) fn path_component(name: &str) -> Result<&str, VolumeError> {
+    let valid = !name.is_empty() && !name.starts_with('.') && !name.contains(['/', '\0']);
+    if valid { Ok(name) } else { Err(VolumeError::InvalidName(name.to_owned())) }
 }
 
 /// Treats a missing file as success.

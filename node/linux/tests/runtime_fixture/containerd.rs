@@ -28,9 +28,9 @@ impl Containerd {
             .into_iter()
             .find(|dir| Path::new(dir).join("bridge").exists());
         let plugins = plugins.ok_or("needs the CNI plugins")?;
-        let (bridge, words) =
+        let (bridge, describe) =
             (format!("rc{}", std::process::id()), |error: std::io::Error| error.to_string());
-        std::fs::create_dir_all(dir.join("cni")).map_err(words)?;
+        std::fs::create_dir_all(dir.join("cni")).map_err(describe)?;
         if network {
             let network = serde_json::json!({
                 "cniVersion": "0.4.0", "name": "test",
@@ -42,10 +42,11 @@ impl Containerd {
                     },
                 }],
             });
-            std::fs::write(dir.join("cni/10-test.conflist"), network.to_string()).map_err(words)?;
+            std::fs::write(dir.join("cni/10-test.conflist"), network.to_string())
+                .map_err(describe)?;
         }
-        std::fs::write(dir.join("config.toml"), config(dir, plugins)).map_err(words)?;
-        let log = std::fs::File::create(dir.join("containerd.log")).map_err(words)?;
+        std::fs::write(dir.join("config.toml"), config(dir, plugins)).map_err(describe)?;
+        let log = std::fs::File::create(dir.join("containerd.log")).map_err(describe)?;
         let child = Command::new("containerd")
             .arg("--config")
             .arg(dir.join("config.toml"))
@@ -53,7 +54,7 @@ impl Containerd {
             .stdout(Stdio::null())
             .stderr(log)
             .spawn()
-            .map_err(words)?;
+            .map_err(describe)?;
         let containerd = Self { dir: dir.to_owned(), bridge, child };
         containerd.wait().await?;
         for (file, name, command) in [
@@ -81,8 +82,8 @@ impl Containerd {
             .output()
             .ok()?;
         let output = String::from_utf8_lossy(&output.stdout).into_owned();
-        let words = output.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
-        words.into_iter().find(|words| words.first() == Some(&sandbox))?.get(1)?.parse().ok()
+        let rows = output.lines().map(|line| line.split_whitespace().collect::<Vec<_>>());
+        rows.into_iter().find(|fields| fields.first() == Some(&sandbox))?.get(1)?.parse().ok()
     }
 
     async fn wait(&self) -> Result<(), String> {
@@ -90,7 +91,7 @@ impl Containerd {
         for _ in 0..100 {
             match self.ctr(&["version"]) {
                 Ok(()) => return Ok(()),
-                Err(words) => error = words,
+                Err(last) => error = last,
             }
             rt::sleep(Duration::from_millis(100)).await;
         }
@@ -140,7 +141,12 @@ fn config(dir: &Path, plugins: &str) -> String {
 root = "{dir}/root"
 state = "{dir}/state"
 oom_score = 0
-disabled_plugins = ["io.containerd.snapshotter.v1.btrfs", "io.containerd.snapshotter.v1.aufs", "io.containerd.snapshotter.v1.zfs", "io.containerd.snapshotter.v1.devmapper"]
+disabled_plugins = [
+  "io.containerd.snapshotter.v1.btrfs",
+  "io.containerd.snapshotter.v1.aufs",
+  "io.containerd.snapshotter.v1.zfs",
+  "io.containerd.snapshotter.v1.devmapper",
+]
 [grpc]
   address = "{dir}/containerd.sock"
 [ttrpc]

@@ -51,10 +51,11 @@ impl RuntimeFixture {
         let dir = tempfile::tempdir().map_err(|error| error.to_string())?;
         let archive_path = dir.path().join("busybox.tar");
         busybox(&archive_path)?;
-        let images = ImageStore::open(&dir.path().join("images"), &shim())?;
-        archive::load(&images, &archive_path, None)?;
+        let images = ImageStore::open(&dir.path().join("images"), &shim())
+            .map_err(|error| error.to_string())?;
+        archive::load(&images, &archive_path, None).map_err(|error| error.to_string())?;
         let network = Bridge::new(dir.path(), &format!("test{}", std::process::id()), bridge);
-        network.set_pod_cidr("10.244.200.0/24")?;
+        network.set_pod_cidr("10.244.200.0/24").map_err(|error| error.to_string())?;
         Ok(Self { dir, kind: Kind::Embedded { engine, network: Arc::new(network) } })
     }
 
@@ -81,7 +82,10 @@ impl RuntimeFixture {
                     .map_err(|error| error.to_string());
             }
         };
-        let images = Arc::new(ImageStore::open(&self.dir.path().join("images"), &shim())?);
+        let images = Arc::new(
+            ImageStore::open(&self.dir.path().join("images"), &shim())
+                .map_err(|error| error.to_string())?,
+        );
         let made = Embedded::open(self.dir.path(), &shim(), engine, images, network, vec![]).await;
         made.map(|runtime| Box::new(runtime) as Box<dyn Runtime>).map_err(|error| error.to_string())
     }
@@ -127,10 +131,12 @@ pub(crate) fn cgroup_value(container: &str, files: [&str; 2]) -> Option<i64> {
 #[allow(dead_code, reason = "each test file uses its part")]
 pub(crate) fn kill_shim(sandbox: &str) {
     for process in std::fs::read_dir("/proc").expect("processes").flatten() {
-        let words = std::fs::read(process.path().join("cmdline")).unwrap_or_default();
-        let words = String::from_utf8_lossy(&words).into_owned();
+        let command_line = std::fs::read(process.path().join("cmdline")).unwrap_or_default();
+        let command_line = String::from_utf8_lossy(&command_line).into_owned();
         let pid = process.file_name().to_str().and_then(|name| name.parse().ok());
-        if let Some(pid) = pid.filter(|_| words.contains("pod-shim") && words.contains(sandbox)) {
+        if let Some(pid) =
+            pid.filter(|_| command_line.contains("pod-shim") && command_line.contains(sandbox))
+        {
             nix::sys::signal::kill(
                 nix::unistd::Pid::from_raw(pid),
                 nix::sys::signal::Signal::SIGKILL,

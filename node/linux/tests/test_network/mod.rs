@@ -131,8 +131,9 @@ impl TestNetwork {
         self.node.run(|| wait(self.services.remove())).expect("removes");
     }
 
-    pub(crate) fn nft(&self, words: &[&str]) -> String {
-        let output = self.node.run(|| Command::new("nft").args(words).output()).expect("nft runs");
+    pub(crate) fn nft(&self, arguments: &[&str]) -> String {
+        let output =
+            self.node.run(|| Command::new("nft").args(arguments).output()).expect("nft runs");
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         String::from_utf8_lossy(&output.stdout).into_owned()
     }
@@ -191,10 +192,10 @@ pub(crate) fn listen(name: &str) {
 fn answer(text: &str) -> Answer {
     text.split_once(' ')
         .map(|(name, peer)| (name.to_owned(), peer.to_owned()))
-        .ok_or_else(|| format!("said: {text}"))
+        .ok_or_else(|| format!("unexpected response: {text}"))
 }
 
-fn words(error: &std::io::Error) -> String {
+fn describe(error: &std::io::Error) -> String {
     match error.kind() {
         // A local process gets EPERM when the host rejects its datagram.
         ErrorKind::ConnectionRefused | ErrorKind::PermissionDenied => "refused".into(),
@@ -210,7 +211,7 @@ pub(crate) fn ask_tcp(ip: &str, port: u16) -> Answer {
         stream.set_read_timeout(Some(PATIENCE))?;
         stream.read_to_string(&mut text)
     });
-    asked.map_err(|error| words(&error)).and_then(|_| answer(&text))
+    asked.map_err(|error| describe(&error)).and_then(|_| answer(&text))
 }
 
 pub(crate) fn ask_udp(ip: &str, port: u16) -> Answer {
@@ -229,7 +230,7 @@ pub(crate) fn again(socket: &UdpSocket) -> Answer {
     let mut buffer = [0; 64];
     let asked = socket.send(b"who").and_then(|_| socket.recv(&mut buffer));
     asked
-        .map_err(|error| words(&error))
+        .map_err(|error| describe(&error))
         .and_then(|length| answer(&String::from_utf8_lossy(&buffer[..length])))
 }
 

@@ -58,8 +58,9 @@ pub(crate) fn has(tool: &str) -> bool {
 }
 
 /// Runs a space-separated command, which must succeed.
-pub(crate) fn must(words: &str) {
-    let mut words = words.split(' ');
-    let output = Command::new(words.next().expect("a program")).args(words).output().expect("runs");
+pub(crate) fn must(arguments: &str) {
+    let mut arguments = arguments.split(' ');
+    let output =
+        Command::new(arguments.next().expect("a program")).args(arguments).output().expect("runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }

@@ -86,7 +86,7 @@ impl SyncLoop {
                 let result =
                     async { driver::find(&interfaces.drivers, &volume)?.reclaim(&volume).await }
                         .await;
-                LoopEvent::VolumeReclaimed(volume, result)
+                LoopEvent::VolumeReclaimed(volume, result.map_err(|error| error.to_string()))
             });
         }
     }

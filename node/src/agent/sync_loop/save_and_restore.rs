@@ -62,6 +62,7 @@ impl SyncLoop {
             let saved = file
                 .read()
                 .await
+                .map_err(|error| error.to_string())
                 .and_then(|content| content.as_deref().map(SavedState::decode).transpose());
             LoopEvent::Offline(OfflineEvent::Read(saved, pods_with_sandboxes(&*runtime).await))
         });

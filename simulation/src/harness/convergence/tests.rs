@@ -147,7 +147,7 @@ fn stale_rules_a_pending_service_and_a_leaked_port_are_found() {
             Host { address: Some(route(1).address), ..Host::from("n1") },
         );
         let table = service_ports(std::slice::from_ref(&service.1), &[slice(ip).1], host);
-        assert_eq!(proxy.apply(&table).now_or_never(), Some(Ok(vec![])));
+        assert_eq!(proxy.apply(&table).now_or_never().and_then(Result::ok), Some(vec![]));
         std::collections::BTreeMap::from([("n1".to_owned(), proxy)])
     };
     let (right, stale) = (leading_to("10.244.1.2"), leading_to("10.244.1.9"));

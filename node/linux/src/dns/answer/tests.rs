@@ -57,7 +57,7 @@ fn ask(zone: &Zone, name: &str, kind: u16) -> Vec<u8> {
 }
 
 #[test]
-fn names_types_and_what_is_missing() {
+fn queries_get_records_by_name_and_type_or_a_negative_response() {
     let zone = zone(2);
     let table = [
         ("web.d.svc.cluster.local", 1, RCODE::NoError, 1, 0),
@@ -99,7 +99,7 @@ fn names_types_and_what_is_missing() {
 }
 
 #[test]
-fn long_answers_are_cut_to_what_the_client_takes() {
+fn long_responses_are_truncated_to_the_size_limit_of_the_client() {
     let zone = zone(1_000);
     let name = "many.d.svc.cluster.local";
     for (size, tcp, size_max, whole) in
@@ -132,7 +132,7 @@ fn long_answers_are_cut_to_what_the_client_takes() {
 }
 
 #[test]
-fn what_others_know_is_asked_of_them() {
+fn names_outside_the_cluster_are_forwarded() {
     let zone = zone(0);
     let query = question("Example.com", 64_000, Some(1_232));
     assert_eq!(
@@ -173,7 +173,7 @@ fn what_others_know_is_asked_of_them() {
 }
 
 #[test]
-fn what_is_no_question_is_refused_or_ignored() {
+fn invalid_queries_are_refused_or_ignored() {
     let zone = zone(0);
     let good = question("web.d.svc.cluster.local", 1, None);
     let changed = |at: usize, value: u8| {
@@ -206,16 +206,25 @@ fn what_is_no_question_is_refused_or_ignored() {
 
 proptest! {
     #[test]
-    fn any_bytes_give_an_answer_or_nothing(bytes in prop::collection::vec(any::<u8>(), 0..80), tcp: bool, rotation: usize) {
+    fn arbitrary_bytes_get_a_valid_response_or_none(
+        bytes in prop::collection::vec(any::<u8>(), 0..80),
+        tcp: bool,
+        rotation: usize,
+    ) {
         let zone = zone(3);
         if let QueryAction::Reply(reply) = answer(&zone, &bytes, tcp, rotation) {
             prop_assert!(reply.len() >= 12 && reply[..2] == bytes[..2] && reply[2] & 0x80 != 0);
         }
-        let _ = (merge_response(&bytes, &[], &bytes, tcp), server_failure(&bytes), cache_ttl(&bytes), is_response_to(&bytes, &bytes));
+        let _ = (merge_response(&bytes, &[], &bytes, tcp), server_failure(&bytes));
+        let _ = (cache_ttl(&bytes), is_response_to(&bytes, &bytes));
     }
 
     #[test]
-    fn every_response_fits_and_matches_its_query(name in "([a-z]{1,9}[.]){0,4}(d[.]svc[.])?cluster[.]local", kind in 1_u16..300, size: Option<u16>) {
+    fn every_response_fits_and_matches_its_query(
+        name in "([a-z]{1,9}[.]){0,4}(d[.]svc[.])?cluster[.]local",
+        kind in 1_u16..300,
+        size: Option<u16>,
+    ) {
         let query = question(&name, kind, size);
         if let QueryAction::Reply(reply) = answer(&zone(40), &query, false, 0) {
             prop_assert!(reply.len() <= usize::from(size.unwrap_or(512).clamp(512, 1_232)));

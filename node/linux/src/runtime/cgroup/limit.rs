@@ -1,5 +1,6 @@
 //! Changes the CPU and memory limits in a container's cgroups, of version 1 or 2. A new container
 //! gets its limits from libcontainer.
+use crate::context::Context as _;
 use node::pod::resources::Limits;
 use node::runtime::RuntimeError;
 use std::path::{Path, PathBuf};
@@ -47,7 +48,6 @@ fn files(limits: Limits) -> [(&'static str, String); 7] {
 }
 
 fn write(path: &Path, value: &str) -> Result<(), RuntimeError> {
-    std::fs::write(path, value).map_err(|error| {
-        RuntimeError::Failed(format!("cannot write {value} to {}: {error}", path.display()))
-    })
+    std::fs::write(path, value).cannot(format_args!("write {value} to {}", path.display()))?;
+    Ok(())
 }

@@ -41,7 +41,7 @@ impl CriClient {
 
     pub(super) async fn call_within<M, R>(
         &self,
-        wait: u64,
+        wait: Duration,
         method: &'static str,
         message: M,
     ) -> Result<R, RuntimeError>
@@ -65,8 +65,11 @@ impl CriClient {
             .await
         };
         let name = method.rsplit('/').next().unwrap_or(method);
-        match rt::timeout(Duration::from_millis(wait), call).await {
-            None => Err(RuntimeError::Failed(format!("{name}: timed out after {wait} ms"))),
+        match rt::timeout(wait, call).await {
+            None => Err(RuntimeError::Failed(format!(
+                "{name}: timed out after {} ms",
+                wait.as_millis()
+            ))),
             Some(Err(status)) => Err(to_runtime_error(name, &status)),
             Some(Ok(response)) => Ok(response.into_inner()),
         }

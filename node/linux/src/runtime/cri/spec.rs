@@ -340,7 +340,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_sandbox_is_read_back_as_it_was_asked_for() {
+    fn a_sandbox_spec_is_restored_from_its_annotation() {
         let spec = SandboxSpec {
             uid: "u".into(),
             name: "n".into(),
@@ -352,7 +352,7 @@ mod tests {
         assert_eq!(asked.hostname, "", "the machine's own name stays");
         let status =
             cri::SandboxStatus { annotations: asked.annotations, ..cri::SandboxStatus::default() };
-        assert_eq!(stored_spec(&status), Ok(spec));
+        assert_eq!(stored_spec(&status).ok(), Some(spec));
         assert!(stored_spec(&cri::SandboxStatus::default()).is_err());
     }
 
@@ -375,6 +375,6 @@ mod tests {
         ] {
             assert_eq!(check_non_root(&spec(user), &image).is_ok(), fine, "{user:?} {image:?}");
         }
-        assert_eq!(check_non_root(&ContainerSpec::default(), &image(None, "")), Ok(()));
+        assert!(check_non_root(&ContainerSpec::default(), &image(None, "")).is_ok());
     }
 }

@@ -2,6 +2,7 @@
 //! and connections opened in the pod's network namespace. `RuntimeInfo` lists the limitations.
 use super::client::CriClient;
 use super::messages as cri;
+use crate::context::{Context as _, IntoIoError as _};
 use crate::limits::{CRI_EXEC_MAX, FORWARD_CONNECT_WAIT};
 use crate::shim::protocol::frame;
 use link::message::ExecExit;
@@ -13,7 +14,6 @@ use std::net::{Ipv4Addr, SocketAddr, TcpStream};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, DuplexStream, ReadBuf};
 use tokio::sync::oneshot;
 
@@ -69,7 +69,7 @@ async fn run(
     cmd: Vec<String>,
     mut out: DuplexStream,
 ) -> io::Result<()> {
-    let timeout = i64::try_from(CRI_EXEC_MAX / 1_000).unwrap_or(i64::MAX);
+    let timeout = i64::try_from(CRI_EXEC_MAX.as_secs()).unwrap_or(i64::MAX);
     let request = cri::ExecSyncRequest { container_id, cmd, timeout };
     let wait = CRI_EXEC_MAX + crate::limits::CRI_WAIT;
     let result: Result<cri::ExecSyncResponse, _> =
@@ -95,27 +95,20 @@ pub(super) async fn forward(pid: Option<u64>, port: u16) -> Result<BoxDuplex, Ru
         // The caller may have been cancelled.
         let _ = send.send(connect(pid, port));
     });
-    let connected = receive
-        .await
-        .unwrap_or_else(|_| Err("the thread in the pod's network namespace died".into()));
-    let connected = connected.and_then(|stream| {
-        tokio::net::TcpStream::from_std(stream).map_err(|error| error.to_string())
+    let connected = receive.await.unwrap_or_else(|_| {
+        Err(io::Error::other("the thread in the pod's network namespace died"))
     });
-    let connected = connected.map_err(|error| {
-        RuntimeError::Failed(format!("cannot connect to port {port} in the pod: {error}"))
-    });
-    connected.map(|stream| Box::new(stream) as BoxDuplex)
+    let stream = connected.and_then(tokio::net::TcpStream::from_std);
+    Ok(Box::new(stream.cannot(format_args!("connect to port {port} in the pod"))?))
 }
 
-fn connect(pid: Option<u64>, port: u16) -> Result<TcpStream, String> {
+fn connect(pid: Option<u64>, port: u16) -> io::Result<TcpStream> {
     if let Some(pid) = pid {
-        let file = std::fs::File::open(format!("/proc/{pid}/ns/net"))
-            .map_err(|error| error.to_string())?;
-        setns(file, CloneFlags::CLONE_NEWNET).map_err(|error| error.to_string())?;
+        let file = std::fs::File::open(format!("/proc/{pid}/ns/net"))?;
+        setns(file, CloneFlags::CLONE_NEWNET).map_err(|error| error.into_io())?;
     }
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-    let stream = TcpStream::connect_timeout(&address, Duration::from_millis(FORWARD_CONNECT_WAIT));
-    let stream = stream.map_err(|error| error.to_string())?;
-    stream.set_nonblocking(true).map_err(|error| error.to_string())?;
+    let stream = TcpStream::connect_timeout(&address, FORWARD_CONNECT_WAIT)?;
+    stream.set_nonblocking(true)?;
     Ok(stream)
 }

@@ -228,12 +228,12 @@ fn add_balancing_chain(
 fn random_choice(verdicts: &[String]) -> Vec<String> {
     let count = verdicts.len();
     if count > SERVICE_CHOICES_BY_RULE {
-        let places: Vec<String> = verdicts
+        let elements: Vec<String> = verdicts
             .iter()
             .enumerate()
             .map(|(index, verdict)| format!("{index} : {verdict}"))
             .collect();
-        return vec![format!("numgen random mod {count} vmap {{ {} }}", places.join(", "))];
+        return vec![format!("numgen random mod {count} vmap {{ {} }}", elements.join(", "))];
     }
     let rule = |(index, verdict): (usize, &String)| match count - index {
         1 => verdict.clone(),

@@ -38,7 +38,7 @@ fn pairs(all: &[(&str, &str)]) -> Vec<(String, String)> {
 }
 
 #[test]
-fn one_service_is_a_way_in_a_choice_and_a_way_out() {
+fn a_service_has_rules_for_dispatch_endpoint_choice_and_dnat() {
     let spec = json!({
         "type": "NodePort", "clusterIP": "10.96.0.1",
         "ports": [{"port": 80, "nodePort": 30080}],
@@ -73,7 +73,7 @@ fn one_service_is_a_way_in_a_choice_and_a_way_out() {
 }
 
 #[test]
-fn without_endpoints_every_way_in_is_refused_and_without_local_ones_only_strangers_are_dropped() {
+fn no_endpoints_rejects_all_traffic_and_no_local_endpoints_drops_external_traffic() {
     let spec = json!({"type": "NodePort", "clusterIP": "10.96.0.1", "externalIPs": ["192.0.2.7"],
         "ports": [{"port": 80, "nodePort": 30080}]});
     let none = ruleset(&[objects("web", spec.clone(), &[])]);
@@ -103,7 +103,7 @@ fn without_endpoints_every_way_in_is_refused_and_without_local_ones_only_strange
 }
 
 #[test]
-fn few_are_chosen_among_by_rules_and_many_by_a_map() {
+fn few_endpoints_are_chosen_by_rules_and_many_by_a_map() {
     let verdicts =
         |count: usize| (0..count).map(|index| format!("goto e{index}")).collect::<Vec<_>>();
     assert_eq!(random_choice(&verdicts(1)), ["goto e0"]);
@@ -136,7 +136,7 @@ fn an_external_ip_cannot_capture_a_cluster_ip() {
 }
 
 #[test]
-fn no_name_ends_a_word() {
+fn service_names_cannot_inject_nftables_syntax() {
     let spec = json!({
         "clusterIP": "10.96.0.1",
         "ports": [{"port": 80, "name": "x }\nflush ruleset; \"#"}],
@@ -147,7 +147,7 @@ fn no_name_ends_a_word() {
 }
 
 #[test]
-fn a_step_touches_what_changed_and_no_more() {
+fn an_incremental_update_touches_only_changed_rules() {
     let spec =
         json!({"clusterIP": "10.96.0.1", "ports": [{"port": 80}], "sessionAffinity": "ClientIP"});
     let other =

@@ -1,0 +1,65 @@
+//! Why an agent cannot be opened or purged. Each text tells the operator what to fix.
+use link::error::LinkError;
+use node::dns::DnsError;
+use node::image::ImageError;
+use node::network::routes::RoutesError;
+use node::runtime::RuntimeError;
+use node::service_proxy::ServiceProxyError;
+use node::state_file::StateFileError;
+use node::system_error::SystemError;
+use node::volume::VolumeError;
+use std::path::PathBuf;
+
+const HOW_TO_JOIN: &str =
+    "give --join and --token-file (make a token with `rutter token --role node`)";
+
+/// Why an agent cannot be opened or purged.
+#[derive(Debug, thiserror::Error)]
+pub enum AgentError {
+    #[error("{dir} is in use by another agent: stop that one, or choose another --dir")]
+    DirectoryInUse { dir: PathBuf },
+    #[error("{dir} is the directory of node {owner}, not of {node}; choose another --dir")]
+    OtherNode { dir: PathBuf, owner: String, node: String },
+    #[error(
+        "{dir} is the directory of a node of cluster {cluster}, but the token belongs to another \
+         cluster; choose another --dir"
+    )]
+    OtherCluster { dir: PathBuf, cluster: String },
+    #[error("{dir} has not joined a cluster; {HOW_TO_JOIN}")]
+    NotJoined { dir: PathBuf },
+    #[error("{dir} was offline for too long: its certificate has expired; {HOW_TO_JOIN}")]
+    CertificateExpired { dir: PathBuf },
+    /// The node's identity cannot be read, or no member has issued one.
+    #[error(transparent)]
+    Identity(Box<dyn std::error::Error + Send + Sync>),
+
+    #[error(
+        "--registry has no effect on a CRI runtime: name mirrors in the runtime's own configuration"
+    )]
+    RegistryWithCri,
+    #[error("{socket}: {source}; check that the runtime listens on this socket")]
+    CriUnreachable { socket: PathBuf, source: RuntimeError },
+    #[error("--runtime oci needs root; run as root, or choose --runtime process")]
+    OciNeedsRoot,
+    #[error(transparent)]
+    RemovePods(Box<dyn std::error::Error + Send + Sync>),
+
+    #[error(transparent)]
+    Link(#[from] LinkError),
+    #[error(transparent)]
+    Runtime(#[from] RuntimeError),
+    #[error(transparent)]
+    Image(#[from] ImageError),
+    #[error(transparent)]
+    Volume(#[from] VolumeError),
+    #[error(transparent)]
+    Routes(#[from] RoutesError),
+    #[error(transparent)]
+    ServiceProxy(#[from] ServiceProxyError),
+    #[error(transparent)]
+    Dns(#[from] DnsError),
+    #[error(transparent)]
+    StateFile(#[from] StateFileError),
+    #[error(transparent)]
+    System(#[from] SystemError),
+}

@@ -1,0 +1,138 @@
+//! The errors of pod volumes and of volume drivers. Their texts appear in Events, and follow the
+//! kubelet's where it has one.
+use crate::system_error::SystemError;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+/// Why a pod's volumes cannot be set up, mounted or removed.
+#[derive(Debug, thiserror::Error)]
+pub enum VolumeError {
+    #[error("MountVolume.SetUp failed for volume \"{volume}\" : {source}")]
+    SetUp { volume: String, source: Box<Self> },
+    #[error("failed to prepare subPath for volumeMount \"{volume}\": {source}")]
+    SubPath { volume: String, source: SubPathError },
+    #[error("the pod has no volume \"{volume}\"")]
+    NotInPod { volume: String },
+    #[error("volume \"{volume}\" is not set up yet")]
+    NotSetUp { volume: String },
+    #[error("{0:?} cannot be a file name")]
+    InvalidName(String),
+    /// `subPathExpr` refers to a variable that the container does not have.
+    #[error("missing value for \"{0}\"")]
+    MissingVariable(String),
+
+    /// The files of a ConfigMap, Secret or projected volume cannot be rendered, for this reason.
+    #[error("{0}")]
+    Content(String),
+    #[error(
+        "{kind} is not supported by this node; use a PersistentVolumeClaim, a hostPath or an \
+         emptyDir"
+    )]
+    UnsupportedKind { kind: String },
+    #[error("the medium {0:?} of an emptyDir is not supported by this node")]
+    UnsupportedMedium(String),
+    #[error("sizeLimit is not a valid number of bytes")]
+    InvalidSizeLimit,
+    #[error("its image is not pulled yet")]
+    ImageNotPulled,
+    #[error(transparent)]
+    HostPath(#[from] HostPathError),
+
+    #[error(
+        "mountPropagation {propagation}: {path} is not on a shared mount; make it one with `mount \
+         --make-rshared /`"
+    )]
+    NotShared { propagation: String, path: PathBuf },
+    #[error("{0} is still mounted")]
+    StillMounted(PathBuf),
+    #[error("{0} is not a directory")]
+    NotADirectory(PathBuf),
+    /// An I/O error whose text has advice, if there is any.
+    #[error("{path}: {source}{}", advice(.source))]
+    Disk { path: PathBuf, source: io::Error },
+    #[error(transparent)]
+    System(#[from] SystemError),
+}
+
+/// Why a `hostPath` cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum HostPathError {
+    #[error("hostPath {0:?} must be an absolute path without '..'")]
+    InvalidPath(String),
+    #[error("hostPath type check failed: {0} is an invalid volume type")]
+    InvalidType(String),
+    #[error("hostPath type check failed: {path} is not {expected}")]
+    WrongType { path: PathBuf, expected: &'static str },
+    #[error("hostPath {path}: {source}")]
+    Io { path: PathBuf, source: io::Error },
+}
+
+/// Why a `subPath` cannot be opened or mounted.
+#[derive(Debug, thiserror::Error)]
+pub enum SubPathError {
+    #[error("subPath {0}: must not contain '..'")]
+    HasParent(PathBuf),
+    #[error("subPath {0}: must not be an absolute path")]
+    Absolute(PathBuf),
+    #[error("subpath {path:?} not within volume path {volume:?}")]
+    Outside { path: PathBuf, volume: PathBuf },
+    #[error("{0} was replaced by a symlink while it was opened")]
+    Replaced(PathBuf),
+    #[error("subPath {0} does not exist")]
+    Missing(PathBuf),
+    #[error(transparent)]
+    Mount(Box<VolumeError>),
+    #[error(transparent)]
+    System(#[from] SystemError),
+}
+
+/// Why a driver cannot publish, check or reclaim a PersistentVolume.
+#[derive(Debug, thiserror::Error)]
+pub enum DriverError {
+    #[error(
+        "this node has no driver for the {kind} volume {volume:?}; use the class local-path, or a \
+         hostPath or local volume"
+    )]
+    NoDriver { kind: String, volume: String },
+    #[error("the path {path:?} of volume {volume} must be absolute")]
+    RelativePath { path: PathBuf, volume: String },
+    #[error("{path}: {reason}")]
+    NotReclaimed { path: PathBuf, reason: ReclaimRefusal },
+    #[error(transparent)]
+    Volume(#[from] VolumeError),
+}
+
+/// Why a driver keeps the data of a released volume.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ReclaimRefusal {
+    #[error("the node deletes only provisioned volumes whose reclaim policy is Delete")]
+    Policy,
+    #[error("a pod still uses the volume; the node will try again")]
+    InUse,
+    #[error("the path leads through a symlink; remove the data yourself")]
+    Symlink,
+    #[error(
+        "the directory belongs to the system or to the agent; change the reclaim policy to Retain"
+    )]
+    Protected,
+    #[error("another file system is mounted in the directory; unmount it")]
+    NestedMount,
+}
+
+impl VolumeError {
+    /// Creates [`VolumeError::Disk`].
+    pub fn disk(path: &Path, source: impl Into<io::Error>) -> Self {
+        Self::Disk { path: path.to_owned(), source: source.into() }
+    }
+}
+
+fn advice(error: &io::Error) -> &'static str {
+    match error.kind() {
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => {
+            "; the disk is full: delete files or unused claims on this node, or enlarge the disk"
+        }
+        ErrorKind::NotFound => "; create the directory on the node, or mount its disk",
+        ErrorKind::PermissionDenied => "; give the agent's user access to the directory",
+        _ => "",
+    }
+}
