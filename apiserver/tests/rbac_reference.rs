@@ -5,9 +5,8 @@ use api::authorization::AuthorizationAttributes;
 use api::rbac::{CLUSTER_ROLE_BINDINGS, CLUSTER_ROLES, ROLE_BINDINGS, ROLES};
 use api::user::UserInfo;
 use apiserver::authorization::rbac::authorizer::RbacAuthorizer;
-use model::command::{Change, Command, CommandId, Condition, Write};
+use model::command::{Change, Condition, Write};
 use model::object::key::Key;
-use model::revision::Revision;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 use store::view::View;
@@ -189,9 +188,7 @@ async fn write(member: &consensus::Member, id: usize, key: Key, change: Change) 
         (_, Some(revision)) => Condition::Revision(revision),
     };
     let writes = vec![Write { key, condition, change }];
-    let (cause, read, id) = (Revision(0), Revision(0), CommandId(id as u128 + 1));
-    let command =
-        Command { id, actor: "t".into(), agent: "t".into(), cause, read, note: "".into(), writes };
+    let command = store::testing::command(id as u128 + 1, writes);
     member.submit(command).await.expect("it is written");
 }
 

@@ -1,7 +1,7 @@
 //! Encodes a `Result` as the protocol does: a field `error` that is empty on success. After an
 //! error, the fields of the value are empty or 0.
 use model::revision::Millis;
-use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use serde::{Deserialize, Deserializer, Serializer};
 
 /// A service account token for a pod's volume.
 #[derive(Debug, PartialEq, Eq)]
@@ -26,7 +26,9 @@ pub(super) fn deserialize<'de, D: Deserializer<'de>>(
 
 /// A token, or the reason for refusing it.
 pub(super) mod token {
-    use super::{Deserialize, Deserializer, IssuedToken, Millis, Serialize, Serializer};
+    use crate::message::error_field::IssuedToken;
+    use model::revision::Millis;
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
     #[derive(Serialize, Deserialize)]
     struct Fields {
@@ -57,7 +59,7 @@ pub(super) mod token {
 
 /// An exit code, or the reason why the command did not run.
 pub(super) mod exit {
-    use super::{Deserialize, Deserializer, Serialize, Serializer};
+    use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
     #[derive(Serialize, Deserialize)]
     struct Fields {
