@@ -3,6 +3,8 @@
 
 use crate::framework::controller::Controller;
 use crate::framework::events;
+use crate::framework::fields;
+use crate::framework::namespaces;
 use crate::framework::objects::EncodeError;
 use crate::framework::owner_references::{controlled, controller_key, controller_reference};
 use crate::framework::writes::{begin_deletion, create, replace};
@@ -11,7 +13,8 @@ use api::kind::Kind;
 use api::kinds::batch::cron_job::schedule::{self, CronSchedule};
 use api::kinds::builtin;
 use api::kinds::conditions::is_true;
-use api::unstructured::{at, flag, number, set, text};
+use api::typed::ConcurrencyPolicy;
+use api::typed::batch_v1::{CronJob, Job};
 use model::command::Write;
 use model::decision::Decision;
 use model::object::Object;
@@ -23,8 +26,8 @@ use std::sync::{Arc, LazyLock};
 use store::context::Context;
 use store::view::View;
 
-const RESOURCE: &str = "cronjobs.batch";
-const JOBS: &str = "jobs.batch";
+/// The annotation of a Job with the time for which it was scheduled.
+const SCHEDULED_AT: &str = "batch.kubernetes.io/cronjob-scheduled-timestamp";
 
 /// Keys are CronJobs.
 pub(crate) const CONTROLLER: Controller = Controller { name: "cron_job", keys, all, decide };
@@ -32,14 +35,16 @@ pub(crate) const CONTROLLER: Controller = Controller { name: "cron_job", keys, a
 fn keys(event: &WatchEvent, _view: &View) -> Vec<Key> {
     let object = &event.object;
     match &*object.key.resource {
-        RESOURCE => vec![object.key.clone()],
-        JOBS => controller_key(object, "CronJob", RESOURCE).into_iter().collect(),
+        CronJob::RESOURCE => vec![object.key.clone()],
+        Job::RESOURCE => {
+            controller_key(object, CronJob::KIND, CronJob::RESOURCE).into_iter().collect()
+        }
         _ => Vec::new(),
     }
 }
 
 fn all(view: &View) -> Vec<Key> {
-    view.list(RESOURCE, None).map(|object| object.key.clone()).collect()
+    view.list(CronJob::RESOURCE, None).map(|object| object.key.clone()).collect()
 }
 
 fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
@@ -47,15 +52,23 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision,
         return Ok(Decision::idle());
     };
     let value = object.value();
-    CronJobSync { view, object, next: value.clone(), value, now, writes: Vec::new(), wake_at: None }
-        .decide()
+    CronJobSync {
+        view,
+        object,
+        cron_job: CronJob::new(&value),
+        next: value.clone(),
+        now,
+        writes: Vec::new(),
+        wake_at: None,
+    }
+    .decide()
 }
 
 /// One decision about one CronJob.
 struct CronJobSync<'a> {
     view: &'a View,
     object: &'a Arc<Object>,
-    value: Value,
+    cron_job: CronJob<'a>,
     /// The CronJob with this decision's changes.
     next: Value,
     now: Millis,
@@ -65,25 +78,25 @@ struct CronJobSync<'a> {
 
 impl CronJobSync<'_> {
     fn decide(mut self) -> Result<Decision, EncodeError> {
-        let jobs: Vec<(Arc<Object>, Value)> = controlled(self.view, JOBS, self.object)
+        let jobs: Vec<(Arc<Object>, Value)> = controlled(self.view, Job::RESOURCE, self.object)
             .into_iter()
             .map(|job| (job.clone(), job.value()))
             .collect();
-        let ended = |job: &Value, kind: &str| is_true(job, kind);
-        let (done, active): (Vec<_>, Vec<_>) =
-            jobs.into_iter().partition(|(_, job)| ended(job, "Complete") || ended(job, "Failed"));
+
+        let (done, active): (Vec<_>, Vec<_>) = jobs
+            .into_iter()
+            .partition(|(_, job)| is_true(job, "Complete") || is_true(job, "Failed"));
         self.update_status(&done, &active);
+        let spec = self.cron_job.spec();
         self.prune_history(
-            "successfulJobsHistoryLimit",
-            3,
-            done.iter().filter(|(_, job)| ended(job, "Complete")),
+            spec.successful_jobs_history_limit().unwrap_or(3),
+            done.iter().filter(|(_, job)| is_true(job, "Complete")),
         )?;
         self.prune_history(
-            "failedJobsHistoryLimit",
-            1,
-            done.iter().filter(|(_, job)| ended(job, "Failed")),
+            spec.failed_jobs_history_limit().unwrap_or(1),
+            done.iter().filter(|(_, job)| is_true(job, "Failed")),
         )?;
-        if !flag(&self.value, "/spec/suspend") {
+        if spec.suspend() != Some(true) {
             self.schedule(&active)?;
         }
         self.writes.extend(replace(self.object, &self.next)?);
@@ -93,14 +106,14 @@ impl CronJobSync<'_> {
     /// Updates `status.active` and `status.lastSuccessfulTime`, and records an Event for each Job
     /// that just finished.
     fn update_status(&mut self, done: &[(Arc<Object>, Value)], active: &[(Arc<Object>, Value)]) {
+        let old = self.cron_job.status();
         for (job, value) in done {
-            let was_active = at(&self.value, "/status/active").as_array().into_iter().flatten();
-            if was_active.into_iter().any(|one| text(one, "/uid") == job.uid.to_string()) {
-                let how = if is_true(value, "Complete") { "Complete" } else { "Failed" };
+            if old.active().iter().any(|active| active.uid() == job.uid.to_string()) {
+                let condition = if is_true(value, "Complete") { "Complete" } else { "Failed" };
                 self.record_event(
                     false,
                     "SawCompletedJob",
-                    &format!("Saw completed job: {}, condition: {how}", job.key.name),
+                    &format!("Saw completed job: {}, condition: {condition}", job.key.name),
                 );
             }
         }
@@ -110,30 +123,26 @@ impl CronJobSync<'_> {
                 "namespace": &*job.key.namespace, "uid": job.uid.to_string(),
             })
         };
-        let mut status = at(&self.value, "/status").as_object().cloned().unwrap_or_default();
-        if active.is_empty() {
-            status.remove("active");
-        } else {
-            status.insert("active".into(), active.iter().map(refer).collect());
+        let status = CronJob::FIELD.status();
+        if old.present().is_none() {
+            status.set(&mut self.next, json!({}));
         }
-        let last =
-            done.iter().map(|(_, job)| text(job, "/status/completionTime")).max().unwrap_or("");
-        if last > text(&self.value, "/status/lastSuccessfulTime") {
-            status.insert("lastSuccessfulTime".into(), last.into());
+        status.active().set_items(&mut self.next, active.iter().map(refer).collect());
+        let completed =
+            done.iter().filter_map(|(_, job)| Job::new(job).status().completion_time().as_str());
+        let last = completed.max().unwrap_or("");
+        if last > old.last_successful_time().as_str().unwrap_or("") {
+            status.last_successful_time().set(&mut self.next, last);
         }
-        self.next["status"] = status.into();
     }
 
-    /// Deletes the oldest of `jobs` beyond the history limit in the spec field `member`.
+    /// Deletes the oldest of `jobs` beyond `limit`.
     fn prune_history<'b>(
         &mut self,
-        member: &str,
-        default: i64,
+        limit: i64,
         jobs: impl Iterator<Item = &'b (Arc<Object>, Value)>,
     ) -> Result<(), EncodeError> {
-        let limit =
-            usize::try_from(number(&self.value, &format!("/spec/{member}")).unwrap_or(default))
-                .unwrap_or(0);
+        let limit = usize::try_from(limit).unwrap_or(0);
         let mut jobs: Vec<&Arc<Object>> = jobs.map(|(job, _)| job).collect();
         jobs.sort_by_key(|job| (job.created, job.key.clone()));
         let surplus = jobs.len().saturating_sub(limit);
@@ -153,37 +162,37 @@ impl CronJobSync<'_> {
 
     /// Creates the Job that is due, if any, and sets a timer for the next one.
     fn schedule(&mut self, active: &[(Arc<Object>, Value)]) -> Result<(), EncodeError> {
-        let zone = text(&self.value, "/spec/timeZone").to_owned();
-        let Some(zone) = schedule::zone(if zone.is_empty() { "UTC" } else { &zone }) else {
+        let spec = self.cron_job.spec();
+        let zone = spec.time_zone();
+        let Some(zone) = schedule::zone(if zone.is_empty() { "UTC" } else { zone }) else {
             self.warn_once(
                 "UnknownTimeZone",
                 &format!("invalid timezone: {zone:?}: unknown time zone {zone}"),
             );
             return Ok(());
         };
-        let text_of = text(&self.value, "/spec/schedule").to_owned();
-        let schedule = match CronSchedule::parse(&text_of) {
+        let expression = spec.schedule();
+        let schedule = match CronSchedule::parse(expression) {
             Ok(schedule) => schedule.in_zone(zone),
             Err(error) => {
                 self.warn_once(
                     "UnparseableSchedule",
-                    &format!("unparseable schedule: {text_of:?} : {error}"),
+                    &format!("unparseable schedule: {expression:?} : {error}"),
                 );
                 return Ok(());
             }
         };
-        let since = Millis::parse(text(&self.value, "/status/lastScheduleTime"))
-            .unwrap_or(self.object.created);
-        let late = number(&self.value, "/spec/startingDeadlineSeconds")
-            .and_then(|late| u64::try_from(late).ok());
+        let since =
+            self.cron_job.status().last_schedule_time().millis().unwrap_or(self.object.created);
+        let late = spec.starting_deadline_seconds().and_then(|late| u64::try_from(late).ok());
         let late = late.map_or(0, |late| self.now.0.saturating_sub(late.saturating_mul(1_000)));
         self.wake_at = schedule.next(since, self.now);
         let Some(due) = schedule.last(since, self.now).filter(|due| due.0 > late) else {
             return Ok(());
         };
-        match text(&self.value, "/spec/concurrencyPolicy") {
-            "Forbid" if !active.is_empty() => return Ok(()),
-            "Replace" => {
+        match spec.concurrency_policy() {
+            ConcurrencyPolicy::Forbid if !active.is_empty() => return Ok(()),
+            ConcurrencyPolicy::Replace => {
                 for (job, _) in active {
                     self.delete_job(job)?;
                 }
@@ -194,45 +203,39 @@ impl CronJobSync<'_> {
         Ok(())
     }
 
-    fn create_job(&mut self, due: Millis, shown: &str) -> Result<(), EncodeError> {
+    fn create_job(&mut self, due: Millis, local_time: &str) -> Result<(), EncodeError> {
         let namespace = &*self.object.key.namespace;
-        if self
-            .view
-            .get("namespaces", "", namespace)
-            .is_some_and(|namespace| namespace.facet.deleting.is_some())
-        {
+        if namespaces::is_terminating(self.view, namespace) {
             return Ok(());
         }
         let name = format!("{}-{}", self.object.key.name, due.0 / 60_000);
-        if self.view.get(JOBS, namespace, &name).is_none() {
-            let job = self.job(&name, shown);
-            self.writes.push(create(JOBS, &job)?);
+        if self.view.get(Job::RESOURCE, namespace, &name).is_none() {
+            let job = self.job(&name, local_time);
+            self.writes.push(create(Job::RESOURCE, &job)?);
             self.record_event(false, "SuccessfulCreate", &format!("Created job {name}"));
         }
-        set(&mut self.next, &["status", "lastScheduleTime"], due.rfc3339());
+        CronJob::FIELD.status().last_schedule_time().set(&mut self.next, due.rfc3339());
         Ok(())
     }
 
     /// Builds the Job for the time `due` from the template, with defaults.
     fn job(&self, name: &str, due: &str) -> Value {
         static KIND: LazyLock<Option<&'static Kind>> =
-            LazyLock::new(|| builtin().iter().find(|kind| &*kind.resource == JOBS));
-        let template = at(&self.value, "/spec/jobTemplate");
-        let mut job = json!({"apiVersion": "batch/v1", "kind": "Job", "metadata": {"name": name,
-            "namespace": &*self.object.key.namespace, "generation": 1,
-            "ownerReferences": [controller_reference("batch/v1", "CronJob", self.object)]},
-            "spec": at(template, "/spec"), "status": {}});
-        for member in ["labels", "annotations"] {
-            let value = at(template, &format!("/metadata/{member}"));
-            if !value.is_null() {
-                set(&mut job, &["metadata", member], value.clone());
-            }
-        }
-        set(
-            &mut job,
-            &["metadata", "annotations", "batch.kubernetes.io/cronjob-scheduled-timestamp"],
-            due,
-        );
+            LazyLock::new(|| builtin().iter().find(|kind| &*kind.resource == Job::RESOURCE));
+        let template = self.cron_job.spec().job_template();
+        let owner = controller_reference(CronJob::API_VERSION, CronJob::KIND, self.object);
+        let mut job = json!({
+            "apiVersion": Job::API_VERSION, "kind": Job::KIND,
+            "metadata": {
+                "name": name, "namespace": &*self.object.key.namespace, "generation": 1,
+                "ownerReferences": [owner],
+            },
+            "spec": template.spec().json(), "status": {},
+        });
+        let metadata = Job::FIELD.metadata();
+        fields::copy(metadata.labels(), template.json(), &mut job);
+        fields::copy(metadata.annotations(), template.json(), &mut job);
+        metadata.annotations().insert(&mut job, SCHEDULED_AT, due);
         if let Some(kind) = *KIND {
             api::kinds::default(kind, &mut job);
         }
@@ -241,15 +244,13 @@ impl CronJobSync<'_> {
 
     fn record_event(&mut self, warning: bool, reason: &str, message: &str) {
         let report = KubernetesEvent { component: "cronjob-controller", warning, reason, message };
-        self.writes.extend(events::write(self.view, &self.value, report, self.now));
+        self.writes.extend(events::write(self.view, self.cron_job.json(), report, self.now));
     }
 
     /// Records a warning Event unless it already exists.
     fn warn_once(&mut self, reason: &str, message: &str) {
         let report =
             KubernetesEvent { component: "cronjob-controller", warning: true, reason, message };
-        if self.view.get_key(&report.key(&self.value)).is_none() {
-            self.record_event(true, reason, message);
-        }
+        self.writes.extend(events::write_once(self.view, self.cron_job.json(), report, self.now));
     }
 }

@@ -11,23 +11,24 @@ mod template;
 
 use crate::framework::binds;
 use crate::framework::controller::Controller;
-use crate::framework::controller_revisions::{self, History};
+use crate::framework::controller_revisions::History;
+use crate::framework::namespaces;
 use crate::framework::objects::EncodeError;
 use crate::framework::owner_references::{
     adoptable, controlled, controller_key, controller_reference, orphans, with_owner,
     without_owners,
 };
-use crate::framework::pods::{Pod, from_template, generate_name};
+use crate::framework::pods::{PodSummary, from_template, generate_name};
 use crate::framework::quota::allowed_count;
 use crate::framework::writes::{begin_deletion, create, replace};
 use crate::framework::{events, failure_backoff, retry_rejected};
-use crate::limits::{
-    ADMISSION_RETRY_MILLIS, BURST_DAEMONS, COMMAND_BYTES, POD_EVENTS_MAX, QUOTA_RETRY_MILLIS,
-};
+use crate::limits::{ADMISSION_RETRY_MILLIS, BURST_DAEMONS, COMMAND_BYTES, QUOTA_RETRY_MILLIS};
 use api::event_recorder::KubernetesEvent;
 use api::selector::LabelSelector;
-use api::unstructured::{at, number, set, text};
-use labels::{COMPONENT, HASH, KIND, RESOURCE, REVISION_OWNER};
+use api::typed::PodPhase;
+use api::typed::apps_v1::{ControllerRevision, DaemonSet, DaemonSetStatus};
+use api::typed::core_v1::{Node, Pod, PodTemplateSpec};
+use labels::{COMPONENT, HASH, REVISION_OWNER};
 use model::command::Write;
 use model::decision::Decision;
 use model::object::Object;
@@ -49,32 +50,37 @@ pub(crate) const CONTROLLER: Controller = Controller { name: "daemon_set", keys,
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let object = &event.object;
     let states = [Some(object), event.before.as_ref()].into_iter().flatten();
-    let controllers = states.filter_map(|one| controller_key(one, KIND, RESOURCE));
+    let controllers =
+        states.filter_map(|state| controller_key(state, DaemonSet::KIND, DaemonSet::RESOURCE));
     let mut keys: Vec<Key> = match &*object.key.resource {
-        RESOURCE => vec![object.key.clone()],
-        "pods" if binds::keeps_controller(event, view, RESOURCE) && !is_misplaced(object) => {
+        DaemonSet::RESOURCE => vec![object.key.clone()],
+        Pod::RESOURCE
+            if binds::keeps_controller(event, view, DaemonSet::RESOURCE)
+                && !is_misplaced(object) =>
+        {
             Vec::new()
         }
-        "pods" => {
+        Pod::RESOURCE => {
             let orphan = (event.event_type != EventType::Deleted && may_be_adopted(view, object))
                 .then(|| object.key.clone());
             controllers.chain(orphan).collect()
         }
-        controller_revisions::RESOURCE => controllers.chain(adopters(view, object)).collect(),
-        nodes::RESOURCE
-            if view.list(RESOURCE, None).next().is_none() || !nodes::affects_daemons(event) =>
+        ControllerRevision::RESOURCE => controllers.chain(adopters(view, object)).collect(),
+        Node::RESOURCE
+            if view.list(DaemonSet::RESOURCE, None).next().is_none()
+                || !nodes::affects_daemons(event) =>
         {
             Vec::new()
         }
-        nodes::RESOURCE => view.list(RESOURCE, None).map(|set| set.key.clone()).collect(),
+        Node::RESOURCE => view.list(DaemonSet::RESOURCE, None).map(|set| set.key.clone()).collect(),
         // Pods that a quota or admission rejected may be accepted now.
         api::quota::RESOURCE => view
-            .list(RESOURCE, Some(&object.key.namespace))
+            .list(DaemonSet::RESOURCE, Some(&object.key.namespace))
             .filter(lacks_pods)
             .map(|set| set.key.clone())
             .collect(),
         _ => {
-            let mut keys = retry_rejected::keys(event, view, RESOURCE);
+            let mut keys = retry_rejected::keys(event, view, DaemonSet::RESOURCE);
             keys.retain(|key| view.get_key(key).is_some_and(|set| lacks_pods(&set)));
             keys
         }
@@ -86,55 +92,56 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
 
 /// Returns the DaemonSets that may adopt an orphaned revision.
 fn adopters<'a>(view: &'a View, revision: &'a Object) -> impl Iterator<Item = Key> + 'a {
-    let sets = view.list(RESOURCE, Some(&revision.key.namespace)).filter(|_| adoptable(revision));
-    let takes = |set: &&Arc<Object>| {
-        labels::selector(&set.value()).is_some_and(|it| it.matches(&revision.facet))
+    let sets = view
+        .list(DaemonSet::RESOURCE, Some(&revision.key.namespace))
+        .filter(|_| adoptable(revision));
+    let selects = |set: &&Arc<Object>| {
+        labels::selector(DaemonSet::new(&set.value())).is_some_and(|it| it.matches(&revision.facet))
     };
-    sets.filter(takes).map(|set| set.key.clone())
+    sets.filter(selects).map(|set| set.key.clone())
 }
 
 /// Whether the pod is an orphan with labels, in a namespace that has a DaemonSet.
 fn may_be_adopted(view: &View, pod: &Object) -> bool {
-    let any = || view.list(RESOURCE, Some(&pod.key.namespace)).next().is_some();
+    let any = || view.list(DaemonSet::RESOURCE, Some(&pod.key.namespace)).next().is_some();
     adoptable(pod) && !pod.facet.labels.is_empty() && any()
 }
 
 /// Whether a daemon pod is bound to another node than the one that it was created for.
 fn is_misplaced(pod: &Object) -> bool {
-    pod.facet.controller().is_some_and(|owner| &*owner.kind == KIND)
+    pod.facet.controller().is_some_and(|owner| &*owner.kind == DaemonSet::KIND)
         && template::pinned_node(pod).as_deref() != pod.facet.field("spec.nodeName")
 }
 
 /// Whether nodes lack a pod of the set.
 fn lacks_pods(set: &&Arc<Object>) -> bool {
-    let value = set.value();
-    number(&value, "/status/currentNumberScheduled")
-        < number(&value, "/status/desiredNumberScheduled")
+    let status = DaemonSet::FIELD.status().decode(set);
+    let status = DaemonSetStatus::new(&status);
+    status.current_number_scheduled() < status.desired_number_scheduled()
 }
 
 fn all(view: &View) -> Vec<Key> {
-    let orphans = view.list("pods", None).filter(|pod| may_be_adopted(view, pod));
-    view.list(RESOURCE, None).chain(orphans).map(|object| object.key.clone()).collect()
+    let orphans = view.list(Pod::RESOURCE, None).filter(|pod| may_be_adopted(view, pod));
+    view.list(DaemonSet::RESOURCE, None).chain(orphans).map(|object| object.key.clone()).collect()
 }
 
 fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
     let Some(object) = view.get_key(key) else { return Ok(Decision::idle()) };
-    let ending = view
-        .get("namespaces", "", &key.namespace)
-        .is_some_and(|namespace| namespace.facet.deleting.is_some());
-    if object.facet.deleting.is_some() || ending {
+    if object.facet.deleting.is_some() || namespaces::is_terminating(view, &key.namespace) {
         // The garbage collector or the namespace controller handles its dependents.
         return Ok(Decision::idle());
     }
-    if &*key.resource == "pods" {
+    if &*key.resource == Pod::RESOURCE {
         return adopt_one(view, object);
     }
     let value = object.value();
     // If the selector did not match the template, the controller would create pods without end.
     let own = |selector: &LabelSelector| {
-        selector.matches_map(at(&value, "/spec/template/metadata/labels"))
+        selector.matches_map(DaemonSet::new(&value).spec().template().metadata().labels().json())
     };
-    let Some(selector) = labels::selector(&value).filter(own) else { return Ok(Decision::idle()) };
+    let Some(selector) = labels::selector(DaemonSet::new(&value)).filter(own) else {
+        return Ok(Decision::idle());
+    };
     DaemonSetSync {
         view,
         object,
@@ -152,12 +159,14 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision,
 
 /// Gives an orphaned pod to the oldest DaemonSet that selects it.
 fn adopt_one(view: &View, pod: &Arc<Object>) -> Result<Decision, EncodeError> {
-    let sets =
-        view.list(RESOURCE, Some(&pod.key.namespace)).filter(|set| set.facet.deleting.is_none());
-    let takes = |set: &&Arc<Object>| {
-        labels::selector(&set.value()).is_some_and(|selector| selector.matches(&pod.facet))
+    let sets = view
+        .list(DaemonSet::RESOURCE, Some(&pod.key.namespace))
+        .filter(|set| set.facet.deleting.is_none());
+    let selects = |set: &&Arc<Object>| {
+        labels::selector(DaemonSet::new(&set.value()))
+            .is_some_and(|selector| selector.matches(&pod.facet))
     };
-    let oldest = sets.filter(takes).min_by_key(|set| (set.created, set.key.clone()));
+    let oldest = sets.filter(selects).min_by_key(|set| (set.created, set.key.clone()));
     let Some(set) = oldest.filter(|_| adoptable(pod)) else { return Ok(Decision::idle()) };
     let write = replace(pod, &with_owner(pod, owner(set)))?;
     Ok(Decision::one(write.into_iter().collect(), format!("adopted by {}", set.key.name)))
@@ -165,7 +174,7 @@ fn adopt_one(view: &View, pod: &Arc<Object>) -> Result<Decision, EncodeError> {
 
 /// Returns the owner reference for the set's pods.
 fn owner(set: &Object) -> Value {
-    controller_reference("apps/v1", KIND, set)
+    controller_reference(DaemonSet::API_VERSION, DaemonSet::KIND, set)
 }
 
 /// One decision about one DaemonSet.
@@ -186,6 +195,10 @@ struct DaemonSetSync<'a> {
 }
 
 impl DaemonSetSync<'_> {
+    fn set(&self) -> DaemonSet<'_> {
+        DaemonSet::new(&self.value)
+    }
+
     /// Adds a write and returns true, unless its key is already written. The next decision repeats
     /// a skipped write.
     fn put(&mut self, write: Option<Write>) -> bool {
@@ -211,30 +224,32 @@ impl DaemonSetSync<'_> {
         if self.is_full() {
             return Ok(Decision::one(self.writes, "adopt, release or relabel a batch of pods"));
         }
-        let rules = UpdateStrategy::read(&self.value, history.update_hash(), self.now);
-        let template = template::build(&self.value, &rules.hash);
-        let nodes = nodes::group_pods(self.view, &template, &pods);
-        let mut plan = pods_per_node::plan(&nodes, &rules);
+        let strategy = UpdateStrategy::read(self.set(), history.update_hash(), self.now);
+        let template = template::build(self.set(), &strategy.hash);
+        let template = PodTemplateSpec::new(&template);
+        let nodes = nodes::group_pods(self.view, template.spec(), &pods);
+        let mut plan = pods_per_node::plan(&nodes, &strategy);
         let wake = plan.wake;
-        if plan.is_empty() && self.written.is_empty() && rules.rolls() {
-            plan = rolling_update::plan(&nodes, &rules);
+        if plan.is_empty() && self.written.is_empty() && strategy.rolls() {
+            plan = rolling_update::plan(&nodes, &strategy);
         }
         self.delete(&plan)?;
-        self.create_pods(&plan, &template);
+        self.create_pods(&plan, template);
         let live = pods
             .iter()
             .filter_map(|pod| history.named(labels::hash(&pod.object)))
             .map(str::to_owned)
             .collect();
-        let writes =
-            history.writes(&live, number(&self.value, "/spec/revisionHistoryLimit"), self.now)?;
-        writes.into_iter().for_each(|write| _ = self.put(Some(write)));
+        let writes = history.writes(&live, self.set().spec().revision_history_limit(), self.now)?;
+        for write in writes {
+            self.put(Some(write));
+        }
         let mut value = self.value.clone();
-        status::put(&mut value, &nodes, &rules);
+        status::put(&mut value, &nodes, &strategy);
         self.put(replace(self.object, &value)?);
         let available = pods
             .iter()
-            .filter_map(|pod| pod.available_at(rules.min_ready_seconds))
+            .filter_map(|pod| pod.available_at(strategy.min_ready_seconds))
             .filter(|at| *at > self.now);
         let wake_at = available.chain(self.retry_at).chain(wake).min();
         Ok(Decision { wake_at, ..Decision::one(self.writes, self.notes.join(", ")) })
@@ -242,35 +257,36 @@ impl DaemonSetSync<'_> {
 
     /// Returns the set's pods and releases those that no longer match. A new set also adopts
     /// matching orphans.
-    fn claim_pods(&mut self) -> Result<Vec<Pod>, EncodeError> {
+    fn claim_pods(&mut self) -> Result<Vec<PodSummary>, EncodeError> {
         let mut pods = Vec::new();
         let uid = self.object.uid.to_string();
-        for pod in controlled(self.view, "pods", self.object) {
+        for pod in controlled(self.view, Pod::RESOURCE, self.object) {
             if self.selector.matches(&pod.facet) {
-                pods.push(Pod::read(pod));
+                pods.push(PodSummary::read(pod));
             } else if pod.facet.deleting.is_none() && !self.is_full() {
                 self.put(replace(pod, &without_owners(pod, |owner| owner == uid))?);
             }
         }
-        if number(&self.value, "/status/observedGeneration").is_none() {
-            for pod in orphans(self.view, "pods", &self.object.key.namespace, &self.selector) {
+        if self.set().status().observed_generation().is_none() {
+            for pod in orphans(self.view, Pod::RESOURCE, &self.object.key.namespace, &self.selector)
+            {
                 if self.is_full() {
                     break;
                 }
                 self.put(replace(pod, &with_owner(pod, owner(self.object)))?);
-                pods.push(Pod::read(pod));
+                pods.push(PodSummary::read(pod));
             }
         }
         Ok(pods)
     }
 
     /// Relabels pods that have the current template under the hash of a duplicate revision.
-    fn relabel_pods(&mut self, pods: &[Pod], history: &History) -> Result<(), EncodeError> {
+    fn relabel_pods(&mut self, pods: &[PodSummary], history: &History) -> Result<(), EncodeError> {
         let aliases = history.aliases();
         for pod in pods.iter().filter(|pod| pod.object.facet.deleting.is_none()) {
             if !self.is_full() && aliases.contains(labels::hash(&pod.object)) {
                 let mut value = pod.object.value();
-                set(&mut value, &["metadata", "labels", HASH], history.update_hash());
+                Pod::FIELD.metadata().labels().insert(&mut value, HASH, history.update_hash());
                 self.put(replace(&pod.object, &value)?);
             }
         }
@@ -287,17 +303,18 @@ impl DaemonSetSync<'_> {
                 continue;
             }
             names.push(pod.object.key.name.to_string());
-            let (of, node) =
+            let (name, node) =
                 (format!("{}/{}", pod.object.key.namespace, pod.object.key.name), &pod.node);
-            match &*pod.phase {
-                "Failed" => {
-                    let message =
-                        format!("Found failed daemon pod {of} on node {node}, will try to kill it");
+            match pod.phase {
+                PodPhase::Failed => {
+                    let message = format!(
+                        "Found failed daemon pod {name} on node {node}, will try to kill it"
+                    );
                     self.record_event(true, "FailedDaemonPod", &message);
                 }
-                "Succeeded" => {
+                PodPhase::Succeeded => {
                     let message = format!(
-                        "Found succeeded daemon pod {of} on node {node}, will try to delete it"
+                        "Found succeeded daemon pod {name} on node {node}, will try to delete it"
                     );
                     self.record_event(false, "SucceededDaemonPod", &message);
                 }
@@ -312,7 +329,7 @@ impl DaemonSetSync<'_> {
     }
 
     /// Creates as many of the planned pods as the quotas and the size of a command allow.
-    fn create_pods(&mut self, plan: &PodChanges, template: &Value) {
+    fn create_pods(&mut self, plan: &PodChanges, template: PodTemplateSpec<'_>) {
         let (view, namespace) = (self.view, &*self.object.key.namespace);
         let prefix = format!("{}-", self.object.key.name);
         let mut names: Vec<String> = Vec::new();
@@ -323,15 +340,27 @@ impl DaemonSetSync<'_> {
             }
             let mut template = template::pin_to_node(template, node);
             failure_backoff::record(&mut template, *failures);
-            let mut name =
-                generate_name(view, "pods", namespace, &prefix, self.object.uid, &mut number);
+            let mut name = generate_name(
+                view,
+                Pod::RESOURCE,
+                namespace,
+                &prefix,
+                self.object.uid,
+                &mut number,
+            );
             while names.contains(&name) {
-                name =
-                    generate_name(view, "pods", namespace, &prefix, self.object.uid, &mut number);
+                name = generate_name(
+                    view,
+                    Pod::RESOURCE,
+                    namespace,
+                    &prefix,
+                    self.object.uid,
+                    &mut number,
+                );
             }
             let pod = match from_template(
                 view,
-                &template,
+                PodTemplateSpec::new(&template),
                 namespace,
                 &name,
                 &prefix,
@@ -347,7 +376,7 @@ impl DaemonSetSync<'_> {
             if names.is_empty() {
                 // All pods use the same resources, so one quota check is enough.
                 let error;
-                (count, error) = allowed_count(view, "pods", &pod, count);
+                (count, error) = allowed_count(view, Pod::RESOURCE, &pod, count);
                 if let Some(error) = error {
                     self.retry_later(
                         &format!("pods {prefix:?} is forbidden: {error}"),
@@ -358,14 +387,14 @@ impl DaemonSetSync<'_> {
                     break;
                 }
             }
-            match create("pods", &pod) {
+            match create(Pod::RESOURCE, &pod) {
                 Ok(write) => self.put(Some(write)),
                 Err(error) => {
                     self.retry_later(&error.to_string(), ADMISSION_RETRY_MILLIS);
                     break;
                 }
             };
-            names.push(text(&pod, "/metadata/name").to_owned());
+            names.push(Pod::new(&pod).metadata().name().to_owned());
         }
         self.record_pod_events("SuccessfulCreate", "Created pod", &names);
         if !names.is_empty() {
@@ -383,23 +412,12 @@ impl DaemonSetSync<'_> {
             reason: "FailedCreate",
             message: &message,
         };
-        if self.view.get_key(&report.key(&self.value)).is_none() {
-            self.record_event(true, "FailedCreate", &message);
-        }
+        self.put(events::write_once(self.view, &self.value, report, self.now));
     }
 
-    fn record_pod_events(&mut self, reason: &str, what: &str, names: &[String]) {
-        match names {
-            [] => {}
-            few if few.len() <= POD_EVENTS_MAX => {
-                few.iter()
-                    .for_each(|name| self.record_event(false, reason, &format!("{what}: {name}")));
-            }
-            many => self.record_event(
-                false,
-                reason,
-                &format!("{what}s: {} ({}, ...)", many.len(), many[0]),
-            ),
+    fn record_pod_events(&mut self, reason: &str, action: &str, names: &[String]) {
+        for message in events::pod_messages(action, names) {
+            self.record_event(false, reason, &message);
         }
     }
 

@@ -5,18 +5,20 @@ mod rollout;
 mod status;
 
 use crate::framework::controller::Controller;
+use crate::framework::namespaces;
 use crate::framework::objects::EncodeError;
 use crate::framework::owner_references::{
     controlled, controller_key, controller_reference, orphans, with_owner, without_owners,
 };
-use crate::framework::pods::Pod;
+use crate::framework::pods::PodSummary;
 use crate::framework::writes::{begin_deletion, create, replace};
 use crate::framework::{events, selectors};
 use crate::limits::REVISION_HISTORY;
 use api::event_recorder::KubernetesEvent;
 use api::selector::LabelSelector;
-use api::typed::apps_v1::Deployment;
-use api::unstructured::{annotation, at, bump_generation, flag, number, set};
+use api::typed::apps_v1::{Deployment, ReplicaSet, ReplicaSetStatus};
+use api::typed::core_v1::Pod;
+use api::unstructured::{annotation, bump_generation};
 use model::command::Write;
 use model::decision::Decision;
 use model::object::Object;
@@ -30,23 +32,24 @@ use std::sync::Arc;
 use store::context::Context;
 use store::view::View;
 
-const RESOURCE: &str = "deployments.apps";
-const SETS: &str = "replicasets.apps";
-
 pub(crate) const CONTROLLER: Controller = Controller { name: "deployment", keys, all, decide };
 
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let object = &event.object;
     let states = [Some(object), event.before.as_ref()].into_iter().flatten();
     let mut keys: Vec<Key> = match &*object.key.resource {
-        RESOURCE => vec![object.key.clone()],
-        SETS if object.facet.controller().is_none() => adopters(view, object),
-        SETS => states.filter_map(|set| controller_key(set, "Deployment", RESOURCE)).collect(),
+        Deployment::RESOURCE => vec![object.key.clone()],
+        ReplicaSet::RESOURCE if object.facet.controller().is_none() => adopters(view, object),
+        ReplicaSet::RESOURCE => states
+            .filter_map(|set| controller_key(set, Deployment::KIND, Deployment::RESOURCE))
+            .collect(),
         // The strategy `Recreate` waits until the old pods are deleted.
-        "pods" if event.event_type == EventType::Deleted => {
-            let set = controller_key(object, "ReplicaSet", SETS)
+        Pod::RESOURCE if event.event_type == EventType::Deleted => {
+            let set = controller_key(object, ReplicaSet::KIND, ReplicaSet::RESOURCE)
                 .and_then(|key| view.get_key(&key).cloned());
-            set.and_then(|set| controller_key(&set, "Deployment", RESOURCE)).into_iter().collect()
+            set.and_then(|set| controller_key(&set, Deployment::KIND, Deployment::RESOURCE))
+                .into_iter()
+                .collect()
         }
         _ => Vec::new(),
     };
@@ -60,14 +63,14 @@ fn adopters(view: &View, set: &Object) -> Vec<Key> {
         selectors::read(Deployment::new(&deployment.value()).spec().selector())
             .is_some_and(|selector| selector.matches(&set.facet))
     };
-    view.list(RESOURCE, Some(&set.key.namespace))
+    view.list(Deployment::RESOURCE, Some(&set.key.namespace))
         .filter(claims)
         .map(|object| object.key.clone())
         .collect()
 }
 
 fn all(view: &View) -> Vec<Key> {
-    view.list(RESOURCE, None).map(|object| object.key.clone()).collect()
+    view.list(Deployment::RESOURCE, None).map(|object| object.key.clone()).collect()
 }
 
 fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
@@ -78,7 +81,7 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision,
     let Some(selector) = selectors::read(Deployment::new(&value).spec().selector()) else {
         return Ok(Decision::idle());
     };
-    let limits = RolloutLimits::read(&value);
+    let limits = RolloutLimits::read(Deployment::new(&value));
     let mut sync = DeploymentSync {
         view,
         object,
@@ -115,23 +118,35 @@ struct OwnedSet {
 
 impl OwnedSet {
     fn new(object: &Arc<Object>, value: Value) -> Self {
-        let wanted = number(&value, "/spec/replicas").unwrap_or(1);
+        let wanted = ReplicaSet::new(&value).spec().replicas().unwrap_or(1);
         let numbers = SetSize {
             wanted,
             // The status of a set that was just scaled down still counts pods that will be deleted.
-            available: number(&value, "/status/availableReplicas").unwrap_or(0).min(wanted),
+            available: ReplicaSet::new(&value)
+                .status()
+                .available_replicas()
+                .unwrap_or(0)
+                .min(wanted),
             known_max: annotation(&value, history::MAX).parse().unwrap_or(0),
             known_desired: annotation(&value, history::DESIRED).parse().ok(),
         };
         Self { object: object.clone(), value, numbers }
     }
+
+    fn replica_set(&self) -> ReplicaSet<'_> {
+        ReplicaSet::new(&self.value)
+    }
 }
 
 impl DeploymentSync<'_> {
+    fn deployment(&self) -> Deployment<'_> {
+        Deployment::new(&self.value)
+    }
+
     /// Collects the Deployment's ReplicaSets, adopts matching orphans, and releases sets that no
     /// longer match.
     fn claim(&mut self, selector: &LabelSelector) -> Result<(), EncodeError> {
-        for set in controlled(self.view, SETS, self.object) {
+        for set in controlled(self.view, ReplicaSet::RESOURCE, self.object) {
             if selector.matches(&set.facet) {
                 self.sets.push(OwnedSet::new(set, set.value()));
             } else if set.facet.deleting.is_none() {
@@ -139,8 +154,9 @@ impl DeploymentSync<'_> {
                 self.writes.extend(replace(set, &without_owners(set, |owner| owner == uid))?);
             }
         }
-        for set in orphans(self.view, SETS, &self.object.key.namespace, selector) {
-            let owner = controller_reference("apps/v1", "Deployment", self.object);
+        for set in orphans(self.view, ReplicaSet::RESOURCE, &self.object.key.namespace, selector) {
+            let owner =
+                controller_reference(Deployment::API_VERSION, Deployment::KIND, self.object);
             self.sets.push(OwnedSet::new(set, with_owner(set, owner)));
         }
         self.sets.sort_by_cached_key(|set| (set.object.created, set.object.key.clone()));
@@ -148,12 +164,12 @@ impl DeploymentSync<'_> {
     }
 
     fn decide(mut self) -> Result<Decision, EncodeError> {
-        let template = history::without_hash(at(&self.value, "/spec/template"));
+        let template = history::without_hash(self.deployment().spec().template());
         let new = self
             .sets
             .iter()
-            .position(|set| history::without_hash(at(&set.value, "/spec/template")) == template);
-        let paused = flag(&self.value, "/spec/paused");
+            .position(|set| history::without_hash(set.replica_set().spec().template()) == template);
+        let paused = self.deployment().spec().paused();
         let rescaled = self.sets.iter().any(|set| {
             set.numbers.wanted > 0
                 && set.numbers.known_desired.is_some_and(|known| known != self.limits.desired)
@@ -212,36 +228,32 @@ impl DeploymentSync<'_> {
     /// Creates a ReplicaSet for the current template and returns its name.
     fn create_replica_set(&mut self) -> Result<Option<String>, EncodeError> {
         let namespace = &*self.object.key.namespace;
-        if self
-            .view
-            .get("namespaces", "", namespace)
-            .is_some_and(|namespace| namespace.facet.deleting.is_some())
-        {
+        if namespaces::is_terminating(self.view, namespace) {
             return Ok(None);
         }
-        let mut collisions = number(&self.value, "/status/collisionCount").unwrap_or(0);
+        let mut collisions = self.deployment().status().collision_count().unwrap_or(0);
         let (name, hash) = loop {
-            let hash = history::hash(at(&self.value, "/spec/template"), collisions);
+            let hash = history::hash(self.deployment().spec().template(), collisions);
             let name = format!("{}-{hash}", self.object.key.name);
-            if self.view.get(SETS, namespace, &name).is_none() {
+            if self.view.get(ReplicaSet::RESOURCE, namespace, &name).is_none() {
                 break (name, hash);
             }
             collisions += 1;
         };
         if collisions > 0 {
-            set(&mut self.value, &["status", "collisionCount"], collisions);
+            Deployment::FIELD.status().collision_count().set(&mut self.value, collisions);
         }
-        let owner = controller_reference("apps/v1", "Deployment", self.object);
-        let mut new = history::replica_set(&self.value, &name, &hash, owner);
+        let owner = controller_reference(Deployment::API_VERSION, Deployment::KIND, self.object);
+        let mut new = history::replica_set(self.deployment(), &name, &hash, owner);
         let others: Vec<SetSize> = self.sets.iter().map(|set| set.numbers.clone()).collect();
         let replicas = rollout::initial_replicas(self.limits, &others);
-        set(&mut new, &["spec", "replicas"], replicas);
+        ReplicaSet::FIELD.spec().replicas().set(&mut new, replicas);
         history::record_size(&mut new, self.limits.desired, self.limits.max_pods());
         let revision =
-            self.sets.iter().map(|set| history::revision(&set.value)).max().unwrap_or(0) + 1;
+            self.sets.iter().map(|set| history::revision(set.replica_set())).max().unwrap_or(0) + 1;
         history::set_revision(&mut new, revision);
         history::set_revision_of_deployment(&mut self.value, revision);
-        self.writes.push(create(SETS, &new)?);
+        self.writes.push(create(ReplicaSet::RESOURCE, &new)?);
         self.record_scaling(&name, 0, replicas);
         self.note = format!("new {name} of {replicas}");
         Ok(Some(name))
@@ -251,14 +263,16 @@ impl DeploymentSync<'_> {
     /// `minReadySeconds`.
     fn mark_newest(&mut self, new: usize) {
         let others = self.sets.iter().enumerate().filter(|(at, _)| *at != new);
-        let highest = others.map(|(_, set)| history::revision(&set.value)).max().unwrap_or(0);
+        let highest =
+            others.map(|(_, set)| history::revision(set.replica_set())).max().unwrap_or(0);
+        let deployment = Deployment::new(&self.value);
         let newest = &mut self.sets[new].value;
-        let revision = history::revision(newest).max(highest + 1);
-        history::copy_annotations(&self.value, newest);
+        let revision = history::revision(ReplicaSet::new(newest)).max(highest + 1);
+        history::copy_annotations(deployment, newest);
         history::set_revision(newest, revision);
-        let wait = number(&self.value, "/spec/minReadySeconds");
-        if wait.unwrap_or(0) != number(newest, "/spec/minReadySeconds").unwrap_or(0) {
-            set(newest, &["spec", "minReadySeconds"], wait.unwrap_or(0));
+        let wait = deployment.spec().min_ready_seconds().unwrap_or(0);
+        if wait != ReplicaSet::new(newest).spec().min_ready_seconds().unwrap_or(0) {
+            ReplicaSet::FIELD.spec().min_ready_seconds().set(newest, wait);
             bump_generation(newest);
         }
         history::set_revision_of_deployment(&mut self.value, revision);
@@ -291,25 +305,24 @@ impl DeploymentSync<'_> {
     }
 
     fn counts(&self, new: Option<usize>) -> DeploymentCounts {
-        let of = |set: &OwnedSet, member: &str| {
-            number(&set.value, &format!("/status/{member}")).unwrap_or(0)
-        };
-        let sum = |member: &str| self.sets.iter().map(|set| of(set, member)).sum();
+        let statuses = || self.sets.iter().map(|set| set.replica_set().status());
         DeploymentCounts {
-            replicas: sum("replicas"),
-            updated: new.map_or(0, |new| of(&self.sets[new], "replicas")),
-            ready: sum("readyReplicas"),
-            available: sum("availableReplicas"),
+            replicas: statuses().filter_map(ReplicaSetStatus::replicas).sum(),
+            updated: new
+                .and_then(|new| self.sets[new].replica_set().status().replicas())
+                .unwrap_or(0),
+            ready: statuses().filter_map(ReplicaSetStatus::ready_replicas).sum(),
+            available: statuses().filter_map(ReplicaSetStatus::available_replicas).sum(),
             wanted: self.sets.iter().map(|set| set.numbers.wanted).sum(),
         }
     }
 
     fn write_set(&mut self, at: usize, newest: bool, resize: bool) -> Result<(), EncodeError> {
         let set = &mut self.sets[at];
-        let was = number(&set.value, "/spec/replicas").unwrap_or(1);
+        let was = set.replica_set().spec().replicas().unwrap_or(1);
         let wanted = set.numbers.wanted;
         if wanted != was {
-            api::unstructured::set(&mut set.value, &["spec", "replicas"], wanted);
+            ReplicaSet::FIELD.spec().replicas().set(&mut set.value, wanted);
             bump_generation(&mut set.value);
         }
         if wanted != was || newest || (resize && wanted > 0) {
@@ -326,8 +339,8 @@ impl DeploymentSync<'_> {
     }
 
     fn record_scaling(&mut self, name: &str, was: i64, wanted: i64) {
-        let way = if wanted >= was { "up" } else { "down" };
-        let message = format!("Scaled {way} replica set {name} from {was} to {wanted}");
+        let direction = if wanted >= was { "up" } else { "down" };
+        let message = format!("Scaled {direction} replica set {name} from {was} to {wanted}");
         let report = KubernetesEvent {
             component: "deployment-controller",
             warning: false,
@@ -339,19 +352,24 @@ impl DeploymentSync<'_> {
 
     /// Deletes the oldest empty ReplicaSets beyond the history limit.
     fn prune_history(&mut self, new: Option<usize>) -> Result<(), EncodeError> {
-        let limit = number(&self.value, "/spec/revisionHistoryLimit")
+        let limit = self
+            .deployment()
+            .spec()
+            .revision_history_limit()
             .and_then(|limit| usize::try_from(limit).ok());
         let mut old: Vec<&OwnedSet> =
             (0..).zip(&self.sets).filter(|(at, _)| Some(*at) != new).map(|(_, set)| set).collect();
-        old.sort_by_key(|set| history::revision(&set.value));
+        old.sort_by_key(|set| history::revision(set.replica_set()));
         let surplus = old.len().saturating_sub(limit.unwrap_or(REVISION_HISTORY));
         for set in old.into_iter().take(surplus) {
-            let count = |path: &str| number(&set.value, path).unwrap_or(0);
-            let seen = count("/metadata/generation") <= count("/status/observedGeneration");
+            let (spec, status) = (set.replica_set().spec(), set.replica_set().status());
+            let empty = spec.replicas().unwrap_or(0) == 0 && status.replicas().unwrap_or(0) == 0;
+            let generation = set.replica_set().metadata().generation().unwrap_or(0);
+            let observed = generation <= status.observed_generation().unwrap_or(0);
             // A command may write each key only once, so a later decision deletes a set that is
             // written now.
             let written = self.writes.iter().any(|write| write.key == set.object.key);
-            if count("/spec/replicas") == 0 && count("/status/replicas") == 0 && seen && !written {
+            if empty && observed && !written {
                 self.writes.extend(begin_deletion(&set.object, "", self.now)?);
             }
         }
@@ -361,5 +379,5 @@ impl DeploymentSync<'_> {
 
 /// Whether pods of the set still run, those being deleted included.
 fn pods_left(view: &View, set: &Object) -> bool {
-    controlled(view, "pods", set).into_iter().any(|pod| !Pod::read(pod).finished())
+    controlled(view, Pod::RESOURCE, set).into_iter().any(|pod| !PodSummary::read(pod).finished())
 }

@@ -6,13 +6,15 @@ use crate::framework::binds;
 use crate::framework::controller::Controller;
 use crate::framework::events;
 use crate::framework::objects::EncodeError;
-use crate::framework::pods::Pod;
+use crate::framework::pods::PodSummary;
 use crate::framework::writes::replace;
 use crate::limits::DISRUPTED_MILLIS;
 use api::event_recorder::KubernetesEvent;
 use api::kinds::conditions::{self, StatusCondition, put};
 use api::selector::LabelSelector;
-use api::unstructured::{at, list, number, set, share, text, unset};
+use api::typed::core_v1::Pod;
+use api::typed::policy_v1::PodDisruptionBudget;
+use api::typed::{IntOrString, Rounding, meta_v1};
 use model::command::Write;
 use model::decision::Decision;
 use model::object::Object;
@@ -24,18 +26,20 @@ use std::sync::Arc;
 use store::context::Context;
 use store::view::View;
 
-const RESOURCE: &str = "poddisruptionbudgets.policy";
+/// The type of the budget's condition.
+const ALLOWED: &str = "DisruptionAllowed";
 
 pub(crate) const CONTROLLER: Controller = Controller { name: "disruption", keys, all, decide };
 
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let object = &event.object;
-    let budgets = || view.list(RESOURCE, Some(&object.key.namespace));
+    let budgets = || view.list(PodDisruptionBudget::RESOURCE, Some(&object.key.namespace));
     match &*object.key.resource {
-        RESOURCE => vec![object.key.clone()],
-        "pods" => {
+        PodDisruptionBudget::RESOURCE => vec![object.key.clone()],
+        Pod::RESOURCE => {
             let selects = |budget: &&Arc<Object>| {
-                let selector = selector(&budget.value_at(&["spec", "selector"]));
+                let selector =
+                    selector(&PodDisruptionBudget::FIELD.spec().selector().decode(budget));
                 let before = event.before.as_ref().is_some_and(|pod| selector.matches(&pod.facet));
                 let after = selector.matches(&object.facet);
                 if binds::is_bind(event) { before != after } else { before || after }
@@ -60,7 +64,7 @@ fn resized(event: &WatchEvent) -> bool {
 }
 
 fn all(view: &View) -> Vec<Key> {
-    view.list(RESOURCE, None).map(|budget| budget.key.clone()).collect()
+    view.list(PodDisruptionBudget::RESOURCE, None).map(|budget| budget.key.clone()).collect()
 }
 
 /// No selector selects nothing, an empty one all pods of the namespace.
@@ -73,20 +77,21 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision,
         return Ok(Decision::idle());
     };
     let value = object.value();
-    let selector = selector(at(&value, "/spec/selector"));
+    let budget = PodDisruptionBudget::new(&value);
+    let selector = selector(budget.spec().selector().json());
     let selected =
-        view.list("pods", Some(&key.namespace)).filter(|pod| selector.matches(&pod.facet));
-    let pods = selected.map(Pod::read).collect();
-    BudgetSync { view, object, value, pods, now, writes: Vec::new() }.decide()
+        view.list(Pod::RESOURCE, Some(&key.namespace)).filter(|pod| selector.matches(&pod.facet));
+    let pods = selected.map(PodSummary::read).collect();
+    BudgetSync { view, object, budget, pods, now, writes: Vec::new() }.decide()
 }
 
 /// One decision about one budget.
 struct BudgetSync<'a> {
     view: &'a View,
     object: &'a Arc<Object>,
-    value: Value,
+    budget: PodDisruptionBudget<'a>,
     /// All pods that it selects.
-    pods: Vec<Pod>,
+    pods: Vec<PodSummary>,
     now: Millis,
     writes: Vec<Write>,
 }
@@ -100,7 +105,7 @@ struct DisruptedPods {
 
 impl BudgetSync<'_> {
     fn decide(mut self) -> Result<Decision, EncodeError> {
-        let mut value = self.value.clone();
+        let mut value = self.budget.json().clone();
         let (note, wake_at) = match self.expected() {
             Ok((expected, desired)) => {
                 let disrupted = self.disrupted();
@@ -110,7 +115,7 @@ impl BudgetSync<'_> {
                 (format!("{healthy} of {expected} healthy, {desired} wanted"), disrupted.until)
             }
             Err(error) => {
-                set(&mut value, &["status", "disruptionsAllowed"], 0);
+                PodDisruptionBudget::FIELD.status().disruptions_allowed().set(&mut value, 0);
                 self.set_condition(&mut value, "SyncFailed", &error);
                 (error, None)
             }
@@ -124,23 +129,27 @@ impl BudgetSync<'_> {
 
     /// Returns `expectedPods` and `desiredHealthy`.
     fn expected(&self) -> Result<(i64, i64), String> {
-        let (most, least) =
-            (at(&self.value, "/spec/maxUnavailable"), at(&self.value, "/spec/minAvailable"));
-        let wrong = |what: &Value| format!("invalid value for IntOrString: {what}");
-        if !most.is_null() {
+        let spec = self.budget.spec();
+        let resolve = |bound: IntOrString<'_>, expected| {
+            bound
+                .scaled(expected, Rounding::Up)
+                .ok_or_else(|| format!("invalid value for IntOrString: {}", bound.json()))
+        };
+        if spec.max_unavailable().is_set() {
             let expected = scale::expected(self.view, &self.pods)?;
-            let spared = share(most, expected, true).ok_or_else(|| wrong(most))?;
-            return Ok((expected, (expected - spared).max(0)));
+            return Ok((expected, (expected - resolve(spec.max_unavailable(), expected)?).max(0)));
         }
-        match least {
+
+        let min_available = spec.min_available();
+        match min_available.json() {
             Value::Null => Ok((0, 0)),
-            Value::Number(_) => Ok((
+            Value::Number(number) => Ok((
                 i64::try_from(self.pods.len()).unwrap_or(i64::MAX),
-                share(least, 0, true).unwrap_or(0),
+                number.as_i64().unwrap_or(0),
             )),
             _ => {
                 let expected = scale::expected(self.view, &self.pods)?;
-                Ok((expected, share(least, expected, true).ok_or_else(|| wrong(least))?))
+                Ok((expected, resolve(min_available, expected)?))
             }
         }
     }
@@ -149,16 +158,14 @@ impl BudgetSync<'_> {
     /// or after `DISRUPTED_MILLIS`.
     fn disrupted(&mut self) -> DisruptedPods {
         let mut left = DisruptedPods { pods: Map::new(), until: None };
-        let noted = at(&self.value, "/status/disruptedPods").clone();
+        let evictions = self.budget.status().disrupted_pods();
         for pod in self.pods.iter().filter(|pod| pod.object.facet.deleting.is_none()) {
             let name = &*pod.object.key.name;
-            let Some(since) = noted.get(name).and_then(Value::as_str).and_then(Millis::parse)
-            else {
-                continue;
-            };
+            let Some(evicted) = evictions.get(name) else { continue };
+            let Some(since) = evicted.millis() else { continue };
             let until = Millis(since.0.saturating_add(DISRUPTED_MILLIS));
             if until > self.now {
-                left.pods.insert(name.to_owned(), noted[name].clone());
+                left.pods.insert(name.to_owned(), evicted.json().clone());
                 left.until = Some(left.until.map_or(until, |first| first.min(until)));
                 continue;
             }
@@ -177,7 +184,7 @@ impl BudgetSync<'_> {
     }
 
     fn healthy(&self, disrupted: &Map<String, Value>) -> i64 {
-        let counts = |pod: &&Pod| {
+        let counts = |pod: &&PodSummary| {
             pod.ready.is_some()
                 && pod.object.facet.deleting.is_none()
                 && !disrupted.contains_key(&*pod.object.key.name)
@@ -186,58 +193,44 @@ impl BudgetSync<'_> {
     }
 
     fn count(&self, value: &mut Value, disrupted: &DisruptedPods, counts: [i64; 4]) {
-        let members = ["currentHealthy", "desiredHealthy", "expectedPods", "disruptionsAllowed"];
-        for (member, count) in members.iter().zip(counts) {
-            set(value, &["status", member], count);
-        }
-        if disrupted.pods.is_empty() {
-            unset(value, &["status", "disruptedPods"]);
-        } else {
-            set(value, &["status", "disruptedPods"], disrupted.pods.clone());
-        }
-        set(
-            value,
-            &["status", "observedGeneration"],
-            number(value, "/metadata/generation").unwrap_or(0),
-        );
-        let [.., allowed] = counts;
-        self.set_condition(
-            value,
-            if allowed > 0 { "SufficientPods" } else { "InsufficientPods" },
-            "",
-        );
+        let [healthy, desired, expected, allowed] = counts;
+        let status = PodDisruptionBudget::FIELD.status();
+        status.current_healthy().set(value, healthy);
+        status.desired_healthy().set(value, desired);
+        status.expected_pods().set(value, expected);
+        status.disruptions_allowed().set(value, allowed);
+        status
+            .disrupted_pods()
+            .set_or_remove(value, (!disrupted.pods.is_empty()).then(|| disrupted.pods.clone()));
+        status.observed_generation().set(value, self.budget.metadata().generation().unwrap_or(0));
+
+        let reason = if allowed > 0 { "SufficientPods" } else { "InsufficientPods" };
+        self.set_condition(value, reason, "");
     }
 
     /// Sets the condition `DisruptionAllowed`.
     fn set_condition(&self, value: &mut Value, reason: &str, message: &str) {
         let status = if reason == "SufficientPods" { "True" } else { "False" };
-        put(
-            value,
-            StatusCondition { kind: "DisruptionAllowed", status, reason, message },
-            self.now,
-            false,
-        );
-        let observed = number(value, "/status/observedGeneration").unwrap_or(0);
-        let mut conditions = list(value, "/status/conditions").to_vec();
-        for condition in conditions
-            .iter_mut()
-            .filter(|condition| text(condition, "/type") == "DisruptionAllowed")
-        {
-            condition["observedGeneration"] = observed.into();
+        put(value, StatusCondition { kind: ALLOWED, status, reason, message }, self.now, false);
+        let observed = PodDisruptionBudget::new(value).status().observed_generation().unwrap_or(0);
+        for condition in PodDisruptionBudget::FIELD.status().conditions().items_mut(value) {
+            if meta_v1::Condition::new(condition).r#type() == ALLOWED {
+                meta_v1::Condition::FIELD.observed_generation().set(condition, observed);
+            }
         }
-        set(value, &["status", "conditions"], conditions);
     }
 
     /// Records an Event if the count failed or no pod matches. Called when the status changes.
     fn record_event(&mut self, value: &Value) {
-        let failed = conditions::find(value, "DisruptionAllowed")
-            .filter(|found| text(found, "/reason") == "SyncFailed");
+        let failed = conditions::find(value, ALLOWED)
+            .map(meta_v1::Condition::new)
+            .filter(|found| found.reason() == "SyncFailed");
         let message;
         let (warning, reason, message) = match failed {
             Some(failed) => {
                 message = format!(
                     "Failed to calculate the number of expected pods: {}",
-                    text(failed, "/message")
+                    failed.message()
                 );
                 (true, "CalculateExpectedPodCountFailed", message.as_str())
             }
@@ -245,6 +238,6 @@ impl BudgetSync<'_> {
             None => return,
         };
         let report = KubernetesEvent { component: "controllermanager", warning, reason, message };
-        self.writes.extend(events::write(self.view, &self.value, report, self.now));
+        self.writes.extend(events::write(self.view, self.budget.json(), report, self.now));
     }
 }

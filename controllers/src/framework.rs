@@ -6,6 +6,7 @@ pub(crate) mod controller_revisions;
 pub(crate) mod events;
 pub(crate) mod failure_backoff;
 pub(crate) mod fields;
+pub(crate) mod namespaces;
 pub mod objects;
 pub(crate) mod owner_lookup;
 pub(crate) mod owner_references;

@@ -8,11 +8,11 @@ use crate::framework::events;
 use crate::framework::objects::{EncodeError, or_warning};
 use crate::framework::owner_lookup::{self, OwnerLookup};
 use crate::framework::owner_references::without_owners;
-use crate::framework::writes::{batch, begin_deletion, drop_finalizer, replace};
+use crate::framework::writes::{batch, begin_deletion, drop_finalizer, has_finalizer, replace};
 use crate::limits::SWEEP_COMMANDS;
 use api::event_recorder::KubernetesEvent;
 use api::typed::meta_v1::OwnerReference;
-use api::unstructured::{list, set, text};
+use api::typed::{AnyObject, FromJson, List};
 use model::command::{Change, Write};
 use model::decision::Decision;
 use model::injected_bugs::{Bug, injected};
@@ -38,26 +38,28 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let before = event.before.as_deref();
     let mut keys = Vec::new();
     let deleted = event.event_type == EventType::Deleted;
-    let ending = |object: &Object| object.facet.deleting.is_some() && object.facet.finalizers;
+    let finalizing = |object: &Object| object.facet.deleting.is_some() && object.facet.finalizers;
     let owners_changed = before.is_none_or(|before| before.facet.owners != object.facet.owners);
-    if !deleted && ((owners_changed && !object.facet.owners.is_empty()) || ending(object)) {
+    if !deleted && ((owners_changed && !object.facet.owners.is_empty()) || finalizing(object)) {
         keys.push(object.key.clone());
     }
-    if deleted || (ending(object) && !before.is_some_and(ending)) {
+    if deleted || (finalizing(object) && !before.is_some_and(finalizing)) {
         keys.extend(view.list_by_owner(object.uid).map(|dependent| dependent.key.clone()));
     }
     // An owner in foreground deletion may be waiting for this dependent.
     if let Some(before) =
         before.filter(|before| !before.facet.owners.is_empty() && (deleted || owners_changed))
     {
-        let value = before.value_at(&["metadata", "ownerReferences"]);
-        let references = value.as_array().into_iter().flatten();
-        keys.extend(references.filter_map(|reference| {
-            owner_lookup::key(view, &before.key.namespace, OwnerReference::new(reference))
-        }));
+        let value = AnyObject::FIELD.metadata().owner_references().decode(before);
+        let references = List::<OwnerReference<'_>>::from_json(&value).iter();
+        keys.extend(
+            references
+                .filter_map(|reference| owner_lookup::key(view, &before.key.namespace, reference)),
+        );
     }
     keys.retain(|key| {
-        view.get_key(key).is_some_and(|object| !object.facet.owners.is_empty() || ending(object))
+        view.get_key(key)
+            .is_some_and(|object| !object.facet.owners.is_empty() || finalizing(object))
     });
     keys
 }
@@ -80,11 +82,6 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision,
     } else {
         collect_dependent(view, object, now)?
     })
-}
-
-fn has_finalizer(object: &Object, name: &str) -> bool {
-    object.facet.finalizers
-        && list(&object.value(), "/metadata/finalizers").iter().any(|finalizer| finalizer == name)
 }
 
 /// Handles the finalizers `orphan` and `foregroundDeletion` of an object that is being deleted.
@@ -129,11 +126,11 @@ fn collect_dependent(
     object: &Arc<Object>,
     now: Millis,
 ) -> Result<Decision, EncodeError> {
-    let references = object.value_at(&["metadata", "ownerReferences"]);
+    let references = AnyObject::FIELD.metadata().owner_references().decode(object);
     let (mut live, mut deleted, mut waiting, mut events) = (0, Vec::new(), Vec::new(), Vec::new());
-    for reference in references.as_array().into_iter().flatten() {
-        let uid = text(reference, "/uid").to_owned();
-        match owner_lookup::find(view, &object.key.namespace, OwnerReference::new(reference)) {
+    for reference in List::<OwnerReference<'_>>::from_json(&references) {
+        let uid = reference.uid().to_owned();
+        match owner_lookup::find(view, &object.key.namespace, reference) {
             OwnerLookup::Unknown => return Ok(Decision::idle()),
             OwnerLookup::Invalid => {
                 let event = invalid_namespace(view, &object.value(), reference, now);
@@ -143,7 +140,7 @@ fn collect_dependent(
                 ));
             }
             OwnerLookup::NotFound => {
-                if owner_lookup::anywhere(view, OwnerReference::new(reference)) {
+                if owner_lookup::anywhere(view, reference) {
                     events.extend(invalid_namespace(view, &object.value(), reference, now));
                 }
                 deleted.push(uid);
@@ -196,15 +193,19 @@ fn collect_dependent(
 }
 
 /// Returns the Event `OwnerRefInvalidNamespace` for `value`, unless it already exists.
-fn invalid_namespace(view: &View, value: &Value, reference: &Value, now: Millis) -> Option<Write> {
-    let part = |pointer: &str| text(reference, pointer);
-    let namespace = text(value, "/metadata/namespace");
+fn invalid_namespace(
+    view: &View,
+    value: &Value,
+    reference: OwnerReference<'_>,
+    now: Millis,
+) -> Option<Write> {
+    let namespace = AnyObject::new(value).metadata().namespace();
     let owner = format!(
         "[{}/{}, namespace: {namespace}, name: {}, uid: {}]",
-        part("/apiVersion"),
-        part("/kind"),
-        part("/name"),
-        part("/uid")
+        reference.api_version(),
+        reference.kind(),
+        reference.name(),
+        reference.uid()
     );
     let message = format!("ownerRef {owner} does not exist in namespace {namespace:?}");
     let report = KubernetesEvent {
@@ -213,21 +214,15 @@ fn invalid_namespace(view: &View, value: &Value, reference: &Value, now: Millis)
         reason: "OwnerRefInvalidNamespace",
         message: &message,
     };
-    if view.get_key(&report.key(value)).is_some() {
-        None
-    } else {
-        events::write(view, value, report, now)
-    }
+    events::write_once(view, value, report, now)
 }
 
 /// Returns the same write with `blockOwnerDeletion: false` on all owner references.
 fn unblocked(object: &Object, write: &Write) -> Result<Option<Write>, EncodeError> {
     let Change::Put(body) = &write.change else { return Ok(Some(write.clone())) };
     let mut value: Value = model::json::value(&body.text).expect("an encoded object is valid JSON");
-    let mut owners = list(&value, "/metadata/ownerReferences").to_vec();
-    for owner in &mut owners {
-        owner["blockOwnerDeletion"] = false.into();
+    for owner in AnyObject::FIELD.metadata().owner_references().items_mut(&mut value) {
+        OwnerReference::FIELD.block_owner_deletion().set(owner, false);
     }
-    set(&mut value, &["metadata", "ownerReferences"], owners);
     replace(object, &value)
 }

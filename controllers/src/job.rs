@@ -22,9 +22,11 @@ use crate::framework::objects::EncodeError;
 use crate::framework::owner_references::{
     adoptable, controller_key, controller_reference, with_owner,
 };
-use crate::framework::pods::Pod;
+use crate::framework::pods::PodSummary;
 use crate::framework::retry_rejected;
 use crate::framework::writes::{drop_finalizer, replace};
+use api::typed::batch_v1::Job;
+use api::typed::core_v1::Pod;
 use model::decision::Decision;
 use model::object::Object;
 use model::object::key::Key;
@@ -34,8 +36,6 @@ use std::sync::Arc;
 use store::context::Context;
 use store::view::View;
 
-const RESOURCE: &str = "jobs.batch";
-
 /// Keys are Jobs, orphaned pods, and pods that may still have the tracking finalizer of a deleted
 /// Job.
 pub(crate) const CONTROLLER: Controller = Controller { name: "job", keys, all, decide };
@@ -44,7 +44,7 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let object = &event.object;
     let deleted = event.event_type == EventType::Deleted;
     match &*object.key.resource {
-        RESOURCE => {
+        Job::RESOURCE => {
             let mut keys = vec![object.key.clone()];
             if deleted {
                 keys.extend(
@@ -55,13 +55,13 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
             }
             keys
         }
-        "pods" if binds::keeps_controller(event, view, RESOURCE) => Vec::new(),
-        "pods" => {
+        Pod::RESOURCE if binds::keeps_controller(event, view, Job::RESOURCE) => Vec::new(),
+        Pod::RESOURCE => {
             let states = [Some(object), event.before.as_ref()];
             let mut keys: Vec<Key> = states
                 .into_iter()
                 .flatten()
-                .filter_map(|pod| controller_key(pod, "Job", RESOURCE))
+                .filter_map(|pod| controller_key(pod, Job::KIND, Job::RESOURCE))
                 .collect();
             keys.dedup();
             if !deleted
@@ -71,20 +71,20 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
             }
             keys
         }
-        _ => retry_rejected::keys(event, view, RESOURCE),
+        _ => retry_rejected::keys(event, view, Job::RESOURCE),
     }
 }
 
 fn all(view: &View) -> Vec<Key> {
     let pods = view
-        .list("pods", None)
+        .list(Pod::RESOURCE, None)
         .filter(|pod| has_finalizers_without_job(view, pod) || may_be_adopted(view, pod));
-    view.list(RESOURCE, None).chain(pods).map(|object| object.key.clone()).collect()
+    view.list(Job::RESOURCE, None).chain(pods).map(|object| object.key.clone()).collect()
 }
 
 fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
     let Some(object) = view.get_key(key) else { return Ok(Decision::idle()) };
-    if &*key.resource != "pods" {
+    if &*key.resource != Pod::RESOURCE {
         return decide::decide(view, object, now);
     }
     if has_finalizers_without_job(view, object) && tracked(object) {
@@ -96,8 +96,8 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision,
 
 /// Returns the Job that controls `pod`, if it exists.
 fn job<'a>(view: &'a View, pod: &Object) -> Option<&'a Arc<Object>> {
-    let owner = pod.facet.controller().filter(|owner| &*owner.kind == "Job")?;
-    view.get(RESOURCE, &pod.key.namespace, &owner.name).filter(|job| job.uid.0 == owner.uid)
+    let owner = pod.facet.controller().filter(|owner| &*owner.kind == Job::KIND)?;
+    view.get(Job::RESOURCE, &pod.key.namespace, &owner.name).filter(|job| job.uid.0 == owner.uid)
 }
 
 /// Whether `pod` has finalizers but no existing Job.
@@ -109,22 +109,23 @@ fn has_finalizers_without_job(view: &View, pod: &Object) -> bool {
 fn may_be_adopted(view: &View, pod: &Object) -> bool {
     adoptable(pod)
         && !pod.facet.labels.is_empty()
-        && view.count(RESOURCE, Some(&pod.key.namespace)) > 0
+        && view.count(Job::RESOURCE, Some(&pod.key.namespace)) > 0
 }
 
 /// Gives an orphaned pod to the oldest Job that selects it. A finished pod is not adopted, because
 /// another Job may have counted it.
 fn adopt(view: &View, pod: &Arc<Object>) -> Result<Decision, EncodeError> {
-    if Pod::read(pod).finished() {
+    if PodSummary::read(pod).finished() {
         return Ok(Decision::idle());
     }
-    let jobs =
-        view.list(RESOURCE, Some(&pod.key.namespace)).filter(|job| job.facet.deleting.is_none());
-    let takes = |job: &&Arc<Object>| decide::would_adopt(&job.value(), pod);
-    let Some(job) = jobs.filter(takes).min_by_key(|job| (job.created, job.key.clone())) else {
+    let jobs = view
+        .list(Job::RESOURCE, Some(&pod.key.namespace))
+        .filter(|job| job.facet.deleting.is_none());
+    let selects = |job: &&Arc<Object>| decide::would_adopt(Job::new(&job.value()), pod);
+    let Some(job) = jobs.filter(selects).min_by_key(|job| (job.created, job.key.clone())) else {
         return Ok(Decision::idle());
     };
-    let mut value = with_owner(pod, controller_reference("batch/v1", "Job", job));
+    let mut value = with_owner(pod, controller_reference(Job::API_VERSION, Job::KIND, job));
     pods::track(&mut value);
     Ok(Decision::one(
         replace(pod, &value)?.into_iter().collect(),

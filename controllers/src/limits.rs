@@ -1,4 +1,5 @@
 //! Batch sizes, delays and defaults of the controllers.
+use std::time::Duration;
 
 /// The nodes whose addresses one load balancer lists. Every node receives the list, so it must not
 /// grow with the cluster.
@@ -15,8 +16,8 @@ pub const POD_EVENTS_MAX: usize = 16;
 pub const BURST_DAEMONS: usize = 250;
 /// The first and the maximum delay before replacing a pod after repeated failures. Each failure
 /// doubles the delay, as for Kubernetes' daemon pods.
-pub const FAILED_POD_WAIT_FIRST_MILLIS: u64 = 1_000;
-pub const FAILED_POD_WAIT_MAX_MILLIS: u64 = 15 * 60 * 1_000;
+pub const FAILED_POD_WAIT_FIRST: Duration = Duration::from_secs(1);
+pub const FAILED_POD_WAIT_MAX: Duration = Duration::from_secs(15 * 60);
 /// Writes in one command of a sweep (namespace content, garbage, retention): small, so that one
 /// conflict repeats little work.
 pub const SWEEP_WRITES: usize = 64;
@@ -55,8 +56,8 @@ pub const PAUSED_EVICTION_MILLIS: u64 = 60_000;
 pub const MISSING_NAMESPACE_MILLIS: u64 = 60_000;
 /// The first and the maximum backoff of a Job after a pod failure. Each failure doubles it (from
 /// Kubernetes' documentation of Jobs).
-pub const JOB_WAIT_FIRST_MILLIS: u64 = 10_000;
-pub const JOB_WAIT_MAX_MILLIS: u64 = 360_000;
+pub const JOB_WAIT_FIRST: Duration = Duration::from_secs(10);
+pub const JOB_WAIT_MAX: Duration = Duration::from_secs(6 * 60);
 /// How long a granted eviction reduces the budget while its pod is not deleted (Kubernetes'
 /// `DeletionTimeout`).
 pub const DISRUPTED_MILLIS: u64 = 2 * 60 * 1_000;

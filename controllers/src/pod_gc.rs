@@ -9,7 +9,8 @@ use crate::framework::writes::{batch, begin_deletion, remove, replace};
 use crate::limits::{FINISHED_PODS_KEPT, MISSING_NODE_MILLIS, SWEEP_COMMANDS};
 use api::kinds::conditions::is_true;
 use api::kinds::core::pod::conditions::mark_disrupted;
-use api::unstructured::{list, set, text};
+use api::typed::PodPhase;
+use api::typed::core_v1::{Node, Pod};
 use model::decision::Decision;
 use model::object::Object;
 use model::object::key::Key;
@@ -19,7 +20,6 @@ use std::sync::Arc;
 use store::context::Context;
 use store::view::View;
 
-const RESOURCE: &str = "pods";
 /// An operator sets this taint to confirm that the machine is shut down.
 const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 
@@ -27,7 +27,7 @@ const OUT_OF_SERVICE: &str = "node.kubernetes.io/out-of-service";
 pub(crate) const CONTROLLER: Controller = Controller { name: "pod_gc", keys, all, decide };
 
 fn limit_key() -> Key {
-    Key::new(RESOURCE, "", "")
+    Key::new(Pod::RESOURCE, "", "")
 }
 
 fn node(pod: &Object) -> &str {
@@ -35,7 +35,7 @@ fn node(pod: &Object) -> &str {
 }
 
 fn finished(pod: &Object) -> bool {
-    matches!(pod.facet.field("status.phase"), Some("Succeeded" | "Failed"))
+    PodPhase::parse(pod.facet.field("status.phase").unwrap_or("")).is_terminal()
 }
 
 /// Whether no agent will ever terminate this pod.
@@ -44,32 +44,32 @@ fn stranded(view: &View, pod: &Object) -> bool {
     if node.is_empty() {
         return ending;
     }
-    view.get("nodes", "", node).is_none_or(|node| ending && out_of_service(node))
+    view.get(Node::RESOURCE, "", node).is_none_or(|node| ending && out_of_service(node))
 }
 
 /// Whether the node is not ready and has the taint `out-of-service`.
 fn out_of_service(node: &Object) -> bool {
-    if !node.mentions(&["spec", "taints"], OUT_OF_SERVICE) {
+    if !node.mentions(&Node::FIELD.spec().taints(), OUT_OF_SERVICE) {
         return false;
     }
     let value = node.value();
-    list(&value, "/spec/taints").iter().any(|taint| text(taint, "/key") == OUT_OF_SERVICE)
+    Node::new(&value).spec().taints().iter().any(|taint| taint.key() == OUT_OF_SERVICE)
         && !is_true(&value, "Ready")
 }
 
 fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let object = &event.object;
     match &*object.key.resource {
-        "nodes" if event.event_type == EventType::Deleted || out_of_service(object) => view
-            .list_by_field(RESOURCE, "spec.nodeName", &object.key.name)
+        Node::RESOURCE if event.event_type == EventType::Deleted || out_of_service(object) => view
+            .list_by_field(Pod::RESOURCE, "spec.nodeName", &object.key.name)
             .map(|pod| pod.key.clone())
             .collect(),
-        RESOURCE if event.event_type != EventType::Deleted => {
+        Pod::RESOURCE if event.event_type != EventType::Deleted => {
             let mut keys = Vec::new();
             if stranded(view, object) {
                 keys.push(object.key.clone());
             }
-            if finished(object) && view.count(RESOURCE, None) > FINISHED_PODS_KEPT {
+            if finished(object) && view.count(Pod::RESOURCE, None) > FINISHED_PODS_KEPT {
                 keys.push(limit_key());
             }
             keys
@@ -80,7 +80,7 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
 
 fn all(view: &View) -> Vec<Key> {
     let stranded =
-        view.list(RESOURCE, None).filter(|pod| stranded(view, pod)).map(|pod| pod.key.clone());
+        view.list(Pod::RESOURCE, None).filter(|pod| stranded(view, pod)).map(|pod| pod.key.clone());
     stranded.chain([limit_key()]).collect()
 }
 
@@ -102,17 +102,17 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision,
     // The owners of the finalizers need to see a terminal phase.
     let mut value = pod.value();
     if pod.facet.deleting.is_none() {
-        set(&mut value, &["metadata", "deletionTimestamp"], now.rfc3339());
+        Pod::FIELD.metadata().deletion_timestamp().set(&mut value, now.rfc3339());
     }
-    set(&mut value, &["metadata", "deletionGracePeriodSeconds"], 0);
+    Pod::FIELD.metadata().deletion_grace_period_seconds().set(&mut value, 0);
     if !finished(pod) {
-        set(&mut value, &["status", "phase"], "Failed");
+        Pod::FIELD.status().phase().set(&mut value, PodPhase::Failed);
     }
-    if !node(pod).is_empty() && view.get("nodes", "", node(pod)).is_none() {
+    if !node(pod).is_empty() && view.get(Node::RESOURCE, "", node(pod)).is_none() {
         mark_disrupted(&mut value, "DeletionByPodGC", "PodGC: node no longer exists", now);
     }
-    if text(&value, "/status/reason").is_empty() {
-        set(&mut value, &["status", "reason"], "NodeLost");
+    if Pod::new(&value).status().reason().is_empty() {
+        Pod::FIELD.status().reason().set(&mut value, "NodeLost");
     }
     Ok(Decision::one(replace(pod, &value)?.into_iter().collect(), "no node will terminate the pod"))
 }
@@ -120,11 +120,11 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision,
 /// Deletes the oldest finished pods beyond `FINISHED_PODS_KEPT`.
 fn delete_oldest_finished(view: &View, now: Millis) -> Decision {
     let mut decision = Decision::default();
-    if view.count(RESOURCE, None) <= FINISHED_PODS_KEPT {
+    if view.count(Pod::RESOURCE, None) <= FINISHED_PODS_KEPT {
         return decision;
     }
     let ended = |pod: &&Arc<Object>| finished(pod) && pod.facet.deleting.is_none();
-    let mut pods: Vec<&Arc<Object>> = view.list(RESOURCE, None).filter(ended).collect();
+    let mut pods: Vec<&Arc<Object>> = view.list(Pod::RESOURCE, None).filter(ended).collect();
     let surplus = pods.len().saturating_sub(FINISHED_PODS_KEPT);
     pods.sort_by_key(|pod| pod.created);
     let mut writes = pods[..surplus]

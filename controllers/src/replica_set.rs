@@ -1,22 +1,23 @@
 //! The ReplicaSet and ReplicationController controllers: create, adopt, release and delete pods to
 //! match `spec.replicas`.
 use crate::framework::controller::Controller;
+use crate::framework::namespaces;
 use crate::framework::objects::EncodeError;
 use crate::framework::owner_references::{
     adoptable, controlled, controller_key, controller_reference, orphans, with_owner,
     without_owners,
 };
-use crate::framework::pods::{Pod, Prototype, from_template, generate_name};
+use crate::framework::pods::{PodSummary, Prototype, from_template, generate_name};
 use crate::framework::quota::allowed_count;
 use crate::framework::writes::{begin_deletion, replace};
 use crate::framework::{binds, events, failure_backoff, retry_rejected, selectors};
-use crate::limits::{BURST_PODS, COMMAND_BYTES, POD_EVENTS_MAX};
+use crate::limits::{BURST_PODS, COMMAND_BYTES};
 use api::event_recorder::KubernetesEvent;
 use api::kinds::conditions::{self, StatusCondition, put};
 use api::selector::LabelSelector;
+use api::typed::PodPhase;
 use api::typed::apps_v1::ReplicaSet;
-use api::typed::core_v1::ReplicationController;
-use api::unstructured::{at, list, number, set, unset};
+use api::typed::core_v1::{Pod, PodTemplateSpec, ReplicationController};
 use model::command::Write;
 use model::decision::Decision;
 use model::injected_bugs::{Bug, injected};
@@ -24,7 +25,7 @@ use model::object::Object;
 use model::object::key::Key;
 use model::record::write_size;
 use model::revision::Millis;
-use model::watch_event::WatchEvent;
+use model::watch_event::{EventType, WatchEvent};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -42,17 +43,17 @@ struct SetKind {
 }
 
 static REPLICA_SETS: SetKind = SetKind {
-    resource: "replicasets.apps",
-    kind: "ReplicaSet",
-    api_version: "apps/v1",
+    resource: ReplicaSet::RESOURCE,
+    kind: ReplicaSet::KIND,
+    api_version: ReplicaSet::API_VERSION,
     component: "replicaset-controller",
     selector: |set| selectors::read(ReplicaSet::new(set).spec().selector()),
 };
 
 static REPLICATION_CONTROLLERS: SetKind = SetKind {
-    resource: "replicationcontrollers",
-    kind: "ReplicationController",
-    api_version: "v1",
+    resource: ReplicationController::RESOURCE,
+    kind: ReplicationController::KIND,
+    api_version: ReplicationController::API_VERSION,
     component: "replication-controller",
     selector: |set| selectors::of_labels(ReplicationController::new(set).spec().selector()),
 };
@@ -81,8 +82,8 @@ impl SetKind {
         let object = &event.object;
         match &*object.key.resource {
             own if own == self.resource => vec![object.key.clone()],
-            "pods" if binds::keeps_controller(event, view, self.resource) => Vec::new(),
-            "pods" => {
+            Pod::RESOURCE if binds::keeps_controller(event, view, self.resource) => Vec::new(),
+            Pod::RESOURCE => {
                 let states = [Some(object), event.before.as_ref()];
                 let sets = states
                     .into_iter()
@@ -90,9 +91,7 @@ impl SetKind {
                     .filter_map(|pod| controller_key(pod, self.kind, self.resource));
                 let mut keys: Vec<Key> = sets.collect();
                 keys.dedup();
-                if event.event_type != model::watch_event::EventType::Deleted
-                    && self.may_be_adopted(view, object)
-                {
+                if event.event_type != EventType::Deleted && self.may_be_adopted(view, object) {
                     keys.push(object.key.clone());
                 }
                 keys
@@ -117,7 +116,7 @@ impl SetKind {
     }
 
     fn all(&self, view: &View) -> Vec<Key> {
-        let orphans = view.list("pods", None).filter(|pod| self.may_be_adopted(view, pod));
+        let orphans = view.list(Pod::RESOURCE, None).filter(|pod| self.may_be_adopted(view, pod));
         view.list(self.resource, None).chain(orphans).map(|object| object.key.clone()).collect()
     }
 
@@ -127,7 +126,7 @@ impl SetKind {
         key: &Key,
     ) -> Result<Decision, EncodeError> {
         let Some(object) = view.get_key(key) else { return Ok(Decision::idle()) };
-        if &*key.resource == "pods" {
+        if &*key.resource == Pod::RESOURCE {
             return self.adopt_one(view, object);
         }
         let value = object.value();
@@ -141,23 +140,24 @@ impl SetKind {
             now,
             writes: Vec::new(),
             bytes: 0,
-            refused: None,
+            rejection: None,
         }
         .decide()
     }
 
     /// Gives an orphaned pod to the oldest set that selects it.
     fn adopt_one(&self, view: &View, pod: &Arc<Object>) -> Result<Decision, EncodeError> {
-        if !adoptable(pod) || Pod::read(pod).finished() {
+        if !adoptable(pod) || PodSummary::read(pod).finished() {
             return Ok(Decision::idle());
         }
         let sets = view
             .list(self.resource, Some(&pod.key.namespace))
             .filter(|set| set.facet.deleting.is_none());
-        let takes = |set: &&Arc<Object>| {
+        let selects = |set: &&Arc<Object>| {
             (self.selector)(&set.value()).is_some_and(|selector| selector.matches(&pod.facet))
         };
-        let Some(set) = sets.filter(takes).min_by_key(|set| (set.created, set.key.clone())) else {
+        let Some(set) = sets.filter(selects).min_by_key(|set| (set.created, set.key.clone()))
+        else {
             return Ok(Decision::idle());
         };
         let write = replace(pod, &with_owner(pod, self.owner(set)))?;
@@ -187,10 +187,15 @@ struct ReplicaSetSync<'a> {
     /// About how many bytes `writes` take.
     bytes: usize,
     /// The message with which admission or a quota rejected a pod.
-    refused: Option<String>,
+    rejection: Option<String>,
 }
 
 impl ReplicaSetSync<'_> {
+    /// A ReplicationController has the same fields, apart from its selector.
+    fn set(&self) -> ReplicaSet<'_> {
+        ReplicaSet::new(&self.value)
+    }
+
     fn put(&mut self, write: Option<Write>) {
         if let Some(write) = write {
             self.bytes += write_size(&write);
@@ -205,9 +210,9 @@ impl ReplicaSetSync<'_> {
 
     fn decide(mut self) -> Result<Decision, EncodeError> {
         let mut pods = Vec::new();
-        for pod in controlled(self.view, "pods", self.object) {
+        for pod in controlled(self.view, Pod::RESOURCE, self.object) {
             if self.selector.matches(&pod.facet) {
-                pods.push(Pod::read(pod));
+                pods.push(PodSummary::read(pod));
             } else if pod.facet.deleting.is_none() {
                 let uid = self.object.uid.to_string();
                 self.put(replace(pod, &without_owners(pod, |owner| owner == uid))?);
@@ -217,31 +222,28 @@ impl ReplicaSetSync<'_> {
             }
         }
         let deleting = self.object.facet.deleting.is_some();
-        if !deleting && number(&self.value, "/status/observedGeneration").is_none() {
+        if !deleting && self.set().status().observed_generation().is_none() {
             self.adopt(&mut pods)?;
             if self.is_full() {
                 // Write no status yet: `observedGeneration` would end the initial adoption.
                 return Ok(Decision::one(self.writes, "adopt a batch of pods"));
             }
         }
-        let counts = |pod: &Pod| {
+        let counts = |pod: &PodSummary| {
             pod.active() && !(injected(Bug::UnboundPodsNotCounted) && pod.node.is_empty())
         };
-        let failed = pods.iter().filter(|pod| pod.phase == "Failed");
+        let failed = pods.iter().filter(|pod| pod.phase == PodPhase::Failed);
         let last = failed
             .map(|pod| {
-                (
-                    failure_backoff::due(pod, failure_backoff::earlier_failures(pod, self.now)),
-                    failure_backoff::earlier_failures(pod, self.now),
-                )
+                let before = failure_backoff::earlier_failures(pod, self.now);
+                (failure_backoff::due(pod, before), before)
             })
             .max();
         // Pods that fail together count as one failure.
         let failures = last.map_or(0, |(_, before)| before.saturating_add(1));
         let due = last.map(|(due, _)| due).filter(|due| *due > self.now);
-        let mut active: Vec<Pod> = pods.into_iter().filter(counts).collect();
-        let wanted =
-            usize::try_from(number(&self.value, "/spec/replicas").unwrap_or(1)).unwrap_or(0);
+        let mut active: Vec<PodSummary> = pods.into_iter().filter(counts).collect();
+        let wanted = usize::try_from(self.set().spec().replicas().unwrap_or(1)).unwrap_or(0);
         let mut note = String::new();
         let mut retry_at = None;
         if !deleting && active.len() < wanted && due.is_some() {
@@ -262,9 +264,9 @@ impl ReplicaSetSync<'_> {
     }
 
     /// Adopts all matching orphans for a new set. Later orphans are adopted under their own keys.
-    fn adopt(&mut self, pods: &mut Vec<Pod>) -> Result<(), EncodeError> {
-        for pod in orphans(self.view, "pods", &self.object.key.namespace, &self.selector) {
-            let seen = Pod::read(pod);
+    fn adopt(&mut self, pods: &mut Vec<PodSummary>) -> Result<(), EncodeError> {
+        for pod in orphans(self.view, Pod::RESOURCE, &self.object.key.namespace, &self.selector) {
+            let seen = PodSummary::read(pod);
             if !seen.finished() {
                 self.put(replace(pod, &with_owner(pod, self.sets.owner(self.object)))?);
                 pods.push(seen);
@@ -280,19 +282,16 @@ impl ReplicaSetSync<'_> {
     /// number created.
     fn create_pods(&mut self, count: usize, failures: u32) -> usize {
         let namespace = &*self.object.key.namespace;
-        if self
-            .view
-            .get("namespaces", "", namespace)
-            .is_some_and(|namespace| namespace.facet.deleting.is_some())
-        {
+        if namespaces::is_terminating(self.view, namespace) {
             return 0;
         }
         let prefix = format!("{}-", self.object.key.name);
-        let mut template = at(&self.value, "/spec/template").clone();
+        let mut template = self.set().spec().template().json().clone();
         failure_backoff::record(&mut template, failures);
+        let template = PodTemplateSpec::new(&template);
         let (view, uid, mut number) = (self.view, self.object.uid, 0);
         let generated = std::iter::repeat_with(|| {
-            generate_name(view, "pods", namespace, &prefix, uid, &mut number)
+            generate_name(view, Pod::RESOURCE, namespace, &prefix, uid, &mut number)
         });
         let mut seen = BTreeSet::new();
         let mut unique = generated.filter(|name| seen.insert(name.clone())).peekable();
@@ -301,7 +300,7 @@ impl ReplicaSetSync<'_> {
         let Some(name) = unique.peek() else { return 0 };
         let pod = match from_template(
             view,
-            &template,
+            template,
             namespace,
             name,
             &prefix,
@@ -310,16 +309,16 @@ impl ReplicaSetSync<'_> {
         ) {
             Ok(pod) => pod,
             Err(error) => {
-                self.refused = Some(error);
+                self.rejection = Some(error);
                 return 0;
             }
         };
-        let (count, error) = allowed_count(view, "pods", &pod, count);
-        self.refused = error.map(|error| format!("pods {prefix:?} is forbidden: {error}"));
-        let prototype = match Prototype::new(&template, &pod) {
+        let (count, error) = allowed_count(view, Pod::RESOURCE, &pod, count);
+        self.rejection = error.map(|error| format!("pods {prefix:?} is forbidden: {error}"));
+        let prototype = match Prototype::new(template, Pod::new(&pod)) {
             Ok(prototype) => prototype,
             Err(error) => {
-                self.refused = Some(error.to_string());
+                self.rejection = Some(error.to_string());
                 return 0;
             }
         };
@@ -338,18 +337,16 @@ impl ReplicaSetSync<'_> {
     /// Sets `ReplicaFailure` and records an Event once if a pod was rejected. Otherwise removes the
     /// condition.
     fn set_replica_failure(&mut self, value: &mut Value) {
-        let Some(message) = &self.refused else {
-            let mut left = list(value, "/status/conditions").to_vec();
-            left.retain(|condition| condition["type"] != FAILED);
-            if left.is_empty() {
-                unset(value, &["status", "conditions"]);
-            } else {
-                set(value, &["status", "conditions"], left);
-            }
-            return;
+        let conditions = ReplicaSet::new(value).status().conditions();
+        let Some(message) = &self.rejection else {
+            let others = conditions.iter().filter(|condition| condition.r#type() != FAILED);
+            let others = others.map(|condition| condition.json().clone()).collect();
+            return ReplicaSet::FIELD.status().conditions().set_items(value, others);
         };
-        let known = conditions::find(value, FAILED)
-            .is_some_and(|known| known["message"] == message.as_str());
+        let known = conditions
+            .iter()
+            .find(|condition| condition.r#type() == FAILED)
+            .is_some_and(|known| known.message() == message);
         put(
             value,
             StatusCondition { kind: FAILED, status: "True", reason: "FailedCreate", message },
@@ -371,7 +368,7 @@ impl ReplicaSetSync<'_> {
     /// Deletes up to `count` pods, limited by the size of a command. Returns their names.
     fn scale_down(
         &mut self,
-        active: &[Pod],
+        active: &[PodSummary],
         count: usize,
     ) -> Result<BTreeSet<String>, EncodeError> {
         let mut names = Vec::with_capacity(count);
@@ -386,15 +383,8 @@ impl ReplicaSetSync<'_> {
         Ok(names.into_iter().collect())
     }
 
-    fn record_pod_events(&mut self, reason: &str, what: &str, names: &[String]) {
-        let messages = match names {
-            [] => return,
-            few if few.len() <= POD_EVENTS_MAX => {
-                few.iter().map(|name| format!("{what}: {name}")).collect()
-            }
-            many => vec![format!("{what}s: {} ({}, ...)", many.len(), many[0])],
-        };
-        for message in messages {
+    fn record_pod_events(&mut self, reason: &str, action: &str, names: &[String]) {
+        for message in events::pod_messages(action, names) {
             let report = KubernetesEvent {
                 component: self.sets.component,
                 warning: false,
@@ -406,28 +396,26 @@ impl ReplicaSetSync<'_> {
     }
 
     /// Writes the status. Returns when the next pod will have been ready for `minReadySeconds`.
-    fn update_status(&mut self, active: &[Pod]) -> Result<Option<Millis>, EncodeError> {
-        let wait = number(&self.value, "/spec/minReadySeconds").unwrap_or(0);
-        let labels = ReplicaSet::new(&self.value).spec().template().metadata().labels();
+    fn update_status(&mut self, active: &[PodSummary]) -> Result<Option<Millis>, EncodeError> {
+        let wait = self.set().spec().min_ready_seconds().unwrap_or(0);
+        let labels = self.set().spec().template().metadata().labels();
         let template = selectors::of_labels(labels);
         let labeled = active.iter().filter(|pod| {
             template.as_ref().is_some_and(|labels| labels.matches(&pod.object.facet))
         });
-        let available_at = |pod: &Pod| pod.available_at(wait);
-        let mut status = json!({
+        let available_at = |pod: &PodSummary| pod.available_at(wait);
+        let available = active.iter().filter_map(available_at).filter(|at| *at <= self.now);
+        let status = json!({
             "replicas": active.len(), "fullyLabeledReplicas": labeled.count(),
             "readyReplicas": active.iter().filter(|pod| pod.ready.is_some()).count(),
-            "availableReplicas": active.iter().filter_map(available_at).filter(
-                |at| *at <= self.now
-            ).count(),
-            "observedGeneration": number(&self.value, "/metadata/generation").unwrap_or(0),
+            "availableReplicas": available.count(),
+            "observedGeneration": self.set().metadata().generation().unwrap_or(0),
         });
-        let conditions = list(&self.value, "/status/conditions");
-        if !conditions.is_empty() {
-            status["conditions"] = conditions.to_vec().into();
-        }
+
         let mut value = self.value.clone();
-        set(&mut value, &["status"], status);
+        ReplicaSet::FIELD.status().set(&mut value, status);
+        let conditions = self.set().status().conditions().as_slice().to_vec();
+        ReplicaSet::FIELD.status().conditions().set_items(&mut value, conditions);
         self.set_replica_failure(&mut value);
         self.writes.extend(replace(self.object, &value)?);
         Ok(active.iter().filter_map(available_at).filter(|at| *at > self.now).min())
@@ -436,15 +424,15 @@ impl ReplicaSetSync<'_> {
 
 /// Sorts pods for scaling down: unbound, pending and unready pods first, then by deletion cost and
 /// by the number of replicas on the same node (Kubernetes' `ActivePodsWithRanks`).
-fn deletion_order(active: &[Pod], now: Millis) -> Vec<&Pod> {
+fn deletion_order(active: &[PodSummary], now: Millis) -> Vec<&PodSummary> {
     let mut on_node: BTreeMap<&str, usize> = BTreeMap::new();
     for pod in active {
         *on_node.entry(&pod.node).or_insert(0) += 1;
     }
-    let rank = |pod: &Pod| {
-        let phase = match &*pod.phase {
-            "Pending" => 0,
-            "Unknown" => 1,
+    let rank = |pod: &PodSummary| {
+        let phase = match pod.phase {
+            PodPhase::Pending => 0,
+            PodPhase::Unknown => 1,
             _ => 2,
         };
         let colocated = on_node.get(&*pod.node).copied().unwrap_or(0);
@@ -460,7 +448,7 @@ fn deletion_order(active: &[Pod], now: Millis) -> Vec<&Pod> {
             pod.object.key.clone(),
         )
     };
-    let mut order: Vec<&Pod> = active.iter().collect();
+    let mut order: Vec<&PodSummary> = active.iter().collect();
     order.sort_by_cached_key(|pod| rank(pod));
     order
 }

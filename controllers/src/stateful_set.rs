@@ -9,22 +9,23 @@ mod status;
 
 use crate::framework::binds;
 use crate::framework::controller::Controller;
-use crate::framework::controller_revisions::{self, History};
+use crate::framework::controller_revisions::History;
+use crate::framework::namespaces;
 use crate::framework::objects::EncodeError;
 use crate::framework::owner_references::{
-    adoptable, controlled, controller_key, controller_reference, orphans, with_owner,
-    without_owners,
+    adoptable, controlled, controller_key, orphans, with_owner, without_owners,
 };
-use crate::framework::pods::Pod;
+use crate::framework::pods::PodSummary;
 use crate::framework::writes::{begin_deletion, create, remove, replace};
 use crate::framework::{events, failure_backoff, retry_rejected, selectors};
 use crate::limits::{ADMISSION_RETRY_MILLIS, BURST_PODS, COMMAND_BYTES};
 use api::event_recorder::KubernetesEvent;
 use api::selector::LabelSelector;
-use api::typed::apps_v1::StatefulSet;
-use api::unstructured::{number, text};
+use api::typed::apps_v1::{ControllerRevision, StatefulSet};
+use api::typed::core_v1::{PersistentVolumeClaim, Pod, PodTemplateSpec};
+use api::typed::{PodManagementPolicy, PodPhase, UpdateStrategyType};
 use claims::ClaimTemplates;
-use identity::{KIND, RESOURCE, REVISION_OWNER};
+use identity::REVISION_OWNER;
 use model::command::Write;
 use model::decision::Decision;
 use model::injected_bugs::{Bug, injected};
@@ -48,15 +49,17 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let object = &event.object;
     let states = [Some(object), event.before.as_ref()].into_iter().flatten();
     let mut keys: Vec<Key> = match &*object.key.resource {
-        RESOURCE => vec![object.key.clone()],
-        "pods" if binds::keeps_controller(event, view, RESOURCE) => return Vec::new(),
-        "pods" | controller_revisions::RESOURCE => {
-            states.filter_map(|one| controller_key(one, KIND, RESOURCE)).collect()
+        StatefulSet::RESOURCE => vec![object.key.clone()],
+        Pod::RESOURCE if binds::keeps_controller(event, view, StatefulSet::RESOURCE) => {
+            return Vec::new();
         }
-        claims::RESOURCE => claims::claimants(view, object),
-        _ => retry_rejected::keys(event, view, RESOURCE),
+        Pod::RESOURCE | ControllerRevision::RESOURCE => states
+            .filter_map(|state| controller_key(state, StatefulSet::KIND, StatefulSet::RESOURCE))
+            .collect(),
+        PersistentVolumeClaim::RESOURCE => claims::claimants(view, object),
+        _ => retry_rejected::keys(event, view, StatefulSet::RESOURCE),
     };
-    if &*object.key.resource == "pods"
+    if &*object.key.resource == Pod::RESOURCE
         && let Some(set) = set_by_pod_name(view, object)
     {
         // The name is free now, even if the deleted pod did not belong to the set.
@@ -73,21 +76,21 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
 
 fn all(view: &View) -> Vec<Key> {
     let orphans = view
-        .list("pods", None)
+        .list(Pod::RESOURCE, None)
         .filter(|pod| adoptable(pod) && set_by_pod_name(view, pod).is_some());
-    view.list(RESOURCE, None).chain(orphans).map(|object| object.key.clone()).collect()
+    view.list(StatefulSet::RESOURCE, None).chain(orphans).map(|object| object.key.clone()).collect()
 }
 
 /// Returns the StatefulSet that the pod is named after, if it exists.
 fn set_by_pod_name(view: &View, pod: &Object) -> Option<Key> {
     let (set, _) = identity::parse(&pod.key.name)?;
-    let key = Key::new(RESOURCE, &pod.key.namespace, set);
+    let key = Key::new(StatefulSet::RESOURCE, &pod.key.namespace, set);
     view.get_key(&key).map(|_| key)
 }
 
 fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision, EncodeError> {
     let Some(object) = view.get_key(key) else { return Ok(Decision::idle()) };
-    if &*key.resource == "pods" {
+    if &*key.resource == Pod::RESOURCE {
         return adopt_one(view, object);
     }
     let value = object.value();
@@ -102,7 +105,7 @@ fn adopt_one(view: &View, pod: &Arc<Object>) -> Result<Decision, EncodeError> {
     let set = set_by_pod_name(view, pod)
         .and_then(|key| view.get_key(&key))
         .filter(|set| set.facet.deleting.is_none());
-    let Some(set) = set.filter(|_| adoptable(pod) && !Pod::read(pod).finished()) else {
+    let Some(set) = set.filter(|_| adoptable(pod) && !PodSummary::read(pod).finished()) else {
         return Ok(Decision::idle());
     };
     let value = set.value();
@@ -111,7 +114,7 @@ fn adopt_one(view: &View, pod: &Arc<Object>) -> Result<Decision, EncodeError> {
     {
         return Ok(Decision::idle());
     }
-    let write = replace(pod, &with_owner(pod, controller_reference("apps/v1", KIND, set)))?;
+    let write = replace(pod, &with_owner(pod, identity::owner_reference(set)))?;
     Ok(Decision::one(write.into_iter().collect(), format!("adopted by {}", set.key.name)))
 }
 
@@ -131,7 +134,7 @@ struct StatefulSetSync<'a> {
     min_ready_seconds: i64,
     claims: ClaimTemplates,
     /// Its pods by ordinal.
-    pods: BTreeMap<u64, Pod>,
+    pods: BTreeMap<u64, PodSummary>,
     writes: Vec<Write>,
     /// The keys of `writes`. A command may write each key only once.
     written: BTreeSet<Key>,
@@ -150,15 +153,16 @@ impl<'a> StatefulSetSync<'a> {
         selector: LabelSelector,
         now: Millis,
     ) -> Self {
-        let count = |path: &str| number(&value, path).and_then(|count| u64::try_from(count).ok());
+        let spec = StatefulSet::new(&value).spec();
+        let count = |count: Option<i64>| u64::try_from(count?).ok();
         Self {
             view,
             object,
-            start: count("/spec/ordinals/start").unwrap_or(0),
-            wanted: count("/spec/replicas").unwrap_or(1),
-            ordered: text(&value, "/spec/podManagementPolicy") != "Parallel",
-            min_ready_seconds: number(&value, "/spec/minReadySeconds").unwrap_or(0),
-            claims: ClaimTemplates::read(&value),
+            start: count(spec.ordinals().start()).unwrap_or(0),
+            wanted: count(spec.replicas()).unwrap_or(1),
+            ordered: spec.pod_management_policy() != PodManagementPolicy::Parallel,
+            min_ready_seconds: spec.min_ready_seconds().unwrap_or(0),
+            claims: ClaimTemplates::read(spec),
             value,
             selector,
             now,
@@ -169,6 +173,10 @@ impl<'a> StatefulSetSync<'a> {
             notes: Vec::new(),
             retry_at: None,
         }
+    }
+
+    fn set(&self) -> StatefulSet<'_> {
+        StatefulSet::new(&self.value)
     }
 
     /// Adds a write and returns true, unless its key is already written. The next decision repeats
@@ -203,9 +211,10 @@ impl<'a> StatefulSetSync<'a> {
         }
         let live =
             self.pods.values().map(|pod| identity::revision(&pod.object).to_owned()).collect();
-        let writes =
-            history.writes(&live, number(&self.value, "/spec/revisionHistoryLimit"), self.now)?;
-        writes.into_iter().for_each(|write| _ = self.put(Some(write)));
+        let writes = history.writes(&live, self.set().spec().revision_history_limit(), self.now)?;
+        for write in writes {
+            self.put(Some(write));
+        }
         self.update_status(&history)?;
         let wake_at = self.next_available().into_iter().chain(self.retry_at).min();
         Ok(Decision { wake_at, ..Decision::one(self.writes, self.notes.join(", ")) })
@@ -215,9 +224,9 @@ impl<'a> StatefulSetSync<'a> {
     /// matching orphans.
     fn claim_pods(&mut self) -> Result<(), EncodeError> {
         let uid = self.object.uid.to_string();
-        for pod in controlled(self.view, "pods", self.object) {
+        for pod in controlled(self.view, Pod::RESOURCE, self.object) {
             match self.ordinal(pod).filter(|_| self.selector.matches(&pod.facet)) {
-                Some(ordinal) => _ = self.pods.insert(ordinal, Pod::read(pod)),
+                Some(ordinal) => _ = self.pods.insert(ordinal, PodSummary::read(pod)),
                 None if pod.facet.deleting.is_none() => {
                     let released = replace(pod, &without_owners(pod, |owner| owner == uid))?;
                     self.put(released);
@@ -229,17 +238,14 @@ impl<'a> StatefulSetSync<'a> {
             }
         }
         if self.object.facet.deleting.is_some()
-            || number(&self.value, "/status/observedGeneration").is_some()
+            || self.set().status().observed_generation().is_some()
         {
             return Ok(());
         }
-        for pod in orphans(self.view, "pods", &self.object.key.namespace, &self.selector) {
-            let seen = Pod::read(pod);
+        for pod in orphans(self.view, Pod::RESOURCE, &self.object.key.namespace, &self.selector) {
+            let seen = PodSummary::read(pod);
             if let Some(ordinal) = self.ordinal(pod).filter(|_| !seen.finished()) {
-                self.put(replace(
-                    pod,
-                    &with_owner(pod, controller_reference("apps/v1", KIND, self.object)),
-                )?);
+                self.put(replace(pod, &with_owner(pod, identity::owner_reference(self.object)))?);
                 self.pods.insert(ordinal, seen);
             }
             if self.is_full() {
@@ -256,12 +262,12 @@ impl<'a> StatefulSetSync<'a> {
             .map(|(_, ordinal)| ordinal)
     }
 
-    fn available(&self, pod: &Pod) -> bool {
+    fn available(&self, pod: &PodSummary) -> bool {
         pod.available_at(self.min_ready_seconds).is_some_and(|at| at <= self.now)
     }
 
     /// Whether the pod is available, and neither finished nor terminating.
-    fn healthy(&self, pod: &Pod) -> bool {
+    fn healthy(&self, pod: &PodSummary) -> bool {
         pod.active() && self.available(pod)
     }
 
@@ -286,8 +292,11 @@ impl<'a> StatefulSetSync<'a> {
                     }
                     continue;
                 }
-                let message =
-                    format!("pod {} has {}; recreating it", pod.object.key.name, pod.phase);
+                let message = format!(
+                    "pod {} has {}; recreating it",
+                    pod.object.key.name,
+                    pod.phase.as_str()
+                );
                 self.record_event(true, "RecreatingFailedPod", &message);
                 self.delete(&pod)?;
                 if self.ordered {
@@ -310,8 +319,8 @@ impl<'a> StatefulSetSync<'a> {
     }
 
     /// Whether a finished pod may be replaced now. Repeated failures increase the delay.
-    fn may_replace(&mut self, ordinal: u64, pod: &Pod) -> bool {
-        if pod.phase != "Failed" {
+    fn may_replace(&mut self, ordinal: u64, pod: &PodSummary) -> bool {
+        if pod.phase != PodPhase::Failed {
             return true;
         }
         let before = failure_backoff::earlier_failures(pod, self.now);
@@ -325,12 +334,12 @@ impl<'a> StatefulSetSync<'a> {
     }
 
     /// Repairs the labels and claims of an existing pod.
-    fn repair(&mut self, ordinal: u64, pod: &Pod) -> Result<(), EncodeError> {
-        for claim in self.claims.wanted(self.object, &self.value, ordinal) {
+    fn repair(&mut self, ordinal: u64, pod: &PodSummary) -> Result<(), EncodeError> {
+        for claim in self.claims.wanted(self.object, self.set(), ordinal) {
             let existing = self.view.get(
-                claims::RESOURCE,
+                PersistentVolumeClaim::RESOURCE,
                 &self.object.key.namespace,
-                text(&claim, "/metadata/name"),
+                claims::name_of(&claim),
             );
             let write = match existing {
                 None => match claims::admit_and_create(self.view, claim) {
@@ -355,15 +364,12 @@ impl<'a> StatefulSetSync<'a> {
     /// Creates the pod of this ordinal and its claims, if the name is free.
     fn create_pod(&mut self, ordinal: u64, history: &History) {
         let (view, namespace) = (self.view, &*self.object.key.namespace);
-        if view
-            .get("namespaces", "", namespace)
-            .is_some_and(|namespace| namespace.facet.deleting.is_some())
-        {
+        if namespaces::is_terminating(view, namespace) {
             return;
         }
         let name = identity::name(self.object, ordinal);
         let revision = self.revision_for(ordinal, history);
-        if let Some(other) = view.get("pods", namespace, &name) {
+        if let Some(other) = view.get(Pod::RESOURCE, namespace, &name) {
             let ours = adoptable(other) && self.selector.matches(&other.facet);
             if other.facet.deleting.is_none() && !ours {
                 self.record_failure(&name, "another pod has this name");
@@ -374,15 +380,21 @@ impl<'a> StatefulSetSync<'a> {
             return self.record_failure(&name, "its name is too long for a label");
         }
         let template = history.template(revision);
-        let mut pod =
-            match identity::pod(view, self.object, &self.value, &template, ordinal, revision) {
-                Ok(pod) => pod,
-                Err(error) => return self.retry_later(&name, &error),
-            };
+        let mut pod = match identity::pod(
+            view,
+            self.object,
+            self.set(),
+            PodTemplateSpec::new(&template),
+            ordinal,
+            revision,
+        ) {
+            Ok(pod) => pod,
+            Err(error) => return self.retry_later(&name, &error),
+        };
         self.claims.mount(&mut pod, self.object, ordinal);
         let mut missing = Vec::new();
-        for claim in self.claims.wanted(self.object, &self.value, ordinal) {
-            match view.get(claims::RESOURCE, namespace, text(&claim, "/metadata/name")) {
+        for claim in self.claims.wanted(self.object, self.set(), ordinal) {
+            match view.get(PersistentVolumeClaim::RESOURCE, namespace, claims::name_of(&claim)) {
                 // Wait until the previous pod's claim is deleted.
                 Some(existing) if claims::is_stale(existing, &name) => return,
                 Some(_) => {}
@@ -390,7 +402,7 @@ impl<'a> StatefulSetSync<'a> {
             }
         }
         for claim in missing {
-            let message = format!("created claim {} of pod {name}", text(&claim, "/metadata/name"));
+            let message = format!("created claim {} of pod {name}", claims::name_of(&claim));
             let write = match claims::admit_and_create(view, claim) {
                 Ok(write) => write,
                 Err(error) => return self.retry_later(&name, &error),
@@ -399,8 +411,8 @@ impl<'a> StatefulSetSync<'a> {
                 self.record_event(false, "SuccessfulCreate", &message);
             }
         }
-        failure_backoff::record(&mut pod, failed::count(&self.value, ordinal));
-        let write = match create("pods", &pod) {
+        failure_backoff::record(&mut pod, failed::count(self.set(), ordinal));
+        let write = match create(Pod::RESOURCE, &pod) {
             Ok(write) => write,
             Err(error) => return self.retry_later(&name, &error.to_string()),
         };
@@ -422,7 +434,7 @@ impl<'a> StatefulSetSync<'a> {
 
     /// How many ordinals a rolling update leaves as they are.
     fn partition(&self) -> u64 {
-        let partition = number(&self.value, "/spec/updateStrategy/rollingUpdate/partition");
+        let partition = self.set().spec().update_strategy().rolling_update().partition();
         partition
             .and_then(|partition| u64::try_from(partition).ok())
             .filter(|_| self.rolls())
@@ -430,13 +442,13 @@ impl<'a> StatefulSetSync<'a> {
     }
 
     fn rolls(&self) -> bool {
-        text(&self.value, "/spec/updateStrategy/type") != "OnDelete"
+        self.set().spec().update_strategy().r#type() != UpdateStrategyType::OnDelete
     }
 
     /// Deletes surplus pods, highest ordinal first. Returns true if the next step may run.
     fn scale_down(&mut self) -> Result<bool, EncodeError> {
         let wanted = self.wanted_ordinals();
-        let condemned: Vec<(u64, Pod)> = self
+        let condemned: Vec<(u64, PodSummary)> = self
             .pods
             .iter()
             .rev()
@@ -455,10 +467,13 @@ impl<'a> StatefulSetSync<'a> {
             if pod.object.facet.deleting.is_none()
                 && (!self.ordered || self.healthy(&pod) || unhealthy == Some(ordinal))
             {
-                for claim in self.claims.wanted(self.object, &self.value, ordinal) {
-                    let name = text(&claim, "/metadata/name");
-                    let existing =
-                        self.view.get(claims::RESOURCE, &self.object.key.namespace, name);
+                for claim in self.claims.wanted(self.object, self.set(), ordinal) {
+                    let name = claims::name_of(&claim);
+                    let existing = self.view.get(
+                        PersistentVolumeClaim::RESOURCE,
+                        &self.object.key.namespace,
+                        name,
+                    );
                     if let Some(existing) = existing {
                         self.put(self.claims.update_owners(
                             existing,
@@ -497,7 +512,7 @@ impl<'a> StatefulSetSync<'a> {
         Ok(())
     }
 
-    fn delete(&mut self, pod: &Pod) -> Result<(), EncodeError> {
+    fn delete(&mut self, pod: &PodSummary) -> Result<(), EncodeError> {
         let name = &pod.object.key.name;
         if self.put(begin_deletion(&pod.object, "", self.now)?) {
             self.record_event(false, "SuccessfulDelete", &format!("deleted pod {name}"));
@@ -515,9 +530,7 @@ impl<'a> StatefulSetSync<'a> {
             reason: "FailedCreate",
             message: &message,
         };
-        if self.view.get_key(&report.key(&self.value)).is_none() {
-            self.record_event(true, "FailedCreate", &message);
-        }
+        self.put(events::write_once(self.view, &self.value, report, self.now));
     }
 
     /// Records a rejection by admission and schedules a retry.
@@ -533,10 +546,13 @@ impl<'a> StatefulSetSync<'a> {
     }
 
     fn update_status(&mut self, history: &History) -> Result<(), EncodeError> {
-        let available =
-            self.pods.values().filter(|pod| pod.phase == "Running" && self.available(pod)).count();
+        let available = self
+            .pods
+            .values()
+            .filter(|pod| pod.phase == PodPhase::Running && self.available(pod))
+            .count();
         let of = |revision: &str| {
-            let is = |pod: &&Pod| {
+            let is = |pod: &&PodSummary| {
                 pod.object.facet.deleting.is_none() && identity::revision(&pod.object) == revision
             };
             self.pods.values().filter(is).count()
@@ -547,7 +563,7 @@ impl<'a> StatefulSetSync<'a> {
             ready: self
                 .pods
                 .values()
-                .filter(|pod| pod.phase == "Running" && pod.ready.is_some())
+                .filter(|pod| pod.phase == PodPhase::Running && pod.ready.is_some())
                 .count(),
             available,
             current: of(history.current()),

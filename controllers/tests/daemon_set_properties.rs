@@ -104,11 +104,15 @@ fn nodes(cluster: &Cluster) -> Vec<(String, bool, usize)> {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 48, ..ProptestConfig::default() })]
     #[test]
-    fn one_pod_stands_where_one_shall(surge in any::<bool>(), steps in prop::collection::vec((step(), any::<bool>()), 1..40)) {
+    fn each_eligible_node_converges_to_one_pod(
+        surge in any::<bool>(),
+        steps in prop::collection::vec((step(), any::<bool>()), 1..40),
+    ) {
         let mut cluster = with(0, |set| {
             set["spec"]["template"]["spec"]["nodeSelector"] = json!({"daemons": "yes"});
             if surge {
-                set["spec"]["updateStrategy"]["rollingUpdate"] = json!({"maxUnavailable": 0, "maxSurge": 1});
+                set["spec"]["updateStrategy"]["rollingUpdate"] =
+                    json!({"maxUnavailable": 0, "maxSurge": 1});
             }
         });
         for (step, rest) in &steps {

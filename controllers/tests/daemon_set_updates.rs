@@ -28,7 +28,7 @@ fn uids(cluster: &Cluster) -> Vec<String> {
 }
 
 #[test]
-fn who_updates_on_deletion_is_updated_only_then() {
+fn on_delete_updates_a_daemon_pod_only_when_it_is_deleted() {
     let mut cluster =
         converged(2, |set| set["spec"]["updateStrategy"] = json!({"type": "OnDelete"}));
     let first = revisions(&cluster);
@@ -47,7 +47,7 @@ fn who_updates_on_deletion_is_updated_only_then() {
 }
 
 #[test]
-fn a_rolling_update_takes_one_node_after_another() {
+fn a_rolling_update_replaces_one_pod_at_a_time() {
     let mut cluster = converged(3, |_| {});
     set_image(&mut cluster, "two");
     let turns = turns(&mut cluster);
@@ -64,12 +64,12 @@ fn a_rolling_update_takes_one_node_after_another() {
     assert_eq!(
         (revisions(&cluster).len(), counts(&cluster)),
         (2, [3, 3, 3, 3, 3, 0]),
-        "that is no new template"
+        "the template is unchanged"
     );
 }
 
 #[test]
-fn more_may_be_missing_and_those_that_are_go_first() {
+fn max_unavailable_bounds_an_update_and_unavailable_pods_are_replaced_first() {
     for (unavailable, want) in [(json!(2), 2), (json!("50%"), 2), (json!("100%"), 4)] {
         let mut cluster = converged(4, |set| {
             set["spec"]["updateStrategy"]["rollingUpdate"]["maxUnavailable"] = unavailable.clone()
@@ -93,7 +93,7 @@ fn more_may_be_missing_and_those_that_are_go_first() {
 }
 
 #[test]
-fn a_rollback_restarts_none_that_has_the_template() {
+fn a_rollback_keeps_pods_that_have_the_old_template() {
     let mut cluster = converged(3, |_| {});
     let before = uids(&cluster);
     cluster.pods_become_ready = false;
@@ -112,7 +112,7 @@ fn a_rollback_restarts_none_that_has_the_template() {
 }
 
 #[test]
-fn a_surge_makes_the_new_one_before_the_old_one_goes() {
+fn max_surge_creates_the_new_pod_before_deleting_the_old_one() {
     let surge =
         json!({"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": 0, "maxSurge": 1}});
     let mut cluster = converged(2, |set| set["spec"]["updateStrategy"] = surge);
@@ -147,7 +147,7 @@ fn a_surge_makes_the_new_one_before_the_old_one_goes() {
 }
 
 #[test]
-fn with_a_surge_a_node_that_takes_no_more_keeps_its_pod_until_another_is_available() {
+fn with_max_surge_an_ineligible_node_keeps_its_pod_until_another_is_available() {
     let surge =
         json!({"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": 0, "maxSurge": 1}});
     for (ready, want) in [("True", "n2:two"), ("False", "n1:one n2:two")] {
@@ -168,7 +168,7 @@ fn with_a_surge_a_node_that_takes_no_more_keeps_its_pod_until_another_is_availab
 }
 
 #[test]
-fn an_update_waits_until_pods_were_ready_for_long_enough() {
+fn an_update_waits_for_min_ready_seconds() {
     let mut cluster = converged(2, |set| set["spec"]["minReadySeconds"] = 10.into());
     cluster.advance(11);
     set_image(&mut cluster, "two");
@@ -181,7 +181,7 @@ fn an_update_waits_until_pods_were_ready_for_long_enough() {
 }
 
 #[test]
-fn orphans_are_taken_up_with_their_revision_and_not_restarted() {
+fn orphans_are_adopted_with_their_revision_and_not_restarted() {
     let mut cluster = converged(2, |_| {});
     let (before, hash) = (uids(&cluster), hashes(&cluster));
     cluster.delete(SETS, "default", "d", "orphan");
@@ -210,7 +210,7 @@ fn orphans_are_taken_up_with_their_revision_and_not_restarted() {
 }
 
 #[test]
-fn a_client_may_make_patch_and_delete_revisions() {
+fn a_client_may_create_patch_and_delete_revisions() {
     let mut cluster = converged(2, |_| {});
     let before = uids(&cluster);
     let first = cluster.list(REVISIONS, "default").remove(0);
@@ -265,11 +265,11 @@ fn old_revisions_are_kept_up_to_the_limit_and_while_pods_have_them() {
     });
     set_image(&mut cluster, "last");
     cluster.settle();
-    assert_eq!(numbers(&cluster), [6, 7], "a pod still has the sixth");
+    assert_eq!(numbers(&cluster), [6, 7], "a pod still uses the sixth revision");
 }
 
 #[test]
-fn a_revision_whose_name_is_taken_has_another() {
+fn a_name_collision_gives_the_revision_another_name() {
     let mut cluster = converged(1, |_| {});
     let taken = name(&cluster.list(REVISIONS, "default")[0]);
     cluster.delete(SETS, "default", "d", "");
@@ -289,7 +289,7 @@ fn a_revision_whose_name_is_taken_has_another() {
 }
 
 #[test]
-fn pods_say_the_generation_of_the_template_that_the_api_counts() {
+fn pods_are_labeled_with_the_template_generation() {
     let annotation = json!({"deprecated.daemonset.template.generation": "999"});
     let cluster = converged(1, |set| set["metadata"]["annotations"] = annotation.clone());
     assert_eq!(on(&cluster, "n1")["metadata"]["labels"]["pod-template-generation"], "999");

@@ -28,8 +28,8 @@ fn each_node_has_one_pod_which_is_recreated_when_it_is_deleted() {
         (&json!("apps/v1"), &json!("d-"))
     );
     assert!(name(&first).starts_with("d-"));
-    let required = &first["spec"]["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]
-        ["nodeSelectorTerms"];
+    let affinity = &first["spec"]["affinity"]["nodeAffinity"];
+    let required = &affinity["requiredDuringSchedulingIgnoredDuringExecution"]["nodeSelectorTerms"];
     assert_eq!(
         required,
         &json!([{"matchFields": [{"key": "metadata.name", "operator": "In", "values": ["n1"]}]}])
@@ -64,8 +64,8 @@ fn pods_follow_the_labels_of_nodes() {
             "requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": terms}
         }
     });
-    for (member, value) in [("nodeSelector", blue), ("affinity", affinity)] {
-        let mut cluster = converged(2, |set| set["spec"]["template"]["spec"][member] = value);
+    for (field, value) in [("nodeSelector", blue), ("affinity", affinity)] {
+        let mut cluster = converged(2, |set| set["spec"]["template"]["spec"][field] = value);
         assert_eq!((pods(&cluster), counts(&cluster)), (String::new(), [0; 6]));
         label(&mut cluster, "n2", "color", Some("blue"));
         assert_eq!((pods(&cluster), counts(&cluster)), ("n2:one".into(), [1, 1, 1, 1, 1, 0]));
@@ -85,7 +85,7 @@ fn pods_follow_the_labels_of_nodes() {
 }
 
 #[test]
-fn nodes_come_and_go() {
+fn pods_follow_added_and_deleted_nodes() {
     let mut cluster = converged(1, |_| {});
     cluster.create("nodes", node("n2"));
     cluster.settle();
@@ -111,7 +111,7 @@ fn taint(cluster: &mut Cluster, key: &str, effect: &str) {
 }
 
 #[test]
-fn taints_keep_new_pods_away_and_send_old_ones() {
+fn no_schedule_prevents_new_pods_and_no_execute_deletes_existing_ones() {
     let mut cluster = converged(2, |_| {});
     taint(&mut cluster, "k", "NoSchedule");
     assert_eq!(pods(&cluster), "n1:one n2:one", "an existing pod is kept");
@@ -120,16 +120,16 @@ fn taints_keep_new_pods_away_and_send_old_ones() {
     cluster.delete("pods", "default", &deleted, "");
     cluster.settle();
     assert_eq!(pods(&cluster), "n2:one");
-    for trouble in [
+    for spec in [
         json!({"unschedulable": true}),
         json!({"taints": [{"key": "k", "effect": "PreferNoSchedule"}]}),
     ] {
         cluster.update("nodes", "", "n1", |node| {
-            node["spec"]["taints"] = trouble["taints"].clone();
-            node["spec"]["unschedulable"] = trouble["unschedulable"].clone();
+            node["spec"]["taints"] = spec["taints"].clone();
+            node["spec"]["unschedulable"] = spec["unschedulable"].clone();
         });
         cluster.settle();
-        assert_eq!(pods(&cluster), "n1:one n2:one", "{trouble}");
+        assert_eq!(pods(&cluster), "n1:one n2:one", "{spec}");
         taint(&mut cluster, "k", "NoExecute");
         assert_eq!(pods(&cluster), "n2:one");
     }
@@ -140,8 +140,8 @@ fn taints_keep_new_pods_away_and_send_old_ones() {
 }
 
 #[test]
-fn troubles_of_nodes_keep_no_daemon_away() {
-    for (trouble, host, want) in [
+fn daemon_pods_are_created_despite_node_condition_taints() {
+    for (condition_type, host, want) in [
         ("DiskPressure", false, "n1:one"),
         ("MemoryPressure", false, "n1:one"),
         ("PIDPressure", false, "n1:one"),
@@ -149,7 +149,7 @@ fn troubles_of_nodes_keep_no_daemon_away() {
         ("NetworkUnavailable", true, "n1:one"),
     ] {
         let mut cluster = Cluster::new(1);
-        let condition = json!({"type": trouble, "status": "True"});
+        let condition = json!({"type": condition_type, "status": "True"});
         cluster.update("nodes", "", "n1", |node| {
             node["status"]["conditions"]
                 .as_array_mut()
@@ -158,17 +158,17 @@ fn troubles_of_nodes_keep_no_daemon_away() {
         });
         cluster.settle();
         let node = cluster.get("nodes", "", "n1").expect("the node");
-        assert_eq!(node["spec"]["taints"][0]["effect"], "NoSchedule", "{trouble}");
+        assert_eq!(node["spec"]["taints"][0]["effect"], "NoSchedule", "{condition_type}");
         let mut value = daemon_set("d");
         value["spec"]["template"]["spec"]["hostNetwork"] = host.into();
         cluster.create(SETS, value);
         cluster.settle();
-        assert_eq!(pods(&cluster), want, "{trouble}, on the host's network: {host}");
+        assert_eq!(pods(&cluster), want, "{condition_type}, on the host's network: {host}");
     }
 }
 
 #[test]
-fn a_failed_pod_is_recreated_at_once_and_then_ever_later() {
+fn a_failed_pod_is_recreated_at_once_and_then_with_backoff() {
     let mut cluster = converged(2, |_| {});
     let mut waited = Vec::new();
     for _ in 0..4 {
@@ -209,7 +209,7 @@ fn bound(name: &str, node: &str, labels: Value) -> Value {
 }
 
 #[test]
-fn what_is_there_is_taken_up_and_of_two_the_older_stays() {
+fn orphans_are_adopted_and_the_older_of_two_pods_is_kept() {
     let mut cluster = Cluster::new(2);
     cluster.create("pods", bound("old", "n1", json!({"app": "d"})));
     cluster.now.0 += 1_000;
@@ -237,12 +237,12 @@ fn what_is_there_is_taken_up_and_of_two_the_older_stays() {
     assert!(released["metadata"]["ownerReferences"].is_null());
     assert_eq!(counts(&cluster), [2, 2, 2, 2, 2, 0]);
     relabel(&mut cluster, "d");
-    assert!(cluster.get("pods", "default", "old").is_some(), "the older one");
+    assert!(cluster.get("pods", "default", "old").is_some(), "the older pod is kept");
     assert_eq!(counts(&cluster), [2, 2, 2, 1, 2, 0]);
 }
 
 #[test]
-fn a_set_takes_no_pod_that_another_controls() {
+fn a_daemon_set_adopts_no_pod_that_has_a_controller() {
     let mut cluster = Cluster::new(1);
     cluster.create("replicasets.apps", replica_set("d", 1));
     cluster.settle();
@@ -257,7 +257,7 @@ fn a_set_takes_no_pod_that_another_controls() {
 }
 
 #[test]
-fn availability_comes_with_time_and_conditions_stay_as_others_wrote_them() {
+fn status_follows_min_ready_seconds_and_keeps_foreign_conditions() {
     let mut cluster = converged(1, |set| set["spec"]["minReadySeconds"] = 30.into());
     assert_eq!(counts(&cluster), [1, 1, 1, 1, 0, 0]);
     assert_eq!(set(&cluster)["status"]["numberUnavailable"], 1);
@@ -297,7 +297,7 @@ fn an_exceeded_quota_is_reported_once_and_retried_when_raised() {
 }
 
 #[test]
-fn one_decision_makes_250_pods_and_the_next_goes_on() {
+fn one_decision_creates_250_pods_and_the_next_creates_the_rest() {
     let mut cluster = with(260, |_| {});
     let view = cluster.view();
     let controller =
@@ -315,7 +315,7 @@ fn one_decision_makes_250_pods_and_the_next_goes_on() {
 }
 
 #[test]
-fn heartbeats_of_nodes_wake_nobody() {
+fn node_heartbeats_queue_no_daemon_set() {
     let mut cluster = converged(1, |_| {});
     let controller =
         cluster::all().iter().find(|one| one.name == "daemon_set").expect("the controller");
@@ -349,7 +349,7 @@ fn heartbeats_of_nodes_wake_nobody() {
 }
 
 #[test]
-fn nothing_is_made_in_a_namespace_that_ends() {
+fn no_pod_is_created_in_a_terminating_namespace() {
     let mut cluster = converged(2, |_| {});
     cluster.delete("namespaces", "", "default", "");
     cluster.settle();

@@ -29,11 +29,11 @@ fn status(cluster: &Cluster) -> Value {
 fn counts(cluster: &Cluster) -> [i64; 4] {
     let status = status(cluster);
     ["currentHealthy", "desiredHealthy", "expectedPods", "disruptionsAllowed"]
-        .map(|member| status[member].as_i64().expect("a count"))
+        .map(|field| status[field].as_i64().expect("a count"))
 }
 
 #[test]
-fn numbers_and_percents_are_of_what_the_controllers_want() {
+fn budgets_are_computed_from_the_scale_of_the_controllers() {
     for (spec, want) in [
         (json!({"minAvailable": 2}), [3, 2, 3, 1]),
         (json!({"minAvailable": "50%"}), [3, 2, 3, 1]),
@@ -53,7 +53,7 @@ fn numbers_and_percents_are_of_what_the_controllers_want() {
 }
 
 #[test]
-fn a_change_of_scale_and_of_the_budget_is_counted_again() {
+fn a_change_of_scale_or_budget_updates_the_status() {
     let mut cluster = with(json!({"maxUnavailable": 1}));
     cluster
         .update("deployments.apps", "default", "web", |value| value["spec"]["replicas"] = 5.into());
@@ -63,11 +63,7 @@ fn a_change_of_scale_and_of_the_budget_is_counted_again() {
     cluster
         .update("deployments.apps", "default", "web", |value| value["spec"]["replicas"] = 7.into());
     cluster.settle();
-    assert_eq!(
-        counts(&cluster),
-        [5, 6, 7, 0],
-        "those that are not ready are expected, and not healthy"
-    );
+    assert_eq!(counts(&cluster), [5, 6, 7, 0], "unready pods are expected but not healthy");
     cluster.update(BUDGETS, "default", "b", |value| value["spec"]["maxUnavailable"] = 3.into());
     cluster.settle();
     assert_eq!(counts(&cluster), [5, 4, 7, 1]);
@@ -75,7 +71,7 @@ fn a_change_of_scale_and_of_the_budget_is_counted_again() {
 }
 
 #[test]
-fn a_budget_without_pods_allows_nothing_until_they_come() {
+fn a_budget_allows_no_disruption_until_it_has_pods() {
     let mut cluster = Cluster::new(1);
     cluster.create(BUDGETS, budget(json!({"minAvailable": 0})));
     cluster.settle();
@@ -87,7 +83,7 @@ fn a_budget_without_pods_allows_nothing_until_they_come() {
 }
 
 #[test]
-fn pods_without_a_controller_count_only_against_a_number() {
+fn pods_without_a_controller_count_only_for_an_integer_min_available() {
     let mut cluster = Cluster::new(1);
     cluster.create("pods", pod("bare", json!({"app": "web"})));
     cluster.create(BUDGETS, budget(json!({"minAvailable": 1})));
@@ -99,7 +95,7 @@ fn pods_without_a_controller_count_only_against_a_number() {
 }
 
 #[test]
-fn what_has_no_scale_cannot_be_counted() {
+fn a_controller_without_scale_fails_the_sync() {
     let mut cluster = Cluster::new(1);
     let set = json!({
         "apiVersion": "apps/v1", "kind": "DaemonSet",
@@ -124,7 +120,7 @@ fn what_has_no_scale_cannot_be_counted() {
 }
 
 #[test]
-fn a_granted_eviction_counts_for_two_minutes_or_until_the_pod_goes() {
+fn a_granted_eviction_counts_for_two_minutes_or_until_the_pod_is_deleted() {
     let mut cluster = with(json!({"minAvailable": 1}));
     let names: Vec<String> = cluster
         .active("default")
@@ -139,7 +135,7 @@ fn a_granted_eviction_counts_for_two_minutes_or_until_the_pod_goes() {
         cluster.settle();
     };
     note(&mut cluster, &names[0]);
-    assert_eq!(counts(&cluster), [2, 1, 3, 1], "it will go");
+    assert_eq!(counts(&cluster), [2, 1, 3, 1], "the pod will be deleted");
     cluster.advance(119);
     assert_eq!(counts(&cluster), [2, 1, 3, 1]);
     cluster.advance(2);
@@ -149,6 +145,6 @@ fn a_granted_eviction_counts_for_two_minutes_or_until_the_pod_goes() {
     note(&mut cluster, &names[1]);
     cluster.delete("pods", "default", &names[1], "");
     cluster.settle();
-    assert_eq!(counts(&cluster), [3, 1, 3, 2], "another has taken its place");
+    assert_eq!(counts(&cluster), [3, 1, 3, 2], "a replacement is healthy");
     assert_eq!(status(&cluster).get("disruptedPods"), None);
 }

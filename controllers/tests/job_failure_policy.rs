@@ -21,7 +21,7 @@ fn terminating(cluster: &Cluster) -> Value {
 }
 
 #[test]
-fn a_job_fails_at_once_with_a_pod_that_must_not_be_tried_again() {
+fn a_fail_job_rule_fails_the_job_at_once() {
     let rules = json!([codes("Count", json!([2])), codes("FailJob", json!([1]))]);
     let mut cluster = started(with_rules(json!({"completions": 4, "parallelism": 3}), rules));
     let pods = active(&cluster);
@@ -59,7 +59,7 @@ fn a_job_fails_at_once_with_a_pod_that_must_not_be_tried_again() {
 }
 
 #[test]
-fn what_is_ignored_does_not_count_but_is_waited_for() {
+fn an_ignored_failure_is_not_counted_but_backs_off() {
     let rules = json!([codes("Ignore", json!([42]))]);
     let indexed =
         json!({"completions": 3, "parallelism": 3, "completionMode": "Indexed", "backoffLimit": 2});
@@ -76,7 +76,7 @@ fn what_is_ignored_does_not_count_but_is_waited_for() {
     let pod = at_index(&cluster, "1");
     exit(&mut cluster, &pod, 7);
     cluster.settle();
-    assert_eq!(counts(&cluster), [2, 0, 1], "another code counts");
+    assert_eq!(counts(&cluster), [2, 0, 1], "another exit code is counted");
     cluster.advance(360);
     for pod in active(&cluster) {
         exit(&mut cluster, &pod, 0);
@@ -100,7 +100,7 @@ fn a_disrupted_pod_is_replaced_when_it_has_ended_and_does_not_count() {
     assert_eq!(
         (counts(&cluster), terminating(&cluster)),
         ([0, 0, 0], json!(1)),
-        "it has not ended"
+        "the pod has not terminated"
     );
     end(&mut cluster, &pod, "Failed");
     cluster.update("pods", "default", &name(&pod), |pod| {
@@ -120,7 +120,7 @@ fn a_disrupted_pod_is_replaced_when_it_has_ended_and_does_not_count() {
 }
 
 #[test]
-fn pods_of_a_node_that_is_lost_say_that_they_were_disrupted() {
+fn pods_of_a_lost_node_get_the_condition_disruption_target() {
     let rules = json!([{"action": "Ignore", "onPodConditions": [{"type": "DisruptionTarget"}]}]);
     let mut cluster = started(with_rules(json!({"completions": 1, "backoffLimit": 0}), rules));
     cluster.create("nodes", node("n2"));
@@ -153,7 +153,7 @@ fn pods_of_a_node_that_is_lost_say_that_they_were_disrupted() {
 }
 
 #[test]
-fn a_condition_may_fail_the_job() {
+fn a_rule_on_pod_conditions_can_fail_the_job() {
     let rules = json!([{
         "action": "FailJob",
         "onPodConditions": [{"type": "ConfigIssue", "status": "True"}],

@@ -13,8 +13,8 @@ fn limited(completions: u64, parallelism: u64, limit: u64, more: Value) -> Clust
         "completions": completions, "parallelism": parallelism, "completionMode": "Indexed",
         "backoffLimitPerIndex": limit,
     });
-    for (member, value) in more.as_object().expect("members of the spec") {
-        spec[member] = value.clone();
+    for (field, value) in more.as_object().expect("the spec is an object") {
+        spec[field] = value.clone();
     }
     started(spec)
 }
@@ -29,7 +29,7 @@ fn end_at(cluster: &mut Cluster, index: &str, code: i64) {
 fn settled(cluster: &Cluster) -> [String; 2] {
     let status = current_job(cluster)["status"].clone();
     ["completedIndexes", "failedIndexes"]
-        .map(|member| status[member].as_str().unwrap_or("-").to_owned())
+        .map(|field| status[field].as_str().unwrap_or("-").to_owned())
 }
 
 /// Returns the counted and the ignored earlier failures from the annotations of the active pod at
@@ -43,7 +43,7 @@ fn before(cluster: &Cluster, index: &str) -> [String; 2] {
 }
 
 #[test]
-fn each_index_has_tries_of_its_own() {
+fn each_index_has_its_own_backoff_limit() {
     let mut cluster = limited(4, 2, 1, json!({}));
     assert_eq!(current_job(&cluster)["spec"]["backoffLimit"], 2_147_483_647);
     assert_eq!(
@@ -56,7 +56,11 @@ fn each_index_has_tries_of_its_own() {
         ("0".into(), [1, 0, 0], 2)
     );
     end_at(&mut cluster, "0", 0);
-    assert_eq!(indexes(&cluster).join(","), "2", "it takes one place, and 1 the other");
+    assert_eq!(
+        indexes(&cluster).join(","),
+        "2",
+        "the failed index and index 1 use up the parallelism"
+    );
     cluster.advance(9);
     assert_eq!(indexes(&cluster).join(","), "2");
     cluster.advance(1);
@@ -67,7 +71,11 @@ fn each_index_has_tries_of_its_own() {
     assert_eq!(settled(&cluster), ["0", "1"]);
     end_at(&mut cluster, "3", 1);
     end_at(&mut cluster, "2", 0);
-    assert_eq!(condition(&current_job(&cluster), "FailureTarget"), ("", ""), "one has a try left");
+    assert_eq!(
+        condition(&current_job(&cluster), "FailureTarget"),
+        ("", ""),
+        "one index has a retry left"
+    );
     cluster.advance(10);
     end_at(&mut cluster, "3", 1);
     assert_eq!(
@@ -82,11 +90,11 @@ fn each_index_has_tries_of_its_own() {
 }
 
 #[test]
-fn too_many_failed_indexes_end_the_job() {
+fn exceeding_max_failed_indexes_fails_the_job() {
     let mut cluster = limited(4, 2, 0, json!({"maxFailedIndexes": 1}));
     end_at(&mut cluster, "1", 1);
     assert_eq!((settled(&cluster), counts(&cluster)), (["-".into(), "1".into()], [2, 0, 1]));
-    assert_eq!(indexes(&cluster), ["0", "2"], "others go on at once");
+    assert_eq!(indexes(&cluster), ["0", "2"], "other indexes continue at once");
     end_at(&mut cluster, "0", 1);
     assert_eq!(
         (settled(&cluster)[1].as_str(), counts(&cluster), tracked_pods(&cluster)),
@@ -102,7 +110,7 @@ fn too_many_failed_indexes_end_the_job() {
 }
 
 #[test]
-fn rules_about_failures_hold_for_each_index() {
+fn the_pod_failure_policy_applies_to_each_index() {
     let rule = |action: &str, code: u64| {
         json!({
             "action": action,
@@ -125,7 +133,7 @@ fn rules_about_failures_hold_for_each_index() {
     assert_eq!(
         (settled(&cluster)[1].as_str(), counts(&cluster)),
         ("1", [1, 0, 1]),
-        "though a try was left"
+        "the index fails although a retry was left"
     );
     end_at(&mut cluster, "0", 3);
     cluster.advance(40);
@@ -138,7 +146,7 @@ fn rules_about_failures_hold_for_each_index() {
 }
 
 #[test]
-fn what_an_index_has_failed_outlasts_leaders_and_deletes() {
+fn index_failure_counts_survive_leader_changes_and_pod_deletion() {
     let mut cluster = limited(1, 1, 5, json!({}));
     let first = at_index(&cluster, "0");
     end_at(&mut cluster, "0", 1);
@@ -170,7 +178,7 @@ fn what_an_index_has_failed_outlasts_leaders_and_deletes() {
 }
 
 #[test]
-fn the_limit_of_all_holds_too() {
+fn backoff_limit_applies_beside_the_limit_per_index() {
     let mut cluster = limited(3, 3, 5, json!({"backoffLimit": 1}));
     end_at(&mut cluster, "0", 1);
     assert_eq!(condition(&current_job(&cluster), "FailureTarget").0, "");
@@ -191,7 +199,7 @@ fn succeeding(completions: u64, parallelism: u64, rule: Value) -> Cluster {
 }
 
 #[test]
-fn a_job_has_succeeded_when_its_policy_says_so() {
+fn a_job_succeeds_when_its_success_policy_is_met() {
     for rule in [json!({"succeededIndexes": "0"}), json!({"succeededCount": 1})] {
         let mut cluster = succeeding(5, 3, rule);
         end_at(&mut cluster, "1", 1);
@@ -231,7 +239,7 @@ fn a_job_has_succeeded_when_its_policy_says_so() {
 }
 
 #[test]
-fn the_policy_is_named_even_where_all_have_succeeded_and_a_failure_weighs_more() {
+fn success_policy_takes_precedence_over_completions_but_not_over_failure() {
     let mut cluster = succeeding(2, 2, json!({"succeededCount": 2}));
     for pod in active(&cluster) {
         exit(&mut cluster, &pod, 0);

@@ -31,7 +31,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
                 3 => Just(4), 2 => Just(0), 2 => Just(IGNORE), 1 => Just(FAIL_INDEX),
                 1 => Just(FAIL_JOB),
             ]
-        ).prop_map(|(place, code)| Step::Exit(place, code)),
+        ).prop_map(|(position, code)| Step::Exit(position, code)),
         1 => (0..3_usize).prop_map(Step::Delete), 3 => (1..30_u64).prop_map(Step::Advance),
         1 => Just(Step::NewLeader),
     ];
@@ -73,14 +73,14 @@ fn take(cluster: &mut Cluster, step: &Step, rules: bool) -> i64 {
     let pods = active(cluster);
     let mut failed = 0;
     match step {
-        Step::Exit(place, code) => {
-            if let Some(pod) = pods.get(*place) {
+        Step::Exit(position, code) => {
+            if let Some(pod) = pods.get(*position) {
                 exit(cluster, pod, *code);
                 failed = i64::from(*code != 0 && !(rules && *code == IGNORE));
             }
         }
-        Step::Delete(place) => {
-            if let Some(pod) = pods.get(*place) {
+        Step::Delete(position) => {
+            if let Some(pod) = pods.get(*position) {
                 cluster.delete("pods", "default", &name(pod), TRACKING);
                 end(cluster, pod, "Failed");
                 failed = 1;
@@ -91,9 +91,9 @@ fn take(cluster: &mut Cluster, step: &Step, rules: bool) -> i64 {
     }
     let doomed = has(cluster, "FailureTarget");
     let others = pods.len()
-        - usize::from(
-            matches!(step, Step::Exit(place, _) | Step::Delete(place) if *place < pods.len()),
-        );
+        - usize::from(matches!(
+            step, Step::Exit(position, _) | Step::Delete(position) if *position < pods.len()
+        ));
     cluster.settle();
     // Pods that a failing Job deletes count as failed.
     let ended = if !doomed && has(cluster, "FailureTarget") { others } else { 0 };
@@ -101,7 +101,9 @@ fn take(cluster: &mut Cluster, step: &Step, rules: bool) -> i64 {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 96, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig {
+        cases: 96, failure_persistence: None, ..ProptestConfig::default()
+    })]
 
     #[test]
     fn a_job_ends_and_has_counted_each_pod_once(

@@ -9,7 +9,7 @@ use crate::cluster::{Cluster, condition};
 use serde_json::{Value, json};
 
 #[test]
-fn a_job_runs_until_it_has_succeeded_often_enough() {
+fn a_job_runs_until_it_reaches_its_completions() {
     let mut cluster = started(json!({"completions": 3, "parallelism": 2}));
     let uid = current_job(&cluster)["metadata"]["uid"].clone();
     assert_eq!(
@@ -49,7 +49,7 @@ fn a_job_runs_until_it_has_succeeded_often_enough() {
     for kind in ["SuccessCriteriaMet", "Complete"] {
         assert_eq!(condition(&current_job(&cluster), kind), ("True", "CompletionsReached"));
     }
-    assert_eq!(cluster.list("pods", "default").len(), 3, "they stay for their logs");
+    assert_eq!(cluster.list("pods", "default").len(), 3, "finished pods are kept for their logs");
     let recorded = events(&cluster);
     assert!(
         recorded.contains(&"SuccessfulCreate".into()) && recorded.contains(&"Completed".into()),
@@ -69,7 +69,7 @@ fn a_work_queue_is_done_when_one_pod_succeeded_and_none_is_left() {
     end(&mut cluster, &pods[1], "Failed");
     cluster.settle();
     cluster.advance(60);
-    assert_eq!(counts(&cluster), [1, 1, 1], "no new ones");
+    assert_eq!(counts(&cluster), [1, 1, 1], "no pod is created");
     end_all(&mut cluster, "Succeeded");
     assert_eq!(
         (counts(&cluster), condition(&current_job(&cluster), "Complete").0),
@@ -117,7 +117,7 @@ fn each_index_succeeds_once() {
 }
 
 #[test]
-fn failures_wait_longer_each_time_and_are_too_many_at_last() {
+fn failures_back_off_exponentially_until_the_backoff_limit() {
     let mut cluster = started(json!({"completions": 2, "parallelism": 1, "backoffLimit": 2}));
     for wait in [10, 20] {
         end_all(&mut cluster, "Failed");
@@ -140,7 +140,7 @@ fn failures_wait_longer_each_time_and_are_too_many_at_last() {
 }
 
 #[test]
-fn containers_that_are_run_again_in_their_pod_count_as_failures() {
+fn container_restarts_count_towards_the_backoff_limit() {
     let mut cluster = started(json!({"backoffLimit": 3}));
     cluster.update(JOBS, "default", "w", |job| {
         job["spec"]["template"]["spec"]["restartPolicy"] = "OnFailure".into()
@@ -158,7 +158,7 @@ fn containers_that_are_run_again_in_their_pod_count_as_failures() {
 }
 
 #[test]
-fn a_suspended_job_has_no_pods_and_goes_on_where_it_was() {
+fn a_suspended_job_has_no_pods_and_resumes_with_its_counts() {
     let mut cluster =
         started(json!({"completions": 3, "parallelism": 2, "activeDeadlineSeconds": 60}));
     let first = active(&cluster).remove(0);
@@ -189,7 +189,7 @@ fn a_suspended_job_has_no_pods_and_goes_on_where_it_was() {
 }
 
 #[test]
-fn a_job_that_is_late_fails_with_what_it_has() {
+fn a_job_fails_after_active_deadline_seconds() {
     let mut cluster =
         started(json!({"completions": 3, "parallelism": 2, "activeDeadlineSeconds": 30}));
     let first = active(&cluster).remove(0);
@@ -215,7 +215,7 @@ fn a_job_that_is_late_fails_with_what_it_has() {
 }
 
 #[test]
-fn a_finished_job_is_deleted_in_time_with_its_pods() {
+fn a_finished_job_and_its_pods_are_deleted_after_the_ttl() {
     let mut cluster = started(json!({"ttlSecondsAfterFinished": 100}));
     end_all(&mut cluster, "Succeeded");
     cluster.advance(99);
@@ -227,7 +227,7 @@ fn a_finished_job_is_deleted_in_time_with_its_pods() {
 }
 
 #[test]
-fn a_job_of_another_controller_is_left_to_it() {
+fn a_job_managed_by_another_controller_is_not_reconciled() {
     for (manager, ours) in [("kubernetes.io/job-controller", true), ("example.com/multi", false)] {
         let mut cluster = Cluster::new(1);
         cluster.create("pods", cluster::pod("early", json!({"app": "w"})));
@@ -261,7 +261,8 @@ fn a_job_of_another_controller_is_left_to_it() {
     }
     // The selector is generated regardless of `managedBy`.
     let cluster = started(json!({"managedBy": "example.com/multi"}));
-    assert!(current_job(&cluster)["spec"]["selector"]["matchLabels"]["batch.kubernetes.io/controller-uid"].is_string());
+    let labels = &current_job(&cluster)["spec"]["selector"]["matchLabels"];
+    assert!(labels["batch.kubernetes.io/controller-uid"].is_string());
     assert!(cluster.list("pods", "default").is_empty());
 }
 
@@ -312,7 +313,7 @@ fn a_pod_that_is_deleted_while_it_runs_has_failed() {
 }
 
 #[test]
-fn a_new_leader_goes_on_in_the_middle() {
+fn a_new_leader_continues_a_running_job() {
     let mut cluster = started(json!({"completions": 3, "parallelism": 2}));
     let pods = active(&cluster);
     end(&mut cluster, &pods[0], "Succeeded");
@@ -323,7 +324,7 @@ fn a_new_leader_goes_on_in_the_middle() {
     cluster.advance(5);
     cluster.new_leader();
     cluster.settle();
-    assert_eq!(counts(&cluster), [0, 1, 1], "it waits as long as it would have");
+    assert_eq!(counts(&cluster), [0, 1, 1], "the backoff is unchanged");
     cluster.advance(5);
     assert_eq!(counts(&cluster), [2, 1, 1]);
     cluster.new_leader();
@@ -337,7 +338,7 @@ fn a_new_leader_goes_on_in_the_middle() {
 }
 
 #[test]
-fn parallelism_may_change_and_what_it_ends_does_not_count() {
+fn pods_deleted_for_lower_parallelism_do_not_count_as_failed() {
     let mut cluster = started(json!({"completions": 9, "parallelism": 4}));
     for parallelism in [1, 6, 0, 2] {
         cluster.update(JOBS, "default", "w", |job| job["spec"]["parallelism"] = parallelism.into());
@@ -347,7 +348,7 @@ fn parallelism_may_change_and_what_it_ends_does_not_count() {
 }
 
 #[test]
-fn pods_are_let_go_whose_job_is_deleted() {
+fn pods_of_a_deleted_job_lose_the_tracking_finalizer() {
     for finalizer in ["", "orphan", "foregroundDeletion"] {
         let mut cluster = started(json!({"completions": 2, "parallelism": 2}));
         cluster.delete(JOBS, "default", "w", finalizer);
@@ -361,7 +362,7 @@ fn pods_are_let_go_whose_job_is_deleted() {
 }
 
 #[test]
-fn a_job_with_a_selector_of_its_own_takes_what_is_nobodys() {
+fn a_job_with_a_manual_selector_adopts_orphans() {
     let mut cluster = Cluster::new(1);
     cluster.create("pods", cluster::pod("early", json!({"app": "w"})));
     let mut value = job(json!({"completions": 2, "parallelism": 2, "manualSelector": true,
@@ -393,8 +394,8 @@ fn nightly(spec: Value) -> Cluster {
             "jobTemplate": {"metadata": {"labels": {"a": "b"}}, "spec": job(json!({}))["spec"]},
         },
     });
-    for (member, value) in spec.as_object().expect("members of the spec") {
-        cron["spec"][member] = value.clone();
+    for (field, value) in spec.as_object().expect("the spec is an object") {
+        cron["spec"][field] = value.clone();
     }
     let kind = api::kinds::builtin()
         .iter()
@@ -407,13 +408,13 @@ fn nightly(spec: Value) -> Cluster {
 }
 
 fn at_work(cluster: &Cluster) -> usize {
-    cluster.get("cronjobs.batch", "default", "n").expect("it is there")["status"]["active"]
+    cluster.get("cronjobs.batch", "default", "n").expect("the object exists")["status"]["active"]
         .as_array()
         .map_or(0, Vec::len)
 }
 
 #[test]
-fn a_cron_job_makes_a_job_each_time_it_is_due() {
+fn a_cron_job_creates_a_job_each_time_it_is_due() {
     let mut cluster = nightly(json!({}));
     assert_eq!(cluster.list(JOBS, "default").len(), 0);
     cluster.advance(5 * 60);
@@ -429,7 +430,7 @@ fn a_cron_job_makes_a_job_each_time_it_is_due() {
         cluster.advance(5 * 60);
     }
     assert_eq!(cluster.list(JOBS, "default").len(), 4, "three finished Jobs and one active Job");
-    let cron = cluster.get("cronjobs.batch", "default", "n").expect("it is there");
+    let cron = cluster.get("cronjobs.batch", "default", "n").expect("the object exists");
     assert!(
         cron["status"]["lastSuccessfulTime"].is_string()
             && cron["status"]["lastScheduleTime"].is_string()
@@ -440,7 +441,7 @@ fn a_cron_job_makes_a_job_each_time_it_is_due() {
 }
 
 #[test]
-fn a_cron_job_goes_by_the_clocks_of_its_zone_or_by_an_interval() {
+fn a_cron_job_follows_its_time_zone_or_an_interval() {
     // The zone is UTC+5:45, so minute 0 there is minute 15 in UTC.
     let mut cluster = nightly(json!({"schedule": "0 * * * *", "timeZone": "Asia/Kathmandu"}));
     cluster.advance(60 * 60);
@@ -461,7 +462,7 @@ fn a_cron_job_goes_by_the_clocks_of_its_zone_or_by_an_interval() {
 }
 
 #[test]
-fn jobs_at_the_same_time_are_made_as_the_policy_says() {
+fn overlapping_jobs_follow_the_concurrency_policy() {
     for (policy, made) in [("Allow", 3), ("Forbid", 1), ("Replace", 1)] {
         let mut cluster = nightly(json!({"concurrencyPolicy": policy}));
         cluster.advance(15 * 60);
@@ -477,7 +478,7 @@ fn jobs_at_the_same_time_are_made_as_the_policy_says() {
 }
 
 #[test]
-fn a_suspended_or_late_cron_job_makes_none() {
+fn a_suspended_or_late_cron_job_creates_no_job() {
     let mut cluster = nightly(json!({"suspend": true, "startingDeadlineSeconds": 30}));
     cluster.advance(60 * 60);
     assert!(cluster.list(JOBS, "default").is_empty());
@@ -491,11 +492,11 @@ fn a_suspended_or_late_cron_job_makes_none() {
     );
     cluster.advance(5 * 60);
     assert_eq!(cluster.list(JOBS, "default").len(), 1);
-    for (member, bad, reason) in [
+    for (field, bad, reason) in [
         ("schedule", "x", "UnparseableSchedule"),
         ("timeZone", "Europe/Nowhere", "UnknownTimeZone"),
     ] {
-        let mut cluster = nightly(json!({member: bad}));
+        let mut cluster = nightly(json!({field: bad}));
         cluster.advance(60 * 60 / 2);
         let events = cluster.list("events", "default");
         assert!(

@@ -19,6 +19,7 @@ mod job_properties;
 mod jobs;
 mod lifecycle;
 mod load_balancers;
+mod oversized_objects;
 mod quotas;
 mod services;
 mod stateful_sets;

@@ -72,7 +72,7 @@ fn uid(cluster: &Cluster, name: &str) -> String {
 
 /// What `kubectl rollout status` waits for.
 fn rolled_out(set: &Value) -> bool {
-    let status = |member: &str| set["status"][member].as_i64().unwrap_or(0);
+    let status = |field: &str| set["status"][field].as_i64().unwrap_or(0);
     let wanted = set["spec"]["replicas"].as_i64().unwrap_or(0);
     let partition =
         set["spec"]["updateStrategy"]["rollingUpdate"]["partition"].as_i64().unwrap_or(0);
@@ -85,7 +85,7 @@ fn rolled_out(set: &Value) -> bool {
 }
 
 #[test]
-fn pods_come_one_after_the_other_and_know_who_they_are() {
+fn pods_are_created_in_order_with_stable_identities() {
     let mut cluster = converged(|value| value["spec"]["ordinals"] = json!({"start": 5}));
     let first = turns(&mut cluster);
     assert_eq!(first, ["db-5:one", "db-5:one db-6:one", "db-5:one db-6:one db-7:one"]);
@@ -105,10 +105,10 @@ fn pods_come_one_after_the_other_and_know_who_they_are() {
     );
     assert_eq!(names(&cluster, REVISIONS), [revision.as_str().unwrap_or("")]);
     let status = &set["status"];
-    for member in
+    for field in
         ["replicas", "readyReplicas", "availableReplicas", "currentReplicas", "updatedReplicas"]
     {
-        assert_eq!(status[member], 3, "{member} of {status}");
+        assert_eq!(status[field], 3, "{field} of {status}");
     }
     assert!(rolled_out(&set));
     let events = cluster.list("events", "default");
@@ -117,7 +117,7 @@ fn pods_come_one_after_the_other_and_know_who_they_are() {
 }
 
 #[test]
-fn nothing_goes_on_while_one_is_not_ready() {
+fn ordered_ready_waits_for_an_unready_pod() {
     let mut cluster = converged(|_| {});
     cluster.pods_become_ready = false;
     cluster.settle();
@@ -127,7 +127,7 @@ fn nothing_goes_on_while_one_is_not_ready() {
 }
 
 #[test]
-fn parallel_pods_come_and_go_at_once() {
+fn parallel_pods_are_created_and_deleted_at_once() {
     let mut cluster = converged(|value| value["spec"]["podManagementPolicy"] = "Parallel".into());
     assert_eq!(turns(&mut cluster), ["db-0:one db-1:one db-2:one"]);
     change(&mut cluster, |value| value["spec"]["replicas"] = 1.into());
@@ -146,7 +146,7 @@ fn parallel_pods_come_and_go_at_once() {
 }
 
 #[test]
-fn a_large_parallel_set_is_made_in_few_commands() {
+fn a_large_parallel_set_creates_its_pods_in_few_commands() {
     let mut cluster = converged(|value| {
         value["spec"]["podManagementPolicy"] = "Parallel".into();
         value["spec"]["replicas"] = 1_200.into();
@@ -158,7 +158,7 @@ fn a_large_parallel_set_is_made_in_few_commands() {
 }
 
 #[test]
-fn pods_go_from_the_top_one_at_a_time_and_only_while_all_are_well() {
+fn scale_down_deletes_the_highest_ordinal_only_while_all_pods_are_healthy() {
     let mut cluster = converged(|_| {});
     cluster.settle();
     let sick = |cluster: &mut Cluster, name: &str, status: &str| {
@@ -179,7 +179,7 @@ fn pods_go_from_the_top_one_at_a_time_and_only_while_all_are_well() {
 }
 
 #[test]
-fn of_those_that_are_too_many_only_one_is_on_its_way_out() {
+fn only_one_surplus_pod_terminates_at_a_time() {
     let mut cluster = converged(|_| {});
     cluster.settle();
     cluster.delete("pods", "default", "db-1", "");
@@ -191,7 +191,7 @@ fn of_those_that_are_too_many_only_one_is_on_its_way_out() {
 }
 
 #[test]
-fn an_update_goes_down_to_its_partition_and_back_again() {
+fn a_rolling_update_stops_at_its_partition_and_can_be_rolled_back() {
     let mut cluster =
         converged(|value| value["spec"]["updateStrategy"]["rollingUpdate"]["partition"] = 1.into());
     cluster.settle();
@@ -244,7 +244,7 @@ fn an_update_goes_down_to_its_partition_and_back_again() {
 }
 
 #[test]
-fn an_update_waits_until_pods_were_ready_for_long_enough() {
+fn an_update_waits_for_min_ready_seconds() {
     let mut cluster = converged(|value| value["spec"]["minReadySeconds"] = 10.into());
     cluster.settle();
     assert_eq!(pods(&cluster), "db-0:one");
@@ -266,7 +266,7 @@ fn an_update_waits_until_pods_were_ready_for_long_enough() {
 }
 
 #[test]
-fn on_delete_leaves_pods_until_somebody_deletes_them() {
+fn on_delete_updates_a_pod_only_when_it_is_deleted() {
     let mut cluster =
         converged(|value| value["spec"]["updateStrategy"] = json!({"type": "OnDelete"}));
     cluster.settle();
@@ -280,7 +280,7 @@ fn on_delete_leaves_pods_until_somebody_deletes_them() {
 }
 
 #[test]
-fn only_so_many_revisions_are_kept() {
+fn revision_history_limit_bounds_old_revisions() {
     let mut cluster = converged(|value| value["spec"]["revisionHistoryLimit"] = 2.into());
     for version in 0..6 {
         set_image(&mut cluster, &format!("v{version}"));
@@ -294,7 +294,7 @@ fn only_so_many_revisions_are_kept() {
 }
 
 #[test]
-fn a_revision_whose_name_is_taken_has_another() {
+fn a_name_collision_gives_the_revision_another_name() {
     let mut cluster = converged(|_| {});
     cluster.settle();
     let name = names(&cluster, REVISIONS).remove(0);
@@ -317,7 +317,7 @@ fn a_revision_whose_name_is_taken_has_another() {
 }
 
 #[test]
-fn a_pod_is_made_again_only_when_the_old_one_is_deleted() {
+fn a_pod_is_recreated_only_after_the_old_one_is_removed() {
     let mut cluster = converged(|_| {});
     cluster.settle();
     let (old, node) =
@@ -347,7 +347,7 @@ fn a_pod_is_made_again_only_when_the_old_one_is_deleted() {
 }
 
 #[test]
-fn an_operator_may_say_that_a_lost_node_is_off() {
+fn the_out_of_service_taint_lets_pods_of_a_lost_node_be_replaced() {
     let mut cluster = converged(|_| {});
     cluster.settle();
     let old = uid(&cluster, "db-1");
@@ -359,7 +359,7 @@ fn an_operator_may_say_that_a_lost_node_is_off() {
     }]);
     cluster.update("nodes", "", &node, |value| value["spec"]["taints"] = taint);
     cluster.settle();
-    assert_eq!(uid(&cluster, "db-1"), old, "a node that answers ends its pods itself");
+    assert_eq!(uid(&cluster, "db-1"), old, "a ready node terminates its pods itself");
     assert_eq!(pods(&cluster), "db-0:one (db-1:one) db-2:one");
     cluster.update("nodes", "", &node, |value| {
         value["status"]["conditions"][0]["status"] = "Unknown".into()
@@ -370,7 +370,7 @@ fn an_operator_may_say_that_a_lost_node_is_off() {
 }
 
 #[test]
-fn no_grace_is_a_little_grace_where_names_stay() {
+fn a_pod_with_a_zero_grace_period_still_waits_for_its_node() {
     let mut cluster = converged(|value| {
         value["spec"]["template"]["spec"]["terminationGracePeriodSeconds"] = 0.into()
     });
@@ -409,7 +409,7 @@ fn a_failed_pod_is_recreated() {
 }
 
 #[test]
-fn a_name_that_another_has_is_waited_for() {
+fn creation_waits_while_another_pod_has_the_name() {
     let mut cluster = Cluster::new(1);
     cluster.create("pods", pod("db-1", json!({"app": "other"})));
     cluster.create(SETS, stateful_set("db", 2));
@@ -430,7 +430,7 @@ fn a_name_that_another_has_is_waited_for() {
 }
 
 #[test]
-fn orphans_of_its_names_are_adopted_and_strangers_let_go() {
+fn orphans_with_matching_names_are_adopted_and_mismatched_pods_released() {
     let mut cluster = converged(|_| {});
     cluster.settle();
     let uids = ["db-0", "db-1", "db-2"].map(|name| uid(&cluster, name));
@@ -457,7 +457,7 @@ fn orphans_of_its_names_are_adopted_and_strangers_let_go() {
         value["metadata"]["labels"]["app"] = "db".into()
     });
     cluster.settle();
-    let back = cluster.get("pods", "default", "db-2").expect("it is there");
+    let back = cluster.get("pods", "default", "db-2").expect("the object exists");
     assert_eq!(back["metadata"]["ownerReferences"][0]["name"], "db");
     assert_eq!(back["metadata"]["labels"]["apps.kubernetes.io/pod-index"], "2");
     assert_eq!(db(&cluster)["status"]["replicas"], 3);
@@ -476,7 +476,7 @@ fn with_claims(value: &mut Value, deleted: &str, scaled: &str) {
 }
 
 #[test]
-fn claims_come_before_their_pods_and_stay() {
+fn claims_are_created_with_their_pods_and_retained() {
     let mut cluster = converged(|value| with_claims(value, "Retain", "Retain"));
     cluster.settle();
     assert_eq!(names(&cluster, CLAIMS), ["data-db-0", "data-db-1"]);
@@ -485,7 +485,7 @@ fn claims_come_before_their_pods_and_stay() {
     assert_eq!(claim["spec"]["resources"]["requests"]["storage"], "1Gi");
     let pod = cluster.get("pods", "default", "db-1").expect("the pod");
     let volumes = pod["spec"]["volumes"].as_array().expect("volumes");
-    assert_eq!(volumes.len(), 3, "one is of the pod's token");
+    assert_eq!(volumes.len(), 3, "one volume is the pod's token");
     assert_eq!(
         volumes[0],
         json!({"name": "data", "persistentVolumeClaim": {"claimName": "data-db-1"}})
@@ -510,12 +510,12 @@ fn claims_come_before_their_pods_and_stay() {
 }
 
 #[test]
-fn claims_go_with_pods_that_are_too_many_or_with_the_set() {
+fn the_retention_policy_deletes_claims_on_scale_down_or_with_the_set() {
     let mut cluster = converged(|value| with_claims(value, "Delete", "Delete"));
     cluster.settle();
     let owner = |cluster: &Cluster| {
-        cluster.get(CLAIMS, "default", "data-db-1").expect("the claim")["metadata"]["ownerReferences"][0]["kind"]
-            .clone()
+        let claim = cluster.get(CLAIMS, "default", "data-db-1").expect("the claim");
+        claim["metadata"]["ownerReferences"][0]["kind"].clone()
     };
     assert_eq!(owner(&cluster), "StatefulSet");
     change(&mut cluster, |value| value["spec"]["replicas"] = 1.into());
@@ -537,7 +537,7 @@ fn claims_go_with_pods_that_are_too_many_or_with_the_set() {
 }
 
 #[test]
-fn a_claim_that_is_lost_is_made_again_and_the_policy_may_change() {
+fn a_deleted_claim_is_recreated_and_follows_a_changed_retention_policy() {
     let mut cluster = converged(|value| with_claims(value, "Retain", "Retain"));
     cluster.settle();
     // A claim in use can be deleted only by removing its finalizer.
@@ -564,7 +564,7 @@ fn a_claim_that_is_lost_is_made_again_and_the_policy_may_change() {
 }
 
 #[test]
-fn a_new_leader_goes_on_at_every_step() {
+fn a_new_leader_continues_after_every_step() {
     let mut cluster = converged(|_| {});
     let mut versions = ["two", "three"].into_iter();
     loop {

@@ -24,7 +24,7 @@ fn web(cluster: &Cluster) -> Value {
 
 /// What `kubectl rollout status` waits for.
 fn rolled_out(deployment: &Value) -> bool {
-    let status = |member: &str| deployment["status"][member].as_i64().unwrap_or(0);
+    let status = |field: &str| deployment["status"][field].as_i64().unwrap_or(0);
     let wanted = deployment["spec"]["replicas"].as_i64().unwrap_or(0);
     status("observedGeneration") >= deployment["metadata"]["generation"].as_i64().unwrap_or(0)
         && [status("updatedReplicas"), status("replicas"), status("availableReplicas")]
@@ -152,7 +152,7 @@ fn a_paused_deployment_scales_but_does_not_roll() {
 }
 
 #[test]
-fn a_rollout_without_progress_says_so_in_time() {
+fn a_stalled_rollout_reports_progress_deadline_exceeded() {
     let mut cluster = Cluster::new(1);
     cluster.pods_become_ready = false;
     cluster.create(DEPLOYMENTS, deployment("web", 1));
@@ -165,7 +165,7 @@ fn a_rollout_without_progress_says_so_in_time() {
 }
 
 #[test]
-fn only_so_many_old_sets_are_kept() {
+fn revision_history_limit_bounds_old_replica_sets() {
     let mut cluster = Cluster::new(1);
     let mut value = deployment("web", 1);
     value["spec"]["revisionHistoryLimit"] = 2.into();
@@ -192,13 +192,13 @@ fn min_ready_seconds_delay_availability() {
 }
 
 #[test]
-fn a_replica_set_adopts_what_matches_and_releases_what_does_not() {
+fn a_replica_set_adopts_matching_pods_and_releases_others() {
     let mut cluster = Cluster::new(1);
     cluster.create("pods", pod("early", json!({"app": "web"})));
     cluster.create(SETS, replica_set("web", 2));
     cluster.settle();
     assert_eq!(cluster.active("default").len(), 2);
-    let early = cluster.get("pods", "default", "early").expect("it was adopted, not replaced");
+    let early = cluster.get("pods", "default", "early").expect("the pod was adopted, not replaced");
     assert_eq!(early["metadata"]["ownerReferences"][0]["name"], "web");
     // A pod that loses its label is released and replaced.
     cluster.advance(60);
@@ -219,7 +219,7 @@ fn a_replica_set_adopts_what_matches_and_releases_what_does_not() {
 }
 
 #[test]
-fn a_replica_set_replaces_pods_that_fail_again_and_again_after_a_growing_pause() {
+fn a_replica_set_replaces_failing_pods_with_exponential_backoff() {
     let mut cluster = Cluster::new(1);
     cluster.create(SETS, replica_set("web", 2));
     cluster.settle();
@@ -241,7 +241,7 @@ fn a_replica_set_replaces_pods_that_fail_again_and_again_after_a_growing_pause()
 }
 
 #[test]
-fn a_replication_controller_does_the_same_by_its_own_selector() {
+fn a_replication_controller_manages_pods_by_its_label_map() {
     const RC: &str = "replicationcontrollers";
     let mut cluster = Cluster::new(1);
     cluster.create("pods", pod("early", json!({"app": "web"})));
@@ -263,7 +263,7 @@ fn a_replication_controller_does_the_same_by_its_own_selector() {
         owners.iter().all(|owner| owner["apiVersion"] == "v1" && owner["controller"] == true),
         "{owners:?}"
     );
-    let status = cluster.get(RC, "default", "web").expect("it is there")["status"].clone();
+    let status = cluster.get(RC, "default", "web").expect("the object exists")["status"].clone();
     assert_eq!(
         (&status["replicas"], &status["readyReplicas"], &status["observedGeneration"]),
         (&json!(2), &json!(2), &json!(1))
@@ -280,7 +280,7 @@ fn a_replication_controller_does_the_same_by_its_own_selector() {
 }
 
 #[test]
-fn pods_that_serve_least_go_first() {
+fn scale_down_deletes_pending_and_unready_pods_first() {
     let mut cluster = Cluster::new(1);
     cluster.create(SETS, replica_set("web", 3));
     cluster.settle();
@@ -323,7 +323,7 @@ fn a_failed_pod_is_replaced() {
 }
 
 #[test]
-fn a_large_set_is_made_in_few_commands() {
+fn a_large_replica_set_creates_its_pods_in_few_commands() {
     let mut cluster = Cluster::new(3);
     cluster.create(SETS, replica_set("web", 1_200));
     let before = cluster.view().index();
@@ -333,7 +333,7 @@ fn a_large_set_is_made_in_few_commands() {
 }
 
 #[test]
-fn no_command_is_larger_than_the_log_takes() {
+fn no_command_exceeds_the_size_of_a_log_entry() {
     let mut cluster = Cluster::new(1);
     let mut set = replica_set("large", 24);
     set["spec"]["template"]["metadata"]["annotations"] = json!({"a": "x".repeat(400_000)});
@@ -430,7 +430,7 @@ fn a_replica_set_counts_no_pod_that_it_deletes() {
 }
 
 #[test]
-fn a_rollout_does_not_rely_on_pods_that_are_about_to_go() {
+fn a_rollout_does_not_count_surplus_pods_as_available() {
     let mut cluster = Cluster::new(1);
     cluster.create(DEPLOYMENTS, deployment("web", 2));
     cluster.settle();
@@ -447,5 +447,5 @@ fn a_rollout_does_not_rely_on_pods_that_are_about_to_go() {
         set["status"]["availableReplicas"] = 2.into();
     });
     let kept = decided(&cluster, "deployment", DEPLOYMENTS, "web", &old);
-    assert_eq!(kept["spec"]["replicas"], 2, "both pods that serve are kept");
+    assert_eq!(kept["spec"]["replicas"], 2, "both available pods are kept");
 }

@@ -2,11 +2,11 @@
 //! the delay.
 use super::labels::hash;
 use crate::framework::failure_backoff;
-use crate::framework::pods::Pod;
+use crate::framework::pods::PodSummary;
 use model::revision::Millis;
 
 /// Returns how many pods failed before this one. A new template or a long-lived pod resets the
 /// count.
-pub(super) fn before(pod: &Pod, present: &str, now: Millis) -> u32 {
+pub(super) fn before(pod: &PodSummary, present: &str, now: Millis) -> u32 {
     if hash(&pod.object) == present { failure_backoff::earlier_failures(pod, now) } else { 0 }
 }

@@ -5,19 +5,16 @@ use api::selector::LabelSelector;
 use api::typed::apps_v1::DaemonSet;
 
 use model::object::Object;
-use serde_json::Value;
 
-pub(super) const RESOURCE: &str = "daemonsets.apps";
-pub(super) const KIND: &str = "DaemonSet";
 /// The source component of Events.
 pub(super) const COMPONENT: &str = "daemonset-controller";
 /// The label of pods and revisions that holds the template's hash.
 pub(super) const HASH: &str = "controller-revision-hash";
 pub(super) static REVISION_OWNER: RevisionOwner =
-    RevisionOwner { kind: KIND, hash: HASH, counts_used: true };
+    RevisionOwner { kind: DaemonSet::KIND, hash: HASH, counts_used: true };
 
-pub(super) fn selector(set: &Value) -> Option<LabelSelector> {
-    selectors::read(DaemonSet::new(set).spec().selector())
+pub(super) fn selector(set: DaemonSet<'_>) -> Option<LabelSelector> {
+    selectors::read(set.spec().selector())
 }
 
 /// Returns the pod's template hash, or an empty string if the label is missing.

@@ -1,15 +1,13 @@
 //! Finds the nodes that should run a daemon pod, and groups the DaemonSet's pods by node.
 use super::template::target_node;
-use crate::framework::pods::Pod;
+use crate::framework::pods::PodSummary;
 use api::scheduling::{Taint, matches_node_selector, taints, tolerated};
-use api::unstructured::{at, list, text};
+use api::typed::TaintEffect;
+use api::typed::core_v1::{Node, PodSpec};
 use model::object::Object;
 use model::watch_event::{EventType, WatchEvent};
-use serde_json::Value;
 use std::collections::BTreeMap;
 use store::view::View;
-
-pub(super) const RESOURCE: &str = "nodes";
 
 /// Whether a pod should be created on a node (`run`), and whether an existing pod may remain
 /// (`stay`).
@@ -24,7 +22,7 @@ pub(super) struct NodePods {
     /// `None` if there is no such node.
     pub(super) fit: Option<Eligibility>,
     /// Sorted with bound pods first, then by age, oldest first.
-    pub(super) pods: Vec<Pod>,
+    pub(super) pods: Vec<PodSummary>,
 }
 
 impl NodePods {
@@ -38,14 +36,11 @@ pub(super) type Nodes = BTreeMap<String, NodePods>;
 
 /// Groups `pods` by node. Skips finished pods that are being deleted, because they only wait for
 /// finalizers.
-pub(super) fn group_pods(view: &View, template: &Value, pods: &[Pod]) -> Nodes {
-    let there = view.list(RESOURCE, None);
-    let mut nodes: Nodes = there
+pub(super) fn group_pods(view: &View, spec: PodSpec<'_>, pods: &[PodSummary]) -> Nodes {
+    let mut nodes: Nodes = view
+        .list(Node::RESOURCE, None)
         .map(|node| {
-            (
-                node.key.name.to_string(),
-                NodePods { fit: Some(fit(template, node)), pods: Vec::new() },
-            )
+            (node.key.name.to_string(), NodePods { fit: Some(fit(spec, node)), pods: Vec::new() })
         })
         .collect();
     for pod in pods.iter().filter(|pod| !(pod.finished() && pod.object.facet.deleting.is_some())) {
@@ -66,23 +61,22 @@ pub(super) fn group_pods(view: &View, template: &Value, pods: &[Pod]) -> Nodes {
 }
 
 /// Checks a node against the template, which must already have the daemon tolerations.
-fn fit(template: &Value, node: &Object) -> Eligibility {
-    let spec = at(template, "/spec");
-    let named = text(spec, "/nodeName");
+fn fit(spec: PodSpec<'_>, node: &Object) -> Eligibility {
+    let named = spec.node_name();
     if !(named.is_empty() || named == &*node.key.name)
-        || !matches_node_selector(spec, &node.key.name, &node.facet.labels)
+        || !matches_node_selector(spec.json(), &node.key.name, &node.facet.labels)
     {
         return Eligibility { run: false, stay: false };
     }
     let taints = taints_of(node);
-    let tolerates = |effect: &str| {
+    let tolerates = |effect: TaintEffect| {
         taints
             .iter()
-            .filter(|taint| taint.effect == effect)
-            .all(|taint| tolerated(list(spec, "/tolerations"), taint))
+            .filter(|taint| taint.effect == effect.as_str())
+            .all(|taint| tolerated(spec.tolerations().as_slice(), taint))
     };
-    let stay = tolerates("NoExecute");
-    Eligibility { run: stay && tolerates("NoSchedule"), stay }
+    let stay = tolerates(TaintEffect::NoExecute);
+    Eligibility { run: stay && tolerates(TaintEffect::NoSchedule), stay }
 }
 
 /// A node's taints; it is decoded only if it has any.

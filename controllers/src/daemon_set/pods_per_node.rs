@@ -4,13 +4,14 @@ use super::backoff;
 use super::nodes::{NodePods, Nodes};
 use super::strategy::UpdateStrategy;
 use crate::framework::failure_backoff;
-use crate::framework::pods::Pod;
+use crate::framework::pods::PodSummary;
+use api::typed::PodPhase;
 use model::revision::Millis;
 
 /// Pods to delete, and nodes that need a new pod.
 #[derive(Default)]
 pub(super) struct PodChanges {
-    pub(super) delete: Vec<Pod>,
+    pub(super) delete: Vec<PodSummary>,
     /// Node names, each with its number of consecutive pod failures.
     pub(super) create: Vec<(String, u32)>,
     /// When the next backoff ends.
@@ -28,17 +29,17 @@ impl PodChanges {
 }
 
 /// Plans one pod for each eligible node, and none for nodes where pods may not remain.
-pub(super) fn plan(nodes: &Nodes, rules: &UpdateStrategy) -> PodChanges {
+pub(super) fn plan(nodes: &Nodes, strategy: &UpdateStrategy) -> PodChanges {
     let mut plan = PodChanges::default();
     for (name, node) in nodes {
-        let stays = |pod: &&Pod| pod.object.facet.deleting.is_none();
+        let stays = |pod: &&PodSummary| pod.object.facet.deleting.is_none();
         match node.fit {
             // The pod GC does not delete unbound pods that wait for a missing node.
             None => plan
                 .delete
                 .extend(node.pods.iter().filter(|pod| pod.node.is_empty()).filter(stays).cloned()),
             Some(fit) if fit.run && node.pods.is_empty() => plan.create.push((name.clone(), 0)),
-            Some(fit) if fit.stay => plan_node(&mut plan, name, node, rules),
+            Some(fit) if fit.stay => plan_node(&mut plan, name, node, strategy),
             Some(_) => plan.delete.extend(node.pods.iter().filter(stays).cloned()),
         }
     }
@@ -46,17 +47,17 @@ pub(super) fn plan(nodes: &Nodes, rules: &UpdateStrategy) -> PodChanges {
 }
 
 /// Plans a node whose pods may remain: replaces finished pods and deletes surplus ones.
-fn plan_node(plan: &mut PodChanges, name: &str, node: &NodePods, rules: &UpdateStrategy) {
+fn plan_node(plan: &mut PodChanges, name: &str, node: &NodePods, strategy: &UpdateStrategy) {
     let mut running = Vec::new();
     let mut failed = 0;
     // The number of finished pods deleted now, and whether a failed pod is still in backoff.
     let (mut deleted, mut waiting) = (0, false);
     for pod in node.pods.iter().filter(|pod| pod.object.facet.deleting.is_none()) {
-        match &*pod.phase {
-            "Failed" => {
-                let before = backoff::before(pod, &rules.hash, rules.now);
+        match pod.phase {
+            PodPhase::Failed => {
+                let before = backoff::before(pod, &strategy.hash, strategy.now);
                 let due = failure_backoff::due(pod, before);
-                if due > rules.now {
+                if due > strategy.now {
                     waiting = true;
                     plan.wake(due);
                     continue;
@@ -65,19 +66,19 @@ fn plan_node(plan: &mut PodChanges, name: &str, node: &NodePods, rules: &UpdateS
                 deleted += 1;
                 plan.delete.push(pod.clone());
             }
-            "Succeeded" => {
+            PodPhase::Succeeded => {
                 deleted += 1;
                 plan.delete.push(pod.clone());
             }
             _ => running.push(pod),
         }
     }
-    let free = deleted == node.pods.len() || rules.surges();
+    let free = deleted == node.pods.len() || strategy.surges();
     if running.is_empty() && node.runs() && free && !waiting {
         plan.create.push((name.to_owned(), failed));
     }
-    if rules.surges() {
-        limit_surge(plan, &running, rules);
+    if strategy.surges() {
+        limit_surge(plan, &running, strategy);
     } else {
         plan.delete.extend(running.into_iter().skip(1).cloned());
     }
@@ -85,12 +86,12 @@ fn plan_node(plan: &mut PodChanges, name: &str, node: &NodePods, rules: &UpdateS
 
 /// With `maxSurge`, keeps at most one new and one old pod. The old pod remains only while it is
 /// ready and the new one is not available.
-fn limit_surge(plan: &mut PodChanges, running: &[&Pod], rules: &UpdateStrategy) {
+fn limit_surge(plan: &mut PodChanges, running: &[&PodSummary], strategy: &UpdateStrategy) {
     if running.len() < 2 {
         return;
     }
-    let (new, old): (Vec<&Pod>, Vec<&Pod>) =
-        running.iter().copied().partition(|pod| rules.updated(pod));
+    let (new, old): (Vec<&PodSummary>, Vec<&PodSummary>) =
+        running.iter().copied().partition(|pod| strategy.updated(pod));
     plan.delete.extend(
         new.iter()
             .chain(&old)
@@ -98,12 +99,12 @@ fn limit_surge(plan: &mut PodChanges, running: &[&Pod], rules: &UpdateStrategy) 
             .map(|pod| (*pod).clone()),
     );
     if let (Some(new), Some(old)) = (new.first(), old.first())
-        && (old.ready.is_none() || rules.available(new))
+        && (old.ready.is_none() || strategy.available(new))
     {
         plan.delete.push((*old).clone());
     }
 }
 
-fn first(pod: &Pod, of: &[&Pod]) -> bool {
+fn first(pod: &PodSummary, of: &[&PodSummary]) -> bool {
     of.first().is_some_and(|first| first.object.key == pod.object.key)
 }

@@ -3,28 +3,33 @@
 use super::nodes::{NodePods, Nodes};
 use super::pods_per_node::PodChanges;
 use super::strategy::UpdateStrategy;
-use crate::framework::pods::Pod;
+use crate::framework::pods::PodSummary;
 
 /// Returns a node's new and old pod, ignoring terminating pods. Returns `None` if there are several
 /// of either; `pods_per_node` deletes those.
 fn new_and_old<'a>(
     node: &'a NodePods,
-    rules: &UpdateStrategy,
-) -> Option<(Option<&'a Pod>, Option<&'a Pod>)> {
+    strategy: &UpdateStrategy,
+) -> Option<(Option<&'a PodSummary>, Option<&'a PodSummary>)> {
     let staying = node.pods.iter().filter(|pod| pod.object.facet.deleting.is_none());
-    let (new, old): (Vec<&Pod>, Vec<&Pod>) = staying.partition(|pod| rules.updated(pod));
+    let (new, old): (Vec<&PodSummary>, Vec<&PodSummary>) =
+        staying.partition(|pod| strategy.updated(pod));
     (new.len() < 2 && old.len() < 2).then(|| (new.first().copied(), old.first().copied()))
 }
 
 /// Plans the next step of the update.
-pub(super) fn plan(nodes: &Nodes, rules: &UpdateStrategy) -> PodChanges {
+pub(super) fn plan(nodes: &Nodes, strategy: &UpdateStrategy) -> PodChanges {
     let wanted =
         i64::try_from(nodes.values().filter(|node| node.runs()).count()).unwrap_or(i64::MAX);
     // Skip ineligible nodes without pods.
     let part = |node: &&NodePods| node.runs() || !node.pods.is_empty();
-    match rules.surge(wanted) {
-        0 => plan_without_surge(nodes.values().filter(part), rules, rules.unavailable(wanted)),
-        surge => plan_with_surge(nodes.iter().filter(|(_, node)| part(node)), rules, surge, wanted),
+    match strategy.surge(wanted) {
+        0 => {
+            plan_without_surge(nodes.values().filter(part), strategy, strategy.unavailable(wanted))
+        }
+        surge => {
+            plan_with_surge(nodes.iter().filter(|(_, node)| part(node)), strategy, surge, wanted)
+        }
     }
 }
 
@@ -32,20 +37,20 @@ pub(super) fn plan(nodes: &Nodes, rules: &UpdateStrategy) -> PodChanges {
 /// `allowed` are unavailable.
 fn plan_without_surge<'a>(
     nodes: impl Iterator<Item = &'a NodePods>,
-    rules: &UpdateStrategy,
+    strategy: &UpdateStrategy,
     allowed: i64,
 ) -> PodChanges {
     let mut plan = PodChanges::default();
     let mut missing = 0;
     let mut candidates = Vec::new();
     for node in nodes {
-        match new_and_old(node, rules) {
-            Some((None, Some(old))) if rules.available(old) => candidates.push(old.clone()),
+        match new_and_old(node, strategy) {
+            Some((None, Some(old))) if strategy.available(old) => candidates.push(old.clone()),
             Some((None, Some(old))) => {
                 plan.delete.push(old.clone());
                 missing += 1;
             }
-            Some((Some(new), None)) if rules.available(new) => {}
+            Some((Some(new), None)) if strategy.available(new) => {}
             _ => missing += 1,
         }
     }
@@ -58,7 +63,7 @@ fn plan_without_surge<'a>(
 /// Nodes whose old pod is unavailable do not wait.
 fn plan_with_surge<'a>(
     nodes: impl Iterator<Item = (&'a String, &'a NodePods)>,
-    rules: &UpdateStrategy,
+    strategy: &UpdateStrategy,
     surge: i64,
     wanted: i64,
 ) -> PodChanges {
@@ -66,16 +71,16 @@ fn plan_with_surge<'a>(
     let (mut surging, mut available) = (0, 0);
     let (mut candidates, mut leaving) = (Vec::new(), Vec::new());
     for (name, node) in nodes {
-        let Some((new, old)) = new_and_old(node, rules) else {
+        let Some((new, old)) = new_and_old(node, strategy) else {
             surging += 1;
             continue;
         };
-        available += i64::from(old.or(new).is_some_and(|pod| rules.available(pod)));
+        available += i64::from(old.or(new).is_some_and(|pod| strategy.available(pod)));
         let Some(old) = old else { continue };
         match new {
-            Some(new) if rules.available(new) => plan.delete.push(old.clone()),
+            Some(new) if strategy.available(new) => plan.delete.push(old.clone()),
             Some(_) => surging += 1,
-            None => match (rules.available(old), node.runs()) {
+            None => match (strategy.available(old), node.runs()) {
                 (false, true) => plan.create.push((name.clone(), 0)),
                 (false, false) => plan.delete.push(old.clone()),
                 (true, true) => candidates.push((name.clone(), 0)),

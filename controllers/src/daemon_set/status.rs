@@ -2,7 +2,8 @@
 //! are left unchanged.
 use super::nodes::Nodes;
 use super::strategy::UpdateStrategy;
-use api::unstructured::{number, set, unset};
+use crate::framework::fields::set_nonzero;
+use api::typed::apps_v1::DaemonSet;
 use serde_json::Value;
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -16,7 +17,7 @@ struct DaemonCounts {
 }
 
 /// Only the first pod of each node is counted.
-fn count(nodes: &Nodes, rules: &UpdateStrategy) -> DaemonCounts {
+fn count(nodes: &Nodes, strategy: &UpdateStrategy) -> DaemonCounts {
     let mut counts = DaemonCounts::default();
     for node in nodes.values().filter(|node| node.fit.is_some()) {
         let first = node.pods.first();
@@ -28,36 +29,24 @@ fn count(nodes: &Nodes, rules: &UpdateStrategy) -> DaemonCounts {
         let Some(pod) = first else { continue };
         counts.current += 1;
         counts.ready += i64::from(pod.ready.is_some() && !pod.finished());
-        counts.available += i64::from(rules.available(pod));
-        counts.updated += i64::from(rules.updated(pod));
+        counts.available += i64::from(strategy.available(pod));
+        counts.updated += i64::from(strategy.updated(pod));
     }
     counts
 }
 
 /// Sets the counts and keeps the other status fields.
-pub(super) fn put(value: &mut Value, nodes: &Nodes, rules: &UpdateStrategy) {
-    let counts = count(nodes, rules);
-    let always = [
-        ("currentNumberScheduled", counts.current),
-        ("numberMisscheduled", counts.misscheduled),
-        ("desiredNumberScheduled", counts.desired),
-        ("numberReady", counts.ready),
-    ];
-    for (member, number) in always {
-        set(value, &["status", member], number);
-    }
-    // Kubernetes omits these fields when they are zero.
-    let some = [
-        ("updatedNumberScheduled", counts.updated),
-        ("numberAvailable", counts.available),
-        ("numberUnavailable", counts.desired - counts.available),
-        ("observedGeneration", number(value, "/metadata/generation").unwrap_or(0)),
-    ];
-    for (member, number) in some {
-        if number == 0 {
-            unset(value, &["status", member]);
-        } else {
-            set(value, &["status", member], number);
-        }
-    }
+pub(super) fn put(value: &mut Value, nodes: &Nodes, strategy: &UpdateStrategy) {
+    let counts = count(nodes, strategy);
+    let generation = DaemonSet::new(value).metadata().generation().unwrap_or(0);
+
+    let status = DaemonSet::FIELD.status();
+    status.current_number_scheduled().set(value, counts.current);
+    status.number_misscheduled().set(value, counts.misscheduled);
+    status.desired_number_scheduled().set(value, counts.desired);
+    status.number_ready().set(value, counts.ready);
+    set_nonzero(status.updated_number_scheduled(), value, counts.updated);
+    set_nonzero(status.number_available(), value, counts.available);
+    set_nonzero(status.number_unavailable(), value, counts.desired - counts.available);
+    set_nonzero(status.observed_generation(), value, generation);
 }

@@ -1,7 +1,8 @@
 //! A DaemonSet's update strategy, and the checks whether a pod is updated or available.
 use super::labels::hash;
-use crate::framework::pods::Pod;
-use api::unstructured::{at, number, share, text};
+use crate::framework::pods::PodSummary;
+use api::typed::apps_v1::{DaemonSet, RollingUpdateDaemonSet};
+use api::typed::{Rounding, UpdateStrategyType};
 use model::revision::Millis;
 use serde_json::Value;
 
@@ -16,13 +17,13 @@ pub(super) struct UpdateStrategy {
 }
 
 impl UpdateStrategy {
-    pub(super) fn read(set: &Value, hash: &str, now: Millis) -> Self {
-        let rolls = text(set, "/spec/updateStrategy/type") != "OnDelete";
-        let rolling = rolls.then(|| at(set, "/spec/updateStrategy/rollingUpdate").clone());
+    pub(super) fn read(set: DaemonSet<'_>, hash: &str, now: Millis) -> Self {
+        let rolls = set.spec().update_strategy().r#type() != UpdateStrategyType::OnDelete;
+        let rolling = rolls.then(|| set.spec().update_strategy().rolling_update().json().clone());
         Self {
             hash: hash.into(),
             now,
-            min_ready_seconds: number(set, "/spec/minReadySeconds").unwrap_or(0),
+            min_ready_seconds: set.spec().min_ready_seconds().unwrap_or(0),
             rolling,
         }
     }
@@ -31,8 +32,8 @@ impl UpdateStrategy {
         self.rolling.is_some()
     }
 
-    fn share(&self, member: &str, wanted: i64) -> Option<i64> {
-        share(self.rolling.as_ref()?.get(member)?, wanted, true)
+    fn rolling_update(&self) -> RollingUpdateDaemonSet<'_> {
+        RollingUpdateDaemonSet::new(self.rolling.as_ref().unwrap_or(&Value::Null))
     }
 
     /// Whether a node may have two pods for a while.
@@ -42,21 +43,22 @@ impl UpdateStrategy {
 
     /// Resolves `maxSurge` for `wanted` pods.
     pub(super) fn surge(&self, wanted: i64) -> i64 {
-        self.share("maxSurge", wanted).unwrap_or(0)
+        self.rolling_update().max_surge().scaled(wanted, Rounding::Up).unwrap_or(0)
     }
 
     /// Resolves `maxUnavailable` for `wanted` pods.
     pub(super) fn unavailable(&self, wanted: i64) -> i64 {
-        let unavailable = self.share("maxUnavailable", wanted).unwrap_or(1);
+        let unavailable =
+            self.rolling_update().max_unavailable().scaled(wanted, Rounding::Up).unwrap_or(1);
         // With both at zero, the update could never progress.
         if unavailable == 0 && self.surge(wanted) == 0 { 1 } else { unavailable }
     }
 
-    pub(super) fn updated(&self, pod: &Pod) -> bool {
+    pub(super) fn updated(&self, pod: &PodSummary) -> bool {
         hash(&pod.object) == self.hash
     }
 
-    pub(super) fn available(&self, pod: &Pod) -> bool {
+    pub(super) fn available(&self, pod: &PodSummary) -> bool {
         !pod.finished() && pod.available_at(self.min_ready_seconds).is_some_and(|at| at <= self.now)
     }
 }
@@ -67,7 +69,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn strategies_are_read_as_kubernetes_has_it() {
+    fn max_unavailable_and_max_surge_resolve_as_in_kubernetes() {
         for (strategy, unavailable, surge) in [
             (
                 json!({
@@ -97,11 +99,8 @@ mod tests {
             (json!({"type": "OnDelete", "rollingUpdate": {"maxSurge": 3}}), 1, 0),
             (json!({}), 1, 0),
         ] {
-            let rules = UpdateStrategy::read(
-                &json!({"spec": {"updateStrategy": strategy}}),
-                "h",
-                Millis(0),
-            );
+            let set = json!({"spec": {"updateStrategy": strategy}});
+            let rules = UpdateStrategy::read(DaemonSet::new(&set), "h", Millis(0));
             assert_eq!(
                 (rules.unavailable(10), rules.surge(10)),
                 (unavailable, surge),

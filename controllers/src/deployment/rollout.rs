@@ -1,6 +1,7 @@
 //! Computes the next replica count of each ReplicaSet, for rolling updates and for scaling a
 //! Deployment.
-use api::unstructured::{at, number, share, text};
+use api::typed::apps_v1::Deployment;
+use api::typed::{FromJson, IntOrString, Rounding, UpdateStrategyType};
 use model::injected_bugs::{Bug, injected};
 use serde_json::Value;
 
@@ -26,23 +27,21 @@ pub(crate) struct RolloutLimits {
 }
 
 impl RolloutLimits {
-    pub(crate) fn read(deployment: &Value) -> Self {
-        let desired = number(deployment, "/spec/replicas").unwrap_or(1).max(0);
-        let recreate = text(deployment, "/spec/strategy/type") == "Recreate";
-        let rolling = at(deployment, "/spec/strategy/rollingUpdate");
-        let bound = |member: &str, up: bool| {
-            let value = rolling
-                .get(member)
-                .filter(|value| !value.is_null())
-                .cloned()
-                .unwrap_or_else(|| "25%".into());
-            share(&value, desired, up).unwrap_or(0).max(0)
+    pub(crate) fn read(deployment: Deployment<'_>) -> Self {
+        let desired = deployment.spec().replicas().unwrap_or(1).max(0);
+        let strategy = deployment.spec().strategy();
+        let recreate = strategy.r#type() == UpdateStrategyType::Recreate;
+        let default = Value::from("25%");
+        let bound = |bound: IntOrString<'_>, rounding| {
+            let bound = if bound.is_set() { bound } else { IntOrString::from_json(&default) };
+            bound.scaled(desired, rounding).unwrap_or(0).max(0)
         };
         if recreate {
             return Self { desired, surge: 0, unavailable: desired, recreate };
         }
-        let (surge, mut unavailable) =
-            (bound("maxSurge", true), bound("maxUnavailable", false).min(desired));
+        let surge = bound(strategy.rolling_update().max_surge(), Rounding::Up);
+        let mut unavailable =
+            bound(strategy.rolling_update().max_unavailable(), Rounding::Down).min(desired);
         // With both at zero, the rollout could never progress. Validation forbids this, but
         // rounding can cause it.
         if surge == 0 && unavailable == 0 {
@@ -139,17 +138,17 @@ fn scale_proportionally(limits: RolloutLimits, sets: &mut [SetSize], mut active:
         let order = i64::try_from(*at).unwrap_or(i64::MAX);
         (-sets[*at].wanted, if change > 0 { -order } else { order })
     });
-    let mut given = 0;
+    let mut assigned = 0;
     for at in &active {
         let set = &mut sets[*at];
         let part = if limits.desired == 0 { -set.wanted } else { proportion(limits, set, total) };
-        let left = change - given;
+        let left = change - assigned;
         let part = if change > 0 { part.min(left).max(0) } else { part.max(left).min(0) };
         set.wanted += part;
-        given += part;
+        assigned += part;
     }
     if let Some(largest) = active.first() {
-        sets[*largest].wanted = (sets[*largest].wanted + change - given).max(0);
+        sets[*largest].wanted = (sets[*largest].wanted + change - assigned).max(0);
     }
 }
 
@@ -176,19 +175,20 @@ mod tests {
     }
 
     #[test]
-    fn defaults_are_a_quarter_up_and_a_quarter_down() {
-        assert_eq!(RolloutLimits::read(&json!({"spec": {"replicas": 10}})), limits(10, 3, 2));
+    fn max_surge_rounds_up_and_max_unavailable_rounds_down() {
+        let read = |deployment: &Value| RolloutLimits::read(Deployment::new(deployment));
+        assert_eq!(read(&json!({"spec": {"replicas": 10}})), limits(10, 3, 2));
         let fixed = json!({
             "spec": {
                 "replicas": 2,
                 "strategy": {"rollingUpdate": {"maxSurge": 0, "maxUnavailable": "10%"}},
             }
         });
-        assert_eq!(RolloutLimits::read(&fixed), limits(2, 0, 1));
+        assert_eq!(read(&fixed), limits(2, 0, 1));
     }
 
     #[test]
-    fn a_roll_goes_on_only_as_pods_become_available() {
+    fn a_rollout_advances_only_as_pods_become_available() {
         let (mut new, mut old) = (set(0, 0), [set(10, 10)]);
         roll(limits(10, 3, 2), &mut new, &mut old);
         assert_eq!((new.wanted, old[0].wanted), (3, 8));
@@ -209,18 +209,27 @@ mod tests {
         assert_eq!(sets.iter().map(|set| set.wanted).collect::<Vec<_>>(), [20, 13]);
     }
 
+    fn total(new: &SetSize, old: &[SetSize]) -> i64 {
+        old.iter().chain([new]).map(|set| set.wanted).sum()
+    }
+
+    fn available(new: &SetSize, old: &[SetSize]) -> i64 {
+        old.iter().chain([new]).map(|set| set.available.min(set.wanted)).sum()
+    }
+
     proptest! {
         #[test]
-        fn a_roll_keeps_its_bounds_and_ends(
-            desired in 0_i64..30, surge in 0_i64..10, unavailable in 0_i64..10, sizes in proptest::collection::vec((0_i64..20, 0_i64..20), 0..4),
+        fn a_rollout_keeps_its_bounds_and_completes(
+            desired in 0_i64..30, surge in 0_i64..10, unavailable in 0_i64..10,
+            sizes in proptest::collection::vec((0_i64..20, 0_i64..20), 0..4),
         ) {
             prop_assume!(surge + unavailable > 0);
-            let limits = limits(desired, surge, unavailable.min(desired).max(i64::from(surge == 0)));
-            let mut old: Vec<SetSize> = sizes.iter().map(|(wanted, available)| set(*wanted, *available.min(wanted))).collect();
+            let unavailable = unavailable.min(desired).max(i64::from(surge == 0));
+            let limits = limits(desired, surge, unavailable);
+            let mut old: Vec<SetSize> =
+                sizes.iter().map(|&(wanted, ready)| set(wanted, ready.min(wanted))).collect();
             let mut new = set(initial_replicas(limits, &old), 0);
             for _ in 0..400 {
-                let total = |new: &SetSize, old: &[SetSize]| old.iter().map(|set| set.wanted).sum::<i64>() + new.wanted;
-                let available = |new: &SetSize, old: &[SetSize]| old.iter().map(|set| set.available.min(set.wanted)).sum::<i64>() + new.available.min(new.wanted);
                 let (pods, serving) = (total(&new, &old), available(&new, &old));
                 roll(limits, &mut new, &mut old);
                 prop_assert!(total(&new, &old) <= pods.max(desired + surge));
@@ -239,7 +248,9 @@ mod tests {
         }
 
         #[test]
-        fn scaling_reaches_the_size_it_may_have(desired in 1_i64..100, surge in 1_i64..10, a in 1_i64..50, b in 1_i64..50) {
+        fn proportional_scaling_reaches_replicas_plus_surge(
+            desired in 1_i64..100, surge in 1_i64..10, a in 1_i64..50, b in 1_i64..50,
+        ) {
             let mut sets = [set(a, 0), set(b, 0)];
             let limits = limits(desired, surge, 1);
             scale(limits, &mut sets, Some(1));

@@ -1,10 +1,13 @@
 //! Computes a Deployment's status: replica counts and the conditions `Available` and `Progressing`.
 use super::rollout::RolloutLimits;
+use crate::framework::fields::set_nonzero;
 use crate::limits::PROGRESS_SECONDS;
 use api::kinds::conditions::{StatusCondition, find, put, touch};
-use api::unstructured::{flag, number, set, text};
+use api::typed::apps_v1::{Deployment, DeploymentCondition};
 use model::revision::Millis;
 use serde_json::Value;
+
+const PROGRESSING: &str = "Progressing";
 
 /// Sums over the statuses of the Deployment's ReplicaSets.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -34,30 +37,28 @@ pub(crate) fn put_status(
     newest: &NewReplicaSet,
     now: Millis,
 ) -> Option<Millis> {
+    let before = Deployment::new(deployment);
     let old = DeploymentCounts {
-        replicas: number(deployment, "/status/replicas").unwrap_or(0),
-        updated: number(deployment, "/status/updatedReplicas").unwrap_or(0),
-        ready: number(deployment, "/status/readyReplicas").unwrap_or(0),
-        available: number(deployment, "/status/availableReplicas").unwrap_or(0),
+        replicas: before.status().replicas().unwrap_or(0),
+        updated: before.status().updated_replicas().unwrap_or(0),
+        ready: before.status().ready_replicas().unwrap_or(0),
+        available: before.status().available_replicas().unwrap_or(0),
         wanted: 0,
     };
-    let generation = number(deployment, "/metadata/generation").unwrap_or(0);
-    set(deployment, &["status", "observedGeneration"], generation);
-    let missing = (counts.wanted - counts.available).max(0);
-    let members = [
-        ("replicas", counts.replicas),
-        ("updatedReplicas", counts.updated),
-        ("readyReplicas", counts.ready),
-        ("availableReplicas", counts.available),
-        ("unavailableReplicas", missing),
-    ];
-    for (member, count) in members {
-        if count > 0 {
-            set(deployment, &["status", member], count);
-        } else {
-            api::unstructured::unset(deployment, &["status", member]);
-        }
+    let generation = before.metadata().generation().unwrap_or(0);
+
+    let status = Deployment::FIELD.status();
+    status.observed_generation().set(deployment, generation);
+    for (field, count) in [
+        (status.replicas(), counts.replicas),
+        (status.updated_replicas(), counts.updated),
+        (status.ready_replicas(), counts.ready),
+        (status.available_replicas(), counts.available),
+        (status.unavailable_replicas(), counts.wanted - counts.available),
+    ] {
+        set_nonzero(field, deployment, count.max(0));
     }
+
     put_available(deployment, limits, counts, now);
     put_progress(deployment, limits, counts, old, newest, now)
 }
@@ -102,95 +103,76 @@ fn put_progress(
     newest: &NewReplicaSet,
     now: Millis,
 ) -> Option<Millis> {
-    let deadline = number(deployment, "/spec/progressDeadlineSeconds").unwrap_or(PROGRESS_SECONDS);
+    let deadline =
+        Deployment::new(deployment).spec().progress_deadline_seconds().unwrap_or(PROGRESS_SECONDS);
     if deadline >= i64::from(i32::MAX) {
         return None;
     }
-    let current = find(deployment, "Progressing");
-    let reason = current.map(|condition| text(condition, "/reason").to_owned());
+    let reason = progressing(Deployment::new(deployment)).map(|found| found.reason().to_owned());
     let reason = reason.as_deref();
-    let progress =
-        |status: &'static str, reason: &'static str, message: String, deployment: &mut Value| {
-            put(
-                deployment,
-                StatusCondition { kind: "Progressing", status, reason, message: &message },
-                now,
-                true,
-            );
-        };
-    if flag(deployment, "/spec/paused") {
+    let progress = |deployment: &mut Value, status: &str, reason: &str, message: &str| {
+        put(deployment, StatusCondition { kind: PROGRESSING, status, reason, message }, now, true);
+    };
+
+    if Deployment::new(deployment).spec().paused() {
         if reason != Some("ProgressDeadlineExceeded") {
-            progress("Unknown", "DeploymentPaused", "Deployment is paused".into(), deployment);
+            progress(deployment, "Unknown", "DeploymentPaused", "Deployment is paused");
         }
         return None;
     }
     let name = match newest {
         NewReplicaSet::None => return None,
         NewReplicaSet::Created(name) => {
-            progress(
-                "True",
-                "NewReplicaSetCreated",
-                format!("Created new replica set \"{name}\""),
-                deployment,
-            );
-            return due(deployment, deadline);
+            let message = format!("Created new replica set \"{name}\"");
+            progress(deployment, "True", "NewReplicaSetCreated", &message);
+            return due(Deployment::new(deployment), deadline);
         }
         NewReplicaSet::Found(name) => name,
     };
     match reason {
-        None => progress(
-            "True",
-            "FoundNewReplicaSet",
-            format!("Found new replica set \"{name}\""),
-            deployment,
-        ),
+        None => {
+            let message = format!("Found new replica set \"{name}\"");
+            progress(deployment, "True", "FoundNewReplicaSet", &message);
+        }
         Some("DeploymentPaused") => {
-            progress("Unknown", "DeploymentResumed", "Deployment is resumed".into(), deployment)
+            progress(deployment, "Unknown", "DeploymentResumed", "Deployment is resumed")
         }
         _ => {}
     }
     if reason == Some("NewReplicaSetAvailable") && counts.replicas == counts.updated {
         return None;
     }
-    let moved = counts.updated > old.updated
+    let progressed = counts.updated > old.updated
         || counts.replicas - counts.updated < old.replicas - old.updated
         || counts.ready > old.ready
         || counts.available > old.available;
     if complete(limits, counts) {
-        progress(
-            "True",
-            "NewReplicaSetAvailable",
-            format!("ReplicaSet \"{name}\" has successfully progressed."),
-            deployment,
-        );
+        let message = format!("ReplicaSet \"{name}\" has successfully progressed.");
+        progress(deployment, "True", "NewReplicaSetAvailable", &message);
         return None;
     }
-    if moved {
-        progress(
-            "True",
-            "ReplicaSetUpdated",
-            format!("ReplicaSet \"{name}\" is progressing."),
-            deployment,
-        );
-        touch(deployment, "Progressing", now);
-    } else if due(deployment, deadline).is_some_and(|due| due <= now) {
-        progress(
-            "False",
-            "ProgressDeadlineExceeded",
-            format!("ReplicaSet \"{name}\" has timed out progressing."),
-            deployment,
-        );
+    if progressed {
+        let message = format!("ReplicaSet \"{name}\" is progressing.");
+        progress(deployment, "True", "ReplicaSetUpdated", &message);
+        touch(deployment, PROGRESSING, now);
+    } else if due(Deployment::new(deployment), deadline).is_some_and(|due| due <= now) {
+        let message = format!("ReplicaSet \"{name}\" has timed out progressing.");
+        progress(deployment, "False", "ProgressDeadlineExceeded", &message);
         return None;
     }
-    due(deployment, deadline).filter(|due| *due > now)
+    due(Deployment::new(deployment), deadline).filter(|due| *due > now)
+}
+
+fn progressing(deployment: Deployment<'_>) -> Option<DeploymentCondition<'_>> {
+    find(deployment.json(), PROGRESSING).map(DeploymentCondition::new)
 }
 
 /// When the deadline passes, counted from the last progress.
-fn due(deployment: &Value, seconds: i64) -> Option<Millis> {
-    let condition = find(deployment, "Progressing")?;
-    if matches!(text(condition, "/reason"), "NewReplicaSetAvailable" | "ProgressDeadlineExceeded") {
+fn due(deployment: Deployment<'_>, seconds: i64) -> Option<Millis> {
+    let condition = progressing(deployment)?;
+    if matches!(condition.reason(), "NewReplicaSetAvailable" | "ProgressDeadlineExceeded") {
         return None;
     }
-    let since = Millis::parse(text(condition, "/lastUpdateTime"))?;
+    let since = condition.last_update_time().millis()?;
     Some(Millis(since.0.saturating_add(u64::try_from(seconds).unwrap_or(0).saturating_mul(1_000))))
 }

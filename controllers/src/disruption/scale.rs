@@ -1,22 +1,29 @@
 //! Computes a budget's expected pod count from the scale of the pods' controllers.
 use crate::framework::owner_lookup::{OwnerLookup, find};
-use crate::framework::pods::Pod;
+use crate::framework::pods::PodSummary;
+use api::typed::apps_v1::{Deployment, ReplicaSet, StatefulSet};
+use api::typed::core_v1::ReplicationController;
 use api::typed::meta_v1::OwnerReference;
-use api::unstructured::{at, list, number, text};
+use api::typed::{AnyObject, FromJson, List};
+use api::unstructured::{at, list, text};
 use model::object::Object;
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::collections::BTreeMap;
 use store::view::View;
 
 /// The built-in resources that have a scale.
-pub(super) const BUILT_IN: [&str; 4] =
-    ["deployments.apps", "replicasets.apps", "statefulsets.apps", "replicationcontrollers"];
+pub(super) const BUILT_IN: [&str; 4] = [
+    Deployment::RESOURCE,
+    ReplicaSet::RESOURCE,
+    StatefulSet::RESOURCE,
+    ReplicationController::RESOURCE,
+];
 
 /// Sums the replicas of the distinct controllers of `pods`. Pods without a controller are ignored.
 ///
 /// # Errors
 /// A controller is missing or has no scale subresource.
-pub(super) fn expected(view: &View, pods: &[Pod]) -> Result<i64, String> {
+pub(super) fn expected(view: &View, pods: &[PodSummary]) -> Result<i64, String> {
     let mut scales: BTreeMap<u128, i64> = BTreeMap::new();
     let mut seen = Vec::new();
     for pod in pods {
@@ -25,10 +32,7 @@ pub(super) fn expected(view: &View, pods: &[Pod]) -> Result<i64, String> {
             continue;
         }
         seen.push(controller.uid);
-        let owner = controller_of(&pod.object.value());
-        let OwnerLookup::Found(object) =
-            find(view, &pod.object.key.namespace, OwnerReference::new(&owner))
-        else {
+        let Some(object) = find_controller(view, &pod.object) else {
             return Err(format!("found no controllers for pod {:?}", &*pod.object.key.name));
         };
         let object = deployment_of(view, object);
@@ -37,34 +41,39 @@ pub(super) fn expected(view: &View, pods: &[Pod]) -> Result<i64, String> {
     Ok(scales.values().fold(0, |sum, scale| sum.saturating_add(*scale)))
 }
 
-fn controller_of(value: &Value) -> Value {
-    let owners = list(value, "/metadata/ownerReferences");
-    owners.iter().find(|owner| owner["controller"] == true).cloned().unwrap_or_else(|| json!({}))
+fn find_controller<'a>(view: &'a View, object: &Object) -> Option<&'a Object> {
+    let owners = AnyObject::FIELD.metadata().owner_references().decode(object);
+    let controller = List::<OwnerReference<'_>>::from_json(&owners)
+        .iter()
+        .find(|owner| owner.controller() == Some(true))?;
+    match find(view, &object.key.namespace, controller) {
+        OwnerLookup::Found(owner) => Some(owner),
+        _ => None,
+    }
 }
 
 /// Returns the Deployment that controls a ReplicaSet, or otherwise `object` itself.
 fn deployment_of<'a>(view: &'a View, object: &'a Object) -> &'a Object {
-    let of_deployment = &*object.key.resource == "replicasets.apps"
-        && object.facet.controller().is_some_and(|owner| &*owner.kind == "Deployment");
+    let of_deployment = &*object.key.resource == ReplicaSet::RESOURCE
+        && object.facet.controller().is_some_and(|owner| &*owner.kind == Deployment::KIND);
     if !of_deployment {
         return object;
     }
-    match find(view, &object.key.namespace, OwnerReference::new(&controller_of(&object.value()))) {
-        OwnerLookup::Found(deployment) => deployment,
-        _ => object,
-    }
+    find_controller(view, object).unwrap_or(object)
 }
 
 fn replicas(view: &View, object: &Object) -> Result<i64, String> {
     let resource = &*object.key.resource;
     let value = object.value();
     if BUILT_IN.contains(&resource) {
-        return Ok(number(&value, "/spec/replicas").unwrap_or(1));
+        // All these kinds have their scale in the same field.
+        return Ok(ReplicaSet::new(&value).spec().replicas().unwrap_or(1));
     }
     let definition = view.get("customresourcedefinitions.apiextensions.k8s.io", "", resource);
     let definition = definition.map(|definition| definition.value()).unwrap_or_default();
     let scaled = |version: &&Value| {
-        text(version, "/name") == text(&value, "/apiVersion").rsplit('/').next().unwrap_or("")
+        text(version, "/name")
+            == AnyObject::new(&value).api_version().rsplit('/').next().unwrap_or("")
     };
     let version = list(&definition, "/spec/versions").iter().find(scaled);
     let path = version.map_or("", |version| text(version, "/subresources/scale/specReplicasPath"));

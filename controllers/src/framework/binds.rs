@@ -1,6 +1,7 @@
 //! Recognizes the events of binding a pod. They come by the thousand, and most controllers need no
 //! decision for them.
 use api::kinds::core::pod::binding;
+use api::typed::apps_v1::ReplicaSet;
 use model::watch_event::WatchEvent;
 use store::view::View;
 
@@ -20,7 +21,9 @@ pub(crate) fn keeps_controller(event: &WatchEvent, view: &View, resource: &str) 
         || pod.facet.controller().is_some_and(|owner| {
             let workload = view.get(resource, &pod.key.namespace, &owner.name);
             workload.is_none_or(|workload| {
-                !workload.mentions(&["spec", "selector"], "matchExpressions")
+                // All workloads have their selector in the same field.
+                let selector = ReplicaSet::FIELD.spec().selector();
+                !workload.mentions(&selector, "matchExpressions")
             })
         })
 }

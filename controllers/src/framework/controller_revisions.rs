@@ -1,12 +1,17 @@
 //! Stores the template history of StatefulSets and DaemonSets as ControllerRevisions. Each holds
 //! the patch that `kubectl rollout undo` applies.
+//!
+//! Both kinds are read through the view `StatefulSet`. A DaemonSet has the same template and
+//! collision count, and no revisions in its status.
+use crate::framework::fields;
 use crate::framework::objects::EncodeError;
 use crate::framework::owner_references::{controlled, controller_reference, orphans, with_owner};
-use crate::framework::pods::hash_suffix;
+use crate::framework::pods::{hash_suffix, without_null_timestamp};
 use crate::framework::writes::{begin_deletion, create, replace};
 use crate::limits::REVISION_HISTORY;
 use api::selector::LabelSelector;
-use api::unstructured::{at, number, set, text, unset};
+use api::typed::apps_v1::{ControllerRevision, StatefulSet, StatefulSetStatus};
+use api::unstructured;
 use model::command::Write;
 use model::object::Object;
 use model::revision::Millis;
@@ -15,7 +20,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use store::view::View;
 
-pub(crate) const RESOURCE: &str = "controllerrevisions.apps";
 /// The strategic merge patch directive that replaces an object instead of merging it.
 const PATCH: &str = "$patch";
 
@@ -36,20 +40,21 @@ struct HistoryEntry {
 }
 
 impl HistoryEntry {
+    fn revision(&self) -> ControllerRevision<'_> {
+        ControllerRevision::new(&self.value)
+    }
+
     fn name(&self) -> &str {
-        text(&self.value, "/metadata/name")
+        self.revision().metadata().name()
     }
 
     fn number(&self) -> i64 {
-        number(&self.value, "/revision").unwrap_or(0)
+        self.revision().revision().unwrap_or(0)
     }
 
     /// Returns the hash label, or the name if the label is missing.
     fn hash(&self, owner_kind: &RevisionOwner) -> &str {
-        at(&self.value, "/metadata/labels")
-            .get(owner_kind.hash)
-            .and_then(Value::as_str)
-            .unwrap_or_else(|| self.name())
+        self.revision().metadata().labels().get(owner_kind.hash).unwrap_or_else(|| self.name())
     }
 }
 
@@ -74,25 +79,29 @@ impl History {
             value: object.value(),
         };
         let mut entries: Vec<HistoryEntry> =
-            controlled(view, RESOURCE, owner).into_iter().map(own).collect();
+            controlled(view, ControllerRevision::RESOURCE, owner).into_iter().map(own).collect();
         if owner.facet.deleting.is_none() {
-            for orphan in orphans(view, RESOURCE, &owner.key.namespace, selector) {
-                let value =
-                    with_owner(orphan, controller_reference("apps/v1", owner_kind.kind, owner));
+            for orphan in
+                orphans(view, ControllerRevision::RESOURCE, &owner.key.namespace, selector)
+            {
+                let value = with_owner(
+                    orphan,
+                    controller_reference(StatefulSet::API_VERSION, owner_kind.kind, owner),
+                );
                 entries.push(HistoryEntry { object: Some(orphan.clone()), value });
             }
         }
-        entries.sort_by_cached_key(|one| {
-            let created = one.object.as_ref().map(|object| object.created);
-            (one.number(), created, one.name().to_owned())
+        entries.sort_by_cached_key(|entry| {
+            let created = entry.object.as_ref().map(|object| object.created);
+            (entry.number(), created, entry.name().to_owned())
         });
-        let status = owner.value();
-        let said = |member: &str| text(at(&status, "/status"), member).to_owned();
+        let status = StatefulSet::FIELD.status().decode(owner);
+        let status = StatefulSetStatus::new(&status);
         Self {
             owner_kind,
             entries,
-            current: said("/currentRevision"),
-            update: said("/updateRevision"),
+            current: status.current_revision().to_owned(),
+            update: status.update_revision().to_owned(),
         }
     }
 
@@ -108,31 +117,31 @@ impl History {
 
     /// Finds or creates the update revision. The current revision is kept if it still exists.
     pub(crate) fn choose(&mut self, view: &View, owner: &Object, value: &mut Value) {
-        let data = data(value);
+        let data = data(StatefulSet::new(value));
         let next =
             self.entries.iter().map(HistoryEntry::number).max().unwrap_or(0).saturating_add(1);
         // Among equal revisions, use the newest.
-        match self.entries.iter_mut().rev().find(|one| *at(&one.value, "/data") == data) {
+        match self.entries.iter_mut().rev().find(|entry| *entry.revision().data() == data) {
             Some(found) => {
                 if found.number() + 1 != next {
-                    set(&mut found.value, &["revision"], next);
+                    ControllerRevision::FIELD.revision().set(&mut found.value, next);
                 }
                 self.update = found.name().to_owned();
             }
             None => {
-                let made = new_revision(view, owner, value, data, next, self.owner_kind);
-                self.update = text(&made, "/metadata/name").to_owned();
-                self.entries.push(HistoryEntry { object: None, value: made });
+                let revision = new_revision(view, owner, value, data, next, self.owner_kind);
+                self.update = ControllerRevision::new(&revision).metadata().name().to_owned();
+                self.entries.push(HistoryEntry { object: None, value: revision });
             }
         }
-        if !self.entries.iter().any(|one| one.name() == self.current) {
+        if !self.entries.iter().any(|entry| entry.name() == self.current) {
             self.current.clone_from(&self.update);
         }
     }
 
     /// The hash of the update revision.
     pub(crate) fn update_hash(&self) -> &str {
-        self.find(&self.update).map_or("", |one| one.hash(self.owner_kind))
+        self.find(&self.update).map_or("", |entry| entry.hash(self.owner_kind))
     }
 
     /// The name of the newest revision of this hash.
@@ -140,29 +149,28 @@ impl History {
         self.entries
             .iter()
             .rev()
-            .find(|one| one.hash(self.owner_kind) == hash)
+            .find(|entry| entry.hash(self.owner_kind) == hash)
             .map(HistoryEntry::name)
     }
 
     /// Returns the hashes of other revisions with the same template as the update revision.
     pub(crate) fn aliases(&self) -> BTreeSet<&str> {
         let Some(present) = self.find(&self.update) else { return BTreeSet::new() };
-        let alike = |one: &&HistoryEntry| at(&one.value, "/data") == at(&present.value, "/data");
-        let hashes = self.entries.iter().filter(alike).map(|one| one.hash(self.owner_kind));
+        let alike = |entry: &&HistoryEntry| entry.revision().data() == present.revision().data();
+        let hashes = self.entries.iter().filter(alike).map(|entry| entry.hash(self.owner_kind));
         hashes.filter(|hash| *hash != present.hash(self.owner_kind)).collect()
     }
 
     fn find(&self, name: &str) -> Option<&HistoryEntry> {
-        self.entries.iter().find(|one| one.name() == name)
+        self.entries.iter().find(|entry| entry.name() == name)
     }
 
     /// The pod template of the revision of this name.
     pub(crate) fn template(&self, name: &str) -> Value {
-        let mut template = self
-            .find(name)
-            .map(|one| at(&one.value, "/data/spec/template").clone())
-            .unwrap_or_default();
-        unset(&mut template, &[PATCH]);
+        let patch = self.find(name).map(|entry| StatefulSet::new(entry.revision().data()));
+        let mut template =
+            patch.map(|set| set.spec().template().json().clone()).unwrap_or_default();
+        unstructured::unset(&mut template, &[PATCH]);
         template
     }
 
@@ -176,19 +184,19 @@ impl History {
         let mut writes = Vec::new();
         let mut old = Vec::new();
         let mut counted = 0;
-        for one in &self.entries {
-            let write = match &one.object {
-                None => Some(create(RESOURCE, &one.value)?),
-                Some(object) => replace(object, &one.value)?,
+        for entry in &self.entries {
+            let write = match &entry.object {
+                None => Some(create(ControllerRevision::RESOURCE, &entry.value)?),
+                Some(object) => replace(object, &entry.value)?,
             };
-            let name = one.name();
+            let name = entry.name();
             let used = name == self.current || name == self.update || live.contains(name);
-            let kept = one.object.is_some()
+            let kept = entry.object.is_some()
                 && (!used || (self.owner_kind.counts_used && name != self.update));
             counted += usize::from(kept);
             // A command may write each key only once, so a later decision deletes a revision that
             // is written now.
-            if let Some(object) = one.object.as_ref().filter(|_| !used) {
+            if let Some(object) = entry.object.as_ref().filter(|_| !used) {
                 old.push((object, write.is_some()));
             }
             writes.extend(write);
@@ -204,12 +212,9 @@ impl History {
 }
 
 /// Returns the patch that restores the set's template.
-fn data(value: &Value) -> Value {
-    let mut template = at(value, "/spec/template").clone();
-    if at(&template, "/metadata/creationTimestamp").is_null() {
-        unset(&mut template, &["metadata", "creationTimestamp"]);
-    }
-    set(&mut template, &[PATCH], "replace");
+fn data(set: StatefulSet<'_>) -> Value {
+    let mut template = without_null_timestamp(set.spec().template());
+    unstructured::set(&mut template, &[PATCH], "replace");
     json!({"spec": {"template": template}})
 }
 
@@ -223,20 +228,20 @@ fn new_revision(
     number: i64,
     owner_kind: &RevisionOwner,
 ) -> Value {
-    let mut collisions = api::unstructured::number(value, "/status/collisionCount").unwrap_or(0);
+    let mut collisions = StatefulSet::new(value).status().collision_count().unwrap_or(0);
     let (name, hash) = loop {
         let hash = hash_suffix(&[data.to_string().as_bytes(), &collisions.to_le_bytes()], 10);
         let name = format!("{}-{hash}", owner.key.name);
-        if view.get(RESOURCE, &owner.key.namespace, &name).is_none() {
+        if view.get(ControllerRevision::RESOURCE, &owner.key.namespace, &name).is_none() {
             break (name, hash);
         }
         collisions += 1;
     };
     if collisions > 0 {
-        set(value, &["status", "collisionCount"], collisions);
+        StatefulSet::FIELD.status().collision_count().set(value, collisions);
     }
-    let reference = controller_reference("apps/v1", owner_kind.kind, owner);
-    let mut made = json!({
+    let reference = controller_reference(StatefulSet::API_VERSION, owner_kind.kind, owner);
+    let mut revision = json!({
         "apiVersion": "apps/v1", "kind": "ControllerRevision",
         "metadata": {
             "name": name, "namespace": &*owner.key.namespace,
@@ -244,13 +249,9 @@ fn new_revision(
         },
         "data": data, "revision": number,
     });
-    let labels =
-        at(value, "/spec/template/metadata/labels").as_object().cloned().unwrap_or_default();
-    set(&mut made, &["metadata", "labels"], labels);
-    set(&mut made, &["metadata", "labels", owner_kind.hash], hash);
-    let annotations = at(value, "/metadata/annotations");
-    if !annotations.is_null() {
-        set(&mut made, &["metadata", "annotations"], annotations.clone());
-    }
-    made
+    let (set, metadata) = (StatefulSet::new(value), ControllerRevision::FIELD.metadata());
+    metadata.labels().set(&mut revision, set.spec().template().metadata().labels().json().clone());
+    metadata.labels().insert(&mut revision, owner_kind.hash, hash);
+    fields::copy(metadata.annotations(), set.json(), &mut revision);
+    revision
 }

@@ -1,6 +1,8 @@
 //! Builds the writes for the Kubernetes Events that controllers record.
 
+use crate::limits::POD_EVENTS_MAX;
 use api::event_recorder::KubernetesEvent;
+use api::typed::core_v1::{Event, Namespace};
 use model::command::{Change, Condition, Write};
 use model::revision::Millis;
 use serde_json::Value;
@@ -15,17 +17,17 @@ pub(crate) fn write(
     now: Millis,
 ) -> Option<Write> {
     let key = report.key(about);
-    view.get("namespaces", "", &key.namespace)
+    view.get(Namespace::RESOURCE, "", &key.namespace)
         .filter(|namespace| namespace.facet.deleting.is_none())?;
     let old = view.get_key(&key);
     let condition = old.map_or(Condition::Absent, |old| Condition::Revision(old.revision));
     let value = report.value(about, old.map(AsRef::as_ref), now);
     // An Event that cannot be encoded is left out, because only another Event could report that.
-    let body = api::kinds::body("events", &value).ok()?;
+    let body = api::kinds::body(Event::RESOURCE, &value).ok()?;
     Some(Write { key, condition, change: Change::Put(body) })
 }
 
-/// Like [`write`], for a state that lasts: it returns `None` if the Event exists.
+/// Like [`write()`], for a state that lasts: it returns `None` if the Event exists.
 pub(crate) fn write_once(
     view: &View,
     about: &Value,
@@ -33,4 +35,13 @@ pub(crate) fn write_once(
     now: Millis,
 ) -> Option<Write> {
     write(view, about, report, now).filter(|write| write.condition == Condition::Absent)
+}
+
+/// Returns the messages of the Events about pods: one for each pod, or one for all if there are
+/// many. `action` is a phrase such as `Created pod`.
+pub(crate) fn pod_messages(action: &str, names: &[String]) -> Vec<String> {
+    if names.len() > POD_EVENTS_MAX {
+        return vec![format!("{action}s: {} ({}, ...)", names.len(), names[0])];
+    }
+    names.iter().map(|name| format!("{action}: {name}")).collect()
 }

@@ -1,4 +1,4 @@
-//! Copies fields between messages that have them in common.
+//! Edits of fields that several controllers make.
 use api::typed::Field;
 use serde_json::Value;
 
@@ -6,4 +6,12 @@ use serde_json::Value;
 pub(crate) fn copy<T>(field: Field<T>, from: &Value, to: &mut Value) {
     let value = field.json(from);
     field.set_or_remove(to, (!value.is_null()).then(|| value.clone()));
+}
+
+/// Sets a number, or removes it if it is zero, as Kubernetes does for `omitempty` fields.
+pub(crate) fn set_nonzero<N>(field: Field<Option<i64>>, message: &mut Value, number: N)
+where
+    N: Default + PartialEq + Into<Value>,
+{
+    field.set_or_remove(message, (number != N::default()).then_some(number));
 }

@@ -29,8 +29,10 @@ pub(crate) fn find<'a>(
     if namespaced && namespace.is_empty() {
         return OwnerLookup::Invalid;
     }
-    let there = view.get(&resource, if namespaced { namespace } else { "" }, reference.name());
-    there.filter(|object| is(object, reference)).map_or(OwnerLookup::NotFound, OwnerLookup::Found)
+    let found = view.get(&resource, if namespaced { namespace } else { "" }, reference.name());
+    found
+        .filter(|object| has_uid(object, reference))
+        .map_or(OwnerLookup::NotFound, OwnerLookup::Found)
 }
 
 /// Returns the owner's key, whether or not the owner exists.
@@ -45,11 +47,12 @@ pub(crate) fn anywhere(view: &View, reference: OwnerReference<'_>) -> bool {
     let Some((resource, true)) = resource(view, reference) else { return false };
     let mut namespaces = view.namespaces(&resource).take(OWNER_NAMESPACES);
     namespaces.any(|namespace| {
-        view.get(&resource, namespace, reference.name()).is_some_and(|object| is(object, reference))
+        view.get(&resource, namespace, reference.name())
+            .is_some_and(|object| has_uid(object, reference))
     })
 }
 
-fn is(object: &Object, reference: OwnerReference<'_>) -> bool {
+fn has_uid(object: &Object, reference: OwnerReference<'_>) -> bool {
     object.uid.to_string() == reference.uid()
 }
 

@@ -1,6 +1,7 @@
 //! Builds and edits owner references, and finds the objects that a controller owns or may adopt.
 use api::selector::LabelSelector;
-use api::unstructured::{list, set, text};
+use api::typed::AnyObject;
+use api::typed::meta_v1::OwnerReference;
 use model::object::Object;
 use model::object::facet::Owner;
 use model::object::key::Key;
@@ -50,25 +51,28 @@ pub(crate) fn adoptable(object: &Object) -> bool {
 /// `dependent` with `reference` among its owners.
 pub(crate) fn with_owner(dependent: &Object, reference: Value) -> Value {
     let mut value = dependent.value();
-    let mut owners = list(&value, "/metadata/ownerReferences").to_vec();
-    owners.retain(|owner| text(owner, "/uid") != text(&reference, "/uid"));
+    let uid = OwnerReference::new(&reference).uid();
+    let mut owners = owners_except(AnyObject::new(&value), |owner| owner == uid);
     owners.push(reference);
-    set(&mut value, &["metadata", "ownerReferences"], owners);
+    AnyObject::FIELD.metadata().owner_references().set(&mut value, owners);
     value
 }
 
 /// Returns `dependent` without the owners whose uid satisfies the predicate.
 pub(crate) fn without_owners(dependent: &Object, deleted: impl Fn(&str) -> bool) -> Value {
     let mut value = dependent.value();
-    let owners = list(&value, "/metadata/ownerReferences");
-    let left: Vec<Value> =
-        owners.iter().filter(|owner| !deleted(text(owner, "/uid"))).cloned().collect();
-    if left.is_empty() {
-        api::unstructured::unset(&mut value, &["metadata", "ownerReferences"]);
-    } else {
-        set(&mut value, &["metadata", "ownerReferences"], left);
-    }
+    let owners = owners_except(AnyObject::new(&value), deleted);
+    AnyObject::FIELD.metadata().owner_references().set_items(&mut value, owners);
     value
+}
+
+/// Returns the owner references whose uid does not satisfy the predicate.
+pub(crate) fn owners_except(
+    dependent: AnyObject<'_>,
+    excluded: impl Fn(&str) -> bool,
+) -> Vec<Value> {
+    let owners = dependent.metadata().owner_references().iter();
+    owners.filter(|owner| !excluded(owner.uid())).map(|owner| owner.json().clone()).collect()
 }
 
 /// The key of the controller of `object` if it is of `kind`, whose resource is `resource`.

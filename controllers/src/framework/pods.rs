@@ -1,8 +1,10 @@
 //! Reads the pod fields that controllers need, generates names, and builds pods from templates.
+use crate::framework::fields;
 use crate::framework::objects::{EncodeError, admit};
 use crate::framework::writes::create;
 use api::kinds::core::pod::conditions::POD_READY;
-use api::unstructured::{at, list, set};
+use api::typed::PodPhase;
+use api::typed::core_v1::{Pod, PodTemplateSpec};
 use model::command::{Change, Write};
 use model::object::key::Key;
 use model::object::{Body, Object, Uid};
@@ -14,10 +16,10 @@ use store::view::View;
 
 /// The fields of a pod that controllers use. The rest is not decoded.
 #[derive(Clone, Debug)]
-pub(crate) struct Pod {
+pub(crate) struct PodSummary {
     pub(crate) object: Arc<Object>,
     pub(crate) node: String,
-    pub(crate) phase: String,
+    pub(crate) phase: PodPhase,
     /// Since when it is ready; `None` if it is not.
     pub(crate) ready: Option<Millis>,
     pub(crate) restarts: i64,
@@ -83,7 +85,7 @@ struct ContainerFields {
     restart_count: i64,
 }
 
-impl Pod {
+impl PodSummary {
     /// A pod with malformed fields reads as unbound, unfinished and not ready.
     pub(crate) fn read(object: &Arc<Object>) -> Self {
         let fields: PodFields<'_> = serde_json::from_slice(&object.bytes).unwrap_or_default();
@@ -102,7 +104,7 @@ impl Pod {
         Self {
             object: object.clone(),
             node: fields.spec.node_name.into_owned(),
-            phase: fields.status.phase.into_owned(),
+            phase: PodPhase::parse(&fields.status.phase),
             ready,
             restarts: fields
                 .status
@@ -121,7 +123,7 @@ impl Pod {
     }
 
     pub(crate) fn finished(&self) -> bool {
-        matches!(&*self.phase, "Succeeded" | "Failed")
+        self.phase.is_terminal()
     }
 
     /// When it will have been ready for `seconds`; `None` if it is not ready.
@@ -174,6 +176,15 @@ pub(crate) fn generate_name(
     }
 }
 
+/// Copies a template without the null `creationTimestamp` that some clients send.
+pub(crate) fn without_null_timestamp(template: PodTemplateSpec<'_>) -> Value {
+    let mut copy = template.json().clone();
+    if !template.metadata().creation_timestamp().is_set() {
+        PodTemplateSpec::FIELD.metadata().creation_timestamp().remove(&mut copy);
+    }
+    copy
+}
+
 /// Builds a pod from `template`, with defaults, admission and the initial status. Error messages
 /// use the name `display_name`.
 ///
@@ -181,27 +192,27 @@ pub(crate) fn generate_name(
 /// Admission rejected the pod.
 pub(crate) fn from_template(
     view: &View,
-    template: &Value,
+    template: PodTemplateSpec<'_>,
     namespace: &str,
     name: &str,
     prefix: &str,
     display_name: &str,
     owner: Value,
 ) -> Result<Value, String> {
-    let mut pod =
-        json!({"apiVersion": "v1", "kind": "Pod", "metadata": {}, "spec": at(template, "/spec")});
-    for member in ["labels", "annotations", "finalizers"] {
-        let value = at(template, &format!("/metadata/{member}"));
-        if !value.is_null() {
-            set(&mut pod, &["metadata", member], value.clone());
-        }
-    }
-    set(&mut pod, &["metadata", "name"], name);
-    set(&mut pod, &["metadata", "generateName"], prefix);
-    set(&mut pod, &["metadata", "namespace"], namespace);
-    set(&mut pod, &["metadata", "generation"], 1);
-    set(&mut pod, &["metadata", "ownerReferences"], vec![owner]);
-    admit(view, "pods", display_name, &mut pod)?;
+    let mut pod = json!({
+        "apiVersion": Pod::API_VERSION, "kind": Pod::KIND,
+        "metadata": {
+            "name": name, "generateName": prefix, "namespace": namespace, "generation": 1,
+            "ownerReferences": [owner],
+        },
+        "spec": template.spec().json(),
+    });
+    let metadata = Pod::FIELD.metadata();
+    fields::copy(metadata.labels(), template.json(), &mut pod);
+    fields::copy(metadata.annotations(), template.json(), &mut pod);
+    fields::copy(metadata.finalizers(), template.json(), &mut pod);
+
+    admit(view, Pod::RESOURCE, display_name, &mut pod)?;
     Ok(pod)
 }
 
@@ -215,24 +226,24 @@ pub(crate) struct Prototype {
 
 impl Prototype {
     /// `pod` was built from `template`, with a name from `generate_name`.
-    pub(crate) fn new(template: &Value, pod: &Value) -> Result<Self, EncodeError> {
-        let write = create("pods", pod)?;
+    pub(crate) fn new(template: PodTemplateSpec<'_>, pod: Pod<'_>) -> Result<Self, EncodeError> {
+        let write = create(Pod::RESOURCE, pod.json())?;
         let Change::Put(body) = &write.change else { unreachable!("a create has a body") };
         let json = str::from_utf8(&body.text).expect("JSON is UTF-8");
-        let name_field = |named: &Value| format!("\"name\":{}", named["name"]);
+        let name_field = |name: &str| format!("\"name\":{}", Value::from(name));
         let suffix_of =
             |(start, field): (usize, &str)| start + field.len() - "\"".len() - SUFFIX_BYTES;
         let mut suffixes = vec![suffix_of(
-            json.match_indices(&name_field(&pod["metadata"]))
+            json.match_indices(&name_field(pod.metadata().name()))
                 .next()
                 .expect("an encoded pod has its name"),
         )];
         // The token volume is the only volume that admission appends. A volume of the template
         // keeps its name.
-        if let Some(token) = list(pod, "/spec/volumes").get(list(template, "/spec/volumes").len()) {
+        if let Some(token) = pod.spec().volumes().get(template.spec().volumes().len()) {
             let spec = json.find("\"spec\":{").expect("a pod with volumes has a spec");
             suffixes.extend(
-                json.match_indices(&name_field(token))
+                json.match_indices(&name_field(token.name()))
                     .map(suffix_of)
                     .filter(|offset| *offset > spec),
             );
@@ -259,7 +270,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn letters_are_of_the_alphabet_and_repeat() {
+    fn hash_suffix_is_deterministic_and_uses_the_alphabet() {
         let first = hash_suffix(&[b"a", b"b"], 10);
         assert_eq!(first, hash_suffix(&[b"a", b"b"], 10));
         assert_ne!(first, hash_suffix(&[b"ab", b""], 10));

@@ -6,6 +6,7 @@ use crate::framework::events;
 use crate::limits::QUOTA_RETRY_MILLIS;
 use api::event_recorder::KubernetesEvent;
 use api::quota::{ChargedObject, RESOURCE, charge};
+use api::typed::AnyObject;
 use model::command::{Change, Condition, Write};
 use model::decision::{Decision, ProposedCommand};
 use model::object::key::Key;
@@ -32,7 +33,7 @@ pub(crate) fn allowed_count(
     value: &Value,
     wanted: usize,
 ) -> (usize, Option<String>) {
-    let namespace = value["metadata"]["namespace"].as_str().unwrap_or_default();
+    let namespace = AnyObject::new(value).metadata().namespace();
     let quotas = quotas(view, namespace);
     let list = |resource: &str| view.list(resource, Some(namespace)).cloned().collect();
     api::quota::capacity(&quotas, ChargedObject { resource, old: None, new: value }, wanted, &list)
@@ -46,9 +47,9 @@ pub fn add_charges(
     key: &Key,
     decision: Decision,
 ) -> Decision {
-    let makes =
+    let creates =
         |draft: &ProposedCommand| draft.writes.iter().any(|write| created_body(write).is_some());
-    if !decision.commands.iter().any(makes) {
+    if !decision.commands.iter().any(creates) {
         return decision;
     }
     let mut all = Decision { commands: Vec::new(), wake_at: decision.wake_at };
@@ -93,12 +94,12 @@ fn charges(view: &View, writes: &[Write]) -> Result<Vec<Write>, String> {
         }
         let values: Vec<Value> =
             writes.iter().filter_map(|write| created_body(write)).map(value).collect();
-        let taken = writes.iter().zip(&values);
-        let taken: Vec<ChargedObject<'_>> = taken
+        let created = writes.iter().zip(&values);
+        let created: Vec<ChargedObject<'_>> = created
             .map(|(write, new)| ChargedObject { resource: &write.key.resource, old: None, new })
             .collect();
         let list = |resource: &str| view.list(resource, Some(namespace)).cloned().collect();
-        all.extend(charge(&quotas, &taken, &list)?);
+        all.extend(charge(&quotas, &created, &list)?);
     }
     Ok(all)
 }
@@ -113,8 +114,5 @@ fn record_rejection(view: &View, key: &Key, error: &str, now: Millis) -> Vec<Wri
         reason: "FailedCreate",
         message: &message,
     };
-    if view.get_key(&report.key(&about)).is_some() {
-        return Vec::new();
-    }
-    events::write(view, &about, report, now).into_iter().collect()
+    events::write_once(view, &about, report, now).into_iter().collect()
 }

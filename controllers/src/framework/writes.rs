@@ -4,8 +4,7 @@ use crate::framework::objects::EncodeError;
 use crate::limits::{COMMAND_BYTES, SWEEP_WRITES};
 use api::kinds::deletion::mark_deleted;
 use api::kinds::strategy::GraceSeconds;
-use api::typed::AnyObject;
-use api::unstructured::{list, number, set, unset};
+use api::typed::{AnyObject, FromJson, List};
 use model::command::{Change, Condition, Write};
 use model::object::Object;
 use model::object::key::Key;
@@ -35,13 +34,13 @@ pub(crate) fn replace(object: &Object, value: &Value) -> Result<Option<Write>, E
 
 /// Takes as many writes as one command of a sweep may hold.
 pub(crate) fn batch(writes: &mut dyn Iterator<Item = Write>) -> Vec<Write> {
-    let (mut some, mut bytes) = (Vec::new(), 0);
-    while some.len() < SWEEP_WRITES && bytes < COMMAND_BYTES {
+    let (mut taken, mut bytes) = (Vec::new(), 0);
+    while taken.len() < SWEEP_WRITES && bytes < COMMAND_BYTES {
         let Some(write) = writes.next() else { break };
         bytes += write_size(&write);
-        some.push(write);
+        taken.push(write);
     }
-    some
+    taken
 }
 
 /// Removes `object` immediately, ignoring finalizers.
@@ -98,9 +97,7 @@ fn begin(
         return Ok(None);
     }
     if !finalizer.is_empty() {
-        let mut finalizers = list(&value, "/metadata/finalizers").to_vec();
-        finalizers.push(finalizer.into());
-        set(&mut value, &["metadata", "finalizers"], finalizers);
+        AnyObject::FIELD.metadata().finalizers().push(&mut value, finalizer);
     }
     if mark_deleted(object, &mut value, now) {
         replace(object, &value)
@@ -113,9 +110,12 @@ fn begin(
 /// A pod with a grace period remains until its node removes it.
 pub(crate) fn drop_finalizer(object: &Object, finalizer: &str) -> Option<Write> {
     let value = without_finalizer(object.value(), finalizer);
-    let graceful = number(&value, "/metadata/deletionGracePeriodSeconds").unwrap_or(0) > 0;
-    let held = !list(&value, "/metadata/finalizers").is_empty();
-    if !held && object.facet.deleting.is_some() && !(graceful && grace_seconds(object).is_some()) {
+    let metadata = AnyObject::new(&value).metadata();
+    let graceful = metadata.deletion_grace_period_seconds().unwrap_or(0) > 0;
+    if metadata.finalizers().is_empty()
+        && object.facet.deleting.is_some()
+        && !(graceful && grace_seconds(object).is_some())
+    {
         return Some(remove(object));
     }
     // The stored object was encoded, so one with a finalizer less can be encoded too.
@@ -124,15 +124,14 @@ pub(crate) fn drop_finalizer(object: &Object, finalizer: &str) -> Option<Write> 
 
 /// `value` without that finalizer.
 pub(crate) fn without_finalizer(mut value: Value, finalizer: &str) -> Value {
-    let left: Vec<Value> = list(&value, "/metadata/finalizers")
-        .iter()
-        .filter(|name| *name != finalizer)
-        .cloned()
-        .collect();
-    if left.is_empty() {
-        unset(&mut value, &["metadata", "finalizers"]);
-    } else {
-        set(&mut value, &["metadata", "finalizers"], left);
-    }
+    let finalizers = AnyObject::new(&value).metadata().finalizers().iter();
+    let others = finalizers.filter(|name| *name != finalizer).map(Value::from).collect();
+    AnyObject::FIELD.metadata().finalizers().set_items(&mut value, others);
     value
+}
+
+/// Whether a stored object has that finalizer.
+pub(crate) fn has_finalizer(object: &Object, finalizer: &str) -> bool {
+    let decoded = || AnyObject::FIELD.metadata().finalizers().decode(object);
+    object.facet.finalizers && List::<&str>::from_json(&decoded()).contains(finalizer)
 }

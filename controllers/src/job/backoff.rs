@@ -3,48 +3,49 @@
 //!
 //! Kubernetes keeps this state in memory. Here it is an annotation of the Job, and uses the log's
 //! timestamps instead of a node's clock.
-use crate::limits::{JOB_WAIT_FIRST_MILLIS, JOB_WAIT_MAX_MILLIS};
-use api::unstructured::{annotation, set, unset};
+use crate::limits::{JOB_WAIT_FIRST, JOB_WAIT_MAX};
+use api::typed::batch_v1::Job;
+use api::unstructured::annotation;
+use model::backoff::doubling;
 use model::revision::Millis;
 use serde_json::Value;
 
 /// How many pods failed since one succeeded, and when the last was counted.
 const ANNOTATION: &str = "rutter.dev/job-back-off";
 
-fn read(job: &Value) -> Option<(u32, Millis)> {
-    let (count, last) = annotation(job, ANNOTATION).split_once(' ')?;
+fn read(job: Job<'_>) -> Option<(u32, Millis)> {
+    let (count, last) = annotation(job.json(), ANNOTATION).split_once(' ')?;
     Some((count.parse().ok()?, Millis::parse(last)?))
 }
 
 /// Updates the backoff with the pods counted at `now`.
 pub(super) fn record(job: &mut Value, succeeded: usize, failed: usize, now: Millis) {
-    if succeeded > 0 && read(job).is_some() {
-        unset(job, &["metadata", "annotations", ANNOTATION]);
-        if job["metadata"]["annotations"].as_object().is_some_and(serde_json::Map::is_empty) {
-            unset(job, &["metadata", "annotations"]);
+    if succeeded > 0 && read(Job::new(job)).is_some() {
+        Job::FIELD.metadata().annotations().remove_key(job, ANNOTATION);
+        if Job::new(job).metadata().annotations().is_empty() {
+            Job::FIELD.metadata().annotations().remove(job);
         }
     }
     if failed > 0 {
-        let before = read(job).map_or(0, |(count, _)| count);
+        let before = read(Job::new(job)).map_or(0, |(count, _)| count);
         let count = before.saturating_add(u32::try_from(failed).unwrap_or(u32::MAX));
-        set(
+        Job::FIELD.metadata().annotations().insert(
             job,
-            &["metadata", "annotations", ANNOTATION],
+            ANNOTATION,
             format!("{count} {}", now.rfc3339_micro()),
         );
     }
 }
 
 /// Returns when the next pod may be created.
-pub(super) fn due(job: &Value) -> Option<Millis> {
+pub(super) fn due(job: Job<'_>) -> Option<Millis> {
     let (count, last) = read(job)?;
     Some(Millis(last.0.saturating_add(delay_millis(count))))
 }
 
 /// Returns the delay in milliseconds.
 pub(super) fn delay_millis(failures: u32) -> u64 {
-    let doubled = JOB_WAIT_FIRST_MILLIS.saturating_mul(1 << failures.saturating_sub(1).min(32));
-    doubled.min(JOB_WAIT_MAX_MILLIS)
+    doubling(JOB_WAIT_FIRST, failures.saturating_sub(1), JOB_WAIT_MAX).as_millis() as u64
 }
 
 #[cfg(test)]
@@ -53,18 +54,18 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn waits_double_to_six_minutes_and_end_with_a_success() {
+    fn the_delay_doubles_up_to_six_minutes_and_a_success_resets_it() {
         let mut job = json!({"metadata": {"name": "j"}});
-        assert_eq!(due(&job), None);
+        assert_eq!(due(Job::new(&job)), None);
         let waits: Vec<u64> = (0..8)
             .map(|_| {
                 record(&mut job, 0, 1, Millis(1_500));
-                due(&job).expect("it failed").0 - 1_500
+                due(Job::new(&job)).expect("a pod failed").0 - 1_500
             })
             .collect();
         assert_eq!(waits, [10_000, 20_000, 40_000, 80_000, 160_000, 320_000, 360_000, 360_000]);
         record(&mut job, 1, 1, Millis(9_000));
-        assert_eq!(due(&job), Some(Millis(19_000)));
+        assert_eq!(due(Job::new(&job)), Some(Millis(19_000)));
         record(&mut job, 1, 0, Millis(9_000));
         assert_eq!(job, json!({"metadata": {"name": "j"}}));
     }

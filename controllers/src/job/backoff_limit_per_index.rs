@@ -6,7 +6,9 @@ use super::backoff;
 use super::failure_policy::{FailureAction, action_for};
 use super::pods::JobPod;
 use super::spec::JobSpec;
-use api::unstructured::{annotation, set};
+use api::typed::batch_v1::Job;
+use api::typed::core_v1::{Pod, PodTemplateSpec};
+use api::unstructured::annotation;
 use model::object::key::Key;
 use model::revision::Millis;
 use serde_json::Value;
@@ -36,7 +38,7 @@ impl IndexFailures {
     }
 
     /// Returns the counts including the failure of this pod.
-    pub(super) fn with(job: &Value, job_pod: &JobPod) -> Self {
+    pub(super) fn with(job: Job<'_>, job_pod: &JobPod) -> Self {
         let Self { failures, ignored } = Self::before(&job_pod.pod.object.value());
         match action_for(job, &job_pod.pod.object) {
             FailureAction::Ignore => Self { failures, ignored: ignored.saturating_add(1) },
@@ -50,9 +52,17 @@ impl IndexFailures {
 
     /// Writes the counts into the template of the replacement pod.
     pub(super) fn write(self, template: &mut Value) {
-        set(template, &["metadata", "annotations", FAILURES], self.failures.to_string());
+        PodTemplateSpec::FIELD.metadata().annotations().insert(
+            template,
+            FAILURES,
+            self.failures.to_string(),
+        );
         if self.ignored > 0 {
-            set(template, &["metadata", "annotations", IGNORED], self.ignored.to_string());
+            PodTemplateSpec::FIELD.metadata().annotations().insert(
+                template,
+                IGNORED,
+                self.ignored.to_string(),
+            );
         }
     }
 }
@@ -69,7 +79,7 @@ pub(super) struct IndexResults {
 /// Evaluates the uncounted pods. `done` and `failed` are the indexes that had already succeeded or
 /// failed.
 pub(super) fn evaluate(
-    job: &Value,
+    job: Job<'_>,
     spec: &JobSpec,
     pods: &[JobPod],
     done: &BTreeSet<usize>,
@@ -95,12 +105,12 @@ pub(super) fn evaluate(
         .collect();
     for (index, job_pod, value) in &ended {
         let too_often = i64::from(IndexFailures::before(value).failures) >= limit;
-        let given_up = match action_for(job, &job_pod.pod.object) {
+        let index_failed = match action_for(job, &job_pod.pod.object) {
             FailureAction::FailIndex => true,
             FailureAction::Ignore => false,
             FailureAction::Count | FailureAction::FailJob(_) => too_often,
         };
-        if given_up {
+        if index_failed {
             results.failed.insert(*index);
         }
     }
@@ -119,7 +129,7 @@ pub(super) fn evaluate(
 
 /// Returns when the index of a failed pod may be retried. Without a recorded failure time, the
 /// backoff starts at `now`.
-pub(super) fn due(job: &Value, job_pod: &JobPod, now: Millis) -> Millis {
+pub(super) fn due(job: Job<'_>, job_pod: &JobPod, now: Millis) -> Millis {
     let value = job_pod.pod.object.value();
     let since = Millis::parse(annotation(&value, FAILED_AT)).unwrap_or(now);
     Millis(since.0.saturating_add(backoff::delay_millis(IndexFailures::with(job, job_pod).all())))
@@ -131,7 +141,7 @@ pub(super) fn with_failure_time(job_pod: &JobPod, now: Millis) -> Option<Value> 
     if Millis::parse(annotation(&value, FAILED_AT)).is_some() {
         return None;
     }
-    set(&mut value, &["metadata", "annotations", FAILED_AT], now.rfc3339_micro());
+    Pod::FIELD.metadata().annotations().insert(&mut value, FAILED_AT, now.rfc3339_micro());
     Some(value)
 }
 
@@ -166,7 +176,7 @@ mod tests {
     }
 
     #[test]
-    fn one_failed_pod_is_kept_for_each_index_that_is_tried_again() {
+    fn one_failed_pod_is_kept_for_each_retried_index() {
         let job = json!({
             "spec": {"completionMode": "Indexed", "completions": 9, "backoffLimitPerIndex": 3}
         });
@@ -183,14 +193,15 @@ mod tests {
             job_pod("newer", 6, "Failed", 2, true),
             job_pod("outside", 9, "Failed", 9, true),
         ];
+        let job = Job::new(&job);
         let results =
-            evaluate(&job, &JobSpec::read(&job), &pods, &BTreeSet::from([0]), BTreeSet::from([3]));
+            evaluate(job, &JobSpec::read(job), &pods, &BTreeSet::from([0]), BTreeSet::from([3]));
         assert_eq!(results.failed, BTreeSet::from([2, 3]));
         assert_eq!(results.kept.iter().map(|key| &*key.name).collect::<Vec<_>>(), ["newer"]);
     }
 
     #[test]
-    fn what_cannot_be_read_is_no_failure() {
+    fn an_invalid_failure_count_reads_as_zero() {
         for (text, failures) in [
             ("2", 2),
             ("", 0),

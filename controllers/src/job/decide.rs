@@ -12,15 +12,13 @@ use api::typed::batch_v1::Job;
 use model::decision::Decision;
 use model::object::Object;
 use model::revision::Millis;
-use serde_json::Value;
 use std::sync::Arc;
 use store::view::View;
 
 /// Whether the Job would adopt this orphaned pod.
-pub(super) fn would_adopt(job: &Value, pod: &Object) -> bool {
+pub(super) fn would_adopt(job: Job<'_>, pod: &Object) -> bool {
     let selects = || {
-        selectors::read(Job::new(job).spec().selector())
-            .is_some_and(|selector| selector.matches(&pod.facet))
+        selectors::read(job.spec().selector()).is_some_and(|selector| selector.matches(&pod.facet))
     };
     !managed_elsewhere(job) && !finish::finished(job) && selects()
 }
@@ -38,18 +36,18 @@ pub(super) fn decide(
             "generate the selector and pod labels",
         ));
     }
-    if managed_elsewhere(&sync.next) {
+    if managed_elsewhere(sync.job()) {
         return finish::expire(&sync);
     }
-    let Some(selector) = selectors::read(Job::new(&sync.next).spec().selector()) else {
+    let Some(selector) = selectors::read(sync.job().spec().selector()) else {
         return Ok(Decision::idle());
     };
     let pods = sync.claim_pods(&selector)?;
-    if finish::finished(&sync.next) {
+    if finish::finished(sync.job()) {
         return finish::clean_up(sync, &pods);
     }
     if let Some(message) =
-        failure_policy::job_failure(&sync.next, &pods, sync.spec.only_failed).filter(|_| !deleting)
+        failure_policy::job_failure(sync.job(), &pods, sync.spec.only_failed).filter(|_| !deleting)
     {
         finish::set_failure_target(&mut sync, failure_policy::REASON, &message);
     }
@@ -60,11 +58,11 @@ pub(super) fn decide(
         sync.count_waiting();
         return sync.finish("count the pods of a Job that is being deleted");
     }
-    if let Some((reason, message)) = finish::failing(&sync.next) {
+    if let Some((reason, message)) = finish::failing(sync.job()) {
         finish::fail(&mut sync, &reason, &message)?;
         return sync.finish(reason);
     }
-    if let Some((reason, message)) = finish::succeeding(&sync.next) {
+    if let Some((reason, message)) = finish::succeeding(sync.job()) {
         finish::succeed(&mut sync, &reason, &message)?;
         return sync.finish(reason);
     }
@@ -87,7 +85,7 @@ fn failure(sync: &mut JobSync<'_>) -> Option<(&'static str, &'static str)> {
     let waiting = sync
         .waiting
         .values()
-        .filter(|job_pod| action_for(&sync.next, &job_pod.pod.object) != FailureAction::Ignore)
+        .filter(|job_pod| action_for(sync.job(), &job_pod.pod.object) != FailureAction::Ignore)
         .count();
     let failed = i64::try_from(sync.failed + waiting).unwrap_or(i64::MAX);
     // With `restartPolicy: OnFailure`, container restarts count towards the limit.
@@ -136,7 +134,7 @@ fn success(sync: &JobSync<'_>) -> Option<(&'static str, String)> {
         None => sync.succeeded > 0 && sync.active.is_empty(),
     };
     let end = sync.spec.completions.filter(|_| sync.spec.indexed);
-    let by_policy = end.and_then(|end| success_policy::met(&sync.next, &sync.done, end));
+    let by_policy = end.and_then(|end| success_policy::met(sync.job(), &sync.done, end));
     let reached = || {
         enough
             .then(|| ("CompletionsReached", "Reached expected number of succeeded pods".to_owned()))

@@ -1,9 +1,9 @@
 //! Evaluates `spec.podFailurePolicy` (KEP-3329). The first matching rule gives the action for a
 //! failed pod.
 use super::pods::JobPod;
-use api::unstructured::{at, list, text};
+use api::typed::batch_v1::{Job, PodFailurePolicyOnExitCodesRequirement, PodFailurePolicyRule};
+use api::typed::core_v1::{ContainerStatus, Pod, PodCondition};
 use model::object::Object;
-use serde_json::Value;
 
 /// The condition reason of a Job that a `FailJob` rule failed.
 pub(super) const REASON: &str = "PodFailurePolicy";
@@ -21,16 +21,16 @@ pub(super) enum FailureAction {
 }
 
 /// Returns the action for a failed pod.
-pub(super) fn action_for(job: &Value, pod: &Object) -> FailureAction {
-    let rules = list(job, "/spec/podFailurePolicy/rules");
+pub(super) fn action_for(job: Job<'_>, pod: &Object) -> FailureAction {
+    let rules = job.spec().pod_failure_policy().rules();
     if rules.is_empty() {
         return FailureAction::Count;
     }
     let value = pod.value();
-    let called = format!("{}/{}", pod.key.namespace, pod.key.name);
-    let actions = rules.iter().enumerate().filter_map(|(index, rule)| {
-        let message = matched(rule, &value, &called)?;
-        match text(rule, "/action") {
+    let pod_name = format!("{}/{}", pod.key.namespace, pod.key.name);
+    let mut actions = rules.iter().enumerate().filter_map(|(index, rule)| {
+        let message = matched(rule, Pod::new(&value), &pod_name)?;
+        match rule.action() {
             "FailJob" => Some(FailureAction::FailJob(format!(
                 "{message} matching FailJob rule at index {index}"
             ))),
@@ -40,12 +40,12 @@ pub(super) fn action_for(job: &Value, pod: &Object) -> FailureAction {
             _ => None,
         }
     });
-    actions.into_iter().next().unwrap_or(FailureAction::Count)
+    actions.next().unwrap_or(FailureAction::Count)
 }
 
 /// Returns the Job's failure message if a failed pod matches a `FailJob` rule.
-pub(super) fn job_failure(job: &Value, pods: &[JobPod], only_failed: bool) -> Option<String> {
-    if list(job, "/spec/podFailurePolicy/rules").is_empty() {
+pub(super) fn job_failure(job: Job<'_>, pods: &[JobPod], only_failed: bool) -> Option<String> {
+    if job.spec().pod_failure_policy().rules().is_empty() {
         return None;
     }
     pods.iter().filter(|job_pod| job_pod.failed(only_failed)).find_map(|job_pod| {
@@ -57,51 +57,49 @@ pub(super) fn job_failure(job: &Value, pods: &[JobPod], only_failed: bool) -> Op
 }
 
 /// Returns Kubernetes' description of the match, or `None` if the rule does not match.
-fn matched(rule: &Value, pod: &Value, called: &str) -> Option<String> {
-    let codes = at(rule, "/onExitCodes");
-    if !codes.is_null() {
-        let statuses = ["/status/containerStatuses", "/status/initContainerStatuses"];
-        let (name, code) = statuses
-            .into_iter()
-            .flat_map(|statuses| list(pod, statuses))
-            .find_map(|s| exit(codes, s))?;
-        return Some(format!("Container {name} for pod {called} failed with exit code {code}"));
+fn matched(rule: PodFailurePolicyRule<'_>, pod: Pod<'_>, pod_name: &str) -> Option<String> {
+    if let Some(codes) = rule.on_exit_codes().present() {
+        let mut statuses =
+            pod.status().container_statuses().iter().chain(pod.status().init_container_statuses());
+        let (name, code) = statuses.find_map(|status| matching_exit(codes, status))?;
+        return Some(format!("Container {name} for pod {pod_name} failed with exit code {code}"));
     }
-    let patterns = list(rule, "/onPodConditions");
-    let fits = |condition: &&Value| {
-        patterns.iter().any(|pattern| {
-            let status = Some(text(pattern, "/status"))
-                .filter(|status| !status.is_empty())
-                .unwrap_or("True");
-            text(pattern, "/type") == text(condition, "/type")
-                && status == text(condition, "/status")
+
+    let matches = |condition: &PodCondition<'_>| {
+        rule.on_pod_conditions().iter().any(|pattern| {
+            let status = if pattern.status().is_empty() { "True" } else { pattern.status() };
+            pattern.r#type() == condition.r#type() && status == condition.status().as_str()
         })
     };
-    let condition = list(pod, "/status/conditions").iter().find(fits)?;
-    Some(format!("Pod {called} has condition {}", text(condition, "/type")))
+    let condition = pod.status().conditions().iter().find(matches)?;
+    Some(format!("Pod {pod_name} has condition {}", condition.r#type()))
 }
 
 /// Returns a container's name and exit code if the code is not zero and matches `codes`.
-fn exit<'a>(codes: &Value, status: &'a Value) -> Option<(&'a str, i64)> {
-    let (name, wanted) = (text(status, "/name"), at(codes, "/containerName"));
-    let code = at(status, "/state/terminated/exitCode").as_i64().filter(|code| *code != 0)?;
-    let listed = list(codes, "/values").iter().any(|value| value.as_i64() == Some(code));
-    let fits = match text(codes, "/operator") {
+fn matching_exit<'a>(
+    codes: PodFailurePolicyOnExitCodesRequirement<'_>,
+    status: ContainerStatus<'a>,
+) -> Option<(&'a str, i64)> {
+    let code = status.state().terminated().exit_code().filter(|code| *code != 0)?;
+    let listed = codes.values().iter().any(|value| value == Some(code));
+    let matches = match codes.operator() {
         "In" => listed,
         "NotIn" => !listed,
         _ => false,
     };
-    (fits && (wanted.is_null() || wanted == name)).then_some((name, code))
+    // An empty name differs from a missing one: it matches no container.
+    let wanted = PodFailurePolicyOnExitCodesRequirement::FIELD.container_name().json(codes.json());
+    (matches && (wanted.is_null() || wanted == status.name())).then_some((status.name(), code))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     /// Matches `rule` against a pod `p` whose container `c` exited with 3 and whose init container
     /// `i` exited with 7.
-    fn how(rule: Value) -> Option<String> {
+    fn match_message(rule: Value) -> Option<String> {
         let ended = |name: &str, code: i64| {
             json!({
                 "name": name,
@@ -122,7 +120,7 @@ mod tests {
                 ],
             }
         });
-        matched(&rule, &pod, "ns/p")
+        matched(PodFailurePolicyRule::new(&rule), Pod::new(&pod), "ns/p")
     }
 
     #[test]
@@ -160,7 +158,7 @@ mod tests {
             (condition("Ready", "True"), None),
             (json!({}), None),
         ] {
-            assert_eq!(how(rule.clone()).as_deref(), want, "{rule}");
+            assert_eq!(match_message(rule.clone()).as_deref(), want, "{rule}");
         }
     }
 }

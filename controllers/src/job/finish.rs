@@ -7,46 +7,46 @@ use super::pods::{JobPod, TRACKING};
 use super::reconcile::JobSync;
 use crate::framework::objects::EncodeError;
 use crate::framework::writes::{begin_deletion, drop_finalizer};
-use api::kinds::conditions::{StatusCondition, find, is_true, put};
-use api::unstructured::{set, text};
+use api::kinds::conditions::{StatusCondition, find, put};
+use api::typed::batch_v1::{Job, JobCondition};
 use model::decision::Decision;
 use model::revision::Millis;
-use serde_json::Value;
 
 const MET: &str = "SuccessCriteriaMet";
 const TARGET: &str = "FailureTarget";
 const FOREGROUND: &str = "foregroundDeletion";
 
 /// Returns the condition `Complete` or `Failed`, if one is true.
-fn ended(job: &Value) -> Option<&Value> {
-    ["Complete", "Failed"]
-        .into_iter()
-        .filter(|kind| is_true(job, kind))
-        .find_map(|kind| find(job, kind))
+fn ended(job: Job<'_>) -> Option<JobCondition<'_>> {
+    true_condition(job, "Complete").or_else(|| true_condition(job, "Failed"))
 }
 
-pub(super) fn finished(job: &Value) -> bool {
+fn true_condition<'a>(job: Job<'a>, kind: &str) -> Option<JobCondition<'a>> {
+    find(job.json(), kind).map(JobCondition::new).filter(|condition| condition.status().is_true())
+}
+
+pub(super) fn finished(job: Job<'_>) -> bool {
     ended(job).is_some()
 }
 
 /// Returns the reason and message of `FailureTarget`, if it is true.
-pub(super) fn failing(job: &Value) -> Option<(String, String)> {
+pub(super) fn failing(job: Job<'_>) -> Option<(String, String)> {
     decided(job, TARGET)
 }
 
 /// Returns the reason and message of `SuccessCriteriaMet`, if it is true.
-pub(super) fn succeeding(job: &Value) -> Option<(String, String)> {
+pub(super) fn succeeding(job: Job<'_>) -> Option<(String, String)> {
     decided(job, MET)
 }
 
-fn decided(job: &Value, kind: &str) -> Option<(String, String)> {
-    let condition = find(job, kind).filter(|condition| text(condition, "/status") == "True")?;
-    Some((text(condition, "/reason").to_owned(), text(condition, "/message").to_owned()))
+fn decided(job: Job<'_>, kind: &str) -> Option<(String, String)> {
+    let condition = true_condition(job, kind)?;
+    Some((condition.reason().to_owned(), condition.message().to_owned()))
 }
 
 /// Sets `FailureTarget`, unless the Job's result is already decided.
 pub(super) fn set_failure_target(sync: &mut JobSync<'_>, reason: &str, message: &str) {
-    if succeeding(&sync.next).is_none() && failing(&sync.next).is_none() {
+    if succeeding(sync.job()).is_none() && failing(sync.job()).is_none() {
         set_condition(sync, TARGET, reason, message);
     }
 }
@@ -71,7 +71,7 @@ pub(super) fn succeed(
     if delete_active_pods(sync, false)? {
         set_condition(sync, "Complete", reason, message);
         let now = sync.now.rfc3339();
-        set(&mut sync.next, &["status", "completionTime"], now);
+        Job::FIELD.status().completion_time().set(&mut sync.next, now);
         sync.record_event(false, "Completed", "Job completed");
     }
     Ok(())
@@ -114,8 +114,7 @@ pub(super) fn expire(sync: &JobSync<'_>) -> Result<Decision, EncodeError> {
     if object.facet.deleting.is_some() {
         return Ok(Decision::idle());
     }
-    let since =
-        ended(&sync.next).and_then(|ended| Millis::parse(text(ended, "/lastTransitionTime")));
+    let since = ended(sync.job()).and_then(|ended| ended.last_transition_time().millis());
     let (Some(since), Some(kept)) = (since, kept) else { return Ok(Decision::idle()) };
     let due = Millis(since.0.saturating_add(kept.saturating_mul(1_000)));
     if due > sync.now {

@@ -32,12 +32,12 @@ pub(super) fn write(indexes: &BTreeSet<usize>) -> String {
             _ => ranges.push((index, index)),
         }
     }
-    let shown = |(first, last): (usize, usize)| match last - first {
+    let format_range = |(first, last): (usize, usize)| match last - first {
         0 => first.to_string(),
         1 => format!("{first},{last}"),
         _ => format!("{first}-{last}"),
     };
-    ranges.into_iter().map(shown).collect::<Vec<_>>().join(",")
+    ranges.into_iter().map(format_range).collect::<Vec<_>>().join(",")
 }
 
 #[cfg(test)]
@@ -45,7 +45,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn sets_are_read_as_they_are_written() {
+    fn index_sets_round_trip_and_ignore_invalid_parts() {
         for text in ["", "0", "0,1", "0-2", "1,3-5,7", "0,2,4"] {
             assert_eq!(write(&read(text, 100)), text);
         }

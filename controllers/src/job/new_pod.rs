@@ -6,7 +6,8 @@ use super::pods;
 use crate::framework::owner_references::controller_reference;
 use crate::framework::pods::{from_template, generate_name};
 use crate::framework::writes::create;
-use api::unstructured::{at, list, set};
+use api::typed::batch_v1::Job;
+use api::typed::core_v1::{Container, Pod, PodTemplateSpec};
 use model::command::Write;
 use model::object::Object;
 use serde_json::{Value, json};
@@ -23,61 +24,61 @@ const PREFIX_MAX: usize = 58;
 pub(super) fn write(
     view: &View,
     job: &Object,
-    value: &Value,
+    template: PodTemplateSpec<'_>,
     index: Option<(usize, Option<IndexFailures>)>,
     count: &mut u64,
 ) -> Result<(String, Write), String> {
-    let mut template = at(value, "/spec/template").clone();
+    let mut template = template.json().clone();
     pods::track(&mut template);
     let name = &*job.key.name;
     let prefix =
         index.map_or_else(|| format!("{name}-"), |(index, _)| indexed(&mut template, name, index));
-    if let Some((_, Some(tries))) = index {
-        tries.write(&mut template);
+    if let Some((_, Some(failures))) = index {
+        failures.write(&mut template);
     }
     let namespace = &*job.key.namespace;
-    let pod_name = generate_name(view, "pods", namespace, &prefix, job.uid, count);
-    let owner = controller_reference("batch/v1", "Job", job);
-    let pod =
-        from_template(view, &template, namespace, &pod_name, &prefix, &format!("{name}-"), owner)?;
-    Ok((pod_name, create("pods", &pod).map_err(|error| error.to_string())?))
+    let pod_name = generate_name(view, Pod::RESOURCE, namespace, &prefix, job.uid, count);
+    let owner = controller_reference(Job::API_VERSION, Job::KIND, job);
+    let pod = from_template(
+        view,
+        PodTemplateSpec::new(&template),
+        namespace,
+        &pod_name,
+        &prefix,
+        &format!("{name}-"),
+        owner,
+    )?;
+    Ok((pod_name, create(Pod::RESOURCE, &pod).map_err(|error| error.to_string())?))
 }
 
 /// Adds the index to the template and returns the prefix of the pod's name.
 fn indexed(template: &mut Value, job: &str, index: usize) -> String {
-    let shown = index.to_string();
-    for member in ["annotations", "labels"] {
-        set(template, &["metadata", member, INDEX], &*shown);
+    let index = index.to_string();
+    let (metadata, spec) = (PodTemplateSpec::FIELD.metadata(), PodTemplateSpec::FIELD.spec());
+    metadata.annotations().insert(template, INDEX, &*index);
+    metadata.labels().insert(template, INDEX, &*index);
+    if spec.hostname().json(template).is_null() {
+        spec.hostname().set(template, format!("{}-{index}", head(job, 63 - index.len() - 1)));
     }
-    if at(template, "/spec/hostname").is_null() {
-        set(
-            template,
-            &["spec", "hostname"],
-            format!("{}-{shown}", head(job, 63 - shown.len() - 1)),
-        );
-    }
-    for member in ["initContainers", "containers"] {
-        let mut containers = list(template, &format!("/spec/{member}")).to_vec();
-        for container in &mut containers {
-            let mut env = list(container, "/env").to_vec();
-            if !env.iter().any(|variable| variable["name"] == "JOB_COMPLETION_INDEX") {
-                let from = json!({
-                    "fieldRef": {
-                        "apiVersion": "v1", "fieldPath": format!("metadata.annotations['{INDEX}']"),
-                    }
-                });
-                env.push(json!({"name": "JOB_COMPLETION_INDEX", "valueFrom": from}));
-            }
-            set(container, &["env"], env);
-        }
-        if !containers.is_empty() {
-            set(template, &["spec", member], containers);
+    for containers in [spec.init_containers(), spec.containers()] {
+        for container in containers.items_mut(template) {
+            add_index_variable(container);
         }
     }
-    format!("{}-{shown}-", head(job, PREFIX_MAX - shown.len() - 2))
+    format!("{}-{index}-", head(job, PREFIX_MAX - index.len() - 2))
+}
+
+/// Adds the environment variable with the index, unless the container defines it.
+fn add_index_variable(container: &mut Value) {
+    const NAME: &str = "JOB_COMPLETION_INDEX";
+    if Container::new(container).env().iter().all(|variable| variable.name() != NAME) {
+        let path = format!("metadata.annotations['{INDEX}']");
+        let source = json!({"fieldRef": {"apiVersion": "v1", "fieldPath": path}});
+        Container::FIELD.env().push(container, json!({"name": NAME, "valueFrom": source}));
+    }
 }
 
 /// The first bytes of a name, which is ASCII.
-fn head(name: &str, most: usize) -> &str {
-    name.get(..most).unwrap_or(name)
+fn head(name: &str, bytes_max: usize) -> &str {
+    name.get(..bytes_max).unwrap_or(name)
 }

@@ -6,15 +6,17 @@ use super::indexes;
 use super::pods::{JobPod, TRACKING, tracked};
 use super::spec::JobSpec;
 use crate::framework::events;
+use crate::framework::fields::set_nonzero;
 use crate::framework::objects::EncodeError;
 use crate::framework::owner_references::{controlled, without_owners};
 use crate::framework::writes::{
     begin_deletion_without, drop_finalizer, replace, without_finalizer,
 };
-use crate::limits::{ADMISSION_RETRY_MILLIS, BURST_PODS, COMMAND_BYTES, POD_EVENTS_MAX};
+use crate::limits::{ADMISSION_RETRY_MILLIS, BURST_PODS, COMMAND_BYTES};
 use api::event_recorder::KubernetesEvent;
 use api::selector::LabelSelector;
-use api::unstructured::{at, number, text};
+use api::typed::batch_v1::Job;
+use api::typed::core_v1::Pod;
 use model::command::{Change, Write};
 use model::decision::Decision;
 use model::object::Object;
@@ -58,16 +60,13 @@ pub(super) struct JobSync<'a> {
 impl<'a> JobSync<'a> {
     pub(super) fn new(view: &'a View, object: &'a Arc<Object>, now: Millis) -> Self {
         let next = object.value();
-        let spec = JobSpec::read(&next);
-        let count = |member: &str| {
-            number(&next, member).and_then(|count| usize::try_from(count).ok()).unwrap_or(0)
-        };
-        let indexes =
-            |member: &str| indexes::read(text(&next, member), spec.completions.unwrap_or(0));
-        let (done, failed_indexes) =
-            (indexes("/status/completedIndexes"), indexes("/status/failedIndexes"));
-        let succeeded = if spec.indexed { done.len() } else { count("/status/succeeded") };
-        let failed = count("/status/failed");
+        let (spec, status) = (JobSpec::read(Job::new(&next)), Job::new(&next).status());
+        let count = |count: Option<i64>| usize::try_from(count.unwrap_or(0)).unwrap_or(0);
+        let end = spec.completions.unwrap_or(0);
+        let done = indexes::read(status.completed_indexes(), end);
+        let failed_indexes = indexes::read(status.failed_indexes(), end);
+        let succeeded = if spec.indexed { done.len() } else { count(status.succeeded()) };
+        let failed = count(status.failed());
         Self {
             view,
             object,
@@ -87,6 +86,11 @@ impl<'a> JobSync<'a> {
             writes: Vec::new(),
             bytes: 0,
         }
+    }
+
+    /// The Job with the changes so far.
+    pub(super) fn job(&self) -> Job<'_> {
+        Job::new(&self.next)
     }
 
     pub(super) fn put(&mut self, write: Option<Write>) {
@@ -120,7 +124,7 @@ impl<'a> JobSync<'a> {
         selector: &LabelSelector,
     ) -> Result<Vec<JobPod>, EncodeError> {
         let mut pods = Vec::new();
-        for pod in controlled(self.view, "pods", self.object) {
+        for pod in controlled(self.view, Pod::RESOURCE, self.object) {
             if selector.matches(&pod.facet) {
                 pods.push(JobPod::read(pod));
             } else if pod.facet.deleting.is_none() {
@@ -140,7 +144,7 @@ impl<'a> JobSync<'a> {
         let before = (self.succeeded, self.failed);
         let failed_indexes = std::mem::take(&mut self.failed_indexes);
         let results = backoff_limit_per_index::evaluate(
-            &self.next,
+            self.job(),
             &self.spec,
             &pods,
             &self.done,
@@ -198,7 +202,7 @@ impl<'a> JobSync<'a> {
             .filter(|index| self.spec.completions.is_some_and(|completions| *index < completions));
         match (self.spec.indexed, known) {
             (true, None) => {}
-            _ if failed && action_for(&self.next, &job_pod.pod.object) == FailureAction::Ignore => {
+            _ if failed && action_for(self.job(), &job_pod.pod.object) == FailureAction::Ignore => {
                 self.ignored += 1
             }
             _ if failed => self.failed += 1,
@@ -231,9 +235,7 @@ impl<'a> JobSync<'a> {
             reason: "FailedCreate",
             message: &message,
         };
-        if self.view.get_key(&report.key(&self.object.value())).is_none() {
-            self.record_event(true, "FailedCreate", &message);
-        }
+        self.writes.extend(events::write_once(self.view, &self.object.value(), report, self.now));
     }
 
     pub(super) fn record_event(&mut self, warning: bool, reason: &str, message: &str) {
@@ -241,50 +243,29 @@ impl<'a> JobSync<'a> {
         self.writes.extend(events::write(self.view, &self.object.value(), report, self.now));
     }
 
-    pub(super) fn record_pod_events(&mut self, reason: &str, what: &str, names: &[String]) {
-        match names {
-            [] => {}
-            few if few.len() <= POD_EVENTS_MAX => {
-                few.iter()
-                    .for_each(|name| self.record_event(false, reason, &format!("{what}: {name}")));
-            }
-            many => self.record_event(
-                false,
-                reason,
-                &format!("{what}s: {} ({}, ...)", many.len(), many[0]),
-            ),
+    pub(super) fn record_pod_events(&mut self, reason: &str, action: &str, names: &[String]) {
+        for message in events::pod_messages(action, names) {
+            self.record_event(false, reason, &message);
         }
     }
 
     /// Writes the counts into the status and returns the decision.
     pub(super) fn finish(mut self, note: impl Into<String>) -> Result<Decision, EncodeError> {
         let ready = self.active.iter().filter(|job_pod| job_pod.pod.ready.is_some()).count();
-        let mut status = at(&self.next, "/status").as_object().cloned().unwrap_or_default();
-        for (member, count) in [
-            ("active", self.active.len() + self.created),
-            ("succeeded", self.succeeded),
-            ("failed", self.failed),
-        ] {
-            if count > 0 {
-                status.insert(member.into(), count.into());
-            } else {
-                status.remove(member);
-            }
-        }
-        status.insert("ready".into(), ready.into());
-        status.insert("terminating".into(), self.terminating.len().into());
-        status.insert("uncountedTerminatedPods".into(), json!({}));
-        if self.spec.indexed && !self.done.is_empty() {
-            status.insert("completedIndexes".into(), indexes::write(&self.done).into());
-        } else {
-            status.remove("completedIndexes");
-        }
-        if self.spec.per_index.is_some() {
-            status.insert("failedIndexes".into(), indexes::write(&self.failed_indexes).into());
-        } else {
-            status.remove("failedIndexes");
-        }
-        self.next["status"] = status.into();
+        let completed =
+            (self.spec.indexed && !self.done.is_empty()).then(|| indexes::write(&self.done));
+        let failed = self.spec.per_index.map(|_| indexes::write(&self.failed_indexes));
+
+        let (status, job) = (Job::FIELD.status(), &mut self.next);
+        set_nonzero(status.active(), job, self.active.len() + self.created);
+        set_nonzero(status.succeeded(), job, self.succeeded);
+        set_nonzero(status.failed(), job, self.failed);
+        status.ready().set(job, ready);
+        status.terminating().set(job, self.terminating.len());
+        status.uncounted_terminated_pods().set(job, json!({}));
+        status.completed_indexes().set_or_remove(job, completed);
+        status.failed_indexes().set_or_remove(job, failed);
+
         self.writes.extend(replace(self.object, &self.next)?);
         Ok(Decision { wake_at: self.wake_at, ..Decision::one(self.writes, note) })
     }

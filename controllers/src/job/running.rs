@@ -5,11 +5,12 @@ use super::backoff_limit_per_index::{self, IndexFailures};
 use super::new_pod;
 use super::pods::JobPod;
 use super::reconcile::JobSync;
+use crate::framework::namespaces;
 use crate::framework::objects::EncodeError;
 use crate::framework::writes::replace;
 use crate::limits::BURST_PODS;
 use api::kinds::conditions::{StatusCondition, is_true, put};
-use api::unstructured::{set, text};
+use api::typed::batch_v1::Job;
 use model::revision::Millis;
 use std::collections::BTreeSet;
 
@@ -31,16 +32,16 @@ pub(super) fn start(sync: &mut JobSync<'_>) {
         put(&mut sync.next, wanted, sync.now, false);
         sync.record_event(false, "Resumed", "Job resumed");
     }
-    if resumes || text(&sync.next, "/status/startTime").is_empty() {
+    if resumes || sync.job().status().start_time().as_str().is_none_or(str::is_empty) {
         let now = sync.now.rfc3339();
-        set(&mut sync.next, &["status", "startTime"], now);
+        Job::FIELD.status().start_time().set(&mut sync.next, now);
     }
 }
 
 /// Returns when `activeDeadlineSeconds` expires.
 pub(super) fn deadline(sync: &JobSync<'_>) -> Option<Millis> {
     let seconds = sync.spec.deadline_seconds.filter(|_| !sync.spec.suspended)?;
-    let since = Millis::parse(text(&sync.next, "/status/startTime"))?;
+    let since = sync.job().status().start_time().millis()?;
     Some(Millis(since.0.saturating_add(seconds.saturating_mul(1_000))))
 }
 
@@ -67,18 +68,21 @@ pub(super) fn manage_pods(sync: &mut JobSync<'_>) -> Result<String, EncodeError>
         None if sync.succeeded > 0 => sync.active.len().min(parallelism),
         None => parallelism,
     };
-    let ended = delete_surplus(sync, wanted)?;
-    let there = sync.active.len() + if sync.spec.only_failed { sync.terminating.len() } else { 0 };
-    if !ended.is_empty() || there >= wanted {
-        return Ok(ended);
+    let note = delete_surplus(sync, wanted)?;
+    let existing =
+        sync.active.len() + if sync.spec.only_failed { sync.terminating.len() } else { 0 };
+    if !note.is_empty() || existing >= wanted {
+        return Ok(note);
     }
     // With `backoffLimitPerIndex`, each index has its own backoff.
-    Ok(match backoff::due(&sync.next).filter(|_| sync.spec.per_index.is_none()) {
+    Ok(match backoff::due(sync.job()).filter(|_| sync.spec.per_index.is_none()) {
         Some(due) if due > sync.now => {
             sync.wake(due);
             String::new()
         }
-        _ => format!("create {} of {wanted}", create_pods(sync, (wanted - there).min(BURST_PODS))),
+        _ => {
+            format!("create {} of {wanted}", create_pods(sync, (wanted - existing).min(BURST_PODS)))
+        }
     })
 }
 
@@ -136,8 +140,7 @@ fn is_finished(sync: &JobSync<'_>, index: usize) -> bool {
 
 /// Creates up to `count` pods, limited by the size of a command. Returns the number created.
 fn create_pods(sync: &mut JobSync<'_>, count: usize) -> usize {
-    let namespace = sync.view.get("namespaces", "", &sync.object.key.namespace);
-    if namespace.is_some_and(|namespace| namespace.facet.deleting.is_some()) {
+    if namespaces::is_terminating(sync.view, &sync.object.key.namespace) {
         return 0;
     }
     let mut indexes = free_indexes(sync, count).into_iter();
@@ -148,14 +151,15 @@ fn create_pods(sync: &mut JobSync<'_>, count: usize) -> usize {
             break;
         }
         let replaced = index.and_then(|index| sync.waiting.get(&index).cloned());
-        let tries = replaced
+        let failures = replaced
             .as_ref()
-            .map(|job_pod| IndexFailures::with(&sync.next, job_pod))
+            .map(|job_pod| IndexFailures::with(sync.job(), job_pod))
             .unwrap_or_default();
-        let tries = sync.spec.per_index.map(|_| tries);
-        let index = index.map(|index| (index, tries));
+        let failures = sync.spec.per_index.map(|_| failures);
+        let index = index.map(|index| (index, failures));
+        let template = sync.job().spec().template();
         let (name, write) =
-            match new_pod::write(sync.view, sync.object, &sync.next, index, &mut number) {
+            match new_pod::write(sync.view, sync.object, template, index, &mut number) {
                 Ok(created) => created,
                 Err(error) => {
                     sync.retry_later(&error);
@@ -190,9 +194,11 @@ fn free_indexes(sync: &mut JobSync<'_>, count: usize) -> Vec<usize> {
         let due = sync
             .waiting
             .get(index)
-            .map(|job_pod| backoff_limit_per_index::due(&sync.next, job_pod, sync.now));
+            .map(|job_pod| backoff_limit_per_index::due(sync.job(), job_pod, sync.now));
         let later = due.filter(|due| *due > sync.now);
-        later.into_iter().for_each(|due| sync.wake(due));
+        if let Some(due) = later {
+            sync.wake(due);
+        }
         later.is_none()
     });
     free

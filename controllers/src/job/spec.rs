@@ -1,5 +1,6 @@
 //! Reads a Job's spec, and generates its selector and pod labels.
-use api::unstructured::{at, flag, number, set, text};
+use api::typed::batch_v1::Job;
+use api::typed::{CompletionMode, RestartPolicy};
 use model::object::Object;
 use serde_json::{Value, json};
 
@@ -31,38 +32,37 @@ pub(super) struct JobSpec {
 }
 
 impl JobSpec {
-    pub(super) fn read(job: &Value) -> Self {
-        let count =
-            |pointer: &str| number(job, pointer).and_then(|count| usize::try_from(count).ok());
-        let seconds =
-            |pointer: &str| number(job, pointer).and_then(|count| u64::try_from(count).ok());
-        let (parallelism, completions) = (count("/spec/parallelism"), count("/spec/completions"));
-        let indexed = text(job, "/spec/completionMode") == "Indexed";
-        let per_index = number(job, "/spec/backoffLimitPerIndex").filter(|_| indexed);
+    pub(super) fn read(job: Job<'_>) -> Self {
+        let spec = job.spec();
+        let count = |count: Option<i64>| usize::try_from(count?).ok();
+        let seconds = |seconds: Option<i64>| u64::try_from(seconds?).ok();
+        let (parallelism, completions) = (count(spec.parallelism()), count(spec.completions()));
+        let indexed = spec.completion_mode() == CompletionMode::Indexed;
+        let per_index = spec.backoff_limit_per_index().filter(|_| indexed);
         // With a limit for each index, the overall limit defaults to unlimited.
         let limit = if per_index.is_some() { i64::from(i32::MAX) } else { 6 };
         Self {
             parallelism: parallelism.unwrap_or(1),
             completions: completions.or_else(|| parallelism.is_none().then_some(1)),
-            backoff_limit: number(job, "/spec/backoffLimit").unwrap_or(limit),
+            backoff_limit: spec.backoff_limit().unwrap_or(limit),
             per_index,
-            max_failed_indexes: count("/spec/maxFailedIndexes"),
-            deadline_seconds: seconds("/spec/activeDeadlineSeconds"),
-            ttl_seconds: seconds("/spec/ttlSecondsAfterFinished"),
+            max_failed_indexes: count(spec.max_failed_indexes()),
+            deadline_seconds: seconds(spec.active_deadline_seconds()),
+            ttl_seconds: seconds(spec.ttl_seconds_after_finished()),
             indexed,
-            suspended: flag(job, "/spec/suspend"),
+            suspended: spec.suspend() == Some(true),
             // A pod failure policy needs the pod's final state, regardless of
             // `podReplacementPolicy`.
-            only_failed: text(job, "/spec/podReplacementPolicy") == "Failed"
-                || !at(job, "/spec/podFailurePolicy").is_null(),
-            on_failure: text(job, "/spec/template/spec/restartPolicy") == "OnFailure",
+            only_failed: spec.pod_replacement_policy() == "Failed"
+                || spec.pod_failure_policy().present().is_some(),
+            on_failure: spec.template().spec().restart_policy() == RestartPolicy::OnFailure,
         }
     }
 }
 
 /// Whether `spec.managedBy` names another controller.
-pub(super) fn managed_elsewhere(job: &Value) -> bool {
-    !matches!(text(job, "/spec/managedBy"), "" | DEFAULT_MANAGER)
+pub(super) fn managed_elsewhere(job: Job<'_>) -> bool {
+    !matches!(job.spec().managed_by(), "" | DEFAULT_MANAGER)
 }
 
 /// Returns the Job with a generated selector and pod labels, or `None` if it needs none.
@@ -71,16 +71,17 @@ pub(super) fn managed_elsewhere(job: &Value) -> bool {
 /// them instead of the API server, even to Jobs that another controller manages.
 pub(super) fn with_generated_selector(job: &Object) -> Option<Value> {
     let mut value = job.value();
-    if flag(&value, "/spec/manualSelector") || !value["spec"]["selector"].is_null() {
+    let spec = Job::new(&value).spec();
+    if spec.manual_selector() == Some(true) || spec.selector().present().is_some() {
         return None;
     }
     let uid = job.uid.to_string();
-    set(&mut value, &["spec", "selector"], json!({"matchLabels": {UID[0]: uid}}));
+    Job::FIELD.spec().selector().set(&mut value, json!({"matchLabels": {UID[0]: uid}}));
     for label in UID {
-        set(&mut value, &["spec", "template", "metadata", "labels", label], &*uid);
+        Job::FIELD.spec().template().metadata().labels().insert(&mut value, label, &*uid);
     }
     for label in NAME {
-        set(&mut value, &["spec", "template", "metadata", "labels", label], &*job.key.name);
+        Job::FIELD.spec().template().metadata().labels().insert(&mut value, label, &*job.key.name);
     }
     Some(value)
 }
@@ -90,8 +91,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn without_completions_it_is_a_work_queue_unless_nothing_is_said() {
-        let spec = |spec: Value| JobSpec::read(&json!({"spec": spec}));
+    fn completions_default_to_one_only_without_parallelism() {
+        let spec = |spec: Value| JobSpec::read(Job::new(&json!({"spec": spec})));
         assert_eq!(spec(json!({})).completions, Some(1));
         assert_eq!(spec(json!({"parallelism": 2})).completions, None);
         assert_eq!(spec(json!({"parallelism": 2, "completions": 5})).completions, Some(5));

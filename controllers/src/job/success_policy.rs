@@ -1,7 +1,6 @@
 //! Evaluates `spec.successPolicy` (KEP-3998), which lets a Job succeed before all its indexes have.
 use super::indexes;
-use api::unstructured::{list, number};
-use serde_json::Value;
+use api::typed::batch_v1::{Job, SuccessPolicyRule};
 use std::collections::BTreeSet;
 
 /// The condition reason of a Job that met its success policy.
@@ -9,23 +8,24 @@ pub(super) const REASON: &str = "SuccessPolicy";
 
 /// Returns Kubernetes' message for the first rule that is met. `done` holds the succeeded indexes
 /// below `end`.
-pub(super) fn met(job: &Value, done: &BTreeSet<usize>, end: usize) -> Option<String> {
+pub(super) fn met(job: Job<'_>, done: &BTreeSet<usize>, end: usize) -> Option<String> {
     if done.is_empty() {
         return None;
     }
-    let mut rules = list(job, "/spec/successPolicy/rules").iter();
-    let place = rules.position(|rule| {
+    let mut rules = job.spec().success_policy().rules().iter();
+    let index = rules.position(|rule| {
         let enough = |succeeded: usize| {
-            let count =
-                number(rule, "/succeededCount").and_then(|count| usize::try_from(count).ok());
+            let count = rule.succeeded_count().and_then(|count| usize::try_from(count).ok());
             count.is_some_and(|count| succeeded >= count)
         };
-        let Some(named) = rule["succeededIndexes"].as_str() else { return enough(done.len()) };
+        // An empty list differs from a missing one: it never matches.
+        let named = SuccessPolicyRule::FIELD.succeeded_indexes().json(rule.json());
+        let Some(named) = named.as_str() else { return enough(done.len()) };
         let named = indexes::read(named, end);
         let succeeded = named.intersection(done).count();
         !named.is_empty() && (succeeded == named.len() || enough(succeeded))
     })?;
-    Some(format!("Matched rules at index {place}"))
+    Some(format!("Matched rules at index {index}"))
 }
 
 #[cfg(test)]
@@ -34,7 +34,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn rules_name_indexes_or_count_them_or_both() {
+    fn rules_match_by_succeeded_indexes_and_succeeded_count() {
         let done = BTreeSet::from([0, 2, 3]);
         for (rules, want) in [
             (json!([{"succeededCount": 3}]), Some(0)),
@@ -50,16 +50,10 @@ mod tests {
             (json!([]), None),
         ] {
             let job = json!({"spec": {"successPolicy": {"rules": rules}}});
-            let want = want.map(|place: usize| format!("Matched rules at index {place}"));
-            assert_eq!(met(&job, &done, 5), want, "{job}");
+            let want = want.map(|index: usize| format!("Matched rules at index {index}"));
+            assert_eq!(met(Job::new(&job), &done, 5), want, "{job}");
         }
-        assert_eq!(
-            met(
-                &json!({"spec": {"successPolicy": {"rules": [{"succeededCount": 0}]}}}),
-                &BTreeSet::new(),
-                5
-            ),
-            None
-        );
+        let job = json!({"spec": {"successPolicy": {"rules": [{"succeededCount": 0}]}}});
+        assert_eq!(met(Job::new(&job), &BTreeSet::new(), 5), None);
     }
 }

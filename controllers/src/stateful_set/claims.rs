@@ -1,18 +1,20 @@
 //! The PersistentVolumeClaims of a StatefulSet's pods, named `<template>-<set>-<ordinal>`.
 //!
 //! The retention policy determines their owner references. The garbage collector deletes them.
-use super::identity::{KIND, RESOURCE as SETS};
+
+use crate::framework::fields;
 use crate::framework::objects::{EncodeError, admit};
-use crate::framework::owner_references::controller_reference;
+use crate::framework::owner_references::owners_except;
 use crate::framework::writes::{create, replace};
-use api::unstructured::{at, list, set, text, unset};
+use api::typed::AnyObject;
+use api::typed::apps_v1::{StatefulSet, StatefulSetSpec};
+use api::typed::core_v1::{PersistentVolumeClaim, Pod};
 use model::command::Write;
 use model::object::Object;
 use model::object::key::Key;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use store::view::View;
-
-pub(super) const RESOURCE: &str = "persistentvolumeclaims";
 
 /// A StatefulSet's claim templates and retention policy.
 pub(super) struct ClaimTemplates {
@@ -24,48 +26,48 @@ pub(super) struct ClaimTemplates {
 }
 
 impl ClaimTemplates {
-    pub(super) fn read(value: &Value) -> Self {
-        let policy = |when: &str| {
-            text(at(value, "/spec/persistentVolumeClaimRetentionPolicy"), when) == "Delete"
-        };
+    pub(super) fn read(spec: StatefulSetSpec<'_>) -> Self {
+        let policy = spec.persistent_volume_claim_retention_policy();
         Self {
-            templates: list(value, "/spec/volumeClaimTemplates").to_vec(),
-            delete_with_set: policy("/whenDeleted"),
-            delete_with_pod: policy("/whenScaled"),
+            templates: spec.volume_claim_templates().as_slice().to_vec(),
+            delete_with_set: policy.when_deleted() == "Delete",
+            delete_with_pod: policy.when_scaled() == "Delete",
         }
     }
 
+    fn templates(&self) -> impl Iterator<Item = PersistentVolumeClaim<'_>> {
+        self.templates.iter().map(PersistentVolumeClaim::new)
+    }
+
     /// Builds the claims for the pod of this ordinal.
-    pub(super) fn wanted(&self, owner: &Object, value: &Value, ordinal: u64) -> Vec<Value> {
-        let one = |template: &Value| {
-            let mut labels =
-                at(template, "/metadata/labels").as_object().cloned().unwrap_or_default();
-            let own =
-                at(value, "/spec/selector/matchLabels").as_object().cloned().unwrap_or_default();
-            labels.extend(own);
+    pub(super) fn wanted(&self, owner: &Object, set: StatefulSet<'_>, ordinal: u64) -> Vec<Value> {
+        let build = |template: PersistentVolumeClaim<'_>| {
+            let labels: BTreeMap<&str, &str> = template
+                .metadata()
+                .labels()
+                .iter()
+                .chain(set.spec().selector().match_labels().iter())
+                .collect();
             let mut claim = json!({
                 "apiVersion": "v1", "kind": "PersistentVolumeClaim",
                 "metadata": {
                     "name": name(template, owner, ordinal), "namespace": &*owner.key.namespace,
+                    "labels": labels,
                 },
-                "spec": at(template, "/spec"),
+                "spec": template.spec().json(),
                 "status": {"phase": "Pending"},
             });
-            set(&mut claim, &["metadata", "labels"], labels);
-            let annotations = at(template, "/metadata/annotations");
-            if !annotations.is_null() {
-                set(&mut claim, &["metadata", "annotations"], annotations.clone());
-            }
+            let metadata = PersistentVolumeClaim::FIELD.metadata();
+            fields::copy(metadata.annotations(), template.json(), &mut claim);
             if self.delete_with_set {
-                set(
+                metadata.owner_references().push(
                     &mut claim,
-                    &["metadata", "ownerReferences"],
-                    vec![reference(KIND, "apps/v1", owner)],
+                    reference(StatefulSet::API_VERSION, StatefulSet::KIND, owner),
                 );
             }
             claim
         };
-        self.templates.iter().map(one).collect()
+        self.templates().map(build).collect()
     }
 
     /// Adds the claims to the pod's volumes, replacing volumes with the same names.
@@ -73,20 +75,18 @@ impl ClaimTemplates {
         if self.templates.is_empty() {
             return;
         }
-        let mount = |template: &Value| {
-            json!({"name": text(template, "/metadata/name"),
-                "persistentVolumeClaim": {"claimName": name(template, owner, ordinal)}})
-        };
-        let mut volumes: Vec<Value> = self.templates.iter().map(mount).collect();
-        let taken: Vec<String> =
-            volumes.iter().map(|volume| text(volume, "/name").to_owned()).collect();
-        let others = list(pod, "/spec/volumes").iter();
-        volumes.extend(
-            others
-                .filter(|volume| !taken.iter().any(|name| name == text(volume, "/name")))
-                .cloned(),
-        );
-        set(pod, &["spec", "volumes"], volumes);
+        let claimed = self.templates().map(|template| {
+            json!({
+                "name": template.metadata().name(),
+                "persistentVolumeClaim": {"claimName": name(template, owner, ordinal)},
+            })
+        });
+        let others = Pod::new(pod).spec().volumes().iter().filter(|volume| {
+            self.templates().all(|template| template.metadata().name() != volume.name())
+        });
+        let volumes: Vec<Value> =
+            claimed.chain(others.map(|volume| volume.json().clone())).collect();
+        Pod::FIELD.spec().volumes().set(pod, volumes);
     }
 
     /// Updates the claim's owners to match the retention policy. Returns `None` if no change is
@@ -109,19 +109,15 @@ impl ClaimTemplates {
         }
         let mut value = claim.value();
         let ours = [owner.uid.to_string(), pod.uid.to_string()];
-        let mut owners: Vec<Value> = list(&value, "/metadata/ownerReferences").to_vec();
-        owners.retain(|owner| !ours.iter().any(|uid| uid == text(owner, "/uid")));
+        let mut owners =
+            owners_except(AnyObject::new(&value), |owner| ours.iter().any(|uid| uid == owner));
         if to_set {
-            owners.push(reference(KIND, "apps/v1", owner));
+            owners.push(reference(StatefulSet::API_VERSION, StatefulSet::KIND, owner));
         }
         if to_pod {
-            owners.push(reference("Pod", "v1", pod));
+            owners.push(reference(Pod::API_VERSION, Pod::KIND, pod));
         }
-        if owners.is_empty() {
-            unset(&mut value, &["metadata", "ownerReferences"]);
-        } else {
-            set(&mut value, &["metadata", "ownerReferences"], owners);
-        }
+        PersistentVolumeClaim::FIELD.metadata().owner_references().set_items(&mut value, owners);
         replace(claim, &value)
     }
 }
@@ -131,28 +127,31 @@ impl ClaimTemplates {
 /// # Errors
 /// Admission rejected the claim, or it cannot be encoded.
 pub(super) fn admit_and_create(view: &View, mut claim: Value) -> Result<Write, String> {
-    let name = text(&claim, "/metadata/name").to_owned();
-    admit(view, RESOURCE, &name, &mut claim)?;
-    create(RESOURCE, &claim).map_err(|error| error.to_string())
+    let name = name_of(&claim).to_owned();
+    admit(view, PersistentVolumeClaim::RESOURCE, &name, &mut claim)?;
+    create(PersistentVolumeClaim::RESOURCE, &claim).map_err(|error| error.to_string())
 }
 
-fn name(template: &Value, owner: &Object, ordinal: u64) -> String {
-    format!("{}-{}-{ordinal}", text(template, "/metadata/name"), owner.key.name)
+pub(super) fn name_of(claim: &Value) -> &str {
+    PersistentVolumeClaim::new(claim).metadata().name()
+}
+
+fn name(template: PersistentVolumeClaim<'_>, owner: &Object, ordinal: u64) -> String {
+    format!("{}-{}-{ordinal}", template.metadata().name(), owner.key.name)
 }
 
 /// Returns an owner reference without `controller` and `blockOwnerDeletion`.
-fn reference(kind: &str, version: &str, owner: &Object) -> Value {
-    let mut reference = controller_reference(version, kind, owner);
-    if let Some(members) = reference.as_object_mut() {
-        members.retain(|member, _| member != "controller" && member != "blockOwnerDeletion");
-    }
-    reference
+fn reference(api_version: &str, kind: &str, owner: &Object) -> Value {
+    json!({
+        "apiVersion": api_version, "kind": kind, "name": &*owner.key.name,
+        "uid": owner.uid.to_string(),
+    })
 }
 
 /// Whether the claim is being deleted, or is owned by a previous pod named `pod`.
 pub(super) fn is_stale(claim: &Object, pod: &str) -> bool {
     let of_pod =
-        claim.facet.owners.iter().any(|owner| &*owner.kind == "Pod" && &*owner.name == pod);
+        claim.facet.owners.iter().any(|owner| &*owner.kind == Pod::KIND && &*owner.name == pod);
     claim.facet.deleting.is_some() || of_pod
 }
 
@@ -167,5 +166,8 @@ pub(super) fn claimants(view: &View, claim: &Object) -> Vec<Key> {
             .strip_suffix(&*set.key.name)
             .is_some_and(|rest| rest.len() > 1 && rest.ends_with('-'))
     };
-    view.list(SETS, Some(&claim.key.namespace)).filter(named).map(|set| set.key.clone()).collect()
+    view.list(StatefulSet::RESOURCE, Some(&claim.key.namespace))
+        .filter(named)
+        .map(|set| set.key.clone())
+        .collect()
 }

@@ -2,15 +2,17 @@
 use crate::framework::controller_revisions::RevisionOwner;
 use crate::framework::owner_references::controller_reference;
 use crate::framework::pods::from_template;
-use api::unstructured::{set, text};
+use api::typed::apps_v1::StatefulSet;
+use api::typed::core_v1::{Pod, PodTemplateSpec};
 use model::object::Object;
 use serde_json::Value;
 use store::view::View;
 
-pub(super) const RESOURCE: &str = "statefulsets.apps";
-pub(super) const KIND: &str = "StatefulSet";
-pub(super) static REVISION_OWNER: RevisionOwner =
-    RevisionOwner { kind: KIND, hash: "controller.kubernetes.io/hash", counts_used: false };
+pub(super) static REVISION_OWNER: RevisionOwner = RevisionOwner {
+    kind: StatefulSet::KIND,
+    hash: "controller.kubernetes.io/hash",
+    counts_used: false,
+};
 const NAME: &str = "statefulset.kubernetes.io/pod-name";
 const INDEX: &str = "apps.kubernetes.io/pod-index";
 pub(super) const REVISION: &str = "controller-revision-hash";
@@ -22,6 +24,11 @@ pub(super) fn parse(name: &str) -> Option<(&str, u64)> {
     let (set, digits) = name.rsplit_once('-')?;
     let ordinal: u64 = digits.parse().ok()?;
     (ordinal.to_string() == digits && !set.is_empty()).then_some((set, ordinal))
+}
+
+/// Returns the owner reference for the set's pods.
+pub(super) fn owner_reference(set: &Object) -> Value {
+    controller_reference(StatefulSet::API_VERSION, StatefulSet::KIND, set)
 }
 
 pub(super) fn name(owner: &Object, ordinal: u64) -> String {
@@ -40,22 +47,22 @@ pub(super) fn revision(pod: &Object) -> &str {
 pub(super) fn pod(
     view: &View,
     owner: &Object,
-    value: &Value,
-    template: &Value,
+    set: StatefulSet<'_>,
+    template: PodTemplateSpec<'_>,
     ordinal: u64,
     revision: &str,
 ) -> Result<Value, String> {
     let (name, prefix) = (name(owner, ordinal), format!("{}-", owner.key.name));
-    let reference = controller_reference("apps/v1", KIND, owner);
+    let reference = owner_reference(owner);
     let mut pod =
         from_template(view, template, &owner.key.namespace, &name, &prefix, &name, reference)?;
-    for (label, of) in [(NAME, &*name), (INDEX, &*ordinal.to_string()), (REVISION, revision)] {
-        set(&mut pod, &["metadata", "labels", label], of);
+    for (label, value) in [(NAME, &*name), (INDEX, &*ordinal.to_string()), (REVISION, revision)] {
+        Pod::FIELD.metadata().labels().insert(&mut pod, label, value);
     }
-    set(&mut pod, &["spec", "hostname"], name);
-    let service = text(value, "/spec/serviceName");
+    Pod::FIELD.spec().hostname().set(&mut pod, name);
+    let service = set.spec().service_name();
     if !service.is_empty() {
-        set(&mut pod, &["spec", "subdomain"], service);
+        Pod::FIELD.spec().subdomain().set(&mut pod, service);
     }
     Ok(pod)
 }
@@ -67,8 +74,8 @@ pub(super) fn repaired(pod: &Object, ordinal: u64) -> Option<Value> {
         return None;
     }
     let mut value = pod.value();
-    set(&mut value, &["metadata", "labels", NAME], &*pod.key.name);
-    set(&mut value, &["metadata", "labels", INDEX], index);
+    Pod::FIELD.metadata().labels().insert(&mut value, NAME, &*pod.key.name);
+    Pod::FIELD.metadata().labels().insert(&mut value, INDEX, index);
     Some(value)
 }
 
@@ -77,7 +84,7 @@ mod tests {
     use super::parse;
 
     #[test]
-    fn names_are_read_as_they_are_made() {
+    fn only_canonical_pod_names_have_an_ordinal() {
         for (name, want) in [
             ("web-0", Some(("web", 0))),
             ("a-b-12", Some(("a-b", 12))),

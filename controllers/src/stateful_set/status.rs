@@ -1,7 +1,7 @@
 //! Computes a StatefulSet's status, which `kubectl rollout status` reads: replica counts and
 //! revisions.
 use crate::framework::controller_revisions::History;
-use api::unstructured::{list, number, set};
+use api::typed::apps_v1::StatefulSet;
 use serde_json::{Value, json};
 
 /// Pod counts. Terminating pods count as neither current nor updated.
@@ -19,21 +19,23 @@ pub(super) struct StatefulSetCounts {
 /// becomes the current revision.
 pub(super) fn put(value: &mut Value, counts: StatefulSetCounts, history: &History, rolls: bool) {
     let all = usize::try_from(counts.wanted).ok();
-    let over = rolls
+    let complete = rolls
         && [counts.updated, counts.ready, counts.replicas].iter().all(|count| Some(*count) == all);
-    let (current, count) =
-        if over { (history.update(), counts.updated) } else { (history.current(), counts.current) };
-    let mut status = json!({
+    let (current, count) = if complete {
+        (history.update(), counts.updated)
+    } else {
+        (history.current(), counts.current)
+    };
+    let set = StatefulSet::new(value);
+    let status = json!({
         "replicas": counts.replicas, "readyReplicas": counts.ready,
         "availableReplicas": counts.available, "currentReplicas": count,
         "updatedReplicas": counts.updated, "currentRevision": current,
         "updateRevision": history.update(),
-        "observedGeneration": number(value, "/metadata/generation").unwrap_or(0),
-        "collisionCount": number(value, "/status/collisionCount").unwrap_or(0),
+        "observedGeneration": set.metadata().generation().unwrap_or(0),
+        "collisionCount": set.status().collision_count().unwrap_or(0),
     });
-    let conditions = list(value, "/status/conditions");
-    if !conditions.is_empty() {
-        status["conditions"] = conditions.to_vec().into();
-    }
-    set(value, &["status"], status);
+    let conditions = set.status().conditions().as_slice().to_vec();
+    StatefulSet::FIELD.status().set(value, status);
+    StatefulSet::FIELD.status().conditions().set_items(value, conditions);
 }

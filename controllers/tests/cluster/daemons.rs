@@ -76,7 +76,7 @@ pub fn label(cluster: &mut Cluster, node: &str, key: &str, value: Option<&str>) 
 
 /// `[desired, current, ready, updated, available, misscheduled]`.
 pub fn counts(cluster: &Cluster) -> [i64; 6] {
-    let members = [
+    let fields = [
         "desiredNumberScheduled",
         "currentNumberScheduled",
         "numberReady",
@@ -84,13 +84,13 @@ pub fn counts(cluster: &Cluster) -> [i64; 6] {
         "numberAvailable",
         "numberMisscheduled",
     ];
-    members.map(|member| set(cluster)["status"][member].as_i64().unwrap_or(0))
+    fields.map(|field| set(cluster)["status"][field].as_i64().unwrap_or(0))
 }
 
 /// What `kubectl rollout status` waits for.
 pub fn rolled_out(cluster: &Cluster) -> bool {
     let set = set(cluster);
-    let status = |member: &str| set["status"][member].as_i64().unwrap_or(0);
+    let status = |field: &str| set["status"][field].as_i64().unwrap_or(0);
     status("observedGeneration") >= set["metadata"]["generation"].as_i64().unwrap_or(0)
         && status("updatedNumberScheduled") >= status("desiredNumberScheduled")
         && status("numberAvailable") >= status("desiredNumberScheduled")

@@ -17,8 +17,8 @@ pub fn job(spec: Value) -> Value {
         },
         "status": {},
     });
-    for (member, value) in spec.as_object().expect("members of the spec") {
-        job["spec"][member] = value.clone();
+    for (field, value) in spec.as_object().expect("the spec is an object") {
+        job["spec"][field] = value.clone();
     }
     let kind = api::kinds::builtin().iter().find(|kind| &*kind.resource == JOBS).expect("jobs");
     api::kinds::default(kind, &mut job);
@@ -79,7 +79,7 @@ pub fn end_all(cluster: &mut Cluster, phase: &str) {
 /// `[active, succeeded, failed]`.
 pub fn counts(cluster: &Cluster) -> [i64; 3] {
     let status = current_job(cluster)["status"].clone();
-    ["active", "succeeded", "failed"].map(|member| status[member].as_i64().unwrap_or(0))
+    ["active", "succeeded", "failed"].map(|field| status[field].as_i64().unwrap_or(0))
 }
 
 pub fn events(cluster: &Cluster) -> Vec<String> {

@@ -95,7 +95,7 @@ impl Cluster {
     }
 
     pub fn create(&mut self, resource: &str, value: Value) {
-        let meta = |member: &str| value["metadata"][member].as_str().unwrap_or("").to_owned();
+        let meta = |field: &str| value["metadata"][field].as_str().unwrap_or("").to_owned();
         let key = Key::new(resource, &meta("namespace"), &meta("name"));
         let body = api::kinds::body(resource, &value).expect("an object");
         let outcome = self.submit(

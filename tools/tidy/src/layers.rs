@@ -68,7 +68,7 @@ const PURE_CRATES: [(&str, &[&str]); 5] = [
         ],
     ),
     ("scheduler", &["serde", "serde_json", "blake3"]),
-    ("controllers", &["serde", "serde_json", "blake3"]),
+    ("controllers", &["serde", "serde_json", "blake3", "thiserror"]),
 ];
 
 /// Each library that does I/O, and the one crate that imports it.
