@@ -7,7 +7,6 @@ use crate::network::NetworkFuture;
 use crate::network::address::Cidr;
 use crate::network::nft::NftError;
 use crate::system_error::SystemError;
-use config::PORT;
 use serde_json::Value;
 use std::io;
 use std::net::Ipv4Addr;
@@ -29,10 +28,10 @@ pub enum DnsError {
     #[error("the DNS server does not respond: {0}")]
     NoResponse(#[source] io::Error),
     #[error(
-        "port {PORT} of {address} is in use by another program, and DNS queries cannot be \
+        "port {port} of {address} is in use by another program, and DNS queries cannot be \
          redirected to another port: {source}"
     )]
-    Redirect { address: Ipv4Addr, source: NftError },
+    Redirect { port: u16, address: Ipv4Addr, source: NftError },
     #[error("timed out waiting for the DNS server to exit")]
     ExitTimedOut,
     #[error(transparent)]

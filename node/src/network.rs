@@ -1,37 +1,18 @@
 //! The pod network interface, which gives each pod of a node a network namespace and an IP address.
 pub mod address;
+pub(crate) mod error;
 pub mod nft;
 pub mod plan;
 pub mod routes;
 
+pub use error::NetworkError;
+
 use crate::runtime::SandboxSpec;
-use crate::system_error::SystemError;
-use address::{Cidr, CidrError};
-use nft::NftError;
 use std::future::Future;
 use std::path::PathBuf;
 use std::pin::Pin;
 
 pub type NetworkFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
-
-/// Why the pod network cannot be set up or changed.
-#[derive(Debug, thiserror::Error)]
-pub enum NetworkError {
-    #[error(transparent)]
-    InvalidPodCidr(#[from] CidrError),
-    #[error("the node has no podCIDR yet")]
-    NoPodCidr,
-    #[error("no free pod IP in {range}")]
-    NoFreeAddress { range: Cidr },
-    #[error("network interface {name} not found")]
-    LinkNotFound { name: String },
-    #[error("the thread in the pod's network namespace died")]
-    NamespaceThreadDied,
-    #[error(transparent)]
-    Nft(#[from] NftError),
-    #[error(transparent)]
-    System(#[from] SystemError),
-}
 
 /// The network namespace and addresses of a pod.
 #[derive(Clone, Debug)]

@@ -3,7 +3,7 @@ pub mod container_log;
 pub mod exec_output;
 
 use crate::image::ImageError;
-use crate::network::NetworkError;
+use crate::network::error::NetworkError;
 use crate::pod::resources::Limits;
 use crate::system_error::SystemError;
 use serde::{Deserialize, Serialize};

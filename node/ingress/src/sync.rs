@@ -1,20 +1,22 @@
 //! Keeps a proxy configured from the routing table, EndpointSlices and Secrets. The simulator runs
 //! this code too.
 mod endpoints;
+mod error;
 mod secrets;
 
-use super::api_client::{ApiError, ClusterApi};
+use super::IngressProxy;
+use super::api_client::ClusterApi;
 use super::config::{BackendEndpoints, ProxyConfig};
 use super::limits::{RETRY_FIRST, RETRY_MAX};
-use super::store::{ConfigStore, SaveError};
+use super::store::ConfigStore;
 use super::watch::{CollectionChange, follow};
-use super::{IngressProxy, ProxyError};
 use api::kinds::networking::ingress::route_table::{
     PROXY_NAME, PROXY_NAMESPACE, RouteTable, TABLE_KEY,
 };
 use api::typed::core_v1::ConfigMap;
 use api::typed::discovery_v1::EndpointSlice;
 use endpoints::EndpointIndex;
+use error::SyncError;
 use model::backoff::doubling;
 use secrets::CertificateCache;
 use serde_json::Value;
@@ -29,21 +31,6 @@ struct WatchedObjects {
     /// The endpoints of all Services, so that a changed rule finds those of its new backend at
     /// once.
     endpoints: Option<EndpointIndex>,
-}
-
-/// Why the proxy does not have the desired configuration yet.
-#[derive(Debug, thiserror::Error)]
-enum SyncError {
-    #[error(transparent)]
-    Api(#[from] ApiError),
-    #[error(transparent)]
-    Proxy(#[from] ProxyError),
-    #[error(transparent)]
-    Save(#[from] SaveError),
-    #[error("cannot read or report Secret {secret}: the API server answered {code}")]
-    SecretRefused { secret: String, code: u16 },
-    #[error("cannot parse Secret {secret}: {source}")]
-    SecretMalformed { secret: String, source: serde_json::Error },
 }
 
 /// Serves the saved configuration and then follows the cluster. It never returns, and retries

@@ -1,5 +1,4 @@
 //! The error of image names, image content and the local image store.
-use super::architecture;
 use crate::system_error::SystemError;
 use std::io;
 
@@ -14,8 +13,8 @@ pub enum ImageError {
     #[error("{0}")]
     Refused(String),
 
-    #[error("{image} has no manifest for linux/{}", architecture())]
-    NoPlatform { image: String },
+    #[error("{image} has no manifest for linux/{architecture}")]
+    NoPlatform { image: String, architecture: &'static str },
     #[error("the manifest of {image} cannot be read: {source}")]
     MalformedManifest { image: String, source: serde_json::Error },
     #[error("the image manifest has {manifest} layers, but its configuration lists {config}")]

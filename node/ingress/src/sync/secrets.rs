@@ -1,5 +1,5 @@
 //! Reads the Secrets that the routing table names, and keeps the last valid certificate of each.
-use super::SyncError;
+use super::error::SyncError;
 use crate::IngressProxy;
 use crate::api_client::{ClusterApi, fetch};
 use crate::certificate::TlsCertificate;

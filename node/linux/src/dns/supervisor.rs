@@ -175,7 +175,11 @@ impl ServerProcess {
             let done = nft::apply(&redirect_rules(&self.table, &config, at)).await;
             // On port 53 a failure is harmless: a host without nft has no old rules to remove.
             if at.port != PORT {
-                done.map_err(|source| DnsError::Redirect { address: at.address, source })?;
+                done.map_err(|source| DnsError::Redirect {
+                    port: PORT,
+                    address: at.address,
+                    source,
+                })?;
             }
             last.port = Some(at.port);
         }

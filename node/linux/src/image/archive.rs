@@ -155,8 +155,10 @@ fn resolve(images: &ImageStore, descriptor: &Descriptor) -> Result<String, Archi
         return Ok(descriptor.digest.clone());
     }
     let index: Index = images.read_json(&descriptor.digest)?;
-    let chosen =
-        index.choose().ok_or_else(|| ImageError::NoPlatform { image: "the image".into() })?;
+    let chosen = index.choose().ok_or_else(|| ImageError::NoPlatform {
+        image: "the image".into(),
+        architecture: node::image::architecture(),
+    })?;
     Ok(chosen.digest.clone())
 }
 

@@ -115,7 +115,10 @@ impl Registry<'_> {
         let (mut digest, mut bytes) = self.manifest(reference.version()).await?;
         if let Ok(index) = serde_json::from_slice::<Index>(&bytes) {
             let chosen = index.choose().ok_or_else(|| {
-                RuntimeError::InvalidImage(ImageError::NoPlatform { image: reference.to_string() })
+                RuntimeError::InvalidImage(ImageError::NoPlatform {
+                    image: reference.to_string(),
+                    architecture: node::image::architecture(),
+                })
             })?;
             (digest, bytes) = self.manifest(&chosen.digest).await?;
         }

@@ -1,0 +1,19 @@
+//! The error of one attempt to configure the proxy.
+use crate::ProxyError;
+use crate::api_client::ApiError;
+use crate::store::SaveError;
+
+/// Why the proxy does not have the desired configuration yet.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum SyncError {
+    #[error(transparent)]
+    Api(#[from] ApiError),
+    #[error(transparent)]
+    Proxy(#[from] ProxyError),
+    #[error(transparent)]
+    Save(#[from] SaveError),
+    #[error("cannot read or report Secret {secret}: the API server answered {code}")]
+    SecretRefused { secret: String, code: u16 },
+    #[error("cannot parse Secret {secret}: {source}")]
+    SecretMalformed { secret: String, source: serde_json::Error },
+}

@@ -1,0 +1,23 @@
+//! The error of the pod network interface.
+use super::address::{Cidr, CidrError};
+use super::nft::NftError;
+use crate::system_error::SystemError;
+
+/// Why the pod network cannot be set up or changed.
+#[derive(Debug, thiserror::Error)]
+pub enum NetworkError {
+    #[error(transparent)]
+    InvalidPodCidr(#[from] CidrError),
+    #[error("the node has no podCIDR yet")]
+    NoPodCidr,
+    #[error("no free pod IP in {range}")]
+    NoFreeAddress { range: Cidr },
+    #[error("network interface {name} not found")]
+    LinkNotFound { name: String },
+    #[error("the thread in the pod's network namespace died")]
+    NamespaceThreadDied,
+    #[error(transparent)]
+    Nft(#[from] NftError),
+    #[error(transparent)]
+    System(#[from] SystemError),
+}
