@@ -164,7 +164,7 @@ fn revisions_older_than_an_hour_need_the_history_permission() {
                 .lines()
                 .next()
                 .map(|line| serde_json::from_str::<Value>(line).expect("an event"));
-            let first = first.expect("something is told");
+            let first = first.expect("at least one event");
             assert_eq!(first["type"], events, "{name} {then}");
             assert!(
                 events != "ERROR" || first["object"]["code"] == 410,

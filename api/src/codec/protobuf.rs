@@ -8,7 +8,7 @@ use crate::codec::protobuf::envelope::{MAGIC, SCHEMA, is_marker, of_kind};
 use crate::codec::protobuf::wire::{DecodeError, Payload, WireField, items};
 use crate::format::base64;
 use crate::quantity;
-use crate::schema::structure::{Field, Message, Shape, Type, message};
+use crate::schema::structure::{Message, MessageField, Shape, Type, message};
 use crate::status::Status;
 use model::limits::{PROTOBUF_DEPTH_MAX, PROTOBUF_VALUES_MAX};
 use serde_json::{Map, Value};
@@ -112,7 +112,7 @@ impl Decoder {
 
     fn one(
         &mut self,
-        field: &'static Field,
+        field: &'static MessageField,
         payload: Payload<'_>,
         fields: &mut Map<String, Value>,
         left: usize,
@@ -136,7 +136,7 @@ impl Decoder {
 
     fn list(
         &mut self,
-        field: &'static Field,
+        field: &'static MessageField,
         payload: Payload<'_>,
         fields: &mut Map<String, Value>,
         left: usize,
@@ -166,7 +166,7 @@ impl Decoder {
     /// A map is a list of messages {1 key, 2 value}.
     fn entry(
         &mut self,
-        field: &'static Field,
+        field: &'static MessageField,
         payload: Payload<'_>,
         fields: &mut Map<String, Value>,
         left: usize,
@@ -270,7 +270,7 @@ impl Decoder {
     }
 }
 
-fn is_zero(field: &Field, value: &Value) -> bool {
+fn is_zero(field: &MessageField, value: &Value) -> bool {
     match value {
         // The value was sent as non-empty JSON text. For example, a schema's default may be 0.
         _ if field.kind == Type::Any => false,

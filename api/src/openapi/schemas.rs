@@ -2,7 +2,7 @@
 //! custom kinds.
 use crate::codec::protobuf::envelope::of_kind;
 use crate::kind::{Kind, Schema, Subresource};
-use crate::schema::structure::{Field, Message, OBJECT_META, Shape, Type, message};
+use crate::schema::structure::{Message, MessageField, OBJECT_META, Shape, Type, message};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 
@@ -236,7 +236,7 @@ fn add_reachable(name: &str, found: &mut BTreeMap<&'static str, Value>) {
     found.insert(message.name, schema(message, &fields));
 }
 
-fn schema(message: &Message, fields: &[&'static Field]) -> Value {
+fn schema(message: &Message, fields: &[&'static MessageField]) -> Value {
     let mut properties: Map<String, Value> =
         fields.iter().map(|field| (field.name.to_owned(), property(field))).collect();
     if message.typed() {
@@ -258,7 +258,7 @@ fn schema(message: &Message, fields: &[&'static Field]) -> Value {
     schema
 }
 
-fn property(field: &Field) -> Value {
+fn property(field: &MessageField) -> Value {
     let value = value(field.kind);
     let mut property = match field.shape {
         Shape::One => value,

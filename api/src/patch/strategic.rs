@@ -5,7 +5,7 @@
 //! `$deleteFromPrimitiveList/LIST`. The rules are those of apimachinery's `strategicpatch`, which
 //! `kubectl apply` uses to compute patches.
 use crate::format::go;
-use crate::schema::structure::{Field, Message, Patch, Shape};
+use crate::schema::structure::{Message, MessageField, Patch, Shape};
 use crate::status::Status;
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
@@ -51,7 +51,7 @@ impl PatchSchema {
         }
     }
 
-    fn of(field: &'static Field) -> Self {
+    fn of(field: &'static MessageField) -> Self {
         match (field.shape, field.message()) {
             (Shape::Map, message) => Self::Map(message),
             (_, Some(message)) => Self::Message(message),

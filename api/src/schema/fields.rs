@@ -3,7 +3,7 @@
 //! that mean unset, so that equal objects have equal bytes.
 use crate::format::base64;
 use crate::quantity;
-use crate::schema::structure::{Field, Message, Shape, Type, message};
+use crate::schema::structure::{Message, MessageField, Shape, Type, message};
 use model::field_path;
 use model::limits::STRICT_ERRORS_MAX;
 use serde_json::{Map, Value};
@@ -75,7 +75,7 @@ impl FieldChecker {
     fn field(
         &mut self,
         owner: &'static Message,
-        field: &'static Field,
+        field: &'static MessageField,
         value: &mut Value,
         path: &str,
     ) -> Result<bool, String> {
@@ -117,7 +117,7 @@ impl FieldChecker {
     fn element(
         &mut self,
         owner: &'static Message,
-        field: &'static Field,
+        field: &'static MessageField,
         value: &mut Value,
         path: &str,
     ) -> Result<(), String> {
@@ -130,7 +130,7 @@ impl FieldChecker {
     fn one(
         &mut self,
         owner: &'static Message,
-        field: &'static Field,
+        field: &'static MessageField,
         value: &mut Value,
         path: &str,
     ) -> Result<bool, String> {

@@ -23,13 +23,13 @@ pub struct Message {
     /// `api.core.v1.PodSpec`.
     pub name: &'static str,
     /// By protobuf number.
-    pub fields: Vec<Field>,
+    pub fields: Vec<MessageField>,
     /// Server-side apply treats it as one value.
     pub atomic: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub struct Field {
+pub struct MessageField {
     pub number: u32,
     /// Empty for an inlined message.
     pub name: &'static str,
@@ -110,7 +110,7 @@ pub fn messages() -> impl Iterator<Item = &'static Message> {
 impl Message {
     /// Finds a field by its JSON name, including the fields of inlined messages.
     #[must_use]
-    pub fn field(&'static self, name: &str) -> Option<&'static Field> {
+    pub fn field(&'static self, name: &str) -> Option<&'static MessageField> {
         self.fields.iter().find(|field| field.name == name && !name.is_empty()).or_else(|| {
             let inlined = self.fields.iter().filter(|field| field.name.is_empty());
             inlined.filter_map(|field| field.message()).find_map(|message| message.field(name))
@@ -119,7 +119,7 @@ impl Message {
 
     /// Returns all JSON fields, including those of inlined messages.
     #[must_use]
-    pub fn json_fields(&'static self) -> Vec<&'static Field> {
+    pub fn json_fields(&'static self) -> Vec<&'static MessageField> {
         let mut all = Vec::new();
         for field in &self.fields {
             match field.message() {
@@ -150,7 +150,7 @@ pub const OBJECT_META: &str = "apimachinery.pkg.apis.meta.v1.ObjectMeta";
 pub const DELETE_OPTIONS: &str = "apimachinery.pkg.apis.meta.v1.DeleteOptions";
 const STATUS: &str = "apimachinery.pkg.apis.meta.v1.Status";
 
-impl Field {
+impl MessageField {
     #[must_use]
     pub fn message(&self) -> Option<&'static Message> {
         match self.kind {
@@ -196,7 +196,11 @@ fn heading(line: &'static str) -> (&'static str, bool) {
     line.split_once('\t').map_or((line, false), |(name, mark)| (name, mark == "atomic"))
 }
 
-fn field(line: &'static str, owner: &str, names: &BTreeMap<&str, &'static str>) -> Option<Field> {
+fn field(
+    line: &'static str,
+    owner: &str,
+    names: &BTreeMap<&str, &'static str>,
+) -> Option<MessageField> {
     let mut cells = line.split('\t').skip(1);
     let (number, name, text) = (cells.next()?.parse().ok()?, cells.next()?, cells.next()?);
     let (shape, text) = match (text.strip_prefix("[]"), text.strip_prefix("{}")) {
@@ -224,7 +228,7 @@ fn field(line: &'static str, owner: &str, names: &BTreeMap<&str, &'static str>) 
         }
     }
     let name = if name == "~" { "" } else { name };
-    Some(Field {
+    Some(MessageField {
         number,
         name,
         shape,

@@ -1,7 +1,7 @@
 //! A position in a kind's schema, which defines how the fields and list items there are merged.
 use crate::kind::{Kind, Schema};
 use crate::schema::structural::node::{AdditionalProperties, SchemaNode, Unique};
-use crate::schema::structure::{Field, Message, OBJECT_META, Shape, Type, message};
+use crate::schema::structure::{Message, MessageField, OBJECT_META, Shape, Type, message};
 use serde_json::{Map, Value};
 
 /// The schema of one value in an object.
@@ -12,7 +12,7 @@ pub enum SchemaPath<'s> {
     /// A map, with the message of its values if they are objects.
     Map(Option<&'static Message>),
     /// A list field of a built-in message.
-    List(&'static Field),
+    List(&'static MessageField),
     /// A node of a custom kind's schema. The flag marks the root.
     Custom(&'s SchemaNode, bool),
     /// A value that is owned as a whole.
@@ -65,7 +65,7 @@ impl<'s> SchemaPath<'s> {
         }
     }
 
-    fn at(field: &'static Field) -> Self {
+    fn at(field: &'static MessageField) -> Self {
         match field.shape {
             Shape::List if matches!(field.list, "map" | "set") => Self::List(field),
             Shape::List => Self::Atomic,

@@ -1,6 +1,6 @@
 //! Definitions shared by the protobuf decoder and encoder: the magic prefix and the message of each
 //! kind.
-use crate::schema::structure::{Field, Message, Type, message, messages};
+use crate::schema::structure::{Message, MessageField, Type, message, messages};
 
 /// The prefix of every body. A `runtime.Unknown` follows.
 pub(super) const MAGIC: &[u8; 4] = b"k8s\0";
@@ -25,6 +25,6 @@ pub(crate) fn of_kind(api_version: &str, kind: &str) -> Option<&'static Message>
 }
 
 /// Whether only the field's presence matters: the status subresource of a CRD is an empty message.
-pub(super) fn is_marker(field: &Field) -> bool {
+pub(super) fn is_marker(field: &MessageField) -> bool {
     field.kind == Type::Any && field.name == "status"
 }

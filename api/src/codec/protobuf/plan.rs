@@ -1,7 +1,7 @@
 //! Lookup tables for the protobuf encoder, built once from `schema::structure`: messages by number,
 //! fields by name.
 use crate::codec::protobuf::envelope::{SCHEMA, is_marker};
-use crate::schema::structure::{Field, Message, Shape, Type, messages};
+use crate::schema::structure::{Message, MessageField, Shape, Type, messages};
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
@@ -102,9 +102,9 @@ impl MessagePlan {
 }
 
 fn plan(message: &Message, number: &impl Fn(&str) -> u16) -> MessagePlan {
-    let mut fields: Vec<&Field> = message.fields.iter().collect();
+    let mut fields: Vec<&MessageField> = message.fields.iter().collect();
     fields.sort_by_key(|field| field.number);
-    let step = |field: &&Field| FieldPlan {
+    let step = |field: &&MessageField| FieldPlan {
         number: field.number,
         shape: field.shape,
         kind: kind(field, number),
@@ -114,12 +114,12 @@ fn plan(message: &Message, number: &impl Fn(&str) -> u16) -> MessagePlan {
     MessagePlan { steps: fields.iter().map(step).collect(), by_name }
 }
 
-fn index_paths(fields: &[&Field]) -> Vec<(&'static str, Box<[u16]>)> {
+fn index_paths(fields: &[&MessageField]) -> Vec<(&'static str, Box<[u16]>)> {
     let mut found: Vec<(&'static str, Box<[u16]>)> = Vec::new();
     for (field, at) in fields.iter().zip(0_u16..) {
         match field.message() {
             Some(inlined) if field.name.is_empty() => {
-                let mut inner: Vec<&Field> = inlined.fields.iter().collect();
+                let mut inner: Vec<&MessageField> = inlined.fields.iter().collect();
                 inner.sort_by_key(|field| field.number);
                 let below = index_paths(&inner).into_iter();
                 found.extend(
@@ -132,7 +132,7 @@ fn index_paths(fields: &[&Field]) -> Vec<(&'static str, Box<[u16]>)> {
     found
 }
 
-fn kind(field: &Field, number: &impl Fn(&str) -> u16) -> FieldType {
+fn kind(field: &MessageField, number: &impl Fn(&str) -> u16) -> FieldType {
     match field.kind {
         Type::Bool => FieldType::Bool,
         Type::Int32 | Type::Int64 => FieldType::Int,

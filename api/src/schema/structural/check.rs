@@ -148,9 +148,14 @@ fn check_constraints(limits: &Constraints, value: &Value, path: &str, errors: &m
         Value::Array(items) => {
             check_size(items.len() as u64, limits.items, "items", value, path, errors)
         }
-        Value::Object(fields) => {
-            check_size(fields.len() as u64, limits.members, "properties", value, path, errors)
-        }
+        Value::Object(fields) => check_size(
+            fields.len() as u64,
+            limits.property_count,
+            "properties",
+            value,
+            path,
+            errors,
+        ),
         _ => {}
     }
 }

@@ -2,7 +2,7 @@
 //! trips of random objects.
 use super::{Encoder, event};
 use crate::codec::protobuf::parse;
-use crate::schema::structure::{Field, Message, Shape, Type, message, messages};
+use crate::schema::structure::{Message, MessageField, Shape, Type, message, messages};
 use proptest::prelude::*;
 use serde_json::{Map, Value, json};
 
@@ -226,7 +226,7 @@ impl RandomValues {
     }
 
     /// Returns `None` for a value that Kubernetes would omit.
-    fn field_value(&mut self, field: &Field, depth: usize) -> Option<Value> {
+    fn field_value(&mut self, field: &MessageField, depth: usize) -> Option<Value> {
         let some = 1 + self.draw(2);
         match field.shape {
             Shape::List => Some((0..some).map(|_| self.value(field.kind, depth)).collect()),
