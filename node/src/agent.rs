@@ -3,9 +3,11 @@
 //! process ends. The agent needs no open port.
 mod actions;
 mod claims;
+mod context;
 mod events;
 mod health;
 mod listing;
+mod loop_event;
 pub mod machine;
 mod network_sync;
 mod node_object;
@@ -13,15 +15,22 @@ mod object_cache;
 mod observe;
 mod offline;
 mod orphans;
+mod outbox;
+mod pod_manager;
 mod pod_state;
+mod pod_worker;
 pub mod pressure;
+mod registration;
 mod resolver;
 mod save_schedule;
 mod saved_state;
 mod session;
+mod state_file_sync;
+mod status_manager;
 mod sync_loop;
 mod tokens;
 mod usage;
+mod volume_manager;
 
 pub use actions::PodInterfaces;
 pub use session::identity::NodeIdentity;
@@ -34,7 +43,6 @@ use crate::limits::{
 };
 use crate::network::PodNetwork;
 use crate::network::routes::Routes;
-use crate::pod::backoff::doubling;
 use crate::runtime::Runtime;
 use crate::service_proxy::ServiceProxy;
 use crate::state_file::StateFile;
@@ -44,7 +52,9 @@ use futures::future::BoxFuture;
 use link::error::LinkError;
 use link::message::{FromNode, ToNode};
 use link::sessions::Sessions;
+use loop_event::LoopEvent;
 use machine::Machine;
+use model::backoff::doubling;
 use network_sync::NetworkInterfaces;
 use offline::OfflineEvent;
 use pressure::ResourceMeter;
@@ -54,7 +64,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use sync_loop::{LoopEvent, SyncLoop};
+use sync_loop::SyncLoop;
 use tokio::sync::mpsc::{self, UnboundedSender};
 
 /// The settings and interfaces from which [`Agent::new`] builds an agent.
@@ -186,7 +196,9 @@ impl Agent {
         revision: &AtomicU64,
     ) {
         let mut addresses = self.members.clone();
-        let (mut next, mut wait, mut redirects) = (0_usize, RECONNECT_WAIT_FIRST, 0_u32);
+        let mut next = 0;
+        // Since the last session with a leader: rounds over all members, and redirects.
+        let (mut rounds, mut redirects) = (0_u32, 0_u32);
         loop {
             let (index, dialled) = dial(&*self.sessions, &addresses, next).await;
             let address = addresses.get(index).cloned().unwrap_or_default();
@@ -220,7 +232,8 @@ impl Agent {
                     drop(streams);
                     if connected {
                         let _ = events.send(LoopEvent::Disconnected);
-                        (wait, redirects) = (RECONNECT_WAIT_FIRST, 0);
+                        rounds = 0;
+                        redirects = 0;
                     }
                     ended
                 }
@@ -236,9 +249,9 @@ impl Agent {
                             addresses.len() - 1
                         });
                     // Back off, because two members may each name the other as the leader.
-                    let pause = doubling(REDIRECT_WAIT_FIRST, REDIRECT_WAIT_MAX, redirects);
+                    let pause = doubling(REDIRECT_WAIT_FIRST, redirects, REDIRECT_WAIT_MAX);
                     redirects = redirects.saturating_add(1);
-                    rt::sleep(Duration::from_millis(pause)).await;
+                    rt::sleep(pause).await;
                     continue;
                 }
                 SessionEnd::Redirected(_) => {
@@ -260,12 +273,17 @@ impl Agent {
                 }
             }
             next += 1;
-            // Jitter keeps all nodes from reconnecting at the same moment.
-            let spread = rt::random() % (wait / 2 + 1);
-            rt::sleep(Duration::from_millis(wait / 2 + spread)).await;
+            rt::sleep(jitter(doubling(RECONNECT_WAIT_FIRST, rounds, RECONNECT_WAIT_MAX))).await;
             if next % addresses.len().max(1) == 0 {
-                wait = (wait * 2).min(RECONNECT_WAIT_MAX);
+                rounds = rounds.saturating_add(1);
             }
         }
     }
+}
+
+/// Returns a random time between half of `wait` and `wait`, so that the nodes do not all reconnect
+/// at the same moment.
+fn jitter(wait: Duration) -> Duration {
+    let half_ms = wait.as_millis() as u64 / 2;
+    Duration::from_millis(half_ms + rt::random() % (half_ms + 1))
 }

@@ -1,65 +1,67 @@
-//! All limits and intervals of a node. Durations are in milliseconds unless the name or type says
-//! otherwise.
+//! All limits and intervals of the agent.
 use std::time::Duration;
 
 /// The first and the longest back-off before a container restarts (kubelet: `MaxContainerBackOff`).
-pub const RESTART_WAIT_FIRST: u64 = 10_000;
-pub const RESTART_WAIT_MAX: u64 = 300_000;
+pub const RESTART_WAIT_FIRST: Duration = Duration::from_secs(10);
+pub const RESTART_WAIT_MAX: Duration = Duration::from_secs(300);
 /// The back-off is reset for a container that ran this long (kubelet: twice the maximum).
-pub const RESTART_BACKOFF_RESET: u64 = 600_000;
+pub const RESTART_BACKOFF_RESET: Duration = Duration::from_secs(600);
 /// The first and the longest back-off after a failed pull.
-pub const PULL_WAIT_FIRST: u64 = 10_000;
-pub const PULL_WAIT_MAX: u64 = 300_000;
+pub const PULL_WAIT_FIRST: Duration = Duration::from_secs(10);
+pub const PULL_WAIT_MAX: Duration = Duration::from_secs(300);
 /// The first and the longest back-off after any other failed action, report or network update.
-pub const MAKE_WAIT_FIRST: u64 = 1_000;
-pub const MAKE_WAIT_MAX: u64 = 60_000;
+pub const MAKE_WAIT_FIRST: Duration = Duration::from_secs(1);
+pub const MAKE_WAIT_MAX: Duration = Duration::from_secs(60);
 /// The default termination grace period.
-pub const GRACE_SECONDS: u64 = 30;
+pub const GRACE_PERIOD_DEFAULT: Duration = Duration::from_secs(30);
 /// The minimum time between a container's stop signal and SIGKILL (kubelet:
 /// `minimumGracePeriodInSeconds`).
-pub const STOP_GRACE_MIN: u64 = 2_000;
+pub const STOP_GRACE_MIN: Duration = Duration::from_secs(2);
 /// Runs of one container that are kept, so that `logs --previous` works.
 pub const ATTEMPTS_KEPT: usize = 2;
 /// The setup of a pod's volumes gets an Event if this many checks find it unfinished. They are
 /// `MEASURE_EVERY` apart.
-pub const SLOW_MOUNT_CHECKS: u64 = 4;
+pub const SLOW_MOUNT_CHECKS: u32 = 4;
 /// Bytes of a config map or secret file tree in one volume.
 pub const VOLUME_BYTES_MAX: usize = 8 * 1024 * 1024;
 /// The first and the longest back-off between connection attempts. A node must reach a new leader
 /// before that counts it as silent (10 s).
-pub const RECONNECT_WAIT_FIRST: u64 = 200;
-pub const RECONNECT_WAIT_MAX: u64 = 5_000;
+pub const RECONNECT_WAIT_FIRST: Duration = Duration::from_millis(200);
+pub const RECONNECT_WAIT_MAX: Duration = Duration::from_secs(5);
 /// The first and the longest back-off after a member redirects the agent to the leader.
-pub const REDIRECT_WAIT_FIRST: u64 = 50;
-pub const REDIRECT_WAIT_MAX: u64 = 2_000;
+pub const REDIRECT_WAIT_FIRST: Duration = Duration::from_millis(50);
+pub const REDIRECT_WAIT_MAX: Duration = Duration::from_secs(2);
 /// The delay before the agent also tries the next member (RFC 8305 recommends 250 ms for TCP; a
 /// QUIC handshake takes two round trips more on a bad network).
 pub const CONNECT_STAGGER: Duration = Duration::from_millis(500);
 /// How long a starting agent waits for a leader before it uses its state file: if no member
 /// answers, and if one does.
-pub const LEADER_WAIT_SECONDS: u32 = 10;
-pub const ELECTION_WAIT_SECONDS: u32 = 30;
+pub const LEADER_WAIT: Duration = Duration::from_secs(10);
+pub const ELECTION_WAIT: Duration = Duration::from_secs(30);
+/// That wait is counted in steps, so that neither a jump of the clock nor a pause of the process
+/// shortens it.
+pub const LEADER_WAIT_STEP: Duration = Duration::from_secs(1);
 /// Changes are collected for at least this long before the state file is written.
-pub const SAVE_PAUSE_MIN: u64 = 1_000;
+pub const SAVE_PAUSE_MIN: Duration = Duration::from_secs(1);
 /// A large state file is written less often, to stay below this rate. Only the end of a pod is
 /// saved at once.
 pub const SAVE_BYTES_PER_SECOND: u64 = 256 * 1024;
 /// A save that takes longer is reported.
 pub const SAVE_SLOW: Duration = Duration::from_secs(30);
 /// A status report that is not acknowledged within this time is sent again.
-pub const REPORT_AGAIN_AFTER: u64 = 10_000;
+pub const REPORT_AGAIN_AFTER: Duration = Duration::from_secs(10);
 /// The delay before a refused service account token is requested again.
-pub const TOKEN_ASK_AGAIN: u64 = 5_000;
+pub const TOKEN_ASK_AGAIN: Duration = Duration::from_secs(5);
 /// A service account token is renewed after this time, even if it is valid for longer.
-pub const TOKEN_AGE_MAX: u64 = 24 * 3_600_000;
+pub const TOKEN_AGE_MAX: Duration = Duration::from_secs(24 * 3_600);
 /// The burst of Events for one object, and the interval between further Events (client-go:
 /// `EventSourceObjectSpamFilter`).
-pub const EVENTS_BURST: u64 = 25;
-pub const EVENT_EVERY: u64 = 300_000;
+pub const EVENTS_BURST: u32 = 25;
+pub const EVENT_EVERY: Duration = Duration::from_secs(300);
 /// The interval between listings of a pod's containers if nothing changes.
-pub const RELIST_EVERY: u64 = 10_000;
+pub const RELIST_EVERY: Duration = Duration::from_secs(10);
 /// The interval between listings if the runtime does not send events.
-pub const RELIST_WITHOUT_EVENTS: u64 = 1_000;
+pub const RELIST_WITHOUT_EVENTS: Duration = Duration::from_secs(1);
 /// The time after which a listing of containers or images is cancelled.
 pub const LIST_TIMEOUT: Duration = Duration::from_secs(60);
 /// The pause between checks of the runtime and of resource pressure, and how long a check waits for
@@ -83,50 +85,50 @@ pub const PIDS_FREE_PERCENT_MIN: u64 = 5;
 /// `evictionPressureTransitionPeriod`).
 pub const PRESSURE_TRANSITION_PERIOD: Duration = Duration::from_secs(300);
 /// The interval between disk usage measurements of pods that have a storage limit.
-pub const MEASURE_EVERY: u64 = 10_000;
+pub const MEASURE_EVERY: Duration = Duration::from_secs(10);
 /// The interval between updates of the Node's status.
-pub const NODE_STATUS_EVERY: u64 = 60_000;
+pub const NODE_STATUS_EVERY: Duration = Duration::from_secs(60);
 /// The delay of a Node update after the send queue was full or a health check found a change.
-pub const REGISTER_AGAIN: u64 = 1_000;
+pub const REGISTER_AGAIN: Duration = Duration::from_secs(1);
 /// Images that a Node lists, and names of each (kubelet: `nodeStatusMaxImages`,
 /// `MaxNamesPerImageInNodeStatus`).
 pub const NODE_IMAGES_MAX: usize = 50;
 pub const NODE_IMAGE_NAMES_MAX: usize = 5;
 /// The delay of a session's first certificate check, and the interval between later checks.
-pub const CERTIFICATE_ASK_FIRST: u64 = 5_000;
-pub const CERTIFICATE_ASK_EVERY: u64 = 600_000;
+pub const CERTIFICATE_ASK_FIRST: Duration = Duration::from_secs(5);
+pub const CERTIFICATE_ASK_EVERY: Duration = Duration::from_secs(600);
 /// The node's capacity of pods.
 pub const PODS_MAX: u64 = 110;
 /// Bytes of one frame of an exec stream.
 pub const STREAM_FRAME_MAX: usize = 64 * 1024;
 /// Changes of Services are collected for this long and then applied together.
-pub const SERVICE_SETTLE: u64 = 50;
+pub const SERVICE_SETTLE: Duration = Duration::from_millis(50);
 /// The longest time for which changes of routes are collected.
-pub const ROUTES_SETTLE_MAX: u64 = 1_000;
+pub const ROUTES_SETTLE_MAX: Duration = Duration::from_secs(1);
 /// The interval at which routes to other nodes are checked and a few peers are pinged.
-pub const ROUTES_EVERY: u64 = 30_000;
+pub const ROUTES_EVERY: Duration = Duration::from_secs(30);
 /// How long a failed pull is shown as `ErrImagePull` before it is shown as `ImagePullBackOff`.
-pub const ERROR_SHOWN: u64 = 2_000;
+pub const ERROR_SHOWN: Duration = Duration::from_secs(2);
 /// Bytes of an HTTP probe's response that are read.
 pub const PROBE_BODY_MAX: usize = 10 * 1024;
 /// Messages in each of the queues to and from the leader.
 pub const MESSAGE_QUEUE_MAX: usize = 1_024;
 /// The default timeout of session affinity (Kubernetes: three hours).
 pub const SERVICE_AFFINITY_SECONDS: u64 = 10_800;
-/// Milliseconds between checks whether a process has taken or released the port of a load balancer.
-pub const SERVICE_PORTS_EVERY: u64 = 30_000;
+/// The interval between checks whether a process has taken or released the port of a load balancer.
+pub const SERVICE_PORTS_EVERY: Duration = Duration::from_secs(30);
 /// Concurrent streams from members. A session allows a few more, so that the agent can send a
 /// refusal.
 pub const STREAMS_MAX: usize = 240;
 /// The timeout for receiving a stream's header, and for sending a refusal.
-pub const STREAM_HEAD_WAIT: u64 = 10_000;
+pub const STREAM_HEAD_WAIT: Duration = Duration::from_secs(10);
 /// A stream on which no byte moves for this long is ended (kubelet's
 /// `streamingConnectionIdleTimeout`).
-pub const STREAM_IDLE_MAX: u64 = 4 * 3_600_000;
+pub const STREAM_IDLE_MAX: Duration = Duration::from_secs(4 * 3_600);
 /// How long a client may keep sending after a forwarded port has closed its side.
-pub const STREAM_LINGER: u64 = 10_000;
+pub const STREAM_LINGER: Duration = Duration::from_secs(10);
 /// The intervals at which a followed log is polled for new lines, and its container for its state.
-pub const LOG_FOLLOW_EVERY: u64 = 100;
-pub const LOG_STATE_EVERY: u64 = 1_000;
+pub const LOG_FOLLOW_EVERY: Duration = Duration::from_millis(100);
+pub const LOG_STATE_EVERY: Duration = Duration::from_secs(1);
 /// Bytes of a partial log line that are buffered. A longer line is sent in pieces.
 pub const LOG_JOIN_MAX: usize = 1024 * 1024;

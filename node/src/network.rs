@@ -12,6 +12,9 @@ use std::future::Future;
 use std::path::PathBuf;
 use std::pin::Pin;
 
+/// The label that names the Service of an EndpointSlice.
+pub(crate) const SERVICE_NAME_LABEL: &str = "kubernetes.io/service-name";
+
 pub type NetworkFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// The network namespace and addresses of a pod.

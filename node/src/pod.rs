@@ -1,5 +1,6 @@
 //! The pure logic of one pod: its spec, its observed state, the next actions, and its status. These
 //! modules do no I/O.
+pub mod action_key;
 pub mod admission;
 pub mod api_servers;
 pub mod backoff;

@@ -6,11 +6,13 @@ use crate::image::ImageError;
 use crate::network::error::NetworkError;
 use crate::pod::resources::Limits;
 use crate::system_error::SystemError;
+use model::revision::Millis;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::path::PathBuf;
 use std::pin::Pin;
+use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::mpsc::UnboundedReceiver;
 
@@ -56,7 +58,7 @@ pub enum RuntimeError {
 /// Describes the runtime, for the node's `nodeInfo` and conditions.
 #[derive(Clone, Debug, Default)]
 pub struct RuntimeInfo {
-    /// `oci`, `process`, `cri`.
+    /// `oci`, `process` or `cri`. It is only shown: the fields below say what the runtime can do.
     pub name: String,
     pub version: String,
     /// The scheme of container ids.
@@ -65,6 +67,17 @@ pub struct RuntimeInfo {
     pub pod_network: bool,
     /// The runtime supports `events`. Otherwise the caller must poll.
     pub events: bool,
+    /// The runtime may give pods addresses outside the node's podCIDR.
+    pub foreign_addresses: bool,
+    /// Containers are plain processes of the machine, so they have no mounts and cannot use cluster
+    /// IPs.
+    pub plain_processes: bool,
+    /// The runtime accepts mounts with `recursiveReadOnly`.
+    pub recursive_read_only: bool,
+    /// The runtime applies `supplementalGroupsPolicy`.
+    pub groups_policy: bool,
+    /// The machine enforces SELinux labels.
+    pub se_linux: bool,
     /// The runtime's limitations on this host, as sentences for the operator.
     pub limitations: Vec<String>,
 }
@@ -243,8 +256,9 @@ impl ContainerSpec {
     }
 
     pub fn set_limits(&mut self, limits: Limits) {
-        (self.cpu_shares, self.cpu_quota, self.memory_bytes) =
-            (limits.cpu_shares, limits.cpu_quota, limits.memory_bytes);
+        self.cpu_shares = limits.cpu_shares;
+        self.cpu_quota = limits.cpu_quota;
+        self.memory_bytes = limits.memory_bytes;
     }
 }
 
@@ -278,8 +292,7 @@ pub struct SandboxView {
     pub attempt: u32,
     pub ready: bool,
     pub ips: Vec<String>,
-    /// Milliseconds since the epoch.
-    pub created: u64,
+    pub created: Millis,
     pub containers: Vec<ContainerView>,
 }
 
@@ -298,7 +311,7 @@ pub struct ContainerView {
     pub resources: serde_json::Value,
     /// `None` if the runtime does not report it.
     pub user: Option<User>,
-    pub started: Option<u64>,
+    pub started: Option<Millis>,
     pub end: Option<ContainerExit>,
 }
 
@@ -335,7 +348,7 @@ pub struct ContainerExit {
     pub signal: i32,
     pub reason: String,
     pub message: String,
-    pub finished: u64,
+    pub finished: Millis,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -371,9 +384,9 @@ pub trait Runtime: Send + Sync {
     fn create<'a>(&'a self, sandbox: &'a str, spec: ContainerSpec) -> RuntimeFuture<'a, String>;
     /// Starts a created container. A container runs only once, so a second call fails.
     fn start<'a>(&'a self, container: &'a str) -> RuntimeFuture<'a, ()>;
-    /// Sends the stop signal, and SIGKILL after `grace` milliseconds. Returns when the container
+    /// Sends the stop signal, and SIGKILL after `grace`. Returns when the container
     /// has exited.
-    fn stop<'a>(&'a self, container: &'a str, grace: u64) -> RuntimeFuture<'a, ()>;
+    fn stop<'a>(&'a self, container: &'a str, grace: Duration) -> RuntimeFuture<'a, ()>;
     /// Opens and closes a connection from the node, for a TCP probe.
     fn probe_tcp<'a>(
         &'a self,

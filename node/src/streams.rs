@@ -12,6 +12,7 @@ use futures::future::{Either, select};
 use link::error::LinkError;
 use link::message::{NodeStream, StreamReply};
 use link::session::{Receiver, Sender, Session};
+use model::revision::Millis;
 use std::sync::Arc;
 use std::time::Duration;
 use target::{Target, refuse};
@@ -41,8 +42,7 @@ pub async fn serve(session: Session, runtime: Arc<dyn Runtime>) {
 }
 
 async fn serve_stream(mut sender: Sender, mut receiver: Receiver, runtime: Arc<dyn Runtime>) {
-    let head =
-        rt::timeout(Duration::from_millis(STREAM_HEAD_WAIT), receiver.json::<NodeStream>()).await;
+    let head = rt::timeout(STREAM_HEAD_WAIT, receiver.json::<NodeStream>()).await;
     let head = match head {
         Some(Ok(Some(head))) => head,
         Some(Ok(None) | Err(LinkError::Closed(_))) => return,
@@ -75,11 +75,11 @@ async fn serve_stream(mut sender: Sender, mut receiver: Receiver, runtime: Arc<d
 }
 
 async fn reject(sender: &mut Sender, reply: &StreamReply) {
-    let saying = async {
+    let sending = async {
         sender.json(reply).await?;
         sender.finish().await
     };
-    if let Some(Err(error)) = rt::timeout(Duration::from_millis(STREAM_HEAD_WAIT), saying).await {
+    if let Some(Err(error)) = rt::timeout(STREAM_HEAD_WAIT, sending).await {
         tracing::debug!(%error, "cannot send the error reply of a stream");
     }
 }
@@ -108,10 +108,9 @@ async fn open(head: NodeStream, runtime: &Arc<dyn Runtime>) -> Result<OpenedStre
             let sandboxes = target.sandboxes(runtime.as_ref()).await?;
             let view = target::log_source(&sandboxes, &target, &container, previous)?;
             let uid = sandboxes.last().map(|sandbox| sandbox.uid.clone()).unwrap_or_default();
-            let since = since_seconds
-                .map(|seconds| rt::wall().0.saturating_sub(seconds.saturating_mul(1_000)));
+            let since = since_seconds.map(|seconds| rt::wall() - Duration::from_secs(seconds));
             let options = log_text::LogOptions {
-                since: since.max(since_time),
+                since: since.max(since_time.map(Millis)),
                 timestamps,
                 limit: limit_bytes,
                 ..Default::default()

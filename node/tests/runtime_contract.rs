@@ -94,7 +94,7 @@ async fn exit_codes(host: &impl Host, runtime: &dyn Runtime) {
 
     assert!(runtime.start(&failing).await.is_err(), "a container runs only once");
     assert!(matches!(exec(runtime, &failing).await, Err(RuntimeError::State(_))));
-    runtime.stop(&failing, 0).await.expect("succeeds");
+    runtime.stop(&failing, Duration::ZERO).await.expect("succeeds");
     assert_eq!(view(runtime, &pod.uid).await, ended);
     for _ in 0..2 {
         runtime.remove(&failing).await.expect("succeeds");
@@ -155,7 +155,10 @@ async fn unknown_names(host: &impl Host, runtime: &dyn Runtime) {
         "{results:?}"
     );
     // CRI leaves the choice to the runtime.
-    assert!(matches!(runtime.stop("nothing", 0).await, Ok(()) | Err(RuntimeError::NotFound(_))));
+    assert!(matches!(
+        runtime.stop("nothing", Duration::ZERO).await,
+        Ok(()) | Err(RuntimeError::NotFound(_))
+    ));
     runtime.remove("nothing").await.expect("succeeds");
     runtime.stop_sandbox("nothing").await.expect("succeeds");
     runtime.remove_sandbox(&id).await.expect("removes");
@@ -175,7 +178,7 @@ async fn restart_of_the_agent(host: &impl Host, first: Box<dyn Runtime>) {
     let events = second.events();
     assert_eq!(events.is_some(), second.info().events);
     assert_eq!(view(&*second, &pod.uid).await, before);
-    second.stop(&container, 0).await.expect("kills");
+    second.stop(&container, Duration::ZERO).await.expect("kills");
     assert_eq!(
         exits(&view(&*second, &pod.uid).await),
         [Some((137, "Error"))],

@@ -43,7 +43,7 @@ pub(crate) async fn check(
         last = stats().await;
     }
     let elapsed = rt::now().since(began);
-    runtime.stop(&busy, 0).await.expect("stops");
+    runtime.stop(&busy, Duration::ZERO).await.expect("stops");
     let after_exit = stats().await;
     runtime.remove_sandbox(&sandbox).await.expect("removes");
 

@@ -362,8 +362,7 @@ fn open_dns(node: &str, dir: &Path, binary: &Path, runtime: &RuntimeInfo) -> Arc
     if !runtime.pod_network || !nix::unistd::geteuid().is_root() {
         return Arc::new(NoDns);
     }
-    // A CRI runtime may take pod addresses from a range outside the node's podCIDR.
-    Arc::new(name_server(node, dir, binary, runtime.name == "cri"))
+    Arc::new(name_server(node, dir, binary, runtime.foreign_addresses))
 }
 
 fn name_server(node: &str, dir: &Path, binary: &Path, foreign_pods: bool) -> DnsSupervisor {

@@ -5,6 +5,7 @@ mod devices;
 pub mod embedded;
 pub mod oci;
 pub mod process;
+mod se_linux;
 mod seccomp;
 pub(crate) mod stats;
 mod termination;

@@ -108,7 +108,7 @@ async fn output_and_signals(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
         }
     }
     limits_change(runtime, &uid, &two).await;
-    runtime.stop(&two, 5_000).await.expect("stops");
+    runtime.stop(&two, Duration::from_secs(5)).await.expect("stops");
     let done = until(runtime, &uid, "stops", |view| {
         view.containers.iter().any(|c| c.id == two && c.end.is_some())
     })
@@ -143,7 +143,7 @@ async fn kill_after_grace_period(
         .expect("creates");
     runtime.start(&three).await.expect("starts");
     rt::sleep(Duration::from_millis(200)).await;
-    runtime.stop(&three, 200).await.expect("kills");
+    runtime.stop(&three, Duration::from_millis(200)).await.expect("kills");
     let done = until(runtime, uid, "killed", |view| {
         view.containers.iter().any(|c| c.id == three && c.end.is_some())
     })
@@ -233,7 +233,7 @@ async fn replacement(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
     let seen = until(runtime, &uid, "the sandbox is lost", |view| !view.ready).await;
     let (one, end) = (&seen.containers[0], seen.containers[0].end.clone().expect("an end"));
     assert!(
-        end.finished >= one.started.expect("a start") + 250,
+        end.finished >= one.started.expect("a start") + Duration::from_millis(250),
         "it ended when its shim was lost: {one:?}"
     );
     let again = view(runtime, &uid).await.containers[0].end.clone();
@@ -263,7 +263,7 @@ async fn stop_signal_is_used(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
     let one = runtime.create(&id, spec).await.expect("creates");
     runtime.start(&one).await.expect("starts");
     rt::sleep(Duration::from_millis(300)).await;
-    runtime.stop(&one, 5_000).await.expect("stops");
+    runtime.stop(&one, Duration::from_secs(5)).await.expect("stops");
     let end = view(runtime, &uid).await.containers[0].end.clone();
     assert_eq!(end.map(|end| end.code), Some(5));
     runtime.remove_sandbox(&id).await.expect("removes");
@@ -395,7 +395,7 @@ async fn check_runtime(fixture: RuntimeFixture, port: u16) {
         stop_signal_is_used(&fixture, &*runtime).await;
         shim_never_blocks(&fixture, &*runtime, !runtime.info().pod_network).await;
     }
-    if runtime.info().name != "process" {
+    if !runtime.info().plain_processes {
         isolation::devices(&fixture, &*runtime).await;
         isolation::limits(&fixture, &*runtime).await;
         isolation::pod_limits(&fixture, &*runtime).await;

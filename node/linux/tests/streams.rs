@@ -6,6 +6,7 @@ use link::memory::pair;
 use link::message::{ExecExit, NodeStream, StreamReply};
 use link::peer::Peer;
 use link::session::{Receiver, Sender, Session};
+use model::revision::Millis;
 use node::pod::resources::Limits;
 use node::runtime::{
     BoxDuplex, ContainerExit, ContainerSpec, ContainerView, Credentials, ExecSpec, ImageInfo,
@@ -69,7 +70,7 @@ impl Runtime for FakeRuntime {
     fn start<'a>(&'a self, _: &'a str) -> RuntimeFuture<'a, ()> {
         not_here()
     }
-    fn stop<'a>(&'a self, _: &'a str, _: u64) -> RuntimeFuture<'a, ()> {
+    fn stop<'a>(&'a self, _: &'a str, _: Duration) -> RuntimeFuture<'a, ()> {
         not_here()
     }
     fn resize<'a>(&'a self, _: &'a str, _: Limits) -> RuntimeFuture<'a, ()> {
@@ -117,7 +118,7 @@ fn container(name: &str, attempt: u32, log: &Path) -> ContainerView {
         name: name.into(),
         attempt,
         log: log.into(),
-        started: Some(1),
+        started: Some(Millis(1)),
         ..ContainerView::default()
     }
 }

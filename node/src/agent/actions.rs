@@ -5,6 +5,7 @@ mod prober;
 mod runtime_spec;
 
 use super::events::Event;
+use super::health;
 use super::resolver::{self, PodDefaults};
 use crate::image::reference::Reference;
 use crate::limits::STOP_GRACE_MIN;
@@ -21,9 +22,9 @@ use crate::volume::Volumes;
 use crate::volume::driver::{self, VolumeDriver};
 use model::reserved_names::API_SERVERS_VARIABLE;
 use runtime_spec::{StartOptions, log_dir};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc::UnboundedSender;
@@ -61,8 +62,15 @@ impl PodInterfaces {
         Ok(pods.into_values().collect())
     }
 
+    /// The uids of the pods that have a sandbox or volumes on this node and are not `known`.
+    pub(crate) async fn unknown_pods(&self, known: &[String]) -> Result<BTreeSet<String>, String> {
+        let views = health::with_timeout(self.runtime.list(None)).await?;
+        let uids = views.into_iter().map(|view| view.uid).chain(self.pods_with_volumes());
+        Ok(uids.filter(|uid| !known.contains(uid)).collect())
+    }
+
     /// The uids of the pods that have volumes on this node, perhaps with repetitions. May block.
-    pub(crate) fn pods_with_volumes(&self) -> Vec<String> {
+    fn pods_with_volumes(&self) -> Vec<String> {
         self.drivers.iter().flat_map(|driver| driver.pods()).chain(self.volumes.uids()).collect()
     }
 
@@ -122,24 +130,6 @@ pub(crate) enum ActionResult {
     Removed(Result<(), String>),
 }
 
-/// The key of a running action in `Observed::busy`. A stop is recorded in `Observed::stopping`
-/// instead.
-#[must_use]
-pub(crate) fn busy_key(action: &Action) -> Option<String> {
-    Some(match action {
-        Action::Volumes => "volumes".into(),
-        Action::RunSandbox { .. } | Action::StopSandbox { .. } => "sandbox".into(),
-        Action::Image { container } => format!("image/{container}"),
-        Action::Start { container, .. } => format!("start/{container}"),
-        Action::Discard { id } | Action::RemoveSandbox { id } => format!("discard/{id}"),
-        Action::Probe { container, kind, .. } => format!("probe/{container}/{}", kind.name()),
-        Action::Remove => "remove".into(),
-        Action::Resize { id, .. } => format!("resize/{id}"),
-        Action::PreStop { id, .. } => format!("hook/{id}"),
-        Action::Stop { .. } => return None,
-    })
-}
-
 impl ActionResult {
     /// The Event for a failed action. Pulls, container starts and probes record their own, more
     /// detailed Events.
@@ -176,32 +166,7 @@ async fn dispatch(interfaces: &PodInterfaces, request: &ActionRequest) -> Action
     match &request.action {
         Action::Volumes => ActionResult::Volumes(set_up_volumes(interfaces, request).await),
         Action::RunSandbox { attempt } => {
-            // The task that applies a new podCIDR may not have run yet.
-            request.pod_cidr.iter().for_each(|cidr| interfaces.set_pod_cidr(cidr));
-            if *attempt > 0 {
-                let message = "Pod sandbox changed, it will be killed and re-created.";
-                request.record_event(Event::normal("SandboxChanged", "", message.into()));
-            }
-            for warning in resolver::pod_dns(&request.pod, &request.defaults).1 {
-                request.record_event(Event::warning("DNSConfigForming", "", warning));
-            }
-            ActionResult::Sandbox(
-                match runtime_spec::sandbox(
-                    &request.pod,
-                    *attempt,
-                    &interfaces.logs,
-                    &request.defaults,
-                ) {
-                    Ok(spec) => {
-                        run_sandbox(
-                            runtime,
-                            SandboxSpec { address: request.previous_address, ..spec },
-                        )
-                        .await
-                    }
-                    Err(error) => Err(RuntimeError::Config(error)),
-                },
-            )
+            ActionResult::Sandbox(run_sandbox(interfaces, request, *attempt).await)
         }
         Action::Image { container } => ActionResult::Image(
             container.clone(),
@@ -255,7 +220,27 @@ async fn dispatch(interfaces: &PodInterfaces, request: &ActionRequest) -> Action
 
 /// Creates a pod's sandbox. Earlier sandboxes are stopped first, because they still hold their
 /// addresses and host ports.
-async fn run_sandbox(runtime: &dyn Runtime, spec: SandboxSpec) -> Result<(), RuntimeError> {
+async fn run_sandbox(
+    interfaces: &PodInterfaces,
+    request: &ActionRequest,
+    attempt: u32,
+) -> Result<(), RuntimeError> {
+    // The task that applies a new podCIDR may not have run yet.
+    if let Some(cidr) = &request.pod_cidr {
+        interfaces.set_pod_cidr(cidr);
+    }
+    if attempt > 0 {
+        let message = "Pod sandbox changed, it will be killed and re-created.";
+        request.record_event(Event::normal("SandboxChanged", "", message.into()));
+    }
+    for warning in resolver::pod_dns(&request.pod, &request.defaults).1 {
+        request.record_event(Event::warning("DNSConfigForming", "", warning));
+    }
+
+    let spec = runtime_spec::sandbox(&request.pod, attempt, &interfaces.logs, &request.defaults)
+        .map_err(RuntimeError::Config)?;
+    let spec = SandboxSpec { address: request.previous_address, ..spec };
+    let runtime = &*interfaces.runtime;
     for old in runtime.list(Some(&spec.uid)).await? {
         runtime.stop_sandbox(&old.id).await?;
     }
@@ -266,9 +251,11 @@ async fn run_sandbox(runtime: &dyn Runtime, spec: SandboxSpec) -> Result<(), Run
 pub(crate) async fn disk_usage(interfaces: &PodInterfaces, pod: &Pod) -> DiskUsage {
     let mut used = interfaces.volumes.used(pod, &log_dir(&interfaces.logs, pod));
     match interfaces.runtime.writable_layer_bytes(&pod.metadata.uid).await {
-        Ok(written) => written
-            .into_iter()
-            .for_each(|(name, bytes)| *used.containers.entry(name).or_insert(0) += bytes),
+        Ok(written) => {
+            for (name, bytes) in written {
+                *used.containers.entry(name).or_insert(0) += bytes;
+            }
+        }
         Err(error) => {
             tracing::warn!(
                 pod = pod.metadata.name, %error,
@@ -506,16 +493,17 @@ async fn create_and_start(
     level: u32,
 ) -> Result<(), RuntimeError> {
     let container = request.container(name)?;
+    let runtime = interfaces.runtime.info();
     let features = NodeFeatures {
-        se_linux: Path::new("/sys/fs/selinux/enforce").exists(),
-        recursive_read_only: interfaces.runtime.info().name != "cri",
+        se_linux: runtime.se_linux,
+        recursive_read_only: runtime.recursive_read_only,
     };
     if let Some(error) = find_unsupported(&request.pod, container, features) {
         return Err(RuntimeError::Config(error));
     }
     let mut env =
         env::resolve(&request.pod, container, &request.sources).map_err(RuntimeError::Config)?;
-    if interfaces.runtime.info().name == "process" {
+    if runtime.plain_processes {
         env.push((API_SERVERS_VARIABLE.into(), api_servers(&request.sources.api_slices)));
     }
     if Reference::parse(&container.image).is_ok_and(|reference| reference.is_builtin()) {
@@ -550,10 +538,7 @@ async fn create_and_start(
             name,
             format!("PostStartHook failed: {error}"),
         ));
-        interfaces
-            .runtime
-            .stop(&id, (request.pod.grace_seconds() * 1_000).max(STOP_GRACE_MIN))
-            .await?;
+        interfaces.runtime.stop(&id, request.pod.grace_period().max(STOP_GRACE_MIN)).await?;
     }
     Ok(())
 }
@@ -573,7 +558,7 @@ async fn run_probe(
         id,
         &request.ip,
         handler,
-        probe::timeout_ms(handler),
+        probe::timeout(handler),
     )
     .await;
     if let Err(error) = &answer {
@@ -593,15 +578,15 @@ async fn run_pre_stop_hook(
     request: &ActionRequest,
     name: &str,
     id: &str,
-    grace: u64,
+    grace: Duration,
 ) {
     let Some(container) = request.pod.container(name) else { return };
     let Some(hook) = &container.lifecycle.pre_stop else { return };
     let handler = prober::run_handler(&*interfaces.runtime, container, id, &request.ip, hook);
-    let error = match rt::timeout(Duration::from_millis(grace), handler).await {
+    let error = match rt::timeout(grace, handler).await {
         Some(Ok(())) => return,
         Some(Err(error)) => error,
-        None => format!("it did not end within the grace period of {} s", grace / 1_000),
+        None => format!("it did not end within the grace period of {} s", grace.as_secs()),
     };
     request.record_event(Event::warning(
         "FailedPreStopHook",

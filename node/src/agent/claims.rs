@@ -2,13 +2,15 @@
 //! volumes. Pure.
 use super::object_cache::{ObjectCache, ObjectKey};
 use crate::limits::{MAKE_WAIT_FIRST, MAKE_WAIT_MAX};
-use crate::pod::backoff::doubling;
 use crate::pod::spec::{Pod, Volume};
 use api::kinds::core::persistent_volume::reclaim_node;
-use api::unstructured::{list, text};
+use api::typed::core_v1::{PersistentVolume, PersistentVolumeClaim};
+use api::typed::meta_v1::OwnerReference;
 use api::volume_binding::local_path;
 use api::volume_binding::objects::{CLAIMS, VOLUMES, affinity_matches};
+use model::backoff::doubling;
 use model::object::facet::labels;
+use model::revision::Millis;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,6 +21,12 @@ pub(crate) fn of_pod(pod: &Pod) -> impl Iterator<Item = (&Volume, ObjectKey)> {
         let name = named.unwrap_or_else(|| format!("{}-{}", pod.metadata.name, volume.name));
         (volume, ObjectKey::new(CLAIMS, &pod.metadata.namespace, &name))
     })
+}
+
+/// Returns the key of the claim that the volume is bound to.
+pub(crate) fn of_volume(volume: PersistentVolume<'_>) -> ObjectKey {
+    let claim = volume.spec().claim_ref();
+    ObjectKey::new(CLAIMS, claim.namespace(), claim.name())
 }
 
 /// Returns the volume of the claim `key`. It repeats the scheduler's checks, which a pod with
@@ -35,33 +43,36 @@ pub(crate) fn resolve(
     in_use: impl Fn() -> bool,
 ) -> Result<Value, String> {
     let refuse = |problem: &str| Err(format!("persistentvolumeclaim {:?} {problem}", key.name));
-    let Some(claim) = cache.get(key) else { return refuse("not found") };
-    let controls =
-        |reference: &Value| reference["controller"] == true && reference["uid"].as_str() == owner;
-    if owner.is_some() && !list(claim, "/metadata/ownerReferences").iter().any(controls) {
+    let Some(claim) = cache.get(key).map(PersistentVolumeClaim::new) else {
+        return refuse("not found");
+    };
+    let controls = |reference: OwnerReference<'_>| {
+        reference.controller() == Some(true) && Some(reference.uid()) == owner
+    };
+    if owner.is_some() && !claim.metadata().owner_references().iter().any(controls) {
         return refuse("was not created for this pod; delete the claim, or rename the volume");
     }
-    let volume = cache.get(&ObjectKey::new(VOLUMES, "", text(claim, "/spec/volumeName")));
+    let volume = cache
+        .get(&ObjectKey::new(VOLUMES, "", claim.spec().volume_name()))
+        .map(PersistentVolume::new);
     let Some(volume) =
-        volume.filter(|volume| volume["spec"]["claimRef"]["uid"] == claim["metadata"]["uid"])
+        volume.filter(|volume| volume.spec().claim_ref().uid() == claim.metadata().uid())
     else {
         return refuse("is not bound; the claim's events say why");
     };
-    let labels = cache
-        .get(&ObjectKey::new("nodes", "", node))
-        .map(|node| labels(&node["metadata"]["labels"]));
-    let selected = || affinity_matches(volume, node, &labels.unwrap_or_default());
-    if !local_path::node_of(volume).map_or_else(selected, |home| home == node) {
+    let labels = cache.node(node).map(|node| labels(node.metadata().labels().json()));
+    let selected = || affinity_matches(volume.json(), node, &labels.unwrap_or_default());
+    if !local_path::node_of(volume.json()).map_or_else(selected, |home| home == node) {
         refuse(
             "has a volume whose nodeAffinity excludes this node; let the scheduler choose the \
              pod's node",
         )
-    } else if volume["spec"]["volumeMode"] == "Block" {
+    } else if volume.spec().volume_mode() == "Block" {
         refuse("has volumeMode Block, which this node does not support")
-    } else if text(claim, "/spec/accessModes/0") == "ReadWriteOncePod" && in_use() {
+    } else if claim.spec().access_modes().first() == Some("ReadWriteOncePod") && in_use() {
         refuse("has the access mode ReadWriteOncePod and is already in use by another pod")
     } else {
-        Ok(volume.clone())
+        Ok(volume.json().clone())
     }
 }
 
@@ -73,7 +84,7 @@ pub(crate) struct Reclaims {
     pub(crate) current: bool,
     running: BTreeSet<String>,
     /// By volume name: the number of attempts, and the earliest time of the next.
-    attempts: BTreeMap<String, (u32, u64)>,
+    attempts: BTreeMap<String, (u32, Millis)>,
 }
 
 impl Reclaims {
@@ -82,26 +93,28 @@ impl Reclaims {
         &mut self,
         cache: &ObjectCache,
         node: &str,
-        blocked: impl Fn(&Value) -> bool,
-        now: u64,
+        blocked: impl Fn(PersistentVolume<'_>) -> bool,
+        now: Millis,
     ) -> Vec<Value> {
         let released =
             cache.list(VOLUMES).filter(|volume| self.current && reclaim_node(volume) == Some(node));
-        let mut released: BTreeMap<&str, &Value> =
-            released.map(|volume| (text(volume, "/metadata/name"), volume)).collect();
+        let mut released: BTreeMap<&str, &Value> = released
+            .map(|volume| (PersistentVolume::new(volume).metadata().name(), volume))
+            .collect();
         self.attempts.retain(|name, _| released.contains_key(name.as_str()));
         released.retain(|name, volume| {
             let due = self.attempts.get(*name).is_none_or(|(_, next)| *next <= now);
-            due && !blocked(volume) && self.running.insert((*name).to_owned())
+            due && !blocked(PersistentVolume::new(volume))
+                && self.running.insert((*name).to_owned())
         });
         released.into_values().cloned().collect()
     }
 
     /// Schedules another attempt even after a success, because its report may get lost.
-    pub(crate) fn finish(&mut self, name: &str, now: u64) {
+    pub(crate) fn finish(&mut self, name: &str, now: Millis) {
         self.running.remove(name);
         let (count, next) = self.attempts.entry(name.to_owned()).or_default();
-        *next = now + doubling(MAKE_WAIT_FIRST, MAKE_WAIT_MAX, *count);
+        *next = now + doubling(MAKE_WAIT_FIRST, *count, MAKE_WAIT_MAX);
         *count = count.saturating_add(1);
     }
 }
@@ -111,7 +124,7 @@ impl Reclaims {
 pub(crate) struct VolumeHealth {
     /// The number of checks that have found the current setup, or the current call of the driver's
     /// check, unfinished.
-    pub(crate) unfinished: u64,
+    pub(crate) unfinished: u32,
     pub(crate) checking: bool,
     /// The problem that was reported last.
     pub(crate) problem: Option<String>,

@@ -2,6 +2,8 @@
 //! rate for each object (client-go: `EventCorrelator`). Pure.
 use crate::limits::{EVENT_EVERY, EVENTS_BURST};
 use crate::pod::spec::{Container, Pod};
+use crate::pod::status::container_statuses;
+use api::typed::core_v1::{ObjectReference, PodStatus, Service};
 use model::revision::Millis;
 use serde_json::{Value, json};
 use std::borrow::Cow;
@@ -39,24 +41,20 @@ impl Event {
 
 /// `BackOff` Events for the containers that are in back-off in `status` and were not in `before`.
 #[must_use]
-pub(crate) fn back_offs(before: Option<&Value>, status: &Value) -> Vec<Event> {
+pub(crate) fn back_offs(before: Option<PodStatus<'_>>, status: PodStatus<'_>) -> Vec<Event> {
     let mut events = Vec::new();
-    for list in ["initContainerStatuses", "containerStatuses"] {
-        let containers = |status: &Value| status[list].as_array().cloned().unwrap_or_default();
-        let known = before.map(containers).unwrap_or_default();
-        for container in containers(status) {
-            let waiting = &container["state"]["waiting"];
-            let same = |old: &Value| {
-                old["name"] == container["name"] && old["state"]["waiting"] == *waiting
-            };
-            let name = container["name"].as_str().unwrap_or_default();
-            let message = waiting["message"].as_str().unwrap_or_default().to_owned();
-            match waiting["reason"].as_str() {
-                _ if known.iter().any(same) => {}
-                Some("CrashLoopBackOff") => events.push(Event::warning("BackOff", name, message)),
-                Some("ImagePullBackOff") => events.push(Event::normal("BackOff", name, message)),
-                _ => {}
-            }
+    for container in container_statuses(status) {
+        let (name, waiting) = (container.name(), container.state().waiting());
+        let is_known = before
+            .into_iter()
+            .flat_map(container_statuses)
+            .any(|old| old.name() == name && old.state().waiting().json() == waiting.json());
+        let message = || waiting.message().to_owned();
+        match waiting.reason() {
+            _ if is_known => {}
+            "CrashLoopBackOff" => events.push(Event::warning("BackOff", name, message())),
+            "ImagePullBackOff" => events.push(Event::normal("BackOff", name, message())),
+            _ => {}
         }
     }
     events
@@ -65,18 +63,19 @@ pub(crate) fn back_offs(before: Option<&Value>, status: &Value) -> Vec<Event> {
 /// Counts and rate-limits Events.
 #[derive(Debug, Default)]
 pub(crate) struct EventRecorder {
-    counts: BTreeMap<String, (u64, u64)>,
+    /// By Event name: the first time and the count.
+    counts: BTreeMap<String, (Millis, u64)>,
     /// By object uid: the time at which its token bucket is full again.
-    full_at: BTreeMap<String, u64>,
+    full_at: BTreeMap<String, Millis>,
 }
 
 impl EventRecorder {
     /// Takes a token from the object's bucket, which holds `EVENTS_BURST` and gains one each
     /// `EVENT_EVERY`.
-    fn take_token(&mut self, uid: &str, now: u64) -> bool {
+    fn take_token(&mut self, uid: &str, now: Millis) -> bool {
         self.full_at.retain(|_, until| *until > now);
         let until = self.full_at.get(uid).copied().unwrap_or(now) + EVENT_EVERY;
-        let allowed = until <= now + EVENTS_BURST * EVENT_EVERY;
+        let allowed = until <= now + EVENT_EVERY * EVENTS_BURST;
         if allowed {
             self.full_at.insert(uid.to_owned(), until);
         }
@@ -90,7 +89,7 @@ impl EventRecorder {
         node: &str,
         pod: &Pod,
         event: &Event,
-        now: u64,
+        now: Millis,
     ) -> Option<Value> {
         let meta = &pod.metadata;
         let among = |list: &[Container]| list.iter().any(|one| one.name == event.container);
@@ -104,14 +103,15 @@ impl EventRecorder {
             "uid": meta.uid,
         });
         if !event.container.is_empty() {
-            involved["fieldPath"] = format!("spec.{list}{{{}}}", event.container).into();
+            let path = format!("spec.{list}{{{}}}", event.container);
+            ObjectReference::FIELD.field_path().set(&mut involved, path);
         }
         self.build(node, &involved, event, now)
     }
 
     /// The Event object for the node. As in the kubelet, the uid is the node's name and the
     /// namespace is `default`.
-    pub(crate) fn node_event(&mut self, node: &str, event: &Event, now: u64) -> Option<Value> {
+    pub(crate) fn node_event(&mut self, node: &str, event: &Event, now: Millis) -> Option<Value> {
         self.build(
             node,
             &json!({"apiVersion": "v1", "kind": "Node", "name": node, "uid": node}),
@@ -124,39 +124,39 @@ impl EventRecorder {
     pub(crate) fn service_event(
         &mut self,
         node: &str,
-        service: &Value,
+        service: Service<'_>,
         event: &Event,
-        now: u64,
+        now: Millis,
     ) -> Option<Value> {
-        let meta = &service["metadata"];
+        let meta = service.metadata();
         let involved = json!({"apiVersion": "v1", "kind": "Service",
-            "namespace": meta["namespace"], "name": meta["name"], "uid": meta["uid"]});
+            "namespace": meta.namespace(), "name": meta.name(), "uid": meta.uid()});
         self.build(node, &involved, event, now)
     }
 
-    fn build(&mut self, node: &str, involved: &Value, event: &Event, now: u64) -> Option<Value> {
-        let text = |field: &str| involved[field].as_str().unwrap_or_default();
+    fn build(&mut self, node: &str, involved: &Value, event: &Event, now: Millis) -> Option<Value> {
+        let object = ObjectReference::new(involved);
         let Event { kind, reason, message, container } = event;
         let digest = crate::image::digest_of(
-            format!("{} {reason} {container} {message}", text("uid")).as_bytes(),
+            format!("{} {reason} {container} {message}", object.uid()).as_bytes(),
         );
-        let name = format!("{}.{}", text("name"), &digest["sha256:".len()..][..16]);
+        let name = format!("{}.{}", object.name(), &digest["sha256:".len()..][..16]);
         if self.counts.len() >= REMEMBERED_MAX && !self.counts.contains_key(&name) {
             self.counts.clear();
         }
         let (first, count) = self.counts.entry(name.clone()).or_insert((now, 0));
         *count += 1;
         let (first, count) = (*first, *count);
-        if !self.take_token(text("uid"), now) {
+        if !self.take_token(object.uid(), now) {
             return None;
         }
-        let namespace = involved["namespace"].as_str().unwrap_or("default");
+        let namespace = if object.namespace().is_empty() { "default" } else { object.namespace() };
         Some(json!({
             "apiVersion": "v1", "kind": "Event",
             "metadata": {"namespace": namespace, "name": name},
             "involvedObject": involved, "type": kind, "reason": reason, "message": message,
-            "count": count, "firstTimestamp": Millis(first).rfc3339(),
-            "lastTimestamp": Millis(now).rfc3339(), "eventTime": null,
+            "count": count, "firstTimestamp": first.rfc3339(),
+            "lastTimestamp": now.rfc3339(), "eventTime": null,
             "source": {"component": "rutter-node", "host": node},
             "reportingComponent": "rutter-node", "reportingInstance": node,
         }))
@@ -176,11 +176,13 @@ mod tests {
     }
 
     #[test]
-    fn the_same_event_counts() {
+    fn a_repeated_event_keeps_its_name_and_increases_its_count() {
         let mut recorder = EventRecorder::default();
         let event = Event::warning("BackOff", "c", "again".into());
-        let first = recorder.pod_event("n", &pod(), &event, 1_000).expect("the first event");
-        let second = recorder.pod_event("n", &pod(), &event, 9_000).expect("the second event");
+        let first =
+            recorder.pod_event("n", &pod(), &event, Millis(1_000)).expect("the first event");
+        let second =
+            recorder.pod_event("n", &pod(), &event, Millis(9_000)).expect("the second event");
         assert_eq!(
             (&first["metadata"]["name"], &first["count"]),
             (&second["metadata"]["name"], &json!(1))
@@ -197,20 +199,21 @@ mod tests {
         let mut recorder = EventRecorder::default();
         let event = Event::warning("Unhealthy", "c", "no answer".into());
         let hour = (0..3_600).filter_map(|second| {
-            recorder.pod_event("n", &pod(), &event, 1_000_000 + second * 1_000)
+            recorder.pod_event("n", &pod(), &event, Millis(1_000_000 + second * 1_000))
         });
         let counts: Vec<u64> = hour.filter_map(|event| event["count"].as_u64()).collect();
         assert_eq!(counts.len(), 25 + 11, "{counts:?}");
-        assert!(
-            counts[24] == 25 && counts[25] > 250,
-            "those that were held back are counted: {counts:?}"
-        );
+        assert!(counts[24] == 25 && counts[25] > 250, "dropped Events are counted: {counts:?}");
         let mut other = pod();
         other.metadata.uid = "v".into();
         assert!(
-            recorder.pod_event("n", &other, &event, 4_600_000).is_some(),
-            "another pod is not held back"
+            recorder.pod_event("n", &other, &event, Millis(4_600_000)).is_some(),
+            "each pod has its own limit"
         );
+    }
+
+    fn back_offs_of(before: Option<&Value>, status: &Value) -> Vec<Event> {
+        back_offs(before.map(PodStatus::new), PodStatus::new(status))
     }
 
     #[test]
@@ -225,11 +228,11 @@ mod tests {
             status("CrashLoopBackOff", "back-off 20s"),
         );
         let expected = vec![Event::warning("BackOff", "c", "back-off 10s".into())];
-        assert_eq!(back_offs(None, &first), expected);
-        assert_eq!(back_offs(Some(&status("ContainerCreating", "")), &first), expected);
-        assert!(back_offs(Some(&first), &first).is_empty());
-        assert_eq!(back_offs(Some(&first), &second).len(), 1);
-        assert_eq!(back_offs(None, &status("ImagePullBackOff", "x"))[0].kind, "Normal");
-        assert!(back_offs(None, &status("ErrImagePull", "x")).is_empty());
+        assert_eq!(back_offs_of(None, &first), expected);
+        assert_eq!(back_offs_of(Some(&status("ContainerCreating", "")), &first), expected);
+        assert!(back_offs_of(Some(&first), &first).is_empty());
+        assert_eq!(back_offs_of(Some(&first), &second).len(), 1);
+        assert_eq!(back_offs_of(None, &status("ImagePullBackOff", "x"))[0].kind, "Normal");
+        assert!(back_offs_of(None, &status("ErrImagePull", "x")).is_empty());
     }
 }

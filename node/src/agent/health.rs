@@ -135,9 +135,7 @@ async fn list_images(
                 "listing images failed; the Node keeps its old list until the retry"
             ),
         }
-        if rt::timeout(Duration::from_millis(NODE_STATUS_EVERY), requests.recv()).await
-            == Some(None)
-        {
+        if rt::timeout(NODE_STATUS_EVERY, requests.recv()).await == Some(None) {
             return;
         }
     }

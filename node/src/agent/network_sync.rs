@@ -1,7 +1,7 @@
 //! Keeps the node's network up to date: Service rules, routes to other nodes, and DNS records. Each
 //! part is applied as a whole, one update at a time, and retried with back-off.
 use super::events::{Event, EventRecorder};
-use super::object_cache::{ENDPOINT_SLICES, ObjectCache, ObjectKey};
+use super::object_cache::{ObjectCache, ObjectKey};
 use crate::dns::{ClusterDns, DnsInputs};
 use crate::limits::{
     MAKE_WAIT_FIRST, MAKE_WAIT_MAX, ROUTES_EVERY, ROUTES_SETTLE_MAX, SERVICE_PORTS_EVERY,
@@ -10,14 +10,18 @@ use crate::limits::{
 use crate::network::PodNetwork;
 use crate::network::address::Cidr;
 use crate::network::routes::{DesiredRoutes, Route, Routes};
-use crate::pod::backoff::doubling;
 use crate::service_proxy::table::{Host, service_ports};
 use crate::service_proxy::{ServiceProxy, UnservedPort};
 use api::parts::{Choice, Part};
+use api::typed::core_v1::{ConfigMap, Service};
+use api::typed::discovery_v1::EndpointSlice;
 use futures::future::BoxFuture;
+use model::backoff::doubling;
+use model::revision::Millis;
 use serde_json::Value;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// The interfaces that configure the network for all pods of the node.
 #[derive(Clone)]
@@ -63,23 +67,26 @@ impl NetworkSync {
     }
 
     /// Schedules an update after a short delay, so that a burst of changes is applied together.
-    pub(crate) fn schedule(&mut self, parts: &[NetworkPart], now: u64) {
-        parts.iter().for_each(|part| self.schedules[*part as usize].plan(now + SERVICE_SETTLE));
+    pub(crate) fn schedule(&mut self, parts: &[NetworkPart], now: Millis) {
+        for part in parts {
+            self.schedules[*part as usize].plan(now + SERVICE_SETTLE);
+        }
     }
 
     /// Schedules an update of the routes. Its cost grows with the cluster, so the delay grows too:
     /// one millisecond for each node.
-    pub(crate) fn schedule_routes(&mut self, cache: &ObjectCache, now: u64) {
-        let delay = (cache.routes().len() as u64).clamp(SERVICE_SETTLE, ROUTES_SETTLE_MAX);
+    pub(crate) fn schedule_routes(&mut self, cache: &ObjectCache, now: Millis) {
+        let delay = Duration::from_millis(cache.routes().len() as u64)
+            .clamp(SERVICE_SETTLE, ROUTES_SETTLE_MAX);
         self.schedules[NetworkPart::Routes as usize].plan(now + delay);
     }
 
-    pub(crate) fn next_update(&self) -> Option<u64> {
+    pub(crate) fn next_update(&self) -> Option<Millis> {
         self.schedules.iter().filter_map(UpdateSchedule::next_due).min()
     }
 
     /// Returns a part whose update is due, and marks the update as running.
-    pub(crate) fn begin_due(&mut self, now: u64) -> Option<NetworkPart> {
+    pub(crate) fn begin_due(&mut self, now: Millis) -> Option<NetworkPart> {
         NetworkPart::ALL.into_iter().find(|part| self.schedules[*part as usize].begin(now))
     }
 
@@ -104,7 +111,7 @@ impl NetworkSync {
                     .cloned()
                     .collect();
                 if std::mem::replace(&mut self.neighbours, on_host) != self.neighbours {
-                    self.schedules[NetworkPart::Services as usize].plan(0);
+                    self.schedules[NetworkPart::Services as usize].plan(Millis::EPOCH);
                 }
                 Box::pin(async move {
                     // Another program may have flushed the nftables rules.
@@ -121,7 +128,7 @@ impl NetworkSync {
                 })
             }
             NetworkPart::Services => {
-                let (services, slices) = (list("services"), list(ENDPOINT_SLICES));
+                let (services, slices) = (list(Service::RESOURCE), list(EndpointSlice::RESOURCE));
                 let (node, address, others) =
                     (self.node.clone(), self.host_ip, self.neighbours.clone());
                 Box::pin(async move {
@@ -153,7 +160,7 @@ impl NetworkSync {
                     .map_err(|error| error.to_string())
             }),
             NetworkPart::Dns => {
-                let (services, slices) = (list("services"), list(ENDPOINT_SLICES));
+                let (services, slices) = (list(Service::RESOURCE), list(EndpointSlice::RESOURCE));
                 let settings = cache.get(&dns_config_key()).cloned();
                 let input =
                     DnsInputs { domain: domain.to_owned(), range, services, slices, settings };
@@ -174,7 +181,7 @@ impl NetworkSync {
         &mut self,
         part: NetworkPart,
         result: Result<Applied, String>,
-        now: u64,
+        now: Millis,
     ) -> bool {
         let result = result.map(|applied| match applied {
             Applied::Warning(warning) => warning,
@@ -182,7 +189,9 @@ impl NetworkSync {
         });
         let schedule = &mut self.schedules[part as usize];
         let changed = schedule.end(result, now);
-        part.resync_period().into_iter().for_each(|period| schedule.plan(now + period));
+        if let Some(period) = part.resync_period() {
+            schedule.plan(now + period);
+        }
         let part = part.name();
         match &schedule.problem {
             _ if !changed => {}
@@ -208,14 +217,14 @@ impl NetworkSync {
     }
 
     /// Schedules another attempt to open the ports, and returns a warning about them.
-    fn retry_unserved(&mut self, ports: Vec<UnservedPort>, now: u64) -> Option<String> {
+    fn retry_unserved(&mut self, ports: Vec<UnservedPort>, now: Millis) -> Option<String> {
         self.unserved_retries =
             if ports == self.unserved { self.unserved_retries.saturating_add(1) } else { 0 };
         self.unserved = ports;
         if self.unserved.is_empty() {
             return None;
         }
-        let pause = doubling(MAKE_WAIT_FIRST, SERVICE_PORTS_EVERY, self.unserved_retries);
+        let pause = doubling(MAKE_WAIT_FIRST, self.unserved_retries, SERVICE_PORTS_EVERY);
         self.schedules[NetworkPart::Services as usize].plan(now + pause);
         let warnings: Vec<String> = self
             .unserved
@@ -232,7 +241,7 @@ impl NetworkSync {
         part: NetworkPart,
         cache: &ObjectCache,
         recorder: &mut EventRecorder,
-        now: u64,
+        now: Millis,
     ) -> Vec<Value> {
         let Some(problem) = self.problem(part) else { return Vec::new() };
         if part != NetworkPart::Services || problem.failed {
@@ -241,13 +250,13 @@ impl NetworkSync {
         }
         let event = |port: &UnservedPort| {
             let (namespace, name) = port.service.split_once('/')?;
-            let service = cache.get(&ObjectKey::new("services", namespace, name))?;
+            let service = cache.get(&ObjectKey::new(Service::RESOURCE, namespace, name))?;
             let event = Event::warning(
                 "PortUnavailable",
                 "",
                 format!("node {} {}", self.node, port.message),
             );
-            recorder.service_event(&self.node, service, &event, now)
+            recorder.service_event(&self.node, Service::new(service), &event, now)
         };
         self.unserved.iter().filter_map(event).collect()
     }
@@ -259,7 +268,7 @@ impl NetworkSync {
 
 /// The ConfigMap with stub domains and upstream DNS servers.
 pub(crate) fn dns_config_key() -> ObjectKey {
-    ObjectKey::new("configmaps", "kube-system", "kube-dns")
+    ObjectKey::new(ConfigMap::RESOURCE, "kube-system", "kube-dns")
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -300,9 +309,9 @@ impl NetworkPart {
         }
     }
 
-    /// Milliseconds after which the part is applied again without a change, because other programs
+    /// The time after which the part is applied again without a change, because other programs
     /// may have modified it.
-    pub(crate) fn resync_period(self) -> Option<u64> {
+    pub(crate) fn resync_period(self) -> Option<Duration> {
         match self {
             Self::Routes => Some(ROUTES_EVERY),
             Self::Services => Some(SERVICE_PORTS_EVERY),
@@ -331,7 +340,7 @@ pub(crate) struct NetworkProblem {
 #[derive(Debug, Default)]
 struct UpdateSchedule {
     /// The time of the next update.
-    at: Option<u64>,
+    at: Option<Millis>,
     running: bool,
     /// Consecutive failures.
     failures: u32,
@@ -340,26 +349,27 @@ struct UpdateSchedule {
 
 impl UpdateSchedule {
     /// Schedules an update for `at`, unless an earlier one is scheduled.
-    fn plan(&mut self, at: u64) {
+    fn plan(&mut self, at: Millis) {
         self.at = Some(self.at.map_or(at, |planned| planned.min(at)));
     }
 
     /// The time of the next update; `None` while an update is running.
-    fn next_due(&self) -> Option<u64> {
+    fn next_due(&self) -> Option<Millis> {
         self.at.filter(|_| !self.running)
     }
 
     /// Marks an update as running if one is due, and returns whether it did.
-    fn begin(&mut self, now: u64) -> bool {
+    fn begin(&mut self, now: Millis) -> bool {
         let due = self.next_due().is_some_and(|at| at <= now);
         if due {
-            (self.at, self.running) = (None, true);
+            self.at = None;
+            self.running = true;
         }
         due
     }
 
     /// Records the result of an update. Returns whether the problem has changed.
-    fn end(&mut self, result: Result<Option<String>, String>, now: u64) -> bool {
+    fn end(&mut self, result: Result<Option<String>, String>, now: Millis) -> bool {
         self.running = false;
         let problem = match result {
             Ok(problem) => {
@@ -367,7 +377,7 @@ impl UpdateSchedule {
                 problem.map(|message| NetworkProblem { failed: false, message })
             }
             Err(message) => {
-                self.plan(now + doubling(MAKE_WAIT_FIRST, MAKE_WAIT_MAX, self.failures));
+                self.plan(now + doubling(MAKE_WAIT_FIRST, self.failures, MAKE_WAIT_MAX));
                 self.failures = self.failures.saturating_add(1);
                 Some(NetworkProblem { failed: true, message })
             }
@@ -383,21 +393,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_write_at_a_time_and_failures_wait_longer_and_longer() {
+    fn updates_do_not_overlap_and_failures_back_off() {
         let mut schedule = UpdateSchedule::default();
-        assert!(!schedule.begin(0), "nothing is planned");
-        schedule.plan(5);
-        schedule.plan(9);
-        assert!(!schedule.begin(4) && schedule.begin(5));
-        schedule.plan(6);
-        assert_eq!((schedule.next_due(), schedule.begin(7)), (None, false), "one is under way");
-        assert!(!schedule.end(Ok(None), 7) && schedule.begin(7));
-        let mut now = 10;
+        assert!(!schedule.begin(Millis(0)), "nothing is planned");
+        schedule.plan(Millis(5));
+        schedule.plan(Millis(9));
+        assert!(!schedule.begin(Millis(4)) && schedule.begin(Millis(5)));
+        schedule.plan(Millis(6));
+        assert_eq!(
+            (schedule.next_due(), schedule.begin(Millis(7))),
+            (None, false),
+            "an update is running"
+        );
+        assert!(!schedule.end(Ok(None), Millis(7)) && schedule.begin(Millis(7)));
+        let mut now = Millis(10);
         let mut pauses = Vec::new();
         for _ in 0..8 {
             schedule.end(Err("no".into()), now);
             let at = schedule.next_due().expect("it is tried again");
-            pauses.push(at - now);
+            pauses.push(at.since(now));
             now = at;
             assert!(schedule.begin(now));
         }

@@ -5,6 +5,8 @@ use super::pressure::Pressure;
 use crate::image::architecture;
 use crate::limits::{NODE_IMAGE_NAMES_MAX, NODE_IMAGES_MAX, PODS_MAX};
 use crate::runtime::{ImageInfo, RuntimeInfo};
+use api::typed::ConditionStatus;
+use api::typed::core_v1::{Node, NodeStatus};
 use api::volume_binding::local_path::STORAGE_DIRECTORY;
 use model::revision::Millis;
 use serde_json::{Value, json};
@@ -28,8 +30,8 @@ pub(crate) struct NodeFacts<'a> {
 
 /// Builds the Node. Unchanged conditions keep their timestamps from `before`, the stored object.
 #[must_use]
-pub(crate) fn build(facts: &NodeFacts<'_>, before: Option<&Value>, now: u64) -> Value {
-    let NodeFacts { name, machine, runtime, images, not_ready, pressures, network } = *facts;
+pub(crate) fn build(facts: &NodeFacts<'_>, before: Option<Node<'_>>, now: Millis) -> Value {
+    let NodeFacts { name, machine, runtime, images, .. } = *facts;
     let amounts = |memory: u64| {
         json!({
             "cpu": machine.cores.to_string(), "memory": format!("{}Ki", memory / 1_024),
@@ -37,51 +39,77 @@ pub(crate) fn build(facts: &NodeFacts<'_>, before: Option<&Value>, now: u64) -> 
             "ephemeral-storage": format!("{}Ki", machine.disk_bytes / 1_024),
         })
     };
+
+    let known = || before.map(|node| node.status().images().json().clone()).filter(Value::is_array);
+    let images = images.map(list_images).or_else(known).unwrap_or_else(|| json!([]));
+    let arch = architecture();
+    let labels = json!({
+        "kubernetes.io/hostname": name, "kubernetes.io/os": "linux", "kubernetes.io/arch": arch,
+        "beta.kubernetes.io/os": "linux", "beta.kubernetes.io/arch": arch,
+        "rutter.dev/runtime": runtime.name,
+    });
+    let annotations = json!({
+        "rutter.dev/lacks": runtime.limitations.join("; "), STORAGE_DIRECTORY: machine.storage_dir,
+    });
+    let handler_features = json!({
+        "recursiveReadOnlyMounts": runtime.recursive_read_only && !runtime.plain_processes,
+        "userNamespaces": false,
+    });
+    json!({
+        "apiVersion": Node::API_VERSION, "kind": Node::KIND,
+        "metadata": {"name": name, "labels": labels, "annotations": annotations},
+        "status": {
+            "capacity": amounts(machine.memory_bytes),
+            "allocatable": amounts(machine.memory_bytes.saturating_sub(MEMORY_RESERVED)),
+            "conditions": conditions(facts, before, now),
+            "addresses": [
+                {"type": "InternalIP", "address": machine.ip},
+                {"type": "Hostname", "address": name},
+            ],
+            "nodeInfo": {
+                "architecture": arch, "operatingSystem": "linux",
+                "kernelVersion": machine.kernel, "osImage": machine.system,
+                "machineID": machine.machine_id, "systemUUID": machine.machine_id,
+                "bootID": machine.boot_id,
+                "containerRuntimeVersion": format!("{}://{}", runtime.name, runtime.version),
+                "kubeletVersion": "v1.35.0-rutter", "kubeProxyVersion": "",
+            },
+            "images": images,
+            // The agent has no port of its own: members reach it over its session.
+            "daemonEndpoints": {"kubeletEndpoint": {"Port": 0}},
+            "runtimeHandlers": [{"name": "", "features": handler_features}],
+            "features": {"supplementalGroupsPolicy": runtime.groups_policy},
+        }
+    })
+}
+
+fn conditions(facts: &NodeFacts<'_>, before: Option<Node<'_>>, now: Millis) -> Vec<Value> {
+    let NodeFacts { not_ready, pressures, network, .. } = *facts;
     let (status, reason, message) = match not_ready {
-        None => ("True", "AgentReady", "the agent is ready for pods".to_owned()),
-        Some(message) => ("False", "AgentNotReady", message.to_owned()),
+        None => (ConditionStatus::True, "AgentReady", "the agent is ready for pods".to_owned()),
+        Some(message) => (ConditionStatus::False, "AgentNotReady", message.to_owned()),
     };
     let mut conditions = vec![condition("Ready", status, reason, &message, before, now)];
     for pressure in Pressure::ALL {
         let active = pressures.contains(&pressure);
-        let (status, (reason, message)) =
-            (if active { "True" } else { "False" }, pressure.describe(active));
+        let (status, (reason, message)) = (
+            if active { ConditionStatus::True } else { ConditionStatus::False },
+            pressure.describe(active),
+        );
         conditions.push(condition(pressure.condition(), status, reason, message, before, now));
     }
     for (part, problem) in network {
         let Some(kind) = part.condition() else { continue };
         let (status, reason, message) = match problem {
-            None => ("False", "Written", part.healthy_message().to_owned()),
-            Some(problem) if problem.failed => ("True", "NotWritten", problem.message.clone()),
-            Some(problem) => ("False", "Impaired", problem.message.clone()),
+            None => (ConditionStatus::False, "Written", part.healthy_message().to_owned()),
+            Some(problem) if problem.failed => {
+                (ConditionStatus::True, "NotWritten", problem.message.clone())
+            }
+            Some(problem) => (ConditionStatus::False, "Impaired", problem.message.clone()),
         };
         conditions.push(condition(kind, status, reason, &message, before, now));
     }
-    let known = || before.map(|node| node["status"]["images"].clone()).filter(Value::is_array);
-    let images = images.map(list_images).or_else(known).unwrap_or_else(|| json!([]));
-    let arch = architecture();
-    let embedded = runtime.name == "oci";
-    json!({
-        "apiVersion": "v1", "kind": "Node",
-        "metadata": {"name": name, "labels": {"kubernetes.io/hostname": name, "kubernetes.io/os": "linux", "kubernetes.io/arch": arch,
-            "beta.kubernetes.io/os": "linux", "beta.kubernetes.io/arch": arch, "rutter.dev/runtime": runtime.name},
-            "annotations": {"rutter.dev/lacks": runtime.limitations.join("; "), STORAGE_DIRECTORY: machine.storage_dir}},
-        "status": {
-            "capacity": amounts(machine.memory_bytes),
-            "allocatable": amounts(machine.memory_bytes.saturating_sub(MEMORY_RESERVED)),
-            "conditions": conditions,
-            "addresses": [{"type": "InternalIP", "address": machine.ip}, {"type": "Hostname", "address": name}],
-            "nodeInfo": {"architecture": arch, "operatingSystem": "linux", "kernelVersion": machine.kernel, "osImage": machine.system,
-                "machineID": machine.machine_id, "systemUUID": machine.machine_id, "bootID": machine.boot_id,
-                "containerRuntimeVersion": format!("{}://{}", runtime.name, runtime.version),
-                "kubeletVersion": "v1.35.0-rutter", "kubeProxyVersion": ""},
-            "images": images,
-            // The agent has no port of its own: members reach it over its session.
-            "daemonEndpoints": {"kubeletEndpoint": {"Port": 0}},
-            "runtimeHandlers": [{"name": "", "features": {"recursiveReadOnlyMounts": embedded, "userNamespaces": false}}],
-            "features": {"supplementalGroupsPolicy": embedded},
-        }
-    })
+    conditions
 }
 
 /// Lists images as the kubelet does: the largest first, each with a few of its names.
@@ -100,42 +128,35 @@ fn list_images(images: &[ImageInfo]) -> Value {
 /// Whether the capacity has an extended resource (`example.com/dongle`) that is not allocatable
 /// yet. The next registration makes it so.
 #[must_use]
-pub(crate) fn has_new_resources(status: &Value) -> bool {
-    let mut capacity = status["capacity"].as_object().into_iter().flatten();
-    capacity.any(|(resource, amount)| {
-        resource.contains('/') && status["allocatable"].get(resource) != Some(amount)
+pub(crate) fn has_new_resources(status: NodeStatus<'_>) -> bool {
+    status.capacity().iter().any(|(resource, amount)| {
+        let allocatable = status.allocatable().get(resource);
+        resource.contains('/') && allocatable.is_none_or(|known| known.json() != amount.json())
     })
 }
 
 /// The status of the Node's `Ready` condition; `None` if it is `Unknown` or missing.
 #[must_use]
-pub(crate) fn is_ready(node: &Value) -> Option<bool> {
-    let ready = node["status"]["conditions"]
-        .as_array()?
-        .iter()
-        .find(|condition| condition["type"] == "Ready")?;
-    (ready["status"] != "Unknown").then(|| ready["status"] == "True")
+pub(crate) fn is_ready(node: Node<'_>) -> Option<bool> {
+    let ready = node.status().conditions().iter().find(|one| one.r#type() == "Ready")?.status();
+    (ready != ConditionStatus::Unknown).then_some(ready.is_true())
 }
 
 fn condition(
     kind: &str,
-    status: &str,
+    status: ConditionStatus,
     reason: &str,
     message: &str,
-    before: Option<&Value>,
-    now: u64,
+    before: Option<Node<'_>>,
+    now: Millis,
 ) -> Value {
-    let old = before.and_then(|node| node["status"]["conditions"].as_array());
-    let same =
-        old.and_then(|old| old.iter().find(|old| old["type"] == kind && old["status"] == status));
-    let now = || Value::from(Millis(now).rfc3339());
-    let stamp = |field: &str| {
-        same.map(|old| old[field].clone()).filter(Value::is_string).unwrap_or_else(now)
-    };
+    let mut old = before.into_iter().flat_map(|node| node.status().conditions());
+    let same = old.find(|old| old.r#type() == kind && old.status() == status);
+    let or_now = |time: Option<&str>| time.map_or_else(|| now.rfc3339(), str::to_owned);
     json!({
-        "type": kind, "status": status, "reason": reason, "message": message,
-        "lastHeartbeatTime": stamp("lastHeartbeatTime"),
-        "lastTransitionTime": stamp("lastTransitionTime"),
+        "type": kind, "status": status.as_str(), "reason": reason, "message": message,
+        "lastHeartbeatTime": or_now(same.and_then(|old| old.last_heartbeat_time().as_str())),
+        "lastTransitionTime": or_now(same.and_then(|old| old.last_transition_time().as_str())),
     })
 }
 
@@ -163,19 +184,19 @@ mod tests {
             pressures: &[],
             network: &[],
         };
-        let first = build(&NodeFacts { images: Some(&images), ..facts }, None, 1_000);
+        let first = build(&NodeFacts { images: Some(&images), ..facts }, None, Millis(1_000));
         let shown = json!([
             {"names": ["r/i@sha256:2", "r/i:1"], "sizeBytes": 7},
             {"names": ["r/i:1"], "sizeBytes": 5},
         ]);
         assert_eq!(first["status"]["images"], shown);
-        assert_eq!(build(&facts, Some(&first), 900_000), first);
+        assert_eq!(build(&facts, Some(Node::new(&first)), Millis(900_000)), first);
         let problem = NetworkProblem { failed: true, message: "no nft".into() };
         let network = &[(NetworkPart::Routes, Some(&problem))];
         let unhealthy = build(
             &NodeFacts { not_ready: Some("no range"), network, ..facts },
-            Some(&first),
-            900_000,
+            Some(Node::new(&first)),
+            Millis(900_000),
         );
         assert_eq!(
             unhealthy["status"]["conditions"][0]["lastTransitionTime"],
@@ -189,8 +210,8 @@ mod tests {
         );
         assert_eq!(first["status"]["capacity"]["memory"], "4194304Ki");
         let mut patched = first["status"].clone();
-        assert!(!has_new_resources(&patched));
+        assert!(!has_new_resources(NodeStatus::new(&patched)));
         patched["capacity"]["example.com/dongle"] = "4".into();
-        assert!(has_new_resources(&patched));
+        assert!(has_new_resources(NodeStatus::new(&patched)));
     }
 }

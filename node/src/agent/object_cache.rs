@@ -1,9 +1,13 @@
 //! The node's copy of the objects and routes that the leader has sent to it, like the store of an
 //! informer. Pure.
+use crate::network::SERVICE_NAME_LABEL;
 use crate::network::address::Cidr;
 use crate::network::routes::Route;
 use crate::pod::env::Sources;
 use api::parts::{Choice, Part};
+use api::typed::AnyObject;
+use api::typed::core_v1::{ConfigMap, Node, Secret, Service};
+use api::typed::discovery_v1::EndpointSlice;
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,7 +16,6 @@ use std::sync::Arc;
 
 /// The resource name under which the leader sends the routes to other nodes.
 pub(crate) const ROUTES: &str = "routes";
-pub(crate) const ENDPOINT_SLICES: &str = "endpointslices.discovery.k8s.io";
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct ObjectKey {
@@ -83,9 +86,8 @@ impl ObjectCache {
             ObjectKey { resource, namespace: String::new(), name: route.metadata.name }
         } else {
             let object: Value = serde_json::from_str(json).map_err(invalid)?;
-            let text =
-                |field: &str| object["metadata"][field].as_str().unwrap_or_default().to_owned();
-            let key = ObjectKey { resource, namespace: text("namespace"), name: text("name") };
+            let metadata = AnyObject::new(&object).metadata();
+            let key = ObjectKey::new(&resource, metadata.namespace(), metadata.name());
             self.objects.insert(key.clone(), Arc::new(object));
             key
         };
@@ -104,7 +106,9 @@ impl ObjectCache {
         old.objects.append(&mut self.objects);
         old.routes.append(&mut self.routes);
         old.texts.append(&mut self.texts);
-        (self.objects, self.routes, self.texts) = (old.objects, old.routes, old.texts);
+        self.objects = old.objects;
+        self.routes = old.routes;
+        self.texts = old.texts;
         self.unconfirmed.extend(keys.iter().cloned());
         keys
     }
@@ -135,6 +139,11 @@ impl ObjectCache {
         self.objects.get(key).map(Arc::as_ref)
     }
 
+    #[must_use]
+    pub(crate) fn node(&self, name: &str) -> Option<Node<'_>> {
+        self.get(&ObjectKey::new(Node::RESOURCE, "", name)).map(Node::new)
+    }
+
     /// The implementation that the ConfigMap `kube-system/parts` selects.
     #[must_use]
     pub(crate) fn choice(&self, part: Part) -> Choice {
@@ -157,13 +166,14 @@ impl ObjectCache {
     }
 
     fn api_slices(&self) -> Vec<Arc<Value>> {
-        let key = |name| ObjectKey::new("endpointslices.discovery.k8s.io", "default", name);
+        let key = |name| ObjectKey::new(EndpointSlice::RESOURCE, "default", name);
         // This range holds `kubernetes` and the names that start with `kubernetes-`.
         let slices =
             self.objects.range(key("kubernetes")..key("kubernetes.")).map(|(_, slice)| slice);
         slices
             .filter(|slice| {
-                slice["metadata"]["labels"]["kubernetes.io/service-name"] == "kubernetes"
+                EndpointSlice::new(slice).metadata().labels().get(SERVICE_NAME_LABEL)
+                    == Some("kubernetes")
             })
             .cloned()
             .collect()
@@ -179,15 +189,17 @@ impl ObjectCache {
                 .take_while(|(key, _)| key.resource == resource && key.namespace == namespace);
             objects.map(|(key, object)| (key.name.clone(), object.clone())).collect()
         };
-        let mut services: Vec<Arc<Value>> = of("services").into_values().collect();
+        let mut services: Vec<Arc<Value>> = of(Service::RESOURCE).into_values().collect();
         if namespace != "default" {
             services.extend(
-                self.objects.get(&ObjectKey::new("services", "default", "kubernetes")).cloned(),
+                self.objects
+                    .get(&ObjectKey::new(Service::RESOURCE, "default", "kubernetes"))
+                    .cloned(),
             );
         }
         Sources {
-            config_maps: of("configmaps"),
-            secrets: of("secrets"),
+            config_maps: of(ConfigMap::RESOURCE),
+            secrets: of(Secret::RESOURCE),
             services,
             api_slices: self.api_slices(),
             ..Sources::default()
@@ -216,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_resync_removes_what_it_does_not_include() {
+    fn a_full_resync_removes_the_objects_that_it_omits() {
         let insert = |cache: &mut ObjectCache, resource: &str, name: &str| {
             let metadata = json!({"namespace": "d", "name": name});
             let object =

@@ -1,6 +1,8 @@
 //! Converts a runtime listing into the observed state of a pod. Pure.
 use crate::pod::observed::{ContainerRun, ContainerState, Exit, Observed, ObservedSandbox};
+use crate::pod::status::container_statuses;
 use crate::runtime::{ContainerView, SandboxView, User};
+use api::typed::core_v1::{LinuxContainerUser, PodStatus};
 use model::injected_bugs::{Bug, injected};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -30,7 +32,9 @@ pub(crate) fn apply_listing(observed: &mut Observed, views: &[SandboxView], host
                 .push(container_run(&view.id, container));
         }
     }
-    containers.values_mut().for_each(|attempts| attempts.sort_by_key(|attempt| attempt.attempt));
+    for attempts in containers.values_mut() {
+        attempts.sort_by_key(|attempt| attempt.attempt);
+    }
     if injected(Bug::ExitNotNoticed) {
         let ran = |name: &str| {
             observed
@@ -41,8 +45,9 @@ pub(crate) fn apply_listing(observed: &mut Observed, views: &[SandboxView], host
         };
         containers
             .retain(|name, all| !(ran(name) && all.last().is_some_and(|last| !last.is_running())));
-        let previous = std::mem::take(&mut observed.containers);
-        previous.into_iter().for_each(|(name, all)| _ = containers.entry(name).or_insert(all));
+        for (name, all) in std::mem::take(&mut observed.containers) {
+            containers.entry(name).or_insert(all);
+        }
     }
     observed.containers = containers;
     let running: BTreeSet<String> =
@@ -53,12 +58,10 @@ pub(crate) fn apply_listing(observed: &mut Observed, views: &[SandboxView], host
 
 /// Restores probe results from the pod's status after an agent restart. Containers stay started and
 /// ready until a probe fails (kubelet, with `ChangeContainerStatusOnKubeletRestart` off).
-pub(crate) fn restore_probes(observed: &mut Observed, status: &Value) {
-    let lists = ["initContainerStatuses", "containerStatuses"].map(|list| status[list].as_array());
-    for container in lists.into_iter().flatten().flatten() {
-        let name = container["name"].as_str().unwrap_or_default();
-        let id =
-            container["containerID"].as_str().and_then(|id| id.split_once("://")).map(|(_, id)| id);
+pub(crate) fn restore_probes(observed: &mut Observed, status: PodStatus<'_>) {
+    for container in container_statuses(status) {
+        let name = container.name();
+        let id = container.container_id().split_once("://").map(|(_, id)| id);
         let Some(id) = id.filter(|id| {
             observed.newest(name).is_some_and(|newest| newest.is_running() && newest.id == *id)
         }) else {
@@ -66,8 +69,8 @@ pub(crate) fn restore_probes(observed: &mut Observed, status: &Value) {
         };
         if !observed.probes.contains_key(name) {
             let probes = observed.probes_mut(name, id);
-            probes.startup.verdict = container["started"].as_bool().filter(|started| *started);
-            probes.readiness.verdict = container["ready"].as_bool().filter(|ready| *ready);
+            probes.startup.verdict = container.started().filter(|started| *started);
+            probes.readiness.verdict = container.ready().filter(|ready| *ready);
         }
     }
 }
@@ -101,7 +104,7 @@ fn container_run(sandbox: &str, view: &ContainerView) -> ContainerRun {
 fn user(user: &User) -> Value {
     let mut linux = json!({"uid": user.uid, "gid": user.gid});
     if !user.groups.is_empty() {
-        linux["supplementalGroups"] = user.groups.clone().into();
+        LinuxContainerUser::FIELD.supplemental_groups().set(&mut linux, user.groups.clone());
     }
     json!({"linux": linux})
 }
@@ -110,13 +113,14 @@ fn user(user: &User) -> Value {
 mod tests {
     use super::*;
     use crate::runtime::ContainerExit;
+    use model::revision::Millis;
 
     #[test]
     fn a_ready_container_stays_ready_when_the_agent_restarts() {
         let running = |name: &str| ContainerView {
             id: format!("{name}1"),
             name: name.into(),
-            started: Some(5),
+            started: Some(Millis(5)),
             ..ContainerView::default()
         };
         let containers = ["a", "b", "c"].map(running).into();
@@ -132,7 +136,7 @@ mod tests {
             reported("b", "rutter://b1", false),
             reported("c", "rutter://c0", true),
         ];
-        restore_probes(&mut observed, &json!({"containerStatuses": reported}));
+        restore_probes(&mut observed, PodStatus::new(&json!({"containerStatuses": reported})));
         let verdicts = |name: &str| {
             observed
                 .probes
@@ -151,7 +155,11 @@ mod tests {
             name: "c".into(),
             attempt,
             started,
-            end: end.map(|code| ContainerExit { code, finished: 9, ..ContainerExit::default() }),
+            end: end.map(|code| ContainerExit {
+                code,
+                finished: Millis(9),
+                ..ContainerExit::default()
+            }),
             ..ContainerView::default()
         };
         let view = |id: &str, attempt, ready, containers| SandboxView {
@@ -162,11 +170,11 @@ mod tests {
             ..SandboxView::default()
         };
         let views = [
-            view("s1", 1, true, vec![container("b", 1, Some(5), None)]),
-            view("s0", 0, false, vec![container("a", 0, Some(1), Some(3))]),
+            view("s1", 1, true, vec![container("b", 1, Some(Millis(5)), None)]),
+            view("s0", 0, false, vec![container("a", 0, Some(Millis(1)), Some(3))]),
         ];
         let mut observed = Observed::default();
-        observed.stopping.insert("a".into(), 4);
+        observed.stopping.insert("a".into(), Millis(4));
         apply_listing(&mut observed, &views, Some("192.0.2.1"));
         assert_eq!(
             observed.sandbox.as_ref().map(|s| (s.id.as_str(), s.ips.clone())),
@@ -179,7 +187,7 @@ mod tests {
         assert!(observed.stopping.is_empty(), "an exited container is no longer stopping");
         assert!(matches!(
             observed.newest("c").map(|newest| &newest.state),
-            Some(ContainerState::Running { since: 5 })
+            Some(ContainerState::Running { since: Millis(5) })
         ));
         apply_listing(
             &mut observed,

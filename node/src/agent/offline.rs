@@ -1,20 +1,18 @@
-//! The sync loop's state and events for running without a leader, and the calls that it makes in
+//! The sync loop's events for running without a leader, and the calls that it makes in
 //! separate tasks.
-use super::events::Event;
 use super::health;
-use super::save_schedule::{SaveResult, SaveSchedule};
+use super::save_schedule::SaveResult;
 use super::saved_state::SavedState;
 use crate::limits::{MAKE_WAIT_FIRST, RELIST_EVERY};
-use crate::pod::backoff::doubling;
 use crate::runtime::Runtime;
 use crate::state_file::StateFile;
+use model::backoff::doubling;
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 pub(crate) enum OfflineEvent {
-    /// The agent has waited for a leader for this many seconds.
-    Waited(u32),
+    /// The agent has waited for a leader for this long.
+    Waited(Duration),
     /// A member has accepted a connection.
     MemberAnswered,
     /// The file's content, and the uids of the pods that have a sandbox.
@@ -23,33 +21,10 @@ pub(crate) enum OfflineEvent {
     Saved(SaveResult),
 }
 
-pub(super) struct OfflineState {
-    pub(super) file: Arc<dyn StateFile>,
-    pub(super) saves: SaveSchedule,
-    /// The start of the running save, until it is reported as slow.
-    pub(super) saving_since: Option<rt::Instant>,
-    /// The cache was filled from the file.
-    pub(super) restored: bool,
-    /// The file was removed because the part is switched off.
-    pub(super) switched_off: bool,
-    pub(super) member_answered: bool,
-    /// An Event that waits for a session.
-    pub(super) warning: Option<Event>,
-}
-
-impl OfflineState {
-    pub(super) fn new(file: Arc<dyn StateFile>) -> Self {
-        let saves = SaveSchedule::default();
-        Self {
-            file,
-            saves,
-            saving_since: None,
-            restored: false,
-            switched_off: false,
-            member_answered: false,
-            warning: None,
-        }
-    }
+/// Returns `None` if there is no file.
+pub(super) async fn read(file: &dyn StateFile) -> Result<Option<SavedState>, String> {
+    let content = file.read().await.map_err(|error| error.to_string())?;
+    content.as_deref().map(SavedState::decode).transpose()
 }
 
 /// Writes the file. Removes it if there is nothing to save, or if the write fails.
@@ -84,7 +59,7 @@ pub(super) async fn pods_with_sandboxes(runtime: &dyn Runtime) -> BTreeSet<Strin
             Ok(views) => return views.into_iter().map(|view| view.uid).collect(),
             Err(error) => tracing::warn!(error, "listing the pods to restore failed; will retry"),
         }
-        rt::sleep(Duration::from_millis(doubling(MAKE_WAIT_FIRST, RELIST_EVERY, failures))).await;
+        rt::sleep(doubling(MAKE_WAIT_FIRST, failures, RELIST_EVERY)).await;
         failures += 1;
     }
 }

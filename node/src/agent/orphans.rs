@@ -1,11 +1,12 @@
 //! Schedules the removal of orphans: pods that have a sandbox or volumes on this node but are not
 //! bound to it (kubelet: `HandlePodCleanups`). Pure.
 use crate::limits::RELIST_EVERY;
+use model::revision::Millis;
 use std::collections::BTreeSet;
 
 #[derive(Debug, Default)]
 pub(crate) struct Orphans {
-    search_at: Option<u64>,
+    search_at: Option<Millis>,
     searching: bool,
     /// The uids whose removal is running, or finished after the last search began.
     removing: BTreeSet<String>,
@@ -13,21 +14,24 @@ pub(crate) struct Orphans {
 }
 
 impl Orphans {
-    pub(crate) fn schedule_search(&mut self, at: u64) {
+    pub(crate) fn schedule_search(&mut self, at: Millis) {
         self.search_at = Some(self.search_at.map_or(at, |scheduled| scheduled.min(at)));
     }
 
     /// The time of the next search; `None` while one is running.
-    pub(crate) fn next_search(&self) -> Option<u64> {
+    pub(crate) fn next_search(&self) -> Option<Millis> {
         self.search_at.filter(|_| !self.searching)
     }
 
     /// Marks a search as running if one is due, and returns whether it did.
-    pub(crate) fn begin_search(&mut self, now: u64) -> bool {
+    pub(crate) fn begin_search(&mut self, now: Millis) -> bool {
         let due = self.next_search().is_some_and(|at| at <= now);
         if due {
-            (self.search_at, self.searching) = (None, true);
-            self.finished.drain(..).for_each(|uid| _ = self.removing.remove(&uid));
+            self.search_at = None;
+            self.searching = true;
+            for uid in self.finished.drain(..) {
+                self.removing.remove(&uid);
+            }
         }
         due
     }
@@ -38,7 +42,7 @@ impl Orphans {
         &mut self,
         found: Result<BTreeSet<String>, String>,
         is_bound: impl Fn(&str) -> bool,
-        now: u64,
+        now: Millis,
     ) -> Vec<String> {
         self.searching = false;
         if let Err(error) = &found {
@@ -52,7 +56,7 @@ impl Orphans {
             .collect()
     }
 
-    pub(crate) fn finish_removal(&mut self, uid: &str, result: Result<(), String>, now: u64) {
+    pub(crate) fn finish_removal(&mut self, uid: &str, result: Result<(), String>, now: Millis) {
         self.finished.push(uid.to_owned());
         match result {
             Ok(()) => tracing::info!(uid, "removed a pod that is not assigned to this node"),
@@ -79,12 +83,12 @@ mod tests {
             orphans.finish_search(Ok(["new".into(), "old".into()].into()), |uid| uid == "new", now)
         };
         let mut orphans = Orphans::default();
-        orphans.schedule_search(0);
-        assert_eq!(search(&mut orphans, 0), ["old"]);
-        orphans.schedule_search(0);
-        assert!(search(&mut orphans, 0).is_empty(), "the removal is still running");
-        orphans.finish_removal("old", Err("busy".into()), 0);
-        assert!(!orphans.begin_search(RELIST_EVERY - 1));
-        assert_eq!(search(&mut orphans, RELIST_EVERY), ["old"]);
+        orphans.schedule_search(Millis(0));
+        assert_eq!(search(&mut orphans, Millis(0)), ["old"]);
+        orphans.schedule_search(Millis(0));
+        assert!(search(&mut orphans, Millis(0)).is_empty(), "the removal is still running");
+        orphans.finish_removal("old", Err("busy".into()), Millis(0));
+        assert!(!orphans.begin_search(Millis((Millis(0) + RELIST_EVERY).0 - 1)));
+        assert_eq!(search(&mut orphans, Millis(0) + RELIST_EVERY), ["old"]);
     }
 }

@@ -1,25 +1,31 @@
 //! The agent's state of one pod: desired spec, observed containers and reported status. Pure.
-use super::actions::{ActionResult, busy_key};
-use super::claims::VolumeHealth;
+use super::actions::ActionResult;
+use super::claims::{self, VolumeHealth};
 use super::listing::Listing;
+use super::object_cache::ObjectKey;
+use super::saved_state::SavedPod;
 use super::tokens::Tokens;
-use crate::limits::{MAKE_WAIT_FIRST, MAKE_WAIT_MAX, REPORT_AGAIN_AFTER};
+use crate::limits::MAKE_WAIT_FIRST;
+use crate::pod::action_key::ActionKey;
 use crate::pod::admission::{Rejection, Requests};
-use crate::pod::backoff::doubling;
 use crate::pod::observed::{Failure, ImageState, Observed};
 use crate::pod::plan::{Action, Stage, stage};
 use crate::pod::probe;
 use crate::pod::spec::Pod;
 use crate::pod::storage;
 use crate::runtime::RuntimeError;
-use model::injected_bugs::{Bug, injected};
+use api::typed::PodPhase;
+use api::typed::core_v1::{self, PodStatus};
+use model::revision::Millis;
 use serde_json::Value;
+use std::fmt::Display;
 use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 pub(crate) struct PodState {
     /// The desired pod, or the error if it could not be parsed.
     pub(crate) pod: Result<Arc<Pod>, String>,
+    pub(crate) uid: String,
     pub(crate) namespace: String,
     pub(crate) name: String,
     pub(crate) observed: Observed,
@@ -31,19 +37,12 @@ pub(crate) struct PodState {
     pub(crate) admission: Option<Result<(), Rejection>>,
     /// The status that was generated last. The next status reuses its timestamps.
     pub(crate) status: Option<Value>,
-    /// The last status that the leader acknowledged.
-    pub(crate) acknowledged: Option<Value>,
-    /// The unacknowledged report: its id, the status (`None`: the pod's removal), and the time it
-    /// was sent.
-    pub(crate) sent: Option<(u64, Option<Value>, u64)>,
-    /// The report that the leader refused last.
-    refused: Option<RefusedReport>,
     /// The service account tokens of the pod's volumes.
     pub(crate) tokens: Tokens,
     /// The last address that a sandbox of the pod had. The next sandbox asks for the same.
     pub(crate) address: Option<Ipv4Addr>,
     /// The time of the next sync.
-    pub(crate) sync_at: u64,
+    pub(crate) sync_at: Millis,
     /// The Pod object was deleted, or is no longer bound to this node.
     pub(crate) deleted: bool,
     /// The pod's sandboxes, volumes and logs have been removed.
@@ -56,37 +55,27 @@ pub(crate) struct PodState {
     pub(crate) measuring: bool,
 }
 
-/// A refused report. The same report is retried with back-off; a different one is sent immediately.
-struct RefusedReport {
-    status: Option<Value>,
-    /// Consecutive refusals.
-    count: u32,
-    until: u64,
-}
-
-fn ended(status: &Value) -> bool {
-    matches!(status["phase"].as_str(), Some("Succeeded" | "Failed"))
+fn has_ended(status: &Value) -> bool {
+    PodStatus::new(status).phase().is_terminal()
 }
 
 impl PodState {
     #[must_use]
-    pub(crate) fn new(object: &Value) -> Self {
-        let text = |field: &str| object["metadata"][field].as_str().unwrap_or_default().to_owned();
+    pub(crate) fn new(object: core_v1::Pod<'_>) -> Self {
+        let metadata = object.metadata();
         Self {
-            pod: Pod::read(object).map(Arc::new),
-            namespace: text("namespace"),
-            name: text("name"),
+            pod: Pod::read(object.json()).map(Arc::new),
+            uid: metadata.uid().to_owned(),
+            namespace: metadata.namespace().to_owned(),
+            name: metadata.name().to_owned(),
             observed: Observed::default(),
             requests: Requests::of(object),
             pending_resize: None,
             admission: None,
             status: None,
-            acknowledged: None,
-            sent: None,
-            refused: None,
             tokens: Tokens::default(),
             address: None,
-            sync_at: 0,
+            sync_at: Millis::EPOCH,
             deleted: false,
             removed: false,
             listing: Listing::default(),
@@ -98,10 +87,10 @@ impl PodState {
 
     /// Stores a new version of the Pod. Returns whether a field changed that downward API volumes
     /// can show.
-    pub(crate) fn update(&mut self, object: &Value) -> bool {
+    pub(crate) fn update(&mut self, object: core_v1::Pod<'_>) -> bool {
         self.deleted = false;
         self.pending_resize = None;
-        let (mut pod, requests) = (Pod::read(object).map(Arc::new), Requests::of(object));
+        let (mut pod, requests) = (Pod::read(object.json()).map(Arc::new), Requests::of(object));
         if let (Ok(new), Ok(current)) = (&mut pod, &self.pod)
             && requests != self.requests
             && self.holds_resources()
@@ -136,7 +125,8 @@ impl PodState {
         if self.observed.resize_pending.is_none()
             && let Some((requests, pod)) = self.pending_resize.take()
         {
-            (self.requests, self.pod) = (requests, Ok(pod));
+            self.requests = requests;
+            self.pod = Ok(pod);
         }
         if let (Some((_, resized)), Ok(pod)) = (&self.pending_resize, &mut self.pod)
             && pod.metadata.generation != resized.metadata.generation
@@ -148,11 +138,11 @@ impl PodState {
     }
 
     /// Records that the Pod object was deleted. The pod is terminated without a grace period.
-    pub(crate) fn mark_deleted(&mut self, now: &str) {
+    pub(crate) fn mark_deleted(&mut self, now: Millis) {
         self.deleted = true;
         if let Ok(pod) = &mut self.pod {
             let pod = Arc::make_mut(pod);
-            pod.metadata.deletion_timestamp.get_or_insert_with(|| now.to_owned());
+            pod.metadata.deletion_timestamp.get_or_insert_with(|| now.rfc3339());
             pod.metadata.deletion_grace_period_seconds = Some(0);
         }
     }
@@ -162,25 +152,30 @@ impl PodState {
     #[must_use]
     pub(crate) fn skips_admission(&self) -> bool {
         let Ok(pod) = &self.pod else { return true };
-        let reported = pod.status.get("startTime").is_some_and(Value::is_string);
+        let reported = pod.status().start_time().is_set();
         reported
             || self.deleted
             || pod.metadata.deletion_timestamp.is_some()
             || self.observed.sandbox.is_some()
     }
 
+    #[must_use]
+    pub(crate) fn is_admitted(&self) -> bool {
+        matches!(self.admission, Some(Ok(())))
+    }
+
     /// Whether the pod's resources count as used when other pods are admitted.
     #[must_use]
     pub(crate) fn holds_resources(&self) -> bool {
-        let stored = self.pod.as_ref().is_ok_and(|pod| ended(&pod.status));
+        let stored = self.pod.as_ref().is_ok_and(|pod| has_ended(&pod.status));
         let released =
-            self.deleted || self.removed || stored || self.status.as_ref().is_some_and(ended);
-        matches!(self.admission, Some(Ok(()))) && !released
+            self.deleted || self.removed || stored || self.status.as_ref().is_some_and(has_ended);
+        self.is_admitted() && !released
     }
 
     /// Whether the pod was admitted, and has neither ended nor begun to terminate.
     #[must_use]
-    pub(crate) fn should_run(&self, now: u64) -> bool {
+    pub(crate) fn should_run(&self, now: Millis) -> bool {
         self.holds_resources()
             && self.pod.as_ref().is_ok_and(|pod| stage(pod, &self.observed, now) == Stage::Run)
     }
@@ -188,8 +183,8 @@ impl PodState {
     /// Whether the next report lets the cluster reuse the pod's resources or its name.
     #[must_use]
     pub(crate) fn has_new_end(&self) -> bool {
-        let stored = self.pod.as_ref().is_ok_and(|pod| ended(&pod.status));
-        self.removed || (!stored && self.status.as_ref().is_some_and(ended))
+        let stored = self.pod.as_ref().is_ok_and(|pod| has_ended(&pod.status));
+        self.removed || (!stored && self.status.as_ref().is_some_and(has_ended))
     }
 
     /// Remembers the address of the observed sandbox.
@@ -199,17 +194,35 @@ impl PodState {
         self.address = observed.or(self.address);
     }
 
-    /// Forgets unacknowledged and refused reports, so that a new session sends them again.
-    pub(crate) fn send_again(&mut self) {
-        (self.sent, self.refused) = (None, None);
+    /// Uses the facts of the state file that the pod lacks.
+    pub(crate) fn restore(&mut self, saved: SavedPod) {
+        self.admission.get_or_insert(Ok(()));
+        self.address = self.address.or(saved.address);
+        self.tokens.restore(saved.tokens);
     }
 
     /// Records the time at which the pod began to terminate.
-    pub(crate) fn record_termination(&mut self, now: u64) {
+    pub(crate) fn record_termination(&mut self, now: Millis) {
         let Ok(pod) = &self.pod else { return };
         let ending = stage(pod, &self.observed, now) != Stage::Run;
         self.observed.terminating_since =
             ending.then(|| self.observed.terminating_since.unwrap_or(now));
+    }
+
+    /// The key of the Pod object.
+    pub(crate) fn key(&self) -> ObjectKey {
+        ObjectKey::new(core_v1::Pod::RESOURCE, &self.namespace, &self.name)
+    }
+
+    /// Whether the pod has got its volumes, perhaps from an earlier agent.
+    pub(crate) fn has_volumes(&self) -> bool {
+        self.observed.volumes_ready
+            || self.pod.as_ref().is_ok_and(|pod| pod.status().phase() == PodPhase::Running)
+    }
+
+    pub(crate) fn uses_claim(&self, claim: &ObjectKey) -> bool {
+        !self.removed
+            && self.pod.as_ref().is_ok_and(|pod| claims::of_pod(pod).any(|(_, key)| key == *claim))
     }
 
     /// `namespace/name`, for logs.
@@ -225,18 +238,24 @@ impl PodState {
     /// Returns the pod if its volumes must be refreshed now. A refresh never overlaps the setup or
     /// the removal of the volumes.
     pub(crate) fn begin_volume_refresh(&mut self) -> Option<Arc<Pod>> {
-        let busy = ["volumes", "remove"].iter().any(|key| self.observed.busy.contains(*key));
+        let busy =
+            self.observed.is_busy(&ActionKey::Volumes) || self.observed.is_busy(&ActionKey::Remove);
         let due = self.volumes_stale && self.observed.volumes_ready && !busy;
         let pod = self
             .live_pod()
             .filter(|pod| due && !pod.spec.volumes.is_empty() && self.tokens.complete(pod))?;
-        (self.volumes_stale, self.volume_health.unfinished) = (false, 0);
-        self.observed.busy.insert("volumes".into());
+        self.begin_volumes();
         Some(pod)
     }
 
+    fn begin_volumes(&mut self) {
+        self.volumes_stale = false;
+        self.volume_health.unfinished = 0;
+        self.observed.busy.insert(ActionKey::Volumes);
+    }
+
     pub(crate) fn finish_volume_refresh(&mut self) {
-        self.observed.busy.remove("volumes");
+        self.observed.busy.remove(&ActionKey::Volumes);
     }
 
     /// Returns the pod if it has a storage limit and no measurement is running.
@@ -248,141 +267,119 @@ impl PodState {
     }
 
     /// Marks an action as running.
-    pub(crate) fn begin(&mut self, action: &Action, now: u64) {
-        self.observed.busy.extend(busy_key(action));
+    pub(crate) fn begin(&mut self, action: &Action, now: Millis) {
+        self.observed.busy.extend(action.busy_key());
         match action {
-            Action::Volumes => (self.volumes_stale, self.volume_health.unfinished) = (false, 0),
+            Action::Volumes => self.begin_volumes(),
             Action::PreStop { id, grace, .. } => {
-                _ = self.observed.pre_stops.insert(id.clone(), now.saturating_add(*grace))
+                self.observed.pre_stops.insert(id.clone(), now + *grace);
             }
             Action::Stop { id, grace, .. } => {
-                _ = self.observed.stopping.insert(id.clone(), now.saturating_add(*grace))
+                self.observed.stopping.insert(id.clone(), now + *grace);
             }
             _ => {}
         }
     }
 
     /// Records the result of an action and clears its mark.
-    pub(crate) fn finish(&mut self, finished: ActionResult, now: u64) {
+    pub(crate) fn finish(&mut self, finished: ActionResult, now: Millis) {
+        const FAILED_KILL: &str = "FailedKillPod";
+
         match finished {
             ActionResult::Volumes(result) => {
-                self.observed.busy.remove("volumes");
                 self.observed.volumes_ready = result.is_ok();
-                self.record_result("volumes", result.map_err(|error| ("FailedMount", error)), now);
+                self.end_action(ActionKey::Volumes, result, "FailedMount", now);
             }
             ActionResult::Sandbox(result) => {
-                self.observed.busy.remove("sandbox");
-                self.record_result(
-                    "sandbox",
-                    result.map_err(|error| ("FailedCreatePodSandBox", error.to_string())),
-                    now,
-                );
+                self.end_action(ActionKey::Sandbox, result, "FailedCreatePodSandBox", now);
             }
             ActionResult::Image(container, result) => {
-                self.observed.busy.remove(&format!("image/{container}"));
+                self.observed.busy.remove(&ActionKey::Image(container.clone()));
                 self.record_image(container, result.map(|image| image.id), now);
             }
             ActionResult::Started(container, result) => {
-                self.observed.busy.remove(&format!("start/{container}"));
                 // The next start checks the image pull policy again.
                 self.observed.images.remove(&container);
-                let reason = |error: &RuntimeError| match error {
-                    RuntimeError::Config(_) => "CreateContainerConfigError",
+                let reason = match result {
+                    Err(RuntimeError::Config(_)) => "CreateContainerConfigError",
                     _ => "RunContainerError",
                 };
-                self.record_result(
-                    &format!("container/{container}"),
-                    result.map_err(|error| (reason(&error), error.to_string())),
-                    now,
-                );
+                self.end_action(ActionKey::Start(container), result, reason, now);
             }
             ActionResult::Discarded(id, result) => {
-                let action = format!("discard/{id}");
-                self.observed.busy.remove(&action);
-                self.record_result(
-                    &action,
-                    result.map_err(|error| ("FailedKillPod", error.to_string())),
-                    now,
-                );
+                self.end_action(ActionKey::Discard(id), result, FAILED_KILL, now);
             }
             ActionResult::Probed { container, id, kind, answer } => {
-                self.observed.busy.remove(&format!("probe/{container}/{}", kind.name()));
-                let pod = self.pod.clone();
-                let spec = pod.as_ref().ok().and_then(|pod| kind.of(pod.container(&container)?));
+                self.observed.busy.remove(&ActionKey::Probe(container.clone(), kind));
+                let spec =
+                    self.pod.as_ref().ok().and_then(|pod| kind.of(pod.container(&container)?));
                 if let Some(spec) = spec {
                     let state = kind.state_mut(self.observed.probes_mut(&container, &id));
-                    let message = answer.as_ref().err().cloned().unwrap_or_default();
-                    probe::record(spec, state, answer.is_ok(), &message, now);
+                    let message = answer.as_ref().err().map_or("", String::as_str);
+                    probe::record(spec, state, answer.is_ok(), message, now);
                 }
             }
             ActionResult::Resized(id, result) => {
-                let action = format!("resize/{id}");
-                self.observed.busy.remove(&action);
-                self.record_result(
-                    &action,
-                    result.map_err(|error| ("ResizeError", error.to_string())),
-                    now,
-                );
+                self.end_action(ActionKey::Resize(id), result, "ResizeError", now);
             }
-            ActionResult::PreStopped(id) => _ = self.observed.busy.remove(&format!("hook/{id}")),
+            ActionResult::PreStopped(id) => {
+                self.observed.busy.remove(&ActionKey::PreStop(id));
+            }
             ActionResult::Stopped(id, result) => {
                 if result.is_err() {
                     self.observed.stopping.remove(&id);
                 }
-                let result = result.map_err(|error| ("FailedKillPod", error.to_string()));
-                self.record_result(&format!("stop/{id}"), result, now);
+                self.end_action(ActionKey::Stop(id), result, FAILED_KILL, now);
             }
             ActionResult::SandboxStopped(result) => {
-                self.observed.busy.remove("sandbox");
-                self.record_result(
-                    "end",
-                    result.map_err(|error| ("FailedKillPod", error.to_string())),
-                    now,
-                );
+                self.observed.busy.remove(&ActionKey::Sandbox);
+                self.end_action(ActionKey::StopSandbox, result, FAILED_KILL, now);
             }
             ActionResult::Removed(result) => {
-                self.observed.busy.remove("remove");
                 self.removed = result.is_ok();
-                self.record_result("remove", result.map_err(|error| ("FailedKillPod", error)), now);
+                self.end_action(ActionKey::Remove, result, FAILED_KILL, now);
             }
         }
     }
 
-    /// Handles the response to a token request. Returns whether this pod made the request. An error
-    /// appears in the status of a waiting pod.
-    pub(crate) fn handle_token(
+    /// Records why the pod's volumes cannot be set up. The error appears in the pod's status.
+    pub(crate) fn fail_volumes(&mut self, error: String, now: Millis) {
+        self.fail(ActionKey::Volumes, "FailedMount", error, now);
+    }
+
+    /// Clears the action's mark. A failure is recorded with `reason`.
+    fn end_action(
         &mut self,
-        id: u64,
-        answer: Result<(String, u64), &str>,
-        now: u64,
-    ) -> bool {
-        let error = answer.as_ref().err().map(|error| (*error).to_owned());
-        let own = self.tokens.handle_response(id, answer, now);
-        if let Some(error) = error.filter(|_| own && !self.observed.volumes_ready) {
-            self.record_result("volumes", Err(("FailedMount", error)), now);
-        }
-        own
-    }
-
-    fn record_result(&mut self, action: &str, result: Result<(), (&str, String)>, now: u64) {
+        key: ActionKey,
+        result: Result<(), impl Display>,
+        reason: &str,
+        now: Millis,
+    ) {
+        self.observed.busy.remove(&key);
         match result {
-            Ok(()) => _ = self.observed.failures.remove(action),
-            Err((reason, error)) => {
-                let (pod, part) = (self.full_name(), action);
-                tracing::warn!(
-                    pod,
-                    part,
-                    reason,
-                    error,
-                    "syncing a part of the pod failed; will retry with back-off"
-                );
-                self.observed.fail(action, reason, error, now);
-                self.sync_at = now + MAKE_WAIT_FIRST;
-            }
+            Ok(()) => _ = self.observed.failures.remove(&key),
+            Err(error) => self.fail(key, reason, error.to_string(), now),
         }
     }
 
-    fn record_image(&mut self, container: String, result: Result<String, RuntimeError>, now: u64) {
+    fn fail(&mut self, key: ActionKey, reason: &str, error: String, now: Millis) {
+        tracing::warn!(
+            pod = self.full_name(),
+            part = key.to_string(),
+            reason,
+            error,
+            "syncing a part of the pod failed; will retry with back-off"
+        );
+        self.observed.fail(key, reason, error, now);
+        self.sync_at = now + MAKE_WAIT_FIRST;
+    }
+
+    fn record_image(
+        &mut self,
+        container: String,
+        result: Result<String, RuntimeError>,
+        now: Millis,
+    ) {
         let image = match result {
             Ok(id) => ImageState::Present { id },
             Err(error) => {
@@ -409,47 +406,6 @@ impl PodState {
         };
         self.observed.images.insert(container, image);
     }
-
-    /// Whether to send `status` (`None`: the removal) now: it has changed, or its acknowledgement
-    /// is overdue.
-    #[must_use]
-    pub(crate) fn should_report(&self, status: Option<&Value>, now: u64) -> bool {
-        match &self.sent {
-            Some((_, sent, at)) if sent.as_ref() == status => {
-                now >= at + REPORT_AGAIN_AFTER && !injected(Bug::StatusNotResent)
-            }
-            _ if self.refused.as_ref().is_some_and(|refused| {
-                refused.status.as_ref() == status && now < refused.until
-            }) =>
-            {
-                false
-            }
-            _ => status.is_none() || self.acknowledged.as_ref() != status,
-        }
-    }
-
-    /// Handles the response to a report. `error` is empty if the report was written.
-    pub(crate) fn handle_response(&mut self, id: u64, error: &str, now: u64) {
-        let Some((_, status, _)) = self.sent.take_if(|(sent, _, _)| *sent == id) else { return };
-        if error.is_empty() {
-            self.refused = None;
-            if status.is_some() {
-                self.acknowledged = status;
-            }
-        } else {
-            let count = self.refused.as_ref().map_or(0, |refused| refused.count);
-            let until = now + doubling(MAKE_WAIT_FIRST, MAKE_WAIT_MAX, count);
-            let pod = self.full_name();
-            tracing::info!(
-                pod,
-                error,
-                wait_ms = until - now,
-                "the leader refused the pod's status report; will retry"
-            );
-            self.refused = Some(RefusedReport { status, count: count + 1, until });
-            self.sync_at = until;
-        }
-    }
 }
 
 #[cfg(test)]
@@ -457,9 +413,10 @@ mod tests {
     use super::*;
     use crate::pod::resources::limits;
     use serde_json::json;
+    use std::time::Duration;
 
     fn state() -> PodState {
-        PodState::new(&json!({
+        PodState::new(core_v1::Pod::new(&json!({
             "metadata": {"name": "p", "namespace": "d", "uid": "u"},
             "spec": {
                 "containers": [{
@@ -467,33 +424,39 @@ mod tests {
                     "livenessProbe": {"tcpSocket": {"port": 1}, "failureThreshold": 1},
                 }]
             },
-        }))
+        })))
     }
 
     #[test]
     fn an_action_is_busy_until_it_finishes() {
         let mut state = state();
         let start = Action::Start { container: "c".into(), attempt: 0, level: 0 };
-        state.begin(&start, 5);
-        assert!(state.observed.busy.contains("start/c"));
-        state.finish(ActionResult::Started("c".into(), Err(RuntimeError::Config("no".into()))), 6);
+        state.begin(&start, Millis(5));
+        assert!(state.observed.is_busy(&ActionKey::Start("c".into())));
+        state.finish(
+            ActionResult::Started("c".into(), Err(RuntimeError::Config("no".into()))),
+            Millis(6),
+        );
         assert!(state.observed.busy.is_empty());
         assert_eq!(
-            state.observed.failure("container/c").map(|failure| failure.reason.as_str()),
+            state
+                .observed
+                .failure(&ActionKey::Start("c".into()))
+                .map(|failure| failure.reason.as_str()),
             Some("CreateContainerConfigError")
         );
-        state.finish(ActionResult::Started("c".into(), Ok(())), 7);
+        state.finish(ActionResult::Started("c".into(), Ok(())), Millis(7));
         assert!(state.observed.failures.is_empty());
         state.begin(
             &Action::Stop {
                 container: "c".into(),
                 id: "x".into(),
-                grace: 10,
+                grace: Duration::from_millis(10),
                 reason: String::new(),
             },
-            5,
+            Millis(5),
         );
-        assert_eq!(state.observed.stopping["x"], 15);
+        assert_eq!(state.observed.stopping["x"], Millis(15));
         state.finish(
             ActionResult::Probed {
                 container: "c".into(),
@@ -501,11 +464,14 @@ mod tests {
                 kind: probe::ProbeKind::Liveness,
                 answer: Err("no".into()),
             },
-            8,
+            Millis(8),
         );
         assert_eq!(state.observed.probes["c"].liveness.verdict, Some(false));
         for count in 1..3 {
-            state.finish(ActionResult::Image("c".into(), Err(RuntimeError::Pull("no".into()))), 9);
+            state.finish(
+                ActionResult::Image("c".into(), Err(RuntimeError::Pull("no".into()))),
+                Millis(9),
+            );
             assert!(matches!(
                 &state.observed.images["c"],
                 ImageState::Failed(failure) if failure.count == count
@@ -514,7 +480,7 @@ mod tests {
     }
 
     #[test]
-    fn resources_wait_until_they_fit() {
+    fn a_resize_is_deferred_until_the_node_has_the_resources() {
         let object = |cpu: &str| {
             json!({
                 "metadata": {
@@ -523,15 +489,15 @@ mod tests {
                 "spec": {"containers": [{"name": "c", "resources": {"requests": {"cpu": cpu}}}]},
             })
         };
-        let mut state = PodState::new(&object("1"));
+        let mut state = PodState::new(core_v1::Pod::new(&object("1")));
         state.admission = Some(Ok(()));
         let shares = |state: &PodState| {
             limits(&state.pod.as_ref().expect("a pod").spec.containers[0].resources).cpu_shares
         };
-        state.update(&object("2"));
+        state.update(core_v1::Pod::new(&object("2")));
         assert_eq!(
             (shares(&state), state.pending_resize()),
-            (1_024, Some(&Requests::of(&object("2"))))
+            (1_024, Some(&Requests::of(core_v1::Pod::new(&object("2")))))
         );
         let generation =
             |state: &PodState| json!(state.pod.as_ref().expect("a pod").metadata.generation);
@@ -542,40 +508,11 @@ mod tests {
             "only the first call changes the status"
         );
         assert_eq!(generation(&state), 2, "the condition tells that it is deferred");
-        state.update(&object("2"));
+        state.update(core_v1::Pod::new(&object("2")));
         assert!(shares(&state) == 1_024 && state.resize(Ok(())));
         assert_eq!(
             (shares(&state), state.pending_resize(), &state.observed.resize_pending),
             (2_048, None, &None)
         );
-    }
-
-    #[test]
-    fn a_report_is_sent_again_only_without_a_response() {
-        let mut state = state();
-        let status = json!({"phase": "Running"});
-        assert!(state.should_report(Some(&status), 0));
-        state.sent = Some((1, Some(status.clone()), 0));
-        assert!(
-            !state.should_report(Some(&status), 5)
-                && state.should_report(Some(&status), REPORT_AGAIN_AFTER)
-        );
-        assert!(state.should_report(Some(&json!({"phase": "Failed"})), 5));
-        state.handle_response(2, "", 5);
-        assert!(state.sent.is_some(), "the answer to another report");
-        state.handle_response(1, "", 5);
-        assert!(!state.should_report(Some(&status), 9));
-        for (id, (now, again)) in
-            [(5, 1_005), (1_005, 3_005), (3_005, 7_005)].into_iter().enumerate()
-        {
-            assert!(state.should_report(None, now));
-            state.sent = Some((id as u64, None, now));
-            state.handle_response(id as u64, "it has finalizers", now);
-            assert_eq!(state.sync_at, again, "the pause doubles");
-            assert!(
-                !state.should_report(None, again - 1)
-                    && state.should_report(Some(&json!({"phase": "Failed"})), again - 1)
-            );
-        }
     }
 }

@@ -4,7 +4,7 @@ use crate::dns::config::has_selector;
 use crate::network::address::Cidr;
 use crate::pod::spec::Pod;
 use crate::runtime::Dns;
-use serde_json::Value;
+use api::typed::core_v1::Service;
 use std::net::IpAddr;
 
 /// The limits of C libraries for name servers, search domains and the search line (kubelet:
@@ -29,10 +29,9 @@ pub(crate) struct PodDefaults {
 /// `kube-system/kube-dns` has a selector, the operator runs another server, and pods use the
 /// Service's address.
 #[must_use]
-pub(crate) fn server(service: Option<&Value>, range: Option<Cidr>) -> Option<String> {
-    let custom = service
-        .filter(|service| has_selector(service))
-        .and_then(|service| service["spec"]["clusterIP"].as_str());
+pub(crate) fn server(service: Option<Service<'_>>, range: Option<Cidr>) -> Option<String> {
+    let custom =
+        service.filter(|service| has_selector(*service)).map(|service| service.spec().cluster_ip());
     let custom = custom.filter(|address| address.parse::<IpAddr>().is_ok()).map(str::to_owned);
     custom.or_else(|| range.map(|range| range.gateway().to_string()))
 }
@@ -123,7 +122,7 @@ fn apply_limits(dns: &mut Dns) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     fn pod(mut spec: Value) -> Pod {
         spec["containers"] = json!([{"name": "c"}]);
@@ -146,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn the_resolver_follows_the_policy() {
+    fn resolv_conf_follows_the_dns_policy() {
         let defaults = defaults();
         let servers = |spec| pod_dns(&pod(spec), &defaults).0.servers;
         assert_eq!(servers(json!({})), ["10.244.1.1"]);
@@ -214,10 +213,10 @@ mod tests {
             |selector: Value| json!({"spec": {"clusterIP": "10.96.0.10", "selector": selector}});
         let range = Cidr::parse("10.244.1.0/24").ok();
         let custom = service(json!({"k8s-app": "coredns"}));
-        assert_eq!(server(Some(&custom), range).as_deref(), Some("10.96.0.10"));
+        assert_eq!(server(Some(Service::new(&custom)), range).as_deref(), Some("10.96.0.10"));
         for service in [None, Some(&service(json!(null))), Some(&service(json!({})))] {
-            assert_eq!(server(service, range).as_deref(), Some("10.244.1.1"));
-            assert_eq!(server(service, None), None);
+            assert_eq!(server(service.map(Service::new), range).as_deref(), Some("10.244.1.1"));
+            assert_eq!(server(service.map(Service::new), None), None);
         }
     }
 }

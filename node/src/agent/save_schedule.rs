@@ -1,8 +1,9 @@
-//! Decides when the state file is written, and holds back the report of a pod's end while the file
+//! Decides when the state file is written, and defers the report of a pod's end while the file
 //! could start that pod again. Pure.
 use crate::limits::{MAKE_WAIT_MAX, SAVE_BYTES_PER_SECOND, SAVE_PAUSE_MIN};
-use crate::pod::backoff::doubling;
+use model::backoff::doubling;
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 #[derive(Debug, Default)]
 pub(crate) struct SaveSchedule {
@@ -12,7 +13,7 @@ pub(crate) struct SaveSchedule {
     /// The pods of the running save.
     saving: Option<BTreeSet<String>>,
     /// The pods whose reports wait for the next save.
-    held: BTreeSet<String>,
+    deferred: BTreeSet<String>,
     changed: bool,
     /// The next save needs no further pause.
     due: bool,
@@ -42,7 +43,8 @@ impl SaveSchedule {
 
     /// Records the pods of a file that was just read.
     pub(crate) fn record_read(&mut self, pods: BTreeSet<String>) {
-        (self.on_disk, self.changed) = (Some(pods), false);
+        self.on_disk = Some(pods);
+        self.changed = false;
     }
 
     /// Records that a pod must not start again. If the file names it, the next save starts at once.
@@ -54,15 +56,15 @@ impl SaveSchedule {
 
     /// Returns whether the report of the pod's end must wait. If so, [`Self::finish`] returns the
     /// uid.
-    pub(crate) fn hold_report(&mut self, uid: &str) -> bool {
-        let held = self.on_disk.as_ref().is_none_or(|pods| pods.contains(uid));
-        if held {
-            self.held.insert(uid.to_owned());
+    pub(crate) fn defer_report(&mut self, uid: &str) -> bool {
+        let deferred = self.on_disk.as_ref().is_none_or(|pods| pods.contains(uid));
+        if deferred {
+            self.deferred.insert(uid.to_owned());
             if self.saving.is_none() {
                 self.hurry();
             }
         }
-        held
+        deferred
     }
 
     fn hurry(&mut self) {
@@ -70,20 +72,19 @@ impl SaveSchedule {
         self.due |= self.failures == 0;
     }
 
-    /// Returns the milliseconds after which to call [`Self::end_pause`], if a pause must start now.
-    pub(crate) fn begin_pause(&mut self) -> Option<u64> {
+    /// Returns the time after which to call [`Self::end_pause`], if a pause must start now.
+    pub(crate) fn begin_pause(&mut self) -> Option<Duration> {
         if !self.changed || self.due || self.pausing || self.saving.is_some() {
             return None;
         }
         self.pausing = true;
-        Some(
-            doubling(SAVE_PAUSE_MIN, MAKE_WAIT_MAX, self.failures)
-                .max(self.bytes * 1_000 / SAVE_BYTES_PER_SECOND),
-        )
+        let for_size = Duration::from_millis(self.bytes * 1_000 / SAVE_BYTES_PER_SECOND);
+        Some(doubling(SAVE_PAUSE_MIN, self.failures, MAKE_WAIT_MAX).max(for_size))
     }
 
     pub(crate) fn end_pause(&mut self) {
-        (self.pausing, self.due) = (false, self.changed);
+        self.pausing = false;
+        self.due = self.changed;
     }
 
     pub(crate) fn is_due(&self) -> bool {
@@ -95,21 +96,28 @@ impl SaveSchedule {
         if let Some(on_disk) = &mut self.on_disk {
             on_disk.extend(pods.iter().cloned());
         }
-        (self.saving, self.changed, self.due) = (Some(pods), false, false);
+        self.saving = Some(pods);
+        self.changed = false;
+        self.due = false;
     }
 
-    /// Returns the pods whose reports were held. The caller must try them again.
+    /// Returns the pods whose reports were deferred. The caller must try them again.
     pub(crate) fn finish(&mut self, result: &SaveResult) -> BTreeSet<String> {
         let saved = self.saving.take();
         self.failures = self.failures.saturating_add(1);
         match result {
             SaveResult::Saved { bytes } => {
-                (self.on_disk, self.bytes, self.failures) = (saved, *bytes, 0)
+                self.on_disk = saved;
+                self.bytes = *bytes;
+                self.failures = 0;
             }
-            SaveResult::Removed(_) => (self.on_disk, self.changed) = (Some(BTreeSet::new()), true),
+            SaveResult::Removed(_) => {
+                self.on_disk = Some(BTreeSet::new());
+                self.changed = true;
+            }
             SaveResult::Outdated(_) => self.changed = true,
         }
-        std::mem::take(&mut self.held)
+        std::mem::take(&mut self.deferred)
     }
 }
 
@@ -127,24 +135,24 @@ mod tests {
     fn a_report_waits_until_no_version_of_the_file_names_its_pod() {
         let mut schedule = SaveSchedule::default();
         assert!(
-            schedule.hold_report("a") && schedule.is_due(),
+            schedule.defer_report("a") && schedule.is_due(),
             "the file of an earlier agent may name any pod"
         );
         schedule.begin(BTreeSet::new());
         assert_eq!(schedule.finish(&SAVED), pod_a());
-        assert!(!schedule.hold_report("a"));
+        assert!(!schedule.defer_report("a"));
         schedule.begin(pod_a());
-        assert!(schedule.hold_report("a") && !schedule.hold_report("b") && !schedule.is_due());
+        assert!(schedule.defer_report("a") && !schedule.defer_report("b") && !schedule.is_due());
         schedule.finish(&SAVED);
-        assert!(schedule.hold_report("a") && schedule.is_due());
+        assert!(schedule.defer_report("a") && schedule.is_due());
         schedule.begin(BTreeSet::new());
         schedule.finish(&SaveResult::Outdated("read-only".into()));
-        assert!(schedule.hold_report("a") && !schedule.is_due());
+        assert!(schedule.defer_report("a") && !schedule.is_due());
         assert_eq!(schedule.begin_pause(), Some(2 * SAVE_PAUSE_MIN));
         schedule.end_pause();
         schedule.begin(BTreeSet::new());
         schedule.finish(&SaveResult::Removed("full".into()));
-        assert!(!schedule.hold_report("a"));
+        assert!(!schedule.defer_report("a"));
         assert_eq!(schedule.begin_pause(), Some(4 * SAVE_PAUSE_MIN));
     }
 
@@ -162,7 +170,7 @@ mod tests {
         schedule.record_change();
         assert_eq!(
             (schedule.begin_pause(), schedule.begin_pause(), schedule.is_due()),
-            (Some(20_000), None, false)
+            (Some(Duration::from_secs(20)), None, false)
         );
         schedule.record_end("a");
         assert!(schedule.is_due());

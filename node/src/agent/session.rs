@@ -69,14 +69,8 @@ async fn exchange_messages(
         }
         None => return Err(closed("the member gave no answer")),
     }
-    let receiving = std::pin::pin!(receive(receiver, inbox));
-    let sending = std::pin::pin!(send(sender, outbox));
-    let closing = std::pin::pin!(session.closed());
-    let both = futures::future::select(receiving, sending);
-    use futures::future::Either::{Left, Right};
-    Ok(SessionEnd::Failed(match futures::future::select(both, closing).await {
-        Left((Left((error, _)) | Right((error, _)), _)) | Right((error, _)) => error,
-    }))
+    let exchanging = rt::race(receive(receiver, inbox), send(sender, outbox));
+    Ok(SessionEnd::Failed(rt::race(exchanging, session.closed()).await))
 }
 
 async fn receive(mut receiver: Receiver, inbox: &mpsc::Sender<ToNode>) -> LinkError {

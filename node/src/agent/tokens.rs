@@ -5,31 +5,34 @@ use crate::limits::{REPORT_AGAIN_AFTER, TOKEN_AGE_MAX, TOKEN_ASK_AGAIN};
 use crate::pod::env::TokenKey;
 use crate::pod::spec::Pod;
 use crate::pod::volume_files::tokens;
+use link::message::IssuedToken;
+use model::revision::Millis;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 #[derive(Debug, Default)]
 pub(crate) struct Tokens {
-    issued: BTreeMap<TokenKey, IssuedToken>,
+    issued: BTreeMap<TokenKey, StoredToken>,
     /// Pending or refused requests: the request's id, and the time of the next retry.
-    requested: BTreeMap<TokenKey, (u64, u64)>,
+    requested: BTreeMap<TokenKey, (u64, Millis)>,
 }
 
 /// The issued tokens of one pod, as the state file holds them.
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct SavedTokens(Vec<(TokenKey, IssuedToken)>);
+pub(crate) struct SavedTokens(Vec<(TokenKey, StoredToken)>);
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-struct IssuedToken {
+struct StoredToken {
     token: String,
     /// The time from which a new token is requested.
-    renew_at: u64,
+    renew_at: Millis,
 }
 
 impl Tokens {
     /// The tokens to request at `now`: missing ones, and those that are due for renewal.
     #[must_use]
-    pub(crate) fn due(&self, pod: &Pod, now: u64) -> Vec<TokenKey> {
+    pub(crate) fn due(&self, pod: &Pod, now: Millis) -> Vec<TokenKey> {
         let free =
             |key: &TokenKey| self.requested.get(key).is_none_or(|(_, retry_at)| *retry_at <= now);
         let old = |key: &TokenKey| self.issued.get(key).is_none_or(|issued| issued.renew_at <= now);
@@ -44,15 +47,15 @@ impl Tokens {
 
     /// The time at which the next request is due.
     #[must_use]
-    pub(crate) fn next_due(&self, pod: &Pod) -> Option<u64> {
+    pub(crate) fn next_due(&self, pod: &Pod) -> Option<Millis> {
         let at = |key: &TokenKey| {
-            let renew_at = self.issued.get(key).map_or(0, |issued| issued.renew_at);
+            let renew_at = self.issued.get(key).map_or(Millis::EPOCH, |issued| issued.renew_at);
             self.requested.get(key).map_or(renew_at, |(_, retry_at)| renew_at.max(*retry_at))
         };
         tokens(pod).iter().map(at).min()
     }
 
-    pub(crate) fn record_request(&mut self, key: TokenKey, id: u64, now: u64) {
+    pub(crate) fn record_request(&mut self, key: TokenKey, id: u64, now: Millis) {
         self.requested.insert(key, (id, now + REPORT_AGAIN_AFTER));
     }
 
@@ -61,36 +64,31 @@ impl Tokens {
         self.requested.clear();
     }
 
-    /// Handles a response: a token and its expiry, or an error. Returns whether this pod made the
-    /// request.
-    pub(crate) fn handle_response(
-        &mut self,
-        id: u64,
-        answer: Result<(String, u64), &str>,
-        now: u64,
-    ) -> bool {
-        let Some(key) = self
-            .requested
-            .iter()
-            .find(|(_, (requested, _))| *requested == id)
-            .map(|(key, _)| key.clone())
-        else {
-            return false;
-        };
-        match answer {
-            Ok((token, expires)) => {
-                // Like the kubelet, renew after 80 % of the lifetime, and after a day at the
-                // latest.
-                let life = expires.saturating_sub(now) / 5 * 4;
-                self.issued.insert(
-                    key.clone(),
-                    IssuedToken { token, renew_at: now + life.min(TOKEN_AGE_MAX) },
-                );
-                self.requested.remove(&key);
-            }
-            Err(_) => _ = self.requested.insert(key, (id, now + TOKEN_ASK_AGAIN)),
+    /// Whether this pod made the request `id`.
+    #[must_use]
+    pub(crate) fn awaits(&self, id: u64) -> bool {
+        self.key_of(id).is_some()
+    }
+
+    /// Stores the token for the request `id`.
+    pub(crate) fn record_token(&mut self, id: u64, issued: IssuedToken, now: Millis) {
+        let Some(key) = self.key_of(id).cloned() else { return };
+        // Like the kubelet, renew after 80 % of the lifetime, and after a day at the latest.
+        let life = Duration::from_millis(issued.expires.0.saturating_sub(now.0) / 5 * 4);
+        let renew_at = now + life.min(TOKEN_AGE_MAX);
+        self.requested.remove(&key);
+        self.issued.insert(key, StoredToken { token: issued.token, renew_at });
+    }
+
+    /// Schedules a retry of the request `id`.
+    pub(crate) fn record_refusal(&mut self, id: u64, now: Millis) {
+        if let Some(key) = self.key_of(id).cloned() {
+            self.requested.insert(key, (id, now + TOKEN_ASK_AGAIN));
         }
-        true
+    }
+
+    fn key_of(&self, id: u64) -> Option<&TokenKey> {
+        self.requested.iter().find(|(_, (requested, _))| *requested == id).map(|(key, _)| key)
     }
 
     #[must_use]
@@ -119,7 +117,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn tokens_are_asked_for_kept_and_renewed() {
+    fn tokens_are_requested_stored_and_renewed() {
         let source = json!({"serviceAccountToken": {"path": "token", "expirationSeconds": 600}});
         let pod = Pod::read(&json!({
             "metadata": {"name": "p", "namespace": "d", "uid": "u"},
@@ -130,26 +128,30 @@ mod tests {
         }))
         .expect("a pod");
         let mut tokens = Tokens::default();
-        let due = tokens.due(&pod, 5);
+        let due = tokens.due(&pod, Millis(5));
         assert_eq!(due, [TokenKey { audience: String::new(), seconds: 600 }]);
-        tokens.record_request(due[0].clone(), 1, 5);
-        assert!(tokens.due(&pod, 6).is_empty() && !tokens.complete(&pod));
-        assert!(
-            !tokens.handle_response(2, Ok((String::new(), 0)), 6),
-            "the response to another pod's request"
-        );
-        assert!(tokens.handle_response(1, Err("no"), 6));
-        assert!(tokens.due(&pod, 7).is_empty(), "a refused request waits before its retry");
+        tokens.record_request(due[0].clone(), 1, Millis(5));
+        assert!(tokens.due(&pod, Millis(6)).is_empty() && !tokens.complete(&pod));
+        assert!(!tokens.awaits(2), "the response to another pod's request");
+        assert!(tokens.awaits(1));
+        tokens.record_refusal(1, Millis(6));
+        assert!(tokens.due(&pod, Millis(7)).is_empty(), "a refused request waits before its retry");
         tokens.forget_requests();
-        tokens.record_request(tokens.due(&pod, 7)[0].clone(), 3, 7);
-        assert!(tokens.handle_response(3, Ok(("t".into(), 600_007)), 7) && tokens.complete(&pod));
+        tokens.record_request(tokens.due(&pod, Millis(7))[0].clone(), 3, Millis(7));
+        assert!(tokens.awaits(3));
+        tokens.record_token(
+            3,
+            IssuedToken { token: "t".into(), expires: Millis(600_007) },
+            Millis(7),
+        );
+        assert!(tokens.complete(&pod));
         assert_eq!(
             (
                 tokens.next_due(&pod),
-                tokens.due(&pod, 480_000).len(),
-                tokens.due(&pod, 480_007).len()
+                tokens.due(&pod, Millis(480_000)).len(),
+                tokens.due(&pod, Millis(480_007)).len()
             ),
-            (Some(480_007), 0, 1)
+            (Some(Millis(480_007)), 0, 1)
         );
         assert!(
             tokens.complete(&pod) && tokens.texts()[&due[0]] == "t",

@@ -2,6 +2,7 @@
 use super::DnsInputs;
 use super::zone::Zone;
 use crate::network::address::Cidr;
+use api::typed::core_v1::{ConfigMap, Service};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -53,26 +54,27 @@ impl ServerConfig {
 
 /// The addresses that reach this server: its listen address and the cluster IP of the DNS Service.
 fn own_addresses(inputs: &DnsInputs, address: Ipv4Addr) -> Vec<IpAddr> {
-    let ours = |service: &&Value| is_cluster_dns(service) && !has_selector(service);
+    let ours = |service: &Service<'_>| is_cluster_dns(*service) && !has_selector(*service);
     let addresses = inputs
         .services
         .iter()
+        .map(Service::new)
         .filter(ours)
-        .filter_map(|service| service["spec"]["clusterIP"].as_str()?.parse().ok());
+        .filter_map(|service| service.spec().cluster_ip().parse().ok());
     [IpAddr::V4(address)].into_iter().chain(addresses).collect()
 }
 
 /// Whether this is the cluster's DNS Service, `kube-system/kube-dns`.
 #[must_use]
-pub fn is_cluster_dns(service: &Value) -> bool {
-    service["metadata"]["namespace"] == "kube-system" && service["metadata"]["name"] == "kube-dns"
+pub fn is_cluster_dns(service: Service<'_>) -> bool {
+    service.metadata().namespace() == "kube-system" && service.metadata().name() == "kube-dns"
 }
 
 /// Whether the Service has a selector. If the DNS Service has one, its pods serve DNS instead of
 /// the nodes.
 #[must_use]
-pub fn has_selector(service: &Value) -> bool {
-    service["spec"]["selector"].as_object().is_some_and(|selector| !selector.is_empty())
+pub fn has_selector(service: Service<'_>) -> bool {
+    !service.spec().selector().is_empty()
 }
 
 /// The upstream servers for names outside the cluster domain.
@@ -92,13 +94,16 @@ impl Upstreams {
     #[must_use]
     pub fn read(settings: Option<&Value>) -> (Self, Option<String>) {
         let mut warnings = Vec::new();
-        let mut member = |name: &str| -> Option<Value> {
-            let text = settings?["data"][name].as_str().filter(|text| !text.trim().is_empty())?;
+        let mut parse = |name: &str| -> Option<Value> {
+            let text = ConfigMap::new(settings?)
+                .data()
+                .get(name)
+                .filter(|text| !text.trim().is_empty())?;
             serde_json::from_str(text)
                 .map_err(|error| warnings.push(format!("{name} is not valid JSON: {error}")))
                 .ok()
         };
-        let (stubs, upstream) = (member("stubDomains"), member("upstreamNameservers"));
+        let (stubs, upstream) = (parse("stubDomains"), parse("upstreamNameservers"));
         let mut upstreams = Self::default();
         for (domain, list) in stubs.as_ref().and_then(Value::as_object).into_iter().flatten() {
             let domain = domain.trim_matches('.').to_ascii_lowercase();
@@ -145,9 +150,9 @@ impl Upstreams {
 }
 
 /// Parses a list of addresses with optional ports.
-fn parse_servers(list: &Value, member: &str, warnings: &mut Vec<String>) -> Vec<SocketAddr> {
+fn parse_servers(list: &Value, key: &str, warnings: &mut Vec<String>) -> Vec<SocketAddr> {
     let Some(list) = list.as_array() else {
-        warnings.push(format!("{member}: {list} is not a list of addresses"));
+        warnings.push(format!("{key}: {list} is not a list of addresses"));
         return Vec::new();
     };
     let mut found = Vec::new();
@@ -155,7 +160,7 @@ fn parse_servers(list: &Value, member: &str, warnings: &mut Vec<String>) -> Vec<
         match one.as_str().and_then(server) {
             Some(address) => found.push(address),
             None => {
-                warnings.push(format!("{member}: {one} is not an IP address with an optional port"))
+                warnings.push(format!("{key}: {one} is not an IP address with an optional port"))
             }
         }
     }
@@ -198,8 +203,13 @@ mod tests {
     }
 
     #[test]
-    fn each_name_has_its_servers() {
-        let stubs = r#"{"corp.example": ["192.0.2.1", "192.0.2.2:5353"], "lab.corp.example.": ["192.0.2.3"], "loop": ["10.96.0.10", "10.244.1.1"]}"#;
+    fn a_name_uses_the_servers_of_its_longest_stub_domain() {
+        let stubs = json!({
+            "corp.example": ["192.0.2.1", "192.0.2.2:5353"],
+            "lab.corp.example.": ["192.0.2.3"],
+            "loop": ["10.96.0.10", "10.244.1.1"],
+        })
+        .to_string();
         let (config, warnings) = config(json!({"data": {"stubDomains": stubs}}));
         assert_eq!(warnings, None);
         let machine = parse_nameservers(
@@ -233,13 +243,13 @@ mod tests {
             (good.upstreams.servers("x", &machine), warnings),
             (parse_nameservers("nameserver 192.0.2.7"), None)
         );
-        for (member, text, expected) in [
+        for (key, text, expected) in [
             ("upstreamNameservers", "192.0.2.7", "is not valid JSON"),
             ("upstreamNameservers", "[\"dns.example\"]", "\"dns.example\" is not an IP address"),
             ("stubDomains", "[]", "must be an object"),
             ("stubDomains", "{\"x\": 1}", "1 is not a list"),
         ] {
-            let (bad, warnings) = config(json!({"data": {member: text}}));
+            let (bad, warnings) = config(json!({"data": {key: text}}));
             assert!(
                 warnings.as_ref().is_some_and(|warnings| warnings.contains(expected)),
                 "{text}: {warnings:?}"
@@ -249,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn pods_are_known_by_their_range() {
+    fn pod_addresses_are_recognized_by_the_pod_cidr() {
         let (config, _) = config(json!({}));
         let within = |text: &str| config.in_range(text.parse().expect("an address"));
         assert_eq!(

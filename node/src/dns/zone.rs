@@ -1,8 +1,11 @@
 //! The cluster's DNS zone, built from Services and EndpointSlices (Kubernetes DNS specification
 //! 1.1.0). Pure.
 use super::DnsInputs;
+use crate::network::SERVICE_NAME_LABEL;
+use api::typed::ServiceType;
+use api::typed::core_v1::Service;
+use api::typed::discovery_v1::EndpointSlice;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -62,18 +65,15 @@ impl Zone {
         }
         zone.add_name(&format!("svc.{domain}"));
         zone.add_name(&format!("pod.{domain}"));
-        let mut slices: BTreeMap<(&str, &str), Vec<&Value>> = BTreeMap::new();
-        for slice in &inputs.slices {
-            let service = text(&slice["metadata"]["labels"], "kubernetes.io/service-name");
-            slices.entry((text(&slice["metadata"], "namespace"), service)).or_default().push(slice);
+        let mut slices: BTreeMap<(&str, &str), Vec<EndpointSlice<'_>>> = BTreeMap::new();
+        for slice in inputs.slices.iter().map(EndpointSlice::new) {
+            let service = slice.metadata().labels().get(SERVICE_NAME_LABEL).unwrap_or_default();
+            slices.entry((slice.metadata().namespace(), service)).or_default().push(slice);
         }
-        for service in &inputs.services {
-            let own = (text(&service["metadata"], "namespace"), text(&service["metadata"], "name"));
-            zone.add_service(
-                &format!("{}.{}.svc.{domain}", own.1, own.0),
-                service,
-                slices.get(&own).map_or(&[], |all| all),
-            );
+        for service in inputs.services.iter().map(Service::new) {
+            let (namespace, name) = (service.metadata().namespace(), service.metadata().name());
+            let slices = slices.get(&(namespace, name)).map_or(&[][..], Vec::as_slice);
+            zone.add_service(&format!("{name}.{namespace}.svc.{domain}"), service, slices);
         }
         for data in zone.names.values_mut() {
             data.sort();
@@ -112,39 +112,40 @@ impl Zone {
         }
     }
 
-    fn add_service(&mut self, name: &str, service: &Value, slices: &[&Value]) {
-        let spec = &service["spec"];
+    fn add_service(&mut self, name: &str, service: Service<'_>, slices: &[EndpointSlice<'_>]) {
+        let spec = service.spec();
         self.add_name(name);
-        if spec["type"] == "ExternalName" {
-            let target = text(spec, "externalName").trim_end_matches('.').to_ascii_lowercase();
+        if spec.r#type() == ServiceType::ExternalName {
+            let target = spec.external_name().trim_end_matches('.').to_ascii_lowercase();
             if is_valid_name(&target) && target.parse::<IpAddr>().is_err() {
                 self.add(name, RecordData::Alias(target));
             }
             return;
         }
-        if spec["clusterIP"] == "None" {
-            let all = spec["publishNotReadyAddresses"] == true;
-            return slices.iter().for_each(|slice| self.add_endpoints(name, slice, all));
+        if spec.cluster_ip() == "None" {
+            for slice in slices {
+                self.add_endpoints(name, *slice, spec.publish_not_ready_addresses());
+            }
+            return;
         }
-        let addresses = list(&spec["clusterIPs"]).iter().chain([&spec["clusterIP"]]);
-        for address in addresses.filter_map(|address| address.as_str()?.parse::<IpAddr>().ok()) {
+        let addresses = spec.cluster_ips().iter().chain([spec.cluster_ip()]);
+        for address in addresses.filter_map(|address| address.parse::<IpAddr>().ok()) {
             self.add(name, RecordData::Address(address));
             self.add(&reverse_name(address), RecordData::Pointer(name.to_owned()));
         }
-        list(&spec["ports"]).iter().for_each(|port| self.add_port(name, port, name));
+        for port in spec.ports() {
+            self.add_port(name, port.name(), port.protocol(), port.port(), name);
+        }
     }
 
     /// Adds the endpoints of a headless Service, each with its own name under the Service's.
-    fn add_endpoints(&mut self, name: &str, slice: &Value, all: bool) {
-        for endpoint in list(&slice["endpoints"]) {
-            if !all && endpoint["conditions"]["ready"] == false {
+    fn add_endpoints(&mut self, name: &str, slice: EndpointSlice<'_>, all: bool) {
+        for endpoint in slice.endpoints() {
+            if !all && endpoint.conditions().ready() == Some(false) {
                 continue;
             }
-            for address in list(&endpoint["addresses"])
-                .iter()
-                .filter_map(|address| address.as_str()?.parse().ok())
-            {
-                let host = match text(endpoint, "hostname") {
+            for address in endpoint.addresses().iter().filter_map(|address| address.parse().ok()) {
+                let host = match endpoint.hostname() {
                     "" => IpAddr::to_string(&address).replace(['.', ':'], "-"),
                     host => host.to_ascii_lowercase(),
                 };
@@ -152,15 +153,24 @@ impl Zone {
                 self.add(name, RecordData::Address(address));
                 self.add(&host, RecordData::Address(address));
                 self.add(&reverse_name(address), RecordData::Pointer(host.clone()));
-                list(&slice["ports"]).iter().for_each(|port| self.add_port(name, port, &host));
+                for port in slice.ports() {
+                    self.add_port(name, port.name(), port.protocol(), port.port(), &host);
+                }
             }
         }
     }
 
     /// Adds the SRV record of a named port.
-    fn add_port(&mut self, service: &str, port: &Value, host: &str) {
-        let number = port["port"].as_u64().and_then(|number| u16::try_from(number).ok());
-        let (name, protocol) = (text(port, "name"), port["protocol"].as_str().unwrap_or("TCP"));
+    fn add_port(
+        &mut self,
+        service: &str,
+        name: &str,
+        protocol: &str,
+        number: Option<i64>,
+        host: &str,
+    ) {
+        let number = number.and_then(|number| u16::try_from(number).ok());
+        let protocol = if protocol.is_empty() { "TCP" } else { protocol };
         if let Some(number) = number.filter(|_| !name.is_empty()) {
             let at = format!("_{name}._{protocol}.{service}").to_ascii_lowercase();
             self.add(&at, RecordData::Service { port: number, host: host.to_owned() });
@@ -185,14 +195,6 @@ impl Zone {
             }
         }
     }
-}
-
-fn text<'a>(value: &'a Value, member: &str) -> &'a str {
-    value[member].as_str().unwrap_or_default()
-}
-
-fn list(value: &Value) -> &[Value] {
-    value.as_array().map_or(&[], Vec::as_slice)
 }
 
 fn is_valid_name(name: &str) -> bool {

@@ -114,7 +114,7 @@ mod tests {
     use super::Reference;
 
     #[test]
-    fn names_read_as_docker_reads_them() {
+    fn image_references_are_parsed_as_docker_parses_them() {
         let digest = format!("sha256:{}", "a".repeat(64));
         let table = [
             ("busybox", "docker.io/library/busybox:latest".to_owned()),
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_name_is_refused() {
+    fn invalid_image_references_are_rejected() {
         for text in [
             "",
             "UPPER",

@@ -72,9 +72,9 @@ pub fn plan(
         {
             Some(conflict_message(&format!("node {node}"), *range, network))
         } else {
-            address_problem(*address, &ranges).map(|what| {
+            address_problem(*address, &ranges).map(|problem| {
                 format!(
-                    "node {node} reports the address {address}, which is {what}; give its host \
+                    "node {node} reports the address {address}, which is {problem}; give its host \
                     a routable address"
                 )
             })
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn other_machines_have_a_way_and_nodes_of_this_one_need_none() {
+    fn only_nodes_on_other_machines_get_a_route() {
         let plan = planned(
             &[("n3", "10.244.3.0/24", "192.0.2.3"), ("n2", "10.244.2.0/24", "192.0.2.1")],
             &[network("10.0.0.0", 8, "vpn", false), network("192.0.2.0", 24, "eth0", true)],
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn what_would_lead_packets_astray_is_refused_with_a_remedy() {
+    fn invalid_routes_are_rejected_with_advice() {
         let networks =
             [network("10.244.7.0", 24, "eth1", true), network("10.244.8.128", 25, "vpn", false)];
         for (other, word) in [
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn the_own_range_is_no_other_networks() {
+    fn the_own_pod_cidr_must_not_conflict_with_a_host_network() {
         let own = range("10.244.0.0/24");
         let links =
             [network("10.244.0.0", 24, "rubours", true), network("192.0.2.0", 24, "eth0", true)];

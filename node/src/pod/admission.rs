@@ -3,8 +3,8 @@
 //! Rutter's scheduler has not checked pods that were bound by `spec.nodeName` or by another
 //! scheduler.
 use api::scheduling::{self, HostPort, host_ports};
+use api::typed::core_v1::{Node, Pod};
 use model::object::facet;
-use serde_json::Value;
 
 /// The reason and message in the status of a rejected pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,8 +23,11 @@ pub struct Requests {
 
 impl Requests {
     #[must_use]
-    pub fn of(pod: &Value) -> Self {
-        Self { amounts: api::kinds::facet("pods", pod).amounts, ports: host_ports(pod) }
+    pub fn of(pod: Pod<'_>) -> Self {
+        Self {
+            amounts: api::kinds::facet(Pod::RESOURCE, pod.json()).amounts,
+            ports: host_ports(pod.json()),
+        }
     }
 }
 
@@ -32,15 +35,15 @@ impl Requests {
 ///
 /// # Errors
 /// The first check that failed.
-pub fn check(pod: &Value, node: &Value, others: &[&Requests]) -> Result<(), Rejection> {
+pub fn check(pod: Pod<'_>, node: Node<'_>, others: &[&Requests]) -> Result<(), Rejection> {
     let requests = Requests::of(pod);
     check_resources(&requests, node, others).map_err(|(resource, error)| Rejection {
         reason: format!("OutOf{resource}"),
         message: format!("Pod was rejected: {error}"),
     })?;
-    let labels = facet::labels(&node["metadata"]["labels"]);
-    let name = node["metadata"]["name"].as_str().unwrap_or_default();
-    if !scheduling::matches_node_selector(&pod["spec"], name, &labels) {
+    let labels = facet::labels(node.metadata().labels().json());
+    let name = node.metadata().name();
+    if !scheduling::matches_node_selector(pod.spec().json(), name, &labels) {
         return Err(predicate("NodeAffinity", "node(s) didn't match Pod's node affinity/selector"));
     }
     let taken = |port: &HostPort| {
@@ -52,11 +55,11 @@ pub fn check(pod: &Value, node: &Value, others: &[&Requests]) -> Result<(), Reje
             "node(s) didn't have free ports for the requested pod ports",
         ));
     }
-    let tolerations = pod["spec"]["tolerations"].as_array().map_or(&[][..], Vec::as_slice);
+    let tolerations = pod.spec().tolerations().as_slice();
     let evicts = |taint: &scheduling::Taint| {
         taint.effect == "NoExecute" && !scheduling::tolerated(tolerations, taint)
     };
-    if scheduling::taints(node).iter().any(evicts) {
+    if scheduling::taints(node.json()).iter().any(evicts) {
         return Err(predicate(
             "TaintToleration",
             "node(s) had taints that the pod didn't tolerate",
@@ -71,7 +74,7 @@ pub fn check(pod: &Value, node: &Value, others: &[&Requests]) -> Result<(), Reje
 /// The reason and message of the condition `PodResizePending`.
 pub fn resize(
     requests: &Requests,
-    node: &Value,
+    node: Node<'_>,
     others: &[&Requests],
 ) -> Result<(), (&'static str, String)> {
     check_resources(requests, node, others).map_err(|(_, error)| {
@@ -83,11 +86,11 @@ pub fn resize(
 /// Fails with the first insufficient resource and a message.
 fn check_resources(
     requests: &Requests,
-    node: &Value,
+    node: Node<'_>,
     others: &[&Requests],
 ) -> Result<(), (Box<str>, String)> {
     // Resources that the Node does not list are not checked.
-    let allocatable = api::kinds::facet("nodes", node).amounts;
+    let allocatable = api::kinds::facet(Node::RESOURCE, node.json()).amounts;
     for (resource, capacity) in &allocatable {
         let of = |requests: &Requests| {
             let mut amounts = requests.amounts.iter();
@@ -120,7 +123,7 @@ fn predicate(name: &str, error: &str) -> Rejection {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     #[test]
     fn a_pod_needs_resources_ports_labels_and_tolerations() {
@@ -138,24 +141,26 @@ mod tests {
                 }
             })
         };
-        let first = Requests::of(&pod("1500m", 8080));
+        let first = Requests::of(Pod::new(&pod("1500m", 8080)));
         let reason = |pod: &Value, node: &Value, others: &[&Requests]| {
-            check(pod, node, others).map_err(|error| error.reason)
+            check(Pod::new(pod), Node::new(node), others).map_err(|error| error.reason)
         };
-        assert_eq!(check(&pod("500m", 8081), &node, &[&first]), Ok(()));
-        let full = check(&pod("501m", 8081), &node, &[&first]).expect_err("too much");
+        assert_eq!(check(Pod::new(&pod("500m", 8081)), Node::new(&node), &[&first]), Ok(()));
+        let full =
+            check(Pod::new(&pod("501m", 8081)), Node::new(&node), &[&first]).expect_err("too much");
         let message = "Pod was rejected: Node didn't have enough resource: cpu, requested: 501, \
             used: 1500, capacity: 2000";
         assert_eq!((full.reason.as_str(), full.message.as_str()), ("OutOfcpu", message));
         assert_eq!(reason(&pod("1m", 8080), &node, &[&first]), Err("NodePorts".into()));
         let requested = |cpu: &str| {
-            resize(&Requests::of(&pod(cpu, 8081)), &node, &[&first]).map_err(|(reason, _)| reason)
+            resize(&Requests::of(Pod::new(&pod(cpu, 8081))), Node::new(&node), &[&first])
+                .map_err(|(reason, _)| reason)
         };
         assert_eq!(
             [requested("500m"), requested("501m"), requested("3")],
             [Ok(()), Err("Deferred"), Err("Infeasible")]
         );
-        let small = Requests::of(&pod("1m", 1));
+        let small = Requests::of(Pod::new(&pod("1m", 1)));
         assert_eq!(
             reason(&pod("1m", 2), &node, &[&small, &small, &small]),
             Err("OutOfpods".into())

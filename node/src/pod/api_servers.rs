@@ -1,5 +1,5 @@
 //! Tells a pod where the API servers are if cluster IPs do not work on its node.
-use api::unstructured::{list, text};
+use api::typed::discovery_v1::EndpointSlice;
 use serde_json::Value;
 use std::sync::Arc;
 
@@ -7,9 +7,11 @@ use std::sync::Arc;
 /// `kubernetes`.
 pub(crate) fn api_servers(slices: &[Arc<Value>]) -> String {
     let servers = slices.iter().flat_map(|slice| {
-        let server =
-            |endpoint| format!("{}:{}", text(endpoint, "/addresses/0"), slice["ports"][0]["port"]);
-        list(slice, "/endpoints").iter().map(server)
+        let slice = EndpointSlice::new(slice);
+        let port = Value::from(slice.ports().first().and_then(|port| port.port()));
+        slice.endpoints().iter().map(move |endpoint| {
+            format!("{}:{port}", endpoint.addresses().first().unwrap_or_default())
+        })
     });
     servers.collect::<Vec<_>>().join(",")
 }

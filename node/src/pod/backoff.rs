@@ -5,6 +5,8 @@ use crate::limits::{
     MAKE_WAIT_FIRST, MAKE_WAIT_MAX, PULL_WAIT_FIRST, PULL_WAIT_MAX, RESTART_BACKOFF_RESET,
     RESTART_WAIT_FIRST, RESTART_WAIT_MAX,
 };
+use model::backoff::doubling;
+use model::revision::Millis;
 
 /// Whether an exited container restarts: by its own rules, its own policy, or the pod's. Init
 /// containers run until they succeed. Ephemeral containers run once.
@@ -31,11 +33,11 @@ pub fn should_restart(pod: &Pod, container: &Container, exit: &Exit) -> bool {
 /// The time of the next restart. The first is immediate; then the delay is 10 s and doubles up to
 /// 300 s.
 #[must_use]
-pub fn restart_due(attempt: &ContainerRun, exit: &Exit) -> u64 {
+pub fn restart_due(attempt: &ContainerRun, exit: &Exit) -> Millis {
     if resets_backoff(exit) || attempt.level == 0 {
         return exit.finished;
     }
-    exit.finished + doubling(RESTART_WAIT_FIRST, RESTART_WAIT_MAX, attempt.level - 1)
+    exit.finished + doubling(RESTART_WAIT_FIRST, attempt.level - 1, RESTART_WAIT_MAX)
 }
 
 /// The back-off level of the next run.
@@ -45,38 +47,30 @@ pub fn level_after(attempt: &ContainerRun, exit: &Exit) -> u32 {
 }
 
 fn resets_backoff(exit: &Exit) -> bool {
-    exit.finished.saturating_sub(exit.started) >= RESTART_BACKOFF_RESET
+    exit.finished.since(exit.started) >= RESTART_BACKOFF_RESET
 }
 
 /// The time at which a failed pull is retried.
 #[must_use]
-pub fn pull_due(failure: &Failure) -> u64 {
-    failure.at + doubling(PULL_WAIT_FIRST, PULL_WAIT_MAX, failure.count.saturating_sub(1))
+pub fn pull_due(failure: &Failure) -> Millis {
+    failure.at + doubling(PULL_WAIT_FIRST, failure.count.saturating_sub(1), PULL_WAIT_MAX)
 }
 
 /// The time at which any other failed action is retried.
 #[must_use]
-pub fn retry_due(failure: &Failure) -> u64 {
-    failure.at + doubling(MAKE_WAIT_FIRST, MAKE_WAIT_MAX, failure.count.saturating_sub(1))
+pub fn retry_due(failure: &Failure) -> Millis {
+    failure.at + doubling(MAKE_WAIT_FIRST, failure.count.saturating_sub(1), MAKE_WAIT_MAX)
 }
 
 /// The time at which a dead sandbox may be replaced. The delay counts from its creation and doubles
 /// with each sandbox.
 #[must_use]
-pub fn sandbox_due(lost: &ObservedSandbox, now: u64) -> u64 {
+pub fn sandbox_due(lost: &ObservedSandbox, now: Millis) -> Millis {
     // The clock may have been set back since.
-    lost.created.min(now)
-        + if lost.created > now {
-            0
-        } else {
-            doubling(MAKE_WAIT_FIRST, MAKE_WAIT_MAX, lost.attempt)
-        }
-}
-
-/// `first` doubled `times` times, at most `most`.
-#[must_use]
-pub fn doubling(first: u64, most: u64, times: u32) -> u64 {
-    first.saturating_mul(1_u64.checked_shl(times.min(32)).unwrap_or(u64::MAX)).min(most)
+    if lost.created > now {
+        return now;
+    }
+    lost.created + doubling(MAKE_WAIT_FIRST, lost.attempt, MAKE_WAIT_MAX)
 }
 
 #[cfg(test)]
@@ -92,8 +86,8 @@ mod tests {
             signal: 0,
             reason: "Error".into(),
             message: String::new(),
-            started: 0,
-            finished: ran,
+            started: Millis(0),
+            finished: Millis(ran),
         };
         let attempt = |level| ContainerRun {
             id: "c".into(),
@@ -107,9 +101,9 @@ mod tests {
             state: ContainerState::Exited(exit(1)),
         };
         let waits: Vec<_> =
-            (0..9).map(|level| restart_due(&attempt(level), &exit(1)) - 1).collect();
+            (0..9).map(|level| restart_due(&attempt(level), &exit(1)).0 - 1).collect();
         assert_eq!(waits, [0, 10_000, 20_000, 40_000, 80_000, 160_000, 300_000, 300_000, 300_000]);
-        assert_eq!(restart_due(&attempt(8), &exit(600_000)), 600_000);
+        assert_eq!(restart_due(&attempt(8), &exit(600_000)), Millis(600_000));
         assert_eq!(
             (level_after(&attempt(8), &exit(600_000)), level_after(&attempt(8), &exit(5))),
             (1, 9)
@@ -142,8 +136,8 @@ mod tests {
             signal: 0,
             reason: String::new(),
             message: String::new(),
-            started: 0,
-            finished: 0,
+            started: Millis(0),
+            finished: Millis(0),
         };
         for (name, codes) in [
             ("init", vec![1, 42]),

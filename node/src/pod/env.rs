@@ -2,7 +2,10 @@
 //! name services. Pure.
 use super::resources::{memory_bytes, millicores, thousandths};
 use super::spec::{Container, Pod, Quantity, ResourceFieldRef, ValueFrom};
+use api::typed::AnyObject;
+use api::typed::core_v1::{ConfigMap, Secret, Service};
 use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -52,14 +55,11 @@ pub fn resolve(
     sources: &Sources,
 ) -> Result<Vec<(String, String)>, String> {
     let mut known: BTreeMap<String, String> = BTreeMap::new();
-    if pod.spec.enable_service_links.unwrap_or(true) {
-        sources.services.iter().for_each(|service| add_service_variables(service, &mut known));
-    } else {
-        sources
-            .services
-            .iter()
-            .filter(|service| service["metadata"]["name"] == "kubernetes")
-            .for_each(|service| add_service_variables(service, &mut known));
+    let all_services = pod.spec.enable_service_links.unwrap_or(true);
+    for service in sources.services.iter().map(|service| Service::new(service)) {
+        if all_services || service.metadata().name() == "kubernetes" {
+            add_service_variables(service, &mut known);
+        }
     }
     let links = known.clone();
     let mut variables: Vec<(String, String)> = Vec::new();
@@ -254,45 +254,41 @@ pub fn resource(
 
 /// The `data` of a ConfigMap or Secret as text. A Secret's base64 is decoded.
 pub(crate) fn texts(object: &Value) -> BTreeMap<String, String> {
-    let secret = object["kind"] == "Secret";
-    let data = object.get("data").and_then(Value::as_object);
-    let read = |value: &Value| -> Option<String> {
-        let text = value.as_str()?;
-        if !secret {
-            return Some(text.to_owned());
-        }
-        let bytes = base64::engine::general_purpose::STANDARD.decode(text).ok()?;
-        Some(String::from_utf8_lossy(&bytes).into_owned())
-    };
-    data.into_iter()
-        .flatten()
-        .filter_map(|(key, value)| Some((key.clone(), read(value)?)))
-        .collect()
+    data(object).map(|(key, bytes)| (key, String::from_utf8_lossy(&bytes).into_owned())).collect()
+}
+
+/// The `data` of a ConfigMap or Secret as bytes. Entries with invalid base64 are left out.
+pub(super) fn data(object: &Value) -> impl Iterator<Item = (String, Vec<u8>)> {
+    let is_secret = AnyObject::new(object).kind() == Secret::KIND;
+    // Both kinds have the same field.
+    ConfigMap::new(object).data().iter().filter_map(move |(key, text)| {
+        let bytes = if is_secret { STANDARD.decode(text).ok()? } else { text.into() };
+        Some((key.to_owned(), bytes))
+    })
 }
 
 /// Adds `REDIS_SERVICE_HOST` and the other variables of Docker links for a Service.
-fn add_service_variables(service: &Value, into: &mut BTreeMap<String, String>) {
-    let (Some(name), Some(ip)) =
-        (service["metadata"]["name"].as_str(), service["spec"]["clusterIP"].as_str())
-    else {
-        return;
-    };
+fn add_service_variables(service: Service<'_>, into: &mut BTreeMap<String, String>) {
+    let (name, ip) = (service.metadata().name(), service.spec().cluster_ip());
     if ip.is_empty() || ip == "None" {
         return;
     }
     let upper = |text: &str| text.to_uppercase().replace('-', "_");
     let prefix = upper(name);
     into.insert(format!("{prefix}_SERVICE_HOST"), ip.into());
-    for (at, port) in service["spec"]["ports"].as_array().into_iter().flatten().enumerate() {
-        let Some(number) = port["port"].as_u64() else { continue };
-        let protocol = port["protocol"].as_str().unwrap_or("TCP");
+    for (at, port) in service.spec().ports().iter().enumerate() {
+        let Some(number) = port.port() else { continue };
+        let protocol = if port.protocol().is_empty() { "TCP" } else { port.protocol() };
         let url = format!("{}://{ip}:{number}", protocol.to_lowercase());
         if at == 0 {
             into.insert(format!("{prefix}_SERVICE_PORT"), number.to_string());
             into.insert(format!("{prefix}_PORT"), url.clone());
         }
-        if let Some(name) = port["name"].as_str() {
-            into.insert(format!("{prefix}_SERVICE_PORT_{}", upper(name)), number.to_string());
+        if !port.name().is_empty() {
+            into.insert(
+                format!("{prefix}_SERVICE_PORT_{}", upper(port.name())),
+                number.to_string(),
+            );
         }
         let stem = format!("{prefix}_PORT_{number}_{protocol}");
         into.insert(stem.clone(), url);

@@ -61,8 +61,9 @@ impl<'de> Deserializer<'de> for &mut FieldNames {
     }
 
     forward_to_deserialize_any! {
-        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf option unit unit_struct newtype_struct seq tuple
-        tuple_struct map enum identifier ignored_any
+        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char str string bytes byte_buf
+        option unit unit_struct newtype_struct seq tuple tuple_struct map enum identifier
+        ignored_any
     }
 }
 
@@ -74,13 +75,13 @@ fn read_by_node<'de, T: Deserialize<'de>>() -> Vec<&'static str> {
 }
 
 #[test]
-fn each_member_of_a_pod_is_acted_on_or_warned_of() {
+fn each_pod_field_has_an_effect_or_a_warning() {
     let warned: Vec<&str> = api::unimplemented::fields("pods").collect();
-    let below = |field: &str, member: &str| {
-        field.strip_prefix(member).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+    let below = |field: &str, path: &str| {
+        field.strip_prefix(path).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
     };
     let mut used = BTreeSet::new();
-    for (message, place, read) in [
+    for (message, parent, read) in [
         ("PodSpec", "spec", read_by_node::<PodSpec>()),
         ("PodSecurityContext", "spec.securityContext", read_by_node::<PodSecurityContext>()),
         ("Container", "spec.containers[]", read_by_node::<Container>()),
@@ -100,19 +101,19 @@ fn each_member_of_a_pod_is_acted_on_or_warned_of() {
             api::schema::structure::message(&format!("api.core.v1.{message}")).expect("a message");
         // A field without a name is an inlined message, which has its own row above.
         for field in known.fields.iter().filter(|field| !field.name.is_empty()) {
-            let member = format!("{place}.{}", field.name);
+            let path = format!("{parent}.{}", field.name);
             let acted =
-                read.contains(&field.name) || ELSEWHERE.iter().any(|(name, _)| *name == member);
-            let known = acted || warned.iter().any(|field| below(field, &member));
-            assert!(known, "{member} has no effect: add it to unimplemented.tsv or to ELSEWHERE");
+                read.contains(&field.name) || ELSEWHERE.iter().any(|(name, _)| *name == path);
+            let known = acted || warned.iter().any(|field| below(field, &path));
+            assert!(known, "{path} has no effect: add it to unimplemented.tsv or to ELSEWHERE");
             assert!(
-                !acted || !warned.contains(&member.as_str()) || REFUSED.contains(&member.as_str()),
-                "{member} has an effect: remove its line in unimplemented.tsv"
+                !acted || !warned.contains(&path.as_str()) || REFUSED.contains(&path.as_str()),
+                "{path} has an effect: remove its line in unimplemented.tsv"
             );
-            used.insert(member);
+            used.insert(path);
         }
     }
     let stale: Vec<&&str> =
         ELSEWHERE.iter().map(|(name, _)| name).filter(|name| !used.contains(**name)).collect();
-    assert!(stale.is_empty(), "no such members: {stale:?}");
+    assert!(stale.is_empty(), "no such fields: {stale:?}");
 }

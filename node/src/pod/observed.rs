@@ -1,5 +1,8 @@
 //! The observed state of one pod on this node, which is the input of plan and status. Plain data.
+use super::action_key::ActionKey;
+use super::probe::Probes;
 use super::resources::Limits;
+use model::revision::Millis;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,21 +18,19 @@ pub struct Observed {
     /// By container: the state of its image for the next start.
     pub images: BTreeMap<String, ImageState>,
     pub volumes_ready: bool,
-    /// Failed actions, by keys such as `volumes`, `sandbox` and `container/NAME`.
-    pub failures: BTreeMap<String, Failure>,
+    pub failures: BTreeMap<ActionKey, Failure>,
     /// The probe states of each container's newest run.
     pub probes: BTreeMap<String, Probes>,
-    /// Running actions: `volumes`, `sandbox`, `remove`, `image/NAME`, `start/NAME`,
-    /// `probe/NAME/KIND`, `discard/ID`, `resize/ID`, `hook/ID` (a preStop hook).
-    pub busy: BTreeSet<String>,
+    /// Running actions.
+    pub busy: BTreeSet<ActionKey>,
     /// The reason and message of a resize that does not fit. The old resources apply until it does.
     pub resize_pending: Option<(&'static str, String)>,
     /// The time at which termination and its grace period began.
-    pub terminating_since: Option<u64>,
+    pub terminating_since: Option<Millis>,
     /// Containers whose preStop hook was started, and when their grace period ends.
-    pub pre_stops: BTreeMap<String, u64>,
+    pub pre_stops: BTreeMap<String, Millis>,
     /// Containers that were asked to stop, and when they will be killed.
-    pub stopping: BTreeMap<String, u64>,
+    pub stopping: BTreeMap<String, Millis>,
     /// Why the pod is evicted from this node.
     pub evicted: Option<String>,
 }
@@ -40,7 +41,7 @@ pub struct ObservedSandbox {
     pub attempt: u32,
     pub ready: bool,
     pub ips: Vec<String>,
-    pub created: u64,
+    pub created: Millis,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -65,7 +66,7 @@ pub enum ContainerState {
     /// Created but not started: the start is in progress or was interrupted.
     Created,
     Running {
-        since: u64,
+        since: Millis,
     },
     Exited(Exit),
 }
@@ -77,8 +78,8 @@ pub struct Exit {
     /// `Completed`, `Error`, `OOMKilled`, `StartError`, `ContainerStatusUnknown`.
     pub reason: String,
     pub message: String,
-    pub started: u64,
-    pub finished: u64,
+    pub started: Millis,
+    pub finished: Millis,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -92,30 +93,9 @@ pub struct Failure {
     /// Kubernetes' reason, such as `ErrImagePull` or `CreateContainerConfigError`.
     pub reason: String,
     pub message: String,
-    pub at: u64,
+    pub at: Millis,
     /// Consecutive failures.
     pub count: u32,
-}
-
-/// The three probe states of one container run.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Probes {
-    pub id: String,
-    pub startup: ProbeState,
-    pub readiness: ProbeState,
-    pub liveness: ProbeState,
-}
-
-/// The results of one probe so far.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ProbeState {
-    pub passes: u32,
-    pub failures: u32,
-    pub last: Option<u64>,
-    /// Whether the success (`true`) or the failure (`false`) threshold was reached last; `None`
-    /// before either.
-    pub verdict: Option<bool>,
-    pub message: String,
 }
 
 impl Observed {
@@ -137,19 +117,29 @@ impl Observed {
     /// A container runs or is being started: the pod still uses its resources.
     #[must_use]
     pub fn active(&self) -> bool {
-        self.running().next().is_some() || self.busy.iter().any(|busy| busy.starts_with("start/"))
+        self.running().next().is_some() || self.is_starting_a_container()
     }
 
     #[must_use]
-    pub fn failure(&self, what: &str) -> Option<&Failure> {
-        self.failures.get(what)
+    pub fn is_starting_a_container(&self) -> bool {
+        self.busy.iter().any(|key| matches!(key, ActionKey::Start(_)))
     }
 
-    /// Records that the action `what` failed at `now`.
-    pub fn fail(&mut self, what: &str, reason: &str, message: String, now: u64) {
-        let count = self.failures.get(what).map_or(0, |failure| failure.count) + 1;
-        self.failures
-            .insert(what.into(), Failure { reason: reason.into(), message, at: now, count });
+    /// Whether the action is running.
+    #[must_use]
+    pub fn is_busy(&self, key: &ActionKey) -> bool {
+        self.busy.contains(key)
+    }
+
+    #[must_use]
+    pub fn failure(&self, key: &ActionKey) -> Option<&Failure> {
+        self.failures.get(key)
+    }
+
+    /// Records that the action failed at `now`.
+    pub fn fail(&mut self, key: ActionKey, reason: &str, message: String, now: Millis) {
+        let count = self.failures.get(&key).map_or(0, |failure| failure.count) + 1;
+        self.failures.insert(key, Failure { reason: reason.into(), message, at: now, count });
     }
 
     /// The probe states of the run `id`. They are reset when the id changes.

@@ -1,13 +1,16 @@
 //! Computes a pod's next actions from its spec, its observed state and the time (kubelet:
 //! `computePodActions`). Pure.
+use super::action_key::ActionKey;
 use super::backoff;
 use super::observed::{ContainerRun, ContainerState, ImageState, Observed};
 use super::probe::{self, ProbeKind};
 use super::resources::{Limits, limits};
 use super::spec::{Container, Pod};
 use crate::limits::STOP_GRACE_MIN;
+use api::typed::PodPhase;
 use model::injected_bugs::{Bug, injected};
 use model::revision::Millis;
+use std::time::Duration;
 
 /// One step of a plan. A running action is recorded in `Observed::busy` or `Observed::stopping`, so
 /// it never starts twice.
@@ -39,19 +42,19 @@ pub enum Action {
         id: String,
         kind: ProbeKind,
     },
-    /// Run the container's preStop hook for at most `grace` milliseconds.
+    /// Run the container's preStop hook for at most `grace`.
     PreStop {
         container: String,
         id: String,
-        grace: u64,
+        grace: Duration,
         reason: String,
     },
-    /// Send the stop signal, and SIGKILL after `grace` milliseconds. `why` is empty if `PreStop`
+    /// Send the stop signal, and SIGKILL after `grace`. `reason` is empty if `PreStop`
     /// has recorded the Event.
     Stop {
         container: String,
         id: String,
-        grace: u64,
+        grace: Duration,
         reason: String,
     },
     /// Change the CPU and memory limits of a running container.
@@ -70,15 +73,76 @@ pub enum Action {
     Remove,
 }
 
+impl Action {
+    /// The key in `Observed::busy` while the action runs. A stop is recorded in
+    /// `Observed::stopping` instead.
+    #[must_use]
+    pub fn busy_key(&self) -> Option<ActionKey> {
+        Some(match self {
+            Self::Volumes => ActionKey::Volumes,
+            Self::RunSandbox { .. } | Self::StopSandbox { .. } => ActionKey::Sandbox,
+            Self::Image { container } => ActionKey::Image(container.clone()),
+            Self::Start { container, .. } => ActionKey::Start(container.clone()),
+            Self::Discard { id } | Self::RemoveSandbox { id } => ActionKey::Discard(id.clone()),
+            Self::Probe { container, kind, .. } => ActionKey::Probe(container.clone(), *kind),
+            Self::Remove => ActionKey::Remove,
+            Self::Resize { id, .. } => ActionKey::Resize(id.clone()),
+            Self::PreStop { id, .. } => ActionKey::PreStop(id.clone()),
+            Self::Stop { .. } => return None,
+        })
+    }
+
+    /// The action's name in logs.
+    #[must_use]
+    pub fn name(&self) -> &'static str {
+        match self {
+            Self::Volumes => "set up volumes",
+            Self::RunSandbox { .. } => "run sandbox",
+            Self::Image { .. } => "ensure image",
+            Self::Start { .. } => "start container",
+            Self::Discard { .. } => "remove container",
+            Self::Probe { .. } => "probe",
+            Self::PreStop { .. } => "run preStop hook",
+            Self::Stop { .. } => "stop container",
+            Self::Resize { .. } => "resize container",
+            Self::StopSandbox { .. } => "stop sandbox",
+            Self::RemoveSandbox { .. } => "remove sandbox",
+            Self::Remove => "remove pod",
+        }
+    }
+
+    /// The name of the action's container; `None` if the action concerns the whole pod.
+    #[must_use]
+    pub fn container<'a>(&'a self, observed: &'a Observed) -> Option<&'a str> {
+        match self {
+            Self::Image { container }
+            | Self::Start { container, .. }
+            | Self::Probe { container, .. }
+            | Self::PreStop { container, .. }
+            | Self::Stop { container, .. } => Some(container),
+            Self::Discard { id } | Self::Resize { id, .. } => {
+                let mut containers = observed.containers.iter();
+                let found = containers.find(|(_, runs)| runs.iter().any(|run| run.id == *id));
+                found.map(|(name, _)| name.as_str())
+            }
+            Self::Volumes
+            | Self::RunSandbox { .. }
+            | Self::StopSandbox { .. }
+            | Self::RemoveSandbox { .. }
+            | Self::Remove => None,
+        }
+    }
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Plan {
     pub actions: Vec<Action>,
     /// The time at which to plan again, even if nothing changes.
-    pub wake_at: Option<u64>,
+    pub wake_at: Option<Millis>,
 }
 
 impl Plan {
-    fn wake(&mut self, when: u64) {
+    fn wake(&mut self, when: Millis) {
         self.wake_at = Some(self.wake_at.map_or(when, |earlier| earlier.min(when)));
     }
 }
@@ -100,7 +164,7 @@ pub enum Stage {
 
 /// The pod's stage at `now`.
 #[must_use]
-pub fn stage(pod: &Pod, observed: &Observed, now: u64) -> Stage {
+pub fn stage(pod: &Pod, observed: &Observed, now: Millis) -> Stage {
     if pod.metadata.deletion_timestamp.is_some() {
         return Stage::Terminating;
     }
@@ -122,7 +186,7 @@ pub fn stage(pod: &Pod, observed: &Observed, now: u64) -> Stage {
 }
 
 /// If no container will run again: whether the pod has failed, and when its last container exited.
-fn completion(pod: &Pod, observed: &Observed) -> Option<(bool, u64)> {
+fn completion(pod: &Pod, observed: &Observed) -> Option<(bool, Millis)> {
     let last = |container: &Container| {
         let exit = observed.newest(&container.name).and_then(ContainerRun::exit);
         exit.filter(|exit| !backoff::should_restart(pod, container, exit)).cloned()
@@ -142,31 +206,26 @@ fn completion(pod: &Pod, observed: &Observed) -> Option<(bool, u64)> {
 /// whatever the runtime shows.
 #[must_use]
 pub fn terminal_phase(pod: &Pod) -> Option<bool> {
-    match pod.status.get("phase").and_then(serde_json::Value::as_str) {
-        Some("Succeeded") => Some(false),
-        Some("Failed") => Some(true),
-        _ => None,
-    }
+    let phase = pod.status().phase();
+    phase.is_terminal().then_some(phase == PodPhase::Failed)
 }
 
-fn deadline(pod: &Pod) -> Option<u64> {
+fn deadline(pod: &Pod) -> Option<Millis> {
     let seconds = pod.spec.active_deadline_seconds?;
-    let start =
-        pod.status.get("startTime").and_then(serde_json::Value::as_str).and_then(Millis::parse)?;
-    Some(start.0.saturating_add(seconds.saturating_mul(1_000)))
+    Some(pod.status().start_time().millis()? + Duration::from_secs(seconds))
 }
 
 /// Returns the actions to start now, and the time at which to plan again.
 #[must_use]
-pub fn plan(pod: &Pod, observed: &Observed, now: u64) -> Plan {
+pub fn plan(pod: &Pod, observed: &Observed, now: Millis) -> Plan {
     let mut plan = Plan::default();
-    if observed.busy.contains("remove") {
+    if observed.is_busy(&ActionKey::Remove) {
         return plan;
     }
     match stage(pod, observed, now) {
         Stage::Terminating => {
             if terminate_pod(pod, observed, now, "the pod is being deleted", &mut plan)
-                && due_now("remove", observed, now, &mut plan)
+                && due_now(&ActionKey::Remove, observed, now, &mut plan)
             {
                 plan.actions.push(Action::Remove);
             }
@@ -199,7 +258,7 @@ pub fn plan(pod: &Pod, observed: &Observed, now: u64) -> Plan {
                 discard_old(attempts, observed, now, &mut plan);
             }
             for id in &observed.empty_sandboxes {
-                if due_now(&format!("discard/{id}"), observed, now, &mut plan) {
+                if due_now(&ActionKey::Discard(id.clone()), observed, now, &mut plan) {
                     plan.actions.push(Action::RemoveSandbox { id: id.clone() });
                 }
             }
@@ -211,10 +270,15 @@ pub fn plan(pod: &Pod, observed: &Observed, now: u64) -> Plan {
 /// Stops the pod. Returns true once all containers and the sandbox have stopped. One grace period
 /// covers the whole pod: sidecars stop in reverse order after the other containers, or when the
 /// grace period is over.
-fn terminate_pod(pod: &Pod, observed: &Observed, now: u64, reason: &str, plan: &mut Plan) -> bool {
-    let grace =
-        if observed.evicted.is_some() { 0 } else { pod.grace_seconds().saturating_mul(1_000) };
-    let kill_at = observed.terminating_since.unwrap_or(now).saturating_add(grace);
+fn terminate_pod(
+    pod: &Pod,
+    observed: &Observed,
+    now: Millis,
+    reason: &str,
+    plan: &mut Plan,
+) -> bool {
+    let grace = if observed.evicted.is_some() { Duration::ZERO } else { pod.grace_period() };
+    let kill_at = observed.terminating_since.unwrap_or(now) + grace;
     let rank = |name: &str| {
         let sidecar = |init: &Container| init.name == name && init.is_sidecar();
         pod.spec.init_containers.iter().position(sidecar).unwrap_or(usize::MAX)
@@ -235,17 +299,18 @@ fn terminate_pod(pod: &Pod, observed: &Observed, now: u64, reason: &str, plan: &
             plan,
         );
     }
-    let starting = observed
-        .busy
-        .iter()
-        .any(|busy| busy.starts_with("start/") || busy == "sandbox" || busy == "volumes");
+    let starting = observed.is_starting_a_container()
+        || observed.is_busy(&ActionKey::Sandbox)
+        || observed.is_busy(&ActionKey::Volumes);
     if !running.is_empty() || starting {
         return false;
     }
     match &observed.sandbox {
         // A dead sandbox holds its address until it is stopped.
         Some(sandbox) if sandbox.ready || !sandbox.ips.is_empty() => {
-            if !observed.busy.contains("sandbox") && due_now("end", observed, now, plan) {
+            if !observed.is_busy(&ActionKey::Sandbox)
+                && due_now(&ActionKey::StopSandbox, observed, now, plan)
+            {
                 plan.actions.push(Action::StopSandbox { id: sandbox.id.clone() });
             }
             false
@@ -256,7 +321,7 @@ fn terminate_pod(pod: &Pod, observed: &Observed, now: u64, reason: &str, plan: &
 
 /// The parameters for stopping a container.
 struct StopOptions<'a> {
-    kill_at: u64,
+    kill_at: Millis,
     /// False: the stop signal waits until other containers have exited. The preStop hook does not
     /// wait.
     may_signal: bool,
@@ -270,7 +335,7 @@ fn stop_container(
     observed: &Observed,
     (name, attempt): (&str, &ContainerRun),
     by: &StopOptions,
-    now: u64,
+    now: Millis,
     plan: &mut Plan,
 ) {
     let (container, id) = (name.to_owned(), attempt.id.clone());
@@ -283,19 +348,18 @@ fn stop_container(
             plan.actions.push(Action::PreStop {
                 container,
                 id,
-                grace: kill_at - now,
+                grace: kill_at.since(now),
                 reason: by.reason.into(),
             });
             return plan.wake(kill_at);
         }
-        if !by.may_signal || observed.busy.contains(&format!("hook/{id}")) {
+        if !by.may_signal || observed.is_busy(&ActionKey::PreStop(id.clone())) {
             return plan.wake(kill_at);
         }
     }
-    let grace = kill_at.saturating_sub(now).max(STOP_GRACE_MIN);
-    let requested =
-        observed.stopping.get(&id).is_some_and(|planned| *planned <= now.saturating_add(grace));
-    if !requested && due_now(&format!("stop/{id}"), observed, now, plan) {
+    let grace = kill_at.since(now).max(STOP_GRACE_MIN);
+    let requested = observed.stopping.get(&id).is_some_and(|planned| *planned <= now + grace);
+    if !requested && due_now(&ActionKey::Stop(id.clone()), observed, now, plan) {
         let reason = if hooked.is_some() { String::new() } else { by.reason.into() };
         plan.actions.push(Action::Stop { container, id, grace, reason });
     }
@@ -307,15 +371,17 @@ fn plan_probes(
     container: &Container,
     attempt: &ContainerRun,
     stopping: bool,
-    now: u64,
+    now: Millis,
     plan: &mut Plan,
 ) {
     let ContainerState::Running { since } = attempt.state else { return };
     let probes = observed.probes.get(&container.name).filter(|probes| probes.id == attempt.id);
     let (due, wake) = probe::schedule(container, probes, since, now);
-    wake.into_iter().for_each(|when| plan.wake(when));
+    if let Some(when) = wake {
+        plan.wake(when);
+    }
     for kind in due.into_iter().filter(|kind| !stopping || *kind == ProbeKind::Readiness) {
-        if !observed.busy.contains(&format!("probe/{}/{}", container.name, kind.name())) {
+        if !observed.is_busy(&ActionKey::Probe(container.name.clone(), kind)) {
             plan.actions.push(Action::Probe {
                 container: container.name.clone(),
                 id: attempt.id.clone(),
@@ -325,22 +391,23 @@ fn plan_probes(
     }
 }
 
-fn run_pod(pod: &Pod, observed: &Observed, now: u64, plan: &mut Plan) {
+fn run_pod(pod: &Pod, observed: &Observed, now: Millis, plan: &mut Plan) {
     if !observed.volumes_ready {
         let images = pod.spec.volumes.iter().filter(|volume| volume.image.is_some());
         let missing = images.filter(|volume| {
             !ensure_image(observed, &format!("volume/{}", volume.name), now, plan)
         });
-        if missing.count() == 0 && due_now("volumes", observed, now, plan) {
+        if missing.count() == 0 && due_now(&ActionKey::Volumes, observed, now, plan) {
             plan.actions.push(Action::Volumes);
         }
         return;
     }
     let Some(sandbox) = observed.sandbox.as_ref().filter(|sandbox| sandbox.ready) else {
-        let due = observed.sandbox.as_ref().map_or(0, |lost| backoff::sandbox_due(lost, now));
+        let due =
+            observed.sandbox.as_ref().map_or(Millis::EPOCH, |lost| backoff::sandbox_due(lost, now));
         if now < due {
             plan.wake(due);
-        } else if due_now("sandbox", observed, now, plan) {
+        } else if due_now(&ActionKey::Sandbox, observed, now, plan) {
             let attempt = observed.sandbox.as_ref().map_or(0, |sandbox| sandbox.attempt + 1);
             plan.actions.push(Action::RunSandbox { attempt });
         }
@@ -363,7 +430,7 @@ fn run_init_containers(
     pod: &Pod,
     observed: &Observed,
     sandbox: &str,
-    now: u64,
+    now: Millis,
     plan: &mut Plan,
 ) -> bool {
     let begun = pod
@@ -399,7 +466,7 @@ fn sync_container(
     observed: &Observed,
     container: &Container,
     sandbox: &str,
-    now: u64,
+    now: Millis,
     plan: &mut Plan,
 ) {
     let Some(newest) = observed.newest(&container.name) else {
@@ -407,8 +474,8 @@ fn sync_container(
     };
     match &newest.state {
         ContainerState::Created => {
-            let starting = observed.busy.contains(&format!("start/{}", container.name));
-            if !starting && due_now(&format!("discard/{}", newest.id), observed, now, plan) {
+            let starting = observed.is_busy(&ActionKey::Start(container.name.clone()));
+            if !starting && due_now(&ActionKey::Discard(newest.id.clone()), observed, now, plan) {
                 plan.actions.push(Action::Discard { id: newest.id.clone() });
             }
         }
@@ -418,12 +485,8 @@ fn sync_container(
             let failed_probe = probe::failed_probe(container, probes);
             plan_probes(observed, container, newest, failed_probe.is_some(), now, plan);
             if let Some((reason, grace)) = failed_probe {
-                let grace = grace.unwrap_or_else(|| pod.grace_seconds()).saturating_mul(1_000);
-                let by = StopOptions {
-                    kill_at: now.saturating_add(grace),
-                    may_signal: true,
-                    reason: &reason,
-                };
+                let grace = grace.unwrap_or_else(|| pod.grace_period());
+                let by = StopOptions { kill_at: now + grace, may_signal: true, reason: &reason };
                 stop_container(pod, observed, (&container.name, newest), &by, now, plan);
             } else {
                 resize(pod, observed, container, newest, now, plan);
@@ -458,7 +521,7 @@ fn resize(
     observed: &Observed,
     container: &Container,
     attempt: &ContainerRun,
-    now: u64,
+    now: Millis,
     plan: &mut Plan,
 ) {
     let desired = limits(&container.resources);
@@ -471,14 +534,14 @@ fn resize(
         changed && policy.restart_policy == "RestartContainer"
     });
     if restarts {
-        let kill_at = now.saturating_add(pod.grace_seconds().saturating_mul(1_000));
+        let kill_at = now + pod.grace_period();
         let by = StopOptions {
             kill_at,
             may_signal: true,
             reason: "its resources change, and its resize policy is RestartContainer",
         };
         stop_container(pod, observed, (&container.name, attempt), &by, now, plan);
-    } else if due_now(&format!("resize/{}", attempt.id), observed, now, plan) {
+    } else if due_now(&ActionKey::Resize(attempt.id.clone()), observed, now, plan) {
         plan.actions.push(Action::Resize { id: attempt.id.clone(), limits: desired });
     }
 }
@@ -493,14 +556,14 @@ fn start_container(
     container: &Container,
     attempt: u32,
     level: u32,
-    now: u64,
+    now: Millis,
     plan: &mut Plan,
 ) {
     let name = &container.name;
-    if observed.busy.contains(&format!("start/{name}")) && !injected(Bug::ContainerStartedTwice) {
+    if observed.is_busy(&ActionKey::Start(name.clone())) && !injected(Bug::ContainerStartedTwice) {
         return;
     }
-    if let Some(failure) = observed.failure(&format!("container/{name}")) {
+    if let Some(failure) = observed.failure(&ActionKey::Start(name.clone())) {
         let due = backoff::retry_due(failure);
         if now < due {
             return plan.wake(due);
@@ -508,15 +571,15 @@ fn start_container(
     }
     // A container that started during a refresh of the volumes could get new variables and old
     // files.
-    if ensure_image(observed, name, now, plan) && !observed.busy.contains("volumes") {
+    if ensure_image(observed, name, now, plan) && !observed.is_busy(&ActionKey::Volumes) {
         plan.actions.push(Action::Start { container: name.clone(), attempt, level });
     }
 }
 
 /// Returns whether the image of a container or volume is present. Otherwise plans a pull, after any
 /// back-off.
-fn ensure_image(observed: &Observed, name: &str, now: u64, plan: &mut Plan) -> bool {
-    if observed.busy.contains(&format!("image/{name}")) {
+fn ensure_image(observed: &Observed, name: &str, now: Millis, plan: &mut Plan) -> bool {
+    if observed.is_busy(&ActionKey::Image(name.to_owned())) {
         return false;
     }
     match observed.images.get(name) {
@@ -534,12 +597,12 @@ fn ensure_image(observed: &Observed, name: &str, now: u64, plan: &mut Plan) -> b
     false
 }
 
-/// Whether the action `what` may start now: it is not running and not in back-off.
-fn due_now(what: &str, observed: &Observed, now: u64, plan: &mut Plan) -> bool {
-    if observed.busy.contains(what) {
+/// Whether the action may start now: it is not running and not in back-off.
+fn due_now(key: &ActionKey, observed: &Observed, now: Millis, plan: &mut Plan) -> bool {
+    if observed.is_busy(key) {
         return false;
     }
-    match observed.failure(what).map(backoff::retry_due) {
+    match observed.failure(key).map(backoff::retry_due) {
         Some(due) if now < due => {
             plan.wake(due);
             false
@@ -549,11 +612,11 @@ fn due_now(what: &str, observed: &Observed, now: u64, plan: &mut Plan) -> bool {
 }
 
 /// Removes exited containers beyond those that are kept for their logs.
-fn discard_old(attempts: &[ContainerRun], observed: &Observed, now: u64, plan: &mut Plan) {
+fn discard_old(attempts: &[ContainerRun], observed: &Observed, now: Millis, plan: &mut Plan) {
     let old = attempts.len().saturating_sub(crate::limits::ATTEMPTS_KEPT);
     for attempt in attempts.iter().take(old) {
         if attempt.exit().is_some()
-            && due_now(&format!("discard/{}", attempt.id), observed, now, plan)
+            && due_now(&ActionKey::Discard(attempt.id.clone()), observed, now, plan)
         {
             plan.actions.push(Action::Discard { id: attempt.id.clone() });
         }

@@ -1,6 +1,28 @@
 //! Schedules probes and applies their thresholds. Pure: `agent::prober` runs the probes.
-use super::observed::{ProbeState, Probes};
 use super::spec::{Container, Probe};
+use model::revision::Millis;
+use std::time::Duration;
+
+/// The three probe states of one container run.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Probes {
+    pub id: String,
+    pub startup: ProbeState,
+    pub readiness: ProbeState,
+    pub liveness: ProbeState,
+}
+
+/// The results of one probe so far.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ProbeState {
+    pub passes: u32,
+    pub failures: u32,
+    pub last: Option<Millis>,
+    /// Whether the success (`true`) or the failure (`false`) threshold was reached last; `None`
+    /// before either.
+    pub verdict: Option<bool>,
+    pub message: String,
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ProbeKind {
@@ -48,22 +70,22 @@ impl ProbeKind {
 
 /// The time of the next probe for a container that started at `since`.
 #[must_use]
-pub fn due(probe: &Probe, state: &ProbeState, since: u64) -> u64 {
-    let period = probe.period_seconds.unwrap_or(10).max(1) * 1_000;
+pub fn due(probe: &Probe, state: &ProbeState, since: Millis) -> Millis {
+    let period = Duration::from_secs(probe.period_seconds.unwrap_or(10).max(1));
     match state.last {
-        Some(last) => last.saturating_add(period),
-        None => since.saturating_add(probe.initial_delay_seconds.saturating_mul(1_000)),
+        Some(last) => last + period,
+        None => since + Duration::from_secs(probe.initial_delay_seconds),
     }
 }
 
-/// The timeout of one probe in milliseconds.
+/// The timeout of one probe.
 #[must_use]
-pub fn timeout_ms(probe: &Probe) -> u64 {
-    probe.timeout_seconds.unwrap_or(1).max(1) * 1_000
+pub fn timeout(probe: &Probe) -> Duration {
+    Duration::from_secs(probe.timeout_seconds.unwrap_or(1).max(1))
 }
 
 /// Records one result and applies the thresholds.
-pub fn record(probe: &Probe, state: &mut ProbeState, passed: bool, message: &str, now: u64) {
+pub fn record(probe: &Probe, state: &mut ProbeState, passed: bool, message: &str, now: Millis) {
     state.last = Some(now);
     message.clone_into(&mut state.message);
     if passed {
@@ -96,20 +118,19 @@ pub fn ready(container: &Container, probes: Option<&Probes>) -> bool {
             || probes.is_some_and(|probes| probes.readiness.verdict == Some(true)))
 }
 
-/// If a startup or liveness probe has failed: the message, and the probe's own grace period in
-/// seconds.
+/// If a startup or liveness probe has failed: the message, and the probe's own grace period.
 #[must_use]
 pub fn failed_probe(
     container: &Container,
     probes: Option<&Probes>,
-) -> Option<(String, Option<u64>)> {
+) -> Option<(String, Option<Duration>)> {
     let probes = probes?;
     [ProbeKind::Startup, ProbeKind::Liveness].into_iter().find_map(|kind| {
         let state = kind.state(probes);
         let probe = kind.of(container).filter(|_| state.verdict == Some(false))?;
         let error =
             format!("Container {} failed {} probe: {}", container.name, kind.name(), state.message);
-        Some((error, probe.termination_grace_period_seconds))
+        Some((error, probe.termination_grace_period_seconds.map(Duration::from_secs)))
     })
 }
 
@@ -118,9 +139,9 @@ pub fn failed_probe(
 pub fn schedule(
     container: &Container,
     probes: Option<&Probes>,
-    since: u64,
-    now: u64,
-) -> (Vec<ProbeKind>, Option<u64>) {
+    since: Millis,
+    now: Millis,
+) -> (Vec<ProbeKind>, Option<Millis>) {
     let fresh = Probes::default();
     let states = probes.unwrap_or(&fresh);
     let kinds: &[ProbeKind] = if started(container, probes) {
@@ -128,7 +149,7 @@ pub fn schedule(
     } else {
         &[ProbeKind::Startup]
     };
-    let (mut due_now, mut wake) = (Vec::new(), None::<u64>);
+    let (mut due_now, mut wake) = (Vec::new(), None::<Millis>);
     for kind in kinds {
         let Some(probe) = kind.of(container) else { continue };
         let when = due(probe, kind.state(states), since);
@@ -174,7 +195,9 @@ mod tests {
         ];
         for (results, verdict) in table {
             let mut state = ProbeState::default();
-            results.iter().for_each(|passed| record(probe, &mut state, *passed, "m", 5));
+            for passed in results {
+                record(probe, &mut state, *passed, "m", Millis(5));
+            }
             assert_eq!(state.verdict, verdict, "{results:?}");
         }
     }
@@ -189,8 +212,14 @@ mod tests {
             "readinessProbe": {"httpGet": {"port": "web"}},
             "livenessProbe": {"httpGet": {"port": 80}, "initialDelaySeconds": 60},
         }));
-        assert_eq!(schedule(&container, None, 0, 2_999), (vec![], Some(3_000)));
-        assert_eq!(schedule(&container, None, 0, 3_000), (vec![ProbeKind::Startup], None));
+        assert_eq!(
+            schedule(&container, None, Millis(0), Millis(2_999)),
+            (vec![], Some(Millis(3_000)))
+        );
+        assert_eq!(
+            schedule(&container, None, Millis(0), Millis(3_000)),
+            (vec![ProbeKind::Startup], None)
+        );
         let mut probes = Probes::default();
         assert!(!ready(&container, Some(&probes)));
         record(
@@ -198,11 +227,11 @@ mod tests {
             &mut probes.startup,
             true,
             "",
-            3_000,
+            Millis(3_000),
         );
         assert_eq!(
-            schedule(&container, Some(&probes), 0, 3_100),
-            (vec![ProbeKind::Readiness], Some(60_000))
+            schedule(&container, Some(&probes), Millis(0), Millis(3_100)),
+            (vec![ProbeKind::Readiness], Some(Millis(60_000)))
         );
         assert!(started(&container, Some(&probes)) && !ready(&container, Some(&probes)));
         record(
@@ -210,9 +239,12 @@ mod tests {
             &mut probes.readiness,
             true,
             "",
-            3_200,
+            Millis(3_200),
         );
         assert!(ready(&container, Some(&probes)));
-        assert_eq!(schedule(&container, Some(&probes), 0, 4_000), (vec![], Some(13_200)));
+        assert_eq!(
+            schedule(&container, Some(&probes), Millis(0), Millis(4_000)),
+            (vec![], Some(Millis(13_200)))
+        );
     }
 }

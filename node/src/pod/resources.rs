@@ -144,7 +144,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn quantities_read_as_kubernetes_reads_them() {
+    fn quantities_are_parsed_as_kubernetes_parses_them() {
         let table = [
             ("100m", Some(100)),
             ("1", Some(1_000)),
@@ -165,7 +165,7 @@ mod tests {
     }
 
     #[test]
-    fn classes() {
+    fn the_qos_class_follows_requests_and_limits() {
         let class = |resources: serde_json::Value| {
             let pod = json!({"metadata": {"name": "p", "namespace": "d", "uid": "u"},
                 "spec": {"containers": [{"name": "c", "resources": resources}]}});

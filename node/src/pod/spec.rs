@@ -1,8 +1,11 @@
 //! The fields of a Pod that the node reads. Other fields are not decoded. A field of the wrong type
 //! is an error, never a panic.
+use crate::limits::GRACE_PERIOD_DEFAULT;
+use api::typed::core_v1::PodStatus;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -596,13 +599,19 @@ impl Pod {
         self.spec.all_containers().find(|container| container.name == name)
     }
 
-    /// The termination grace period in seconds.
+    /// The stored status.
     #[must_use]
-    pub fn grace_seconds(&self) -> u64 {
+    pub fn status(&self) -> PodStatus<'_> {
+        PodStatus::new(&self.status)
+    }
+
+    /// The termination grace period.
+    #[must_use]
+    pub fn grace_period(&self) -> Duration {
         self.metadata
             .deletion_grace_period_seconds
             .or(self.spec.termination_grace_period_seconds)
-            .unwrap_or(crate::limits::GRACE_SECONDS)
+            .map_or(GRACE_PERIOD_DEFAULT, Duration::from_secs)
     }
 }
 
@@ -617,9 +626,9 @@ impl Container {
 /// Removes null fields, which JSON clients write for absent ones.
 fn strip_nulls(value: &mut Value) {
     match value {
-        Value::Object(members) => {
-            members.retain(|_, field| !field.is_null());
-            members.values_mut().for_each(strip_nulls);
+        Value::Object(fields) => {
+            fields.retain(|_, field| !field.is_null());
+            fields.values_mut().for_each(strip_nulls);
         }
         Value::Array(items) => items.iter_mut().for_each(strip_nulls),
         _ => {}
@@ -653,13 +662,13 @@ mod tests {
             ),
         ];
         for (pod, expected) in table {
-            let error = Pod::read(&pod).expect_err("an odd pod");
+            let error = Pod::read(&pod).expect_err("an invalid pod");
             assert!(error.contains(expected), "{error} / {expected}");
         }
     }
 
     #[test]
-    fn nulls_are_absent() {
+    fn null_fields_read_as_absent() {
         let pod = Pod::read(&json!({
             "metadata": {"name": "p", "namespace": "d", "uid": "u", "labels": null},
             "spec": {
@@ -667,6 +676,6 @@ mod tests {
                 "volumes": null,
             },
         }));
-        assert_eq!(pod.map(|pod| pod.grace_seconds()), Ok(30));
+        assert_eq!(pod.map(|pod| pod.grace_period().as_secs()), Ok(30));
     }
 }

@@ -1,5 +1,6 @@
 //! Generates a pod's `PodStatus` from its spec, its observed state, its previous status and the
 //! time (kubelet: `generateAPIPodStatus`). Pure.
+use super::action_key::ActionKey;
 use super::admission::Rejection;
 use super::backoff;
 use super::observed::{ContainerRun, ContainerState, Exit, ImageState, Observed};
@@ -12,8 +13,13 @@ use api::kinds::core::pod::conditions::{
     CONTAINERS_READY, INITIALIZED, POD_READY, POD_READY_TO_START_CONTAINERS,
     POD_RESIZE_IN_PROGRESS, POD_RESIZE_PENDING, POD_SCHEDULED,
 };
+use api::typed::core_v1::{
+    ContainerStateTerminated, ContainerStateWaiting, ContainerStatus, PodCondition, PodStatus,
+    ResourceRequirements, VolumeMountStatus,
+};
+use api::typed::{ConditionStatus, PodPhase};
 use model::revision::Millis;
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 /// Facts about the node that appear in every pod's status.
 #[derive(Clone, Debug, Default)]
@@ -21,6 +27,8 @@ pub struct HostInfo {
     pub ip: String,
     /// The scheme of container ids: `rutter`, `containerd`.
     pub runtime: String,
+    /// The runtime makes a mount recursively read-only if that is requested.
+    pub recursive_read_only: bool,
 }
 
 /// The pod's status at `now`. Unchanged conditions keep their timestamps from `before`, or else
@@ -29,15 +37,13 @@ pub struct HostInfo {
 pub fn generate(
     pod: &Pod,
     observed: &Observed,
-    before: Option<&Value>,
+    before: Option<PodStatus<'_>>,
     host: &HostInfo,
-    now: u64,
+    now: Millis,
 ) -> Value {
-    let before = before.unwrap_or(&pod.status);
+    let before = before.unwrap_or(pod.status());
     let stage = stage(pod, observed, now);
     let phase = phase(pod, observed, stage);
-    let mut status = Map::new();
-    status.insert("phase".into(), phase.into());
     let statuses = |containers: &[Container], init: bool| -> Vec<Value> {
         containers
             .iter()
@@ -46,90 +52,104 @@ pub fn generate(
     };
     let inits = statuses(&pod.spec.init_containers, true);
     let mains = statuses(&pod.spec.containers, false);
-    let ready = |statuses: &[Value]| statuses.iter().all(|status| status["ready"] == true);
-    let names = |containers: &[Container], statuses: &[Value]| -> String {
-        let late: Vec<&str> = containers
-            .iter()
-            .zip(statuses)
-            .filter(|(_, s)| s["ready"] != true)
-            .map(|(c, _)| c.name.as_str())
-            .collect();
-        late.join(" ")
-    };
-    let initialized =
-        ready(&inits) || pod.spec.containers.iter().any(|c| observed.newest(&c.name).is_some());
-    let sidecars_ready = pod
-        .spec
-        .init_containers
-        .iter()
-        .zip(&inits)
-        .all(|(c, s)| !c.is_sidecar() || s["ready"] == true);
-    let all_ready = ready(&mains) && sidecars_ready && !matches!(phase, "Succeeded" | "Failed");
-    let cause = match (phase, all_ready) {
-        (_, true) => None,
-        ("Succeeded", _) => Some(("PodCompleted", String::new())),
-        ("Failed", _) => Some(("PodFailed", String::new())),
-        _ => Some((
-            "ContainersNotReady",
-            format!("containers with unready status: [{}]", names(&pod.spec.containers, &mains)),
-        )),
-    };
-    let late_inits = (!initialized).then(|| {
-        (
-            "ContainersNotInitialized",
-            format!(
-                "containers with incomplete status: [{}]",
-                names(&pod.spec.init_containers, &inits)
-            ),
-        )
-    });
-    let gates = gates_open(pod);
-    let pod_cause = cause.clone().or_else(|| {
-        (!gates).then(|| {
-            ("ReadinessGatesNotReady", "the condition of a readiness gate is not True".to_owned())
-        })
-    });
+    let ephemeral = statuses(&pod.spec.ephemeral_containers, false);
+
+    let has_sandbox = observed.sandbox.as_ref().is_some_and(|sandbox| sandbox.ready);
+    let not_initialized = why_not_initialized(pod, observed, &inits);
+    let unready = why_unready(pod, phase, &inits, &mains);
+    let pod_unready = unready.clone().or_else(|| why_gated(pod));
     let mut conditions = vec![
-        condition(
-            POD_READY_TO_START_CONTAINERS,
-            observed.sandbox.as_ref().is_some_and(|s| s.ready),
-            None,
-            before,
-            now,
-        ),
-        condition(INITIALIZED, initialized, late_inits, before, now),
-        condition(POD_READY, all_ready && gates, pod_cause, before, now),
-        condition(CONTAINERS_READY, all_ready, cause, before, now),
+        condition(POD_READY_TO_START_CONTAINERS, has_sandbox, None, before, now),
+        condition(INITIALIZED, not_initialized.is_none(), not_initialized, before, now),
+        condition(POD_READY, pod_unready.is_none(), pod_unready, before, now),
+        condition(CONTAINERS_READY, unready.is_none(), unready, before, now),
         condition(POD_SCHEDULED, true, None, before, now),
     ];
     conditions.extend(resizing(pod, observed, before, now));
+
+    let mut status = json!({
+        "phase": phase.as_str(), "qosClass": resources::qos(pod).name(),
+        "startTime": start_time(Some(before), now),
+        "hostIP": host.ip, "hostIPs": [{"ip": host.ip}],
+    });
     if pod.metadata.generation > 0 {
         // Which generation of the pod this status is about (KEP-5067).
-        status.insert("observedGeneration".into(), pod.metadata.generation.into());
-        conditions
-            .iter_mut()
-            .for_each(|condition| condition["observedGeneration"] = pod.metadata.generation.into());
+        PodStatus::FIELD.observed_generation().set(&mut status, pod.metadata.generation);
+        for condition in &mut conditions {
+            PodCondition::FIELD.observed_generation().set(condition, pod.metadata.generation);
+        }
     }
-    status.insert("conditions".into(), conditions.into());
-    status.insert("hostIP".into(), host.ip.clone().into());
-    status.insert("hostIPs".into(), json!([{"ip": host.ip}]));
-    addresses(pod, observed, host, &mut status);
-    let start = before.get("startTime").cloned().unwrap_or_else(|| Millis(now).rfc3339().into());
-    status.insert("startTime".into(), start);
-    status.insert("qosClass".into(), resources::qos(pod).name().into());
+    PodStatus::FIELD.conditions().set(&mut status, conditions);
+    add_addresses(pod, observed, host, &mut status);
     if !inits.is_empty() {
-        status.insert("initContainerStatuses".into(), inits.into());
+        PodStatus::FIELD.init_container_statuses().set(&mut status, inits);
     }
-    status.insert("containerStatuses".into(), mains.into());
-    let ephemeral = statuses(&pod.spec.ephemeral_containers, false);
+    PodStatus::FIELD.container_statuses().set(&mut status, mains);
     if !ephemeral.is_empty() {
-        status.insert("ephemeralContainerStatuses".into(), ephemeral.into());
+        PodStatus::FIELD.ephemeral_container_statuses().set(&mut status, ephemeral);
     }
     if let Some((reason, message)) = termination_reason(observed, before, stage, phase) {
-        status.insert("reason".into(), reason.into());
-        status.insert("message".into(), message.into());
+        PodStatus::FIELD.reason().set(&mut status, reason);
+        PodStatus::FIELD.message().set(&mut status, message);
     }
-    Value::Object(status)
+    status
+}
+
+/// The statuses of the init containers, then those of the main containers.
+pub fn container_statuses(status: PodStatus<'_>) -> impl Iterator<Item = ContainerStatus<'_>> {
+    status.init_container_statuses().into_iter().chain(status.container_statuses())
+}
+
+/// The reason and message of a condition.
+type Cause = (&'static str, String);
+
+fn why_not_initialized(pod: &Pod, observed: &Observed, inits: &[Value]) -> Option<Cause> {
+    let has_run = |container: &Container| observed.newest(&container.name).is_some();
+    if inits.iter().all(is_ready) || pod.spec.containers.iter().any(has_run) {
+        return None;
+    }
+    let message = format!("containers with incomplete status: [{}]", unready_names(inits));
+    Some(("ContainersNotInitialized", message))
+}
+
+fn why_unready(pod: &Pod, phase: PodPhase, inits: &[Value], mains: &[Value]) -> Option<Cause> {
+    let mut inits = pod.spec.init_containers.iter().zip(inits);
+    let sidecars_ready = inits.all(|(init, status)| !init.is_sidecar() || is_ready(status));
+    match phase {
+        PodPhase::Succeeded => Some(("PodCompleted", String::new())),
+        PodPhase::Failed => Some(("PodFailed", String::new())),
+        _ if sidecars_ready && mains.iter().all(is_ready) => None,
+        _ => {
+            let message = format!("containers with unready status: [{}]", unready_names(mains));
+            Some(("ContainersNotReady", message))
+        }
+    }
+}
+
+fn why_gated(pod: &Pod) -> Option<Cause> {
+    let is_true = |kind: &str| {
+        let mut conditions = pod.status().conditions().iter();
+        conditions.any(|condition| condition.r#type() == kind && condition.status().is_true())
+    };
+    if pod.spec.readiness_gates.iter().all(|gate| is_true(&gate.condition_type)) {
+        return None;
+    }
+    Some(("ReadinessGatesNotReady", "the condition of a readiness gate is not True".to_owned()))
+}
+
+fn is_ready(container: &Value) -> bool {
+    ContainerStatus::new(container).ready() == Some(true)
+}
+
+fn unready_names(containers: &[Value]) -> String {
+    let unready = containers.iter().filter(|container| !is_ready(container));
+    unready.map(|container| ContainerStatus::new(container).name()).collect::<Vec<_>>().join(" ")
+}
+
+/// The previous start time, or else `now`.
+fn start_time(before: Option<PodStatus<'_>>, now: Millis) -> String {
+    let previous = before.and_then(|before| before.start_time().as_str());
+    previous.map_or_else(|| now.rfc3339(), str::to_owned)
 }
 
 /// Whether the pod has terminated and the runtime has nothing left of it. It then reports the
@@ -143,8 +163,9 @@ pub fn is_frozen(pod: &Pod, observed: &Observed) -> bool {
 #[must_use]
 pub fn frozen(pod: &Pod) -> Value {
     let mut status = pod.status.clone();
-    if let Some(fields) = status.as_object_mut().filter(|_| !pod.spec.host_network) {
-        fields.retain(|name, _| name != "podIP" && name != "podIPs");
+    if !pod.spec.host_network {
+        PodStatus::FIELD.pod_ip().remove(&mut status);
+        PodStatus::FIELD.pod_ips().remove(&mut status);
     }
     status
 }
@@ -152,17 +173,16 @@ pub fn frozen(pod: &Pod) -> Value {
 /// The reason and message if this node terminated the pod.
 fn termination_reason(
     observed: &Observed,
-    before: &Value,
+    before: PodStatus<'_>,
     stage: Stage,
-    phase: &str,
-) -> Option<(&'static str, String)> {
-    let previous = |field: &str| before.get(field).and_then(Value::as_str).unwrap_or_default();
+    phase: PodPhase,
+) -> Option<Cause> {
     let evicted = observed
         .evicted
         .clone()
-        .or_else(|| (previous("reason") == "Evicted").then(|| previous("message").to_owned()));
-    let late = phase == "Failed"
-        && (stage == Stage::DeadlineExceeded || previous("reason") == "DeadlineExceeded");
+        .or_else(|| (before.reason() == "Evicted").then(|| before.message().to_owned()));
+    let late = phase == PodPhase::Failed
+        && (stage == Stage::DeadlineExceeded || before.reason() == "DeadlineExceeded");
     let late =
         late.then(|| "Pod was active on the node longer than the specified deadline".to_owned());
     evicted
@@ -172,34 +192,35 @@ fn termination_reason(
 
 /// The `Failed` status of a pod that cannot be parsed.
 #[must_use]
-pub fn unreadable(cause: &str, host: &HostInfo, now: u64) -> Value {
+pub fn unreadable(cause: &str, host: &HostInfo, now: Millis) -> Value {
     json!({
         "phase": "Failed", "reason": "InvalidPod", "message": cause, "hostIP": host.ip,
-        "startTime": Millis(now).rfc3339(),
+        "startTime": now.rfc3339(),
     })
 }
 
 /// The status of a pod that node admission rejected.
 #[must_use]
-pub fn rejected(pod: &Pod, cause: &Rejection, before: Option<&Value>, now: u64) -> Value {
-    let start = before.and_then(|before| before.get("startTime")).cloned();
+pub fn rejected(pod: &Pod, cause: &Rejection, before: Option<PodStatus<'_>>, now: Millis) -> Value {
     json!({
         "phase": "Failed", "reason": cause.reason, "message": cause.message,
         "qosClass": resources::qos(pod).name(),
-        "startTime": start.unwrap_or_else(|| Millis(now).rfc3339().into()),
+        "startTime": start_time(before, now),
     })
 }
 
 /// The phase is terminal only when no container runs, sidecars included. Then the pod's resources
 /// are free and it may be replaced.
-fn phase(pod: &Pod, observed: &Observed, stage: Stage) -> &'static str {
+fn phase(pod: &Pod, observed: &Observed, stage: Stage) -> PodPhase {
     if let Some(failed) = terminal_phase(pod) {
-        return if failed { "Failed" } else { "Succeeded" };
+        return if failed { PodPhase::Failed } else { PodPhase::Succeeded };
     }
     match stage {
         _ if observed.active() => {}
-        Stage::Done { failed: false } => return "Succeeded",
-        Stage::Done { failed: true } | Stage::DeadlineExceeded | Stage::Evicted => return "Failed",
+        Stage::Done { failed: false } => return PodPhase::Succeeded,
+        Stage::Done { failed: true } | Stage::DeadlineExceeded | Stage::Evicted => {
+            return PodPhase::Failed;
+        }
         Stage::Run => {}
         Stage::Terminating => {
             // A deleted pod whose containers have all exited is terminal, so that its owner may
@@ -212,9 +233,9 @@ fn phase(pod: &Pod, observed: &Observed, stage: Stage) -> &'static str {
                 .collect();
             if exits.iter().all(Option::is_some) {
                 return if exits.iter().flatten().any(|exit| exit.code != 0) {
-                    "Failed"
+                    PodPhase::Failed
                 } else {
-                    "Succeeded"
+                    PodPhase::Succeeded
                 };
             }
         }
@@ -224,49 +245,48 @@ fn phase(pod: &Pod, observed: &Observed, stage: Stage) -> &'static str {
             .newest(&container.name)
             .is_some_and(|attempt| attempt.state != ContainerState::Created)
     };
-    if pod.spec.containers.iter().all(started) { "Running" } else { "Pending" }
+    if pod.spec.containers.iter().all(started) { PodPhase::Running } else { PodPhase::Pending }
 }
 
-fn addresses(pod: &Pod, observed: &Observed, host: &HostInfo, status: &mut Map<String, Value>) {
+fn add_addresses(pod: &Pod, observed: &Observed, host: &HostInfo, status: &mut Value) {
     let ips: Vec<&String> = match &observed.sandbox {
         Some(_) if pod.spec.host_network => vec![&host.ip],
         Some(sandbox) if sandbox.ready => sandbox.ips.iter().collect(),
         _ => Vec::new(),
     };
     if let Some(first) = ips.first() {
-        status.insert("podIP".into(), first.as_str().into());
-        status.insert("podIPs".into(), ips.iter().map(|ip| json!({"ip": ip})).collect());
+        PodStatus::FIELD.pod_ip().set(status, first.as_str());
+        let all: Value = ips.iter().map(|ip| json!({"ip": ip})).collect();
+        PodStatus::FIELD.pod_ips().set(status, all);
     }
 }
 
-/// `why`: reason and message when false.
+/// Builds a condition. It keeps its time from `before` if its status is unchanged.
 fn condition(
     kind: &str,
     value: bool,
-    cause: Option<(&str, String)>,
-    before: &Value,
-    now: u64,
+    cause: Option<Cause>,
+    before: PodStatus<'_>,
+    now: Millis,
 ) -> Value {
-    let status = if value { "True" } else { "False" };
-    let old = before
-        .get("conditions")
-        .and_then(Value::as_array)
-        .and_then(|all| all.iter().find(|old| old["type"] == kind && old["status"] == status));
-    let stamp = old
-        .and_then(|old| old.get("lastTransitionTime").filter(|stamp| stamp.is_string()).cloned());
-    let mut condition = json!({"type": kind, "status": status, "lastProbeTime": null,
-        "lastTransitionTime": stamp.unwrap_or_else(|| Millis(now).rfc3339().into())});
-    if let (false, Some((reason, message))) = (value, cause) {
-        condition["reason"] = reason.into();
+    let status = if value { ConditionStatus::True } else { ConditionStatus::False };
+    let old = before.conditions().iter().find(|old| old.r#type() == kind && old.status() == status);
+    let since = old.and_then(|old| old.last_transition_time().as_str());
+    let mut condition = json!({
+        "type": kind, "status": status.as_str(), "lastProbeTime": null,
+        "lastTransitionTime": since.map_or_else(|| now.rfc3339(), str::to_owned),
+    });
+    if let Some((reason, message)) = cause {
+        PodCondition::FIELD.reason().set(&mut condition, reason);
         if !message.is_empty() {
-            condition["message"] = message.into();
+            PodCondition::FIELD.message().set(&mut condition, message);
         }
     }
     condition
 }
 
 /// The conditions of a pending or running resize.
-fn resizing(pod: &Pod, observed: &Observed, before: &Value, now: u64) -> Vec<Value> {
+fn resizing(pod: &Pod, observed: &Observed, before: PodStatus<'_>, now: Millis) -> Vec<Value> {
     let progress = observed.running().find_map(|(name, attempt)| {
         let container = pod
             .spec
@@ -277,9 +297,9 @@ fn resizing(pod: &Pod, observed: &Observed, before: &Value, now: u64) -> Vec<Val
         let differs = attempt
             .limits
             .is_some_and(|current| current != super::resources::limits(&container.resources));
-        let what = format!("resize/{}", attempt.id);
-        let failure = observed.failure(&what).map(|failure| ("Error", failure.message.clone()));
-        failure.or_else(|| (differs || observed.busy.contains(&what)).then(|| ("", String::new())))
+        let key = ActionKey::Resize(attempt.id.clone());
+        let failure = observed.failure(&key).map(|failure| ("Error", failure.message.clone()));
+        failure.or_else(|| (differs || observed.is_busy(&key)).then(|| ("", String::new())))
     });
     let states =
         [(POD_RESIZE_PENDING, observed.resize_pending.clone()), (POD_RESIZE_IN_PROGRESS, progress)];
@@ -287,20 +307,12 @@ fn resizing(pod: &Pod, observed: &Observed, before: &Value, now: u64) -> Vec<Val
         let (reason, message) = state?;
         let mut condition = condition(kind, true, None, before, now);
         if !reason.is_empty() {
-            (condition["reason"], condition["message"]) = (reason.into(), message.into());
+            PodCondition::FIELD.reason().set(&mut condition, reason);
+            PodCondition::FIELD.message().set(&mut condition, message);
         }
         Some(condition)
     });
     made.collect()
-}
-
-fn gates_open(pod: &Pod) -> bool {
-    let conditions = pod.status.get("conditions").and_then(Value::as_array);
-    pod.spec.readiness_gates.iter().all(|gate| {
-        conditions.is_some_and(|all| {
-            all.iter().any(|c| c["type"] == gate.condition_type.as_str() && c["status"] == "True")
-        })
-    })
 }
 
 fn container_status(
@@ -310,7 +322,7 @@ fn container_status(
     init: bool,
     stage: Stage,
     host: &HostInfo,
-    now: u64,
+    now: Millis,
 ) -> Value {
     let attempts = observed.containers.get(&container.name).map(Vec::as_slice).unwrap_or_default();
     let newest = attempts.last();
@@ -342,7 +354,7 @@ fn container_status(
         Some(attempt) => match &attempt.state {
             ContainerState::Created => (waiting(), previous),
             ContainerState::Running { since } => {
-                (json!({"running": {"startedAt": Millis(*since).rfc3339()}}), previous)
+                (json!({"running": {"startedAt": since.rfc3339()}}), previous)
             }
             ContainerState::Exited(exit) if again => (waiting(), Some((exit, attempt))),
             ContainerState::Exited(exit) => (terminated(exit, attempt, host), previous),
@@ -359,10 +371,10 @@ fn container_status(
         "imageID": image_id,
     });
     if let Some((exit, attempt)) = last {
-        status["lastState"] = terminated(exit, attempt, host);
+        ContainerStatus::FIELD.last_state().set(&mut status, terminated(exit, attempt, host));
     }
     if let Some(attempt) = newest {
-        status["containerID"] = id(attempt, host).into();
+        ContainerStatus::FIELD.container_id().set(&mut status, id(attempt, host));
     }
     add_setup(container, newest, host, &mut status);
     status
@@ -380,18 +392,19 @@ fn add_setup(
         if mount.read_only {
             let recursive = match mount.recursive_read_only.as_str() {
                 "Enabled" => "Enabled",
-                "IfPossible" if host.runtime == "rutter" => "Enabled",
+                "IfPossible" if host.recursive_read_only => "Enabled",
                 _ => "Disabled",
             };
-            (shown["readOnly"], shown["recursiveReadOnly"]) = (true.into(), recursive.into());
+            VolumeMountStatus::FIELD.read_only().set(&mut shown, true);
+            VolumeMountStatus::FIELD.recursive_read_only().set(&mut shown, recursive);
         }
         shown
     });
     if !container.volume_mounts.is_empty() {
-        status["volumeMounts"] = mounts.collect();
+        ContainerStatus::FIELD.volume_mounts().set(status, mounts.collect::<Value>());
     }
     if !container.lifecycle.stop_signal.is_empty() {
-        status["stopSignal"] = container.lifecycle.stop_signal.as_str().into();
+        ContainerStatus::FIELD.stop_signal().set(status, container.lifecycle.stop_signal.as_str());
     }
     let Some(newest) = newest else { return };
     let resized = newest.is_running() && newest.limits == Some(limits(&container.resources));
@@ -399,11 +412,11 @@ fn add_setup(
         true => serde_json::to_value(&container.resources).unwrap_or_default(),
         false => newest.resources.clone(),
     };
-    let requests = resources.get("requests").unwrap_or(&Value::Null);
-    let all = [("resources", &resources), ("allocatedResources", requests), ("user", &newest.user)];
-    for (field, value) in all.into_iter().filter(|(_, value)| !value.is_null()) {
-        status[field] = value.clone();
-    }
+    let requests = ResourceRequirements::new(&resources).requests().json();
+    let known = |value: &Value| (!value.is_null()).then(|| value.clone());
+    ContainerStatus::FIELD.resources().set_or_remove(status, known(&resources));
+    ContainerStatus::FIELD.allocated_resources().set_or_remove(status, known(requests));
+    ContainerStatus::FIELD.user().set_or_remove(status, known(&newest.user));
 }
 
 fn id(attempt: &ContainerRun, host: &HostInfo) -> String {
@@ -413,22 +426,22 @@ fn id(attempt: &ContainerRun, host: &HostInfo) -> String {
 fn terminated(exit: &Exit, attempt: &ContainerRun, host: &HostInfo) -> Value {
     let mut terminated = json!({
         "exitCode": exit.code, "reason": exit.reason, "containerID": id(attempt, host),
-        "startedAt": Millis(exit.started).rfc3339(), "finishedAt": Millis(exit.finished).rfc3339(),
+        "startedAt": exit.started.rfc3339(), "finishedAt": exit.finished.rfc3339(),
     });
     if exit.signal != 0 {
-        terminated["signal"] = exit.signal.into();
+        ContainerStateTerminated::FIELD.signal().set(&mut terminated, exit.signal);
     }
     if !exit.message.is_empty() {
-        terminated["message"] = exit.message.as_str().into();
+        ContainerStateTerminated::FIELD.message().set(&mut terminated, exit.message.as_str());
     }
     json!({"terminated": terminated})
 }
 
-fn waiting(pod: &Pod, observed: &Observed, container: &Container, now: u64) -> Value {
+fn waiting(pod: &Pod, observed: &Observed, container: &Container, now: Millis) -> Value {
     let waiting_with = |reason: &str, message: &str| {
         let mut waiting = json!({"reason": reason});
         if !message.is_empty() {
-            waiting["message"] = message.into();
+            ContainerStateWaiting::FIELD.message().set(&mut waiting, message);
         }
         json!({"waiting": waiting})
     };
@@ -436,8 +449,8 @@ fn waiting(pod: &Pod, observed: &Observed, container: &Container, now: u64) -> V
     // `PodInitializing`.
     let creating =
         if pod.spec.init_containers.is_empty() { "ContainerCreating" } else { "PodInitializing" };
-    for what in ["volumes", "sandbox"] {
-        if let Some(failure) = observed.failure(what) {
+    for key in [ActionKey::Volumes, ActionKey::Sandbox] {
+        if let Some(failure) = observed.failure(&key) {
             return waiting_with(creating, &failure.message);
         }
     }
@@ -445,7 +458,7 @@ fn waiting(pod: &Pod, observed: &Observed, container: &Container, now: u64) -> V
         .newest(&container.name)
         .and_then(|newest| Some(backoff::restart_due(newest, newest.exit()?)));
     if let Some(failure) = observed
-        .failure(&format!("container/{}", container.name))
+        .failure(&ActionKey::Start(container.name.clone()))
         .filter(|_| back_off.is_none_or(|due| due <= now))
     {
         return waiting_with(&failure.reason, &failure.message);
@@ -453,7 +466,7 @@ fn waiting(pod: &Pod, observed: &Observed, container: &Container, now: u64) -> V
     if let Some(ImageState::Failed(failure)) = observed.images.get(&container.name) {
         let shown = failure.reason != "ErrImagePull"
             || now < failure.at + ERROR_SHOWN
-            || observed.busy.contains(&format!("image/{}", container.name));
+            || observed.is_busy(&ActionKey::Image(container.name.clone()));
         return match shown {
             true => waiting_with(&failure.reason, &failure.message),
             false => waiting_with(
@@ -463,14 +476,13 @@ fn waiting(pod: &Pod, observed: &Observed, container: &Container, now: u64) -> V
         };
     }
     let Some(newest) = observed.newest(&container.name) else { return waiting_with(creating, "") };
-    let due =
-        newest.exit().map(|exit| backoff::restart_due(newest, exit).saturating_sub(exit.finished));
-    match due.filter(|wait| *wait > 0) {
+    let due = newest.exit().map(|exit| backoff::restart_due(newest, exit).since(exit.finished));
+    match due.filter(|wait| !wait.is_zero()) {
         Some(wait) => waiting_with(
             "CrashLoopBackOff",
             &format!(
                 "back-off {}s restarting failed container={} pod={}_{}({})",
-                wait / 1_000,
+                wait.as_secs(),
                 container.name,
                 pod.metadata.name,
                 pod.metadata.namespace,

@@ -90,7 +90,7 @@ fn text(amount: &Quantity) -> String {
 /// Formats bytes in the largest unit that gives a whole number, as Kubernetes does.
 fn format_bytes(bytes: u64) -> String {
     let units = [("Ti", 40), ("Gi", 30), ("Mi", 20), ("Ki", 10)];
-    let fits = units.iter().find(|(_, power)| bytes > 0 && bytes % (1 << power) == 0);
+    let fits = units.iter().find(|(_, power)| bytes > 0 && bytes.is_multiple_of(1 << power));
     fits.map_or_else(|| bytes.to_string(), |(unit, power)| format!("{}{unit}", bytes >> power))
 }
 

@@ -67,8 +67,8 @@ mod tests {
     fn unsupported_features_are_refused() {
         let ask = |field_name: &str, value: serde_json::Value, of_container: bool| {
             let mut spec = json!({"containers": [{"name": "c"}]});
-            let place = if of_container { &mut spec["containers"][0] } else { &mut spec };
-            place[field_name] = value;
+            let parent = if of_container { &mut spec["containers"][0] } else { &mut spec };
+            parent[field_name] = value;
             let pod =
                 json!({"metadata": {"name": "p", "namespace": "d", "uid": "u"}, "spec": spec});
             let pod = Pod::read(&pod).expect("a pod");

@@ -3,7 +3,9 @@
 use super::env::{self, Sources, TokenKey};
 use super::spec::{Container, FileItem, FileSource, Pod, Projected, TokenSource, Volume};
 use crate::limits::VOLUME_BYTES_MAX;
+use api::typed::core_v1::ConfigMap;
 use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -184,17 +186,10 @@ fn add_file(path: &str, file: File, files: &mut Files) -> Result<(), String> {
 
 /// `data` and `binaryData` of a config map, `data` of a secret.
 fn bytes(object: &Value) -> BTreeMap<String, Vec<u8>> {
-    let decode =
-        |value: &Value| base64::engine::general_purpose::STANDARD.decode(value.as_str()?).ok();
-    let members = |name: &str| object.get(name).and_then(Value::as_object).into_iter().flatten();
-    let secret = object["kind"] == "Secret";
-    let plain = members("data").filter_map(|(key, value)| {
-        let bytes = if secret { decode(value)? } else { value.as_str()?.as_bytes().to_vec() };
-        Some((key.clone(), bytes))
-    });
-    plain
-        .chain(members("binaryData").filter_map(|(key, value)| Some((key.clone(), decode(value)?))))
-        .collect()
+    let binary = ConfigMap::new(object).binary_data().iter();
+    let binary =
+        binary.filter_map(|(key, text)| Some((key.to_owned(), STANDARD.decode(text).ok()?)));
+    env::data(object).chain(binary).collect()
 }
 
 #[cfg(test)]
@@ -226,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn files_of_every_source() {
+    fn each_volume_source_renders_its_files() {
         let all =
             files(json!({"name": "v", "configMap": {"name": "m"}})).expect("made").expect("files");
         assert_eq!(all.keys().collect::<Vec<_>>(), ["a", "b", "c"]);

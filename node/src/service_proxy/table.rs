@@ -2,7 +2,12 @@
 //! skipped.
 use crate::dns::config::{self, is_cluster_dns};
 use crate::limits::SERVICE_AFFINITY_SECONDS;
+use crate::network::SERVICE_NAME_LABEL;
 use crate::network::address::Cidr;
+use api::typed::core_v1::{self, LoadBalancerIngress, PortStatus, Service};
+use api::typed::discovery_v1::{EndpointConditions, EndpointSlice};
+use api::typed::meta_v1::ObjectMeta;
+use api::typed::{self, AddressType, List, ServiceType};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -147,53 +152,54 @@ pub fn service_ports<'a>(
     host: impl Into<Host<'a>>,
 ) -> Vec<ServicePort> {
     let host = host.into();
-    let mut slices_of: BTreeMap<(&str, &str), Vec<&Value>> = BTreeMap::new();
-    let ours =
-        |slice: &&Value| matches!(text(slice, "/addressType"), "IPv4" | "") && !is_headless(slice);
-    for slice in slices.iter().filter(ours) {
-        let owner = text(slice, "/metadata/labels/kubernetes.io~1service-name");
-        slices_of.entry((text(slice, "/metadata/namespace"), owner)).or_default().push(slice);
+    let mut slices_of: BTreeMap<(&str, &str), Vec<EndpointSlice<'_>>> = BTreeMap::new();
+    for slice in slices.iter().map(EndpointSlice::new) {
+        let metadata = slice.metadata();
+        let is_ipv4 = matches!(slice.address_type(), AddressType::IPv4 | AddressType::Unset);
+        if is_ipv4 && !is_headless(metadata) {
+            let owner = metadata.labels().get(SERVICE_NAME_LABEL).unwrap_or_default();
+            slices_of.entry((metadata.namespace(), owner)).or_default().push(slice);
+        }
     }
-    let named = |service| {
-        ((text(service, "/metadata/namespace"), text(service, "/metadata/name")), service)
-    };
-    let services: BTreeMap<_, _> =
-        services.iter().filter(|service| is_proxied(service)).map(named).collect();
-    let mut servers = Vec::new();
+
+    let services: BTreeMap<_, _> = services
+        .iter()
+        .map(Service::new)
+        .filter(|service| is_proxied(*service))
+        .map(|service| ((service.metadata().namespace(), service.metadata().name()), service))
+        .collect();
+    let mut table = Vec::new();
     for (key, service) in services {
         let slices = slices_of.get(&key).map_or(&[][..], Vec::as_slice);
-        servers.extend(
-            list(service, "/spec/ports")
-                .iter()
-                .filter_map(|port| parse_port(service, port, slices, &host)),
-        );
+        let ports = service.spec().ports().iter();
+        table.extend(ports.filter_map(|port| parse_port(service, port, slices, &host)));
     }
-    servers
+    table
 }
 
 /// kube-proxy ignores both Services and EndpointSlices with this label.
-fn is_headless(object: &Value) -> bool {
-    object.pointer("/metadata/labels/service.kubernetes.io~1headless").is_some()
+fn is_headless(metadata: ObjectMeta<'_>) -> bool {
+    metadata.labels().get("service.kubernetes.io/headless").is_some()
 }
 
 /// Excludes headless and ExternalName Services, and those of another proxy.
-fn is_proxied(service: &Value) -> bool {
-    text(service, "/spec/type") != "ExternalName"
-        && !is_headless(service)
+fn is_proxied(service: Service<'_>) -> bool {
+    service.spec().r#type() != ServiceType::ExternalName
+        && !is_headless(service.metadata())
         && !cluster_addresses(service).is_empty()
-        && service.pointer("/metadata/labels/service.kubernetes.io~1service-proxy-name").is_none()
+        && service.metadata().labels().get("service.kubernetes.io/service-proxy-name").is_none()
 }
 
 fn parse_port(
-    service: &Value,
-    port: &Value,
-    slices: &[&Value],
+    service: Service<'_>,
+    port: core_v1::ServicePort<'_>,
+    slices: &[EndpointSlice<'_>],
     host: &Host<'_>,
 ) -> Option<ServicePort> {
-    let protocol = Protocol::parse(text(port, "/protocol"))?;
-    let port_name = text(port, "/name");
-    let (node_port, port) = (number(port, "/nodePort"), number(port, "/port")?);
-    let internal_policy = policy(service, "/spec/internalTrafficPolicy");
+    let protocol = Protocol::parse(port.protocol())?;
+    let port_name = port.name();
+    let (node_port, port) = (port_number(port.node_port()), port_number(port.port())?);
+    let internal_policy = policy(service.spec().internal_traffic_policy());
     // External clients cannot tell the nodes of one machine apart.
     let is_local = |node: &str| {
         node == host.node
@@ -202,17 +208,13 @@ fn parse_port(
     let found = usable_endpoints(slices, port_name, protocol, is_local);
     let ready =
         found.values().filter(|endpoint| **endpoint == (EndpointPreference::Ready, true)).count();
-    let mut external_addresses = addresses(list(service, "/spec/externalIPs"));
+    let mut external_addresses = addresses(service.spec().external_ips());
     external_addresses
         .extend(host.dns_address.filter(|_| port == config::PORT && is_cluster_dns(service)));
-    let kind = text(service, "/spec/type");
-    let balanced = kind == "LoadBalancer";
+    let kind = service.spec().r#type();
+    let balanced = kind == ServiceType::LoadBalancer;
     Some(ServicePort {
-        service: format!(
-            "{}/{}",
-            text(service, "/metadata/namespace"),
-            text(service, "/metadata/name")
-        ),
+        service: format!("{}/{}", service.metadata().namespace(), service.metadata().name()),
         port_name: port_name.to_owned(),
         protocol,
         port,
@@ -223,14 +225,15 @@ fn parse_port(
         } else {
             BTreeSet::new()
         },
-        node_port: node_port.filter(|_| (balanced || kind == "NodePort") && host.opens_ports()),
+        node_port: node_port
+            .filter(|_| (balanced || kind == ServiceType::NodePort) && host.opens_ports()),
         sources: if balanced { sources(service) } else { None },
         affinity: affinity(service),
         internal_policy,
-        external_policy: policy(service, "/spec/externalTrafficPolicy"),
+        external_policy: policy(service.spec().external_traffic_policy()),
         endpoints: preferred_endpoints(&found, false),
         local_endpoints: preferred_endpoints(&found, true),
-        health_check: number(service, "/spec/healthCheckNodePort")
+        health_check: port_number(service.spec().health_check_node_port())
             .filter(|_| host.opens_ports())
             .map(|port| HealthCheck { port, ready }),
     })
@@ -238,29 +241,24 @@ fn parse_port(
 
 /// The usable endpoints of a port, each with its preference and whether it is on this node.
 fn usable_endpoints(
-    slices: &[&Value],
+    slices: &[EndpointSlice<'_>],
     port_name: &str,
     protocol: Protocol,
     is_local: impl Fn(&str) -> bool,
 ) -> BTreeMap<Endpoint, (EndpointPreference, bool)> {
     let mut found = BTreeMap::new();
     for slice in slices {
-        let same = |port: &&Value| {
-            text(port, "/name") == port_name
-                && Protocol::parse(text(port, "/protocol")) == Some(protocol)
-        };
-        let numbers =
-            list(slice, "/ports").iter().filter(same).filter_map(|port| number(port, "/port"));
-        let Some(port) = numbers.into_iter().next() else { continue };
-        for endpoint in list(slice, "/endpoints") {
+        let mut matching = slice.ports().iter().filter(|port| {
+            port.name() == port_name && Protocol::parse(port.protocol()) == Some(protocol)
+        });
+        let Some(port) = matching.find_map(|port| port_number(port.port())) else { continue };
+        for endpoint in slice.endpoints() {
             // All addresses of an endpoint lead to the same pod.
-            let first = list(endpoint, "/addresses").first().and_then(Value::as_str);
-            let (Some(ip), Some(preference)) =
-                (first.and_then(|ip| ip.parse().ok()), preference(endpoint))
-            else {
+            let ip = endpoint.addresses().first().and_then(|ip| ip.parse().ok());
+            let (Some(ip), Some(preference)) = (ip, preference(endpoint.conditions())) else {
                 continue;
             };
-            let local = endpoint["nodeName"].as_str().is_some_and(&is_local);
+            let local = !endpoint.node_name().is_empty() && is_local(endpoint.node_name());
             let known = found.entry(Endpoint { ip, port }).or_insert((preference, local));
             *known = (known.0.max(preference), known.1 || local);
         }
@@ -268,14 +266,11 @@ fn usable_endpoints(
     found
 }
 
-fn preference(endpoint: &Value) -> Option<EndpointPreference> {
-    let condition = |name: &str| {
-        endpoint.pointer("/conditions").and_then(|all| all.get(name)).and_then(Value::as_bool)
-    };
+fn preference(conditions: EndpointConditions<'_>) -> Option<EndpointPreference> {
     // `ready` defaults to true, `terminating` to false.
-    let ready = condition("ready").unwrap_or(true);
-    let serving = condition("serving").unwrap_or(ready);
-    let terminating = condition("terminating").unwrap_or(false);
+    let ready = conditions.ready().unwrap_or(true);
+    let serving = conditions.serving().unwrap_or(ready);
+    let terminating = conditions.terminating().unwrap_or(false);
     if ready {
         Some(EndpointPreference::Ready)
     } else if serving && terminating {
@@ -301,39 +296,37 @@ fn preferred_endpoints(
     chosen.map(|(endpoint, _)| *endpoint).collect()
 }
 
-fn cluster_addresses(service: &Value) -> BTreeSet<Ipv4Addr> {
-    let mut all = addresses(list(service, "/spec/clusterIPs"));
-    all.extend(text(service, "/spec/clusterIP").parse::<Ipv4Addr>());
+fn cluster_addresses(service: Service<'_>) -> BTreeSet<Ipv4Addr> {
+    let mut all = addresses(service.spec().cluster_ips());
+    all.extend(service.spec().cluster_ip().parse::<Ipv4Addr>());
     all
 }
 
 fn balancer_addresses(
-    service: &Value,
+    service: Service<'_>,
     protocol: Protocol,
     port: u16,
     host: &Host<'_>,
 ) -> BTreeSet<Ipv4Addr> {
     // A port that a user has just added to the spec is not claimed until the status lists it.
-    let claimed = |status: &Value| {
-        let same = number(status, "/port") == Some(port)
-            && Protocol::parse(text(status, "/protocol")) == Some(protocol);
-        same && status["error"].is_null()
+    let claimed = |status: PortStatus<'_>| {
+        let same = port_number(status.port()) == Some(port)
+            && Protocol::parse(status.protocol()) == Some(protocol);
+        same && PortStatus::FIELD.error().json(status.json()).is_null()
     };
-    let served = |entry: &Value| {
-        let ip = text(entry, "/ip").parse().ok()?;
-        let own = Some(ip) == host.address
-            && host.opens_ports()
-            && list(entry, "/ports").iter().any(claimed);
+    let served = |entry: LoadBalancerIngress<'_>| {
+        let ip = entry.ip().parse().ok()?;
+        let own =
+            Some(ip) == host.address && host.opens_ports() && entry.ports().iter().any(claimed);
         // With `ipMode: Proxy`, only the machine that has the address handles its traffic.
-        (own || text(entry, "/ipMode") != "Proxy").then_some(ip)
+        (own || entry.ip_mode() != "Proxy").then_some(ip)
     };
-    list(service, "/status/loadBalancer/ingress").iter().filter_map(served).collect()
+    service.status().load_balancer().ingress().iter().filter_map(served).collect()
 }
 
-fn sources(service: &Value) -> Option<BTreeSet<SourceRange>> {
-    let ranges = list(service, "/spec/loadBalancerSourceRanges");
-    let parsed: BTreeSet<SourceRange> =
-        ranges.iter().filter_map(Value::as_str).filter_map(source).collect();
+fn sources(service: Service<'_>) -> Option<BTreeSet<SourceRange>> {
+    let ranges = service.spec().load_balancer_source_ranges();
+    let parsed: BTreeSet<SourceRange> = ranges.iter().filter_map(source).collect();
     // A list without a valid entry allows no source.
     if ranges.is_empty() || parsed.iter().any(|(_, length)| *length == 0) {
         None
@@ -347,38 +340,29 @@ fn source(text: &str) -> Option<SourceRange> {
     Some((range.network(), range.prefix_len()))
 }
 
-fn affinity(service: &Value) -> Option<u64> {
-    let seconds = service
-        .pointer("/spec/sessionAffinityConfig/clientIP/timeoutSeconds")
-        .and_then(Value::as_u64);
-    let asked = text(service, "/spec/sessionAffinity") == "ClientIP";
+fn affinity(service: Service<'_>) -> Option<u64> {
+    let seconds = service.spec().session_affinity_config().client_ip().timeout_seconds();
+    let seconds = seconds.and_then(|seconds| u64::try_from(seconds).ok());
+    let asked = service.spec().session_affinity() == "ClientIP";
     // Clamp to the API's maximum of one day, so that an invalid value cannot fail the whole
     // ruleset.
     asked.then(|| seconds.unwrap_or(SERVICE_AFFINITY_SECONDS).clamp(1, 86_400))
 }
 
-fn policy(service: &Value, pointer: &str) -> TrafficPolicy {
-    if text(service, pointer) == "Local" { TrafficPolicy::Local } else { TrafficPolicy::Cluster }
+fn policy(policy: typed::TrafficPolicy) -> TrafficPolicy {
+    if policy == typed::TrafficPolicy::Local {
+        TrafficPolicy::Local
+    } else {
+        TrafficPolicy::Cluster
+    }
 }
 
-fn addresses(values: &[Value]) -> BTreeSet<Ipv4Addr> {
-    values.iter().filter_map(Value::as_str).filter_map(|ip| ip.parse().ok()).collect()
+fn addresses<'a>(addresses: List<'a, &'a str>) -> BTreeSet<Ipv4Addr> {
+    addresses.iter().filter_map(|ip| ip.parse().ok()).collect()
 }
 
-fn number(value: &Value, pointer: &str) -> Option<u16> {
-    value
-        .pointer(pointer)
-        .and_then(Value::as_u64)
-        .and_then(|port| u16::try_from(port).ok())
-        .filter(|port| *port != 0)
-}
-
-fn text<'a>(value: &'a Value, pointer: &str) -> &'a str {
-    value.pointer(pointer).and_then(Value::as_str).unwrap_or("")
-}
-
-fn list<'a>(value: &'a Value, pointer: &str) -> &'a [Value] {
-    value.pointer(pointer).and_then(Value::as_array).map_or(&[], Vec::as_slice)
+fn port_number(number: Option<i64>) -> Option<u16> {
+    u16::try_from(number?).ok().filter(|port| *port != 0)
 }
 
 #[cfg(test)]

@@ -5,7 +5,6 @@ use crate::runtime::BoxDuplex;
 use futures::future::{Either, select};
 use link::session::{Receiver, Sender};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
 const BUFFER_BYTES: usize = 16 * 1024;
@@ -33,7 +32,7 @@ pub(super) async fn bidirectional(
         let outward = std::pin::pin!(copy(&mut from_pod, &mut sender, &last_activity));
         match select(outward, inward).await {
             Either::Left((CopyResult::Complete, inward)) if half_close => {
-                rt::timeout(Duration::from_millis(STREAM_LINGER), inward).await;
+                rt::timeout(STREAM_LINGER, inward).await;
             }
             // The pod's side ended, or the client's stream failed.
             Either::Left(_) | Either::Right((CopyResult::ReadFailed, _)) => {}
@@ -73,9 +72,8 @@ async fn copy(
 
 /// Returns after the idle timeout.
 async fn idle(last_activity: &AtomicU64) {
-    let most = Duration::from_millis(STREAM_IDLE_MAX);
     loop {
-        let until = rt::Instant(last_activity.load(Ordering::Relaxed)).after(most);
+        let until = rt::Instant(last_activity.load(Ordering::Relaxed)).after(STREAM_IDLE_MAX);
         if rt::now() >= until {
             return;
         }

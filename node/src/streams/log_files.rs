@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn reads_across_rotations() {
+    fn a_log_is_read_across_rotations() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("0.log");
         let write = |text: &str| {

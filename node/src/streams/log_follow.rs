@@ -9,7 +9,6 @@ use link::message::StreamReply;
 use link::session::{Receiver, Sender};
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 /// An open log with the client's options.
@@ -99,12 +98,12 @@ async fn run(log: LogStream, sender: &mut Sender, runtime: &Arc<dyn Runtime>) ->
         match count? {
             0 if last => break,
             0 => {
-                if rt::now().since(checked_at) >= Duration::from_millis(LOG_STATE_EVERY) {
+                if rt::now().since(checked_at) >= LOG_STATE_EVERY {
                     last = ended(runtime, &uid, &container).await;
                     checked_at = rt::now();
                 }
                 if !last {
-                    rt::sleep(Duration::from_millis(LOG_FOLLOW_EVERY)).await;
+                    rt::sleep(LOG_FOLLOW_EVERY).await;
                 }
             }
             count => text.take(&buffer[..count], &mut out),
@@ -125,7 +124,7 @@ async fn write(sender: &mut Sender, bytes: &[u8]) -> io::Result<()> {
         sender.flush().await
     };
     let late = || io::Error::from(io::ErrorKind::TimedOut);
-    rt::timeout(Duration::from_millis(STREAM_IDLE_MAX), writing).await.ok_or_else(late)?
+    rt::timeout(STREAM_IDLE_MAX, writing).await.ok_or_else(late)?
 }
 
 /// Whether the container has exited or was removed. False on a runtime error, so that the check is

@@ -4,8 +4,8 @@ use model::revision::Millis;
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct LogOptions {
-    /// Milliseconds since the epoch; older lines are left out.
-    pub(super) since: Option<u64>,
+    /// Older lines are left out.
+    pub(super) since: Option<Millis>,
     pub(super) timestamps: bool,
     /// `limitBytes`.
     pub(super) limit: Option<u64>,
@@ -188,8 +188,8 @@ fn parse_record(line: &[u8]) -> Option<Record<'_>> {
     Some(Record { stamp, is_stderr, full, text })
 }
 
-fn is_older(stamp: &[u8], since: u64) -> bool {
-    std::str::from_utf8(stamp).ok().and_then(Millis::parse).is_some_and(|stamp| stamp.0 < since)
+fn is_older(stamp: &[u8], since: Millis) -> bool {
+    std::str::from_utf8(stamp).ok().and_then(Millis::parse).is_some_and(|stamp| stamp < since)
 }
 
 #[cfg(test)]
@@ -216,8 +216,8 @@ not a record
     }
 
     #[test]
-    fn text_of_a_log() {
-        let at = |text: &str| Millis::parse(text).map(|millis| millis.0);
+    fn log_options_select_the_decoded_text() {
+        let at = Millis::parse;
         let none = LogOptions::default;
         let table = [
             (none(), "one\noops\ntwo\nthree  spaces \n\n\nopen"),

@@ -75,7 +75,7 @@ pub(super) fn log_source(
         let failed =
             |view: &ContainerView| view.end.as_ref().is_some_and(|end| waits || end.code != 0);
         let found = newest.filter(failed).or_else(|| started.pop());
-        let words = || {
+        let refusal = || {
             refuse(
                 400,
                 &format!(
@@ -83,9 +83,9 @@ pub(super) fn log_source(
                 ),
             )
         };
-        return found.ok_or_else(words);
+        return found.ok_or_else(refusal);
     }
-    let words = || {
+    let refusal = || {
         let began = sandboxes.iter().any(|sandbox| !sandbox.containers.is_empty());
         let reason = if began && !waits { "PodInitializing" } else { "ContainerCreating" };
         refuse(
@@ -93,7 +93,7 @@ pub(super) fn log_source(
             &format!("container \"{container}\" in pod \"{pod}\" is waiting to start: {reason}"),
         )
     };
-    newest.ok_or_else(words)
+    newest.ok_or_else(refusal)
 }
 
 /// The running attempt.
@@ -135,19 +135,20 @@ pub(super) fn ready<'a>(
 mod tests {
     use super::*;
     use crate::runtime::ContainerExit;
+    use model::revision::Millis;
 
     fn attempt(number: u32, started: bool, code: Option<i32>) -> ContainerView {
         ContainerView {
             id: format!("c{number}"),
             name: "c".into(),
             attempt: number,
-            started: started.then_some(1),
+            started: started.then_some(Millis(1)),
             end: code.map(|code| ContainerExit { code, ..ContainerExit::default() }),
             ..ContainerView::default()
         }
     }
 
-    fn words(answer: Result<ContainerView, StreamReply>) -> Result<String, String> {
+    fn outcome(answer: Result<ContainerView, StreamReply>) -> Result<String, String> {
         match answer {
             Ok(view) => Ok(view.id),
             Err(StreamReply::Refused { code, message }) => Err(format!("{code} {message}")),
@@ -156,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn which_attempt_is_meant() {
+    fn logs_and_exec_select_the_right_container_attempt() {
         let target = Target { namespace: "d".into(), pod: "p".into(), uid: "u".into() };
         let none = "400 previous terminated container \"c\" in pod \"p\" not found";
         let creating = "400 container \"c\" in pod \"p\" is waiting to start: ContainerCreating";
@@ -190,30 +191,30 @@ mod tests {
         for (at, (containers, now, previous, runs)) in table.into_iter().enumerate() {
             let views = [SandboxView { containers, ..SandboxView::default() }];
             let own = |answer: Result<&str, &str>| answer.map(str::to_owned).map_err(str::to_owned);
-            assert_eq!(words(log_source(&views, &target, "c", false)), own(now), "log of {at}");
+            assert_eq!(outcome(log_source(&views, &target, "c", false)), own(now), "log of {at}");
             assert_eq!(
-                words(log_source(&views, &target, "c", true)),
+                outcome(log_source(&views, &target, "c", true)),
                 own(previous),
                 "previous of {at}"
             );
-            assert_eq!(words(running(&views, &target, "c")), own(runs), "running of {at}");
+            assert_eq!(outcome(running(&views, &target, "c")), own(runs), "running of {at}");
         }
         let other = ContainerView { name: "init".into(), ..attempt(0, true, None) };
         let views = [SandboxView { containers: vec![other], ..SandboxView::default() }];
         assert!(
-            words(log_source(&views, &target, "c", false))
+            outcome(log_source(&views, &target, "c", false))
                 .is_err_and(|error| error.ends_with("PodInitializing"))
         );
     }
 
     #[test]
-    fn without_a_uid_the_newest_of_the_name() {
+    fn a_target_without_a_uid_is_the_newest_pod_of_its_name() {
         let view = |uid: &str, name: &str, created: u64, attempt: u32| SandboxView {
             id: format!("{uid}{attempt}"),
             uid: uid.into(),
             name: name.into(),
             namespace: "d".into(),
-            created,
+            created: Millis(created),
             attempt,
             ..SandboxView::default()
         };

@@ -8,6 +8,7 @@ use crate::world::World;
 use crate::world::clock::Nanos;
 use crate::world::random::RandomStream;
 use crate::world::trace::{Node, hash};
+use model::revision::Millis;
 use node::agent::pressure::{FreeResources, ResourceMeter};
 use node::pod::resources::Limits;
 use node::runtime::{
@@ -77,13 +78,13 @@ struct Sandbox {
     spec: SandboxSpec,
     ready: bool,
     ips: Vec<String>,
-    created: u64,
+    created: Millis,
     containers: BTreeMap<String, Container>,
 }
 
 struct Container {
     spec: ContainerSpec,
-    started: Option<u64>,
+    started: Option<Millis>,
     end: Option<ContainerExit>,
     /// The index of the container's run in `lives`.
     life: usize,
@@ -240,7 +241,7 @@ impl Machine {
         let uid = spec.uid.clone();
         let mut state = self.lock();
         let sandbox =
-            Sandbox { spec, ready: true, ips, created: rt::wall().0, containers: BTreeMap::new() };
+            Sandbox { spec, ready: true, ips, created: rt::wall(), containers: BTreeMap::new() };
         state.sandboxes.insert(id.to_owned(), sandbox);
         state.notify(&uid);
     }
@@ -286,7 +287,7 @@ impl Machine {
         if container.started.is_some() || container.end.is_some() {
             return Err(RuntimeError::State(format!("container {id} was already started")));
         }
-        container.started = Some(rt::wall().0);
+        container.started = Some(rt::wall());
         container.life = state.lives.len();
         let (machine, name) = (state.host, container.spec.name.clone());
         state.load.start(now, machine, id, &sandbox.spec.namespace, &container.spec.command);
@@ -328,7 +329,7 @@ impl Machine {
         if let Some(container) =
             sandbox.containers.get_mut(id).filter(|container| container.started.is_none())
         {
-            let finished = rt::wall().0;
+            let finished = rt::wall();
             container.end = Some(ContainerExit {
                 code: 128,
                 signal: 0,
@@ -341,7 +342,8 @@ impl Machine {
     }
 
     /// Simulates SIGTERM, and SIGKILL after `grace` milliseconds. This continues if the agent dies.
-    pub(crate) fn terminate(&self, id: &str, grace: u64) {
+    pub(crate) fn terminate(&self, id: &str, grace: Duration) {
+        let grace = u64::try_from(grace.as_millis()).unwrap_or(u64::MAX);
         let here = self.clone();
         let mut state = self.lock();
         state.load.stop(state.world.time(), state.host, id);
@@ -446,7 +448,7 @@ impl MachineState {
             signal,
             reason: reason.into(),
             message: String::new(),
-            finished: rt::wall().0,
+            finished: rt::wall(),
         });
         if let Some(life) = self.lives.get_mut(container.life) {
             life.to = Some(now);

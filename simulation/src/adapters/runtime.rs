@@ -53,7 +53,7 @@ impl SimulatedRuntime {
         late.map(|()| id)
     }
 
-    async fn halt(&self, id: &str, grace: u64) -> Result<(), RuntimeError> {
+    async fn halt(&self, id: &str, grace: Duration) -> Result<(), RuntimeError> {
         self.machine.require(id)?;
         if self.machine.running(id) {
             self.machine.terminate(id, grace);
@@ -112,7 +112,7 @@ impl Runtime for SimulatedRuntime {
             version: "1".into(),
             pod_network: true,
             events: true,
-            limitations: Vec::new(),
+            ..RuntimeInfo::default()
         }
     }
 
@@ -174,7 +174,7 @@ impl Runtime for SimulatedRuntime {
         })
     }
 
-    fn stop<'a>(&'a self, container: &'a str, grace: u64) -> RuntimeFuture<'a, ()> {
+    fn stop<'a>(&'a self, container: &'a str, grace: Duration) -> RuntimeFuture<'a, ()> {
         Box::pin(self.halt(container, grace))
     }
 

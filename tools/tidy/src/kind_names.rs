@@ -139,12 +139,10 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("node/src/agent/sync_loop.rs", "ConfigMap EndpointSlice Node PersistentVolume Pod Secret \
         Service",
         "dispatches the objects that the node receives"),
-    ("node/src/agent/sync_loop/save_and_restore.rs", "Pod Secret", "saves only running pods and their Secrets"),
+    ("node/src/agent/state_file_sync.rs", "Pod Secret", "saves only running pods and their Secrets"),
     ("node/linux/src/dns/supervisor.rs", "Pod", "`pods` is the name of an nftables chain"),
     ("node/src/pod/env.rs", "Secret", "the values of a Secret are base64, unlike those of a \
         ConfigMap"),
-    ("node/src/pod/volume_files.rs", "Secret", "the values of a Secret are base64, unlike those of \
-        a ConfigMap"),
     ("scheduler/src/cache.rs", "Namespace Node Pod Service", "caches these kinds"),
 ("scheduler/src/pod/template.rs", "Pod", "`pods` is an allocatable resource of a node"),
     ("scheduler/src/cache/events.rs", "ConfigMap Namespace Node Pod PodGroup ReplicaSet \

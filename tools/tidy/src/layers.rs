@@ -235,6 +235,22 @@ fn crates_have_few_top_level_modules() {
     }
 }
 
+const SYNC_LOOP_LINES_MAX: usize = 500;
+
+#[test]
+fn the_agents_sync_loop_is_one_short_file() {
+    let path = "node/src/agent/sync_loop.rs";
+    let lines = read(&root().join(path)).lines().count();
+    assert!(
+        lines <= SYNC_LOOP_LINES_MAX,
+        "{path}: {lines} lines, at most {SYNC_LOOP_LINES_MAX}; move work into a part of the loop"
+    );
+
+    let mut found = code_lines(&["node"], |line| names(line, "impl") && names(line, "SyncLoop"));
+    found.retain(|location| !location.starts_with(path));
+    assert_none(&found, "all methods of SyncLoop belong in sync_loop.rs");
+}
+
 #[test]
 fn no_two_types_of_a_crate_have_the_same_name() {
     let mut found = Vec::new();

@@ -77,6 +77,11 @@ impl Cri {
             version: version.runtime_version,
             pod_network: true,
             events: false,
+            foreign_addresses: true,
+            plain_processes: false,
+            recursive_read_only: false,
+            groups_policy: false,
+            se_linux: super::se_linux::is_enabled(),
             limitations,
         };
         Ok(Self {
@@ -458,12 +463,12 @@ impl Runtime for Cri {
         })
     }
 
-    fn stop<'a>(&'a self, container: &'a str, grace: u64) -> RuntimeFuture<'a, ()> {
+    fn stop<'a>(&'a self, container: &'a str, grace: Duration) -> RuntimeFuture<'a, ()> {
         Box::pin(async move {
             // Round up to whole seconds, because 0 would kill at once.
-            let timeout = i64::try_from(grace.div_ceil(1_000)).unwrap_or(i64::MAX);
+            let timeout = i64::try_from(grace.as_millis().div_ceil(1_000)).unwrap_or(i64::MAX);
             let request = cri::StopContainerRequest { container_id: container.to_owned(), timeout };
-            let wait = Duration::from_millis(grace).saturating_add(CRI_WAIT);
+            let wait = grace.saturating_add(CRI_WAIT);
             self.client
                 .call_within(wait, method!("StopContainer"), request)
                 .await

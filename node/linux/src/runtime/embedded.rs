@@ -11,6 +11,7 @@ use crate::shim::protocol::{
     SANDBOX_FILE, STATE_FILE, SandboxRecord, ShimReply, ShimRequest, StateRecord,
 };
 use model::backoff::doubling;
+use model::revision::Millis;
 use node::network::PodNetwork;
 use node::pod::resources::Limits;
 use node::runtime::container_log;
@@ -244,7 +245,7 @@ impl Embedded {
                 id: id.clone(),
                 engine: self.engine,
                 spec,
-                created: rt::wall().0,
+                created: rt::wall(),
                 ips,
                 netns,
                 stopped: false,
@@ -338,7 +339,7 @@ impl Embedded {
                     id: id.clone(),
                     spec,
                     image_id: image.id.clone(),
-                    created: rt::wall().0,
+                    created: rt::wall(),
                     log,
                     run,
                 };
@@ -347,7 +348,7 @@ impl Embedded {
             }),
             Engine::Process => {
                 let (dir, shim, id, created) =
-                    (dir.clone(), self.shim.clone(), id.clone(), rt::wall().0);
+                    (dir.clone(), self.shim.clone(), id.clone(), rt::wall());
                 // Copying the image's files blocks.
                 let made = rt::blocking("container-files", move || {
                     let run = process::resolve(&spec, &image, &dir, &shim)?;
@@ -372,7 +373,7 @@ impl Embedded {
         Ok(id)
     }
 
-    async fn stop_container(&self, id: &str, grace: u64) -> Result<(), RuntimeError> {
+    async fn stop_container(&self, id: &str, grace: Duration) -> Result<(), RuntimeError> {
         let (sandbox, dir) = self.container(id)?;
         let record: ContainerRecord = protocol::read_file(&dir.join(CONTAINER_FILE))
             .map_err(|error| RuntimeError::NotFound(error.to_string()))?;
@@ -383,7 +384,7 @@ impl Embedded {
         };
         let soft =
             if record.run.stop_signal == 0 { nix::libc::SIGTERM } else { record.run.stop_signal };
-        let steps = [(soft, Duration::from_millis(grace)), (nix::libc::SIGKILL, SHIM_WAIT)];
+        let steps = [(soft, grace), (nix::libc::SIGKILL, SHIM_WAIT)];
         for (signal, wait) in steps {
             if ended() {
                 return Ok(());
@@ -562,14 +563,14 @@ fn view(dir: &Path, alive: bool, engine: Engine) -> Option<ContainerView> {
 }
 
 /// When the loss of the container's shim was first noticed: the time of a marker file.
-fn lost_since(dir: &Path) -> u64 {
+fn lost_since(dir: &Path) -> Millis {
     let mark = dir.join(LOST_FILE);
     // Fails on later calls, which keeps the first time.
     let _ = std::fs::File::create_new(&mark);
     let noticed = std::fs::metadata(mark).and_then(|meta| meta.modified()).ok();
     noticed
         .and_then(|time| time.duration_since(std::time::UNIX_EPOCH).ok())
-        .map_or(0, |since| u64::try_from(since.as_millis()).unwrap_or(0))
+        .map_or(Millis::EPOCH, |since| Millis::EPOCH + since)
 }
 
 fn remove_tree(dir: &Path) -> Result<(), RuntimeError> {
@@ -614,6 +615,11 @@ impl Runtime for Embedded {
             scheme: "rutter".into(),
             pod_network: self.engine == Engine::Oci,
             events: true,
+            foreign_addresses: false,
+            plain_processes: self.engine == Engine::Process,
+            recursive_read_only: true,
+            groups_policy: self.engine == Engine::Oci,
+            se_linux: super::se_linux::is_enabled(),
             limitations: self.limitations.clone(),
         }
     }
@@ -675,7 +681,7 @@ impl Runtime for Embedded {
         })
     }
 
-    fn stop<'a>(&'a self, container: &'a str, grace: u64) -> RuntimeFuture<'a, ()> {
+    fn stop<'a>(&'a self, container: &'a str, grace: Duration) -> RuntimeFuture<'a, ()> {
         Box::pin(self.stop_container(container, grace))
     }
 

@@ -13,6 +13,7 @@ use super::protocol::{
 use crate::context::Context as _;
 use crate::limits::SHIM_REQUEST_MAX;
 use link::message::ExecExit;
+use model::revision::Millis;
 use nix::errno::Errno;
 use nix::libc;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
@@ -46,7 +47,7 @@ enum Token {
 }
 
 enum Role {
-    Container { record: Box<ContainerRecord>, dir: PathBuf, log: LogWriter, started: u64 },
+    Container { record: Box<ContainerRecord>, dir: PathBuf, log: LogWriter, started: Millis },
     Exec { session: u64 },
 }
 
@@ -399,7 +400,7 @@ impl EventLoop {
         if dir.join(STATE_FILE).exists() {
             return ShimReply::State(format!("container {id} was already started"));
         }
-        let started = rt::wall().0;
+        let started = rt::wall();
         let streams = LogWriter::open(&record.log)
             .cannot("open the container's log")
             .map_err(ShimError::from)
@@ -666,7 +667,7 @@ impl EventLoop {
                     signal,
                     reason: reason.into(),
                     message: String::new(),
-                    finished: rt::wall().0,
+                    finished: rt::wall(),
                 };
                 let _ = protocol::write_file(
                     &dir.join(STATE_FILE),

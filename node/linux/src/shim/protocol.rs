@@ -1,4 +1,5 @@
 //! The messages between agent and shim on the pod's socket, and the files that both use.
+use model::revision::Millis;
 use nix::fcntl::{FcntlArg, fcntl};
 use nix::libc;
 use node::runtime::{ContainerExit, ContainerSpec, ExecSpec, SandboxSpec};
@@ -36,7 +37,7 @@ pub struct SandboxRecord {
     pub id: String,
     pub engine: Engine,
     pub spec: SandboxSpec,
-    pub created: u64,
+    pub created: Millis,
     pub ips: Vec<String>,
     /// The pod's network namespace; `None` for the host's.
     pub netns: Option<PathBuf>,
@@ -49,7 +50,7 @@ pub struct ContainerRecord {
     pub id: String,
     pub spec: ContainerSpec,
     pub image_id: String,
-    pub created: u64,
+    pub created: Millis,
     pub log: PathBuf,
     pub run: ProcessSpec,
 }
@@ -81,7 +82,7 @@ pub struct StateRecord {
     /// The process's start time (see `start_ticks`), to detect PID reuse.
     #[serde(default)]
     pub ticks: Option<u64>,
-    pub started: u64,
+    pub started: Millis,
     pub end: Option<ContainerExit>,
 }
 

@@ -4,6 +4,7 @@ use crate::image::reference::Reference;
 use crate::pod::env::texts;
 use crate::pod::spec::Pod;
 use crate::runtime::Credentials;
+use api::typed::core_v1::Secret;
 use base64::Engine as _;
 use serde::Deserialize;
 use serde_json::Value;
@@ -66,7 +67,7 @@ pub(crate) fn find(
 
 fn entries(secret: &Value) -> Option<BTreeMap<String, DockerAuth>> {
     let data = texts(secret);
-    match secret["type"].as_str()? {
+    match Secret::new(secret).r#type() {
         "kubernetes.io/dockerconfigjson" => {
             serde_json::from_str::<DockerConfig>(data.get(".dockerconfigjson")?)
                 .ok()
@@ -145,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn secrets_that_fit_are_given_the_most_particular_first() {
+    fn matching_pull_secrets_are_ordered_by_the_most_specific_address() {
         let auths = json!({"auths": {
             "https://index.docker.io/v1/": {"username": "hub", "password": "1"},
             "reg.corp:5000": {"auth": base64::engine::general_purpose::STANDARD.encode("all:2:3")},
@@ -159,9 +160,9 @@ mod tests {
                 secret("kubernetes.io/dockerconfigjson", ".dockerconfigjson", &auths),
             ),
             ("old".to_owned(), secret("kubernetes.io/dockercfg", ".dockercfg", &old)),
-            ("odd".to_owned(), secret("Opaque", ".dockerconfigjson", &auths)),
+            ("opaque".to_owned(), secret("Opaque", ".dockerconfigjson", &auths)),
         ]);
-        let names = ["new", "old", "odd", "none"].map(|name| json!({"name": name}));
+        let names = ["new", "old", "opaque", "none"].map(|name| json!({"name": name}));
         let pod = json!({"metadata": {"name": "p", "namespace": "d", "uid": "u"},
             "spec": {"containers": [{"name": "c"}], "imagePullSecrets": names}});
         let pod = Pod::read(&pod).expect("a pod");
@@ -185,6 +186,6 @@ mod tests {
         for none in ["reg.corp/team/app", "example.com/x", "a.b.example.com/x", "quay.io/x"] {
             assert!(users(none).is_empty(), "{none}");
         }
-        assert_eq!(find("busybox").missing, ["odd", "none"]);
+        assert_eq!(find("busybox").missing, ["opaque", "none"]);
     }
 }

@@ -23,7 +23,7 @@ pub(crate) async fn run_probe(
     id: &str,
     ip: &str,
     probe: &Probe,
-    timeout_ms: u64,
+    timeout: Duration,
 ) -> Result<(), String> {
     let attempt = async {
         match &probe.grpc {
@@ -31,9 +31,9 @@ pub(crate) async fn run_probe(
             None => run_handler(runtime, container, id, ip, &probe.handler).await,
         }
     };
-    match rt::timeout(Duration::from_millis(timeout_ms), attempt).await {
+    match rt::timeout(timeout, attempt).await {
         Some(answer) => answer,
-        None => Err(format!("no answer within {} s", timeout_ms / 1_000)),
+        None => Err(format!("no answer within {} s", timeout.as_secs())),
     }
 }
 

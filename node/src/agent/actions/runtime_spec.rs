@@ -120,7 +120,7 @@ pub(crate) fn container(
     let (own, all) = (&container.security_context, &pod.spec.security_context);
     let known: BTreeMap<String, String> = start.env.iter().cloned().collect();
     let expanded =
-        |words: &[String]| words.iter().map(|word| crate::pod::env::expand(word, &known)).collect();
+        |args: &[String]| args.iter().map(|arg| crate::pod::env::expand(arg, &known)).collect();
     let mut groups = all.supplemental_groups.clone();
     groups.extend(all.fs_group);
     ContainerSpec {
@@ -200,7 +200,7 @@ mod tests {
     }
 
     #[test]
-    fn host_names_follow_the_pod() {
+    fn the_hostname_follows_hostname_subdomain_and_override() {
         let names = |spec| host_names(&pod(spec), "cluster.local");
         let made = |name: &str, names: &[&str]| {
             Ok((name.to_owned(), names.iter().map(|&name| name.into()).collect()))
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn host_ports_of_sidecars_are_open_too() {
+    fn the_sandbox_includes_the_host_ports_of_sidecars() {
         let port = |number: u16| {
             json!([
                 {
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn commands_are_expanded_and_memory_is_scored() {
+    fn the_container_spec_has_expanded_commands_and_an_oom_score() {
         let pod = pod(json!({
             "containers": [{
                 "name": "c",

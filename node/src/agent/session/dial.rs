@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn silent_members_are_not_waited_for() {
+    async fn dialling_tries_the_next_member_while_one_does_not_answer() {
         let addresses = ["a", "b", "c", "d"].map(String::from);
         let sessions = Silent { answers: "a" };
         let dialled = rt::timeout(Duration::from_secs(30), dial(&sessions, &addresses, 1)).await;

@@ -77,7 +77,7 @@ impl Renewal {
     /// Checks the certificate periodically until the session ends.
     pub(crate) async fn run(self: std::sync::Arc<Self>, session: Session) {
         let mut wait = CERTIFICATE_ASK_FIRST;
-        while rt::timeout(Duration::from_millis(wait), session.closed()).await.is_none() {
+        while rt::timeout(wait, session.closed()).await.is_none() {
             wait = match self.check(&session).await {
                 Ok(wait) => wait,
                 Err(error) => {
@@ -88,9 +88,9 @@ impl Renewal {
         }
     }
 
-    /// Checks the certificate and renews it if it is due. Returns the milliseconds until the next
+    /// Checks the certificate and renews it if it is due. Returns the time until the next
     /// check.
-    async fn check(&self, session: &Session) -> Result<u64, String> {
+    async fn check(&self, session: &Session) -> Result<Duration, String> {
         let mut state = self.state.lock().await;
         let due = node_is_due(&state.identity.certificate, rt::wall());
         let key = due.then(Key::generate).transpose().map_err(|error| error.to_string())?;
@@ -113,7 +113,8 @@ impl Renewal {
                 return Ok(CERTIFICATE_ASK_EVERY);
             }
         }
-        (state.token, state.deleted) = (None, false);
+        state.token = None;
+        state.deleted = false;
         Ok(CERTIFICATE_ASK_EVERY)
     }
 

@@ -1,7 +1,7 @@
 //! Tests the examples of the Kubernetes DNS specification 1.1.0, and cases that it leaves open.
 use super::*;
 use crate::network::address::Cidr;
-use serde_json::json;
+use serde_json::{Value, json};
 
 fn service(name: &str, spec: Value) -> Value {
     json!({"metadata": {"name": name, "namespace": "default"}, "spec": spec})
@@ -121,7 +121,7 @@ fn the_examples_of_the_specification_hold() {
 }
 
 #[test]
-fn a_service_may_publish_what_is_not_ready_and_exists_without_endpoints() {
+fn a_service_may_publish_unready_addresses_and_exists_without_endpoints() {
     let slices = || {
         vec![slice(
             "a",
@@ -139,7 +139,7 @@ fn a_service_may_publish_what_is_not_ready_and_exists_without_endpoints() {
 }
 
 #[test]
-fn what_cannot_be_a_name_is_left_out() {
+fn invalid_dns_names_are_left_out() {
     let long = format!("{}.x", "l".repeat(64));
     let zone = zone(
         vec![

@@ -38,7 +38,7 @@ fn variables(spec: Value, container: Value) -> Result<Vec<(String, String)>, Str
 }
 
 #[test]
-fn every_reference() {
+fn variables_resolve_every_kind_of_reference() {
     let env = json!([
         {"name": "A", "value": "x"},
         {"name": "B", "value": "$(A)-$(MY_DB_SERVICE_HOST)-$(NONE)-$$(A)"},
@@ -111,7 +111,7 @@ fn missing_sources_are_errors() {
 }
 
 #[test]
-fn later_variables_win_and_links_can_be_refused() {
+fn later_variables_win_and_service_links_can_be_disabled() {
     let all = variables(
         json!({"enableServiceLinks": false}),
         json!({"name": "c", "env": [{"name": "A", "value": "1"}, {"name": "A", "value": "$(A)2"}]}),
@@ -120,7 +120,7 @@ fn later_variables_win_and_links_can_be_refused() {
 }
 
 #[test]
-fn dollars_never_break_expansion() {
+fn expansion_accepts_any_use_of_dollar_signs() {
     let known = BTreeMap::from([("A".to_owned(), "ä".to_owned())]);
     for (text, expected) in [
         ("$", "$"),

@@ -18,7 +18,7 @@ fn up() -> Observed {
         attempt: 0,
         ready: true,
         ips: vec!["10.0.0.2".into()],
-        created: 0,
+        created: Millis(0),
     };
     Observed { sandbox: Some(sandbox), volumes_ready: true, ..Observed::default() }
 }
@@ -43,8 +43,8 @@ fn exited(code: i32, finished: u64) -> ContainerState {
         signal: 0,
         reason: "Error".into(),
         message: String::new(),
-        started: 0,
-        finished,
+        started: Millis(0),
+        finished: Millis(finished),
     })
 }
 
@@ -59,20 +59,21 @@ fn start(name: &str, attempt: u32, level: u32) -> Action {
 }
 
 #[test]
-fn a_pod_comes_up_step_by_step() {
+fn a_new_pod_gets_volumes_then_a_sandbox_then_images_then_containers() {
     let pod = one();
     let mut observed = Observed::default();
-    assert_eq!(plan(&pod, &observed, 0).actions, [Action::Volumes]);
-    observed.busy.insert("volumes".into());
-    assert_eq!(plan(&pod, &observed, 0), Plan::default());
+    assert_eq!(plan(&pod, &observed, Millis(0)).actions, [Action::Volumes]);
+    observed.busy.insert(ActionKey::Volumes);
+    assert_eq!(plan(&pod, &observed, Millis(0)), Plan::default());
     observed = Observed { volumes_ready: true, ..Observed::default() };
-    assert_eq!(plan(&pod, &observed, 0).actions, [Action::RunSandbox { attempt: 0 }]);
+    assert_eq!(plan(&pod, &observed, Millis(0)).actions, [Action::RunSandbox { attempt: 0 }]);
     observed = up();
-    assert_eq!(plan(&pod, &observed, 0).actions, [Action::Image { container: "a".into() }]);
+    assert_eq!(plan(&pod, &observed, Millis(0)).actions, [Action::Image { container: "a".into() }]);
     observed.images.insert("a".into(), ImageState::Present { id: "x".into() });
-    assert_eq!(plan(&pod, &observed, 0).actions, [start("a", 0, 0)]);
-    observed = with(up(), "a", vec![attempt("a", 0, 0, ContainerState::Running { since: 0 })]);
-    assert_eq!(plan(&pod, &observed, 0), Plan::default());
+    assert_eq!(plan(&pod, &observed, Millis(0)).actions, [start("a", 0, 0)]);
+    observed =
+        with(up(), "a", vec![attempt("a", 0, 0, ContainerState::Running { since: Millis(0) })]);
+    assert_eq!(plan(&pod, &observed, Millis(0)), Plan::default());
 }
 
 #[test]
@@ -87,20 +88,24 @@ fn restarts_follow_the_policy_and_the_back_off() {
     ] {
         let pod = pod(json!({"restartPolicy": policy, "containers": [{"name": "a"}]}));
         let observed = with(up(), "a", vec![attempt("a", 1, 1, exited(code, 1_000))]);
-        let early = plan(&pod, &observed, 10_999);
-        let late = plan(&pod, &observed, 11_000);
+        let early = plan(&pod, &observed, Millis(10_999));
+        let late = plan(&pod, &observed, Millis(11_000));
         if restarts {
-            assert_eq!(early, Plan { actions: vec![], wake_at: Some(11_000) }, "{policy} {code}");
+            assert_eq!(
+                early,
+                Plan { actions: vec![], wake_at: Some(Millis(11_000)) },
+                "{policy} {code}"
+            );
             assert_eq!(late.actions, [start("a", 2, 2)], "{policy} {code}");
         } else {
             assert_eq!(late.actions, [Action::StopSandbox { id: "s".into() }], "{policy} {code}");
-            assert_eq!(stage(&pod, &observed, 0), Stage::Done { failed: code != 0 });
+            assert_eq!(stage(&pod, &observed, Millis(0)), Stage::Done { failed: code != 0 });
         }
     }
 }
 
 #[test]
-fn init_containers_run_in_order_and_sidecars_beside() {
+fn init_containers_run_in_order_and_sidecars_keep_running() {
     let pod = pod(json!({
         "initContainers": [
             {"name": "x"},
@@ -113,21 +118,26 @@ fn init_containers_run_in_order_and_sidecars_beside() {
     for name in ["x", "side", "y", "a"] {
         observed.images.insert(name.into(), ImageState::Present { id: "i".into() });
     }
-    assert_eq!(plan(&pod, &observed, 0).actions, [start("x", 0, 0)]);
-    observed = with(observed, "x", vec![attempt("x", 0, 0, ContainerState::Running { since: 0 })]);
-    assert_eq!(plan(&pod, &observed, 0).actions, []);
-    observed = with(observed, "x", vec![attempt("x", 0, 0, exited(3, 5))]);
-    assert_eq!(plan(&pod, &observed, 5).actions, [start("x", 1, 1)]);
-    observed = with(observed, "x", vec![attempt("x", 1, 1, exited(0, 6))]);
-    assert_eq!(plan(&pod, &observed, 6).actions, [start("side", 0, 0)]);
+    assert_eq!(plan(&pod, &observed, Millis(0)).actions, [start("x", 0, 0)]);
     observed =
-        with(observed, "side", vec![attempt("side", 0, 0, ContainerState::Running { since: 7 })]);
-    assert_eq!(plan(&pod, &observed, 7).actions, [start("y", 0, 0)]);
+        with(observed, "x", vec![attempt("x", 0, 0, ContainerState::Running { since: Millis(0) })]);
+    assert_eq!(plan(&pod, &observed, Millis(0)).actions, []);
+    observed = with(observed, "x", vec![attempt("x", 0, 0, exited(3, 5))]);
+    assert_eq!(plan(&pod, &observed, Millis(5)).actions, [start("x", 1, 1)]);
+    observed = with(observed, "x", vec![attempt("x", 1, 1, exited(0, 6))]);
+    assert_eq!(plan(&pod, &observed, Millis(6)).actions, [start("side", 0, 0)]);
+    observed = with(
+        observed,
+        "side",
+        vec![attempt("side", 0, 0, ContainerState::Running { since: Millis(7) })],
+    );
+    assert_eq!(plan(&pod, &observed, Millis(7)).actions, [start("y", 0, 0)]);
     observed = with(observed, "y", vec![attempt("y", 0, 0, exited(0, 8))]);
-    assert_eq!(plan(&pod, &observed, 8).actions, [start("a", 0, 0)]);
-    observed = with(observed, "a", vec![attempt("a", 0, 0, ContainerState::Running { since: 9 })]);
+    assert_eq!(plan(&pod, &observed, Millis(8)).actions, [start("a", 0, 0)]);
+    observed =
+        with(observed, "a", vec![attempt("a", 0, 0, ContainerState::Running { since: Millis(9) })]);
     observed = with(observed, "side", vec![attempt("side", 0, 0, exited(1, 10))]);
-    assert_eq!(plan(&pod, &observed, 10).actions, [start("side", 1, 1)]);
+    assert_eq!(plan(&pod, &observed, Millis(10)).actions, [start("side", 1, 1)]);
 }
 
 #[test]
@@ -138,107 +148,151 @@ fn a_failed_init_container_fails_a_pod_that_never_restarts() {
         "containers": [{"name": "a"}],
     }));
     let observed = with(up(), "x", vec![attempt("x", 0, 0, exited(3, 5))]);
-    assert_eq!(stage(&pod, &observed, 6), Stage::Done { failed: true });
+    assert_eq!(stage(&pod, &observed, Millis(6)), Stage::Done { failed: true });
 }
 
 #[test]
-fn deletion_stops_once_with_grace_then_takes_everything_away() {
+fn deletion_stops_containers_gracefully_then_removes_the_pod() {
     let mut pod = one();
     pod.metadata.deletion_timestamp = Some("2026-01-01T00:00:00Z".into());
     pod.metadata.deletion_grace_period_seconds = Some(5);
     let mut observed =
-        with(up(), "a", vec![attempt("a", 0, 0, ContainerState::Running { since: 0 })]);
-    let actions = plan(&pod, &observed, 100).actions;
+        with(up(), "a", vec![attempt("a", 0, 0, ContainerState::Running { since: Millis(0) })]);
+    let actions = plan(&pod, &observed, Millis(100)).actions;
     assert!(
-        matches!(&actions[..], [Action::Stop { id, grace: 5_000, .. }] if id == "a0"),
+        matches!(
+            &actions[..],
+            [Action::Stop { id, grace, .. }] if *grace == Duration::from_secs(5) && id == "a0"
+        ),
         "{actions:?}"
     );
-    observed.stopping.insert("a0".into(), 5_100);
-    assert_eq!(plan(&pod, &observed, 200).actions, []);
+    observed.stopping.insert("a0".into(), Millis(5_100));
+    assert_eq!(plan(&pod, &observed, Millis(200)).actions, []);
     pod.metadata.deletion_grace_period_seconds = Some(0);
-    let actions = plan(&pod, &observed, 200).actions;
+    let actions = plan(&pod, &observed, Millis(200)).actions;
     assert!(
         matches!(&actions[..], [Action::Stop { grace: STOP_GRACE_MIN, .. }]),
         "a shorter grace period takes effect: {actions:?}"
     );
     observed = with(up(), "a", vec![attempt("a", 0, 0, exited(143, 300))]);
-    assert_eq!(plan(&pod, &observed, 300).actions, [Action::StopSandbox { id: "s".into() }]);
+    assert_eq!(
+        plan(&pod, &observed, Millis(300)).actions,
+        [Action::StopSandbox { id: "s".into() }]
+    );
     observed.sandbox.as_mut().expect("there").ready = false;
     assert_eq!(
-        plan(&pod, &observed, 300).actions,
+        plan(&pod, &observed, Millis(300)).actions,
         [Action::StopSandbox { id: "s".into() }],
         "it holds its address"
     );
     observed.sandbox.as_mut().expect("there").ips.clear();
-    assert_eq!(plan(&pod, &observed, 300).actions, [Action::Remove]);
-    observed.busy.insert("remove".into());
-    assert_eq!(plan(&pod, &observed, 300).actions, []);
+    assert_eq!(plan(&pod, &observed, Millis(300)).actions, [Action::Remove]);
+    observed.busy.insert(ActionKey::Remove);
+    assert_eq!(plan(&pod, &observed, Millis(300)).actions, []);
 }
 
 #[test]
-fn an_end_that_failed_waits_before_it_is_tried_again() {
+fn a_failed_stop_or_removal_is_retried_after_a_back_off() {
     let mut pod = one();
     pod.metadata.deletion_timestamp = Some("2026-01-01T00:00:00Z".into());
     let stopped = Observed {
         sandbox: Some(ObservedSandbox { id: "s".into(), ..ObservedSandbox::default() }),
         ..up()
     };
-    let runs = with(up(), "a", vec![attempt("a", 0, 0, ContainerState::Running { since: 0 })]);
-    for (mut observed, what) in [(stopped, "remove"), (up(), "end"), (runs, "stop/a0")] {
-        assert_eq!(plan(&pod, &observed, 1_000).actions.len(), 1, "{what}");
-        observed.fail(what, "FailedKillPod", "the disk does not answer".into(), 1_000);
-        let waits = plan(&pod, &observed, 1_001);
-        assert_eq!((waits.actions.len(), waits.wake_at), (0, Some(2_000)), "{what}");
-        assert_eq!(plan(&pod, &observed, 2_000).actions.len(), 1, "{what}");
+    let runs =
+        with(up(), "a", vec![attempt("a", 0, 0, ContainerState::Running { since: Millis(0) })]);
+    for (mut observed, key) in [
+        (stopped, ActionKey::Remove),
+        (up(), ActionKey::StopSandbox),
+        (runs, ActionKey::Stop("a0".into())),
+    ] {
+        assert_eq!(plan(&pod, &observed, Millis(1_000)).actions.len(), 1, "{key}");
+        observed.fail(
+            key.clone(),
+            "FailedKillPod",
+            "the disk does not answer".into(),
+            Millis(1_000),
+        );
+        let waits = plan(&pod, &observed, Millis(1_001));
+        assert_eq!((waits.actions.len(), waits.wake_at), (0, Some(Millis(2_000))), "{key}");
+        assert_eq!(plan(&pod, &observed, Millis(2_000)).actions.len(), 1, "{key}");
     }
 }
 
 #[test]
-fn deletion_waits_for_what_is_being_started() {
+fn deletion_waits_for_a_starting_container() {
     let mut pod = one();
     pod.metadata.deletion_timestamp = Some("2026-01-01T00:00:00Z".into());
     let mut observed = up();
-    observed.busy.insert("start/a".into());
-    assert_eq!(plan(&pod, &observed, 0).actions, []);
+    observed.busy.insert(ActionKey::Start("a".into()));
+    assert_eq!(plan(&pod, &observed, Millis(0)).actions, []);
 }
 
 #[test]
-fn what_failed_is_tried_again_later() {
+fn a_failed_pull_or_start_is_retried_after_a_back_off() {
     let pod = one();
     let mut observed = up();
-    let failure =
-        Failure { reason: "ErrImagePull".into(), message: "no".into(), at: 1_000, count: 2 };
+    let failure = Failure {
+        reason: "ErrImagePull".into(),
+        message: "no".into(),
+        at: Millis(1_000),
+        count: 2,
+    };
     observed.images.insert("a".into(), ImageState::Failed(failure));
-    assert_eq!(plan(&pod, &observed, 1_500), Plan { actions: vec![], wake_at: Some(3_000) });
-    assert_eq!(plan(&pod, &observed, 20_999), Plan { actions: vec![], wake_at: Some(21_000) });
-    assert_eq!(plan(&pod, &observed, 21_000).actions, [Action::Image { container: "a".into() }]);
+    assert_eq!(
+        plan(&pod, &observed, Millis(1_500)),
+        Plan { actions: vec![], wake_at: Some(Millis(3_000)) }
+    );
+    assert_eq!(
+        plan(&pod, &observed, Millis(20_999)),
+        Plan { actions: vec![], wake_at: Some(Millis(21_000)) }
+    );
+    assert_eq!(
+        plan(&pod, &observed, Millis(21_000)).actions,
+        [Action::Image { container: "a".into() }]
+    );
     observed.images.insert("a".into(), ImageState::Present { id: "x".into() });
-    observed.fail("container/a", "CreateContainerConfigError", "no map".into(), 1_000);
-    assert_eq!(plan(&pod, &observed, 1_500), Plan { actions: vec![], wake_at: Some(2_000) });
-    assert_eq!(plan(&pod, &observed, 2_000).actions, [start("a", 0, 0)]);
+    observed.fail(
+        ActionKey::Start("a".into()),
+        "CreateContainerConfigError",
+        "no map".into(),
+        Millis(1_000),
+    );
+    assert_eq!(
+        plan(&pod, &observed, Millis(1_500)),
+        Plan { actions: vec![], wake_at: Some(Millis(2_000)) }
+    );
+    assert_eq!(plan(&pod, &observed, Millis(2_000)).actions, [start("a", 0, 0)]);
 }
 
 #[test]
-fn a_lost_sandbox_is_made_again_and_containers_run_in_it() {
+fn a_dead_sandbox_is_replaced_and_its_containers_restart() {
     let pod = one();
     let mut observed = with(up(), "a", vec![attempt("a", 4, 4, exited(255, 10))]);
     observed.sandbox.as_mut().expect("there").ready = false;
-    assert_eq!(plan(&pod, &observed, 1_000).actions, [Action::RunSandbox { attempt: 1 }]);
+    assert_eq!(plan(&pod, &observed, Millis(1_000)).actions, [Action::RunSandbox { attempt: 1 }]);
     observed.sandbox = Some(ObservedSandbox {
         id: "s2".into(),
         attempt: 1,
         ready: true,
         ips: vec![],
-        created: 11,
+        created: Millis(11),
     });
     assert_eq!(
-        plan(&pod, &observed, 11).actions,
+        plan(&pod, &observed, Millis(11)).actions,
         [start("a", 5, 5)],
         "without a back-off: the machine failed, not the container"
     );
-    observed = with(observed, "a", vec![attempt("a", 5, 5, ContainerState::Running { since: 12 })]);
+    observed = with(
+        observed,
+        "a",
+        vec![attempt("a", 5, 5, ContainerState::Running { since: Millis(12) })],
+    );
     observed.empty_sandboxes = vec!["s".into()];
-    assert_eq!(plan(&pod, &observed, 12).actions, [Action::RemoveSandbox { id: "s".into() }]);
+    assert_eq!(
+        plan(&pod, &observed, Millis(12)).actions,
+        [Action::RemoveSandbox { id: "s".into() }]
+    );
 }
 
 #[test]
@@ -255,35 +309,47 @@ fn an_unhealthy_container_is_stopped_and_an_old_run_removed() {
         vec![
             attempt("a", 0, 0, exited(1, 1)),
             attempt("a", 1, 1, exited(1, 2)),
-            attempt("a", 2, 2, ContainerState::Running { since: 3 }),
+            attempt("a", 2, 2, ContainerState::Running { since: Millis(3) }),
         ],
     );
-    let actions = plan(&pod, &observed, 3).actions;
+    let actions = plan(&pod, &observed, Millis(3)).actions;
     assert_eq!(
         actions[0],
         Action::Probe { container: "a".into(), id: "a2".into(), kind: ProbeKind::Liveness }
     );
     assert_eq!(actions[1], Action::Discard { id: "a0".into() });
     let probe = pod.spec.containers[0].liveness_probe.clone().expect("there");
-    probe::record(&probe, &mut observed.probes_mut("a", "a2").liveness, false, "refused", 4);
+    probe::record(
+        &probe,
+        &mut observed.probes_mut("a", "a2").liveness,
+        false,
+        "refused",
+        Millis(4),
+    );
     assert!(matches!(
-        &plan(&pod, &observed, 5).actions[0],
+        &plan(&pod, &observed, Millis(5)).actions[0],
         Action::Stop { id, reason, .. } if id == "a2" && reason.contains("refused")
     ));
 }
 
 #[test]
-fn the_deadline_ends_a_pod() {
+fn active_deadline_seconds_stops_a_pod() {
     let mut pod = pod(json!({"activeDeadlineSeconds": 5, "containers": [{"name": "a"}]}));
     pod.status = json!({"startTime": "1970-01-01T00:00:10Z"});
-    let observed =
-        with(up(), "a", vec![attempt("a", 0, 0, ContainerState::Running { since: 10_000 })]);
-    assert_eq!(plan(&pod, &observed, 14_999), Plan { actions: vec![], wake_at: Some(15_000) });
-    assert!(matches!(plan(&pod, &observed, 15_000).actions[..], [Action::Stop { .. }]));
+    let observed = with(
+        up(),
+        "a",
+        vec![attempt("a", 0, 0, ContainerState::Running { since: Millis(10_000) })],
+    );
+    assert_eq!(
+        plan(&pod, &observed, Millis(14_999)),
+        Plan { actions: vec![], wake_at: Some(Millis(15_000)) }
+    );
+    assert!(matches!(plan(&pod, &observed, Millis(15_000)).actions[..], [Action::Stop { .. }]));
 }
 
 #[test]
-fn sandboxes_that_are_lost_again_and_again_are_replaced_after_a_growing_pause() {
+fn the_replacement_of_dead_sandboxes_backs_off() {
     let pod = one();
     for (attempt, wait) in [(0, 1_000), (1, 2_000), (3, 8_000), (20, 60_000)] {
         let mut observed = up();
@@ -292,17 +358,17 @@ fn sandboxes_that_are_lost_again_and_again_are_replaced_after_a_growing_pause() 
             attempt,
             ready: false,
             ips: vec![],
-            created: 5_000,
+            created: Millis(5_000),
         });
         assert_eq!(
-            plan(&pod, &observed, 5_000 + wait - 1),
-            Plan { actions: vec![], wake_at: Some(5_000 + wait) }
+            plan(&pod, &observed, Millis(5_000 + wait - 1)),
+            Plan { actions: vec![], wake_at: Some(Millis(5_000 + wait)) }
         );
         assert_eq!(
-            plan(&pod, &observed, 5_000 + wait).actions,
+            plan(&pod, &observed, Millis(5_000 + wait)).actions,
             [Action::RunSandbox { attempt: attempt + 1 }]
         );
-        assert_eq!(plan(&pod, &observed, 1).actions.len(), 1, "the clock was set back");
+        assert_eq!(plan(&pod, &observed, Millis(1)).actions.len(), 1, "the clock was set back");
     }
 }
 
@@ -314,20 +380,29 @@ fn a_hook_that_uses_up_the_grace_period_still_leaves_time_between_the_signals() 
     pod.metadata.deletion_timestamp = Some("2026-01-01T00:00:00Z".into());
     pod.metadata.deletion_grace_period_seconds = Some(5);
     let mut observed =
-        with(up(), "a", vec![attempt("a", 0, 0, ContainerState::Running { since: 0 })]);
-    observed.terminating_since = Some(100);
-    let first = plan(&pod, &observed, 100);
-    assert!(matches!(&first.actions[..], [Action::PreStop { grace: 5_000, .. }]), "{first:?}");
-    observed.pre_stops.insert("a0".into(), 5_100);
-    observed.busy.insert("hook/a0".into());
-    assert_eq!(plan(&pod, &observed, 5_099), Plan { actions: vec![], wake_at: Some(5_100) });
+        with(up(), "a", vec![attempt("a", 0, 0, ContainerState::Running { since: Millis(0) })]);
+    observed.terminating_since = Some(Millis(100));
+    let first = plan(&pod, &observed, Millis(100));
+    assert!(
+        matches!(
+            &first.actions[..],
+            [Action::PreStop { grace, .. }] if *grace == Duration::from_secs(5)
+        ),
+        "{first:?}"
+    );
+    observed.pre_stops.insert("a0".into(), Millis(5_100));
+    observed.busy.insert(ActionKey::PreStop("a0".into()));
+    assert_eq!(
+        plan(&pod, &observed, Millis(5_099)),
+        Plan { actions: vec![], wake_at: Some(Millis(5_100)) }
+    );
     let (container, id) = ("a".into(), "a0".into());
     let stop = Action::Stop { container, id, grace: STOP_GRACE_MIN, reason: String::new() };
-    assert_eq!(plan(&pod, &observed, 5_100).actions, [stop]);
+    assert_eq!(plan(&pod, &observed, Millis(5_100)).actions, [stop]);
     observed.busy.clear();
-    let early = plan(&pod, &observed, 1_100).actions;
+    let early = plan(&pod, &observed, Millis(1_100)).actions;
     assert!(
-        matches!(&early[..], [Action::Stop { grace: 4_000, .. }]),
+        matches!(&early[..], [Action::Stop { grace, .. }] if *grace == Duration::from_secs(4)),
         "the rest of the grace period: {early:?}"
     );
 }
@@ -344,17 +419,20 @@ fn sidecars_stop_last_and_in_reverse_order_within_one_grace_period() {
     pod.metadata.deletion_timestamp = Some("2026-01-01T00:00:00Z".into());
     pod.metadata.deletion_grace_period_seconds = Some(10);
     let mut observed = up();
-    observed.terminating_since = Some(0);
+    observed.terminating_since = Some(Millis(0));
     for name in ["x", "y", "a"] {
-        observed =
-            with(observed, name, vec![attempt(name, 0, 0, ContainerState::Running { since: 0 })]);
+        observed = with(
+            observed,
+            name,
+            vec![attempt(name, 0, 0, ContainerState::Running { since: Millis(0) })],
+        );
     }
-    let stopped = |observed: &Observed, now| -> Vec<(String, u64)> {
+    let stopped = |observed: &Observed, now| -> Vec<(String, u128)> {
         let stop = |action| match action {
-            Action::Stop { container, grace, .. } => (container, grace),
+            Action::Stop { container, grace, .. } => (container, grace.as_millis()),
             other => panic!("{other:?}"),
         };
-        plan(&pod, observed, now).actions.into_iter().map(stop).collect()
+        plan(&pod, observed, Millis(now)).actions.into_iter().map(stop).collect()
     };
     assert_eq!(stopped(&observed, 1_000), [("a".to_owned(), 9_000)]);
     let late =
@@ -367,7 +445,7 @@ fn sidecars_stop_last_and_in_reverse_order_within_one_grace_period() {
 }
 
 #[test]
-fn a_probe_has_its_own_grace_period_and_readiness_is_asked_until_the_end() {
+fn a_probe_has_its_own_grace_period_and_readiness_is_probed_while_stopping() {
     let mut pod = pod(json!({
         "containers": [{
             "name": "a",
@@ -379,26 +457,44 @@ fn a_probe_has_its_own_grace_period_and_readiness_is_asked_until_the_end() {
         }]
     }));
     let mut observed =
-        with(up(), "a", vec![attempt("a", 0, 0, ContainerState::Running { since: 0 })]);
+        with(up(), "a", vec![attempt("a", 0, 0, ContainerState::Running { since: Millis(0) })]);
     let probe = pod.spec.containers[0].liveness_probe.clone().expect("there");
-    probe::record(&probe, &mut observed.probes_mut("a", "a0").liveness, false, "refused", 0);
+    probe::record(
+        &probe,
+        &mut observed.probes_mut("a", "a0").liveness,
+        false,
+        "refused",
+        Millis(0),
+    );
     let readiness =
         Action::Probe { container: "a".into(), id: "a0".into(), kind: ProbeKind::Readiness };
-    let failed_probe = plan(&pod, &observed, 20_000).actions;
+    let failed_probe = plan(&pod, &observed, Millis(20_000)).actions;
     assert!(
-        matches!(&failed_probe[..], [ask, Action::Stop { grace: 3_000, .. }] if *ask == readiness),
+        matches!(
+            &failed_probe[..],
+            [
+                ask,
+                Action::Stop { grace, .. },
+            ] if *grace == Duration::from_secs(3) && *ask == readiness
+        ),
         "{failed_probe:?}"
     );
     pod.metadata.deletion_timestamp = Some("2026-01-01T00:00:00Z".into());
-    let ending = plan(&pod, &observed, 20_000).actions;
+    let ending = plan(&pod, &observed, Millis(20_000)).actions;
     assert!(
-        matches!(&ending[..], [ask, Action::Stop { grace: 30_000, .. }] if *ask == readiness),
+        matches!(
+            &ending[..],
+            [
+                ask,
+                Action::Stop { grace, .. },
+            ] if *grace == Duration::from_secs(30) && *ask == readiness
+        ),
         "{ending:?}"
     );
 }
 
 #[test]
-fn work_that_ended_before_the_deadline_counts() {
+fn a_pod_that_completed_before_its_deadline_succeeds() {
     let mut pod = pod(json!({
         "activeDeadlineSeconds": 5, "restartPolicy": "Never",
         "containers": [{"name": "a"}],
@@ -408,12 +504,12 @@ fn work_that_ended_before_the_deadline_counts() {
         [(14_999, Stage::Done { failed: false }), (15_000, Stage::DeadlineExceeded)]
     {
         let observed = with(up(), "a", vec![attempt("a", 0, 0, exited(0, finished))]);
-        assert_eq!(stage(&pod, &observed, 16_000), expected, "{finished}");
+        assert_eq!(stage(&pod, &observed, Millis(16_000)), expected, "{finished}");
     }
 }
 
 #[test]
-fn an_ephemeral_container_runs_once_and_does_not_count() {
+fn an_ephemeral_container_runs_once_and_does_not_affect_the_phase() {
     let pod = pod(json!({
         "restartPolicy": "Never",
         "initContainers": [{"name": "x"}],
@@ -421,32 +517,37 @@ fn an_ephemeral_container_runs_once_and_does_not_count() {
         "ephemeralContainers": [{"name": "debug"}],
     }));
     let mut observed =
-        with(up(), "x", vec![attempt("x", 0, 0, ContainerState::Running { since: 0 })]);
+        with(up(), "x", vec![attempt("x", 0, 0, ContainerState::Running { since: Millis(0) })]);
     observed.images.insert("debug".into(), ImageState::Present { id: "i".into() });
     assert_eq!(
-        plan(&pod, &observed, 0).actions,
+        plan(&pod, &observed, Millis(0)).actions,
         [start("debug", 0, 0)],
         "it does not wait for init containers"
     );
     observed = with(observed, "x", vec![attempt("x", 0, 0, exited(0, 1))]);
-    observed = with(observed, "a", vec![attempt("a", 0, 0, ContainerState::Running { since: 2 })]);
+    observed =
+        with(observed, "a", vec![attempt("a", 0, 0, ContainerState::Running { since: Millis(2) })]);
     observed = with(observed, "debug", vec![attempt("debug", 0, 0, exited(1, 3))]);
     assert_eq!(
-        plan(&pod, &observed, 100_000),
+        plan(&pod, &observed, Millis(100_000)),
         Plan::default(),
         "it is not restarted, and the pod goes on"
     );
-    observed =
-        with(observed, "debug", vec![attempt("debug", 0, 0, ContainerState::Running { since: 3 })]);
-    observed = with(observed, "a", vec![attempt("a", 0, 0, exited(0, 4))]);
-    assert_eq!(stage(&pod, &observed, 5), Stage::Done { failed: false });
-    assert!(
-        matches!(&plan(&pod, &observed, 5).actions[..], [Action::Stop { id, .. }] if id == "debug0")
+    observed = with(
+        observed,
+        "debug",
+        vec![attempt("debug", 0, 0, ContainerState::Running { since: Millis(3) })],
     );
+    observed = with(observed, "a", vec![attempt("a", 0, 0, exited(0, 4))]);
+    assert_eq!(stage(&pod, &observed, Millis(5)), Stage::Done { failed: false });
+    assert!(matches!(
+        &plan(&pod, &observed, Millis(5)).actions[..],
+        [Action::Stop { id, .. }] if id == "debug0"
+    ));
 }
 
 #[test]
-fn changed_resources_are_given_to_a_running_container() {
+fn a_running_container_is_resized_or_restarted_by_its_resize_policy() {
     let resources = json!({"limits": {"cpu": "200m", "memory": "64Mi"}});
     let spec = |policy: &str| {
         let policy = json!([{"resourceName": "memory", "restartPolicy": policy}]);
@@ -459,61 +560,73 @@ fn changed_resources_are_given_to_a_running_container() {
             "a",
             vec![ContainerRun {
                 limits,
-                ..attempt("a", 0, 0, ContainerState::Running { since: 0 })
+                ..attempt("a", 0, 0, ContainerState::Running { since: Millis(0) })
             }],
         )
     };
-    assert_eq!(plan(&spec("NotRequired"), &current(Some(desired)), 0), Plan::default());
+    assert_eq!(plan(&spec("NotRequired"), &current(Some(desired)), Millis(0)), Plan::default());
     let small = current(Some(Limits { memory_bytes: Some(32 << 20), ..desired }));
     let resize = Action::Resize { id: "a0".into(), limits: desired };
-    assert_eq!(plan(&spec("NotRequired"), &small, 0).actions, std::slice::from_ref(&resize));
+    assert_eq!(
+        plan(&spec("NotRequired"), &small, Millis(0)).actions,
+        std::slice::from_ref(&resize)
+    );
     assert!(matches!(
-        &plan(&spec("RestartContainer"), &small, 0).actions[..],
+        &plan(&spec("RestartContainer"), &small, Millis(0)).actions[..],
         [Action::Stop { .. }]
     ));
     let slow = current(Some(Limits { cpu_quota: None, ..desired }));
     assert_eq!(
-        plan(&spec("RestartContainer"), &slow, 0).actions,
+        plan(&spec("RestartContainer"), &slow, Millis(0)).actions,
         [resize],
         "the policy is about memory only"
     );
 }
 
 #[test]
-fn the_image_of_a_volume_is_here_before_the_volumes_are_made() {
+fn an_image_volume_is_pulled_before_the_volumes_are_set_up() {
     let pod = pod(json!({
         "containers": [{"name": "a"}],
         "volumes": [{"name": "v", "image": {"reference": "i"}}],
     }));
     let mut observed = Observed::default();
-    assert_eq!(plan(&pod, &observed, 0).actions, [Action::Image { container: "volume/v".into() }]);
+    assert_eq!(
+        plan(&pod, &observed, Millis(0)).actions,
+        [Action::Image { container: "volume/v".into() }]
+    );
     let failure =
-        Failure { reason: "ErrImagePull".into(), message: String::new(), at: 0, count: 1 };
+        Failure { reason: "ErrImagePull".into(), message: String::new(), at: Millis(0), count: 1 };
     observed.images.insert("volume/v".into(), ImageState::Failed(failure));
-    assert!(plan(&pod, &observed, 9_999).actions.is_empty(), "it waits after a failed pull");
+    assert!(
+        plan(&pod, &observed, Millis(9_999)).actions.is_empty(),
+        "it waits after a failed pull"
+    );
     observed.images.insert("volume/v".into(), ImageState::Present { id: "x".into() });
-    assert_eq!(plan(&pod, &observed, 0).actions, [Action::Volumes]);
+    assert_eq!(plan(&pod, &observed, Millis(0)).actions, [Action::Volumes]);
 }
 
 #[test]
-fn an_evicted_pod_is_ended_at_once_and_stays_so() {
+fn an_evicted_pod_stops_at_once_and_never_restarts() {
     let pod = one();
     let mut observed =
-        with(up(), "a", vec![attempt("a", 0, 0, ContainerState::Running { since: 0 })]);
+        with(up(), "a", vec![attempt("a", 0, 0, ContainerState::Running { since: Millis(0) })]);
     observed.evicted = Some("too much".into());
-    let stop = &plan(&pod, &observed, 0).actions[0];
+    let stop = &plan(&pod, &observed, Millis(0)).actions[0];
     assert!(matches!(stop, Action::Stop { grace: STOP_GRACE_MIN, .. }), "{stop:?}");
     observed = Observed {
         evicted: observed.evicted,
         ..with(up(), "a", vec![attempt("a", 0, 0, exited(0, 5))])
     };
-    assert_eq!(plan(&pod, &observed, 900_000).actions, [Action::StopSandbox { id: "s".into() }]);
+    assert_eq!(
+        plan(&pod, &observed, Millis(900_000)).actions,
+        [Action::StopSandbox { id: "s".into() }]
+    );
 }
 
 #[test]
 fn no_container_starts_while_the_volumes_are_refreshed() {
     let mut observed = with(up(), "a", Vec::new());
-    assert_eq!(plan(&one(), &observed, 0).actions, [start("a", 0, 0)]);
-    observed.busy.insert("volumes".into());
-    assert_eq!(plan(&one(), &observed, 0).actions, []);
+    assert_eq!(plan(&one(), &observed, Millis(0)).actions, [start("a", 0, 0)]);
+    observed.busy.insert(ActionKey::Volumes);
+    assert_eq!(plan(&one(), &observed, Millis(0)).actions, []);
 }

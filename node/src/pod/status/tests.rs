@@ -13,7 +13,7 @@ fn up() -> Observed {
         attempt: 0,
         ready: true,
         ips: vec!["10.244.200.2".into()],
-        created: 0,
+        created: Millis(0),
     };
     Observed { sandbox: Some(sandbox), volumes_ready: true, ..Observed::default() }
 }
@@ -38,13 +38,13 @@ fn exited(code: i32, finished: u64) -> ContainerState {
         signal: 0,
         reason: "Error".into(),
         message: String::new(),
-        started: 0,
-        finished,
+        started: Millis(0),
+        finished: Millis(finished),
     })
 }
 
 fn host() -> HostInfo {
-    HostInfo { ip: "192.0.2.1".into(), runtime: "rutter".into() }
+    HostInfo { ip: "192.0.2.1".into(), runtime: "rutter".into(), recursive_read_only: true }
 }
 
 fn ready_condition(status: &Value) -> &Value {
@@ -55,7 +55,7 @@ fn ready_condition(status: &Value) -> &Value {
 }
 
 #[test]
-fn phases_and_reasons() {
+fn the_phase_and_container_state_follow_the_observed_state() {
     let always = json!({"containers": [{"name": "a", "image": "i"}]});
     let never = json!({"restartPolicy": "Never", "containers": [{"name": "a", "image": "i"}]});
     let pull = |at| {
@@ -67,11 +67,16 @@ fn phases_and_reasons() {
         })
     };
     let mut failed = up();
-    failed.images.insert("a".into(), pull(99_999));
+    failed.images.insert("a".into(), pull(Millis(99_999)));
     let mut waits = up();
-    waits.images.insert("a".into(), pull(0));
+    waits.images.insert("a".into(), pull(Millis(0)));
     let mut config = up();
-    config.fail("container/a", "CreateContainerConfigError", "configmap \"m\" not found".into(), 0);
+    config.fail(
+        ActionKey::Start("a".into()),
+        "CreateContainerConfigError",
+        "configmap \"m\" not found".into(),
+        Millis(0),
+    );
     let runs = |attempts: Vec<ContainerRun>| Observed {
         containers: [("a".to_owned(), attempts)].into(),
         ..up()
@@ -89,7 +94,7 @@ fn phases_and_reasons() {
         (&always, config, "Pending", "/state/waiting/reason", json!("CreateContainerConfigError")),
         (
             &always,
-            runs(vec![attempt(0, 0, ContainerState::Running { since: 1_000 })]),
+            runs(vec![attempt(0, 0, ContainerState::Running { since: Millis(1_000) })]),
             "Running",
             "/state/running/startedAt",
             json!("1970-01-01T00:00:01Z"),
@@ -124,31 +129,31 @@ fn phases_and_reasons() {
         ),
     ];
     for (spec, observed, phase, pointer, value) in table {
-        let status = generate(&pod(spec.clone()), &observed, None, &host(), 100_000);
+        let status = generate(&pod(spec.clone()), &observed, None, &host(), Millis(100_000));
         assert_eq!(status["phase"], phase, "{status}");
         assert_eq!(status["containerStatuses"][0].pointer(pointer), Some(&value), "{status}");
     }
 }
 
 #[test]
-fn a_running_pod_is_ready_and_keeps_its_stamps() {
+fn a_running_pod_is_ready_and_keeps_its_timestamps() {
     let pod = pod(json!({"containers": [{"name": "a", "image": "i"}]}));
     let observed = Observed {
         containers: [(
             "a".to_owned(),
-            vec![attempt(0, 0, ContainerState::Running { since: 5_000 })],
+            vec![attempt(0, 0, ContainerState::Running { since: Millis(5_000) })],
         )]
         .into(),
         ..up()
     };
-    let first = generate(&pod, &observed, None, &host(), 6_000);
+    let first = generate(&pod, &observed, None, &host(), Millis(6_000));
     assert_eq!(ready_condition(&first)["status"], "True");
     assert_eq!(
         (&first["podIP"], &first["hostIP"], &first["qosClass"]),
         (&json!("10.244.200.2"), &json!("192.0.2.1"), &json!("BestEffort"))
     );
     assert_eq!(first["containerStatuses"][0]["containerID"], "rutter://id0");
-    let second = generate(&pod, &observed, Some(&first), &host(), 60_000);
+    let second = generate(&pod, &observed, Some(PodStatus::new(&first)), &host(), Millis(60_000));
     assert_eq!(first, second, "the status is stable");
 }
 
@@ -161,23 +166,23 @@ fn readiness_follows_probe_and_gate() {
     let mut observed = Observed {
         containers: [(
             "a".to_owned(),
-            vec![attempt(0, 0, ContainerState::Running { since: 5_000 })],
+            vec![attempt(0, 0, ContainerState::Running { since: Millis(5_000) })],
         )]
         .into(),
         ..up()
     };
-    let status = generate(&pod, &observed, None, &host(), 6_000);
+    let status = generate(&pod, &observed, None, &host(), Millis(6_000));
     assert_eq!(
         (ready_condition(&status)["status"].as_str(), ready_condition(&status)["reason"].as_str()),
         (Some("False"), Some("ContainersNotReady"))
     );
     observed.probes_mut("a", "id0").readiness.verdict = Some(true);
-    let status = generate(&pod, &observed, None, &host(), 6_000);
+    let status = generate(&pod, &observed, None, &host(), Millis(6_000));
     assert_eq!(ready_condition(&status)["reason"], "ReadinessGatesNotReady");
     // The gate was closed when the status was last made.
     let before = json!({"conditions": [{"type": "x.io/open", "status": "False"}]});
     pod.status = json!({"conditions": [{"type": "x.io/open", "status": "True"}]});
-    let status = generate(&pod, &observed, Some(&before), &host(), 6_000);
+    let status = generate(&pod, &observed, Some(PodStatus::new(&before)), &host(), Millis(6_000));
     assert_eq!(ready_condition(&status)["status"], "True");
     let gate = status["conditions"]
         .as_array()
@@ -186,18 +191,19 @@ fn readiness_follows_probe_and_gate() {
 }
 
 #[test]
-fn init_containers_hold_the_others_back() {
+fn containers_wait_with_pod_initializing_until_init_containers_complete() {
     let pod = pod(json!({
         "initContainers": [{"name": "x", "image": "i"}],
         "containers": [{"name": "a", "image": "i"}],
     }));
     let created = [("x".to_owned(), vec![attempt(0, 0, ContainerState::Created)])].into();
-    let status = generate(&pod, &Observed { containers: created, ..up() }, None, &host(), 0);
+    let status =
+        generate(&pod, &Observed { containers: created, ..up() }, None, &host(), Millis(0));
     assert_eq!(
         status["initContainerStatuses"][0]["state"]["waiting"]["reason"], "PodInitializing",
         "created, not started"
     );
-    let status = generate(&pod, &up(), None, &host(), 0);
+    let status = generate(&pod, &up(), None, &host(), Millis(0));
     for list in ["initContainerStatuses", "containerStatuses"] {
         assert_eq!(status[list][0]["state"]["waiting"]["reason"], "PodInitializing", "{list}");
     }
@@ -212,31 +218,35 @@ fn init_containers_hold_the_others_back() {
 }
 
 #[test]
-fn a_phase_is_final_only_once_nothing_runs() {
-    let runs = || vec![attempt(0, 0, ContainerState::Running { since: 1 })];
+fn a_phase_is_terminal_only_when_no_container_runs() {
+    let runs = || vec![attempt(0, 0, ContainerState::Running { since: Millis(1) })];
     let job = pod(json!({"restartPolicy": "Never", "containers": [{"name": "a"}],
         "initContainers": [{"name": "side", "restartPolicy": "Always"}]}));
     let mut observed = up();
     observed.containers =
         [("a".to_owned(), vec![attempt(0, 0, exited(0, 5))]), ("side".to_owned(), runs())].into();
-    assert_eq!(generate(&job, &observed, None, &host(), 9)["phase"], "Running", "the sidecar runs");
+    assert_eq!(
+        generate(&job, &observed, None, &host(), Millis(9))["phase"],
+        "Running",
+        "the sidecar runs"
+    );
     observed.containers.insert("side".into(), vec![attempt(0, 0, exited(7, 8))]);
     assert_eq!(
-        generate(&job, &observed, None, &host(), 9)["phase"],
+        generate(&job, &observed, None, &host(), Millis(9))["phase"],
         "Succeeded",
         "a sidecar's exit code does not count"
     );
     let mut late = pod(json!({"activeDeadlineSeconds": 5, "containers": [{"name": "a"}]}));
     late.status = json!({"startTime": "1970-01-01T00:00:10Z"});
     let mut observed = Observed { containers: [("a".to_owned(), runs())].into(), ..up() };
-    let status = generate(&late, &observed, None, &host(), 15_000);
+    let status = generate(&late, &observed, None, &host(), Millis(15_000));
     assert_eq!(
         (&status["phase"], status.get("reason")),
         (&json!("Running"), None),
         "the program has not ended"
     );
     observed.containers.insert("a".into(), vec![attempt(0, 0, exited(143, 15_100))]);
-    let status = generate(&late, &observed, None, &host(), 15_200);
+    let status = generate(&late, &observed, None, &host(), Millis(15_200));
     assert_eq!(
         (&status["phase"], &status["reason"]),
         (&json!("Failed"), &json!("DeadlineExceeded"))
@@ -244,14 +254,14 @@ fn a_phase_is_final_only_once_nothing_runs() {
 }
 
 #[test]
-fn a_pod_that_has_ended_keeps_its_status_when_nothing_is_left_of_it() {
+fn a_terminated_pod_without_a_sandbox_keeps_its_status() {
     let mut pod = pod(json!({"containers": [{"name": "a", "image": "i"}]}));
     assert!(!is_frozen(&pod, &Observed::default()), "it has not begun");
     pod.status = json!({"phase": "Failed", "reason": "NodePorts"});
     assert!(is_frozen(&pod, &Observed::default()) && !is_frozen(&pod, &up()));
     let without_address = pod.status.clone();
-    (pod.status["podIP"], pod.status["podIPs"]) =
-        (json!("10.244.0.3"), json!([{"ip": "10.244.0.3"}]));
+    pod.status["podIP"] = json!("10.244.0.3");
+    pod.status["podIPs"] = json!([{"ip": "10.244.0.3"}]);
     assert_eq!(
         frozen(&pod),
         without_address,
@@ -264,11 +274,14 @@ fn ephemeral_containers_have_their_own_list() {
     let pod =
         pod(json!({"containers": [{"name": "a"}], "ephemeralContainers": [{"name": "debug"}]}));
     let mut observed = Observed {
-        containers: [("a".to_owned(), vec![attempt(0, 0, ContainerState::Running { since: 1 })])]
-            .into(),
+        containers: [(
+            "a".to_owned(),
+            vec![attempt(0, 0, ContainerState::Running { since: Millis(1) })],
+        )]
+        .into(),
         ..up()
     };
-    let waits = generate(&pod, &observed, None, &host(), 2);
+    let waits = generate(&pod, &observed, None, &host(), Millis(2));
     assert_eq!(
         waits["ephemeralContainerStatuses"][0]["state"]["waiting"]["reason"],
         "ContainerCreating"
@@ -279,14 +292,14 @@ fn ephemeral_containers_have_their_own_list() {
     );
     observed
         .containers
-        .insert("debug".into(), vec![attempt(0, 0, ContainerState::Running { since: 1 })]);
+        .insert("debug".into(), vec![attempt(0, 0, ContainerState::Running { since: Millis(1) })]);
+    let running = generate(&pod, &observed, None, &host(), Millis(3));
     assert_eq!(
-        generate(&pod, &observed, None, &host(), 3)["ephemeralContainerStatuses"][0]["ready"],
-        false,
-        "as kubelets say"
+        running["ephemeralContainerStatuses"][0]["ready"], false,
+        "the kubelet never reports it as ready"
     );
     observed.containers.insert("debug".into(), vec![attempt(0, 0, exited(3, 5))]);
-    let ended = generate(&pod, &observed, None, &host(), 6);
+    let ended = generate(&pod, &observed, None, &host(), Millis(6));
     assert_eq!(ended["ephemeralContainerStatuses"][0]["state"]["terminated"]["exitCode"], 3);
 }
 
@@ -302,13 +315,19 @@ fn an_evicted_pod_keeps_its_reason() {
         &Observed { evicted: Some("too much".into()), ..ended.clone() },
         None,
         &host(),
-        9,
+        Millis(9),
     );
     assert_eq!(
         (&first["phase"], &first["reason"], &first["message"]),
         (&json!("Failed"), &json!("Evicted"), &json!("too much"))
     );
-    let again = generate(&Pod { status: first.clone(), ..pod }, &ended, Some(&first), &host(), 9);
+    let again = generate(
+        &Pod { status: first.clone(), ..pod },
+        &ended,
+        Some(PodStatus::new(&first)),
+        &host(),
+        Millis(9),
+    );
     assert_eq!((&again["phase"], &again["message"]), (&json!("Failed"), &json!("too much")));
 }
 
@@ -340,7 +359,7 @@ fn field_names(kind: &str) -> Vec<&'static str> {
 }
 
 #[test]
-fn every_member_of_the_status_is_written_or_left_out_for_a_reason() {
+fn each_status_field_is_written_or_left_out_for_a_reason() {
     let mut pod = pod(json!({
         "initContainers": [{"name": "x", "image": "i"}],
         "containers": [{
@@ -352,9 +371,10 @@ fn every_member_of_the_status_is_written_or_left_out_for_a_reason() {
     }));
     pod.metadata.generation = 3;
     let containers =
-        [("a".to_owned(), vec![attempt(0, 0, ContainerState::Running { since: 5_000 })])].into();
+        [("a".to_owned(), vec![attempt(0, 0, ContainerState::Running { since: Millis(5_000) })])]
+            .into();
     let observed = Observed { containers, evicted: Some("too much".into()), ..up() };
-    let status = generate(&pod, &observed, None, &host(), 6_000);
+    let status = generate(&pod, &observed, None, &host(), Millis(6_000));
     assert!(
         status["conditions"]
             .as_array()
@@ -363,7 +383,7 @@ fn every_member_of_the_status_is_written_or_left_out_for_a_reason() {
     let container = &status["containerStatuses"][0];
     assert_eq!(container["allocatedResources"], json!({"cpu": "1"}));
     let mount = &container["volumeMounts"][0];
-    let condition = ready_condition(&generate(&pod, &up(), None, &host(), 0)).clone();
+    let condition = ready_condition(&generate(&pod, &up(), None, &host(), Millis(0))).clone();
     for (kind, shown) in [
         ("PodStatus", &status),
         ("PodCondition", &condition),
@@ -372,9 +392,9 @@ fn every_member_of_the_status_is_written_or_left_out_for_a_reason() {
     ] {
         let field_names = field_names(kind);
         assert!(!field_names.is_empty(), "{kind}");
-        for member in field_names {
-            let left_out = LEFT_OUT.iter().any(|(of, name, _)| (*of, *name) == (kind, member));
-            assert_eq!(shown.get(member).is_none(), left_out, "{kind}.{member}");
+        for field in field_names {
+            let left_out = LEFT_OUT.iter().any(|(of, name, _)| (*of, *name) == (kind, field));
+            assert_eq!(shown.get(field).is_none(), left_out, "{kind}.{field}");
         }
     }
 }

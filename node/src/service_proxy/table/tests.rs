@@ -34,7 +34,7 @@ fn choice(endpoints: Value) -> (Vec<String>, Vec<String>) {
 }
 
 #[test]
-fn what_is_marked_as_headless_is_for_no_proxy() {
+fn objects_with_the_headless_label_are_not_proxied() {
     let spec = json!({"clusterIP": "10.96.0.1", "ports": [{"port": 80}]});
     let slice =
         slice(json!([{"port": 8080}]), json!([endpoint("10.1.0.1", "here", true, true, false)]));
@@ -56,7 +56,7 @@ fn what_is_marked_as_headless_is_for_no_proxy() {
 }
 
 #[test]
-fn only_the_best_endpoints_there_are_get_connections() {
+fn terminating_endpoints_are_used_only_without_ready_ones() {
     let ready = |ip, node| endpoint(ip, node, true, true, false);
     let draining = |ip, node| endpoint(ip, node, false, true, true);
     let unready = |ip, node| endpoint(ip, node, false, false, false);
@@ -165,7 +165,7 @@ fn ports_are_joined_by_name_and_protocol() {
 }
 
 #[test]
-fn services_without_an_address_of_their_own_are_skipped() {
+fn services_without_a_cluster_ip_are_skipped() {
     let ports = json!([{"port": 80}]);
     for spec in [
         json!({"clusterIP": "None", "clusterIPs": ["None"], "ports": ports}),
@@ -180,13 +180,13 @@ fn services_without_an_address_of_their_own_are_skipped() {
     ] {
         assert_eq!(service_ports(&[service(spec.clone())], &[], "here"), [], "{spec}");
     }
-    let mut given = service(json!({"clusterIP": "10.96.0.1", "ports": ports}));
-    given["metadata"]["labels"] = json!({"service.kubernetes.io/service-proxy-name": "mesh"});
-    assert_eq!(service_ports(&[given, json!(null), json!(3)], &[json!([])], "here"), []);
+    let mut delegated = service(json!({"clusterIP": "10.96.0.1", "ports": ports}));
+    delegated["metadata"]["labels"] = json!({"service.kubernetes.io/service-proxy-name": "mesh"});
+    assert_eq!(service_ports(&[delegated, json!(null), json!(3)], &[json!([])], "here"), []);
 }
 
 #[test]
-fn addresses_policies_and_affinity_are_taken_over() {
+fn the_table_has_a_services_addresses_policies_and_affinity() {
     let spec = json!({
         "type": "LoadBalancer", "clusterIP": "10.96.0.1",
         "externalIPs": ["192.0.2.7"],

@@ -2,6 +2,7 @@
 use super::super::seccomp::LOCAL_PROFILES;
 use super::super::{cgroup, oci, termination};
 use super::messages as cri;
+use model::revision::Millis;
 use node::pod::resources::Limits;
 use node::runtime::{
     ContainerExit, ContainerSpec, ContainerView, ImageInfo, Propagation, RuntimeError, SandboxSpec,
@@ -270,8 +271,8 @@ pub(super) fn image(image: &cri::CriImage) -> ImageInfo {
     }
 }
 
-fn millis(nanos: i64) -> u64 {
-    u64::try_from(nanos / 1_000_000).unwrap_or(0)
+fn millis(nanos: i64) -> Millis {
+    Millis(u64::try_from(nanos / 1_000_000).unwrap_or(0))
 }
 
 pub(super) fn sandbox_view(
@@ -326,7 +327,7 @@ pub(super) fn container_view(status: cri::ContainerStatus) -> ContainerView {
             gid: user.gid,
             groups: user.supplemental_groups,
         }),
-        started: Some(millis(status.started_at)).filter(|started| *started > 0),
+        started: Some(millis(status.started_at)).filter(|started| *started > Millis::EPOCH),
         end,
     }
 }

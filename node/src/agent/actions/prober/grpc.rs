@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_service_is_asked_by_name() {
+    async fn a_grpc_probe_checks_the_named_service() {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("binds");
         let port = listener.local_addr().expect("an address").port();
         drop(rt::spawn("server", async move {

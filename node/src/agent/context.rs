@@ -1,0 +1,68 @@
+//! The facts, cached objects and channels that all parts of the sync loop share.
+use super::actions::PodInterfaces;
+use super::events::Event;
+use super::loop_event::Tasks;
+use super::machine::Machine;
+use super::object_cache::{ObjectCache, ObjectKey};
+use super::outbox::Outbox;
+use super::pod_state::PodState;
+use super::resolver::{self, PodDefaults};
+use crate::network::address::Cidr;
+use crate::pod::env::Sources;
+use crate::runtime::RuntimeInfo;
+use api::typed::core_v1::{Node, Service};
+use std::sync::Arc;
+use tokio::sync::mpsc::UnboundedSender;
+
+pub(super) struct NodeContext {
+    pub(super) interfaces: Arc<PodInterfaces>,
+    pub(super) runtime: RuntimeInfo,
+    pub(super) machine: Machine,
+    pub(super) defaults: PodDefaults,
+    pub(super) cache: ObjectCache,
+    /// A leader has sent all objects at least once. Only then may the agent remove pods that are
+    /// not in the cache.
+    pub(super) cache_synced: bool,
+    pub(super) tasks: Tasks,
+    pub(super) outbox: Outbox,
+    /// Sends a Kubernetes Event to the loop, with the uid of its pod.
+    pub(super) pod_events: UnboundedSender<(String, Event)>,
+}
+
+impl NodeContext {
+    /// The Node object; `None` if the node is not registered.
+    pub(super) fn node(&self) -> Option<Node<'_>> {
+        self.cache.node(&self.interfaces.node)
+    }
+
+    pub(super) fn pod_cidr(&self) -> Option<&str> {
+        Some(self.node()?.spec().pod_cidr()).filter(|cidr| !cidr.is_empty())
+    }
+
+    pub(super) fn pod_range(&self) -> Option<Cidr> {
+        Cidr::parse(self.pod_cidr()?).ok()
+    }
+
+    /// The DNS server for pods; `None` if they share the host network.
+    pub(super) fn dns_server(&self) -> Option<String> {
+        if !self.runtime.pod_network {
+            return None;
+        }
+        let service = self.cache.get(&ObjectKey::new(Service::RESOURCE, "kube-system", "kube-dns"));
+        resolver::server(service.map(Service::new), self.pod_range())
+    }
+
+    /// The data that the pod's variables and volumes can refer to.
+    pub(super) fn sources(&self, state: &PodState) -> Sources {
+        let sandbox = state.observed.sandbox.as_ref();
+        Sources {
+            tokens: state.tokens.texts(),
+            node_name: self.interfaces.node.clone(),
+            host_ip: self.machine.ip.clone(),
+            pod_ips: sandbox.map(|sandbox| sandbox.ips.clone()).unwrap_or_default(),
+            cpu_milli: self.machine.cores * 1_000,
+            memory_bytes: self.machine.memory_bytes,
+            ..self.cache.sources(&state.namespace)
+        }
+    }
+}

@@ -1,0 +1,61 @@
+//! The events of the sync loop, and the tasks whose results they carry.
+use super::actions::ActionResult;
+use super::events::Event;
+use super::health::HealthUpdate;
+use super::network_sync::{Applied, NetworkPart};
+use super::offline::OfflineEvent;
+use crate::pod::storage::DiskUsage;
+use crate::runtime::SandboxView;
+use futures::FutureExt as _;
+use link::message::ToNode;
+use serde_json::Value;
+use std::any::Any;
+use std::collections::BTreeSet;
+use std::panic::AssertUnwindSafe;
+use tokio::sync::mpsc::UnboundedSender;
+
+/// Everything that can change the loop's state, except time. Pods are named by uid.
+pub(crate) enum LoopEvent {
+    Connected,
+    Disconnected,
+    /// A call beside the loop panicked. The loop panics too, because it would otherwise wait for
+    /// the result for ever.
+    Panicked(Box<dyn Any + Send>),
+    Message(ToNode),
+    Offline(OfflineEvent),
+    /// The runtime announced a change of a pod's sandbox or containers.
+    RuntimeChanged(String),
+    PodListed(String, Result<Vec<SandboxView>, String>),
+    ActionFinished(String, ActionResult),
+    VolumesRefreshed(String, Result<(), String>),
+    /// The first problem of a pod's PersistentVolumes.
+    VolumesChecked(String, Option<String>),
+    VolumeReclaimed(Value, Result<(), String>),
+    DiskMeasured(String, DiskUsage),
+    /// An action recorded a Kubernetes Event.
+    PodEvent(String, Event),
+    NetworkUpdated(NetworkPart, Result<Applied, String>),
+    Health(HealthUpdate),
+    /// The pods that have a sandbox or volumes here and were unknown when the search began.
+    OrphansListed(Result<BTreeSet<String>, String>),
+    OrphanRemoved(String, Result<(), String>),
+}
+
+/// Runs the calls for which the loop must not wait.
+pub(super) struct Tasks(pub(super) UnboundedSender<LoopEvent>);
+
+impl Tasks {
+    /// Runs a call in its own task, where it may hang or block, and sends its result to the loop.
+    pub(super) fn spawn(
+        &self,
+        name: &'static str,
+        call: impl Future<Output = LoopEvent> + Send + 'static,
+    ) {
+        let events = self.0.clone();
+        rt::spawn_may_block(name, async move {
+            let result = AssertUnwindSafe(call).catch_unwind().await;
+            // If the agent has stopped, the next one finds the effect in the runtime.
+            let _ = events.send(result.unwrap_or_else(LoopEvent::Panicked));
+        });
+    }
+}

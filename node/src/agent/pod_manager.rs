@@ -1,0 +1,167 @@
+//! The pods of this node, and the decisions that depend on several of them: admission, resizes and
+//! the use of claims (kubelet: pod manager, allocation manager).
+use super::context::NodeContext;
+use super::events::Event;
+use super::object_cache::ObjectKey;
+use super::pod_state::PodState;
+use super::{claims, pod_worker};
+use crate::pod::action_key::ActionKey;
+use crate::pod::admission::{self, Rejection, Requests};
+use crate::pod::plan::{Action, plan};
+use crate::pod::spec::Pod;
+use api::typed::core_v1;
+use model::revision::Millis;
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+#[derive(Default)]
+pub(super) struct PodManager {
+    /// By uid.
+    pods: BTreeMap<String, PodState>,
+}
+
+impl PodManager {
+    pub(super) fn get(&self, uid: &str) -> Option<&PodState> {
+        self.pods.get(uid)
+    }
+
+    pub(super) fn get_mut(&mut self, uid: &str) -> Option<&mut PodState> {
+        self.pods.get_mut(uid)
+    }
+
+    /// All pods, ordered by uid.
+    pub(super) fn iter(&self) -> impl Iterator<Item = &PodState> {
+        self.pods.values()
+    }
+
+    pub(super) fn iter_mut(&mut self) -> impl Iterator<Item = &mut PodState> {
+        self.pods.values_mut()
+    }
+
+    /// The uids of the matching pods.
+    pub(super) fn select(&self, matches: impl Fn(&PodState) -> bool) -> Vec<String> {
+        self.iter().filter(|state| matches(state)).map(|state| state.uid.clone()).collect()
+    }
+
+    pub(super) fn remove(&mut self, uid: &str) {
+        self.pods.remove(uid);
+    }
+
+    /// Applies the change of the Pod object `key`. Other pods of that name count as deleted.
+    /// Returns the pod if it exists, and whether its downward API volumes are outdated.
+    pub(super) fn apply_change(
+        &mut self,
+        key: &ObjectKey,
+        context: &NodeContext,
+    ) -> Option<(&mut PodState, bool)> {
+        let object = context.cache.get(key).map(core_v1::Pod::new);
+        let uid = object.map_or("", |pod| pod.metadata().uid());
+        for other in self.pods.values_mut() {
+            if other.namespace == key.namespace && other.name == key.name && other.uid != uid {
+                other.mark_deleted(rt::wall());
+                pod_worker::request_sync(other, context);
+            }
+        }
+        if uid.is_empty() {
+            return None;
+        }
+
+        let object = object?;
+        let outdated = self.pods.get_mut(uid).is_some_and(|state| state.update(object));
+        Some((self.pods.entry(uid.to_owned()).or_insert_with(|| PodState::new(object)), outdated))
+    }
+
+    /// Admits or rejects new pods, the oldest first. The cache must have all pods of this node.
+    pub(super) fn admit_new_pods(&mut self, context: &mut NodeContext) {
+        let mut new = self.select(|state| state.admission.is_none());
+        new.sort_by_key(|uid| {
+            self.pods[uid].pod.as_ref().ok().map(|pod| &pod.metadata.creation_timestamp)
+        });
+
+        for uid in new {
+            let pod = context.cache.get(&self.pods[&uid].key()).map(core_v1::Pod::new);
+            let (Some(node), Some(pod)) = (context.node(), pod) else { continue };
+            let admission = admission::check(pod, node, &self.allocated_to_others(&uid));
+
+            let Some(state) = self.pods.get_mut(&uid) else { continue };
+            if let Err(Rejection { reason, message }) = &admission {
+                let event = Event::warning(reason.clone(), "", message.clone());
+                context.outbox.record_pod_event(state, &event);
+            }
+            state.admission = Some(admission);
+            pod_worker::request_sync(state, context);
+        }
+    }
+
+    /// Applies the pending resizes for which the node has enough resources.
+    pub(super) fn resize_pods(&mut self, context: &NodeContext) {
+        let Some(node) = context.node() else { return };
+        for uid in self.select(|state| state.pending_resize().is_some()) {
+            let Some(requests) = self.pods[&uid].pending_resize() else { continue };
+            let fits = admission::resize(requests, node, &self.allocated_to_others(&uid));
+            if let Some(state) = self.pods.get_mut(&uid)
+                && state.resize(fits)
+            {
+                pod_worker::request_sync(state, context);
+            }
+        }
+    }
+
+    fn allocated_to_others(&self, uid: &str) -> Vec<&Requests> {
+        let others = self.iter().filter(|state| state.uid != uid && state.holds_resources());
+        others.map(|state| &state.requests).collect()
+    }
+
+    /// Plans the pod's next actions and starts them.
+    pub(super) fn start_actions(&mut self, pod: &Arc<Pod>, context: &mut NodeContext, now: Millis) {
+        let uid = &pod.metadata.uid;
+        let Some(state) = self.pods.get_mut(uid) else { return };
+        let mut plan = plan(pod, &state.observed, now);
+        if let Some(wake_at) = plan.wake_at {
+            state.sync_at = state.sync_at.min(wake_at);
+        }
+
+        // Volumes wait for their tokens. The arrival of a token triggers another sync.
+        if !state.tokens.complete(pod) {
+            plan.actions.retain(|action| *action != Action::Volumes);
+        }
+        pod_worker::request_tokens(state, context);
+
+        for action in &plan.actions {
+            state.begin(action, now);
+        }
+        let state = &self.pods[uid];
+        for action in plan.actions {
+            let mut sources = context.sources(state);
+            if action == Action::Volumes {
+                sources.persistent_volumes = self.resolve_claims(state, context);
+            }
+            pod_worker::spawn_action(state, pod, action, sources, context);
+        }
+    }
+
+    /// For each of the pod's volumes that has a claim: the PersistentVolume, or why the pod cannot
+    /// use it.
+    pub(super) fn resolve_claims(
+        &self,
+        state: &PodState,
+        context: &NodeContext,
+    ) -> BTreeMap<String, Result<Value, String>> {
+        let Ok(pod) = &state.pod else { return BTreeMap::new() };
+        let resolved = claims::of_pod(pod).map(|(volume, key)| {
+            let mounts_claim = |other: &PodState| {
+                let mounted = other.has_volumes() || other.observed.is_busy(&ActionKey::Volumes);
+                mounted && (other.deleted || other.holds_resources()) && other.uses_claim(&key)
+            };
+            let in_use = || {
+                !state.has_volumes()
+                    && self.iter().any(|other| other.uid != state.uid && mounts_claim(other))
+            };
+            let owner = volume.ephemeral.is_some().then_some(state.uid.as_str());
+            let node = &context.interfaces.node;
+            (volume.name.clone(), claims::resolve(&context.cache, node, &key, owner, in_use))
+        });
+        resolved.collect()
+    }
+}

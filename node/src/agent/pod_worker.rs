@@ -1,0 +1,154 @@
+//! The steps of one pod's sync that leave the loop: listings, actions and token requests (kubelet:
+//! `podWorkers`).
+use super::actions::{self, ActionRequest};
+use super::context::NodeContext;
+use super::events::Event;
+use super::loop_event::LoopEvent;
+use super::pod_state::PodState;
+use super::resolver::PodDefaults;
+use super::{health, observe};
+use crate::limits::{RELIST_EVERY, RELIST_WITHOUT_EVENTS};
+use crate::pod::env::Sources;
+use crate::pod::plan::Action;
+use crate::pod::spec::Pod;
+use crate::runtime::SandboxView;
+use link::message::{FromNode, IssuedToken};
+use model::revision::Millis;
+use std::sync::Arc;
+use tracing::Instrument as _;
+
+/// Lists the pod's containers. The loop syncs the pod when the listing arrives.
+pub(super) fn request_sync(state: &mut PodState, context: &NodeContext) {
+    if state.admission.is_none() && state.skips_admission() {
+        state.admission = Some(Ok(()));
+    }
+    state.sync_at = next_relist(context);
+
+    if state.listing.request() {
+        let (runtime, uid) = (context.interfaces.runtime.clone(), state.uid.clone());
+        context.tasks.spawn("pod listing", async move {
+            let listing = health::with_timeout(runtime.list(Some(&uid))).await;
+            LoopEvent::PodListed(uid, listing)
+        });
+    }
+}
+
+/// Applies a listing and the results of the actions that it shows. Returns whether it succeeded.
+pub(super) fn finish_listing(
+    state: &mut PodState,
+    listing: Result<Vec<SandboxView>, String>,
+    context: &NodeContext,
+    now: Millis,
+) -> bool {
+    for result in state.listing.finish(listing.is_ok()) {
+        state.finish(result, now);
+    }
+    state.sync_at = next_relist(context);
+
+    let views = match listing {
+        Ok(views) => views,
+        Err(error) => {
+            let pod = state.full_name();
+            tracing::warn!(pod, error, "listing the pod's containers failed; will retry");
+            return false;
+        }
+    };
+    let host_ip = (!context.runtime.pod_network).then_some(context.machine.ip.as_str());
+    observe::apply_listing(&mut state.observed, &views, host_ip);
+    state.record_address();
+    if let (None, Ok(pod)) = (&state.status, &state.pod) {
+        observe::restore_probes(&mut state.observed, pod.status());
+    }
+    true
+}
+
+fn next_relist(context: &NodeContext) -> Millis {
+    rt::wall() + if context.runtime.events { RELIST_EVERY } else { RELIST_WITHOUT_EVENTS }
+}
+
+/// Runs an action in its own task. The caller has marked it as running.
+pub(super) fn spawn_action(
+    state: &PodState,
+    pod: &Arc<Pod>,
+    action: Action,
+    sources: Sources,
+    context: &NodeContext,
+) {
+    let span = tracing::debug_span!(
+        "pod action",
+        pod = state.full_name(),
+        action = action.name(),
+        container = action.container(&state.observed),
+    );
+    let sandbox = state.observed.sandbox.clone().unwrap_or_default();
+    let ip = if pod.spec.host_network { Some(&context.machine.ip) } else { sandbox.ips.first() };
+    let request = ActionRequest {
+        pod: pod.clone(),
+        action,
+        sources,
+        defaults: PodDefaults { dns: context.dns_server(), ..context.defaults.clone() },
+        pod_cidr: context.pod_cidr().map(str::to_owned),
+        previous_address: state.address,
+        offline: !context.outbox.connected,
+        ip: ip.map_or("127.0.0.1", String::as_str).to_owned(),
+        sandbox: sandbox.id,
+        events: context.pod_events.clone(),
+    };
+
+    let (interfaces, uid) = (context.interfaces.clone(), state.uid.clone());
+    context.tasks.spawn("pod action", async move {
+        let result = actions::perform(interfaces, request).instrument(span).await;
+        LoopEvent::ActionFinished(uid, result)
+    });
+}
+
+/// Requests the service account tokens that are missing or due for renewal.
+pub(super) fn request_tokens(state: &mut PodState, context: &mut NodeContext) {
+    let Some(pod) = state.live_pod().filter(|pod| pod.metadata.deletion_timestamp.is_none()) else {
+        return;
+    };
+    let now = rt::wall();
+    if let Some(at) = state.tokens.next_due(&pod).filter(|at| *at > now) {
+        state.sync_at = state.sync_at.min(at);
+    }
+    if !context.outbox.connected {
+        return;
+    }
+
+    for key in state.tokens.due(&pod, now) {
+        let id = context.outbox.next_request_id();
+        let message = FromNode::Token {
+            id,
+            namespace: state.namespace.clone(),
+            pod: state.name.clone(),
+            uid: state.uid.clone(),
+            audience: key.audience.clone(),
+            seconds: key.seconds,
+        };
+        // If the outbox is full, the next sync sends the request.
+        if context.outbox.send(message) {
+            state.tokens.record_request(key, id, now);
+        }
+    }
+}
+
+/// Stores the response to the pod's token request `id`. An error appears in an Event and in the
+/// status if the pod waits for its volumes.
+pub(super) fn finish_token_request(
+    state: &mut PodState,
+    id: u64,
+    response: Result<IssuedToken, String>,
+    context: &mut NodeContext,
+) {
+    let now = rt::wall();
+    match response {
+        Ok(issued) => state.tokens.record_token(id, issued, now),
+        Err(error) => {
+            state.tokens.record_refusal(id, now);
+            if !state.observed.volumes_ready {
+                state.fail_volumes(error.clone(), now);
+                context.outbox.record_pod_event(state, &Event::warning("FailedMount", "", error));
+            }
+        }
+    }
+}

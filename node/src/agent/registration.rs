@@ -1,0 +1,94 @@
+//! Decides when the agent creates or updates its Node object, and sends it (kubelet:
+//! `syncNodeStatus`).
+use super::context::NodeContext;
+use super::health::{HealthUpdate, NodeHealth};
+use super::network_sync::{NetworkPart, NetworkSync};
+use super::node_object::{self, NodeFacts};
+use crate::limits::{NODE_STATUS_EVERY, REGISTER_AGAIN};
+use link::message::FromNode;
+use model::injected_bugs::{Bug, injected};
+use model::revision::Millis;
+
+#[derive(Default)]
+pub(super) struct Registration {
+    health: NodeHealth,
+    /// The time of the next update.
+    at: Option<Millis>,
+}
+
+impl Registration {
+    /// The time of the next update; `None` without a session.
+    pub(super) fn next_update(&self, context: &NodeContext) -> Option<Millis> {
+        if context.outbox.connected { self.at } else { None }
+    }
+
+    /// Starts the periodic updates, unless they have started.
+    pub(super) fn start(&mut self) {
+        self.at.get_or_insert(Millis::EPOCH);
+    }
+
+    pub(super) fn stop(&mut self) {
+        self.at = None;
+    }
+
+    pub(super) fn update_now(&mut self) {
+        self.at = Some(Millis::EPOCH);
+    }
+
+    pub(super) fn handle_health(&mut self, update: HealthUpdate) {
+        if self.health.apply(update) {
+            self.at = self.at.map(|at| at.min(rt::wall() + REGISTER_AGAIN));
+        }
+    }
+
+    /// Gives the Node's podCIDR to the pod network, and updates the Node if its status is outdated.
+    pub(super) fn handle_node_change(&mut self, context: &NodeContext) {
+        let Some(node) = context.node() else {
+            return tracing::warn!(
+                "the Node object was deleted; start the agent with a new token to register again"
+            );
+        };
+
+        let mut outdated = node_object::has_new_resources(node.status());
+        if context.interfaces.network.is_some()
+            && let Some(cidr) = context.pod_cidr()
+        {
+            let (interfaces, cidr) = (context.interfaces.clone(), cidr.to_owned());
+            rt::blocking("pod CIDR", move || interfaces.set_pod_cidr(&cidr));
+            // Answering every change would never end: two updates with different timestamps would
+            // trigger each other.
+            outdated |= node_object::is_ready(node) != Some(self.not_ready(context).is_none());
+            outdated |= injected(Bug::RegistrationRepeated);
+        }
+        if outdated {
+            self.update_now();
+        }
+    }
+
+    /// Sends the Node object if an update is due.
+    pub(super) fn send_due(&mut self, network: &NetworkSync, context: &NodeContext, now: Millis) {
+        if self.next_update(context).is_none_or(|at| now < at) {
+            return;
+        }
+        let facts = NodeFacts {
+            name: &context.interfaces.node,
+            machine: &context.machine,
+            runtime: &context.runtime,
+            images: self.health.images.as_deref(),
+            not_ready: self.not_ready(context),
+            pressures: &self.health.pressures,
+            network: &NetworkPart::ALL.map(|part| (part, network.problem(part))),
+        };
+        let node = node_object::build(&facts, context.node(), now);
+
+        let sent = serde_json::value::to_raw_value(&node)
+            .is_ok_and(|object| context.outbox.send(FromNode::Register { object }));
+        self.at = Some(now + if sent { NODE_STATUS_EVERY } else { REGISTER_AGAIN });
+    }
+
+    /// Why the node cannot run pods.
+    fn not_ready(&self, context: &NodeContext) -> Option<&str> {
+        let lacks_cidr = context.runtime.pod_network && context.pod_cidr().is_none();
+        self.health.runtime_down.as_deref().or(lacks_cidr.then_some("the node has no podCIDR yet"))
+    }
+}

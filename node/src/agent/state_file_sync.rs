@@ -1,0 +1,187 @@
+//! Saves the loop's objects in the state file, and reads them if no leader answers when the agent
+//! starts.
+//!
+//! Restored objects may be outdated. They start only pods that already have a sandbox here, and the
+//! agent removes no orphan and reports no status until a leader has sent all objects again.
+use super::context::NodeContext;
+use super::events::Event;
+use super::loop_event::LoopEvent;
+use super::object_cache::ObjectKey;
+use super::offline::{OfflineEvent, pods_with_sandboxes, read, save};
+use super::pod_manager::PodManager;
+use super::save_schedule::{SaveResult, SaveSchedule};
+use super::saved_state::{SavedPod, SavedState};
+use crate::limits::{ELECTION_WAIT, LEADER_WAIT, LEADER_WAIT_STEP, SAVE_SLOW};
+use crate::state_file::StateFile;
+use api::kinds::core::pod::references;
+use api::parts::{Choice, Part};
+use api::typed::core_v1::{Pod, Secret};
+use model::revision::Millis;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+pub(super) struct StateFileSync {
+    file: Arc<dyn StateFile>,
+    pub(super) saves: SaveSchedule,
+    /// The start of the running save, until it is reported as slow.
+    saving_since: Option<rt::Instant>,
+    /// The file was removed because the part is switched off.
+    switched_off: bool,
+    member_answered: bool,
+    /// An Event that waits for a session.
+    warning: Option<Event>,
+}
+
+/// The work that the loop must do after an [`OfflineEvent`].
+pub(super) enum FollowUp {
+    None,
+    /// Use the saved objects. The set has the uids of the pods that have a sandbox.
+    Restore(SavedState, BTreeSet<String>),
+    /// Send the deferred reports of the pods with these uids.
+    Report(BTreeSet<String>),
+}
+
+impl StateFileSync {
+    pub(super) fn new(file: Arc<dyn StateFile>) -> Self {
+        Self {
+            file,
+            saves: SaveSchedule::default(),
+            saving_since: None,
+            switched_off: false,
+            member_answered: false,
+            warning: None,
+        }
+    }
+
+    pub(super) fn handle(&mut self, event: OfflineEvent, context: &NodeContext) -> FollowUp {
+        match event {
+            OfflineEvent::Waited(_) | OfflineEvent::Read(..) if context.cache_synced => {}
+            OfflineEvent::Waited(waited) => self.wait_for_leader(waited, context),
+            OfflineEvent::MemberAnswered => self.member_answered = true,
+            OfflineEvent::Read(..) if context.outbox.connected => {
+                self.wait_for_leader(Duration::ZERO, context);
+            }
+            OfflineEvent::Read(Ok(Some(saved)), sandboxes) => {
+                return FollowUp::Restore(saved, sandboxes);
+            }
+            OfflineEvent::Read(Ok(None), _) => tracing::info!(
+                "no leader answers and there is no state file; pods start when a leader answers"
+            ),
+            OfflineEvent::Read(Err(error), _) => {
+                let effect = "pods start only when a leader answers, and the file is then \
+                    replaced; check the node's disk";
+                self.warn("StateFileUnreadable", &error, effect);
+            }
+            OfflineEvent::PauseEnded => self.saves.end_pause(),
+            OfflineEvent::Saved(result) => return self.finish_save(&result),
+        }
+        FollowUp::None
+    }
+
+    /// Waits one more step, or reads the file if the agent has waited long enough.
+    pub(super) fn wait_for_leader(&self, waited: Duration, context: &NodeContext) {
+        let limit = if self.member_answered { ELECTION_WAIT } else { LEADER_WAIT };
+        if context.outbox.connected || waited < limit {
+            let event = OfflineEvent::Waited(waited + LEADER_WAIT_STEP);
+            return send_after(LEADER_WAIT_STEP, event, context);
+        }
+
+        let (file, runtime) = (self.file.clone(), context.interfaces.runtime.clone());
+        context.tasks.spawn("state file read", async move {
+            let saved = read(&*file).await;
+            LoopEvent::Offline(OfflineEvent::Read(saved, pods_with_sandboxes(&*runtime).await))
+        });
+    }
+
+    /// Starts the next save or the pause before it, and sends a waiting Event.
+    pub(super) fn sync(
+        &mut self,
+        pods: &PodManager,
+        context: &mut NodeContext,
+        now: Millis,
+    ) -> FollowUp {
+        if self.saving_since.take_if(|since| rt::now().since(*since) > SAVE_SLOW).is_some() {
+            let error = format!("writing the state file takes more than {} s", SAVE_SLOW.as_secs());
+            let effect = "the node cannot report the end of a pod; check its disk";
+            self.warn("StateFileNotSaved", &error, effect);
+        }
+        if context.outbox.connected
+            && let Some(event) = self.warning.take()
+        {
+            context.outbox.record_node_event(&event);
+        }
+        if let Some(pause) = self.saves.begin_pause() {
+            send_after(pause, OfflineEvent::PauseEnded, context);
+        }
+        if !self.saves.is_due() {
+            return FollowUp::None;
+        }
+
+        let enabled = context.cache.choice(Part::StateFile) == Choice::Builtin;
+        let saved = enabled.then(|| state_to_save(pods, context, now));
+        self.saves.begin(saved.iter().flat_map(|saved| saved.pods.keys().cloned()).collect());
+        if self.switched_off && !enabled {
+            return self.finish_save(&SaveResult::Saved { bytes: 0 });
+        }
+
+        self.switched_off = !enabled;
+        self.saving_since = Some(rt::now());
+        let file = self.file.clone();
+        context.tasks.spawn("state file save", async move {
+            LoopEvent::Offline(OfflineEvent::Saved(save(&*file, saved).await))
+        });
+        FollowUp::None
+    }
+
+    fn finish_save(&mut self, result: &SaveResult) -> FollowUp {
+        self.saving_since = None;
+        match result {
+            SaveResult::Saved { .. } => {}
+            SaveResult::Removed(error) => {
+                let effect =
+                    "after a reboot, pods would wait for a leader; free space on the node's disk";
+                self.warn("StateFileNotSaved", error, effect);
+            }
+            SaveResult::Outdated(error) => {
+                self.switched_off = false;
+                let effect = "the node cannot report the end of a pod; make its disk writable";
+                self.warn("StateFileNotSaved", error, effect);
+            }
+        }
+        FollowUp::Report(self.saves.finish(result))
+    }
+
+    fn warn(&mut self, reason: &'static str, error: &str, effect: &str) {
+        tracing::warn!(error, "the state file is unusable: {effect}");
+        self.warning = Some(Event::warning(reason, "", format!("{error}: {effect}")));
+    }
+}
+
+fn send_after(pause: Duration, event: OfflineEvent, context: &NodeContext) {
+    context.tasks.spawn("state file timer", async move {
+        rt::sleep(pause).await;
+        LoopEvent::Offline(event)
+    });
+}
+
+/// Leaves out the pods that have ended or are terminating, and the Secrets that no other pod needs.
+fn state_to_save(pods: &PodManager, context: &NodeContext, now: Millis) -> SavedState {
+    let mut saved = SavedState { domain: context.defaults.domain.clone(), ..SavedState::default() };
+    let mut needed = BTreeSet::new();
+    for state in pods.iter().filter(|state| state.should_run(now)) {
+        let key = state.key();
+        let secrets = context.cache.get(&key).into_iter().flat_map(references::secrets);
+        needed.extend(secrets.map(|name| ObjectKey::new(Secret::RESOURCE, &state.namespace, name)));
+        needed.insert(key);
+        let pod = SavedPod { address: state.address, tokens: state.tokens.saved() };
+        saved.pods.insert(state.uid.clone(), pod);
+    }
+
+    let is_needed = |key: &ObjectKey| {
+        !matches!(&*key.resource, Pod::RESOURCE | Secret::RESOURCE) || needed.contains(key)
+    };
+    let objects = context.cache.texts().filter(|(key, _)| is_needed(key));
+    saved.objects = objects.map(|(key, json)| (key.resource.clone(), json.clone())).collect();
+    saved
+}

@@ -1,0 +1,226 @@
+//! Generates the statuses of pods, and reports them until the leader acknowledges them (kubelet:
+//! `pkg/kubelet/status`).
+use super::context::NodeContext;
+use super::events::back_offs;
+use super::pod_manager::PodManager;
+use super::pod_state::PodState;
+use super::save_schedule::SaveSchedule;
+use crate::limits::{MAKE_WAIT_FIRST, MAKE_WAIT_MAX, REPORT_AGAIN_AFTER};
+use crate::pod::status::{self, HostInfo};
+use api::typed::core_v1::{Pod, PodStatus};
+use link::message::FromNode;
+use model::backoff::doubling;
+use model::injected_bugs::{Bug, injected};
+use model::revision::Millis;
+use serde_json::Value;
+use std::collections::BTreeMap;
+
+pub(super) struct StatusManager {
+    host: HostInfo,
+    /// By the pod's uid.
+    reports: BTreeMap<String, Reports>,
+}
+
+impl StatusManager {
+    pub(super) fn new(context: &NodeContext) -> Self {
+        let host = HostInfo {
+            ip: context.machine.ip.clone(),
+            runtime: context.runtime.scheme.clone(),
+            recursive_read_only: context.runtime.recursive_read_only,
+        };
+        Self { host, reports: BTreeMap::new() }
+    }
+
+    /// Sends the pod's status if it has changed. The end of a pod waits while the state file could
+    /// start that pod again.
+    pub(super) fn report(
+        &mut self,
+        state: &mut PodState,
+        saves: &mut SaveSchedule,
+        context: &mut NodeContext,
+    ) {
+        let can_report = context.outbox.connected && context.cache_synced;
+        // Before the first listing, a restarted agent would report running containers as waiting.
+        if !can_report || state.deleted || !state.listing.has_succeeded() {
+            return;
+        }
+
+        let now = rt::wall();
+        let status = self.generate(state, now);
+        if let Some(status) = &status {
+            let previous = state.status.as_ref().map(PodStatus::new);
+            for event in back_offs(previous, PodStatus::new(status)) {
+                // The loop owns the receiver, so it is open.
+                let _ = context.pod_events.send((state.uid.clone(), event));
+            }
+            state.status = Some(status.clone());
+        }
+
+        let reports = self.reports.entry(state.uid.clone()).or_default();
+        if !reports.is_due(status.as_ref(), now)
+            || (state.has_new_end() && saves.defer_report(&state.uid))
+        {
+            return;
+        }
+
+        let id = context.outbox.next_request_id();
+        let Ok(message) = report_message(id, state, status.as_ref()) else { return };
+        // If the outbox is full, the next sync sends the status.
+        if context.outbox.send(message) {
+            reports.sent = Some(SentReport { id, status, at: now });
+        }
+    }
+
+    /// Returns `None` if the pod has been removed from the node.
+    fn generate(&self, state: &PodState, now: Millis) -> Option<Value> {
+        if state.removed {
+            return None;
+        }
+        let previous = state.status.as_ref().map(PodStatus::new);
+        Some(match (&state.pod, &state.admission) {
+            (Ok(pod), Some(Err(rejection))) => status::rejected(pod, rejection, previous, now),
+            (Ok(pod), _) if status::is_frozen(pod, &state.observed) => status::frozen(pod),
+            (Ok(pod), _) => status::generate(pod, &state.observed, previous, &self.host, now),
+            (Err(error), _) => {
+                state.status.clone().unwrap_or_else(|| status::unreadable(error, &self.host, now))
+            }
+        })
+    }
+
+    /// Handles the leader's response to the report `id`. A refusal schedules the pod's next sync.
+    pub(super) fn handle_response(
+        &mut self,
+        id: u64,
+        result: Result<(), String>,
+        pods: &mut PodManager,
+    ) {
+        let mut all = self.reports.iter_mut();
+        let Some((uid, reports)) = all.find(|(_, reports)| reports.awaits(id)) else { return };
+        let Err(error) = result else { return reports.acknowledge() };
+
+        let now = rt::wall();
+        let retry_at = reports.refuse(now);
+        if let Some(state) = pods.get_mut(uid) {
+            tracing::info!(
+                pod = state.full_name(),
+                error,
+                wait_ms = retry_at.since(now).as_millis(),
+                "the leader refused the pod's status report; will retry"
+            );
+            state.sync_at = retry_at;
+        }
+    }
+
+    /// Forgets unacknowledged and refused reports, so that the new session sends them again.
+    pub(super) fn begin_session(&mut self) {
+        if injected(Bug::StatusNotResent) {
+            return;
+        }
+        for reports in self.reports.values_mut() {
+            reports.sent = None;
+            reports.refused = None;
+        }
+    }
+
+    pub(super) fn remove(&mut self, uid: &str) {
+        self.reports.remove(uid);
+    }
+}
+
+fn report_message(
+    id: u64,
+    state: &PodState,
+    status: Option<&Value>,
+) -> Result<FromNode, serde_json::Error> {
+    let (namespace, name, uid) = (state.namespace.clone(), state.name.clone(), state.uid.clone());
+    let Some(status) = status else { return Ok(FromNode::Removed { id, namespace, name, uid }) };
+    let status = serde_json::value::to_raw_value(status)?;
+    Ok(FromNode::Status { id, resource: Pod::RESOURCE.into(), namespace, name, uid, status })
+}
+
+/// The reports of one pod. A report without a status tells of the pod's removal.
+#[derive(Default)]
+struct Reports {
+    /// The last status that the leader acknowledged.
+    acknowledged: Option<Value>,
+    sent: Option<SentReport>,
+    refused: Option<RefusedReport>,
+}
+
+/// A report that has no response yet.
+struct SentReport {
+    id: u64,
+    status: Option<Value>,
+    at: Millis,
+}
+
+/// The same report is retried with back-off; a different one is sent immediately.
+struct RefusedReport {
+    status: Option<Value>,
+    /// Consecutive refusals.
+    count: u32,
+    until: Millis,
+}
+
+impl Reports {
+    /// Whether to send `status` now: it has changed, or its acknowledgement is overdue.
+    fn is_due(&self, status: Option<&Value>, now: Millis) -> bool {
+        match (&self.sent, &self.refused) {
+            (Some(sent), _) if sent.status.as_ref() == status => {
+                now >= sent.at + REPORT_AGAIN_AFTER && !injected(Bug::StatusNotResent)
+            }
+            (_, Some(refused)) if refused.status.as_ref() == status && now < refused.until => false,
+            _ => status.is_none() || self.acknowledged.as_ref() != status,
+        }
+    }
+
+    fn awaits(&self, id: u64) -> bool {
+        self.sent.as_ref().is_some_and(|sent| sent.id == id)
+    }
+
+    fn acknowledge(&mut self) {
+        self.refused = None;
+        if let Some(status) = self.sent.take().and_then(|sent| sent.status) {
+            self.acknowledged = Some(status);
+        }
+    }
+
+    /// Returns the time of the retry.
+    fn refuse(&mut self, now: Millis) -> Millis {
+        let status = self.sent.take().and_then(|sent| sent.status);
+        let count = self.refused.as_ref().map_or(0, |refused| refused.count);
+        let until = now + doubling(MAKE_WAIT_FIRST, count, MAKE_WAIT_MAX);
+        self.refused = Some(RefusedReport { status, count: count + 1, until });
+        until
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn a_report_is_sent_again_only_without_a_response_or_after_a_refusal() {
+        let (running, failed) = (json!({"phase": "Running"}), json!({"phase": "Failed"}));
+        let mut reports = Reports::default();
+        assert!(reports.is_due(Some(&running), Millis(0)));
+
+        reports.sent = Some(SentReport { id: 1, status: Some(running.clone()), at: Millis(0) });
+        assert!(!reports.is_due(Some(&running), Millis(5)));
+        assert!(reports.is_due(Some(&running), Millis(0) + REPORT_AGAIN_AFTER));
+        assert!(reports.is_due(Some(&failed), Millis(5)));
+        assert!(reports.awaits(1) && !reports.awaits(2), "2 is the id of another report");
+
+        reports.acknowledge();
+        assert!(!reports.is_due(Some(&running), Millis(9)));
+
+        for (now, again) in [(5, 1_005), (1_005, 3_005), (3_005, 7_005)] {
+            assert!(reports.is_due(None, Millis(now)));
+            reports.sent = Some(SentReport { id: now, status: None, at: Millis(now) });
+            assert_eq!(reports.refuse(Millis(now)), Millis(again), "the pause doubles");
+            assert!(!reports.is_due(None, Millis(again - 1)));
+            assert!(reports.is_due(Some(&failed), Millis(again - 1)));
+        }
+    }
+}

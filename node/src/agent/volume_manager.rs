@@ -1,0 +1,252 @@
+//! Looks after volumes between their setup and their removal: refreshes their files, enforces
+//! storage limits, reports volumes that are full or hang, and reclaims released PersistentVolumes
+//! (kubelet: `volumemanager`). The pod's plan sets volumes up and removes them.
+use super::claims::{self, Reclaims};
+use super::context::NodeContext;
+use super::events::Event;
+use super::loop_event::LoopEvent;
+use super::object_cache::ObjectKey;
+use super::pod_manager::PodManager;
+use super::pod_state::PodState;
+use super::{actions, pod_worker};
+use crate::limits::{MEASURE_EVERY, SLOW_MOUNT_CHECKS};
+use crate::pod::action_key::ActionKey;
+use crate::pod::storage::{self, DiskUsage};
+use crate::volume::driver::{self, VolumeDriver};
+use api::kinds::core::pod::references;
+use api::typed::core_v1::PersistentVolume;
+use link::message::FromNode;
+use model::revision::Millis;
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+#[derive(Default)]
+pub(super) struct VolumeManager {
+    reclaims: Reclaims,
+    /// The time of the next measurements and checks.
+    check_at: Millis,
+}
+
+impl VolumeManager {
+    /// Starts the measurements, reclaims and checks that run every `MEASURE_EVERY`.
+    pub(super) fn run_checks(
+        &mut self,
+        pods: &mut PodManager,
+        context: &mut NodeContext,
+        now: Millis,
+    ) {
+        if now < self.check_at {
+            return;
+        }
+        self.check_at = now + MEASURE_EVERY;
+
+        measure_disk_usage(pods, context);
+        self.reclaim(pods, context);
+        for state in pods.iter_mut().filter(|state| has_unfinished_call(state)) {
+            count_unfinished(state, context);
+        }
+        check_persistent_volumes(pods, context);
+    }
+
+    /// Volumes are reclaimed only while the cache is up to date in a session.
+    pub(super) fn set_cache_current(&mut self, current: bool) {
+        self.reclaims.current = current;
+    }
+
+    /// Starts to reclaim the released volumes that are due.
+    pub(super) fn reclaim(&mut self, pods: &PodManager, context: &NodeContext) {
+        // A pod that was deleted by force may still be stopping, or even publishing the volume.
+        let blocked = |volume: PersistentVolume<'_>| {
+            pods.iter().any(|state| state.deleted && state.uses_claim(&claims::of_volume(volume)))
+        };
+        let node = &context.interfaces.node;
+        for volume in self.reclaims.begin_due(&context.cache, node, blocked, rt::wall()) {
+            let interfaces = context.interfaces.clone();
+            context.tasks.spawn("volume reclaim", async move {
+                let reclaim =
+                    async { driver::find(&interfaces.drivers, &volume)?.reclaim(&volume).await };
+                let result = reclaim.await.map_err(|error| error.to_string());
+                LoopEvent::VolumeReclaimed(volume, result)
+            });
+        }
+    }
+
+    /// Reports the result of a reclaim to the leader.
+    pub(super) fn finish_reclaim(
+        &mut self,
+        volume: PersistentVolume<'_>,
+        result: Result<(), String>,
+        context: &NodeContext,
+    ) {
+        let name = volume.metadata().name();
+        self.reclaims.finish(name, rt::wall());
+        match &result {
+            Ok(()) => tracing::info!(volume = name, "removed the data of a released volume"),
+            Err(error) => tracing::warn!(
+                volume = name,
+                error,
+                "reclaiming a released volume failed; will retry"
+            ),
+        }
+
+        let revision = volume.metadata().resource_version().parse().unwrap_or(0);
+        // If the outbox is full, the next attempt sends the report.
+        context.outbox.send(FromNode::Reclaimed { name: name.to_owned(), revision, result });
+    }
+}
+
+/// Ends the back-off of the pods that wait for the PersistentVolume `key`.
+pub(super) fn handle_volume_change(key: &ObjectKey, pods: &mut PodManager, context: &NodeContext) {
+    let Some(volume) = context.cache.get(key) else { return };
+    let claim = claims::of_volume(PersistentVolume::new(volume));
+    for state in pods.iter_mut().filter(|state| state.uses_claim(&claim)) {
+        if state.observed.failures.remove(&ActionKey::Volumes).is_some() {
+            pod_worker::request_sync(state, context);
+        }
+    }
+}
+
+/// Refreshes the volumes of the pods that refer to the ConfigMap or Secret `key`.
+pub(super) fn handle_source_change(key: &ObjectKey, pods: &mut PodManager, context: &NodeContext) {
+    for state in pods.iter_mut().filter(|state| state.namespace == key.namespace) {
+        let Some(pod) = context.cache.get(&state.key()) else { continue };
+        if references::config_maps(pod).chain(references::secrets(pod)).any(|name| name == key.name)
+        {
+            invalidate(state, context);
+        }
+    }
+}
+
+/// Records that a source of the pod's volume files has changed, and refreshes them if possible.
+pub(super) fn invalidate(state: &mut PodState, context: &NodeContext) {
+    state.volumes_stale = true;
+    refresh(state, context);
+}
+
+/// Writes the files of the pod's volumes again if they are outdated.
+pub(super) fn refresh(state: &mut PodState, context: &NodeContext) {
+    let Some(pod) = state.begin_volume_refresh() else { return };
+    let (volumes, sources) = (context.interfaces.volumes.clone(), context.sources(state));
+    context.tasks.spawn("volume refresh", async move {
+        let result = volumes.set_up(&pod, &sources).await.map_err(|error| error.to_string());
+        LoopEvent::VolumesRefreshed(pod.metadata.uid.clone(), result)
+    });
+}
+
+pub(super) fn finish_refresh(
+    state: &mut PodState,
+    result: Result<(), String>,
+    context: &mut NodeContext,
+) {
+    state.finish_volume_refresh();
+    if let Err(error) = result {
+        let pod = state.full_name();
+        tracing::warn!(pod, error, "updating a volume failed; the pod keeps the old files");
+        context.outbox.record_pod_event(state, &Event::warning("FailedMount", "", error));
+    }
+    // The plan starts no container and removes no pod during a refresh.
+    pod_worker::request_sync(state, context);
+}
+
+/// Measures the pods that have a storage limit.
+fn measure_disk_usage(pods: &mut PodManager, context: &NodeContext) {
+    for pod in pods.iter_mut().filter_map(PodState::begin_measurement) {
+        let interfaces = context.interfaces.clone();
+        context.tasks.spawn("disk usage", async move {
+            let usage = actions::disk_usage(&interfaces, &pod).await;
+            LoopEvent::DiskMeasured(pod.metadata.uid.clone(), usage)
+        });
+    }
+}
+
+/// Evicts the pod if it has exceeded a storage limit.
+pub(super) fn finish_measurement(
+    state: &mut PodState,
+    usage: &DiskUsage,
+    context: &mut NodeContext,
+) {
+    state.measuring = false;
+    let Ok(pod) = &state.pod else { return };
+    let Some(message) = storage::exceeded_limit(pod, usage) else { return };
+
+    state.observed.evicted = Some(message.clone());
+    context.outbox.record_pod_event(state, &Event::warning("Evicted", "", message));
+    pod_worker::request_sync(state, context);
+}
+
+fn check_persistent_volumes(pods: &mut PodManager, context: &NodeContext) {
+    let is_due = |state: &PodState| {
+        !has_unfinished_call(state)
+            && state.observed.volumes_ready
+            && state.live_pod().is_some_and(|pod| claims::of_pod(&pod).next().is_some())
+            && state.holds_resources()
+    };
+    for uid in pods.select(is_due) {
+        let volumes = pods.get(&uid).map(|state| pods.resolve_claims(state, context));
+        let (Some(volumes), Some(state)) = (volumes, pods.get_mut(&uid)) else { continue };
+        state.volume_health.checking = true;
+        state.volume_health.unfinished = 0;
+
+        let interfaces = context.interfaces.clone();
+        context.tasks.spawn("volume check", async move {
+            LoopEvent::VolumesChecked(uid, first_problem(&interfaces.drivers, volumes).await)
+        });
+    }
+}
+
+async fn first_problem(
+    drivers: &[Arc<dyn VolumeDriver>],
+    volumes: BTreeMap<String, Result<Value, String>>,
+) -> Option<String> {
+    for (name, volume) in volumes {
+        let Ok(volume) = volume else { continue };
+        let Ok(driver) = driver::find(drivers, &volume) else { continue };
+        if let Err(error) = driver.check(&volume).await {
+            return Some(format!("Volume {name}: {error}"));
+        }
+    }
+    None
+}
+
+/// Records an Event if the check has found a new problem.
+pub(super) fn finish_check(
+    state: &mut PodState,
+    problem: Option<String>,
+    context: &mut NodeContext,
+) {
+    state.volume_health.checking = false;
+    if !context.outbox.connected || state.volume_health.problem == problem {
+        return;
+    }
+    state.volume_health.problem.clone_from(&problem);
+    if let Some(message) = problem {
+        let event = Event::warning("VolumeConditionAbnormal", "", message);
+        context.outbox.record_pod_event(state, &event);
+    }
+}
+
+fn has_unfinished_call(state: &PodState) -> bool {
+    state.volume_health.checking || state.observed.is_busy(&ActionKey::Volumes)
+}
+
+/// Records an Event, at doubling intervals, about a call that hangs. The call is not repeated: a
+/// system call that hangs cannot be cancelled, and each attempt would hold another thread.
+fn count_unfinished(state: &mut PodState, context: &mut NodeContext) {
+    let PodState { pod: Ok(pod), volume_health: health, .. } = state else { return };
+    health.unfinished += 1;
+    if health.unfinished < SLOW_MOUNT_CHECKS || !health.unfinished.is_power_of_two() {
+        return;
+    }
+
+    let names: Vec<&str> = pod.spec.volumes.iter().map(|volume| volume.name.as_str()).collect();
+    let names = names.join(" ");
+    let seconds = (MEASURE_EVERY * (SLOW_MOUNT_CHECKS - 1)).as_secs();
+    let message = format!(
+        "One of the volumes [{names}] has not answered for more than {seconds} s: check its disk \
+         or file server. If a large volume is getting an fsGroup, set fsGroupChangePolicy to \
+         OnRootMismatch. The node keeps waiting."
+    );
+    let reason = if health.checking { "VolumeConditionAbnormal" } else { "FailedMount" };
+    context.outbox.record_pod_event(state, &Event::warning(reason, "", message));
+}
