@@ -139,7 +139,8 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("node/src/agent/sync_loop.rs", "ConfigMap EndpointSlice Node PersistentVolume Pod Secret \
         Service",
         "dispatches the objects that the node receives"),
-    ("node/src/agent/state_file_sync.rs", "Pod Secret", "saves only running pods and their Secrets"),
+    ("node/src/agent/state_file_sync.rs", "Pod Secret",
+        "saves only running pods and their Secrets"),
     ("node/linux/src/dns/supervisor.rs", "Pod", "`pods` is the name of an nftables chain"),
     ("node/src/pod/env.rs", "Secret", "the values of a Secret are base64, unlike those of a \
         ConfigMap"),
