@@ -1,4 +1,5 @@
-# `make up` starts a cluster and `make test` runs the tests. Each target installs the packages that it needs.
+# `make up` starts a cluster and `make test` runs the tests. Each target installs the packages that
+# it needs.
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
 RUTTER_DIR ?= .rutter
@@ -9,12 +10,15 @@ CASES ?= 100000
 TARGET := $(shell tools/scripts/target)
 export CARGO_TARGET_DIR := $(TARGET)
 
-.PHONY: help up test compat check bench simulate scheduler-equality fuzz cgroup2 install uninstall package package-test clean build release
+.PHONY: help build release up quick test compat check bench simulate scheduler-equality fuzz
+.PHONY: cgroup2 install uninstall package package-test clean
 
 help:          ## list the targets
-	@grep -E '^[a-z0-9-]+: .*##' $(MAKEFILE_LIST) | sed -E 's/^([a-z0-9-]+):.*## /  make \1\t/' | expand -t 27
+	@grep -E '^[a-z0-9-]+: .*##' $(MAKEFILE_LIST) | \
+	  sed -E 's/^([a-z0-9-]+):.*## /  make \1\t/' | expand -t 27
 
-# The tests need the feature. With it, this build and theirs share the compiled crates. The program never injects a bug.
+# The tests need the feature. With it, this build and theirs share the compiled crates. The program
+# never injects a bug.
 build:
 	@tools/scripts/install build
 	@echo "building rutter (the first time takes several minutes on two cores)"
@@ -22,26 +26,30 @@ build:
 
 release:
 	@tools/scripts/install build
-	@echo "building rutter with full optimisation (the first time takes about a quarter of an hour on two cores)"
+	@echo "building rutter with full optimisation (at first, a quarter of an hour on two cores)"
 	@cargo build --locked --release -p rutter-cli
 
 up: build      ## build, then run three members and a node on this machine until Ctrl-C
 	@tools/scripts/install node
 	@exec $(TARGET)/debug/rutter up --dir $(RUTTER_DIR) $(UP)
 
-test:          ## run all tests, including kubectl transcripts and a short simulation sweep
-	@tools/scripts/install test
-	@tools/scripts/test
+quick:         ## check the rules of the codebase, and run the tests that start no cluster
+	@tools/scripts/install quick
+	@tools/scripts/test --quick $(T)
 
-compat: build  ## test stock kubectl, helm, Python, kopf, JavaScript and kube-rs clients; select with SUITES="helm node"
+test:          ## run all tests, or with T=name those whose name contains it
+	@tools/scripts/install test
+	@tools/scripts/test $(T)
+
+compat: build  ## test stock clients, such as kubectl and helm; select with SUITES="helm node"
 	@tools/scripts/install compat
 	@tools/scripts/compat $(SUITES)
 
-check:         ## check formatting, lints, architecture rules and licences
+check:         ## check formatting, lints, the rules of the codebase, documentation and licences
 	@tools/scripts/install check
 	@tools/scripts/check
 
-bench: release ## run the benchmarks, compare with etcd, and write docs/benchmarks.md; select with SECTIONS="dns parts"
+bench: release ## run the benchmarks and write docs/benchmarks.md; select with SECTIONS="dns parts"
 	@tools/scripts/install bench
 	@tools/scripts/bench $(SECTIONS)
 
@@ -53,33 +61,36 @@ simulate:      ## simulate SEEDS=50 clusters from seed FROM=1; options: SCENARIO
 
 scheduler-equality: ## compare the fast scheduler with the plain one on CASES=100000 random clusters
 	@tools/scripts/install build
-	@PROPTEST_CASES=$(CASES) cargo test --locked --release -p rutter-scheduler --test decisions fast_equals_plain
+	@PROPTEST_CASES=$(CASES) cargo test --locked --release -p rutter-scheduler \
+	  --test decisions fast_equals_plain
 
 fuzz:          ## fuzz each of the eight targets for FUZZ=60 seconds, two at a time
 	@tools/scripts/install build
 	@tools/scripts/fuzz $(FUZZ)
 
-cgroup2:       ## test container isolation under cgroup v2 in a virtual machine (one to ten minutes)
+cgroup2:       ## test container isolation under cgroup v2 in a virtual machine (minutes)
 	@tools/scripts/install cgroup2
 	@tools/scripts/cgroup2
 
-install: release ## install the binary, systemd units, manual pages and shell completion under PREFIX=/usr/local
+install: release ## install the binary, units, manuals and completion under PREFIX=/usr/local
 	@tools/scripts/install node
 	@tools/scripts/package install
 
 uninstall:     ## stop the services and their pods, and remove the installed files; keeps the data
 	@tools/scripts/package uninstall
 
-package: release ## build a Debian package in this directory; `apt install ./rutter_*.deb` starts a cluster
+package: release ## build a Debian package here; `apt install ./rutter_*.deb` starts a cluster
 	@tools/scripts/install package
 	@tools/scripts/package deb
 
-package-test: release ## install, restart, upgrade and purge the package in an emulated Debian 12 machine; needs root
+package-test: release ## install, restart, upgrade and purge the package in a VM; needs root
 	@tools/scripts/install package-test
 	@tools/scripts/package-test
 
 clean:         ## remove the pods and data of `make up`, and the build output
 	@if [ -d "$(RUTTER_DIR)/members/m1" ]; then \
-	  { [ -x $(TARGET)/debug/rutter ] || $(MAKE) build; } && $(TARGET)/debug/rutter purge --dir "$(RUTTER_DIR)" && cd "$(RUTTER_DIR)" && \
-	  rm -rf --one-file-system members nodes kubeconfig env up.lock [mn][0-9]*.log && rmdir --ignore-fail-on-non-empty "$$PWD"; fi
+	  { [ -x $(TARGET)/debug/rutter ] || $(MAKE) build; } && \
+	  $(TARGET)/debug/rutter purge --dir "$(RUTTER_DIR)" && cd "$(RUTTER_DIR)" && \
+	  rm -rf --one-file-system members nodes kubeconfig env up.lock [mn][0-9]*.log && \
+	  rmdir --ignore-fail-on-non-empty "$$PWD"; fi
 	@cargo clean

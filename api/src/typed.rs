@@ -21,6 +21,7 @@
 mod enums;
 mod field;
 mod macros;
+mod prelude;
 mod values;
 
 pub mod apps_v1;
@@ -42,13 +43,6 @@ pub mod storage_v1;
 pub use enums::*;
 pub use field::Field;
 pub use values::{Amount, FromJson, IntOrString, List, Map, Rounding, Time};
-
-/// The names that the generated modules use.
-mod prelude {
-    pub(super) use super::macros::{kind, view};
-    pub(super) use super::*;
-    pub(super) use serde_json::Value;
-}
 
 macros::view! {
     AnyObject;

@@ -4,7 +4,7 @@ use super::prelude::*;
 
 view! {
     ControllerRevision;
-    metadata "metadata": meta_v1::ObjectMeta<'a>,
+    metadata "metadata": super::meta_v1::ObjectMeta<'a>,
     data "data": &'a Value,
     revision "revision": Option<i64>,
 }
@@ -15,7 +15,7 @@ kind! {
 
 view! {
     DaemonSet;
-    metadata "metadata": meta_v1::ObjectMeta<'a>,
+    metadata "metadata": super::meta_v1::ObjectMeta<'a>,
     spec "spec": DaemonSetSpec<'a>,
     status "status": DaemonSetStatus<'a>,
 }
@@ -35,8 +35,8 @@ view! {
 
 view! {
     DaemonSetSpec;
-    selector "selector": meta_v1::LabelSelector<'a>,
-    template "template": core_v1::PodTemplateSpec<'a>,
+    selector "selector": super::meta_v1::LabelSelector<'a>,
+    template "template": super::core_v1::PodTemplateSpec<'a>,
     update_strategy "updateStrategy": DaemonSetUpdateStrategy<'a>,
     min_ready_seconds "minReadySeconds": Option<i64>,
     revision_history_limit "revisionHistoryLimit": Option<i64>,
@@ -64,7 +64,7 @@ view! {
 
 view! {
     Deployment;
-    metadata "metadata": meta_v1::ObjectMeta<'a>,
+    metadata "metadata": super::meta_v1::ObjectMeta<'a>,
     spec "spec": DeploymentSpec<'a>,
     status "status": DeploymentStatus<'a>,
 }
@@ -86,8 +86,8 @@ view! {
 view! {
     DeploymentSpec;
     replicas "replicas": Option<i64>,
-    selector "selector": meta_v1::LabelSelector<'a>,
-    template "template": core_v1::PodTemplateSpec<'a>,
+    selector "selector": super::meta_v1::LabelSelector<'a>,
+    template "template": super::core_v1::PodTemplateSpec<'a>,
     strategy "strategy": DeploymentStrategy<'a>,
     min_ready_seconds "minReadySeconds": Option<i64>,
     revision_history_limit "revisionHistoryLimit": Option<i64>,
@@ -116,7 +116,7 @@ view! {
 
 view! {
     ReplicaSet;
-    metadata "metadata": meta_v1::ObjectMeta<'a>,
+    metadata "metadata": super::meta_v1::ObjectMeta<'a>,
     spec "spec": ReplicaSetSpec<'a>,
     status "status": ReplicaSetStatus<'a>,
 }
@@ -137,8 +137,8 @@ view! {
 view! {
     ReplicaSetSpec;
     replicas "replicas": Option<i64>,
-    selector "selector": meta_v1::LabelSelector<'a>,
-    template "template": core_v1::PodTemplateSpec<'a>,
+    selector "selector": super::meta_v1::LabelSelector<'a>,
+    template "template": super::core_v1::PodTemplateSpec<'a>,
     min_ready_seconds "minReadySeconds": Option<i64>,
 }
 
@@ -173,7 +173,7 @@ view! {
 
 view! {
     StatefulSet;
-    metadata "metadata": meta_v1::ObjectMeta<'a>,
+    metadata "metadata": super::meta_v1::ObjectMeta<'a>,
     spec "spec": StatefulSetSpec<'a>,
     status "status": StatefulSetStatus<'a>,
 }
@@ -205,15 +205,18 @@ view! {
 view! {
     StatefulSetSpec;
     replicas "replicas": Option<i64>,
-    selector "selector": meta_v1::LabelSelector<'a>,
-    template "template": core_v1::PodTemplateSpec<'a>,
-    volume_claim_templates "volumeClaimTemplates": List<'a, core_v1::PersistentVolumeClaim<'a>>,
+    selector "selector": super::meta_v1::LabelSelector<'a>,
+    template "template": super::core_v1::PodTemplateSpec<'a>,
+    volume_claim_templates
+        "volumeClaimTemplates":
+        List<'a, super::core_v1::PersistentVolumeClaim<'a>>,
     service_name "serviceName": &'a str,
     pod_management_policy "podManagementPolicy": PodManagementPolicy,
     update_strategy "updateStrategy": StatefulSetUpdateStrategy<'a>,
     revision_history_limit "revisionHistoryLimit": Option<i64>,
     min_ready_seconds "minReadySeconds": Option<i64>,
-    persistent_volume_claim_retention_policy "persistentVolumeClaimRetentionPolicy":
+    persistent_volume_claim_retention_policy
+        "persistentVolumeClaimRetentionPolicy":
         StatefulSetPersistentVolumeClaimRetentionPolicy<'a>,
     ordinals "ordinals": StatefulSetOrdinals<'a>,
 }

@@ -52,7 +52,7 @@ view! {
 
 view! {
     HorizontalPodAutoscaler;
-    metadata "metadata": meta_v1::ObjectMeta<'a>,
+    metadata "metadata": super::meta_v1::ObjectMeta<'a>,
     spec "spec": HorizontalPodAutoscalerSpec<'a>,
     status "status": HorizontalPodAutoscalerStatus<'a>,
 }
@@ -98,7 +98,7 @@ view! {
 view! {
     MetricIdentifier;
     name "name": &'a str,
-    selector "selector": meta_v1::LabelSelector<'a>,
+    selector "selector": super::meta_v1::LabelSelector<'a>,
 }
 
 view! {

@@ -4,7 +4,7 @@ use super::prelude::*;
 
 view! {
     CronJob;
-    metadata "metadata": meta_v1::ObjectMeta<'a>,
+    metadata "metadata": super::meta_v1::ObjectMeta<'a>,
     spec "spec": CronJobSpec<'a>,
     status "status": CronJobStatus<'a>,
 }
@@ -27,14 +27,14 @@ view! {
 
 view! {
     CronJobStatus;
-    active "active": List<'a, core_v1::ObjectReference<'a>>,
+    active "active": List<'a, super::core_v1::ObjectReference<'a>>,
     last_schedule_time "lastScheduleTime": Time<'a>,
     last_successful_time "lastSuccessfulTime": Time<'a>,
 }
 
 view! {
     Job;
-    metadata "metadata": meta_v1::ObjectMeta<'a>,
+    metadata "metadata": super::meta_v1::ObjectMeta<'a>,
     spec "spec": JobSpec<'a>,
     status "status": JobStatus<'a>,
 }
@@ -58,9 +58,9 @@ view! {
     parallelism "parallelism": Option<i64>,
     completions "completions": Option<i64>,
     active_deadline_seconds "activeDeadlineSeconds": Option<i64>,
-    selector "selector": meta_v1::LabelSelector<'a>,
+    selector "selector": super::meta_v1::LabelSelector<'a>,
     manual_selector "manualSelector": Option<bool>,
-    template "template": core_v1::PodTemplateSpec<'a>,
+    template "template": super::core_v1::PodTemplateSpec<'a>,
     backoff_limit "backoffLimit": Option<i64>,
     ttl_seconds_after_finished "ttlSecondsAfterFinished": Option<i64>,
     completion_mode "completionMode": CompletionMode,
@@ -90,7 +90,7 @@ view! {
 
 view! {
     JobTemplateSpec;
-    metadata "metadata": meta_v1::ObjectMeta<'a>,
+    metadata "metadata": super::meta_v1::ObjectMeta<'a>,
     spec "spec": JobSpec<'a>,
 }
 

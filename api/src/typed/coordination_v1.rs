@@ -4,7 +4,7 @@ use super::prelude::*;
 
 view! {
     Lease;
-    metadata "metadata": meta_v1::ObjectMeta<'a>,
+    metadata "metadata": super::meta_v1::ObjectMeta<'a>,
     spec "spec": LeaseSpec<'a>,
 }
 kind! {

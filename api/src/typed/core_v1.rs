@@ -67,14 +67,14 @@ view! {
     ClusterTrustBundleProjection;
     name "name": &'a str,
     signer_name "signerName": &'a str,
-    label_selector "labelSelector": meta_v1::LabelSelector<'a>,
+    label_selector "labelSelector": super::meta_v1::LabelSelector<'a>,
     path "path": &'a str,
     optional "optional": Option<bool>,
 }
 
 view! {
     ConfigMap;
-    metadata "metadata": meta_v1::ObjectMeta<'a>,
+    metadata "metadata": super::meta_v1::ObjectMeta<'a>,
     data "data": Map<'a, &'a str>,
     binary_data "binaryData": Map<'a, &'a str>,
     immutable "immutable": Option<bool>,
@@ -289,7 +289,7 @@ view! {
 
 view! {
     Endpoints;
-    metadata "metadata": meta_v1::ObjectMeta<'a>,
+    metadata "metadata": super::meta_v1::ObjectMeta<'a>,
     subsets "subsets": List<'a, EndpointSubset<'a>>,
 }
 kind! {
@@ -357,7 +357,7 @@ view! {
 
 view! {
     Event;
-    metadata "metadata": meta_v1::ObjectMeta<'a>,
+    metadata "metadata": super::meta_v1::ObjectMeta<'a>,
     involved_object "involvedObject": ObjectReference<'a>,
     reason "reason": &'a str,
     message "message": &'a str,
@@ -576,7 +576,7 @@ view! {
 
 view! {
     Namespace;
-    metadata "metadata": meta_v1::ObjectMeta<'a>,
+    metadata "metadata": super::meta_v1::ObjectMeta<'a>,
     spec "spec": NamespaceSpec<'a>,
     status "status": NamespaceStatus<'a>,
 }
@@ -607,7 +607,7 @@ view! {
 
 view! {
     Node;
-    metadata "metadata": meta_v1::ObjectMeta<'a>,
+    metadata "metadata": super::meta_v1::ObjectMeta<'a>,
     spec "spec": NodeSpec<'a>,
     status "status": NodeStatus<'a>,
 }
@@ -624,9 +624,11 @@ view! {
 
 view! {
     NodeAffinity;
-    required_during_scheduling_ignored_during_execution "requiredDuringSchedulingIgnoredDuringExecution":
+    required_during_scheduling_ignored_during_execution
+        "requiredDuringSchedulingIgnoredDuringExecution":
         NodeSelector<'a>,
-    preferred_during_scheduling_ignored_during_execution "preferredDuringSchedulingIgnoredDuringExecution":
+    preferred_during_scheduling_ignored_during_execution
+        "preferredDuringSchedulingIgnoredDuringExecution":
         List<'a, PreferredSchedulingTerm<'a>>,
 }
 
@@ -755,7 +757,7 @@ view! {
 
 view! {
     PersistentVolume;
-    metadata "metadata": meta_v1::ObjectMeta<'a>,
+    metadata "metadata": super::meta_v1::ObjectMeta<'a>,
     spec "spec": PersistentVolumeSpec<'a>,
     status "status": PersistentVolumeStatus<'a>,
 }
@@ -766,7 +768,7 @@ kind! {
 
 view! {
     PersistentVolumeClaim;
-    metadata "metadata": meta_v1::ObjectMeta<'a>,
+    metadata "metadata": super::meta_v1::ObjectMeta<'a>,
     spec "spec": PersistentVolumeClaimSpec<'a>,
     status "status": PersistentVolumeClaimStatus<'a>,
 }
@@ -790,7 +792,7 @@ view! {
     access_modes "accessModes": List<'a, &'a str>,
     resources "resources": VolumeResourceRequirements<'a>,
     volume_name "volumeName": &'a str,
-    selector "selector": meta_v1::LabelSelector<'a>,
+    selector "selector": super::meta_v1::LabelSelector<'a>,
     storage_class_name "storageClassName": &'a str,
     volume_mode "volumeMode": &'a str,
     data_source "dataSource": TypedLocalObjectReference<'a>,
@@ -812,7 +814,7 @@ view! {
 
 view! {
     PersistentVolumeClaimTemplate;
-    metadata "metadata": meta_v1::ObjectMeta<'a>,
+    metadata "metadata": super::meta_v1::ObjectMeta<'a>,
     spec "spec": PersistentVolumeClaimSpec<'a>,
 }
 
@@ -867,7 +869,7 @@ view! {
 
 view! {
     Pod;
-    metadata "metadata": meta_v1::ObjectMeta<'a>,
+    metadata "metadata": super::meta_v1::ObjectMeta<'a>,
     spec "spec": PodSpec<'a>,
     status "status": PodStatus<'a>,
 }
@@ -878,27 +880,31 @@ kind! {
 
 view! {
     PodAffinity;
-    required_during_scheduling_ignored_during_execution "requiredDuringSchedulingIgnoredDuringExecution":
+    required_during_scheduling_ignored_during_execution
+        "requiredDuringSchedulingIgnoredDuringExecution":
         List<'a, PodAffinityTerm<'a>>,
-    preferred_during_scheduling_ignored_during_execution "preferredDuringSchedulingIgnoredDuringExecution":
+    preferred_during_scheduling_ignored_during_execution
+        "preferredDuringSchedulingIgnoredDuringExecution":
         List<'a, WeightedPodAffinityTerm<'a>>,
 }
 
 view! {
     PodAffinityTerm;
-    label_selector "labelSelector": meta_v1::LabelSelector<'a>,
+    label_selector "labelSelector": super::meta_v1::LabelSelector<'a>,
     namespaces "namespaces": List<'a, &'a str>,
     topology_key "topologyKey": &'a str,
-    namespace_selector "namespaceSelector": meta_v1::LabelSelector<'a>,
+    namespace_selector "namespaceSelector": super::meta_v1::LabelSelector<'a>,
     match_label_keys "matchLabelKeys": List<'a, &'a str>,
     mismatch_label_keys "mismatchLabelKeys": List<'a, &'a str>,
 }
 
 view! {
     PodAntiAffinity;
-    required_during_scheduling_ignored_during_execution "requiredDuringSchedulingIgnoredDuringExecution":
+    required_during_scheduling_ignored_during_execution
+        "requiredDuringSchedulingIgnoredDuringExecution":
         List<'a, PodAffinityTerm<'a>>,
-    preferred_during_scheduling_ignored_during_execution "preferredDuringSchedulingIgnoredDuringExecution":
+    preferred_during_scheduling_ignored_during_execution
+        "preferredDuringSchedulingIgnoredDuringExecution":
         List<'a, WeightedPodAffinityTerm<'a>>,
 }
 
@@ -1063,17 +1069,19 @@ view! {
     resource_claim_statuses "resourceClaimStatuses": List<'a, PodResourceClaimStatus<'a>>,
     host_ips "hostIPs": List<'a, HostIP<'a>>,
     observed_generation "observedGeneration": Option<i64>,
-    extended_resource_claim_status "extendedResourceClaimStatus":
+    extended_resource_claim_status
+        "extendedResourceClaimStatus":
         PodExtendedResourceClaimStatus<'a>,
     allocated_resources "allocatedResources": Map<'a, Amount<'a>>,
     resources "resources": ResourceRequirements<'a>,
-    node_allocatable_resource_claim_statuses "nodeAllocatableResourceClaimStatuses":
+    node_allocatable_resource_claim_statuses
+        "nodeAllocatableResourceClaimStatuses":
         List<'a, NodeAllocatableResourceClaimStatus<'a>>,
 }
 
 view! {
     PodTemplateSpec;
-    metadata "metadata": meta_v1::ObjectMeta<'a>,
+    metadata "metadata": super::meta_v1::ObjectMeta<'a>,
     spec "spec": PodSpec<'a>,
 }
 
@@ -1136,7 +1144,7 @@ view! {
 
 view! {
     ReplicationController;
-    metadata "metadata": meta_v1::ObjectMeta<'a>,
+    metadata "metadata": super::meta_v1::ObjectMeta<'a>,
     spec "spec": ReplicationControllerSpec<'a>,
     status "status": ReplicationControllerStatus<'a>,
 }
@@ -1194,7 +1202,7 @@ view! {
 
 view! {
     ResourceQuota;
-    metadata "metadata": meta_v1::ObjectMeta<'a>,
+    metadata "metadata": super::meta_v1::ObjectMeta<'a>,
     spec "spec": ResourceQuotaSpec<'a>,
     status "status": ResourceQuotaStatus<'a>,
 }
@@ -1257,7 +1265,7 @@ view! {
 
 view! {
     Secret;
-    metadata "metadata": meta_v1::ObjectMeta<'a>,
+    metadata "metadata": super::meta_v1::ObjectMeta<'a>,
     data "data": Map<'a, &'a str>,
     r#type "type": &'a str,
     string_data "stringData": Map<'a, &'a str>,
@@ -1320,7 +1328,7 @@ view! {
 
 view! {
     Service;
-    metadata "metadata": meta_v1::ObjectMeta<'a>,
+    metadata "metadata": super::meta_v1::ObjectMeta<'a>,
     spec "spec": ServiceSpec<'a>,
     status "status": ServiceStatus<'a>,
 }
@@ -1331,7 +1339,7 @@ kind! {
 
 view! {
     ServiceAccount;
-    metadata "metadata": meta_v1::ObjectMeta<'a>,
+    metadata "metadata": super::meta_v1::ObjectMeta<'a>,
     secrets "secrets": List<'a, ObjectReference<'a>>,
     image_pull_secrets "imagePullSecrets": List<'a, LocalObjectReference<'a>>,
     automount_service_account_token "automountServiceAccountToken": Option<bool>,
@@ -1385,7 +1393,7 @@ view! {
 view! {
     ServiceStatus;
     load_balancer "loadBalancer": LoadBalancerStatus<'a>,
-    conditions "conditions": List<'a, meta_v1::Condition<'a>>,
+    conditions "conditions": List<'a, super::meta_v1::Condition<'a>>,
 }
 
 view! {
@@ -1443,7 +1451,7 @@ view! {
     max_skew "maxSkew": Option<i64>,
     topology_key "topologyKey": &'a str,
     when_unsatisfiable "whenUnsatisfiable": &'a str,
-    label_selector "labelSelector": meta_v1::LabelSelector<'a>,
+    label_selector "labelSelector": super::meta_v1::LabelSelector<'a>,
     min_domains "minDomains": Option<i64>,
     node_affinity_policy "nodeAffinityPolicy": &'a str,
     node_taints_policy "nodeTaintsPolicy": &'a str,

@@ -7,7 +7,7 @@ view! {
     addresses "addresses": List<'a, &'a str>,
     conditions "conditions": EndpointConditions<'a>,
     hostname "hostname": &'a str,
-    target_ref "targetRef": core_v1::ObjectReference<'a>,
+    target_ref "targetRef": super::core_v1::ObjectReference<'a>,
     deprecated_topology "deprecatedTopology": Map<'a, &'a str>,
     node_name "nodeName": &'a str,
     zone "zone": &'a str,
@@ -37,7 +37,7 @@ view! {
 
 view! {
     EndpointSlice;
-    metadata "metadata": meta_v1::ObjectMeta<'a>,
+    metadata "metadata": super::meta_v1::ObjectMeta<'a>,
     endpoints "endpoints": List<'a, Endpoint<'a>>,
     ports "ports": List<'a, EndpointPort<'a>>,
     address_type "addressType": AddressType,

@@ -9,7 +9,7 @@ view! {
 
 view! {
     FlowSchema;
-    metadata "metadata": meta_v1::ObjectMeta<'a>,
+    metadata "metadata": super::meta_v1::ObjectMeta<'a>,
     spec "spec": FlowSchemaSpec<'a>,
     status "status": FlowSchemaStatus<'a>,
 }
@@ -29,7 +29,8 @@ view! {
 
 view! {
     FlowSchemaSpec;
-    priority_level_configuration "priorityLevelConfiguration":
+    priority_level_configuration
+        "priorityLevelConfiguration":
         PriorityLevelConfigurationReference<'a>,
     matching_precedence "matchingPrecedence": Option<i64>,
     distinguisher_method "distinguisherMethod": FlowDistinguisherMethod<'a>,

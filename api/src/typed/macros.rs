@@ -9,7 +9,7 @@ macro_rules! view {
 
         impl<'a> $name<'a> {
             /// The start of the paths to this message's fields.
-            pub const FIELD: $crate::typed::Field<Self> = $crate::typed::Field::ROOT;
+            pub const FIELD: $crate::typed::field::Field<Self> = $crate::typed::field::Field::ROOT;
 
             /// Views `json` as this message. A value of another type reads as empty.
             #[inline]
@@ -37,17 +37,17 @@ macro_rules! view {
             )*
         }
 
-        impl<'a> $crate::typed::FromJson<'a> for $name<'a> {
+        impl<'a> $crate::typed::values::FromJson<'a> for $name<'a> {
             #[inline]
             fn from_json(json: &'a serde_json::Value) -> Self {
                 Self(json)
             }
         }
 
-        impl<'a> $crate::typed::Field<$name<'a>> {
+        impl<'a> $crate::typed::field::Field<$name<'a>> {
             $(
                 #[inline]
-                pub const fn $method(self) -> $crate::typed::Field<$type> {
+                pub const fn $method(self) -> $crate::typed::field::Field<$type> {
                     self.child($json)
                 }
             )*

@@ -16,7 +16,7 @@ view! {
 
 view! {
     IPAddress;
-    metadata "metadata": meta_v1::ObjectMeta<'a>,
+    metadata "metadata": super::meta_v1::ObjectMeta<'a>,
     spec "spec": IPAddressSpec<'a>,
 }
 kind! {
@@ -31,7 +31,7 @@ view! {
 
 view! {
     Ingress;
-    metadata "metadata": meta_v1::ObjectMeta<'a>,
+    metadata "metadata": super::meta_v1::ObjectMeta<'a>,
     spec "spec": IngressSpec<'a>,
     status "status": IngressStatus<'a>,
 }
@@ -42,13 +42,13 @@ kind! {
 
 view! {
     IngressBackend;
-    resource "resource": core_v1::TypedLocalObjectReference<'a>,
+    resource "resource": super::core_v1::TypedLocalObjectReference<'a>,
     service "service": IngressServiceBackend<'a>,
 }
 
 view! {
     IngressClass;
-    metadata "metadata": meta_v1::ObjectMeta<'a>,
+    metadata "metadata": super::meta_v1::ObjectMeta<'a>,
     spec "spec": IngressClassSpec<'a>,
 }
 kind! {

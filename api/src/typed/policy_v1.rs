@@ -4,7 +4,7 @@ use super::prelude::*;
 
 view! {
     PodDisruptionBudget;
-    metadata "metadata": meta_v1::ObjectMeta<'a>,
+    metadata "metadata": super::meta_v1::ObjectMeta<'a>,
     spec "spec": PodDisruptionBudgetSpec<'a>,
     status "status": PodDisruptionBudgetStatus<'a>,
 }
@@ -16,7 +16,7 @@ kind! {
 view! {
     PodDisruptionBudgetSpec;
     min_available "minAvailable": IntOrString<'a>,
-    selector "selector": meta_v1::LabelSelector<'a>,
+    selector "selector": super::meta_v1::LabelSelector<'a>,
     max_unavailable "maxUnavailable": IntOrString<'a>,
     unhealthy_pod_eviction_policy "unhealthyPodEvictionPolicy": &'a str,
 }
@@ -29,5 +29,5 @@ view! {
     current_healthy "currentHealthy": Option<i64>,
     desired_healthy "desiredHealthy": Option<i64>,
     expected_pods "expectedPods": Option<i64>,
-    conditions "conditions": List<'a, meta_v1::Condition<'a>>,
+    conditions "conditions": List<'a, super::meta_v1::Condition<'a>>,
 }

@@ -4,12 +4,12 @@ use super::prelude::*;
 
 view! {
     AggregationRule;
-    cluster_role_selectors "clusterRoleSelectors": List<'a, meta_v1::LabelSelector<'a>>,
+    cluster_role_selectors "clusterRoleSelectors": List<'a, super::meta_v1::LabelSelector<'a>>,
 }
 
 view! {
     ClusterRole;
-    metadata "metadata": meta_v1::ObjectMeta<'a>,
+    metadata "metadata": super::meta_v1::ObjectMeta<'a>,
     rules "rules": List<'a, PolicyRule<'a>>,
     aggregation_rule "aggregationRule": AggregationRule<'a>,
 }
@@ -20,7 +20,7 @@ kind! {
 
 view! {
     ClusterRoleBinding;
-    metadata "metadata": meta_v1::ObjectMeta<'a>,
+    metadata "metadata": super::meta_v1::ObjectMeta<'a>,
     subjects "subjects": List<'a, Subject<'a>>,
     role_ref "roleRef": RoleRef<'a>,
 }
@@ -40,7 +40,7 @@ view! {
 
 view! {
     Role;
-    metadata "metadata": meta_v1::ObjectMeta<'a>,
+    metadata "metadata": super::meta_v1::ObjectMeta<'a>,
     rules "rules": List<'a, PolicyRule<'a>>,
 }
 kind! {
@@ -50,7 +50,7 @@ kind! {
 
 view! {
     RoleBinding;
-    metadata "metadata": meta_v1::ObjectMeta<'a>,
+    metadata "metadata": super::meta_v1::ObjectMeta<'a>,
     subjects "subjects": List<'a, Subject<'a>>,
     role_ref "roleRef": RoleRef<'a>,
 }

@@ -4,7 +4,7 @@ use super::prelude::*;
 
 view! {
     PriorityClass;
-    metadata "metadata": meta_v1::ObjectMeta<'a>,
+    metadata "metadata": super::meta_v1::ObjectMeta<'a>,
     value "value": Option<i64>,
     global_default "globalDefault": bool,
     description "description": &'a str,

@@ -13,7 +13,7 @@ view! {
 
 view! {
     PodGroup;
-    metadata "metadata": meta_v1::ObjectMeta<'a>,
+    metadata "metadata": super::meta_v1::ObjectMeta<'a>,
     spec "spec": PodGroupSpec<'a>,
     status "status": PodGroupStatus<'a>,
 }
@@ -59,7 +59,7 @@ view! {
 
 view! {
     PodGroupStatus;
-    conditions "conditions": List<'a, meta_v1::Condition<'a>>,
+    conditions "conditions": List<'a, super::meta_v1::Condition<'a>>,
     resource_claim_statuses "resourceClaimStatuses": List<'a, PodGroupResourceClaimStatus<'a>>,
 }
 

@@ -4,7 +4,7 @@ use super::prelude::*;
 
 view! {
     CSINode;
-    metadata "metadata": meta_v1::ObjectMeta<'a>,
+    metadata "metadata": super::meta_v1::ObjectMeta<'a>,
     spec "spec": CSINodeSpec<'a>,
 }
 kind! {
@@ -27,14 +27,14 @@ view! {
 
 view! {
     StorageClass;
-    metadata "metadata": meta_v1::ObjectMeta<'a>,
+    metadata "metadata": super::meta_v1::ObjectMeta<'a>,
     provisioner "provisioner": &'a str,
     parameters "parameters": Map<'a, &'a str>,
     reclaim_policy "reclaimPolicy": ReclaimPolicy,
     mount_options "mountOptions": List<'a, &'a str>,
     allow_volume_expansion "allowVolumeExpansion": Option<bool>,
     volume_binding_mode "volumeBindingMode": &'a str,
-    allowed_topologies "allowedTopologies": List<'a, core_v1::TopologySelectorTerm<'a>>,
+    allowed_topologies "allowedTopologies": List<'a, super::core_v1::TopologySelectorTerm<'a>>,
 }
 kind! {
     StorageClass, "storage.k8s.io/v1",

@@ -101,10 +101,8 @@ fn dependency_lines(manifest: &Path, dev: bool) -> Vec<(String, String)> {
         } else if section.ends_with("dependencies")
             && (dev || !section.ends_with("dev-dependencies"))
             && !line.starts_with('#')
-        {
-            if let Some(end) = line.find(['.', '=', ' ']) {
+ && let Some(end) = line.find(['.', '=', ' ']) {
                 found.push((line[..end].to_owned(), line.to_owned()));
-            }
         }
     }
     found

@@ -68,15 +68,16 @@ pub fn generate() -> BTreeMap<String, String> {
         messages.keys().filter(|full| is_kind(full)).map(|full| (*full).to_owned()).collect();
     let mut views = BTreeMap::new();
     while let Some(full) = pending.pop() {
-        if !views.contains_key(&full) {
-            let mut contained = BTreeSet::new();
-            let mut text = view(&messages, &full, &mut contained);
-            if is_kind(&full) {
-                text += &constants(&kinds, &full);
-            }
-            views.insert(full, text);
-            pending.extend(contained);
+        if views.contains_key(&full) {
+            continue;
         }
+        let mut contained = BTreeSet::new();
+        let mut text = view(&messages, &full, &mut contained);
+        if is_kind(&full) {
+            text += &constants(&kinds, &full);
+        }
+        views.insert(full, text);
+        pending.extend(contained);
     }
 
     let mut files: BTreeMap<String, String> = BTreeMap::new();
@@ -138,9 +139,11 @@ fn view(messages: &Messages<'_>, full: &str, contained: &mut BTreeSet<String>) -
     for (field, field_type) in flattened(messages, full) {
         let rust_type =
             enum_of(name, field).unwrap_or_else(|| rust_type(full, field_type, contained));
-        let start = format!("    {} {field:?}:", method_name(field));
-        let separator = if start.len() + rust_type.len() + 2 > 100 { "\n        " } else { " " };
-        text += &format!("{start}{separator}{rust_type},\n");
+        let parts = [method_name(field), format!("{field:?}:"), format!("{rust_type},")];
+        let line = parts.join(" ");
+        text += &format!("    {}
+", if line.len() <= 96 { line } else { parts.join("
+        ") });
     }
     text + "}\n"
 }
@@ -177,7 +180,7 @@ fn rust_type(owner: &str, field_type: &str, contained: &mut BTreeSet<String>) ->
             let path = if module == split(owner).0 {
                 format!("{name}<'a>")
             } else {
-                format!("{module}::{name}<'a>")
+                format!("super::{module}::{name}<'a>")
             };
             contained.insert(full);
             return path;
