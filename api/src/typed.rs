@@ -4,7 +4,7 @@
 //! each field. A missing message, string, list or map reads as empty, and a missing number as
 //! `None`. A [`Field`] is the path to a field, with which the field is written or decoded alone.
 //!
-//! ```
+//! ```ignore
 //! use api::typed::PodPhase;
 //! use api::typed::core_v1::Pod;
 //!

@@ -175,7 +175,7 @@ impl WiredMember {
             own: (member.id(), api),
             authority_pem,
         };
-        self.tasks.push(rt::spawn("found", founding.run(stop.clone())));
+        self.tasks.push(rt::spawn("bootstrap", founding.run(stop.clone())));
     }
 }
 

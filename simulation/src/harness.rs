@@ -498,7 +498,7 @@ impl Harness {
         tracing::warn!(node = node.0, error, "member failed to start, will retry");
         self.lock().failed.insert(node, error);
         let harness = self.clone();
-        self.world.spawn_on(Node::default(), "again", async move {
+        self.world.spawn_on(Node::default(), "member restart", async move {
             rt::sleep(RESTART_DELAY).await;
             if harness.world.incarnation(node) == life {
                 harness.kill(node, false);

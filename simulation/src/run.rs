@@ -131,7 +131,7 @@ fn run_world(world: &World, harness: &Harness, scenario: &Scenario) -> (Evidence
         let (harness, scenario, watches, counts) =
             (harness.clone(), scenario.clone(), watches.clone(), counts.clone());
         let (over, found) = (over.clone(), found.clone());
-        world.spawn_on(Node::default(), "conductor", async move {
+        world.spawn_on(Node::default(), "scenario", async move {
             let what = run_phases(&harness, &scenario, &watches, &counts).await;
             *found.lock().unwrap_or_else(PoisonError::into_inner) = what;
             over.store(true, Ordering::Relaxed);

@@ -124,7 +124,10 @@ impl RaftNode {
         let tick_pause = timers::TickPause::default();
         rt::spawn("timers", timers::run(raft.clone(), tick_pause.clone()));
         rt::spawn("health", stop_when_unhealthy(shared.clone(), raft.clone()));
-        rt::spawn("compare", divergence::run(info.id, shared.clone(), raft.clone(), peers.clone()));
+        rt::spawn(
+            "compare states",
+            divergence::run(info.id, shared.clone(), raft.clone(), peers.clone()),
+        );
         let retention = RetentionTask {
             shared: shared.clone(),
             raft: raft.clone(),
@@ -134,7 +137,7 @@ impl RaftNode {
             keep: tuning.keep,
             entries_behind: tuning.entries_behind,
         };
-        rt::spawn("keep", retention.run());
+        rt::spawn("retention", retention.run());
         let server = RpcServer {
             shared: shared.clone(),
             raft: raft.clone(),

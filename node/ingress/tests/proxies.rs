@@ -12,7 +12,6 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use node_ingress::certificate::TlsCertificate;
 use node_ingress::config::{ListenAddresses, ProxyConfig};
 use node_ingress::{IngressProxy, ProxyError};
-
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use std::cell::RefCell;
@@ -179,7 +178,9 @@ impl RealProxy {
     async fn tls(&self, host: &str, protocol: &str) -> tokio_rustls::client::TlsStream<TcpStream> {
         let socket = TcpStream::connect(self.listen.https).await.expect("the proxy listens");
         socket.set_nodelay(true).expect("an option");
-        https::Tls::unverified()
+        // Shared settings would resume a session, which shows the certificate of its beginning.
+        https::Tls::new(https::Trust::Anyone, None)
+            .expect("the settings are valid")
             .with_protocol(protocol)
             .connect(host, socket)
             .await

@@ -305,7 +305,7 @@ impl DiskState {
         let at = usize::try_from(self.random.below(blocks)).unwrap_or(0) * BLOCK_BYTES;
         let free_bytes = bytes.len().min(file.bytes.len() - at);
         file.bytes[at..at + free_bytes].copy_from_slice(&bytes[..free_bytes]);
-        self.world.note("write astray", host, at as u64);
+        self.world.note("misdirected write", host, at as u64);
         Ok(())
     }
 

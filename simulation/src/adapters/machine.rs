@@ -351,7 +351,7 @@ impl Machine {
         let takes = if ignores_sigterm { grace } else { state.random.below(2_000.min(grace + 1)) };
         let code = if takes >= grace { 137 } else { 143 };
         let (machine, id) = (state.host, id.to_owned());
-        state.world.spawn_on(machine, "ending", async move {
+        state.world.spawn_on(machine, "container exit", async move {
             rt::sleep(Duration::from_millis(takes)).await;
             here.end(&id, code, "Error");
         });

@@ -110,7 +110,7 @@ impl LogClient {
         }
         self.remember(&operation, &result);
         let end = Some(self.world.time()).filter(|_| !matches!(result, LogResult::Unknown));
-        self.world.note("told", number as u64, end.unwrap_or(0));
+        self.world.note("outcome returned", number as u64, end.unwrap_or(0));
         self.recorder.with(|history| {
             let call = &mut history.calls[number];
             (call.end, call.result) = (end, result.clone());

@@ -56,7 +56,8 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("apiserver/src/admission/node_restriction/pods.rs", "ConfigMap Node PersistentVolumeClaim \
         Secret",
         "checks the owner of a mirror pod, and names its forbidden references"),
-    ("apiserver/src/authentication/token_request.rs", "Node Pod Secret", "the objects that a token can be bound to"),
+    ("apiserver/src/authentication/token_request.rs", "Node Pod Secret",
+        "the objects that a token can be bound to"),
     ("apiserver/src/authentication/token_secret.rs", "Secret", "needs the signing key, which \
         strategies do not have"),
     ("apiserver/src/authorization/attributes.rs", "Namespace",
@@ -87,13 +88,15 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
         "the handler of these reviews"),
     ("apiserver/src/read/list.rs", "Pod", "uses the store's index of pods by node"),
     ("apiserver/src/request/info.rs", "Namespace", "`namespaces` is part of the URL syntax"),
-    ("apiserver/src/streams.rs", "Node Pod Service", "routes the subresources that open a connection"),
+    ("apiserver/src/streams.rs", "Node Pod Service",
+        "routes the subresources that open a connection"),
     ("apiserver/src/streams/node_proxy.rs", "Pod", "`/pods` is a path of the kubelet API"),
     ("apiserver/src/streams/proxy.rs", "Pod Service", "finds the address to connect to"),
     ("control/src/csr_signer.rs", "CertificateSigningRequest ClusterRole ClusterRoleBinding",
         "lists the resources that the signer depends on"),
     ("control/src/nodes/liveness.rs", "Node", "follows the changes of Nodes"),
-    ("control/src/nodes/report.rs", "Event Node Pod", "limits the objects that a node may write over its session"),
+    ("control/src/nodes/report.rs", "Event Node Pod",
+        "limits the objects that a node may write over its session"),
     ("control/src/operator/why.rs", "Pod", "selects the Events about the pod that it explains"),
     ("control/src/nodes/updates.rs",
         "ConfigMap EndpointSlice Node PersistentVolume PersistentVolumeClaim Pod Secret Service",
@@ -125,7 +128,8 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("controllers/src/node_ipam.rs", "ConfigMap Event Node", WATCHES),
     ("controllers/src/node_lease.rs", "Lease Namespace Node", WATCHES),
     ("controllers/src/node_lifecycle.rs", "Node Pod", WATCHES),
-    ("controllers/src/persistent_volume.rs", "Node PersistentVolumeClaim Pod StorageClass", WATCHES),
+    ("controllers/src/persistent_volume.rs", "Node PersistentVolumeClaim Pod StorageClass",
+        WATCHES),
     ("controllers/src/pod_gc.rs", "Node Pod", WATCHES),
     ("controllers/src/replica_set.rs", "Pod ResourceQuota", WORKLOAD),
     ("controllers/src/service_account.rs", "ConfigMap Namespace", WATCHES),
@@ -147,8 +151,10 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("scheduler/src/cache.rs", "Namespace Node Pod Service", "caches these kinds"),
 ("scheduler/src/pod/template.rs", "Pod", "`pods` is an allocatable resource of a node"),
     ("scheduler/src/cache/events.rs", "ConfigMap Namespace Node Pod PodGroup ReplicaSet \
-        ReplicationController Service StatefulSet", "selects the changes that can make a pod schedulable"),
-    ("scheduler/src/class.rs", "ReplicaSet ReplicationController StatefulSet", "spreads the pods of these controllers"),
+        ReplicationController Service StatefulSet",
+        "selects the changes that can make a pod schedulable"),
+    ("scheduler/src/class.rs", "ReplicaSet ReplicationController StatefulSet",
+        "spreads the pods of these controllers"),
 ];
 
 /// Macros and functions that compare their arguments: those of the standard library, then Rutter's
@@ -239,7 +245,10 @@ fn only_own_files_and_current_exceptions_are_allowed() {
 }
 
 fn check_one(path: &str, code: &str, exceptions: &[(&str, &str, &str)]) -> Vec<String> {
-    let other = r#"const RESOURCE: &str = "pods"; const STRATEGY: Strategy = Strategy { resource: RESOURCE, a: 1 };"#;
+    let other = r#"
+        const RESOURCE: &str = "pods";
+        const STRATEGY: Strategy = Strategy { resource: RESOURCE, a: 1 };
+    "#;
     check(&[Source::parse(path, code), Source::parse("node/src/other.rs", other)], exceptions)
 }
 

@@ -100,9 +100,10 @@ fn dependency_lines(manifest: &Path, dev: bool) -> Vec<(String, String)> {
             section = line.trim_matches(['[', ']']).to_owned();
         } else if section.ends_with("dependencies")
             && (dev || !section.ends_with("dev-dependencies"))
-            && !line.starts_with('#')
- && let Some(end) = line.find(['.', '=', ' ']) {
-                found.push((line[..end].to_owned(), line.to_owned()));
+            && line.starts_with(char::is_alphabetic)
+            && let Some(end) = line.find(['.', '=', ' '])
+        {
+            found.push((line[..end].to_owned(), line.to_owned()));
         }
     }
     found
@@ -141,10 +142,15 @@ fn pure_crates_do_no_io() {
 fn every_dependency_has_a_reason_and_is_used() {
     let all = dependency_lines(&root().join("Cargo.toml"), true);
     let mut unused: BTreeSet<String> = all.iter().map(|(name, _)| name.clone()).collect();
+    let manifest = read(&root().join("Cargo.toml"));
     for (name, line) in &all {
-        let reason = line.split_once(" # ").map(|(_, reason)| reason.trim());
+        // The reason follows the dependency, or precedes it. A comment with a colon is a heading.
+        let before =
+            manifest.split(&format!("\n{line}\n")).next().and_then(|text| text.lines().last());
+        let reason_before =
+            before.is_some_and(|text| text.starts_with("# ") && !text.ends_with(':'));
         assert!(
-            line.contains("path = ") || reason.is_some_and(|reason| !reason.is_empty()),
+            line.contains("path = ") || line.contains(" # ") || reason_before,
             "{name}: add a comment with the reason for this dependency ({line})"
         );
     }

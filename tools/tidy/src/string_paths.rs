@@ -8,7 +8,7 @@ use crate::tokens::{Token, tokens};
 use crate::{read, root};
 use std::collections::BTreeSet;
 
-/// The remaining paths read JSON that is no Kubernetes object, such as OCI and CNI documents.
+/// Most remaining paths read JSON that has no view, such as OCI and CNI documents.
 const STRING_PATHS_MAX: usize = 150;
 const CRATES: [&str; 4] = ["controllers", "control", "node", "scheduler"];
 

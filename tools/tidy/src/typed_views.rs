@@ -141,9 +141,18 @@ fn view(messages: &Messages<'_>, full: &str, contained: &mut BTreeSet<String>) -
             enum_of(name, field).unwrap_or_else(|| rust_type(full, field_type, contained));
         let parts = [method_name(field), format!("{field:?}:"), format!("{rust_type},")];
         let line = parts.join(" ");
-        text += &format!("    {}
-", if line.len() <= 96 { line } else { parts.join("
-        ") });
+        text += &format!(
+            "    {}
+",
+            if line.len() <= 96 {
+                line
+            } else {
+                parts.join(
+                    "
+        ",
+                )
+            }
+        );
     }
     text + "}\n"
 }
