@@ -9,9 +9,13 @@ use hyper_util::client::legacy::connect::{HttpConnector, proxy::Tunnel};
 use hyper_util::client::legacy::{self, Error};
 use hyper_util::client::proxy::matcher::Matcher;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
+use std::time::Duration;
 
-/// The most idle connections to one server. hyper closes each after 90 seconds.
+/// The most idle connections to one server.
 const IDLE_CONNECTIONS_MAX: usize = 16;
+/// Shorter than the timeouts of common servers and firewalls. A request fails if the server closes
+/// its connection at the same moment.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// Sends requests to `https` and `http` URLs.
 pub struct Client {
@@ -28,6 +32,7 @@ impl Client {
         tcp.enforce_http(false);
         let direct = legacy::Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
+            .pool_idle_timeout(IDLE_TIMEOUT)
             .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
             .build(HttpsConnector::from((tcp, tls.0.clone())));
         Self { tls, proxies: None, direct }

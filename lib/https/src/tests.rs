@@ -97,11 +97,15 @@ async fn a_server_behind_a_proxy_is_trusted_only_with_its_authority() {
 }
 
 #[tokio::test]
-async fn a_missing_bundle_of_the_machine_is_skipped() {
+async fn a_private_authority_of_the_machine_is_trusted_and_a_missing_bundle_is_skipped() {
+    let (address, certificate) = server().await;
     let directory = tempfile::tempdir().expect("a directory");
     let bundles = ["missing.crt", "ca.crt"].map(|name| directory.path().join(name));
-    std::fs::write(&bundles[1], server().await.1).expect("a write");
+    std::fs::write(&bundles[1], certificate).expect("a write");
     assert_eq!(machine::roots(&bundles).len(), 1);
+
+    let tls = Tls::with_bundles(Trust::Machine, None, || bundles.to_vec()).expect("settings");
+    assert_eq!(get(&Client::new(tls), &format!("https://{address}/")).await, Some("1".into()));
 }
 
 #[tokio::test]

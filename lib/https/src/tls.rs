@@ -6,6 +6,7 @@ use rustls::pki_types::pem::{self, PemObject as _};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
 use std::io;
+use std::path::PathBuf;
 use std::sync::{Arc, LazyLock};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
@@ -51,13 +52,22 @@ impl Tls {
     /// # Errors
     /// If the given CAs or the identity are not usable.
     pub fn new(trust: Trust<'_>, identity: Option<Identity<'_>>) -> Result<Self, TlsError> {
+        Self::with_bundles(trust, identity, machine::bundles)
+    }
+
+    /// `bundles` lists the files with the CAs of this machine.
+    pub(crate) fn with_bundles(
+        trust: Trust<'_>,
+        identity: Option<Identity<'_>>,
+        bundles: impl FnOnce() -> Vec<PathBuf>,
+    ) -> Result<Self, TlsError> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let algorithms = provider.signature_verification_algorithms;
         let builder =
             ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
         let builder = match trust {
             Trust::Authorities(pem) => builder.with_root_certificates(authorities(pem)?),
-            Trust::Machine => match machine::roots(&machine::bundles()) {
+            Trust::Machine => match machine::roots(&bundles()) {
                 roots if roots.is_empty() => builder.with_webpki_roots(),
                 roots => builder.with_root_certificates(roots),
             },
