@@ -110,7 +110,7 @@ fn failover() {
     let found = bench(&["failover", "--kills", "1", "--writers", "4", "--api-port", "16643"]);
     assert_numbers(
         &found,
-        &["kills", "acknowledged", "lost", "events", "events_missed", "events_twice"],
+        &["kills", "acknowledged", "lost", "events", "events_missed", "events_repeated"],
     );
     assert_numbers(&found, &["gap_ms_median", "gap_ms_longest"]);
     assert_eq!((&found["lost"], &found["events_in_order"]), (&0.into(), &true.into()), "{found}");

@@ -24,7 +24,7 @@ fn run_failover(port: &str, victim: &str, kills: u64) {
     assert!(number("acknowledged") > 500, "writers wrote: {found}");
     assert_eq!((number("lost"), number("applied_twice")), (0, 0), "{found}");
     assert_eq!(found["inconsistent_responses"], serde_json::json!([]), "{found}");
-    assert_eq!((number("events_missed"), number("events_twice")), (0, 0), "{found}");
+    assert_eq!((number("events_missed"), number("events_repeated")), (0, 0), "{found}");
     for name in ["events_in_order", "hashes_equal", "replays_equal"] {
         assert_eq!(found[name], true, "{name}: {found}");
     }

@@ -229,7 +229,7 @@ def dns_rows():
 
 def failover_rows():
     found = run("bench", "failover", "--kills", "10")
-    wrong = found["events_missed"] + found["events_twice"]
+    wrong = found["events_missed"] + found["events_repeated"]
     verdict = "; ".join(
         [
             aim("nothing lost, nothing twice", wrong, wrong + found["lost"] == 0),

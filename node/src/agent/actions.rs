@@ -155,6 +155,7 @@ pub(crate) async fn perform(
     request: ActionRequest,
 ) -> ActionResult {
     let result = dispatch(&interfaces, &request).await;
+    tracing::debug!(?result, "finished");
     if let Some(event) = result.failure_event() {
         request.record_event(event);
     }

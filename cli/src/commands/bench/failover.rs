@@ -153,7 +153,7 @@ async fn evaluate(
         "objects_stored": stored.len(), "lost": lost, "applied_twice": twice,
         "inconsistent_responses": impossible, "events": seen.len(),
         "events_missed": stored.keys().filter(|name| !added.contains_key(*name)).count(),
-        "events_twice": added.values().filter(|times| **times > 1).count(),
+        "events_repeated": added.values().filter(|times| **times > 1).count(),
         "events_in_order": seen.windows(2).all(|pair| pair[0].0 < pair[1].0),
         "gap_ms_median": gaps.get(gaps.len() / 2), "gap_ms_longest": gaps.last(),
     }))
