@@ -105,8 +105,8 @@ mod tests {
                 {"id": 4, "name": "m4", "voter": false},
             ],
         });
-        let want = "membership (index 3, term 2) T\n  the members are m1 (id 1), m4 (id 4, without \
-            a vote)\n";
+        let want = "membership (index 3, term 2) T\n  the members are m1 (id 1), m4 (id 4, not \
+            a voter)\n";
         assert_eq!(super::format_entry(&entry), want);
     }
 }
