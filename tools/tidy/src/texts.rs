@@ -35,6 +35,7 @@ fn every_file_says_what_it_is_for() {
 #[test]
 fn the_project_speaks_only_of_itself() {
     let here = root().canonicalize().expect("the clone is there");
+    // These markers of unfinished work are what this test searches for.
     let mut words = vec!["TODO".to_owned(), "FIXME".to_owned()];
     // No text may name the clone's path. A short path such as `/src` could match by chance, so it
     // is not checked.
