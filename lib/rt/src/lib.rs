@@ -1,7 +1,9 @@
 //! Clock, random numbers and task spawning. In production they come from tokio and the operating
 //! system; in a simulation, from the current thread's `World`. Other crates must use these
-//! functions, so that simulations are deterministic.
+//! functions, so that simulations are deterministic. `fair` shares limits between the tasks of
+//! different clients.
 #![warn(missing_docs)]
+pub mod fair;
 pub mod process;
 mod race;
 mod runtime;
