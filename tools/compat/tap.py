@@ -4,6 +4,7 @@ lines with the reason. Exits with 1 if any step failed. Standard library only.""
 import contextlib
 import os
 import sys
+import threading
 import time
 import traceback
 
@@ -63,4 +64,10 @@ def eventually(what, check, seconds=30.0):
 
 def done():
     """Exits with 1 if any step failed."""
-    sys.exit(1 if FAILED else 0)
+    code = 1 if FAILED else 0
+    if threading.active_count() == 1:
+        sys.exit(code)
+    # Some threads of the clients cannot be stopped, such as a candidate of a leader election.
+    # Python can abort if one of them runs while the interpreter shuts down, so skip that.
+    sys.stdout.flush()
+    os._exit(code)
