@@ -10,19 +10,17 @@ CASES ?= 100000
 TARGET := $(shell tools/scripts/target)
 export CARGO_TARGET_DIR := $(TARGET)
 
-.PHONY: help build release up quick test compat check bench simulate scheduler-equality fuzz
+.PHONY: help build release up quick test-build test compat check bench simulate scheduler-equality fuzz
 .PHONY: cgroup2 install uninstall package package-test clean
 
 help:          ## list the targets
 	@grep -E '^[a-z0-9-]+: .*##' $(MAKEFILE_LIST) | \
 	  sed -E 's/^([a-z0-9-]+):.*## /  make \1\t/' | expand -t 27
 
-# The tests need the feature. With it, this build and theirs share the compiled crates. The program
-# never injects a bug.
 build:
 	@tools/scripts/install build
 	@echo "building rutter (the first time takes several minutes on two cores)"
-	@cargo build --locked -p rutter-cli --features model/injected-bugs
+	@cargo build --locked -p rutter-cli
 
 release:
 	@tools/scripts/install build
@@ -37,11 +35,14 @@ quick:         ## check the rules of the codebase, and run the tests that start 
 	@tools/scripts/install quick
 	@tools/scripts/test --quick $(T)
 
-test:          ## run all tests, or with T=name those whose name contains it
+test-build:    ## build the tests, and the program that they start
 	@tools/scripts/install test
+	@cargo test --locked --workspace --no-run --lib --bins --tests
+
+test: test-build ## run all tests, or with T=name those whose name contains it
 	@tools/scripts/test $(T)
 
-compat: build  ## test stock clients, such as kubectl and helm; select with SUITES="helm node"
+compat: test-build ## test stock clients and compare with real peers; select with SUITES="helm node"
 	@tools/scripts/install compat
 	@tools/scripts/compat $(SUITES)
 
