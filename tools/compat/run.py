@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """Runs the suites in sequence against one cluster and prints a summary. A suite prints `ok STEP`
 and `not ok STEP`; a step that is listed in expected.tsv may fail, and must be removed from it once
-it passes. Standard library only."""
+it passes. A suite that cannot run prints `SKIPPED REASON`, which is a failure if CI is set.
+Standard library only."""
 
 import argparse
 import json
@@ -169,10 +170,15 @@ def main():
         }
         result |= counts
         bad += counts["failed"] + counts["unexpected"] + (not result["steps"])
+        if os.environ.get("CI"):
+            bad += counts["skipped"]
         text = ", ".join(
             f"{count} {outcome}" for outcome, count in counts.items() if count or outcome == "ok"
         )
         print(f"{name}: {text} ({result['seconds']:.0f} s)")
+        for step in result["steps"]:
+            if step["outcome"] not in ("ok", "expected"):
+                print(f"  {step['outcome']}: {step['step']}")
     if arguments.json == "-":
         print(json.dumps(results))
     elif arguments.json:

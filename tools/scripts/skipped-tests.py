@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """skipped-tests.py JUNIT: copies nextest's output from standard input, and inserts before its
 summary the tests that this machine could not run. Such a test passes and prints `SKIPPED: reason`,
-or `SKIPPED what: reason` if it leaves out one step."""
+or `SKIPPED what: reason` if it leaves out one step. If CI is set, a test that could not use
+containerd fails the run."""
 
 import os
 import re
@@ -24,6 +25,7 @@ def main():
             summary = line + sys.stdin.read()
         else:
             print(line, end="", flush=True)
+    lines = []
     if os.path.exists(sys.argv[1]):
         lines = sorted(skipped(sys.argv[1]))
         print(
@@ -34,6 +36,8 @@ def main():
             sep="\n",
         )
     print(summary, end="")
+    if os.environ.get("CI") and any("containerd" in line for line in lines):
+        sys.exit("CI must run the tests that need containerd: see the skipped tests above")
 
 
 main()
