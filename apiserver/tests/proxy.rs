@@ -18,7 +18,7 @@ use tokio::io::AsyncWriteExt as _;
 use tokio_tungstenite::tungstenite::Message;
 
 /// Each pod port is a web server that echoes its request, with TLS on 8443. Port 7 echoes raw
-/// bytes.
+/// bytes, and port 1 is closed on the pod's address.
 struct WebNode;
 
 impl Nodes for WebNode {
@@ -29,10 +29,13 @@ impl Nodes for WebNode {
     ) -> BoxFuture<'static, Result<Box<dyn Duplex>, api::status::Status>> {
         async move {
             let (ours, mut theirs) = tokio::io::duplex(64 * 1024);
-            let StreamKind::Forward { port } = stream.what else {
+            let (StreamKind::Forward { port } | StreamKind::Proxy { port }) = stream.what else {
                 theirs.write_all(format!("{:?}", stream.what).as_bytes()).await.expect("written");
                 return Ok(Box::new(ours) as Box<dyn Duplex>);
             };
+            if stream.what == (StreamKind::Proxy { port: 1 }) {
+                return Err(api::status::Status::internal("connection refused"));
+            }
             rt::spawn("web", async move {
                 if port == 7 {
                     let (mut read, mut write) = tokio::io::split(theirs);
@@ -200,6 +203,13 @@ async fn requests_reach_the_selected_port() {
             (&json!(method), &json!("words"), &json!("mine"), &json!(false))
         );
     }
+}
+
+#[tokio::test]
+async fn a_closed_port_is_unavailable() {
+    let reply = ask(&server().await, "GET", &format!("{NAMESPACE}/pods/p:1/proxy/"), &[], "").await;
+    assert_eq!(reply.code, 503, "{}", reply.body);
+    assert!(reply.body.contains("error trying to reach service: "), "{}", reply.body);
 }
 
 #[tokio::test]

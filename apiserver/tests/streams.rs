@@ -48,7 +48,7 @@ impl Nodes for ScriptedNode {
                     });
                     return Ok(Box::new(ours) as Box<dyn Duplex>);
                 }
-                StreamKind::Forward { .. } => {
+                StreamKind::Forward { .. } | StreamKind::Proxy { .. } => {
                     rt::spawn("port", async move {
                         let (mut read, mut write) = tokio::io::split(theirs);
                         let _ = tokio::io::copy(&mut read, &mut write).await;

@@ -187,6 +187,11 @@ impl Agent {
         })
     }
 
+    fn serve_streams(&self, session: link::session::Session) -> rt::JoinHandle<()> {
+        let (runtime, ip) = (self.interfaces.runtime.clone(), self.machine.ip.clone());
+        rt::spawn("streams", crate::streams::serve(session, runtime, ip))
+    }
+
     /// Keeps a session with the leader, and reconnects whenever the session ends.
     async fn connect(
         &self,
@@ -206,10 +211,7 @@ impl Agent {
             let ended = match dialled {
                 Ok(session) => {
                     let _ = events.send(LoopEvent::Offline(OfflineEvent::MemberAnswered));
-                    let streams = rt::spawn(
-                        "streams",
-                        crate::streams::serve(session.clone(), self.interfaces.runtime.clone()),
-                    );
+                    let streams = self.serve_streams(session.clone());
                     if let Some(renewal) = self.renewal.clone() {
                         // This task ends with the session.
                         rt::spawn("certificate", renewal.run(session.clone()));

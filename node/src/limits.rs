@@ -125,6 +125,8 @@ pub const STREAM_HEAD_WAIT: Duration = Duration::from_secs(10);
 /// A stream on which no byte moves for this long is ended (kubelet's
 /// `streamingConnectionIdleTimeout`).
 pub const STREAM_IDLE_MAX: Duration = Duration::from_secs(4 * 3_600);
+/// How long a port of a pod may take to accept a forwarded connection.
+pub const FORWARD_CONNECT_WAIT: Duration = Duration::from_secs(5);
 /// How long a client may keep sending after a forwarded port has closed its side.
 pub const STREAM_LINGER: Duration = Duration::from_secs(10);
 /// The intervals at which a followed log is polled for new lines, and its container for its state.

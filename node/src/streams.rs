@@ -6,8 +6,8 @@ mod log_follow;
 mod log_text;
 mod target;
 
-use crate::limits::{STREAM_HEAD_WAIT, STREAMS_MAX};
-use crate::runtime::{BoxDuplex, ExecSpec, Runtime, RuntimeError};
+use crate::limits::{FORWARD_CONNECT_WAIT, STREAM_HEAD_WAIT, STREAMS_MAX};
+use crate::runtime::{BoxDuplex, ExecSpec, Runtime, RuntimeError, SandboxView};
 use futures::future::{Either, select};
 use link::error::LinkError;
 use link::message::{NodeStream, StreamReply};
@@ -16,15 +16,17 @@ use model::revision::Millis;
 use std::sync::Arc;
 use std::time::Duration;
 use target::{Target, refuse};
+use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 
 /// Serves each stream in its own task until the session ends. A followed log ends when the member
-/// closes its side of the stream.
-pub async fn serve(session: Session, runtime: Arc<dyn Runtime>) {
+/// closes its side of the stream. `host_ip` is the address of the pods that have none of their own.
+pub async fn serve(session: Session, runtime: Arc<dyn Runtime>, host_ip: String) {
     let permits = Arc::new(Semaphore::new(STREAMS_MAX));
     while let Ok((mut sender, receiver)) = session.accept().await {
         let permit = permits.clone().try_acquire_owned();
         let (runtime, session) = (runtime.clone(), session.clone());
+        let host_ip = host_ip.clone();
         rt::spawn("stream", async move {
             let Ok(_permit) = permit else {
                 let message = format!(
@@ -32,7 +34,7 @@ pub async fn serve(session: Session, runtime: Arc<dyn Runtime>) {
                 );
                 return reject(&mut sender, &StreamReply::Refused { code: 503, message }).await;
             };
-            let answer = std::pin::pin!(serve_stream(sender, receiver, runtime));
+            let answer = std::pin::pin!(serve_stream(sender, receiver, runtime, host_ip));
             // Release the stream's resources when its session closes.
             if let Either::Right(_) = select(answer, std::pin::pin!(session.closed())).await {
                 tracing::debug!("stream cancelled because its session closed");
@@ -41,7 +43,12 @@ pub async fn serve(session: Session, runtime: Arc<dyn Runtime>) {
     }
 }
 
-async fn serve_stream(mut sender: Sender, mut receiver: Receiver, runtime: Arc<dyn Runtime>) {
+async fn serve_stream(
+    mut sender: Sender,
+    mut receiver: Receiver,
+    runtime: Arc<dyn Runtime>,
+    host_ip: String,
+) {
     let head = rt::timeout(STREAM_HEAD_WAIT, receiver.json::<NodeStream>()).await;
     let head = match head {
         Some(Ok(Some(head))) => head,
@@ -58,7 +65,8 @@ async fn serve_stream(mut sender: Sender, mut receiver: Receiver, runtime: Arc<d
     let half_close = matches!(head, NodeStream::Forward { .. });
     let shared = runtime.clone();
     let opened =
-        rt::spawn_may_block("stream opening", async move { open(head, &shared).await }).await;
+        rt::spawn_may_block("stream opening", async move { open(head, &shared, &host_ip).await })
+            .await;
     match opened.unwrap_or_else(|_| Err(refuse(500, "opening the stream was aborted"))) {
         Err(refused) => reject(&mut sender, &refused).await,
         Ok(OpenedStream::Log(log)) => {
@@ -89,7 +97,11 @@ enum OpenedStream {
     Bytes(BoxDuplex),
 }
 
-async fn open(head: NodeStream, runtime: &Arc<dyn Runtime>) -> Result<OpenedStream, StreamReply> {
+async fn open(
+    head: NodeStream,
+    runtime: &Arc<dyn Runtime>,
+    host_ip: &str,
+) -> Result<OpenedStream, StreamReply> {
     match head {
         NodeStream::Logs {
             namespace,
@@ -134,12 +146,34 @@ async fn open(head: NodeStream, runtime: &Arc<dyn Runtime>) -> Result<OpenedStre
                 target::running(&target.sandboxes(runtime.as_ref()).await?, &target, &container)?;
             runtime.attach(&view.id, stdin).await.map(OpenedStream::Bytes).map_err(refused)
         }
-        NodeStream::Forward { namespace, pod, uid, port } => {
+        NodeStream::Forward { namespace, pod, uid, port, pod_address } => {
             let target = Target { namespace, pod, uid };
             let sandboxes = target.sandboxes(runtime.as_ref()).await?;
             let sandbox = target::ready(&sandboxes, &target)?;
-            runtime.forward(&sandbox.id, port).await.map(OpenedStream::Bytes).map_err(refused)
+            if pod_address {
+                return connect(sandbox, host_ip, port).await;
+            }
+            match runtime.forward(&sandbox.id, port).await {
+                Ok(stream) => Ok(OpenedStream::Bytes(stream)),
+                // The server may listen only on the pod's address, or in a network stack of the
+                // runtime's own. The first error is the one that users of a kubelet know.
+                Err(error) => connect(sandbox, host_ip, port).await.map_err(|_| refused(error)),
+            }
         }
+    }
+}
+
+/// Connects from the node to a port of the pod's address.
+async fn connect(
+    sandbox: &SandboxView,
+    host_ip: &str,
+    port: u16,
+) -> Result<OpenedStream, StreamReply> {
+    let ip = sandbox.ips.first().map_or(host_ip, String::as_str);
+    let connected = rt::timeout(FORWARD_CONNECT_WAIT, TcpStream::connect((ip, port))).await;
+    match connected.unwrap_or_else(|| Err(std::io::ErrorKind::TimedOut.into())) {
+        Ok(stream) => Ok(OpenedStream::Bytes(Box::new(stream))),
+        Err(error) => Err(refuse(503, &format!("dial tcp {ip}:{port}: {error}"))),
     }
 }
 

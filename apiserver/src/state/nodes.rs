@@ -34,6 +34,8 @@ pub enum StreamKind {
     Attach { container: String, stdin: bool, tty: bool },
     /// The bytes of one TCP connection to the pod's port, both ways.
     Forward { port: u16 },
+    /// As `Forward`, but to the pod's address and never to its loopback address.
+    Proxy { port: u16 },
 }
 
 pub trait Nodes: Send + Sync {

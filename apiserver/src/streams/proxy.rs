@@ -49,7 +49,7 @@ const FORWARDED_FOR: &str = "x-forwarded-for";
 const SLICES: &str = "endpointslices.discovery.k8s.io";
 
 /// # Errors
-/// 400 for an invalid name, 404, 503 without a reachable endpoint, or the node's error.
+/// 400 for an invalid name, 404, or 503 without a reachable endpoint.
 pub(super) async fn proxy(request: ResourceRequest) -> Result<Response, Status> {
     let path = request.http.uri.path();
     if request.target.rest.is_empty()
@@ -72,13 +72,19 @@ pub(super) async fn proxy(request: ResourceRequest) -> Result<Response, Status> 
     };
     let value = pod.value();
     let sending = async {
-        let stream = open(&request, &pod, &value, StreamKind::Forward { port }).await?;
+        let stream = open(&request, &pod, &value, StreamKind::Proxy { port }).await;
+        // Clients retry a 503, which they must do until the container listens.
+        let stream = stream.map_err(|error| unreachable_backend(&error.message))?;
         let stream =
             if use_tls { tls::connect(stream, &value["status"]["podIP"]).await? } else { stream };
         send(&request, stream, port).await
     };
     let response = rt::timeout(PROXY_RESPONSE_TIMEOUT, sending).await;
     response.unwrap_or_else(|| Err(Status::new(504, "Timeout", "the pod did not answer in time")))
+}
+
+fn unreachable_backend(cause: &dyn std::fmt::Display) -> Status {
+    Status::unavailable(format!("error trying to reach service: {cause}"))
 }
 
 /// Parses `[SCHEME:]NAME[:PORT]` into (use TLS, name, port). The port may be empty.
@@ -176,9 +182,7 @@ async fn send(
     stream: Box<dyn Duplex>,
     port: u16,
 ) -> Result<Response, Status> {
-    let broken = |error: hyper::Error| {
-        Status::unavailable(format!("error trying to reach service: {error}"))
-    };
+    let broken = |error: hyper::Error| unreachable_backend(&error);
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(broken)?;
     drop(rt::spawn("proxy", async move {
         if let Err(error) = connection.with_upgrades().await {

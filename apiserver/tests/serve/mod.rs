@@ -56,7 +56,7 @@ impl Nodes for EchoNode {
                     StreamKind::Exec { command, stdin, .. } => {
                         echo(&mut theirs, command, stdin).await
                     }
-                    StreamKind::Forward { .. } => {
+                    StreamKind::Forward { .. } | StreamKind::Proxy { .. } => {
                         let (mut read, mut write) = tokio::io::split(theirs);
                         let _ = tokio::io::copy(&mut read, &mut write).await;
                         let _ = write.shutdown().await;

@@ -138,7 +138,12 @@ fn head(stream: PodStream) -> NodeStream {
         StreamKind::Attach { container, stdin, tty } => {
             NodeStream::Attach { namespace, pod, uid, container, stdin, tty }
         }
-        StreamKind::Forward { port } => NodeStream::Forward { namespace, pod, uid, port },
+        StreamKind::Forward { port } => {
+            NodeStream::Forward { namespace, pod, uid, port, pod_address: false }
+        }
+        StreamKind::Proxy { port } => {
+            NodeStream::Forward { namespace, pod, uid, port, pod_address: true }
+        }
     }
 }
 

@@ -159,7 +159,16 @@ pub enum NodeStream {
     },
     /// Answered by a `StreamReply`, then the bytes of one TCP connection to the pod's port, both
     /// ways.
-    Forward { namespace: String, pod: String, uid: String, port: u16 },
+    #[serde(rename_all = "camelCase")]
+    Forward {
+        namespace: String,
+        pod: String,
+        uid: String,
+        port: u16,
+        /// Connect to the pod's address, as a proxy does, and not to its loopback address.
+        #[serde(default)]
+        pod_address: bool,
+    },
 }
 
 /// The first frame back on a node stream.

@@ -1,4 +1,5 @@
 //! All limits and intervals of the Linux implementations.
+pub use node::limits::FORWARD_CONNECT_WAIT;
 use std::time::Duration;
 
 /// Bytes of a termination message (kubelet: 4096).
@@ -37,8 +38,6 @@ pub const PULL_TIME_MAX: Duration = Duration::from_secs(3_600);
 pub const UNPACKS_MAX: usize = 4;
 /// How long a shim may take to answer.
 pub const SHIM_WAIT: Duration = Duration::from_secs(15);
-/// How long a port of a pod may take to accept a forwarded connection.
-pub const FORWARD_CONNECT_WAIT: Duration = Duration::from_secs(5);
 /// The timeouts of a CRI call, a CRI pull and a CRI exec. An exec returns only when its command has
 /// exited.
 pub const CRI_WAIT: Duration = Duration::from_secs(120);

@@ -20,6 +20,8 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 use tokio::sync::mpsc::UnboundedReceiver;
 
+const HOST_IP: &str = "127.0.0.2";
+
 /// Lists the given sandboxes, and passes the pod's side of each exec, attach and port-forward to
 /// `talk`.
 struct FakeRuntime {
@@ -107,7 +109,7 @@ impl Runtime for FakeRuntime {
 /// Serves the runtime and returns the member's side of the session.
 fn member(runtime: Arc<dyn Runtime>) -> Session {
     let (member, node) = pair(Peer::Member("m".into()), Peer::Node("n".into()));
-    rt::spawn("serve", node::streams::serve(node, runtime));
+    rt::spawn("serve", node::streams::serve(node, runtime, HOST_IP.into()));
     member
 }
 
@@ -222,7 +224,13 @@ fn attach(uid: &str, container: &str) -> NodeStream {
 }
 
 fn forward(uid: &str, port: u16) -> NodeStream {
-    NodeStream::Forward { namespace: "d".into(), pod: "p".into(), uid: uid.into(), port }
+    NodeStream::Forward {
+        namespace: "d".into(),
+        pod: "p".into(),
+        uid: uid.into(),
+        port,
+        pod_address: false,
+    }
 }
 
 fn add(path: &Path, text: &str) {
@@ -403,6 +411,31 @@ async fn a_forwarded_connection_supports_half_close() {
     sender.write_all(&[7; 100_000]).await.expect("writes");
     sender.finish().await.expect("finishes");
     assert_eq!(text(receiver).await, "forward s 80: 100000 bytes");
+}
+
+#[tokio::test]
+async fn a_proxy_reaches_only_the_pods_address_and_a_port_forward_tries_it_second() {
+    let runtime = fake_runtime(vec![], echo);
+    let session = member(runtime.clone());
+    let proxy = |port| {
+        let (namespace, pod) = ("d".into(), "p".into());
+        NodeStream::Forward { namespace, pod, uid: "u".into(), port, pod_address: true }
+    };
+    let (code, message) = refusal(&session, &proxy(1)).await;
+    assert!(code == 503 && message.starts_with("dial tcp 127.0.0.2:1: "), "{code} {message}");
+
+    // The fake runtime refuses connections to the loopback address of this sandbox.
+    runtime.views.lock().expect("views")[0].id = "refuse".into();
+    for (own, address) in [(vec![], HOST_IP), (vec!["127.0.0.3".to_owned()], "127.0.0.3")] {
+        runtime.views.lock().expect("views")[0].ips = own;
+        let server = tokio::net::TcpListener::bind((address, 0)).await.expect("listens");
+        let port = server.local_addr().expect("an address").port();
+        for head in [proxy(port), forward("u", port)] {
+            let (_sender, receiver) = ready(&session, &head).await;
+            server.accept().await.expect("accepts").0.write_all(b"here").await.expect("writes");
+            assert_eq!(text(receiver).await, "here");
+        }
+    }
 }
 
 #[tokio::test]
