@@ -32,7 +32,7 @@ mod tokens;
 mod usage;
 mod volume_manager;
 
-pub use actions::PodInterfaces;
+pub use actions::{PodInterfaces, RemoveError};
 pub use session::identity::NodeIdentity;
 pub use session::renewal::{Renewal, join_cluster};
 

@@ -410,10 +410,7 @@ pub fn purge<'a>(
             drivers: volume_drivers(&dir),
             logs: dir.join("logs"),
         };
-        let pods = interfaces
-            .remove_all_pods()
-            .await
-            .map_err(|error| AgentError::RemovePods(error.into()))?;
+        let pods = interfaces.remove_all_pods().await.map_err(AgentError::RemovePods)?;
         volumes.release()?;
         services.remove().await?;
         routes.remove().await?;

@@ -1,8 +1,11 @@
 //! Performs one action of a pod's plan through the runtime and volume interfaces. Each action runs
 //! in its own task and returns its result to the sync loop.
 mod credentials;
+mod error;
 mod prober;
 mod runtime_spec;
+
+pub use error::RemoveError;
 
 use super::events::Event;
 use super::health;
@@ -20,6 +23,7 @@ use crate::pod::unsupported::{NodeFeatures, find_unsupported};
 use crate::runtime::{ImageInfo, Runtime, RuntimeError, SandboxSpec};
 use crate::volume::Volumes;
 use crate::volume::driver::{self, VolumeDriver};
+use error::{SetUpError, SourceError};
 use model::reserved_names::API_SERVERS_VARIABLE;
 use runtime_spec::{StartOptions, log_dir};
 use std::collections::{BTreeMap, BTreeSet};
@@ -45,8 +49,8 @@ impl PodInterfaces {
     ///
     /// # Errors
     /// If something could not be removed.
-    pub async fn remove_all_pods(&self) -> Result<Vec<String>, String> {
-        let views = self.runtime.list(None).await.map_err(|error| error.to_string())?;
+    pub async fn remove_all_pods(&self) -> Result<Vec<String>, RemoveError> {
+        let views = self.runtime.list(None).await?;
         // A pod may have more than one sandbox.
         let pods: BTreeMap<String, String> = views
             .into_iter()
@@ -63,7 +67,10 @@ impl PodInterfaces {
     }
 
     /// The uids of the pods that have a sandbox or volumes on this node and are not `known`.
-    pub(crate) async fn unknown_pods(&self, known: &[String]) -> Result<BTreeSet<String>, String> {
+    pub(crate) async fn unknown_pods(
+        &self,
+        known: &[String],
+    ) -> Result<BTreeSet<String>, RuntimeError> {
         let views = health::with_timeout(self.runtime.list(None)).await?;
         let uids = views.into_iter().map(|view| view.uid).chain(self.pods_with_volumes());
         Ok(uids.filter(|uid| !known.contains(uid)).collect())
@@ -111,7 +118,7 @@ pub(crate) struct PresentImage {
 /// The result of an action.
 #[derive(Debug)]
 pub(crate) enum ActionResult {
-    Volumes(Result<(), String>),
+    Volumes(Result<(), SetUpError>),
     Sandbox(Result<(), RuntimeError>),
     Image(String, Result<PresentImage, RuntimeError>),
     Started(String, Result<(), RuntimeError>),
@@ -127,7 +134,7 @@ pub(crate) enum ActionResult {
     PreStopped(String),
     Stopped(String, Result<(), RuntimeError>),
     SandboxStopped(Result<(), RuntimeError>),
-    Removed(Result<(), String>),
+    Removed(Result<(), RemoveError>),
 }
 
 impl ActionResult {
@@ -136,7 +143,7 @@ impl ActionResult {
     fn failure_event(&self) -> Option<Event> {
         let killing = |error: &dyn std::fmt::Display| format!("error killing pod: {error}");
         let (reason, message) = match self {
-            Self::Volumes(Err(error)) => ("FailedMount", error.clone()),
+            Self::Volumes(Err(error)) => ("FailedMount", error.to_string()),
             Self::Sandbox(Err(error)) => {
                 ("FailedCreatePodSandBox", format!("Failed to create pod sandbox: {error}"))
             }
@@ -276,9 +283,9 @@ pub(crate) async fn remove(
     interfaces: &PodInterfaces,
     uid: &str,
     pod: Option<&Pod>,
-) -> Result<(), String> {
+) -> Result<(), RemoveError> {
     let runtime = &*interfaces.runtime;
-    let views = runtime.list(Some(uid)).await.map_err(|error| error.to_string())?;
+    let views = runtime.list(Some(uid)).await?;
     let running = views.iter().flat_map(|view| &view.containers);
     let running =
         running.filter(|container| container.started.is_some() && container.end.is_none());
@@ -286,18 +293,15 @@ pub(crate) async fn remove(
     futures::future::join_all(running.map(|container| runtime.stop(&container.id, STOP_GRACE_MIN)))
         .await;
     for view in views {
-        runtime.stop_sandbox(&view.id).await.map_err(|error| error.to_string())?;
-        runtime.remove_sandbox(&view.id).await.map_err(|error| error.to_string())?;
+        runtime.stop_sandbox(&view.id).await?;
+        runtime.remove_sandbox(&view.id).await?;
     }
-    interfaces.volumes.remove(uid).map_err(|error| error.to_string())?;
+    interfaces.volumes.remove(uid)?;
     for driver in &interfaces.drivers {
-        driver.unpublish(uid).await.map_err(|error| error.to_string())?;
+        driver.unpublish(uid).await?;
     }
     if let Some(pod) = pod {
-        interfaces
-            .volumes
-            .remove_logs(&log_dir(&interfaces.logs, pod))
-            .map_err(|error| error.to_string())?;
+        interfaces.volumes.remove_logs(&log_dir(&interfaces.logs, pod))?;
     }
     Ok(())
 }
@@ -315,25 +319,28 @@ impl ActionRequest {
     }
 }
 
-async fn set_up_volumes(interfaces: &PodInterfaces, request: &ActionRequest) -> Result<(), String> {
+async fn set_up_volumes(
+    interfaces: &PodInterfaces,
+    request: &ActionRequest,
+) -> Result<(), SetUpError> {
     let (mut images, mut published) = (BTreeMap::new(), BTreeMap::new());
     for volume in &request.pod.spec.volumes {
-        let failed = |error: String| {
-            format!("MountVolume.SetUp failed for volume \"{}\" : {error}", volume.name)
-        };
+        let failed = |source| SetUpError::Source { volume: volume.name.clone(), source };
         if let Some(source) = &volume.image {
             let layers = interfaces.runtime.layers(&source.reference).await;
             images.insert(
                 source.reference.clone(),
-                layers.map_err(|error| failed(error.to_string()))?,
+                layers.map_err(SourceError::Image).map_err(failed)?,
             );
         } else if let Some(persistent) = request.sources.persistent_volumes.get(&volume.name) {
-            let persistent = persistent.clone().map_err(failed)?;
+            let persistent = persistent.clone().map_err(SourceError::Claim).map_err(failed)?;
             let driver = driver::find(&interfaces.drivers, &persistent)
-                .map_err(|error| failed(error.to_string()))?;
+                .map_err(SourceError::Driver)
+                .map_err(failed)?;
             let path =
                 driver.publish(&persistent, &request.pod, volume.has_read_only_claim()).await;
-            published.insert(volume.name.clone(), path.map_err(|error| failed(error.to_string()))?);
+            published
+                .insert(volume.name.clone(), path.map_err(SourceError::Driver).map_err(failed)?);
         }
     }
     let set_up = match images.is_empty() && published.is_empty() {
@@ -345,7 +352,7 @@ async fn set_up_volumes(interfaces: &PodInterfaces, request: &ActionRequest) -> 
                 .await
         }
     };
-    set_up.map_err(|error| error.to_string())
+    Ok(set_up?)
 }
 
 /// Makes an image present, following its pull policy. `name` is a container's name, or
@@ -599,16 +606,18 @@ async fn run_pre_stop_hook(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::volume::VolumeError;
 
     #[test]
     fn each_failure_has_its_event() {
         let no = || Err(RuntimeError::Failed("no".into()));
+        let missing = || VolumeError::Content("configmap \"x\" not found".into()).into();
         let table = [
-            (ActionResult::Volumes(Err("configmap \"x\" not found".into())), Some("FailedMount")),
+            (ActionResult::Volumes(Err(missing())), Some("FailedMount")),
             (ActionResult::Sandbox(no()), Some("FailedCreatePodSandBox")),
             (ActionResult::Stopped("c".into(), no()), Some("FailedKillPod")),
             (ActionResult::SandboxStopped(no()), Some("FailedKillPod")),
-            (ActionResult::Removed(Err("no".into())), Some("FailedKillPod")),
+            (ActionResult::Removed(no().map_err(RemoveError::from)), Some("FailedKillPod")),
             (ActionResult::Volumes(Ok(())), None),
         ];
         for (result, reason) in table {
@@ -618,7 +627,7 @@ mod tests {
                 "{result:?}"
             );
         }
-        let event = ActionResult::Volumes(Err("configmap \"x\" not found".into())).failure_event();
+        let event = ActionResult::Volumes(Err(missing())).failure_event();
         assert!(event.is_some_and(|event| event.message.contains("\"x\"")));
     }
 }

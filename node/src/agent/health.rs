@@ -14,7 +14,7 @@ const UNUSED_UID: &str = "health-check";
 
 /// The result of one check.
 pub(crate) enum HealthUpdate {
-    Runtime(Result<(), String>),
+    Runtime(Result<(), RuntimeError>),
     Pressures(Vec<Pressure>),
     Images(Vec<ImageInfo>),
 }
@@ -48,7 +48,7 @@ impl NodeHealth {
                 let went_down = self.failures == HEALTH_FAILURES_MAX;
                 if went_down {
                     tracing::error!(
-                        error,
+                        %error,
                         "the container runtime is down; the node is NotReady until it answers"
                     );
                     self.runtime_down = Some(format!("container runtime is down: {error}"));
@@ -80,13 +80,12 @@ pub(crate) fn start_checks(
 /// Cancels a listing after `LIST_TIMEOUT`, so that one lost call does not prevent all later ones.
 pub(crate) async fn with_timeout<T>(
     listing: impl Future<Output = Result<T, RuntimeError>>,
-) -> Result<T, String> {
-    let result = rt::timeout(LIST_TIMEOUT, listing).await.ok_or_else(|| no_answer(LIST_TIMEOUT))?;
-    result.map_err(|error| error.to_string())
+) -> Result<T, RuntimeError> {
+    rt::timeout(LIST_TIMEOUT, listing).await.ok_or_else(|| no_answer(LIST_TIMEOUT))?
 }
 
-fn no_answer(timeout: Duration) -> String {
-    format!("no answer within {} s", timeout.as_secs())
+fn no_answer(timeout: Duration) -> RuntimeError {
+    RuntimeError::Failed(format!("no answer within {} s", timeout.as_secs()))
 }
 
 async fn check_runtime(runtime: Arc<dyn Runtime>, send: impl Fn(HealthUpdate) -> bool) {
@@ -102,7 +101,7 @@ async fn check_runtime(runtime: Arc<dyn Runtime>, send: impl Fn(HealthUpdate) ->
         });
         let result = match rt::timeout(HEALTH_CHECK_WAIT, &mut call).await {
             Some(Ok(listing)) => listing.map(drop),
-            Some(Err(_)) => Err("the check was aborted".into()),
+            Some(Err(_)) => Err(RuntimeError::Failed("the check was aborted".into())),
             None => {
                 unanswered = Some(call);
                 Err(no_answer(HEALTH_CHECK_WAIT))
@@ -131,7 +130,7 @@ async fn list_images(
         match with_timeout(runtime.images()).await {
             Ok(images) => _ = send(HealthUpdate::Images(images)),
             Err(error) => tracing::warn!(
-                error,
+                %error,
                 "listing images failed; the Node keeps its old list until the retry"
             ),
         }
@@ -152,7 +151,7 @@ mod tests {
             health.apply(HealthUpdate::Runtime(if passed {
                 Ok(())
             } else {
-                Err("refused".into())
+                Err(RuntimeError::Failed("refused".into()))
             }));
             health.runtime_down.is_some()
         });

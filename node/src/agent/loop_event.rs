@@ -1,11 +1,12 @@
 //! The events of the sync loop, and the tasks whose results they carry.
-use super::actions::ActionResult;
+use super::actions::{ActionResult, RemoveError};
 use super::events::Event;
 use super::health::HealthUpdate;
 use super::network_sync::{Applied, NetworkPart};
 use super::offline::OfflineEvent;
 use crate::pod::storage::DiskUsage;
-use crate::runtime::SandboxView;
+use crate::runtime::{RuntimeError, SandboxView};
+use crate::volume::{DriverError, VolumeError};
 use futures::FutureExt as _;
 use link::message::ToNode;
 use serde_json::Value;
@@ -25,20 +26,20 @@ pub(crate) enum LoopEvent {
     Offline(OfflineEvent),
     /// The runtime announced a change of a pod's sandbox or containers.
     RuntimeChanged(String),
-    PodListed(String, Result<Vec<SandboxView>, String>),
+    PodListed(String, Result<Vec<SandboxView>, RuntimeError>),
     ActionFinished(String, ActionResult),
-    VolumesRefreshed(String, Result<(), String>),
+    VolumesRefreshed(String, Result<(), VolumeError>),
     /// The first problem of a pod's PersistentVolumes.
     VolumesChecked(String, Option<String>),
-    VolumeReclaimed(Value, Result<(), String>),
+    VolumeReclaimed(Value, Result<(), DriverError>),
     DiskMeasured(String, DiskUsage),
     /// An action recorded a Kubernetes Event.
     PodEvent(String, Event),
     NetworkUpdated(NetworkPart, Result<Applied, String>),
     Health(HealthUpdate),
     /// The pods that have a sandbox or volumes here and were unknown when the search began.
-    OrphansListed(Result<BTreeSet<String>, String>),
-    OrphanRemoved(String, Result<(), String>),
+    OrphansListed(Result<BTreeSet<String>, RuntimeError>),
+    OrphanRemoved(String, Result<(), RemoveError>),
 }
 
 /// Runs the calls for which the loop must not wait.

@@ -57,7 +57,7 @@ pub(super) async fn pods_with_sandboxes(runtime: &dyn Runtime) -> BTreeSet<Strin
     loop {
         match health::with_timeout(runtime.list(None)).await {
             Ok(views) => return views.into_iter().map(|view| view.uid).collect(),
-            Err(error) => tracing::warn!(error, "listing the pods to restore failed; will retry"),
+            Err(error) => tracing::warn!(%error, "listing the pods to restore failed; will retry"),
         }
         rt::sleep(doubling(MAKE_WAIT_FIRST, failures, RELIST_EVERY)).await;
         failures += 1;

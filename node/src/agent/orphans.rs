@@ -1,6 +1,8 @@
 //! Schedules the removal of orphans: pods that have a sandbox or volumes on this node but are not
 //! bound to it (kubelet: `HandlePodCleanups`). Pure.
+use super::actions::RemoveError;
 use crate::limits::RELIST_EVERY;
+use crate::runtime::RuntimeError;
 use model::revision::Millis;
 use std::collections::BTreeSet;
 
@@ -40,13 +42,13 @@ impl Orphans {
     /// the search.
     pub(crate) fn finish_search(
         &mut self,
-        found: Result<BTreeSet<String>, String>,
+        found: Result<BTreeSet<String>, RuntimeError>,
         is_bound: impl Fn(&str) -> bool,
         now: Millis,
     ) -> Vec<String> {
         self.searching = false;
         if let Err(error) = &found {
-            tracing::warn!(error, "listing pods to find orphans failed; will retry");
+            tracing::warn!(%error, "listing pods to find orphans failed; will retry");
             self.schedule_search(now + RELIST_EVERY);
         }
         found
@@ -56,14 +58,19 @@ impl Orphans {
             .collect()
     }
 
-    pub(crate) fn finish_removal(&mut self, uid: &str, result: Result<(), String>, now: Millis) {
+    pub(crate) fn finish_removal(
+        &mut self,
+        uid: &str,
+        result: Result<(), RemoveError>,
+        now: Millis,
+    ) {
         self.finished.push(uid.to_owned());
         match result {
             Ok(()) => tracing::info!(uid, "removed a pod that is not assigned to this node"),
             Err(error) => {
                 tracing::warn!(
                     uid,
-                    error,
+                    %error,
                     "removing a pod that is not assigned to this node failed; will retry"
                 );
                 self.schedule_search(now + RELIST_EVERY);
@@ -87,7 +94,7 @@ mod tests {
         assert_eq!(search(&mut orphans, Millis(0)), ["old"]);
         orphans.schedule_search(Millis(0));
         assert!(search(&mut orphans, Millis(0)).is_empty(), "the removal is still running");
-        orphans.finish_removal("old", Err("busy".into()), Millis(0));
+        orphans.finish_removal("old", Err(RuntimeError::Failed("busy".into()).into()), Millis(0));
         assert!(!orphans.begin_search(Millis((Millis(0) + RELIST_EVERY).0 - 1)));
         assert_eq!(search(&mut orphans, Millis(0) + RELIST_EVERY), ["old"]);
     }

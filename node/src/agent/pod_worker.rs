@@ -11,7 +11,7 @@ use crate::limits::{RELIST_EVERY, RELIST_WITHOUT_EVENTS};
 use crate::pod::env::Sources;
 use crate::pod::plan::Action;
 use crate::pod::spec::Pod;
-use crate::runtime::SandboxView;
+use crate::runtime::{RuntimeError, SandboxView};
 use link::message::{FromNode, IssuedToken};
 use model::revision::Millis;
 use std::sync::Arc;
@@ -36,7 +36,7 @@ pub(super) fn request_sync(state: &mut PodState, context: &NodeContext) {
 /// Applies a listing and the results of the actions that it shows. Returns whether it succeeded.
 pub(super) fn finish_listing(
     state: &mut PodState,
-    listing: Result<Vec<SandboxView>, String>,
+    listing: Result<Vec<SandboxView>, RuntimeError>,
     context: &NodeContext,
     now: Millis,
 ) -> bool {
@@ -49,7 +49,7 @@ pub(super) fn finish_listing(
         Ok(views) => views,
         Err(error) => {
             let pod = state.full_name();
-            tracing::warn!(pod, error, "listing the pod's containers failed; will retry");
+            tracing::warn!(pod, %error, "listing the pod's containers failed; will retry");
             return false;
         }
     };

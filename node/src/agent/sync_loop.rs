@@ -26,7 +26,7 @@ use super::usage::UsageReporter;
 use super::volume_manager::{self, VolumeManager};
 use super::{health, pod_worker};
 use crate::limits::RELIST_EVERY;
-use crate::runtime::SandboxView;
+use crate::runtime::{RuntimeError, SandboxView};
 use crate::state_file::StateFile;
 use api::parts::{Choice, Part};
 use api::typed::AnyObject;
@@ -350,7 +350,7 @@ impl SyncLoop {
         }
     }
 
-    fn handle_listing(&mut self, uid: &str, listing: Result<Vec<SandboxView>, String>) {
+    fn handle_listing(&mut self, uid: &str, listing: Result<Vec<SandboxView>, RuntimeError>) {
         let Some(state) = self.pods.get_mut(uid) else { return };
         let now = rt::wall();
         if pod_worker::finish_listing(state, listing, &self.context, now) {
@@ -432,7 +432,7 @@ impl SyncLoop {
         });
     }
 
-    fn remove_orphans(&mut self, listing: Result<BTreeSet<String>, String>) {
+    fn remove_orphans(&mut self, listing: Result<BTreeSet<String>, RuntimeError>) {
         let is_bound = |uid: &str| self.pods.get(uid).is_some();
         for uid in self.orphans.finish_search(listing, is_bound, rt::wall()) {
             let interfaces = self.context.interfaces.clone();

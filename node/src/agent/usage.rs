@@ -66,7 +66,7 @@ async fn run(
         if let (false, Err(error)) =
             (std::mem::replace(&mut failing, containers.is_err()), &containers)
         {
-            tracing::warn!(error, "reading the usage of containers failed; will retry");
+            tracing::warn!(%error, "reading the usage of containers failed; will retry");
             // After a single failure the leader keeps the last report. Later reports have only the
             // node's own usage.
             continue;

@@ -13,6 +13,7 @@ use crate::limits::{MEASURE_EVERY, SLOW_MOUNT_CHECKS};
 use crate::pod::action_key::ActionKey;
 use crate::pod::storage::{self, DiskUsage};
 use crate::volume::driver::{self, VolumeDriver};
+use crate::volume::{DriverError, VolumeError};
 use api::kinds::core::pod::references;
 use api::typed::core_v1::PersistentVolume;
 use link::message::FromNode;
@@ -66,7 +67,7 @@ impl VolumeManager {
             context.tasks.spawn("volume reclaim", async move {
                 let reclaim =
                     async { driver::find(&interfaces.drivers, &volume)?.reclaim(&volume).await };
-                let result = reclaim.await.map_err(|error| error.to_string());
+                let result = reclaim.await;
                 LoopEvent::VolumeReclaimed(volume, result)
             });
         }
@@ -76,7 +77,7 @@ impl VolumeManager {
     pub(super) fn finish_reclaim(
         &mut self,
         volume: PersistentVolume<'_>,
-        result: Result<(), String>,
+        result: Result<(), DriverError>,
         context: &NodeContext,
     ) {
         let name = volume.metadata().name();
@@ -85,12 +86,13 @@ impl VolumeManager {
             Ok(()) => tracing::info!(volume = name, "removed the data of a released volume"),
             Err(error) => tracing::warn!(
                 volume = name,
-                error,
+                %error,
                 "reclaiming a released volume failed; will retry"
             ),
         }
 
         let revision = volume.metadata().resource_version().parse().unwrap_or(0);
+        let result = result.map_err(|error| error.to_string());
         // If the outbox is full, the next attempt sends the report.
         context.outbox.send(FromNode::Reclaimed { name: name.to_owned(), revision, result });
     }
@@ -129,21 +131,23 @@ pub(super) fn refresh(state: &mut PodState, context: &NodeContext) {
     let Some(pod) = state.begin_volume_refresh() else { return };
     let (volumes, sources) = (context.interfaces.volumes.clone(), context.sources(state));
     context.tasks.spawn("volume refresh", async move {
-        let result = volumes.set_up(&pod, &sources).await.map_err(|error| error.to_string());
+        let result = volumes.set_up(&pod, &sources).await;
         LoopEvent::VolumesRefreshed(pod.metadata.uid.clone(), result)
     });
 }
 
 pub(super) fn finish_refresh(
     state: &mut PodState,
-    result: Result<(), String>,
+    result: Result<(), VolumeError>,
     context: &mut NodeContext,
 ) {
     state.finish_volume_refresh();
     if let Err(error) = result {
         let pod = state.full_name();
-        tracing::warn!(pod, error, "updating a volume failed; the pod keeps the old files");
-        context.outbox.record_pod_event(state, &Event::warning("FailedMount", "", error));
+        tracing::warn!(pod, %error, "updating a volume failed; the pod keeps the old files");
+        context
+            .outbox
+            .record_pod_event(state, &Event::warning("FailedMount", "", error.to_string()));
     }
     // The plan starts no container and removes no pod during a refresh.
     pod_worker::request_sync(state, context);

@@ -42,7 +42,7 @@ pub enum AgentError {
     #[error("--runtime oci needs root; run as root, or choose --runtime process")]
     OciNeedsRoot,
     #[error(transparent)]
-    RemovePods(Box<dyn std::error::Error + Send + Sync>),
+    RemovePods(node::agent::RemoveError),
 
     #[error(transparent)]
     Link(#[from] LinkError),
