@@ -6,6 +6,7 @@ use crate::image::ImageError;
 use crate::network::error::NetworkError;
 use crate::pod::resources::Limits;
 use crate::system_error::SystemError;
+use exec_output::ExecOutput;
 use model::revision::Millis;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -416,6 +417,18 @@ pub trait Runtime: Send + Sync {
     }
     /// Runs a command in the container. The stream carries channel frames.
     fn exec<'a>(&'a self, container: &'a str, spec: ExecSpec) -> RuntimeFuture<'a, BoxDuplex>;
+    /// Runs a command without input to its end, for a probe or a hook. Dropping the future kills
+    /// the command.
+    fn exec_sync<'a>(
+        &'a self,
+        container: &'a str,
+        command: Vec<String>,
+    ) -> RuntimeFuture<'a, ExecOutput> {
+        Box::pin(async move {
+            let stream = self.exec(container, ExecSpec { command, ..ExecSpec::default() }).await?;
+            exec_output::collect(stream).await.map_err(RuntimeError::Failed)
+        })
+    }
     fn attach<'a>(&'a self, container: &'a str, stdin: bool) -> RuntimeFuture<'a, BoxDuplex>;
     /// A TCP connection to a port of the pod, made from inside it.
     fn forward<'a>(&'a self, sandbox: &'a str, port: u16) -> RuntimeFuture<'a, BoxDuplex>;

@@ -38,11 +38,14 @@ pub const PULL_TIME_MAX: Duration = Duration::from_secs(3_600);
 pub const UNPACKS_MAX: usize = 4;
 /// How long a shim may take to answer.
 pub const SHIM_WAIT: Duration = Duration::from_secs(15);
-/// The timeouts of a CRI call, a CRI pull and a CRI exec. An exec returns only when its command has
-/// exited.
+/// The timeouts of a CRI call, a CRI pull and the command of a probe or hook over CRI.
 pub const CRI_WAIT: Duration = Duration::from_secs(120);
 pub const CRI_PULL_WAIT: Duration = Duration::from_secs(1_800);
 pub const CRI_EXEC_MAX: Duration = Duration::from_secs(600);
+/// The interval between checks of the size of a CRI runtime's logs (kubelet: 10 s), and the longest
+/// one after failures.
+pub const CRI_LOG_CHECK_EVERY: Duration = Duration::from_secs(2);
+pub const CRI_LOG_CHECK_WAIT_MAX: Duration = Duration::from_secs(10);
 /// How often the agent checks that a CRI runtime's network is ready before a sandbox fails, and the
 /// interval.
 pub const CRI_NETWORK_TRIES: u32 = 20;

@@ -17,6 +17,7 @@ mod routes_contract;
 #[path = "../../tests/runtime_contract.rs"]
 mod runtime_contract;
 mod runtime_fixture;
+mod runtime_streams;
 mod runtimes;
 #[path = "../../tests/service_contract.rs"]
 mod service_contract;

@@ -6,10 +6,12 @@ use crate::isolation;
 use crate::runtime_contract::{self, Host, until, view};
 use crate::runtime_fixture;
 use crate::runtime_fixture::RuntimeFixture;
+use crate::runtime_streams;
 use node::pod::resources::Limits;
 use node::runtime::SandboxView;
 use node::runtime::exec_output::collect;
 use node::runtime::{ContainerSpec, Credentials, ExecSpec, Runtime, RuntimeError, SandboxSpec};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
@@ -84,29 +86,6 @@ async fn output_and_signals(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
         .await
         .expect("creates");
     runtime.start(&two).await.expect("starts");
-    let collected = collect(
-        runtime
-            .exec(&two, exec(&["/bin/sh", "-c", "cat; echo $GREETING; exit 3"], fixture.embedded()))
-            .await
-            .map(feed)
-            .expect("execs"),
-    )
-    .await;
-    let collected = collected.expect("collects");
-    assert_eq!(
-        (collected.code, String::from_utf8_lossy(&collected.stdout).into_owned()),
-        (3, if fixture.embedded() { "typed\nhello\n" } else { "hello\n" }.to_owned())
-    );
-    if !fixture.embedded() {
-        let typed = runtime.exec(&two, exec(&["/bin/cat"], true)).await.map(drop);
-        let attached = runtime.attach(&two, false).await.map(drop);
-        for refused in [typed, attached] {
-            assert!(matches!(
-                refused,
-                Err(RuntimeError::State(error)) if runtime.info().limitations.contains(&error)
-            ));
-        }
-    }
     limits_change(runtime, &uid, &two).await;
     runtime.stop(&two, Duration::from_secs(5)).await.expect("stops");
     let done = until(runtime, &uid, "stops", |view| {
@@ -175,20 +154,6 @@ async fn limits_change(runtime: &dyn Runtime, uid: &str, container: &str) {
 
 pub(crate) fn exec(command: &[&str], stdin: bool) -> ExecSpec {
     ExecSpec { command: command.iter().map(|&word| word.into()).collect(), stdin, tty: false }
-}
-
-/// Writes a line to stdin and closes it, in a separate task.
-fn feed(stream: node::runtime::BoxDuplex) -> node::runtime::BoxDuplex {
-    let (ours, theirs) = tokio::io::duplex(64 * 1024);
-    rt::spawn("feed", async move {
-        let (mut read, mut write) = tokio::io::split(stream);
-        write.write_all(&[0, 0, 0, 0, 6]).await?;
-        write.write_all(b"typed\n").await?;
-        write.write_all(&[255, 0, 0, 0, 1, 0]).await?;
-        let (_, mut out) = tokio::io::split(ours);
-        tokio::io::copy(&mut read, &mut out).await
-    });
-    Box::new(theirs)
 }
 
 async fn bad_input(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
@@ -385,7 +350,8 @@ async fn disk_work_is_offloaded(runtime: &dyn Runtime) {
 
 async fn check_runtime(fixture: RuntimeFixture, port: u16) {
     runtime_contract::check(&fixture).await;
-    let runtime = fixture.open().await.expect("opens");
+    let runtime: Arc<dyn Runtime> = fixture.open().await.expect("opens").into();
+    runtime_streams::check(&fixture, &runtime).await;
     output_and_signals(&fixture, &*runtime).await;
     usage(&fixture, &*runtime).await;
     bad_input(&fixture, &*runtime).await;

@@ -197,6 +197,16 @@ fn logs(uid: &str, container: &str, ask: LogOptions) -> NodeStream {
     }
 }
 
+/// The whole log of a container, as a member gets it.
+pub(crate) async fn read_log(runtime: Arc<dyn Runtime>, uid: &str, container: &str) -> String {
+    let session = member(runtime);
+    let (_sender, mut receiver) =
+        ready(&session, &logs(uid, container, LogOptions::default())).await;
+    let mut text = String::new();
+    receiver.read_to_string(&mut text).await.expect("reads");
+    text
+}
+
 fn exec(uid: &str, container: &str, command: &[&str]) -> NodeStream {
     let command = command.iter().map(|&word| word.to_owned()).collect();
     let (namespace, pod) = ("d".into(), "p".into());

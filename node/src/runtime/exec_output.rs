@@ -1,11 +1,10 @@
 //! Reads the channel frames of an exec to its end: output and exit code. For probes, hooks and
 //! tests.
-use super::BoxDuplex;
 use link::message::ExecExit;
-use tokio::io::AsyncReadExt as _;
+use tokio::io::{AsyncRead, AsyncReadExt as _};
 
 /// Bytes of output that are kept; the rest is read and dropped.
-const OUTPUT_MAX: usize = 64 * 1024;
+pub const OUTPUT_MAX: usize = 64 * 1024;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ExecOutput {
@@ -18,7 +17,7 @@ pub struct ExecOutput {
 ///
 /// # Errors
 /// If the stream ends early or the command could not be started.
-pub async fn collect(mut stream: BoxDuplex) -> Result<ExecOutput, String> {
+pub async fn collect(mut stream: impl AsyncRead + Unpin) -> Result<ExecOutput, String> {
     let mut collected = ExecOutput::default();
     loop {
         let mut head = [0; 5];

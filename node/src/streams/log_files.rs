@@ -40,6 +40,14 @@ impl LogFiles {
         let Some((file, newest)) =
             open(&self.path)?.filter(|(_, number)| self.newest != Some(*number))
         else {
+            // A CRI runtime creates the new file some time after the old one was renamed.
+            if self.newest.is_none()
+                && let Some((file, number)) = open(&container_log::rotated(&self.path))?
+            {
+                self.files.push_back(file);
+                self.newest = Some(number);
+                return Ok(true);
+            }
             return Ok(false);
         };
         // The rotated file is unread on the first call and after two rotations.
@@ -124,5 +132,11 @@ mod tests {
         let mut seen = Vec::new();
         late.scan(|bytes| seen.extend_from_slice(bytes)).expect("reads");
         assert_eq!((seen.as_slice(), rest(&mut late).as_str()), (&b"five six "[..], "five six "));
+
+        rotate();
+        let mut between = LogFiles::open(&path).expect("opens");
+        assert_eq!(rest(&mut between), "six ", "the new file does not exist yet");
+        write("seven");
+        assert_eq!(rest(&mut between), "seven");
     }
 }

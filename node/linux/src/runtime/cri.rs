@@ -1,29 +1,5 @@
 //! The `Runtime` for a CRI v1 socket (containerd, CRI-O). State that must survive a restart is
 //! stored in labels and annotations of the sandboxes and containers.
-mod client;
-mod messages;
-mod spec;
-mod stream;
-
-use super::{cgroup, oci};
-use crate::context::Context as _;
-use crate::limits::{CRI_NETWORK_TRIES, CRI_NETWORK_WAIT, CRI_PULL_WAIT, CRI_WAIT};
-use crate::network::cni::CniPaths;
-use client::CriClient;
-use messages as cri;
-use node::image::ImageError;
-use node::image::reference::Reference;
-use node::pod::resources::Limits;
-use node::runtime::{
-    BoxDuplex, ContainerSpec, ContainerStats, ContainerView, Counters, Credentials, ExecSpec,
-    ImageInfo, Runtime, RuntimeError, RuntimeFuture, RuntimeInfo, SandboxSpec, SandboxView,
-    container_log,
-};
-use std::collections::BTreeMap;
-use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
-use tokio::sync::mpsc::UnboundedReceiver;
 
 /// The gRPC path of a CRI method.
 macro_rules! method {
@@ -35,6 +11,36 @@ macro_rules! method {
     };
 }
 
+mod client;
+mod forward;
+mod log_rotation;
+mod messages;
+mod spdy;
+mod spec;
+mod stream;
+
+use super::{cgroup, oci};
+use crate::context::Context as _;
+use crate::limits::{CRI_EXEC_MAX, CRI_NETWORK_TRIES, CRI_NETWORK_WAIT, CRI_PULL_WAIT, CRI_WAIT};
+use crate::network::cni::CniPaths;
+use client::CriClient;
+use messages as cri;
+use node::image::ImageError;
+use node::image::reference::Reference;
+use node::pod::resources::Limits;
+use node::runtime::exec_output::{ExecOutput, OUTPUT_MAX};
+use node::runtime::{
+    BoxDuplex, ContainerSpec, ContainerStats, ContainerView, Counters, Credentials, ExecSpec,
+    ImageInfo, Runtime, RuntimeError, RuntimeFuture, RuntimeInfo, SandboxSpec, SandboxView,
+    container_log,
+};
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use stream::Streams;
+use tokio::sync::mpsc::UnboundedReceiver;
+
 pub struct Cri {
     client: Arc<CriClient>,
     runtime_info: RuntimeInfo,
@@ -45,7 +51,8 @@ pub struct Cri {
 }
 
 impl Cri {
-    /// Connects to the socket and reads the runtime's version and status.
+    /// Connects to the socket and reads the runtime's version and status. Rotates the containers'
+    /// logs until the result is dropped.
     ///
     /// # Errors
     /// If no CRI v1 runtime responds there.
@@ -57,7 +64,9 @@ impl Cri {
             client.call(method!("Status"), cri::StatusRequest { verbose: true }).await?;
         let plugins = status.info.get("cniconfig").and_then(|text| serde_json::from_str(text).ok());
         let mut limitations = vec![
-            "Exec with input or a terminal, and attach, are not supported with a CRI runtime."
+            "With a CRI runtime, containers have no process limit. Image volumes, \
+             supplementalGroupsPolicy Strict, lifecycle.stopSignal and recursiveReadOnly Enabled \
+             are refused."
                 .to_owned(),
         ];
         let conditions = status.status.unwrap_or_default().conditions;
@@ -84,6 +93,7 @@ impl Cri {
             se_linux: super::se_linux::is_enabled(),
             limitations,
         };
+        rt::spawn_may_block("log rotation", log_rotation::run(Arc::downgrade(&client)));
         Ok(Self {
             client,
             runtime_info,
@@ -245,13 +255,6 @@ impl Cri {
         Ok(response.container_id)
     }
 
-    async fn container(&self, id: &str) -> Result<cri::ContainerStatus, RuntimeError> {
-        let request = cri::ContainerRequest { container_id: id.to_owned() };
-        let response: cri::ContainerStatusResponse =
-            self.client.call(method!("ContainerStatus"), request).await?;
-        response.status.ok_or_else(|| missing(id))
-    }
-
     fn resized(&self) -> MutexGuard<'_, BTreeMap<String, Limits>> {
         self.resized.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -264,15 +267,16 @@ impl Cri {
         Ok(())
     }
 
-    async fn require_running(&self, id: &str) -> Result<(), RuntimeError> {
-        match self.container(id).await?.state {
-            cri::CONTAINER_RUNNING => Ok(()),
+    async fn require_running(&self, id: &str) -> Result<cri::ContainerStatus, RuntimeError> {
+        let status = self.client.container_status(id).await?;
+        match status.state {
+            cri::CONTAINER_RUNNING => Ok(status),
             _ => Err(RuntimeError::State(format!("container {id} is not running"))),
         }
     }
 
     async fn remove_container(&self, id: &str) -> Result<(), RuntimeError> {
-        let status = match self.container(id).await {
+        let status = match self.client.container_status(id).await {
             Err(RuntimeError::NotFound(_)) => return Ok(()),
             status => status?,
         };
@@ -308,14 +312,16 @@ impl Cri {
     }
 
     async fn view(&self, id: &str) -> Result<SandboxView, RuntimeError> {
-        let filter =
-            Some(cri::ContainerFilter { id: String::new(), pod_sandbox_id: id.to_owned() });
+        let filter = Some(cri::ContainerFilter {
+            pod_sandbox_id: id.to_owned(),
+            ..cri::ContainerFilter::default()
+        });
         let request = cri::ListContainersRequest { filter };
         let found: cri::ListContainersResponse =
             self.client.call(method!("ListContainers"), request).await?;
         let mut containers: Vec<ContainerView> = Vec::new();
         for container in found.containers {
-            match self.container(&container.id).await {
+            match self.client.container_status(&container.id).await {
                 Ok(status) => {
                     let mut view = spec::container_view(status);
                     view.limits = self.resized().get(&view.id).copied().or(view.limits);
@@ -349,7 +355,7 @@ impl Cri {
             return Err(RuntimeError::State(format!("sandbox {id} is not running")));
         }
         if spec::stored_spec(&status)?.host_network {
-            return stream::forward(None, port).await;
+            return forward::open(None, port).await;
         }
         let info: serde_json::Value = response
             .info
@@ -357,7 +363,7 @@ impl Cri {
             .and_then(|text| serde_json::from_str(text).ok())
             .unwrap_or_default();
         match info["pid"].as_u64().filter(|pid| *pid > 0) {
-            Some(pid) => stream::forward(Some(pid), port).await,
+            Some(pid) => forward::open(Some(pid), port).await,
             None => Err(RuntimeError::State(
                 "cannot forward a port: the container runtime does not report the sandbox's PID"
                     .into(),
@@ -508,17 +514,42 @@ impl Runtime for Cri {
     fn exec<'a>(&'a self, container: &'a str, spec: ExecSpec) -> RuntimeFuture<'a, BoxDuplex> {
         Box::pin(async move {
             self.require_running(container).await?;
-            if spec.stdin || spec.tty {
-                return Err(RuntimeError::State(self.runtime_info.limitations[0].clone()));
-            }
-            Ok(stream::exec(self.client.clone(), container.to_owned(), spec.command))
+            let ExecSpec { command: cmd, stdin, tty } = spec;
+            let container_id = container.to_owned();
+            let request =
+                cri::ExecRequest { container_id, cmd, tty, stdin, stdout: true, stderr: !tty };
+            let response: cri::StreamResponse = self.client.call(method!("Exec"), request).await?;
+            stream::open(&response.url, Streams { stdin, tty }).await
         })
     }
 
-    fn attach<'a>(&'a self, container: &'a str, _stdin: bool) -> RuntimeFuture<'a, BoxDuplex> {
+    /// The runtime kills the command of a cancelled `ExecSync`, but not that of a closed stream.
+    fn exec_sync<'a>(
+        &'a self,
+        container: &'a str,
+        cmd: Vec<String>,
+    ) -> RuntimeFuture<'a, ExecOutput> {
         Box::pin(async move {
-            self.require_running(container).await?;
-            Err(RuntimeError::State(self.runtime_info.limitations[0].clone()))
+            let timeout = i64::try_from(CRI_EXEC_MAX.as_secs()).unwrap_or(i64::MAX);
+            let request = cri::ExecSyncRequest { container_id: container.to_owned(), cmd, timeout };
+            let wait = CRI_EXEC_MAX + CRI_WAIT;
+            let cri::ExecSyncResponse { mut stdout, mut stderr, exit_code: code } =
+                self.client.call_within(wait, method!("ExecSync"), request).await?;
+            stdout.truncate(OUTPUT_MAX);
+            stderr.truncate(OUTPUT_MAX);
+            Ok(ExecOutput { code, stdout, stderr })
+        })
+    }
+
+    fn attach<'a>(&'a self, container: &'a str, stdin: bool) -> RuntimeFuture<'a, BoxDuplex> {
+        Box::pin(async move {
+            let tty = spec::has_terminal(&self.require_running(container).await?);
+            let container_id = container.to_owned();
+            let request =
+                cri::AttachRequest { container_id, stdin, tty, stdout: true, stderr: !tty };
+            let response: cri::StreamResponse =
+                self.client.call(method!("Attach"), request).await?;
+            stream::open(&response.url, Streams { stdin, tty }).await
         })
     }
 

@@ -4,8 +4,7 @@ mod grpc;
 
 use crate::limits::PROBE_BODY_MAX;
 use crate::pod::spec::{Container, Handler, HttpGet, Probe};
-use crate::runtime::exec_output::collect;
-use crate::runtime::{ExecSpec, Runtime};
+use crate::runtime::Runtime;
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Empty, Limited};
 use hyper_util::rt::TokioIo;
@@ -49,9 +48,8 @@ pub(crate) async fn run_handler(
     handler: &Handler,
 ) -> Result<(), String> {
     if let Some(exec) = &handler.exec {
-        let spec = ExecSpec { command: exec.command.clone(), stdin: false, tty: false };
-        let stream = runtime.exec(id, spec).await.map_err(|error| error.to_string())?;
-        let done = collect(stream).await?;
+        let done =
+            runtime.exec_sync(id, exec.command.clone()).await.map_err(|error| error.to_string())?;
         if done.code == 0 {
             return Ok(());
         }

@@ -1,4 +1,5 @@
 //! The gRPC client for a CRI socket: unary calls, timeouts and error conversion.
+use super::messages as cri;
 use crate::limits::{CRI_MESSAGE_MAX, CRI_WAIT};
 use node::runtime::RuntimeError;
 use std::path::Path;
@@ -24,6 +25,16 @@ impl CriClient {
                 ))
             })?;
         Ok(Self { channel: endpoint.connect_lazy() })
+    }
+
+    pub(super) async fn container_status(
+        &self,
+        id: &str,
+    ) -> Result<cri::ContainerStatus, RuntimeError> {
+        let request = cri::ContainerRequest { container_id: id.to_owned() };
+        let response: cri::ContainerStatusResponse =
+            self.call(method!("ContainerStatus"), request).await?;
+        response.status.ok_or_else(|| RuntimeError::NotFound(format!("{id} not found")))
     }
 
     /// Calls a method by its full gRPC path.

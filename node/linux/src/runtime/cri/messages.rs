@@ -418,8 +418,18 @@ pub(super) struct StopContainerRequest {
 pub(super) struct ContainerFilter {
     #[prost(string, tag = "1")]
     pub(super) id: String,
+    #[prost(message, optional, tag = "2")]
+    pub(super) state: Option<ContainerStateValue>,
     #[prost(string, tag = "3")]
     pub(super) pod_sandbox_id: String,
+    #[prost(btree_map = "string, string", tag = "4")]
+    pub(super) label_selector: BTreeMap<String, String>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct ContainerStateValue {
+    #[prost(int32, tag = "1")]
+    pub(super) state: i32,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -492,6 +502,43 @@ pub(super) struct LinuxContainerUser {
 pub(super) struct ContainerStatusResponse {
     #[prost(message, optional, tag = "1")]
     pub(super) status: Option<ContainerStatus>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct ExecRequest {
+    #[prost(string, tag = "1")]
+    pub(super) container_id: String,
+    #[prost(string, repeated, tag = "2")]
+    pub(super) cmd: Vec<String>,
+    #[prost(bool, tag = "3")]
+    pub(super) tty: bool,
+    #[prost(bool, tag = "4")]
+    pub(super) stdin: bool,
+    #[prost(bool, tag = "5")]
+    pub(super) stdout: bool,
+    #[prost(bool, tag = "6")]
+    pub(super) stderr: bool,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct AttachRequest {
+    #[prost(string, tag = "1")]
+    pub(super) container_id: String,
+    #[prost(bool, tag = "2")]
+    pub(super) stdin: bool,
+    #[prost(bool, tag = "3")]
+    pub(super) tty: bool,
+    #[prost(bool, tag = "4")]
+    pub(super) stdout: bool,
+    #[prost(bool, tag = "5")]
+    pub(super) stderr: bool,
+}
+
+/// `ExecResponse` and `AttachResponse`.
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct StreamResponse {
+    #[prost(string, tag = "1")]
+    pub(super) url: String,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

@@ -26,6 +26,8 @@ const RESOURCES: &str = "rutter.dev/resources";
 const TERMINATION_FILE: &str = "rutter.dev/termination";
 /// Set for the policy `FallbackToLogsOnError`.
 const TERMINATION_LOG: &str = "rutter.dev/termination-log";
+/// Set if the container has a terminal, which `Attach` must repeat.
+const TTY: &str = "rutter.dev/tty";
 
 /// The label selector for all of Rutter's sandboxes, or for those of one pod.
 pub(super) fn selector(uid: Option<&str>) -> BTreeMap<String, String> {
@@ -132,6 +134,9 @@ pub(super) fn container(
     }
     if spec.termination_log {
         annotations.insert(TERMINATION_LOG.into(), "true".into());
+    }
+    if spec.tty {
+        annotations.insert(TTY.into(), "true".into());
     }
     for mount in &spec.mounts {
         let propagation = match mount.propagation {
@@ -330,6 +335,10 @@ pub(super) fn container_view(status: cri::ContainerStatus) -> ContainerView {
         started: Some(millis(status.started_at)).filter(|started| *started > Millis::EPOCH),
         end,
     }
+}
+
+pub(super) fn has_terminal(status: &cri::ContainerStatus) -> bool {
+    status.annotations.contains_key(TTY)
 }
 
 pub(super) fn termination_file_of(status: &cri::ContainerStatus) -> Option<PathBuf> {

@@ -1,21 +1,185 @@
-//! Streams for a CRI runtime without its streaming server: `ExecSync` converted to channel frames,
-//! and connections opened in the pod's network namespace. `RuntimeInfo` lists the limitations.
-use super::client::CriClient;
-use super::messages as cri;
-use crate::context::{Context as _, IntoIoError as _};
-use crate::limits::{CRI_EXEC_MAX, FORWARD_CONNECT_WAIT};
-use crate::shim::protocol::frame;
+//! Exec and attach through a CRI runtime's streaming server: converts between Rutter's channel
+//! frames and the protocol `v4.channel.k8s.io` over SPDY. Over WebSocket, that version cannot end
+//! the input, and containerd 1.6 has no later one.
+use super::spdy;
+use crate::context::Context as _;
+use crate::limits::CRI_WAIT;
+use crate::shim::protocol::{frame, take_frame};
+use bytes::Bytes;
+use futures::future::select;
+use http_body_util::Empty;
+use hyper::{StatusCode, Uri, header};
+use hyper_util::rt::TokioIo;
 use link::message::ExecExit;
-use nix::sched::{CloneFlags, setns};
 use node::limits::STREAM_FRAME_MAX;
 use node::runtime::{BoxDuplex, RuntimeError};
+use serde_json::Value;
 use std::io;
-use std::net::{Ipv4Addr, SocketAddr, TcpStream};
-use std::pin::Pin;
-use std::sync::Arc;
+use std::pin::{Pin, pin};
 use std::task::{Context, Poll};
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, DuplexStream, ReadBuf};
+use tokio::io::{
+    AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader, DuplexStream, ReadBuf,
+};
+use tokio::net::TcpStream;
 use tokio::sync::oneshot;
+
+/// The ids of the SPDY streams. Those of a client are odd and increase.
+const ERROR: u32 = 1;
+const STDIN: u32 = 3;
+const STDOUT: u32 = 5;
+const STDERR: u32 = 7;
+const RESIZE: u32 = 9;
+
+/// What the `Exec` or `Attach` call has asked for. The server waits for exactly these streams.
+#[derive(Clone, Copy)]
+pub(super) struct Streams {
+    pub(super) stdin: bool,
+    /// A terminal has a size, and no separate stderr.
+    pub(super) tty: bool,
+}
+
+/// Connects to the URL that the runtime has returned. The result carries channel frames, and
+/// dropping it closes the connection.
+///
+/// # Errors
+/// If the server cannot be reached or refuses the request.
+pub(super) async fn open(url: &str, streams: Streams) -> Result<BoxDuplex, RuntimeError> {
+    let mut wanted = vec![(ERROR, "error")];
+    wanted.extend(streams.stdin.then_some((STDIN, "stdin")));
+    wanted.push((STDOUT, "stdout"));
+    wanted.push(if streams.tty { (RESIZE, "resize") } else { (STDERR, "stderr") });
+    let opening = async {
+        let mut server = upgrade(url).await?;
+        // The server handles a stream's frames in order, so data need not wait for its reply.
+        send(&mut server, &spdy::open_streams(&wanted)?).await?;
+        Ok::<_, io::Error>(server)
+    };
+    let opened = rt::timeout(CRI_WAIT, opening).await;
+    let opened = opened.unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()));
+    let server = opened.cannot("connect to the container runtime's streaming server")?;
+
+    let (ours, theirs) = tokio::io::duplex(STREAM_FRAME_MAX);
+    let (guard, dropped) = oneshot::channel::<()>();
+    rt::spawn("cri-stream", async move {
+        select(pin!(relay(ours, server, streams)), dropped).await;
+    });
+    Ok(Box::new(CancelOnDrop { stream: theirs, _guard: guard }))
+}
+
+async fn upgrade(url: &str) -> io::Result<BoxDuplex> {
+    let url: Uri = url.parse().map_err(io::Error::other)?;
+    let authority = url.authority().ok_or_else(|| io::Error::other("its URL has no host"))?;
+    let host = authority.host().trim_matches(['[', ']']);
+    let tls = url.scheme_str() == Some("https");
+    let port = authority.port_u16().unwrap_or(if tls { 443 } else { 80 });
+    let socket = TcpStream::connect((host, port)).await?;
+    socket.set_nodelay(true)?;
+    let socket: BoxDuplex = match tls {
+        // The runtime has named the address itself, and signs its own certificate.
+        true => Box::new(https::Tls::unverified().connect(host, socket).await?),
+        false => Box::new(socket),
+    };
+
+    let request = hyper::Request::post(url.path())
+        .header(header::HOST, authority.as_str())
+        .header(header::CONNECTION, "Upgrade")
+        .header(header::UPGRADE, "SPDY/3.1")
+        .header("x-stream-protocol-version", "v4.channel.k8s.io")
+        .body(Empty::<Bytes>::new())
+        .map_err(io::Error::other)?;
+    let handshake = hyper::client::conn::http1::handshake(TokioIo::new(socket)).await;
+    let (mut sender, connection) = handshake.map_err(io::Error::other)?;
+    // The request sees any error of the connection.
+    drop(rt::spawn("cri-upgrade", connection.with_upgrades()));
+    let response = sender.send_request(request).await.map_err(io::Error::other)?;
+    if response.status() != StatusCode::SWITCHING_PROTOCOLS {
+        return Err(io::Error::other(format!("it answered {}", response.status())));
+    }
+    let upgraded = hyper::upgrade::on(response).await.map_err(io::Error::other)?;
+    Ok(Box::new(TokioIo::new(upgraded)))
+}
+
+/// Relays until the server has ended the session.
+async fn relay(client: DuplexStream, server: BoxDuplex, streams: Streams) {
+    let (from_client, to_client) = tokio::io::split(client);
+    let (from_server, to_server) = tokio::io::split(server);
+    let input = async {
+        if let Err(error) = send_input(from_client, to_server, streams).await {
+            tracing::debug!(%error, "sending input to a container failed; its output continues");
+        }
+        std::future::pending().await
+    };
+    if let Err(error) = rt::race(receive_output(from_server, to_client), input).await {
+        tracing::debug!(%error, "the client of an exec or attach has disconnected");
+    }
+}
+
+async fn send_input(
+    mut client: impl AsyncRead + Unpin,
+    mut server: impl AsyncWrite + Unpin,
+    streams: Streams,
+) -> io::Result<()> {
+    let mut stdin_open = streams.stdin;
+    let mut buffer = Vec::with_capacity(STREAM_FRAME_MAX);
+    while client.read_buf(&mut buffer).await? > 0 {
+        while let Some((channel, bytes)) = take_frame(&mut buffer).map_err(io::Error::other)? {
+            match channel {
+                0 if stdin_open => send(&mut server, &spdy::data(STDIN, &bytes)).await?,
+                4 if streams.tty => send(&mut server, &spdy::data(RESIZE, &bytes)).await?,
+                255 if stdin_open && bytes == [0] => {
+                    stdin_open = false;
+                    send(&mut server, &spdy::end(STDIN)).await?;
+                }
+                _ => {}
+            }
+        }
+    }
+    if stdin_open { send(&mut server, &spdy::end(STDIN)).await } else { Ok(()) }
+}
+
+async fn send(to: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()> {
+    to.write_all(bytes).await?;
+    to.flush().await
+}
+
+async fn receive_output(
+    server: impl AsyncRead + Unpin,
+    mut client: impl AsyncWrite + Unpin,
+) -> io::Result<()> {
+    let mut server = BufReader::new(server);
+    let exit = loop {
+        let (channel, bytes) = match spdy::read_data(&mut server).await {
+            Ok((STDOUT, bytes)) => (1, bytes),
+            Ok((STDERR, bytes)) => (2, bytes),
+            // The server writes the Status last, and in one frame.
+            Ok((ERROR, status)) if !status.is_empty() => break exit_of(&status),
+            Ok(_) => continue,
+            Err(error) => {
+                break ExecExit(Err(format!(
+                    "lost the connection to the container runtime: {error}"
+                )));
+            }
+        };
+        for piece in bytes.chunks(STREAM_FRAME_MAX) {
+            client.write_all(&frame(channel, piece)).await?;
+        }
+    };
+    client.write_all(&frame(3, &serde_json::to_vec(&exit)?)).await
+}
+
+/// Converts the `Status` that ends a session.
+fn exit_of(text: &[u8]) -> ExecExit {
+    let status: Value = serde_json::from_slice(text).unwrap_or_default();
+    if status["status"] == "Success" {
+        return ExecExit(Ok(0));
+    }
+    let mut causes = status["details"]["causes"].as_array().into_iter().flatten();
+    let cause = causes.find(|cause| cause["reason"] == "ExitCode");
+    let code = cause.and_then(|cause| cause["message"].as_str()?.parse().ok());
+    let message =
+        status["message"].as_str().map_or_else(|| String::from_utf8_lossy(text), Into::into);
+    ExecExit(code.ok_or_else(|| message.into_owned()))
+}
 
 /// A stream that cancels its producer when it is dropped.
 struct CancelOnDrop {
@@ -49,66 +213,4 @@ impl AsyncWrite for CancelOnDrop {
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         Pin::new(&mut self.stream).poll_shutdown(context)
     }
-}
-
-/// Runs the command to completion, then sends its output. Dropping the stream cancels it.
-pub(super) fn exec(client: Arc<CriClient>, container: String, cmd: Vec<String>) -> BoxDuplex {
-    let (ours, theirs) = tokio::io::duplex(STREAM_FRAME_MAX);
-    let (guard, dropped) = oneshot::channel::<()>();
-    rt::spawn("cri-exec", async move {
-        let result = run(&client, container, cmd, ours);
-        tokio::pin!(result, dropped);
-        futures::future::select(result, dropped).await;
-    });
-    Box::new(CancelOnDrop { stream: theirs, _guard: guard })
-}
-
-async fn run(
-    client: &CriClient,
-    container_id: String,
-    cmd: Vec<String>,
-    mut out: DuplexStream,
-) -> io::Result<()> {
-    let timeout = i64::try_from(CRI_EXEC_MAX.as_secs()).unwrap_or(i64::MAX);
-    let request = cri::ExecSyncRequest { container_id, cmd, timeout };
-    let wait = CRI_EXEC_MAX + crate::limits::CRI_WAIT;
-    let result: Result<cri::ExecSyncResponse, _> =
-        client.call_within(wait, "/runtime.v1.RuntimeService/ExecSync", request).await;
-    let exit = match result {
-        Ok(result) => {
-            for (channel, bytes) in [(1, &result.stdout), (2, &result.stderr)] {
-                for piece in bytes.chunks(STREAM_FRAME_MAX) {
-                    out.write_all(&frame(channel, piece)).await?;
-                }
-            }
-            ExecExit(Ok(result.exit_code))
-        }
-        Err(error) => ExecExit(Err(error.to_string())),
-    };
-    out.write_all(&frame(3, &serde_json::to_vec(&exit)?)).await
-}
-
-/// Connects from the network namespace of process `pid`, on a thread that is never reused.
-pub(super) async fn forward(pid: Option<u64>, port: u16) -> Result<BoxDuplex, RuntimeError> {
-    let (send, receive) = oneshot::channel();
-    rt::spawn_thread("cri-forward", async move {
-        // The caller may have been cancelled.
-        let _ = send.send(connect(pid, port));
-    });
-    let connected = receive.await.unwrap_or_else(|_| {
-        Err(io::Error::other("the thread in the pod's network namespace died"))
-    });
-    let stream = connected.and_then(tokio::net::TcpStream::from_std);
-    Ok(Box::new(stream.cannot(format_args!("connect to port {port} in the pod"))?))
-}
-
-fn connect(pid: Option<u64>, port: u16) -> io::Result<TcpStream> {
-    if let Some(pid) = pid {
-        let file = std::fs::File::open(format!("/proc/{pid}/ns/net"))?;
-        setns(file, CloneFlags::CLONE_NEWNET).map_err(|error| error.into_io())?;
-    }
-    let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-    let stream = TcpStream::connect_timeout(&address, FORWARD_CONNECT_WAIT)?;
-    stream.set_nonblocking(true)?;
-    Ok(stream)
 }
