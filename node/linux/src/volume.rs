@@ -6,12 +6,14 @@ mod host_path;
 mod image;
 pub mod local;
 mod mount;
+mod nested;
 pub(crate) mod subpath;
 mod tree;
 
 use crate::context::Context as _;
 use crate::disk_usage;
 use futures::future::BoxFuture;
+use nested::MountedVolume;
 use node::pod::env::{self, Sources};
 use node::pod::spec::{Container, Pod, Volume, VolumeMount};
 use node::pod::storage::DiskUsage;
@@ -107,7 +109,10 @@ impl Volumes for Directory {
                 }
                 None => home.join(path_component(&volume.name)?),
             };
-            let sub_path = sub_path(volume_mount, environment)?;
+            let mut sub_path = sub_path(volume_mount, environment)?;
+            if is_projected(volume) {
+                sub_path = atomic_writer::path_of_key(&base, sub_path);
+            }
             let source = match sub_path.as_str() {
                 "" => base,
                 sub_path => {
@@ -115,9 +120,9 @@ impl Volumes for Directory {
                         .join(SUB_PATHS)
                         .join(path_component(&container.name)?)
                         .join(at.to_string());
-                    self::sub_source(&base, sub_path, !read_only, &location).map_err(|source| {
-                        VolumeError::SubPath { volume: volume_mount.name.clone(), source }
-                    })?
+                    self::sub_source(&base, sub_path, volume.image.is_none(), &location).map_err(
+                        |source| VolumeError::SubPath { volume: volume_mount.name.clone(), source },
+                    )?
                 }
             };
             if std::fs::symlink_metadata(&source).is_err() {
@@ -140,10 +145,13 @@ impl Volumes for Directory {
                 volume_mount.recursive_read_only.as_str(),
             );
             let recursive_read_only = matches!(recursive, "Enabled" | "IfPossible");
-            mounts.push(Mount { source, target, read_only, recursive_read_only, propagation });
+            let mount = Mount { source, target, read_only, recursive_read_only, propagation };
+            let (projected, has_sub_path) = (is_projected(volume), !sub_path.is_empty());
+            mounts.push(MountedVolume { mount, volume, projected, has_sub_path });
         }
-        mounts.sort_by_key(|mount| mount.target.split('/').filter(|part| !part.is_empty()).count());
-        Ok(mounts)
+        nested::make_mount_points(&mounts)?;
+        mounts.sort_by_cached_key(|one| nested::clean(&one.mount.target).iter().count());
+        Ok(mounts.into_iter().map(|one| one.mount).collect())
     }
 
     fn remove(&self, uid: &str) -> Result<(), VolumeError> {
@@ -276,7 +284,8 @@ fn sub_path(
             rest.strip_prefix('(').and_then(|inner| inner.split_once(')')).map(|(name, _)| name);
         if let Some(after) = rest.strip_prefix('$') {
             rest = after;
-        } else if let Some(name) = name.filter(|name| !known.contains_key(*name)) {
+        } else if let Some(name) = name.filter(|name| known.get(*name).is_none_or(String::is_empty))
+        {
             return Err(VolumeError::MissingVariable(name.to_owned()));
         }
     }

@@ -9,6 +9,7 @@ mod dns_contract;
 #[path = "../../../tools/fuzz/src/targets/dns.rs"]
 mod dns_fuzz_target;
 mod isolation;
+mod nested_volumes;
 mod network;
 mod registry;
 mod routes;

@@ -369,6 +369,7 @@ async fn check_runtime(fixture: RuntimeFixture, port: u16) {
         isolation::names(&fixture, &*runtime).await;
         isolation::termination_messages(&fixture, &*runtime).await;
         isolation::sub_paths(&fixture, &*runtime).await;
+        crate::nested_volumes::check(&fixture, &*runtime).await;
         isolation::shared_processes(&fixture, &*runtime).await;
         isolation::target(&fixture, &*runtime).await;
         isolation::propagation(&fixture, &*runtime).await;

@@ -17,6 +17,14 @@ pub type Files = BTreeMap<String, File>;
 pub struct File {
     pub bytes: Vec<u8>,
     pub mode: u32,
+    /// The user that owns the file; `None` for the agent's.
+    pub owner: Option<u32>,
+}
+
+impl File {
+    fn new(bytes: Vec<u8>, mode: u32) -> Self {
+        Self { bytes, mode, owner: None }
+    }
 }
 
 /// The files of `volume`, or `None` if its type has no generated files.
@@ -90,10 +98,23 @@ fn add_projection(
                 .tokens
                 .get(&key(source))
                 .ok_or("the service account token has not been issued yet")?;
-            add_file(&source.path, File { bytes: token.clone().into_bytes(), mode }, files)?;
+            let owner = common_user(pod);
+            // The volume's writer lets an `fsGroup` read the file.
+            let private = owner.is_some() || pod.spec.security_context.fs_group.is_some();
+            let mode = if private { 0o600 } else { mode };
+            add_file(&source.path, File { bytes: token.clone().into_bytes(), mode, owner }, files)?;
         }
     }
     Ok(())
+}
+
+/// The `runAsUser` of the pod's containers, if all have the same (kubelet: `FsUserFrom`).
+fn common_user(pod: &Pod) -> Option<u32> {
+    let of_pod = pod.spec.security_context.run_as_user;
+    let mut users =
+        pod.spec.all_containers().map(|one| one.security_context.run_as_user.or(of_pod));
+    let first = users.next()?;
+    if users.all(|user| user == first) { first } else { None }
 }
 
 /// The default of `expirationSeconds`, as in Kubernetes.
@@ -132,7 +153,7 @@ fn add_object(
     let contents = bytes(object);
     if source.items.is_empty() {
         for (key, bytes) in contents {
-            add_file(&key, File { bytes, mode }, files)?;
+            add_file(&key, File::new(bytes, mode), files)?;
         }
         return Ok(());
     }
@@ -140,7 +161,7 @@ fn add_object(
         match contents.get(&item.key) {
             Some(bytes) => add_file(
                 &item.path,
-                File { bytes: bytes.clone(), mode: item.mode.map_or(mode, |mode| mode & 0o777) },
+                File::new(bytes.clone(), item.mode.map_or(mode, |mode| mode & 0o777)),
                 files,
             )?,
             None if source.optional => {}
@@ -164,11 +185,7 @@ fn add_downward_api(
             (None, Some(resource)) => env::resource(pod, &none, resource, sources)?,
             (None, None) => return Err(format!("downward API item {path} names no field")),
         };
-        add_file(
-            path,
-            File { bytes: text.into_bytes(), mode: own.map_or(mode, |mode| mode & 0o777) },
-            files,
-        )?;
+        add_file(path, File::new(text.into_bytes(), own.map_or(mode, |mode| mode & 0o777)), files)?;
     }
     Ok(())
 }
@@ -225,7 +242,7 @@ mod tests {
         let all =
             files(json!({"name": "v", "configMap": {"name": "m"}})).expect("made").expect("files");
         assert_eq!(all.keys().collect::<Vec<_>>(), ["a", "b", "c"]);
-        assert_eq!(all["c"], File { bytes: vec![0, 1], mode: 0o644 });
+        assert_eq!(all["c"], File::new(vec![0, 1], 0o644));
         let one = files(json!({
             "name": "v",
             "secret": {
@@ -233,10 +250,7 @@ mod tests {
                 "items": [{"key": "k", "path": "x/y"}],
             },
         }));
-        assert_eq!(
-            one.expect("made").expect("files")["x/y"],
-            File { bytes: b"hi".to_vec(), mode: 0o400 }
-        );
+        assert_eq!(one.expect("made").expect("files")["x/y"], File::new(b"hi".to_vec(), 0o400));
         let many = files(json!({
             "name": "v",
             "projected": {

@@ -11,13 +11,15 @@ pub enum VolumeError {
     SetUp { volume: String, source: Box<Self> },
     #[error("failed to prepare subPath for volumeMount \"{volume}\": {source}")]
     SubPath { volume: String, source: SubPathError },
+    #[error("cannot create the mount point {path} in volume \"{volume}\": {source}")]
+    MountPoint { path: PathBuf, volume: String, source: SubPathError },
     #[error("the pod has no volume \"{volume}\"")]
     NotInPod { volume: String },
     #[error("volume \"{volume}\" is not set up yet")]
     NotSetUp { volume: String },
     #[error("{0:?} cannot be a file name")]
     InvalidName(String),
-    /// `subPathExpr` refers to a variable that the container does not have.
+    /// `subPathExpr` refers to a variable that the container does not have, or that is empty.
     #[error("missing value for \"{0}\"")]
     MissingVariable(String),
 

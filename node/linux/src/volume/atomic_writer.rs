@@ -1,13 +1,16 @@
 //! Updates the files of a volume atomically (Kubernetes' `AtomicWriter`): a timestamped directory,
 //! the symlink `..data` to it, and a symlink through `..data` for each name. Programs rely on this
-//! layout.
+//! layout. Other entries of the volume are mount points, which an update leaves in place.
 use super::mount;
+use super::subpath::PointKind;
 use crate::context::Context as _;
 use node::pod::volume_files::{File, Files};
 use node::volume::VolumeError;
 use std::collections::BTreeSet;
-use std::io::{self, ErrorKind};
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _, symlink};
+use std::io::{self, ErrorKind, Write as _};
+use std::os::unix::fs::{
+    DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _, symlink,
+};
 use std::path::{Path, PathBuf};
 
 const DATA: &str = "..data";
@@ -34,8 +37,49 @@ pub(super) fn keep_off_disk(location: &Path) -> Result<(), VolumeError> {
     Ok(())
 }
 
+/// Creates the mount point `path` in the volume (kubelet: `MakeNestedMountpoints`). It and its
+/// parents replace symlinks of the same name, because an update deletes their targets and thereby
+/// unmounts what is mounted there.
+///
+/// # Errors
+/// On an I/O error.
+pub(super) fn make_mount_point(location: &Path, path: &Path, kind: PointKind) -> io::Result<()> {
+    let _lock = lock(location)?;
+    let mut at = location.to_owned();
+    let mut names = path.iter().peekable();
+    let mut replaced_link = false;
+    while let Some(name) = names.next() {
+        at.push(name);
+        let is_file = names.peek().is_none() && kind == PointKind::File;
+        match std::fs::symlink_metadata(&at) {
+            Ok(meta) if !meta.is_symlink() && meta.is_file() == is_file => continue,
+            Ok(meta) if meta.is_dir() => std::fs::remove_dir(&at)?,
+            Ok(meta) => {
+                replaced_link |= meta.is_symlink();
+                std::fs::remove_file(&at)?;
+            }
+            Err(error) if error.kind() == ErrorKind::NotFound => {}
+            Err(error) => return Err(error),
+        }
+        match is_file {
+            true => std::fs::write(&at, "")?,
+            false => mount::directory(&at, 0o755)?,
+        }
+    }
+    if replaced_link { sync_links(location, Path::new("")) } else { Ok(()) }
+}
+
+/// The path of a key in the volume's current data, where no mount point hides it. Any other
+/// `sub_path` is returned as it is.
+pub(super) fn path_of_key(location: &Path, sub_path: String) -> String {
+    let in_data = format!("{DATA}/{sub_path}");
+    let is_key = Path::new(&sub_path).file_name().is_some() && location.join(&in_data).exists();
+    if is_key { in_data } else { sub_path }
+}
+
 fn update(location: &Path, files: &Files, group: Option<u32>) -> io::Result<()> {
     mount::directory(location, 0o755)?;
+    let _lock = lock(location)?;
     let current = std::fs::read_link(location.join(DATA)).ok().map(|name| location.join(name));
     if !current.as_ref().is_some_and(|current| is_up_to_date(current, files, group)) {
         let name = timestamped_name();
@@ -49,7 +93,15 @@ fn update(location: &Path, files: &Files, group: Option<u32>) -> io::Result<()> 
         symlink(&name, &temporary)?;
         std::fs::rename(&temporary, location.join(DATA))?;
     }
-    sync_links(location, files)
+    sync_links(location, Path::new(""))?;
+    remove_old_versions(location)
+}
+
+/// Excludes other changes of the pod's volumes. Containers could hold a lock on the volume itself.
+fn lock(location: &Path) -> io::Result<std::fs::File> {
+    let pod = std::fs::File::open(location.parent().unwrap_or(location))?;
+    pod.lock()?;
+    Ok(pod)
 }
 
 /// As Kubernetes names them: `..2024_01_31_12_00_00.1234`.
@@ -68,6 +120,11 @@ fn mode(file: &File, group: Option<u32>) -> u32 {
     if group.is_some() { file.mode | 0o440 } else { file.mode }
 }
 
+/// Only root can give a file away.
+fn owner(file: &File) -> Option<u32> {
+    file.owner.filter(|_| mount::is_root())
+}
+
 fn is_up_to_date(current: &Path, files: &Files, group: Option<u32>) -> bool {
     let mut existing = BTreeSet::new();
     if list_files(current, Path::new(""), &mut existing).is_err()
@@ -82,6 +139,7 @@ fn is_up_to_date(current: &Path, files: &Files, group: Option<u32>) -> bool {
                 && meta.len() == file.bytes.len() as u64
                 && meta.permissions().mode() & 0o7777 == mode(file, group)
                 && group.is_none_or(|group| meta.gid() == group)
+                && meta.uid() == owner(file).unwrap_or_else(|| nix::unistd::geteuid().as_raw())
         }) && std::fs::read(&location).is_ok_and(|bytes| bytes == file.bytes)
     })
 }
@@ -116,9 +174,11 @@ fn write_files(fresh: &Path, files: &Files, group: Option<u32>) -> io::Result<()
                 directory(&fresh.join(parent), group)?;
             }
         }
-        std::fs::write(&location, &file.bytes)?;
-        if group.is_some() {
-            std::os::unix::fs::lchown(&location, None, group)?;
+        // Containers can already see the directory.
+        let mut private = std::fs::File::options();
+        private.write(true).create_new(true).mode(0o600).open(&location)?.write_all(&file.bytes)?;
+        if owner(file).is_some() || group.is_some() {
+            std::os::unix::fs::lchown(&location, owner(file), group)?;
         }
         std::fs::set_permissions(&location, std::fs::Permissions::from_mode(mode(file, group)))?;
     }
@@ -133,30 +193,52 @@ fn directory(path: &Path, group: Option<u32>) -> io::Result<()> {
     mount::directory(path, if group.is_some() { 0o2755 } else { 0o755 })
 }
 
-/// Creates the visible symlinks and removes outdated entries. This also completes an update that a
-/// crash interrupted.
-fn sync_links(location: &Path, files: &Files) -> io::Result<()> {
-    let tops: BTreeSet<&str> = files.keys().filter_map(|path| path.split('/').next()).collect();
-    for top in &tops {
-        let (link, target) = (location.join(top), Path::new(DATA).join(top));
-        match std::fs::read_link(&link) {
-            Ok(now) if now == target => continue,
-            Ok(_) => std::fs::remove_file(&link)?,
-            Err(_) => {}
+/// Creates the visible symlinks in the directory `at` of the volume, and removes outdated ones.
+/// This also completes an update that a crash interrupted.
+fn sync_links(location: &Path, at: &Path) -> io::Result<()> {
+    let (visible, data) = (location.join(at), location.join(DATA).join(at));
+    let up: PathBuf = at.iter().map(|_| "..").collect();
+    if data.is_dir() {
+        for entry in std::fs::read_dir(&data)? {
+            let name = entry?.file_name();
+            match symlink(up.join(DATA).join(at).join(&name), visible.join(&name)) {
+                Err(error) if error.kind() != ErrorKind::AlreadyExists => return Err(error),
+                _ => {}
+            }
         }
-        symlink(&target, &link)?;
     }
+
+    for entry in std::fs::read_dir(&visible)? {
+        let entry = entry?;
+        let (name, kind) = (entry.file_name(), entry.file_type()?);
+        if is_internal(&at.join(&name)) {
+            continue;
+        }
+        if kind.is_dir() {
+            sync_links(location, &at.join(name))?;
+        } else if kind.is_symlink() && !data.join(name).exists() {
+            std::fs::remove_file(entry.path())?;
+        }
+    }
+    Ok(())
+}
+
+/// Whether a path in the volume belongs to the writer. No key may begin like this.
+pub(super) fn is_internal(path: &Path) -> bool {
+    path.as_os_str().as_encoded_bytes().starts_with(b"..")
+}
+
+fn remove_old_versions(location: &Path) -> io::Result<()> {
     let current = std::fs::read_link(location.join(DATA))?;
     for entry in std::fs::read_dir(location)? {
         let entry = entry?;
         let name = entry.file_name();
-        let kept = name == DATA
-            || name == current.as_os_str()
-            || name.to_str().is_some_and(|name| tops.contains(name));
-        match (kept, entry.file_type()?.is_dir()) {
-            (true, _) => {}
-            (false, true) => std::fs::remove_dir_all(entry.path())?,
-            (false, false) => std::fs::remove_file(entry.path())?,
+        if !is_internal(name.as_ref()) || name == DATA || name == current.as_os_str() {
+            continue;
+        }
+        match entry.file_type()?.is_dir() {
+            true => std::fs::remove_dir_all(entry.path())?,
+            false => std::fs::remove_file(entry.path())?,
         }
     }
     Ok(())

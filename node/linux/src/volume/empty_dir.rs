@@ -7,6 +7,10 @@ use node::volume::VolumeError;
 use std::io;
 use std::path::Path;
 
+/// Only the owner of a file may delete it. A tmpfs has this bit by default, and the kubelet keeps
+/// it.
+const STICKY: u32 = 0o1000;
+
 /// # Errors
 /// If the medium is unsupported, the size limit is invalid, or a system call fails.
 pub(super) fn make(
@@ -23,7 +27,7 @@ pub(super) fn make(
             made()?;
             if mount::is_root()
                 && !mount::mounted(mount_point)?
-                && !mount::tmpfs(mount_point, mode(group), group, limit)?
+                && !mount::tmpfs(mount_point, mode(group) | STICKY, group, limit)?
                 && fresh
             {
                 tracing::warn!(

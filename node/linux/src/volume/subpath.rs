@@ -72,6 +72,38 @@ pub(crate) fn open(
     Ok(OpenedSubPath { handle: made, path: full.join(missing) })
 }
 
+/// What can be mounted at a mount point.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum PointKind {
+    Directory,
+    File,
+}
+
+/// Creates the mount point `path` under `base`, unless something exists there.
+///
+/// # Errors
+/// As [`open`].
+pub(super) fn make_mount_point(
+    base: &Path,
+    path: &Path,
+    kind: PointKind,
+) -> Result<(), SubPathError> {
+    let full = base.join(path);
+    if std::fs::symlink_metadata(&full).is_ok() {
+        return Ok(());
+    }
+    let (PointKind::File, Some(parent), Some(name)) = (kind, path.parent(), path.file_name())
+    else {
+        return open(base, &path.to_string_lossy(), true).map(drop);
+    };
+    let parent = open(base, &parent.to_string_lossy(), true)?.handle;
+    let flags = OFlag::O_CREAT | OFlag::O_EXCL | OFlag::O_CLOEXEC;
+    match openat(parent.as_fd(), name, flags, Mode::from_bits_truncate(0o644)) {
+        Err(Errno::EEXIST) => Ok(()),
+        created => Ok(created.map(drop).at(&full)?),
+    }
+}
+
 /// The longest existing prefix of `sub_path`. A dangling symlink counts as existing.
 fn existing_prefix(base: &Path, sub_path: &Path) -> PathBuf {
     let mut existing = sub_path.to_owned();

@@ -240,7 +240,8 @@ fn an_empty_dir_keeps_its_files_when_it_is_set_up_again() {
     fixture.volumes.make(&pod, &Sources::default()).expect("made");
     for name in ["disk", "memory"] {
         let at = fixture.of(name);
-        assert_eq!(mode(&at), if root { 0o2777 } else { 0o777 }, "{name}");
+        let sticky = if mount::mounted(&at).expect("known") { 0o1000 } else { 0 };
+        assert_eq!(mode(&at), sticky | if root { 0o2777 } else { 0o777 }, "{name}");
         if root {
             assert_eq!(std::fs::metadata(&at).expect("is there").gid(), 4_321, "{name}");
         }
@@ -288,6 +289,85 @@ fn volume_files_belong_to_the_fs_group() {
 }
 
 #[test]
+fn a_token_belongs_to_the_only_user_and_to_the_fs_group() {
+    if !mount::is_root() {
+        return eprintln!("needs root");
+    }
+    let fixture = Fixture::new();
+    let token = json!({"sources": [{"serviceAccountToken": {"path": "token"}}]});
+    let table = [
+        (json!({"runAsUser": 7}), None, (7, 0, 0o600)),
+        (json!({"runAsUser": 7}), Some(8), (0, 0, 0o644)),
+        (json!({}), Some(8), (0, 0, 0o644)),
+        (json!({"runAsUser": 7, "fsGroup": 9}), Some(7), (7, 9, 0o640)),
+        (json!({"fsGroup": 9}), None, (0, 9, 0o640)),
+    ];
+    for (security, init_user, expected) in table {
+        let mut pod = pod(json!([{"name": "v", "projected": token}]), json!([]), security);
+        pod.spec.init_containers = vec![Container::default()];
+        pod.spec.init_containers[0].security_context.run_as_user = init_user;
+        let tokens = volume_files::tokens(&pod).into_iter().map(|key| (key, "t".into())).collect();
+        fixture.volumes.make(&pod, &Sources { tokens, ..Sources::default() }).expect("made");
+        let meta = std::fs::metadata(fixture.of("v/token")).expect("is there");
+        assert_eq!(
+            (meta.uid(), meta.gid(), meta.mode() & 0o7777),
+            expected,
+            "{:?}",
+            pod.spec.security_context
+        );
+    }
+}
+
+#[test]
+fn mount_points_survive_updates_and_hide_no_other_key() {
+    let fixture = Fixture::new();
+    let host = fixture.dir.path().join("host");
+    std::fs::create_dir(&host).expect("made");
+    let items = json!([
+        {"key": "a", "path": "d/a"},
+        {"key": "b", "path": "d/b"},
+        {"key": "b", "path": "late"},
+    ]);
+    let volumes = json!([
+        {"name": "m", "configMap": {"name": "m", "items": items, "optional": true}},
+        {"name": "e", "emptyDir": {}},
+        {"name": "h", "hostPath": {"path": host}},
+    ]);
+    let mounts = json!([
+        {"name": "m", "mountPath": "/m/"},
+        {"name": "e", "mountPath": "/m/d/inner"},
+        {"name": "e", "mountPath": "/m/d/inner/deeper"},
+        {"name": "m", "mountPath": "/m/./late", "subPath": "d/a"},
+        {"name": "e", "mountPath": "/m/../outside"},
+        {"name": "h", "mountPath": "/h", "readOnly": true},
+        {"name": "e", "mountPath": "/h/inner"},
+    ]);
+    let pod = pod(volumes, mounts, json!({}));
+    let make = |data| fixture.volumes.make(&pod, &sources(data)).expect("made");
+    make(json!({"a": "1"}));
+    fixture.volumes.mounts(&pod, &pod.spec.containers[0], &[]).expect("mounts");
+    assert_eq!(text(&fixture.of("m/d/a")), "1");
+    let inodes = || {
+        ["m/d/inner", "m/late"]
+            .map(|path| fixture.of(path).symlink_metadata().expect("is there").ino())
+    };
+    let before = inodes();
+
+    make(json!({"b": "2"}));
+    assert_eq!((inodes(), text(&fixture.of("m/d/b"))), (before, "2".into()));
+    assert!(fixture.of("m/d/inner").is_dir() && fixture.of("m/late").is_file());
+    for path in ["m/d/a", "m/d/inner/deeper", "outside", "m/outside"] {
+        assert!(fixture.of(path).symlink_metadata().is_err(), "{path}");
+    }
+    let mut restarted = pod.spec.containers[0].clone();
+    restarted.volume_mounts[3].sub_path = "late".into();
+    let mounts = fixture.volumes.mounts(&pod, &restarted, &[]).expect("mounts");
+    let late = mounts.iter().find(|mount| mount.target.ends_with("late")).expect("a mount");
+    assert_eq!(text(&late.source), "2", "a subPath finds the key behind a mount point");
+    assert!(!host.join("inner").exists(), "a read-only host path is not changed");
+}
+
+#[test]
 fn a_sub_path_cannot_leave_its_volume() {
     let fixture = Fixture::new();
     let volumes = json!([{"name": "e", "emptyDir": {}}, {"name": "m", "configMap": {"name": "m"}}]);
@@ -297,7 +377,8 @@ fn a_sub_path_cannot_leave_its_volume() {
         }]);
         let pod = pod(volumes.clone(), mounts, json!({}));
         fixture.volumes.make(&pod, &sources(json!({"a": "1"}))).expect("made");
-        let environment = [("POD".to_owned(), "p-1".to_owned())];
+        let environment =
+            [("POD".to_owned(), "p-1".to_owned()), ("EMPTY".to_owned(), String::new())];
         fixture
             .volumes
             .mounts(&pod, &pod.spec.containers[0], &environment)
@@ -318,6 +399,7 @@ fn a_sub_path_cannot_leave_its_volume() {
     let key = mounts("m", "a", "").expect("found");
     same(&key, &fixture.of("m/a"));
     assert!(key.read_only);
+    assert!(mounts("m", "none", "").expect("a missing key is a directory").source.is_dir());
 
     let outside = fixture.dir.path().join("outside");
     std::fs::create_dir(&outside).expect("made");
@@ -338,7 +420,7 @@ fn a_sub_path_cannot_leave_its_volume() {
         ("e", "/etc", "", "absolute path"),
         ("e", "", "$(NONE)/x", "missing value for \"NONE\""),
         ("e", "", "../$(POD)", "must not contain '..'"),
-        ("m", "none", "", "does not exist"),
+        ("e", "", "$(EMPTY)", "missing value for \"EMPTY\""),
         ("other", "", "", "has no volume"),
     ];
     for (volume, sub_path, expression, expected) in table {

@@ -1,0 +1,63 @@
+//! Creates the mount points of volumes that lie inside a read-only volume, where the runtime cannot
+//! create them (kubelet: `MakeNestedMountpoints`).
+use super::atomic_writer;
+use super::subpath::{self, PointKind};
+use crate::context::Context as _;
+use crate::limits::VOLUME_DEPTH_MAX;
+use node::pod::spec::Volume;
+use node::runtime::Mount;
+use node::volume::{SubPathError, VolumeError};
+use std::collections::BTreeMap;
+use std::path::{Component, Path, PathBuf};
+
+/// One of a container's mounts, with its volume.
+pub(super) struct MountedVolume<'a> {
+    pub(super) mount: Mount,
+    pub(super) volume: &'a Volume,
+    /// The agent writes the volume's files.
+    pub(super) projected: bool,
+    pub(super) has_sub_path: bool,
+}
+
+/// Creates each mount point in the innermost volume around it. A read-only host path, claim or
+/// image is never changed, so it must have the mount point already.
+pub(super) fn make_mount_points(mounts: &[MountedVolume<'_>]) -> Result<(), VolumeError> {
+    let by_target: BTreeMap<PathBuf, _> =
+        mounts.iter().map(|one| (clean(&one.mount.target), one)).collect();
+    for (target, inner) in &by_target {
+        let mut parents = target.ancestors().skip(1).take(VOLUME_DEPTH_MAX);
+        let around = parents
+            .find_map(|parent| Some((by_target.get(parent)?, target.strip_prefix(parent).ok()?)));
+        let Some((outer, path)) = around else { continue };
+        let kind = if inner.mount.source.is_dir() { PointKind::Directory } else { PointKind::File };
+        make(outer, path, kind).map_err(|source| VolumeError::MountPoint {
+            path: target.clone(),
+            volume: outer.volume.name.clone(),
+            source,
+        })?;
+    }
+    Ok(())
+}
+
+fn make(outer: &MountedVolume<'_>, path: &Path, kind: PointKind) -> Result<(), SubPathError> {
+    let (source, projected) = (&outer.mount.source, outer.projected);
+    if projected && !outer.has_sub_path && !atomic_writer::is_internal(path) {
+        atomic_writer::make_mount_point(source, path, kind).at(&source.join(path))?;
+    } else if projected || (outer.mount.read_only && outer.volume.empty_dir.is_some()) {
+        subpath::make_mount_point(source, path, kind)?;
+    }
+    Ok(())
+}
+
+/// The absolute path without `.` and `..`.
+pub(super) fn clean(target: &str) -> PathBuf {
+    let mut path = PathBuf::from("/");
+    for component in Path::new(target).components() {
+        match component {
+            Component::Normal(name) => path.push(name),
+            Component::ParentDir => _ = path.pop(),
+            Component::RootDir | Component::CurDir | Component::Prefix(_) => {}
+        }
+    }
+    path
+}
