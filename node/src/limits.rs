@@ -111,6 +111,8 @@ pub const ROUTES_EVERY: Duration = Duration::from_secs(30);
 pub const ERROR_SHOWN: Duration = Duration::from_secs(2);
 /// Bytes of an HTTP probe's response that are read.
 pub const PROBE_BODY_MAX: usize = 10 * 1024;
+/// Requests of one HTTP probe or hook that follows redirects, as in the kubelet.
+pub const PROBE_REQUESTS_MAX: usize = 10;
 /// Messages in each of the queues to and from the leader.
 pub const MESSAGE_QUEUE_MAX: usize = 1_024;
 /// The default timeout of session affinity (Kubernetes: three hours).

@@ -25,6 +25,7 @@ use crate::volume::Volumes;
 use crate::volume::driver::{self, VolumeDriver};
 use error::{SetUpError, SourceError};
 use model::reserved_names::API_SERVERS_VARIABLE;
+use prober::{ProbeError, ProbeTarget};
 use runtime_spec::{StartOptions, log_dir};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
@@ -127,7 +128,7 @@ pub(crate) enum ActionResult {
         container: String,
         id: String,
         kind: ProbeKind,
-        answer: Result<(), String>,
+        answer: Result<(), ProbeError>,
     },
     Resized(String, Result<(), RuntimeError>),
     /// The preStop hook of the container with this id has ended.
@@ -310,6 +311,15 @@ impl ActionRequest {
     fn record_event(&self, event: Event) {
         // The receiver is closed when the agent stops.
         let _ = self.events.send((self.pod.metadata.uid.clone(), event));
+    }
+
+    fn probe_target<'a>(
+        &'a self,
+        interfaces: &'a PodInterfaces,
+        container: &'a Container,
+        id: &'a str,
+    ) -> ProbeTarget<'a> {
+        ProbeTarget { runtime: &*interfaces.runtime, container, id, ip: &self.ip }
     }
 
     fn container(&self, name: &str) -> Result<&Container, RuntimeError> {
@@ -539,7 +549,7 @@ async fn create_and_start(
     request.record_event(Event::normal("Started", name, format!("Started container {name}")));
     if let Some(hook) = &container.lifecycle.post_start
         && let Err(error) =
-            prober::run_handler(&*interfaces.runtime, container, &id, &request.ip, hook).await
+            prober::run_hook(request.probe_target(interfaces, container, &id), hook).await
     {
         request.record_event(Event::warning(
             "FailedPostStartHook",
@@ -557,28 +567,21 @@ async fn run_probe(
     name: &str,
     id: &str,
     kind: ProbeKind,
-) -> Result<(), String> {
-    let container = request.container(name).map_err(|error| error.to_string())?;
+) -> Result<(), ProbeError> {
+    let container = request.container(name)?;
     let Some(handler) = kind.of(container) else { return Ok(()) };
-    let answer = prober::run_probe(
-        &*interfaces.runtime,
-        container,
-        id,
-        &request.ip,
-        handler,
-        probe::timeout(handler),
-    )
-    .await;
-    if let Err(error) = &answer {
-        let mut title = kind.name().to_owned();
-        title[..1].make_ascii_uppercase();
-        request.record_event(Event::warning(
-            "Unhealthy",
-            name,
-            format!("{title} probe failed: {error}"),
-        ));
-    }
-    answer
+    let target = request.probe_target(interfaces, container, id);
+    let answer = prober::run_probe(target, handler, probe::timeout(handler)).await;
+
+    let (reason, text) = match &answer {
+        Ok(None) => return Ok(()),
+        Ok(Some(warning)) => ("ProbeWarning", format!("warning: {warning}")),
+        Err(error) => ("Unhealthy", format!("failed: {error}")),
+    };
+    let mut title = kind.name().to_owned();
+    title[..1].make_ascii_uppercase();
+    request.record_event(Event::warning(reason, name, format!("{title} probe {text}")));
+    answer.map(drop)
 }
 
 async fn run_pre_stop_hook(
@@ -590,10 +593,10 @@ async fn run_pre_stop_hook(
 ) {
     let Some(container) = request.pod.container(name) else { return };
     let Some(hook) = &container.lifecycle.pre_stop else { return };
-    let handler = prober::run_handler(&*interfaces.runtime, container, id, &request.ip, hook);
+    let handler = prober::run_hook(request.probe_target(interfaces, container, id), hook);
     let error = match rt::timeout(grace, handler).await {
         Some(Ok(())) => return,
-        Some(Err(error)) => error,
+        Some(Err(error)) => error.to_string(),
         None => format!("it did not end within the grace period of {} s", grace.as_secs()),
     };
     request.record_event(Event::warning(

@@ -157,8 +157,8 @@ impl EventRecorder {
             "involvedObject": involved, "type": kind, "reason": reason, "message": message,
             "count": count, "firstTimestamp": first.rfc3339(),
             "lastTimestamp": now.rfc3339(), "eventTime": null,
-            "source": {"component": "rutter-node", "host": node},
-            "reportingComponent": "rutter-node", "reportingInstance": node,
+            "source": {"component": "kubelet", "host": node},
+            "reportingComponent": "kubelet", "reportingInstance": node,
         }))
     }
 }
@@ -192,6 +192,7 @@ mod tests {
             (&json!(2), &first["firstTimestamp"])
         );
         assert_eq!(second["involvedObject"]["fieldPath"], "spec.containers{c}");
+        assert_eq!(second["source"], json!({"component": "kubelet", "host": "n"}));
     }
 
     #[test]

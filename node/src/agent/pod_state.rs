@@ -315,8 +315,9 @@ impl PodState {
                     self.pod.as_ref().ok().and_then(|pod| kind.of(pod.container(&container)?));
                 if let Some(spec) = spec {
                     let state = kind.state_mut(self.observed.probes_mut(&container, &id));
-                    let message = answer.as_ref().err().map_or("", String::as_str);
-                    probe::record(spec, state, answer.is_ok(), message, now);
+                    let message =
+                        answer.as_ref().err().map(ToString::to_string).unwrap_or_default();
+                    probe::record(spec, state, answer.is_ok(), &message, now);
                 }
             }
             ActionResult::Resized(id, result) => {
@@ -462,7 +463,7 @@ mod tests {
                 container: "c".into(),
                 id: "x".into(),
                 kind: probe::ProbeKind::Liveness,
-                answer: Err("no".into()),
+                answer: Err(RuntimeError::Failed("no".into()).into()),
             },
             Millis(8),
         );
