@@ -14,5 +14,6 @@ pub mod resources;
 pub mod spec;
 pub mod status;
 pub mod storage;
+pub mod sysctl;
 pub mod unsupported;
 pub mod volume_files;

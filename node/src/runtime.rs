@@ -134,6 +134,7 @@ pub struct SandboxSpec {
     #[serde(default)]
     pub limits: Limits,
     pub ports: Vec<HostPort>,
+    /// Names with dots as separators, and values.
     pub sysctls: Vec<(String, String)>,
     pub labels: BTreeMap<String, String>,
     pub annotations: BTreeMap<String, String>,

@@ -7,6 +7,8 @@ mod restricted;
 mod tests;
 mod violation;
 
+pub use baseline::is_safe_sysctl;
+
 use super::request::{AdmissionRequest, AdmissionResponse, Operation, Plugin, items, text};
 use crate::status::Status;
 use policy::{LevelVersion, NamespacePolicies, SecurityLevel, violations};

@@ -1,6 +1,7 @@
 //! `rutter node`: runs one node agent until it is stopped. Its pods keep running.
 use crate::failure::{Failure, Output};
 use crate::flags::join_token::TokenFlag;
+use node::pod::sysctl::SysctlPattern;
 use node_linux::agent::{Config, LinuxAgent, RuntimeChoice};
 use node_linux::image::endpoint::RegistryEndpoint;
 use node_linux::network::kernel::RoutingMode;
@@ -33,6 +34,10 @@ pub(crate) struct Node {
     /// HTTP. May be repeated.
     #[arg(long = "registry", value_name = "HOST=URL")]
     registries: Vec<RegistryEndpoint>,
+    /// Unsafe sysctls that pods may set, separated by commas. A name may end in *, as in
+    /// kernel.msg* or net.*.
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    allowed_unsafe_sysctls: Vec<SysctlPattern>,
     /// Stop when the parent process exits.
     #[arg(long, hide = true)]
     with_parent: bool,
@@ -54,6 +59,7 @@ pub(crate) async fn run(flags: &Node, output: Output) -> Result<(), Failure> {
         runtime: flags.runtime.clone().unwrap_or(RuntimeChoice::Auto),
         pod_routes: flags.pod_routes,
         registries: flags.registries.clone(),
+        allowed_unsafe_sysctls: flags.allowed_unsafe_sysctls.clone(),
         binary,
     };
     let opened = LinuxAgent::open(&config).await.map_err(|error| {

@@ -22,6 +22,7 @@ use crate::operator;
 use layout::{Layout, POLL};
 use lock::lock;
 use members::READY_WAIT;
+use node::pod::sysctl::SysctlPattern;
 use node_linux::image::endpoint::RegistryEndpoint;
 use process::{ChildProcess, ProcessSpec};
 use serde_json::json;
@@ -48,6 +49,10 @@ pub(crate) struct Up {
     /// HTTP. May be repeated.
     #[arg(long = "registry", value_name = "HOST=URL")]
     pub(crate) registries: Vec<RegistryEndpoint>,
+    /// Unsafe sysctls that pods may set, separated by commas. A name may end in *, as in
+    /// kernel.msg* or net.*.
+    #[arg(long, value_name = "NAMES", value_delimiter = ',')]
+    pub(crate) allowed_unsafe_sysctls: Vec<SysctlPattern>,
     /// API port for the kubeconfig. The members listen on the following ports.
     #[arg(long, default_value_t = 6443, value_parser = layout::base_port())]
     pub(crate) api_port: u16,
@@ -206,6 +211,9 @@ fn node_process(layout: &Layout, up: &Up, number: u16, token: &str) -> ProcessSp
     arguments.extend(
         up.registries.iter().flat_map(|registry| ["--registry".into(), registry.to_string()]),
     );
+    for pattern in &up.allowed_unsafe_sysctls {
+        arguments.extend(["--allowed-unsafe-sysctls".into(), pattern.to_string()]);
+    }
     ProcessSpec {
         log: layout.dir.join(format!("{name}.log")),
         name,

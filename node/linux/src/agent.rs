@@ -30,6 +30,7 @@ use node::agent::{Agent, AgentParts, NodeIdentity, PodInterfaces, Renewal, join_
 use node::dns::{ClusterDns, NoDns};
 use node::network::PodNetwork;
 use node::network::routes::{NoRoutes, Routes};
+use node::pod::sysctl::SysctlPattern;
 use node::runtime::{Runtime, RuntimeInfo};
 use node::service_proxy::ServiceProxy;
 use node::state_file::StateFile;
@@ -89,6 +90,8 @@ pub struct Config {
     pub pod_routes: RoutingMode,
     /// Registry mirrors, and registries that use plain HTTP.
     pub registries: Vec<endpoint::RegistryEndpoint>,
+    /// The sysctls beyond the safe ones that pods may set.
+    pub allowed_unsafe_sysctls: Vec<SysctlPattern>,
     /// The binary that runs as `pod-shim` and that the built-in image contains.
     pub binary: PathBuf,
 }
@@ -135,7 +138,8 @@ async fn open_agent(config: &Config, dir: &Path) -> Result<Agent, AgentError> {
         }
         None => None,
     };
-    let machine = host::detect(towards, dir);
+    let mut machine = host::detect(towards, dir);
+    machine.allowed_unsafe_sysctls.clone_from(&config.allowed_unsafe_sysctls);
 
     let pods = pod_network(&identity.node, dir)
         .with_mtu(kernel::mtu(&machine.ip, config.pod_routes).await);

@@ -26,6 +26,7 @@ pub fn detect(towards: Option<SocketAddr>, dir: &Path) -> Machine {
         boot_id: text("/proc/sys/kernel/random/boot_id"),
         ip: source_address(towards).to_string(),
         resolver: parse_resolv_conf(&text("/etc/resolv.conf")),
+        allowed_unsafe_sysctls: Vec::new(),
     }
 }
 

@@ -1,5 +1,6 @@
 //! Static facts about the host: cores, memory, kernel, address and resolver (kubelet:
 //! `MachineInfo`).
+use crate::pod::sysctl::SysctlPattern;
 use crate::runtime::Dns;
 
 #[derive(Clone, Debug, Default)]
@@ -16,4 +17,6 @@ pub struct Machine {
     /// The address at which other nodes reach this host.
     pub ip: String,
     pub resolver: Dns,
+    /// The sysctls beyond the safe ones that the operator lets pods set.
+    pub allowed_unsafe_sysctls: Vec<SysctlPattern>,
 }

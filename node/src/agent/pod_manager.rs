@@ -82,7 +82,8 @@ impl PodManager {
         for uid in new {
             let pod = context.cache.get(&self.pods[&uid].key()).map(core_v1::Pod::new);
             let (Some(node), Some(pod)) = (context.node(), pod) else { continue };
-            let admission = admission::check(pod, node, &self.allocated_to_others(&uid));
+            let sysctls = &context.machine.allowed_unsafe_sysctls;
+            let admission = admission::check(pod, node, &self.allocated_to_others(&uid), sysctls);
 
             let Some(state) = self.pods.get_mut(&uid) else { continue };
             if let Err(Rejection { reason, message }) = &admission {

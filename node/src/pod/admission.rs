@@ -1,10 +1,14 @@
-//! Admits pods to this node: resources, node affinity, host ports, `NoExecute` taints (kubelet:
-//! `lifecycle/predicate.go`). Pure.
-//! Rutter's scheduler has not checked pods that were bound by `spec.nodeName` or by another
-//! scheduler.
+//! Admits pods to this node: pressure, sysctls, features, resources, node affinity, host ports and
+//! `NoExecute` taints (kubelet: the `PodAdmitHandler`s). Pure. Rutter's scheduler has not checked
+//! pods that were bound by `spec.nodeName` or by another scheduler.
+use super::sysctl::{self, SysctlPattern};
+use api::kinds::core::pod::qos::qos_class;
 use api::scheduling::{self, HostPort, host_ports};
 use api::typed::core_v1::{Node, Pod};
 use model::object::facet;
+
+/// The lowest priority of a pod that the system needs (`system-cluster-critical`).
+const CRITICAL_PRIORITY: i64 = 2_000_000_000;
 
 /// The reason and message in the status of a rejected pod.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,16 +35,24 @@ impl Requests {
     }
 }
 
-/// Checks that `pod` may run on `node`. `others` are the requests of the admitted pods.
+/// Checks that `pod` may run on `node`. `others` are the requests of the admitted pods, and
+/// `sysctls` the unsafe sysctls that the node allows.
 ///
 /// # Errors
 /// The first check that failed.
-pub fn check(pod: Pod<'_>, node: Node<'_>, others: &[&Requests]) -> Result<(), Rejection> {
+pub fn check(
+    pod: Pod<'_>,
+    node: Node<'_>,
+    others: &[&Requests],
+    sysctls: &[SysctlPattern],
+) -> Result<(), Rejection> {
+    check_pressure(pod, node)?;
+    check_sysctls(pod, sysctls)?;
+    check_features(pod, node)?;
+
     let requests = Requests::of(pod);
-    check_resources(&requests, node, others).map_err(|(resource, error)| Rejection {
-        reason: format!("OutOf{resource}"),
-        message: format!("Pod was rejected: {error}"),
-    })?;
+    check_resources(&requests, node, others)
+        .map_err(|(resource, error)| rejection(&format!("OutOf{resource}"), &error))?;
     let labels = facet::labels(node.metadata().labels().json());
     let name = node.metadata().name();
     if !scheduling::matches_node_selector(pod.spec().json(), name, &labels) {
@@ -83,14 +95,87 @@ pub fn resize(
     })
 }
 
+/// A node under pressure takes only critical pods. If it lacks only memory, it refuses only
+/// `BestEffort` pods that do not tolerate that.
+fn check_pressure(pod: Pod<'_>, node: Node<'_>) -> Result<(), Rejection> {
+    let active = node.status().conditions().iter().filter(|one| one.status().is_true());
+    let pressures: Vec<&str> = active
+        .map(|one| one.r#type())
+        .filter(|kind| matches!(*kind, "MemoryPressure" | "DiskPressure" | "PIDPressure"))
+        .collect();
+    let admitted = match pressures[..] {
+        [] => true,
+        _ if pod.spec().priority() >= Some(CRITICAL_PRIORITY) => true,
+        ["MemoryPressure"] => {
+            let key = "node.kubernetes.io/memory-pressure".into();
+            let taint = scheduling::Taint { key, value: "".into(), effect: "NoSchedule".into() };
+            qos_class(pod.spec().json()) != "BestEffort"
+                || scheduling::tolerated(pod.spec().tolerations().as_slice(), &taint)
+        }
+        _ => false,
+    };
+    if admitted {
+        return Ok(());
+    }
+    Err(rejection("Evicted", &format!("The node had condition: [{}]. ", pressures.join(" "))))
+}
+
+fn check_sysctls(pod: Pod<'_>, allowed: &[SysctlPattern]) -> Result<(), Rejection> {
+    let mut names =
+        pod.spec().security_context().sysctls().iter().map(|one| sysctl::dotted(one.name()));
+    let Some(name) = names.find(|name| !sysctl::is_allowed(name, allowed)) else { return Ok(()) };
+    let cause = format!(
+        "forbidden sysctl: {name:?} not allowlisted; start the node with --allowed-unsafe-sysctls \
+         {name}"
+    );
+    Err(rejection("SysctlForbidden", &cause))
+}
+
+fn check_features(pod: Pod<'_>, node: Node<'_>) -> Result<(), Rejection> {
+    let (spec, security) = (pod.spec(), pod.spec().security_context());
+    if pod.metadata().labels().get("kubernetes.io/os").is_some_and(|os| os != "linux") {
+        let cause = "Failed to admit pod as the `kubernetes.io/os` label doesn't match node label";
+        return Err(rejection("PodOSSelectorNodeLabelDoesNotMatch", cause));
+    }
+    if !matches!(spec.os().name(), "" | "linux") {
+        let cause = "Failed to admit pod as the OS field doesn't match node OS";
+        return Err(rejection("PodOSNotSupported", cause));
+    }
+    if security.supplemental_groups_policy() == "Strict"
+        && node.status().features().supplemental_groups_policy() != Some(true)
+    {
+        let cause = "SupplementalGroupsPolicy=Strict is not supported in this node";
+        return Err(rejection("SupplementalGroupsPolicyNotSupported", cause));
+    }
+
+    for container in spec.init_containers().iter().chain(spec.containers()) {
+        let own = container.security_context().app_armor_profile().r#type();
+        let profile = if own.is_empty() { security.app_armor_profile().r#type() } else { own };
+        if !matches!(profile, "" | "Unconfined") {
+            let cause = format!(
+                "Cannot enforce AppArmor: profiles of type {profile} are not supported by this node"
+            );
+            return Err(rejection("AppArmor", &cause));
+        }
+    }
+    Ok(())
+}
+
 /// Fails with the first insufficient resource and a message.
 fn check_resources(
     requests: &Requests,
     node: Node<'_>,
     others: &[&Requests],
 ) -> Result<(), (Box<str>, String)> {
-    // Resources that the Node does not list are not checked.
-    let allocatable = api::kinds::facet(Node::RESOURCE, node.json()).amounts;
+    let mut allocatable = api::kinds::facet(Node::RESOURCE, node.json()).amounts;
+    // Other resources that the Node does not list may belong to the cluster, and are not checked.
+    for (resource, _) in &requests.amounts {
+        if resource.starts_with("hugepages-")
+            && allocatable.iter().all(|(name, _)| name != resource)
+        {
+            allocatable.push((resource.clone(), 0));
+        }
+    }
     for (resource, capacity) in &allocatable {
         let of = |requests: &Requests| {
             let mut amounts = requests.amounts.iter();
@@ -114,10 +199,11 @@ fn check_resources(
 }
 
 fn predicate(name: &str, error: &str) -> Rejection {
-    Rejection {
-        reason: name.into(),
-        message: format!("Pod was rejected: Predicate {name} failed: {error}"),
-    }
+    rejection(name, &format!("Predicate {name} failed: {error}"))
+}
+
+fn rejection(reason: &str, cause: &str) -> Rejection {
+    Rejection { reason: reason.into(), message: format!("Pod was rejected: {cause}") }
 }
 
 #[cfg(test)]
@@ -143,11 +229,11 @@ mod tests {
         };
         let first = Requests::of(Pod::new(&pod("1500m", 8080)));
         let reason = |pod: &Value, node: &Value, others: &[&Requests]| {
-            check(Pod::new(pod), Node::new(node), others).map_err(|error| error.reason)
+            check(Pod::new(pod), Node::new(node), others, &[]).map_err(|error| error.reason)
         };
-        assert_eq!(check(Pod::new(&pod("500m", 8081)), Node::new(&node), &[&first]), Ok(()));
-        let full =
-            check(Pod::new(&pod("501m", 8081)), Node::new(&node), &[&first]).expect_err("too much");
+        assert_eq!(check(Pod::new(&pod("500m", 8081)), Node::new(&node), &[&first], &[]), Ok(()));
+        let full = check(Pod::new(&pod("501m", 8081)), Node::new(&node), &[&first], &[])
+            .expect_err("too much");
         let message = "Pod was rejected: Node didn't have enough resource: cpu, requested: 501, \
             used: 1500, capacity: 2000";
         assert_eq!((full.reason.as_str(), full.message.as_str()), ("OutOfcpu", message));
@@ -171,5 +257,46 @@ mod tests {
         let mut tainted = node.clone();
         tainted["spec"]["taints"][0]["effect"] = "NoExecute".into();
         assert_eq!(reason(&pod("1m", 1), &tainted, &[]), Err("TaintToleration".into()));
+    }
+
+    #[test]
+    fn a_pod_needs_allowed_sysctls_supported_features_and_no_pressure() {
+        let sysctl = |name: &str| json!({"securityContext": {"sysctls": [{"name": name}]}});
+        let security = |context: Value| json!({"securityContext": context});
+        let requests =
+            |requests: Value| json!({"containers": [{"resources": {"requests": requests}}]});
+        let table = [
+            (sysctl("kernel/shm_rmid_forced"), "", ""),
+            (sysctl("kernel/msgmax"), "", ""),
+            (sysctl("net.core.somaxconn"), "", "SysctlForbidden"),
+            (json!({"os": {"name": "linux"}}), "", ""),
+            (json!({"os": {"name": "windows"}}), "", "PodOSNotSupported"),
+            (
+                security(json!({"supplementalGroupsPolicy": "Strict"})),
+                "",
+                "SupplementalGroupsPolicyNotSupported",
+            ),
+            (security(json!({"appArmorProfile": {"type": "RuntimeDefault"}})), "", "AppArmor"),
+            (requests(json!({"hugepages-2Mi": "2Mi"})), "", "OutOfhugepages-2Mi"),
+            (json!({}), "MemoryPressure", "Evicted"),
+            (json!({"tolerations": [{"operator": "Exists"}]}), "MemoryPressure", ""),
+            (requests(json!({"cpu": "1"})), "MemoryPressure", ""),
+            (requests(json!({"cpu": "1"})), "DiskPressure", "Evicted"),
+            (json!({"priority": CRITICAL_PRIORITY}), "DiskPressure", ""),
+        ];
+        let allowed = ["kernel.msg*".parse().expect("a pattern")];
+        let reason = |pod: Value, condition: &str| {
+            let node = json!({"status": {"conditions": [{"type": condition, "status": "True"}]}});
+            let admission = check(Pod::new(&pod), Node::new(&node), &[], &allowed);
+            admission.err().map(|error| error.reason).unwrap_or_default()
+        };
+        for (mut spec, condition, expected) in table {
+            if spec["containers"].is_null() {
+                spec["containers"] = json!([{"name": "c"}]);
+            }
+            assert_eq!(reason(json!({"spec": spec}), condition), expected, "{spec} {condition}");
+        }
+        let labelled = json!({"metadata": {"labels": {"kubernetes.io/os": "windows"}}});
+        assert_eq!(reason(labelled, ""), "PodOSSelectorNodeLabelDoesNotMatch");
     }
 }

@@ -281,6 +281,12 @@ const SYSCTLS: [(u32, &str); 12] = [
     (32, "net.ipv4.tcp_wmem"),
 ];
 
+/// Whether the sysctl with this dotted name affects only its own pod, so that every node allows it.
+#[must_use]
+pub fn is_safe_sysctl(name: &str) -> bool {
+    SYSCTLS.iter().any(|(_, safe)| *safe == name)
+}
+
 pub(super) fn sysctls(pod: PodParts<'_>) -> Option<Violation> {
     sysctls_of(pod, 0)
 }

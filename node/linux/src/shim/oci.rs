@@ -65,11 +65,11 @@ pub(super) fn enter(dir: &Path, record: &SandboxRecord) -> Result<(), String> {
         let _ = std::fs::write("/proc/sys/net/ipv4/ping_group_range", "0 2147483647");
     }
     for (name, value) in &record.spec.sysctls {
-        let path = Path::new("/proc/sys").join(name.replace('.', "/"));
+        let path = Path::new("/proc/sys").join(node::pod::sysctl::swap_separators(name));
         let of_ipc = ["kernel.shm", "kernel.msg", "kernel.sem", "fs.mqueue."];
         let own = name.starts_with("net.") && record.netns.is_some()
             || of_ipc.iter().any(|prefix| name.starts_with(prefix)) && !record.spec.host_ipc;
-        if !own || name.contains("..") {
+        if !own || name.contains("..") || name.contains("//") {
             return Err(format!(
                 "sysctl {name} is not allowed: it does not belong to a namespace of the pod"
             ));

@@ -3,6 +3,7 @@
 use crate::agent::resolver::{self, PodDefaults};
 use crate::pod::resources::{Qos, memory_bytes, pod_limits, qos, quota, shares};
 use crate::pod::spec::{Container, Pod, SecurityProfile};
+use crate::pod::sysctl;
 use crate::runtime::{ContainerSpec, HostPort, Mount, SandboxSpec, SeccompProfile};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -73,7 +74,7 @@ pub(crate) fn sandbox(
             .security_context
             .sysctls
             .iter()
-            .map(|one| (one.name.clone(), one.value.clone()))
+            .map(|one| (sysctl::dotted(&one.name), one.value.clone()))
             .collect(),
         labels: meta.labels.clone(),
         annotations: meta.annotations.clone(),
@@ -271,5 +272,14 @@ mod tests {
             (made.args[0].as_str(), made.oom_score, made.log_path.to_str()),
             ("1-$(B)", 750, Some("c/3.log"))
         );
+    }
+
+    #[test]
+    fn the_runtime_gets_sysctls_with_dots() {
+        let names = ["net/ipv4/conf/eth0.100/rp_filter", "net.ipv4.conf.eth0/100.rp_filter"];
+        let pod =
+            pod(json!({"securityContext": {"sysctls": names.map(|name| json!({"name": name}))}}));
+        let made = sandbox(&pod, 0, Path::new("/"), &PodDefaults::default()).expect("a sandbox");
+        assert_eq!([&made.sysctls[0].0, &made.sysctls[1].0], [names[1]; 2]);
     }
 }
