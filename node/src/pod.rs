@@ -11,6 +11,7 @@ pub mod observed;
 pub mod plan;
 pub mod probe;
 pub mod resources;
+mod round;
 pub mod spec;
 pub mod status;
 pub mod storage;

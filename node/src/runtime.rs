@@ -173,6 +173,10 @@ pub struct ContainerSpec {
     pub attempt: u32,
     /// Consecutive exits before this attempt, for the back-off. The runtime only stores it.
     pub level: u32,
+    /// How often all containers of the pod were restarted before this attempt. The runtime only
+    /// stores it.
+    #[serde(default)]
+    pub round: u32,
     pub image: String,
     /// The container's `resources`, for its status. The runtime only stores them and applies the
     /// limits below.
@@ -304,6 +308,7 @@ pub struct ContainerView {
     pub name: String,
     pub attempt: u32,
     pub level: u32,
+    pub round: u32,
     pub image: String,
     pub image_id: String,
     /// The current limits; `None` if this runtime sets no limits.

@@ -74,13 +74,14 @@ async fn exit_codes(host: &impl Host, runtime: &dyn Runtime) {
     assert_eq!(up.ips.is_empty(), !runtime.info().pod_network);
 
     let resources = serde_json::json!({"requests": {"cpu": "1m"}});
-    let spec = ContainerSpec { attempt: 3, level: 2, resources, ..host.container("b", Some(7)) };
+    let spec =
+        ContainerSpec { attempt: 3, level: 2, round: 1, resources, ..host.container("b", Some(7)) };
     let failing = runtime.create(&id, spec.clone()).await.expect("creates");
     let created = view(runtime, &pod.uid).await.containers.remove(0);
     assert_eq!((&created.id, created.started, created.end), (&failing, None, None));
     assert_eq!(
-        (created.name, created.attempt, created.level, created.resources),
-        (spec.name, 3, 2, spec.resources)
+        (created.name, created.attempt, created.level, created.round, created.resources),
+        (spec.name, 3, 2, 1, spec.resources)
     );
     assert_eq!((created.image, created.log), (spec.image, pod.log_dir.join(spec.log_path)));
     runtime.start(&failing).await.expect("starts");

@@ -15,7 +15,7 @@ use crate::limits::STOP_GRACE_MIN;
 use crate::network::PodNetwork;
 use crate::pod::api_servers::api_servers;
 use crate::pod::env::{self, Sources};
-use crate::pod::plan::Action;
+use crate::pod::plan::{Action, RunCounts};
 use crate::pod::probe::{self, ProbeKind};
 use crate::pod::spec::{Container, Pod};
 use crate::pod::storage::DiskUsage;
@@ -181,9 +181,9 @@ async fn dispatch(interfaces: &PodInterfaces, request: &ActionRequest) -> Action
             container.clone(),
             ensure_image(interfaces, request, container).await,
         ),
-        Action::Start { container, attempt, level } => ActionResult::Started(
+        Action::Start { container, counts } => ActionResult::Started(
             container.clone(),
-            start_container(interfaces, request, container, *attempt, *level).await,
+            start_container(interfaces, request, container, *counts).await,
         ),
         Action::Discard { id } => ActionResult::Discarded(id.clone(), runtime.remove(id).await),
         Action::RemoveSandbox { id } => {
@@ -493,10 +493,9 @@ async fn start_container(
     interfaces: &PodInterfaces,
     request: &ActionRequest,
     name: &str,
-    attempt: u32,
-    level: u32,
+    counts: RunCounts,
 ) -> Result<(), RuntimeError> {
-    let result = create_and_start(interfaces, request, name, attempt, level).await;
+    let result = create_and_start(interfaces, request, name, counts).await;
     if let Err(error) = &result {
         request.record_event(Event::warning("Failed", name, format!("Error: {error}")));
     }
@@ -507,8 +506,7 @@ async fn create_and_start(
     interfaces: &PodInterfaces,
     request: &ActionRequest,
     name: &str,
-    attempt: u32,
-    level: u32,
+    counts: RunCounts,
 ) -> Result<(), RuntimeError> {
     let container = request.container(name)?;
     let runtime = interfaces.runtime.info();
@@ -538,7 +536,7 @@ async fn create_and_start(
         .volumes
         .mounts(&request.pod, container, &env)
         .map_err(|error| RuntimeError::Config(error.to_string()))?;
-    let start = StartOptions { attempt, level, env, mounts, defaults: &request.defaults };
+    let start = StartOptions { counts, env, mounts, defaults: &request.defaults };
     let spec = runtime_spec::container(&request.pod, container, start);
     let id = interfaces.runtime.create(&request.sandbox, spec).await?;
     // A container that cannot start counts as exited with the reason `StartError`, and its restart

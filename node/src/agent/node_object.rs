@@ -14,6 +14,10 @@ use serde_json::{Value, json};
 /// Bytes of memory that are reserved for the system and not allocatable to pods.
 const MEMORY_RESERVED: u64 = 128 << 20;
 
+/// Kubernetes' scheduler places pods that need a feature only on nodes that declare it.
+const DECLARED_FEATURES: [&str; 2] =
+    ["InPlacePodVerticalScalingInitContainers", "RestartAllContainersOnContainerExits"];
+
 /// The inputs of the Node object.
 #[derive(Clone, Copy)]
 pub(crate) struct NodeFacts<'a> {
@@ -79,6 +83,7 @@ pub(crate) fn build(facts: &NodeFacts<'_>, before: Option<Node<'_>>, now: Millis
             "daemonEndpoints": {"kubeletEndpoint": {"Port": 0}},
             "runtimeHandlers": [{"name": "", "features": handler_features}],
             "features": {"supplementalGroupsPolicy": runtime.groups_policy},
+            "declaredFeatures": DECLARED_FEATURES,
         }
     })
 }

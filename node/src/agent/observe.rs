@@ -93,6 +93,7 @@ fn container_run(sandbox: &str, view: &ContainerView) -> ContainerRun {
         sandbox: sandbox.into(),
         attempt: view.attempt,
         level: view.level,
+        round: view.round,
         image_id: view.image_id.clone(),
         limits: view.limits,
         resources: view.resources.clone(),

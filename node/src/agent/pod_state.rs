@@ -412,6 +412,7 @@ impl PodState {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::pod::plan::RunCounts;
     use crate::pod::resources::limits;
     use serde_json::json;
     use std::time::Duration;
@@ -431,7 +432,7 @@ mod tests {
     #[test]
     fn an_action_is_busy_until_it_finishes() {
         let mut state = state();
-        let start = Action::Start { container: "c".into(), attempt: 0, level: 0 };
+        let start = Action::Start { container: "c".into(), counts: RunCounts::default() };
         state.begin(&start, Millis(5));
         assert!(state.observed.is_busy(&ActionKey::Start("c".into())));
         state.finish(

@@ -16,7 +16,7 @@ pub fn should_restart(pod: &Pod, container: &Container, exit: &Exit) -> bool {
     if of(&pod.spec.ephemeral_containers) {
         return false;
     }
-    if container.restart_policy_rules.iter().any(|rule| rule.exit_codes.matches(exit.code)) {
+    if container.restart_action(exit.code).is_some() {
         return true;
     }
     let inherited = match pod.spec.restart_policy {
@@ -94,6 +94,7 @@ mod tests {
             sandbox: "s".into(),
             attempt: level,
             level,
+            round: 0,
             image_id: String::new(),
             limits: None,
             resources: serde_json::Value::Null,

@@ -52,6 +52,8 @@ pub struct ContainerRun {
     pub attempt: u32,
     /// The back-off level: consecutive exits before this run.
     pub level: u32,
+    /// How often all containers of the pod were restarted before this run.
+    pub round: u32,
     pub image_id: String,
     /// The current limits; `None` if the runtime sets no limits.
     pub limits: Option<Limits>,

@@ -5,6 +5,7 @@ use super::backoff;
 use super::observed::{ContainerRun, ContainerState, ImageState, Observed};
 use super::probe::{self, ProbeKind};
 use super::resources::{Limits, limits};
+use super::round::{self, Round};
 use super::spec::{Container, Pod};
 use crate::limits::STOP_GRACE_MIN;
 use api::typed::PodPhase;
@@ -30,8 +31,7 @@ pub enum Action {
     /// Create and start a container.
     Start {
         container: String,
-        attempt: u32,
-        level: u32,
+        counts: RunCounts,
     },
     /// Remove a container that an interrupted start or an old run left behind.
     Discard {
@@ -71,6 +71,14 @@ pub enum Action {
     },
     /// Remove the sandboxes, volumes and logs of a stopped pod.
     Remove,
+}
+
+/// The numbers of a new run of a container. [`ContainerRun`] describes them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RunCounts {
+    pub attempt: u32,
+    pub level: u32,
+    pub round: u32,
 }
 
 impl Action {
@@ -174,7 +182,7 @@ pub fn stage(pod: &Pod, observed: &Observed, now: Millis) -> Stage {
     if observed.evicted.is_some() {
         return Stage::Evicted;
     }
-    let done = completion(pod, observed);
+    let done = Round::of(pod, observed).completion;
     match (done, deadline(pod).filter(|deadline| now >= *deadline)) {
         // Sidecars may still be stopping at the deadline. A pod whose other containers exited in
         // time is done.
@@ -183,23 +191,6 @@ pub fn stage(pod: &Pod, observed: &Observed, now: Millis) -> Stage {
         (Some((failed, _)), None) => Stage::Done { failed },
         (None, None) => Stage::Run,
     }
-}
-
-/// If no container will run again: whether the pod has failed, and when its last container exited.
-fn completion(pod: &Pod, observed: &Observed) -> Option<(bool, Millis)> {
-    let last = |container: &Container| {
-        let exit = observed.newest(&container.name).and_then(ContainerRun::exit);
-        exit.filter(|exit| !backoff::should_restart(pod, container, exit)).cloned()
-    };
-    let begun =
-        pod.spec.containers.iter().any(|container| observed.newest(&container.name).is_some());
-    let inits = pod.spec.init_containers.iter().filter(|container| !container.is_sidecar());
-    let mut broken = inits.filter_map(last).filter(|exit| exit.code != 0);
-    if let Some(exit) = broken.next().filter(|_| !begun) {
-        return Some((true, exit.finished));
-    }
-    let ends = pod.spec.containers.iter().map(last).collect::<Option<Vec<_>>>()?;
-    Some((ends.iter().any(|exit| exit.code != 0), ends.iter().map(|exit| exit.finished).max()?))
 }
 
 /// If the stored phase is terminal: whether it is `Failed`. A terminal phase never changes,
@@ -413,15 +404,62 @@ fn run_pod(pod: &Pod, observed: &Observed, now: Millis, plan: &mut Plan) {
         }
         return;
     };
+    let current = Current { sandbox: &sandbox.id, round: Round::of(pod, observed) };
     for container in &pod.spec.ephemeral_containers {
-        sync_container(pod, observed, container, &sandbox.id, now, plan);
+        sync_container(pod, observed, container, current, now, plan);
     }
-    if !run_init_containers(pod, observed, &sandbox.id, now, plan) {
+    if !end_previous_round(pod, observed, current.round, now, plan)
+        || !run_init_containers(pod, observed, current, now, plan)
+    {
         return;
     }
     for container in &pod.spec.containers {
-        sync_container(pod, observed, container, &sandbox.id, now, plan);
+        sync_container(pod, observed, container, current, now, plan);
     }
+}
+
+/// The sandbox and the round in which containers start.
+#[derive(Clone, Copy)]
+struct Current<'a> {
+    sandbox: &'a str,
+    round: Round<'a>,
+}
+
+impl Current<'_> {
+    fn has(self, run: &ContainerRun) -> bool {
+        run.sandbox == self.sandbox && run.round == self.round.number
+    }
+}
+
+/// Stops the containers, without hooks or grace period, if a rule restarts them all. Returns true
+/// once they have exited and the back-off of the container with that rule is over.
+fn end_previous_round(
+    pod: &Pod,
+    observed: &Observed,
+    round: Round<'_>,
+    now: Millis,
+    plan: &mut Plan,
+) -> bool {
+    let Some((trigger, exit)) = round.trigger else { return true };
+    let mut ended = true;
+    for container in round::containers(pod) {
+        ended &= !observed.is_busy(&ActionKey::Start(container.name.clone()));
+        if let Some(run) = observed.newest(&container.name).filter(|run| run.is_running()) {
+            let by = StopOptions {
+                kill_at: now,
+                may_signal: true,
+                reason: "a restart rule restarts all containers",
+            };
+            stop_container(pod, observed, (&container.name, run), &by, now, plan);
+            ended = false;
+        }
+    }
+
+    let due = backoff::restart_due(trigger, exit);
+    if now < due {
+        plan.wake(due);
+    }
+    ended && due <= now
 }
 
 /// Runs init containers in order. Returns true once all have completed and all sidecars have
@@ -429,7 +467,7 @@ fn run_pod(pod: &Pod, observed: &Observed, now: Millis, plan: &mut Plan) {
 fn run_init_containers(
     pod: &Pod,
     observed: &Observed,
-    sandbox: &str,
+    current: Current<'_>,
     now: Millis,
     plan: &mut Plan,
 ) -> bool {
@@ -437,11 +475,11 @@ fn run_init_containers(
         .spec
         .containers
         .iter()
-        .any(|c| observed.newest(&c.name).is_some_and(|attempt| attempt.sandbox == sandbox));
+        .any(|c| observed.newest(&c.name).is_some_and(|attempt| current.has(attempt)));
     for container in &pod.spec.init_containers {
         let newest = observed.newest(&container.name);
         if container.is_sidecar() {
-            sync_container(pod, observed, container, sandbox, now, plan);
+            sync_container(pod, observed, container, current, now, plan);
             let up = newest.is_some_and(ContainerRun::is_running)
                 && probe::started(container, observed.probes.get(&container.name));
             if !up && !begun {
@@ -450,10 +488,10 @@ fn run_init_containers(
             continue;
         }
         let done = newest.is_some_and(|attempt| {
-            attempt.sandbox == sandbox && attempt.exit().is_some_and(|exit| exit.code == 0)
+            current.has(attempt) && attempt.exit().is_some_and(|exit| exit.code == 0)
         });
         if !done && !begun {
-            sync_container(pod, observed, container, sandbox, now, plan);
+            sync_container(pod, observed, container, current, now, plan);
             return false;
         }
     }
@@ -465,12 +503,14 @@ fn sync_container(
     pod: &Pod,
     observed: &Observed,
     container: &Container,
-    sandbox: &str,
+    current: Current<'_>,
     now: Millis,
     plan: &mut Plan,
 ) {
+    let round = current.round.number;
     let Some(newest) = observed.newest(&container.name) else {
-        return start_container(observed, container, 0, 0, now, plan);
+        let counts = RunCounts { attempt: 0, level: 0, round };
+        return start_container(observed, container, counts, now, plan);
     };
     match &newest.state {
         ContainerState::Created => {
@@ -492,21 +532,24 @@ fn sync_container(
                 resize(pod, observed, container, newest, now, plan);
             }
         }
+        ContainerState::Exited(exit) if current.round.replaces(pod, container, newest) => {
+            let level = match round::restarts_all(container, exit) {
+                true => backoff::level_after(newest, exit),
+                false => newest.level,
+            };
+            let counts = RunCounts { attempt: newest.attempt + 1, level, round };
+            start_container(observed, container, counts, now, plan);
+        }
         ContainerState::Exited(exit) => {
-            let moved = newest.sandbox != sandbox;
+            let moved = newest.sandbox != current.sandbox;
             let again = backoff::should_restart(pod, container, exit);
             let due =
                 if moved && again { exit.finished } else { backoff::restart_due(newest, exit) };
             let again = again || (moved && is_init_container(pod, container));
             if again && due <= now {
-                start_container(
-                    observed,
-                    container,
-                    newest.attempt + 1,
-                    backoff::level_after(newest, exit),
-                    now,
-                    plan,
-                );
+                let level = backoff::level_after(newest, exit);
+                let counts = RunCounts { attempt: newest.attempt + 1, level, round };
+                start_container(observed, container, counts, now, plan);
             } else if again {
                 plan.wake(due);
             }
@@ -554,8 +597,7 @@ fn is_init_container(pod: &Pod, container: &Container) -> bool {
 fn start_container(
     observed: &Observed,
     container: &Container,
-    attempt: u32,
-    level: u32,
+    counts: RunCounts,
     now: Millis,
     plan: &mut Plan,
 ) {
@@ -572,7 +614,7 @@ fn start_container(
     // A container that started during a refresh of the volumes could get new variables and old
     // files.
     if ensure_image(observed, name, now, plan) && !observed.is_busy(&ActionKey::Volumes) {
-        plan.actions.push(Action::Start { container: name.clone(), attempt, level });
+        plan.actions.push(Action::Start { container: name.clone(), counts });
     }
 }
 

@@ -181,12 +181,20 @@ pub struct ResizePolicy {
     pub restart_policy: String,
 }
 
-/// A container that ends with such an exit code is restarted, whatever its policy. Its only action
-/// is `Restart`.
+/// A container that ends with such an exit code is restarted, whatever its policy.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct RestartRule {
+    pub action: RestartAction,
     pub exit_codes: ExitCodes,
+}
+
+/// Whether a restart rule restarts its own container or all of the pod.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+pub enum RestartAction {
+    #[default]
+    Restart,
+    RestartAllContainers,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
@@ -616,6 +624,13 @@ impl Pod {
 }
 
 impl Container {
+    /// The action of the first restart rule that matches the exit code.
+    #[must_use]
+    pub fn restart_action(&self, code: i32) -> Option<RestartAction> {
+        let mut rules = self.restart_policy_rules.iter();
+        rules.find(|rule| rule.exit_codes.matches(code)).map(|rule| rule.action)
+    }
+
     /// Whether this init container keeps running alongside the main containers.
     #[must_use]
     pub fn is_sidecar(&self) -> bool {

@@ -7,11 +7,12 @@ use super::observed::{ContainerRun, ContainerState, Exit, ImageState, Observed};
 use super::plan::{Stage, stage, terminal_phase};
 use super::probe;
 use super::resources::{self, limits};
+use super::round::{self, Round};
 use super::spec::{Container, Pod};
 use crate::limits::ERROR_SHOWN;
 use api::kinds::core::pod::conditions::{
-    CONTAINERS_READY, INITIALIZED, POD_READY, POD_READY_TO_START_CONTAINERS,
-    POD_RESIZE_IN_PROGRESS, POD_RESIZE_PENDING, POD_SCHEDULED,
+    ALL_CONTAINERS_RESTARTING, CONTAINERS_READY, INITIALIZED, POD_READY,
+    POD_READY_TO_START_CONTAINERS, POD_RESIZE_IN_PROGRESS, POD_RESIZE_PENDING, POD_SCHEDULED,
 };
 use api::typed::core_v1::{
     ContainerStateTerminated, ContainerStateWaiting, ContainerStatus, PodCondition, PodStatus,
@@ -44,10 +45,12 @@ pub fn generate(
     let before = before.unwrap_or(pod.status());
     let stage = stage(pod, observed, now);
     let phase = phase(pod, observed, stage);
+    let round = Round::of(pod, observed);
+    let progress = Progress { stage, round };
     let statuses = |containers: &[Container], init: bool| -> Vec<Value> {
         containers
             .iter()
-            .map(|container| container_status(pod, observed, container, init, stage, host, now))
+            .map(|container| container_status(pod, observed, container, init, progress, host, now))
             .collect()
     };
     let inits = statuses(&pod.spec.init_containers, true);
@@ -66,6 +69,13 @@ pub fn generate(
         condition(POD_SCHEDULED, true, None, before, now),
     ];
     conditions.extend(resizing(pod, observed, before, now));
+    if round::can_restart_all(pod) {
+        let restarting = stage == Stage::Run && round.trigger.is_some();
+        let cause = restarting.then(|| {
+            ("RestartAllContainersStarted", "container exited with restart policy rule".to_owned())
+        });
+        conditions.push(condition(ALL_CONTAINERS_RESTARTING, restarting, cause, before, now));
+    }
 
     let mut status = json!({
         "phase": phase.as_str(), "qosClass": resources::qos(pod).name(),
@@ -315,12 +325,19 @@ fn resizing(pod: &Pod, observed: &Observed, before: PodStatus<'_>, now: Millis) 
     made.collect()
 }
 
+/// What decides whether an exited container starts again.
+#[derive(Clone, Copy)]
+struct Progress<'a> {
+    stage: Stage,
+    round: Round<'a>,
+}
+
 fn container_status(
     pod: &Pod,
     observed: &Observed,
     container: &Container,
     init: bool,
-    stage: Stage,
+    Progress { stage, round }: Progress<'_>,
     host: &HostInfo,
     now: Millis,
 ) -> Value {
@@ -331,19 +348,21 @@ fn container_status(
     });
     let runs = newest.is_some_and(ContainerRun::is_running);
     let started = runs && probe::started(container, probes);
-    let done = newest.and_then(ContainerRun::exit).is_some_and(|exit| exit.code == 0);
+    let replaced =
+        stage == Stage::Run && newest.is_some_and(|run| round.replaces(pod, container, run));
+    let done = !replaced && newest.and_then(ContainerRun::exit).is_some_and(|exit| exit.code == 0);
     // The kubelet never reports ephemeral containers as ready.
     let serves = !pod.spec.ephemeral_containers.iter().any(|one| one.name == container.name);
     let ready = if init && !container.is_sidecar() {
         done
     } else {
-        serves && runs && probe::ready(container, probes)
+        serves && runs && !replaced && probe::ready(container, probes)
     };
     // An exited container that will restart is shown as waiting, with its exit in `lastState`.
     let exit = newest.and_then(ContainerRun::exit);
     let again = stage == Stage::Run
-        && exit.is_some_and(|exit| backoff::should_restart(pod, container, exit));
-    let waiting = || waiting(pod, observed, container, now);
+        && exit.is_some_and(|exit| replaced || backoff::should_restart(pod, container, exit));
+    let waiting = || waiting(pod, observed, container, round, now);
     let previous = attempts
         .len()
         .checked_sub(2)
@@ -437,7 +456,13 @@ fn terminated(exit: &Exit, attempt: &ContainerRun, host: &HostInfo) -> Value {
     json!({"terminated": terminated})
 }
 
-fn waiting(pod: &Pod, observed: &Observed, container: &Container, now: Millis) -> Value {
+fn waiting(
+    pod: &Pod,
+    observed: &Observed,
+    container: &Container,
+    round: Round<'_>,
+    now: Millis,
+) -> Value {
     let waiting_with = |reason: &str, message: &str| {
         let mut waiting = json!({"reason": reason});
         if !message.is_empty() {
@@ -476,6 +501,10 @@ fn waiting(pod: &Pod, observed: &Observed, container: &Container, now: Millis) -
         };
     }
     let Some(newest) = observed.newest(&container.name) else { return waiting_with(creating, "") };
+    let is_trigger = round.trigger.is_some_and(|(run, _)| run.id == newest.id);
+    if round.replaces(pod, container, newest) && !is_trigger {
+        return waiting_with("RestartingAllContainers", "");
+    }
     let due = newest.exit().map(|exit| backoff::restart_due(newest, exit).since(exit.finished));
     match due.filter(|wait| !wait.is_zero()) {
         Some(wait) => waiting_with(

@@ -482,6 +482,7 @@ impl Sandbox {
             name: container.spec.name.clone(),
             attempt: container.spec.attempt,
             level: container.spec.level,
+            round: container.spec.round,
             image: container.spec.image.clone(),
             image_id: format!("sha256:{:016x}", hash(container.spec.image.as_bytes())),
             limits: Some(container.spec.limits()),

@@ -245,8 +245,10 @@ fn container_resources_ports_and_policies_are_validated() {
             ],
         ),
         (
-            json!({"restartPolicy": "Never", "restartPolicyRules":
-                [{"action": "Restart", "exitCodes": {"operator": "In", "values": [3]}}]}),
+            json!({"restartPolicy": "Never", "restartPolicyRules": [
+                {"action": "Restart", "exitCodes": {"operator": "In", "values": [3]}},
+                {"action": "RestartAllContainers", "exitCodes": {"operator": "In", "values": [4]}},
+            ]}),
             &[],
         ),
     ]);
@@ -317,6 +319,23 @@ fn a_resize_changes_only_resources() {
             "{wanted}: {messages}"
         );
     }
+}
+
+#[test]
+fn an_init_container_can_be_resized_unless_that_restarts_it() {
+    let resize = |policy: &str| {
+        let sized = |cpu: &str| {
+            let init = json!({
+                "name": "i", "image": "i",
+                "resources": {"requests": {"cpu": cpu}},
+                "resizePolicy": [{"resourceName": "cpu", "restartPolicy": policy}],
+            });
+            pod(json!({"initContainers": [init]}), json!({}))
+        };
+        message(through("resize", &sized("1"), &sized("2")))
+    };
+    assert_eq!(resize("NotRequired"), "");
+    assert!(resize("RestartContainer").contains("RestartContainer cannot be resized"));
 }
 
 #[test]

@@ -546,6 +546,7 @@ fn view(dir: &Path, alive: bool, engine: Engine) -> Option<ContainerView> {
         name: record.spec.name,
         attempt: record.spec.attempt,
         level: record.spec.level,
+        round: record.spec.round,
         limits,
         image: record.spec.image,
         image_id: record.image_id,

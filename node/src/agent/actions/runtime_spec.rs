@@ -1,6 +1,7 @@
 //! Converts a pod and its containers into the runtime's sandbox and container specs (kubelet:
 //! `kuberuntime`). Pure.
 use crate::agent::resolver::{self, PodDefaults};
+use crate::pod::plan::RunCounts;
 use crate::pod::resources::{Qos, memory_bytes, pod_limits, qos, quota, shares};
 use crate::pod::spec::{Container, Pod, SecurityProfile};
 use crate::pod::sysctl;
@@ -105,8 +106,7 @@ fn host_names(pod: &Pod, domain: &str) -> Result<(String, Vec<String>), String> 
 
 /// The inputs of one container start that are not in the pod's spec.
 pub(crate) struct StartOptions<'a> {
-    pub(crate) attempt: u32,
-    pub(crate) level: u32,
+    pub(crate) counts: RunCounts,
     pub(crate) env: Vec<(String, String)>,
     pub(crate) mounts: Vec<Mount>,
     pub(crate) defaults: &'a PodDefaults,
@@ -126,8 +126,9 @@ pub(crate) fn container(
     groups.extend(all.fs_group);
     ContainerSpec {
         name: container.name.clone(),
-        attempt: start.attempt,
-        level: start.level,
+        attempt: start.counts.attempt,
+        level: start.counts.level,
+        round: start.counts.round,
         image: container.image.clone(),
         resources: serde_json::to_value(&container.resources).unwrap_or_default(),
         command: expanded(&container.command),
@@ -160,7 +161,7 @@ pub(crate) fn container(
             .clone()
             .unwrap_or_else(|| "/dev/termination-log".into()),
         termination_log: container.termination_message_policy == "FallbackToLogsOnError",
-        log_path: PathBuf::from(&container.name).join(format!("{}.log", start.attempt)),
+        log_path: PathBuf::from(&container.name).join(format!("{}.log", start.counts.attempt)),
         env: start.env,
     }
 }
@@ -261,8 +262,7 @@ mod tests {
         }));
         let defaults = PodDefaults { memory_bytes: 4 << 30, ..PodDefaults::default() };
         let start = StartOptions {
-            attempt: 3,
-            level: 0,
+            counts: RunCounts { attempt: 3, ..RunCounts::default() },
             env: vec![("A".into(), "1".into())],
             mounts: vec![],
             defaults: &defaults,

@@ -29,6 +29,7 @@ fn attempt(name: &str, number: u32, level: u32, state: ContainerState) -> Contai
         sandbox: "s".into(),
         attempt: number,
         level,
+        round: 0,
         image_id: "i@x".into(),
         limits: None,
         resources: serde_json::Value::Null,
@@ -55,7 +56,7 @@ fn with(mut observed: Observed, name: &str, attempts: Vec<ContainerRun>) -> Obse
 }
 
 fn start(name: &str, attempt: u32, level: u32) -> Action {
-    Action::Start { container: name.into(), attempt, level }
+    Action::Start { container: name.into(), counts: RunCounts { attempt, level, round: 0 } }
 }
 
 #[test]
@@ -629,4 +630,75 @@ fn no_container_starts_while_the_volumes_are_refreshed() {
     assert_eq!(plan(&one(), &observed, Millis(0)).actions, [start("a", 0, 0)]);
     observed.busy.insert(ActionKey::Volumes);
     assert_eq!(plan(&one(), &observed, Millis(0)).actions, []);
+}
+
+fn pod_that_restarts_all() -> Pod {
+    let rules = json!([{
+        "action": "RestartAllContainers",
+        "exitCodes": {"operator": "NotIn", "values": [0]},
+    }]);
+    pod(json!({
+        "restartPolicy": "Never",
+        "initContainers": [
+            {"name": "x"},
+            {"name": "side", "restartPolicy": "Always", "restartPolicyRules": rules},
+        ],
+        "containers": [{"name": "a"}],
+    }))
+}
+
+#[test]
+fn a_rule_restarts_all_containers_once_and_in_order() {
+    let pod = pod_that_restarts_all();
+    let running = ContainerState::Running { since: Millis(0) };
+    let again = |name: &str, state| vec![ContainerRun { round: 1, ..attempt(name, 1, 0, state) }];
+    let restart = |name: &str, level| Action::Start {
+        container: name.into(),
+        counts: RunCounts { attempt: 1, level, round: 1 },
+    };
+    let actions = |observed: &Observed| plan(&pod, observed, Millis(20_000)).actions;
+
+    let mut observed = with(up(), "x", vec![attempt("x", 0, 0, exited(0, 1))]);
+    observed = with(observed, "side", vec![attempt("side", 0, 1, exited(42, 5))]);
+    observed = with(observed, "a", vec![attempt("a", 0, 0, running.clone())]);
+    assert!(matches!(&actions(&observed)[..], [Action::Stop { id, .. }] if id == "a0"));
+    observed = with(observed, "a", vec![attempt("a", 0, 0, exited(137, 6))]);
+    let back_off = Plan { actions: vec![], wake_at: Some(Millis(10_005)) };
+    assert_eq!(plan(&pod, &observed, Millis(6)), back_off);
+    assert_eq!(actions(&observed), [restart("x", 0)]);
+
+    observed = with(observed, "x", again("x", running.clone()));
+    assert_eq!(actions(&observed), []);
+    observed = with(observed, "x", again("x", exited(1, 7)));
+    assert_eq!(stage(&pod, &observed, Millis(7)), Stage::Done { failed: true });
+    observed = with(observed, "x", again("x", exited(0, 7)));
+    assert_eq!(actions(&observed), [restart("side", 2)]);
+    observed = with(observed, "side", again("side", running.clone()));
+    assert_eq!(actions(&observed), [restart("a", 0)]);
+    observed = with(observed, "a", again("a", running));
+    assert_eq!(actions(&observed), []);
+}
+
+#[test]
+fn a_sidecar_that_is_stopped_after_the_pod_has_completed_restarts_nothing() {
+    let mut observed = with(up(), "x", vec![attempt("x", 0, 0, exited(0, 1))]);
+    observed = with(observed, "a", vec![attempt("a", 0, 0, exited(0, 5))]);
+    observed = with(observed, "side", vec![attempt("side", 0, 0, exited(143, 6))]);
+    assert_eq!(
+        stage(&pod_that_restarts_all(), &observed, Millis(7)),
+        Stage::Done { failed: false }
+    );
+}
+
+#[test]
+fn a_running_init_container_is_resized() {
+    let init = json!({"name": "x", "resources": {"limits": {"cpu": "1"}}});
+    let pod = pod(json!({"initContainers": [init], "containers": [{"name": "a"}]}));
+    let run = attempt("x", 0, 0, ContainerState::Running { since: Millis(0) });
+    let observed = with(up(), "x", vec![ContainerRun { limits: Some(Limits::default()), ..run }]);
+    let limits = limits(&pod.spec.init_containers[0].resources);
+    assert_eq!(
+        plan(&pod, &observed, Millis(0)).actions,
+        [Action::Resize { id: "x0".into(), limits }]
+    );
 }

@@ -24,6 +24,7 @@ fn attempt(number: u32, level: u32, state: ContainerState) -> ContainerRun {
         sandbox: "s".into(),
         attempt: number,
         level,
+        round: 0,
         image_id: "i@sha256:x".into(),
         limits: None,
         resources: json!({"requests": {"cpu": "1"}}),
@@ -397,4 +398,32 @@ fn each_status_field_is_written_or_left_out_for_a_reason() {
             assert_eq!(shown.get(field).is_none(), left_out, "{kind}.{field}");
         }
     }
+}
+
+#[test]
+fn a_pod_whose_containers_all_restart_has_not_ended() {
+    let rules = json!([{
+        "action": "RestartAllContainers",
+        "exitCodes": {"operator": "In", "values": [42]},
+    }]);
+    let pod = pod(json!({
+        "restartPolicy": "Never",
+        "containers": [
+            {"name": "a"},
+            {"name": "b", "restartPolicy": "Never", "restartPolicyRules": rules},
+        ],
+    }));
+    let mut observed = up();
+    observed.containers.insert("a".into(), vec![attempt(0, 0, exited(137, 6))]);
+    observed.containers.insert("b".into(), vec![attempt(1, 1, exited(42, 5))]);
+    let status = generate(&pod, &observed, None, &host(), Millis(7));
+    let status = PodStatus::new(&status);
+    assert_eq!(status.phase(), PodPhase::Running);
+    let reasons: Vec<_> =
+        container_statuses(status).map(|one| one.state().waiting().reason()).collect();
+    assert_eq!(reasons, ["RestartingAllContainers", "CrashLoopBackOff"]);
+    let mut conditions = status.conditions().iter();
+    assert!(
+        conditions.any(|one| one.r#type() == ALL_CONTAINERS_RESTARTING && one.status().is_true())
+    );
 }

@@ -19,6 +19,8 @@ pub const DISRUPTION_TARGET: &str = "DisruptionTarget";
 pub const POD_RESIZE_PENDING: &str = "PodResizePending";
 /// The node has accepted a resize, but has not finished applying it.
 pub const POD_RESIZE_IN_PROGRESS: &str = "PodResizeInProgress";
+/// A restart rule restarts all containers, and they have not begun to start again (KEP-5532).
+pub const ALL_CONTAINERS_RESTARTING: &str = "AllContainersRestarting";
 
 /// The message of `PodScheduled` while a pod has scheduling gates.
 pub const GATED_MESSAGE: &str = "Scheduling is blocked due to non-empty scheduling gates";

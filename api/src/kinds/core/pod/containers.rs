@@ -85,7 +85,12 @@ fn validate_restart_policy(container: &Value, path: &str, errors: &mut FieldErro
     validate_max_items(rules, RESTART_RULES_MAX, child_path(path, "restartPolicyRules"), errors);
     for (index, rule) in rules.iter().enumerate() {
         let path = format!("{path}.restartPolicyRules[{index}]");
-        one_of(&child_path(&path, "action"), text(rule, "action"), &["Restart"], errors);
+        one_of(
+            &child_path(&path, "action"),
+            text(rule, "action"),
+            &["Restart", "RestartAllContainers"],
+            errors,
+        );
         let codes = child_path(&path, "exitCodes");
         if !rule["exitCodes"].is_object() {
             errors.required(codes, "must be specified");

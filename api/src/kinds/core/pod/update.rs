@@ -239,12 +239,15 @@ pub(crate) fn validate_resize(old: &Value, new: &Value, errors: &mut FieldErrors
                 errors.forbidden(path, &detail);
                 continue;
             }
+            let restarts = |policy: &Value| policy["restartPolicy"] == "RestartContainer";
             if list == "initContainers"
                 && previous["restartPolicy"] != "Always"
-                && previous["resources"] != now["resources"]
+                && previous != now
+                && items(now, "resizePolicy").iter().any(restarts)
             {
-                let detail = "resources for non-sidecar init containers are immutable";
-                errors.invalid(format!("{path}.resources"), &now["resources"], detail);
+                let detail = "non-sidecar init containers with a resize policy of RestartContainer \
+                    cannot be resized";
+                errors.forbidden(path.as_str(), detail);
             }
             validate_not_removed(&previous["resources"], &now["resources"], &path, errors);
         }

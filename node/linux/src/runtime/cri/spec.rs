@@ -17,6 +17,7 @@ const MANAGED: &str = "rutter.dev/managed";
 /// The `SandboxSpec` as JSON, because `CreateContainer` needs the sandbox configuration again.
 const SPEC: &str = "rutter.dev/sandbox";
 const LEVEL: &str = "rutter.dev/level";
+const ROUND: &str = "rutter.dev/round";
 const IMAGE: &str = "rutter.dev/image";
 /// The container's initial limits.
 const LIMITS: &str = "rutter.dev/limits";
@@ -124,6 +125,7 @@ pub(super) fn container(
     }
     let mut annotations = BTreeMap::from([
         (LEVEL.to_owned(), spec.level.to_string()),
+        (ROUND.to_owned(), spec.round.to_string()),
         (IMAGE.to_owned(), spec.image.clone()),
         (RESOURCES.to_owned(), spec.resources.to_string()),
         (LIMITS.to_owned(), serde_json::to_string(&spec.limits()).unwrap_or_default()),
@@ -322,6 +324,7 @@ pub(super) fn container_view(status: cri::ContainerStatus) -> ContainerView {
         name: metadata.name,
         attempt: metadata.attempt,
         level: annotation(LEVEL).parse().unwrap_or(0),
+        round: annotation(ROUND).parse().unwrap_or(0),
         image: annotation(IMAGE),
         image_id: status.image_ref,
         limits: serde_json::from_str(&annotation(LIMITS)).ok(),
