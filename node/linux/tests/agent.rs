@@ -6,7 +6,7 @@ use link::error::LinkError;
 use link::memory::pair;
 use link::message::{FromNode, ToNode};
 use link::peer::Peer;
-use link::session::{BoxFuture, Session};
+use link::session::{BoxFuture, Receiver, Sender, Session};
 use link::sessions::{IncomingSession, Sessions};
 use node::agent::machine::Machine;
 use node::agent::{Agent, AgentParts};
@@ -71,14 +71,14 @@ fn set(resource: &str, object: &Value) -> ToNode {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn files_of_the_downward_api_follow_the_pods_labels() {
-    let fixture = match RuntimeFixture::process() {
-        Ok(fixture) => fixture,
-        Err(error) => return eprintln!("SKIPPED: {error}"),
-    };
+/// Runs an agent that has one pod until `test` ends, and then removes the pod.
+async fn with_pod<T>(
+    fixture: &RuntimeFixture,
+    pod: &Value,
+    test: impl AsyncFnOnce(&mut Sender, &mut Receiver) -> T,
+) -> T {
     let runtime: Arc<dyn Runtime> = fixture.open().await.expect("opens").into();
-    let (agent, mut sessions) = agent(&fixture, runtime.clone());
+    let (agent, mut sessions) = agent(fixture, runtime.clone());
     let member = async {
         let session = sessions.recv().await.expect("a session");
         let (mut sender, mut receiver) = session.accept().await.expect("a stream");
@@ -88,45 +88,127 @@ async fn files_of_the_downward_api_follow_the_pods_labels() {
             full: true,
             cluster_domain: "cluster.local".into(),
         };
-        let mut pod = json!({
-            "metadata": {"namespace": "d", "name": "p", "uid": "labels-1", "labels": {"a": "1"}},
-            "spec": {
-                "containers": [{
-                    "name": "c", "image": "localhost/none:1", "imagePullPolicy": "Never",
-                }],
-                "volumes": [{
-                    "name": "info",
-                    "downwardAPI": {
-                        "items": [{"path": "labels", "fieldRef": {"fieldPath": "metadata.labels"}}]
-                    },
-                }],
-            },
-        });
         let node = json!({
             "metadata": {"name": "n"},
             "status": {"allocatable": {"cpu": "1", "memory": "1Gi", "pods": "1"}},
         });
         for message in
-            [welcome, set("nodes", &node), set("pods", &pod), ToNode::Through { revision: 1 }]
+            [welcome, set("nodes", &node), set("pods", pod), ToNode::Through { revision: 1 }]
         {
             sender.json(&message).await.expect("sends");
         }
+        test(&mut sender, &mut receiver).await
+    };
+    let result = match select(pin!(member), pin!(agent.run())).await {
+        Either::Left((result, _)) => result,
+        Either::Right(_) => panic!("the agent has stopped"),
+    };
+
+    let uid = pod["metadata"]["uid"].as_str().expect("a uid");
+    for view in runtime.list(Some(uid)).await.expect("lists") {
+        runtime.remove_sandbox(&view.id).await.expect("removes");
+    }
+    let volumes = Directory::new(&fixture.dir().join("volumes"));
+    volumes.remove(uid).and_then(|()| volumes.release()).expect("unmounts");
+    result
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn files_of_the_downward_api_follow_the_pods_labels() {
+    let fixture = match RuntimeFixture::process() {
+        Ok(fixture) => fixture,
+        Err(error) => return eprintln!("SKIPPED: {error}"),
+    };
+    let mut pod = json!({
+        "metadata": {"namespace": "d", "name": "p", "uid": "labels-1", "labels": {"a": "1"}},
+        "spec": {
+            "containers": [{
+                "name": "c", "image": "localhost/none:1", "imagePullPolicy": "Never",
+            }],
+            "volumes": [{
+                "name": "info",
+                "downwardAPI": {
+                    "items": [{"path": "labels", "fieldRef": {"fieldPath": "metadata.labels"}}]
+                },
+            }],
+        },
+    });
+    let first_version = pod.clone();
+    let shown = with_pod(&fixture, &first_version, async |sender, _| {
         let labels = fixture.dir().join("volumes/labels-1/info/labels");
         let first = wait_for_text(&labels, "a=\"1\"").await;
         pod["metadata"]["labels"]["a"] = "2".into();
         sender.json(&set("pods", &pod)).await.expect("sends");
         (first, wait_for_text(&labels, "a=\"2\"").await)
+    });
+    assert_eq!(shown.await, (true, true), "the first labels, and the changed ones");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_probe_warning_becomes_an_event_and_actions_log_their_result_in_a_span() {
+    let fixture = match RuntimeFixture::process() {
+        Ok(fixture) => fixture,
+        Err(error) => return eprintln!("SKIPPED: {error}"),
     };
-    let shown = match select(pin!(member), pin!(agent.run())).await {
-        Either::Left((shown, _)) => shown,
-        Either::Right(_) => (false, false),
-    };
-    for view in runtime.list(Some("labels-1")).await.expect("lists") {
-        runtime.remove_sandbox(&view.id).await.expect("removes");
-    }
-    let volumes = Directory::new(&fixture.dir().join("volumes"));
-    volumes.remove("labels-1").and_then(|()| volumes.release()).expect("unmounts");
-    assert_eq!(shown, (true, true), "the first labels, and the changed ones");
+    // Actions run on other threads, so the subscriber must be global.
+    let log = fixture.dir().join("agent.log");
+    let writer = Arc::new(std::fs::File::create(&log).expect("a file"));
+    tracing_subscriber::fmt()
+        .with_env_filter("node=debug")
+        .with_ansi(false)
+        .with_writer(writer)
+        .init();
+
+    let server = tokio::net::TcpListener::bind("127.0.0.1:0").await.expect("listens");
+    let get = json!({"host": "127.0.0.1", "port": server.local_addr().expect("an address").port()});
+    rt::spawn("server", async move {
+        while let Ok((stream, _)) = server.accept().await {
+            let redirect = hyper::service::service_fn(async |_| {
+                hyper::Response::builder()
+                    .status(302)
+                    .header("location", "http://elsewhere/")
+                    .body("moved".to_owned())
+            });
+            let builder = hyper::server::conn::http1::Builder::new();
+            rt::spawn(
+                "connection",
+                builder.serve_connection(hyper_util::rt::TokioIo::new(stream), redirect),
+            );
+        }
+    });
+    let pod = json!({
+        "metadata": {"namespace": "d", "name": "probed", "uid": "probed-1"},
+        "spec": {"containers": [{
+            "name": "c", "image": fixture.image(), "command": ["/bin/sleep", "600"],
+            "readinessProbe": {"httpGet": get, "timeoutSeconds": 60},
+        }]},
+    });
+    let seen = with_pod(&fixture, &pod, async |sender, receiver| {
+        let warning = async {
+            loop {
+                match receiver.json().await.expect("reads").expect("a message") {
+                    FromNode::Event { object } if object.get().contains("\"ProbeWarning\"") => {
+                        return object;
+                    }
+                    FromNode::Ping { sent } => {
+                        sender.json(&ToNode::Pong { sent }).await.expect("sends")
+                    }
+                    _ => {}
+                }
+            }
+        };
+        rt::timeout(Duration::from_secs(60), warning).await
+    });
+    let event = seen.await.expect("the Event ProbeWarning");
+    let message = "Readiness probe warning: Probe terminated redirects, Response body: moved";
+    assert!(event.get().contains(message), "{event}");
+
+    let log = std::fs::read_to_string(log).expect("the log");
+    let span = r#"pod action{pod="d/probed" action="start container" container="c"}"#;
+    assert!(
+        log.lines().any(|line| line.contains(span) && line.contains("finished result=Started")),
+        "{log}"
+    );
 }
 
 /// Whether the file has this text within 10 s.
