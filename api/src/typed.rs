@@ -34,6 +34,7 @@ pub mod discovery_v1;
 pub mod flowcontrol_v1;
 pub mod meta_v1;
 pub mod networking_v1;
+pub mod node_v1;
 pub mod policy_v1;
 pub mod rbac_v1;
 pub mod scheduling_v1;

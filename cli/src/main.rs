@@ -88,9 +88,10 @@ enum Command {
 fn main() -> ExitCode {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     // These internal commands run without the tokio runtime: the shim forks, the DNS server starts
-    // its own, and `hello` needs none.
+    // its own, and the others need none.
     let code = match arguments.first().map(String::as_str) {
         Some("pod-shim") => Some(node_linux::shim::main(&arguments[1..])),
+        Some("pod-pause") => node_linux::shim::reap_forever(),
         Some("node-dns") => Some(node_linux::dns::server::main(&arguments[1..])),
         Some("hello") => Some(node_linux::hello_server::main(arguments.get(1).map(String::as_str))),
         _ => None,

@@ -28,5 +28,6 @@ mod parts;
 mod random_kills;
 mod readme_tour;
 mod real_faults;
+mod runtime_classes;
 mod tokens;
 mod why;

@@ -77,6 +77,8 @@ pub struct RuntimeInfo {
     pub recursive_read_only: bool,
     /// The runtime applies `supplementalGroupsPolicy`.
     pub groups_policy: bool,
+    /// The names of the runtime handlers, if the runtime lists them.
+    pub handlers: Vec<String>,
     /// The machine enforces SELinux labels.
     pub se_linux: bool,
     /// The runtime's limitations on this host, as sentences for the operator.
@@ -130,9 +132,18 @@ pub struct SandboxSpec {
     pub dns: Dns,
     /// Below the runtime's own cgroup root: `pod<uid>`.
     pub cgroup: String,
-    /// Pod-level limits. If CPU shares are 0, the sum over the containers is used.
+    /// Pod-level limits with the overhead. If CPU shares are 0, the sum over the containers and
+    /// `overhead_cpu_shares` is used.
     #[serde(default)]
     pub limits: Limits,
+    #[serde(default)]
+    pub overhead_cpu_shares: u64,
+    /// The limits for a runtime that can only limit a pod as a whole.
+    #[serde(default)]
+    pub total_limits: Limits,
+    /// The handler of the pod's RuntimeClass; `None` for the runtime's default.
+    #[serde(default)]
+    pub runtime_handler: Option<String>,
     pub ports: Vec<HostPort>,
     /// Names with dots as separators, and values.
     pub sysctls: Vec<(String, String)>,

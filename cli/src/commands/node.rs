@@ -5,6 +5,7 @@ use node::pod::sysctl::SysctlPattern;
 use node_linux::agent::{Config, LinuxAgent, RuntimeChoice};
 use node_linux::image::endpoint::RegistryEndpoint;
 use node_linux::network::kernel::RoutingMode;
+use node_linux::runtime::handler::HandlerFlag;
 use serde_json::json;
 use std::path::PathBuf;
 
@@ -26,6 +27,10 @@ pub(crate) struct Node {
     /// otherwise process.
     #[arg(long)]
     runtime: Option<RuntimeChoice>,
+    /// Run the pods of RuntimeClasses with the handler NAME through the OCI runtime COMMAND, such
+    /// as gvisor=runsc. The handler runc is the default. May be repeated.
+    #[arg(long = "runtime-handler", value_name = "NAME=COMMAND")]
+    runtime_handlers: Vec<HandlerFlag>,
     /// Routing to pods on other machines: vxlan (a tunnel on UDP port 8472), direct (the network
     /// carries pod addresses), or none (a cloud provider sets up the routes).
     #[arg(long, default_value_t)]
@@ -57,6 +62,7 @@ pub(crate) async fn run(flags: &Node, output: Output) -> Result<(), Failure> {
         join: flags.join.clone(),
         token: flags.token.read(&flags.dir)?,
         runtime: flags.runtime.clone().unwrap_or(RuntimeChoice::Auto),
+        runtime_handlers: flags.runtime_handlers.clone(),
         pod_routes: flags.pod_routes,
         registries: flags.registries.clone(),
         allowed_unsafe_sysctls: flags.allowed_unsafe_sysctls.clone(),

@@ -24,6 +24,7 @@ use lock::lock;
 use members::READY_WAIT;
 use node::pod::sysctl::SysctlPattern;
 use node_linux::image::endpoint::RegistryEndpoint;
+use node_linux::runtime::handler::HandlerFlag;
 use process::{ChildProcess, ProcessSpec};
 use serde_json::json;
 use std::net::SocketAddr;
@@ -45,6 +46,10 @@ pub(crate) struct Up {
     /// otherwise process.
     #[arg(long, value_parser = runtime)]
     pub(crate) runtime: Option<String>,
+    /// Run the pods of RuntimeClasses with the handler NAME through the OCI runtime COMMAND, such
+    /// as gvisor=runsc. The handler runc is the default. May be repeated.
+    #[arg(long = "runtime-handler", value_name = "NAME=COMMAND")]
+    pub(crate) runtime_handlers: Vec<HandlerFlag>,
     /// Pull images of the registry HOST from URL first: a mirror, or the registry itself over plain
     /// HTTP. May be repeated.
     #[arg(long = "registry", value_name = "HOST=URL")]
@@ -213,6 +218,9 @@ fn node_process(layout: &Layout, up: &Up, number: u16, token: &str) -> ProcessSp
     );
     for pattern in &up.allowed_unsafe_sysctls {
         arguments.extend(["--allowed-unsafe-sysctls".into(), pattern.to_string()]);
+    }
+    for handler in &up.runtime_handlers {
+        arguments.extend(["--runtime-handler".into(), handler.to_string()]);
     }
     ProcessSpec {
         log: layout.dir.join(format!("{name}.log")),

@@ -7,6 +7,7 @@ use api::typed::core_v1::{
     ConfigMap, Node, PersistentVolume, PersistentVolumeClaim, Pod, Secret, Service,
 };
 use api::typed::discovery_v1::EndpointSlice;
+use api::typed::node_v1::RuntimeClass;
 use bytes::Bytes;
 use controllers::cluster_dns::is_slice_of_other_node;
 use model::object::Object;
@@ -24,7 +25,8 @@ const CLAIMS: &str = PersistentVolumeClaim::RESOURCE;
 /// sending all Nodes to all nodes is quadratic work.
 pub(crate) const SHARED: [&str; 2] = [Service::RESOURCE, EndpointSlice::RESOURCE];
 /// Resources that a node receives only if one of its pods refers to them.
-pub(crate) const REFERENCED: [&str; 4] = [ConfigMap::RESOURCE, Secret::RESOURCE, CLAIMS, VOLUMES];
+pub(crate) const REFERENCED: [&str; 5] =
+    [ConfigMap::RESOURCE, Secret::RESOURCE, CLAIMS, VOLUMES, RuntimeClass::RESOURCE];
 
 /// The ConfigMaps that every node receives: the upstream DNS servers and the selection of parts.
 static SETTINGS: LazyLock<[Key; 2]> =
@@ -233,7 +235,10 @@ fn has_references(key: &Key) -> bool {
 fn named_by(object: &Object) -> BTreeSet<Key> {
     let value = object.value();
     if &*object.key.resource == PODS {
-        return needed_by_node(&value);
+        let class = Pod::new(&value).spec().runtime_class_name();
+        let mut named = needed_by_node(&value);
+        named.extend((!class.is_empty()).then(|| Key::new(RuntimeClass::RESOURCE, "", class)));
+        return named;
     }
     let volume = PersistentVolumeClaim::new(&value).spec().volume_name();
     (!volume.is_empty()).then(|| Key::new(VOLUMES, "", volume)).into_iter().collect()

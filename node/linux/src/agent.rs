@@ -13,6 +13,7 @@ use crate::network::cni::{Cni, CniPaths};
 use crate::network::kernel::{self, KernelRoutes, RoutingMode};
 use crate::runtime::cri::Cri;
 use crate::runtime::embedded::Embedded;
+use crate::runtime::handler::{self, Handler, HandlerFlag};
 use crate::runtime::{oci, process};
 use crate::service_proxy::nftables::Nftables;
 use crate::service_proxy::presence;
@@ -35,6 +36,7 @@ use node::runtime::{Runtime, RuntimeInfo};
 use node::service_proxy::ServiceProxy;
 use node::state_file::StateFile;
 use node::volume::driver::VolumeDriver;
+use std::collections::BTreeMap;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -86,6 +88,8 @@ pub struct Config {
     /// The join token. Only the first start needs it.
     pub token: Option<String>,
     pub runtime: RuntimeChoice,
+    /// The OCI runtime programs that RuntimeClasses can select.
+    pub runtime_handlers: Vec<HandlerFlag>,
     /// How packets reach the pods of other nodes.
     pub pod_routes: RoutingMode,
     /// Registry mirrors, and registries that use plain HTTP.
@@ -130,6 +134,7 @@ impl LinuxAgent {
 }
 
 async fn open_agent(config: &Config, dir: &Path) -> Result<Agent, AgentError> {
+    let handlers = find_handlers(config).await?;
     let identity = load_or_join(config, dir).await?;
     let endpoint = Endpoint::dial(&identity.identity())?;
     let towards = match identity.members.first() {
@@ -144,7 +149,8 @@ async fn open_agent(config: &Config, dir: &Path) -> Result<Agent, AgentError> {
     let pods = pod_network(&identity.node, dir)
         .with_mtu(kernel::mtu(&machine.ip, config.pod_routes).await);
     let OpenedRuntime { runtime, network, cni } =
-        open_runtime(pods, &config.runtime, dir, &config.binary, &config.registries).await?;
+        open_runtime(pods, &config.runtime, dir, &config.binary, &config.registries, handlers)
+            .await?;
     if network.is_some() {
         // nftables rules exist before the first pod does. This directory tells `purge` to remove
         // them.
@@ -276,12 +282,24 @@ struct OpenedRuntime {
     cni: Option<CniPaths>,
 }
 
+/// Finds the OCI runtime programs if the agent will run them.
+async fn find_handlers(config: &Config) -> Result<BTreeMap<String, Handler>, AgentError> {
+    match config.runtime {
+        RuntimeChoice::Auto | RuntimeChoice::Oci if nix::unistd::geteuid().is_root() => {
+            Ok(handler::find_all(&config.runtime_handlers).await?)
+        }
+        _ if config.runtime_handlers.is_empty() => Ok(BTreeMap::new()),
+        _ => Err(AgentError::HandlerWithoutOci),
+    }
+}
+
 async fn open_runtime(
     pods: Bridge,
     choice: &RuntimeChoice,
     dir: &Path,
     binary: &Path,
     registries: &[endpoint::RegistryEndpoint],
+    handlers: BTreeMap<String, Handler>,
 ) -> Result<OpenedRuntime, AgentError> {
     let root = nix::unistd::geteuid().is_root();
     let (engine, reason) = match choice {
@@ -315,7 +333,7 @@ async fn open_runtime(
     let network = Arc::new(pods);
     let opened = Embedded::open(dir, binary, engine, images, network.clone(), limitations).await?;
     Ok(OpenedRuntime {
-        runtime: Arc::new(opened),
+        runtime: Arc::new(opened.with_handlers(handlers)),
         network: (engine == Engine::Oci).then_some(network),
         cni: None,
     })
@@ -396,8 +414,15 @@ pub fn purge<'a>(
             _ if dir.join("network").exists() => RuntimeChoice::Oci,
             _ => RuntimeChoice::Process,
         };
-        let OpenedRuntime { runtime, network, cni } =
-            open_runtime(pod_network(&identity.node, &dir), &choice, &dir, binary, &[]).await?;
+        let OpenedRuntime { runtime, network, cni } = open_runtime(
+            pod_network(&identity.node, &dir),
+            &choice,
+            &dir,
+            binary,
+            &[],
+            BTreeMap::new(),
+        )
+        .await?;
         let (network, routes) = open_network(network, cni, &identity, &dir, "", RoutingMode::None);
         let services = open_service_proxy(
             &identity.node,

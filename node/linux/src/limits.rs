@@ -38,6 +38,13 @@ pub const PULL_TIME_MAX: Duration = Duration::from_secs(3_600);
 pub const UNPACKS_MAX: usize = 4;
 /// How long a shim may take to answer.
 pub const SHIM_WAIT: Duration = Duration::from_secs(15);
+/// How long one call of an OCI runtime program may take.
+pub const RUNTIME_CALL_WAIT: Duration = Duration::from_secs(60);
+/// How long a shim may take for a request that needs the runtime: `create`, `start` and `delete`.
+pub const SHIM_RUNTIME_WAIT: Duration = RUNTIME_CALL_WAIT.saturating_mul(3);
+/// Running calls of a pod's runtime beyond which an exec waits. The calls are outside the pod's
+/// limits.
+pub const RUNTIME_CALLS_MAX: usize = 8;
 /// The timeouts of a CRI call, a CRI pull and the command of a probe or hook over CRI.
 pub const CRI_WAIT: Duration = Duration::from_secs(120);
 pub const CRI_PULL_WAIT: Duration = Duration::from_secs(1_800);

@@ -1,8 +1,12 @@
 //! The container runtimes: the embedded one, with its two engines, and the CRI client.
 pub(crate) mod cgroup;
+mod container_view;
 pub mod cri;
 mod devices;
 pub mod embedded;
+pub(crate) mod gvisor;
+mod gvisor_root;
+pub mod handler;
 pub mod oci;
 pub mod process;
 mod se_linux;

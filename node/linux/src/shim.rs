@@ -1,25 +1,29 @@
 //! The shim: one process for each pod, the parent of its containers. It holds their pipes, writes
 //! their logs and records their exit codes, and it outlives the agent. It is single-threaded
 //! because it forks, and never talks to the cluster.
+mod call;
 mod child;
 mod connection;
 mod console;
-mod device_filter;
 mod engine;
 mod error;
 mod event_loop;
-mod exec_seccomp;
 mod log;
+mod mount_targets;
+mod mount_tree;
 mod oci;
+mod oci_engine;
 mod pause;
 mod process;
 mod propagation;
 pub mod protocol;
-mod working_directory;
+mod stdio;
+
+pub use pause::reap_forever;
 
 use crate::context::Context as _;
 use error::ShimError;
-use protocol::SandboxRecord;
+use protocol::{Engine, SandboxRecord};
 use std::path::{Path, PathBuf};
 
 /// Runs the shim for the sandbox directory in `args`, and returns the exit code when the sandbox
@@ -42,6 +46,9 @@ pub fn main(args: &[String]) -> i32 {
 fn run(dir: &Path) -> Result<(), ShimError> {
     let record: SandboxRecord = protocol::read_file(&dir.join(protocol::SANDBOX_FILE))
         .cannot("read the sandbox's record")?;
+    if record.engine == Engine::Oci && record.spec.share_processes {
+        pause::protect_executable()?;
+    }
     // Close descriptors inherited from the agent's parent, which the shim would otherwise keep
     // open.
     // SAFETY: this process has no open files of its own yet, so no owned descriptor is closed.
@@ -50,12 +57,12 @@ fn run(dir: &Path) -> Result<(), ShimError> {
     let _ = nix::unistd::setsid();
     nix::sys::prctl::set_child_subreaper(true).cannot("become a child subreaper")?;
     let _lock = protocol::lock(&dir.join(protocol::LOCK_FILE)).map_err(ShimError::Locked)?;
-    engine::enter(dir, &record)?;
+    let engine = engine::ShimEngine::open(dir, &record)?;
     let listener = protocol::listen(dir).cannot("listen on the shim's socket")?;
     // The agent waits for this line and reads no further output.
     println!("ready");
     discard_stdout().cannot("redirect stdout")?;
-    event_loop::EventLoop::new(dir.to_owned(), record, listener).run()
+    event_loop::EventLoop::new(dir.to_owned(), record, engine, listener).run()
 }
 
 /// Redirects stdout to `/dev/null`. Stderr stays connected to the log file.

@@ -11,6 +11,7 @@ use node::pod::resources::Limits;
 use node::runtime::SandboxView;
 use node::runtime::exec_output::collect;
 use node::runtime::{ContainerSpec, Credentials, ExecSpec, Runtime, RuntimeError, SandboxSpec};
+use node_linux::shim::protocol::frame;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -39,6 +40,20 @@ pub(crate) fn shell(fixture: &RuntimeFixture, name: &str, script: &str) -> Conta
         log_path: format!("{name}/0.log").into(),
         ..ContainerSpec::default()
     }
+}
+
+/// Creates and starts a container, and returns its id.
+pub(crate) async fn run(runtime: &dyn Runtime, sandbox: &str, spec: ContainerSpec) -> String {
+    let id = runtime.create(sandbox, spec).await.expect("creates");
+    runtime.start(&id).await.expect("starts");
+    id
+}
+
+/// Runs `script` as an exec, and returns its stdout.
+pub(crate) async fn output(runtime: &dyn Runtime, container: &str, script: &str) -> String {
+    let stream = runtime.exec(container, exec(&["/bin/sh", "-c", script], false)).await;
+    String::from_utf8(collect(stream.expect("execs")).await.expect("collects").stdout)
+        .expect("text")
 }
 
 impl Host for RuntimeFixture {
@@ -234,6 +249,27 @@ async fn stop_signal_is_used(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
     runtime.remove_sandbox(&id).await.expect("removes");
 }
 
+/// Without `stdinOnce`, the end of a client's input ends its attach, but not the container's input.
+async fn attach_ends_with_its_input(fixture: &RuntimeFixture, runtime: &dyn Runtime) {
+    let uid = format!("attach-{}", std::process::id());
+    let id = runtime.run_sandbox(sandbox(fixture, &uid)).await.expect("a sandbox");
+    let spec = ContainerSpec { stdin: true, ..shell(fixture, "c", "exec cat") };
+    let container = run(runtime, &id, spec).await;
+    for lines in 1..=2 {
+        let mut attached = runtime.attach(&container, true).await.expect("attaches");
+        let input = [frame(0, b"typed\n"), frame(255, &[0])].concat();
+        attached.write_all(&input).await.expect("writes");
+        let ended = rt::timeout(Duration::from_secs(60), collect(attached)).await;
+        assert_eq!(ended.expect("the attach ends").expect("collects").code, 0);
+        until(runtime, &uid, "the container reads the input", |view| {
+            let log = std::fs::read_to_string(&view.containers[0].log).expect("a log");
+            log.matches("F typed\n").count() == lines
+        })
+        .await;
+    }
+    runtime.remove_sandbox(&id).await.expect("removes");
+}
+
 async fn forwarding(fixture: &RuntimeFixture, runtime: &dyn Runtime, port: u16) {
     let uid = format!("fwd-{}", std::process::id());
     let id = runtime.run_sandbox(sandbox(fixture, &uid)).await.expect("a sandbox");
@@ -359,6 +395,7 @@ async fn check_runtime(fixture: RuntimeFixture, port: u16) {
         disk_work_is_offloaded(&*runtime).await;
         replacement(&fixture, &*runtime).await;
         stop_signal_is_used(&fixture, &*runtime).await;
+        attach_ends_with_its_input(&fixture, &*runtime).await;
         shim_never_blocks(&fixture, &*runtime, !runtime.info().pod_network).await;
     }
     if !runtime.info().plain_processes {
@@ -392,6 +429,21 @@ async fn oci() {
         Ok(fixture) => check_runtime(fixture, 8080).await,
         Err(error) => eprintln!("SKIPPED oci: {error}"),
     }
+}
+
+#[tokio::test]
+async fn oci_meets_the_expectations_of_programs_and_protects_the_host() {
+    let fixture = match RuntimeFixture::oci() {
+        Ok(fixture) => fixture,
+        Err(error) => return eprintln!("SKIPPED oci: {error}"),
+    };
+    let runtime = fixture.open().await.expect("opens");
+    isolation::programs::environment(&fixture, &*runtime).await;
+    isolation::programs::failed_starts(&fixture, &*runtime).await;
+    isolation::host_files::devices(&fixture, &*runtime).await;
+    isolation::host_files::hanging_runtime(&fixture, &*runtime).await;
+    isolation::host_files::executables(&fixture).await;
+    fixture.clean().await;
 }
 
 #[tokio::test]

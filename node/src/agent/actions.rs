@@ -248,7 +248,14 @@ async fn run_sandbox(
 
     let spec = runtime_spec::sandbox(&request.pod, attempt, &interfaces.logs, &request.defaults)
         .map_err(RuntimeError::Config)?;
-    let spec = SandboxSpec { address: request.previous_address, ..spec };
+    let runtime_handler = match request.pod.spec.runtime_class_name.as_str() {
+        "" => None,
+        class => {
+            let missing = || RuntimeError::Config(format!("RuntimeClass {class:?} not found"));
+            Some(request.sources.runtime_handlers.get(class).ok_or_else(missing)?.clone())
+        }
+    };
+    let spec = SandboxSpec { address: request.previous_address, runtime_handler, ..spec };
     let runtime = &*interfaces.runtime;
     for old in runtime.list(Some(&spec.uid)).await? {
         runtime.stop_sandbox(&old.id).await?;

@@ -59,6 +59,10 @@ pub(crate) fn build(facts: &NodeFacts<'_>, before: Option<Node<'_>>, now: Millis
         "recursiveReadOnlyMounts": runtime.recursive_read_only && !runtime.plain_processes,
         "userNamespaces": false,
     });
+    // The empty name stands for the default handler.
+    let handlers = std::iter::once("").chain(runtime.handlers.iter().map(String::as_str));
+    let handlers: Value =
+        handlers.map(|name| json!({"name": name, "features": handler_features})).collect();
     json!({
         "apiVersion": Node::API_VERSION, "kind": Node::KIND,
         "metadata": {"name": name, "labels": labels, "annotations": annotations},
@@ -81,7 +85,7 @@ pub(crate) fn build(facts: &NodeFacts<'_>, before: Option<Node<'_>>, now: Millis
             "images": images,
             // The agent has no port of its own: members reach it over its session.
             "daemonEndpoints": {"kubeletEndpoint": {"Port": 0}},
-            "runtimeHandlers": [{"name": "", "features": handler_features}],
+            "runtimeHandlers": handlers,
             "features": {"supplementalGroupsPolicy": runtime.groups_policy},
             "declaredFeatures": DECLARED_FEATURES,
         }

@@ -8,6 +8,7 @@ use api::parts::{Choice, Part};
 use api::typed::AnyObject;
 use api::typed::core_v1::{ConfigMap, Node, Secret, Service};
 use api::typed::discovery_v1::EndpointSlice;
+use api::typed::node_v1::RuntimeClass;
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -197,7 +198,11 @@ impl ObjectCache {
                     .cloned(),
             );
         }
+        let classes = self.list(RuntimeClass::RESOURCE).map(RuntimeClass::new);
         Sources {
+            runtime_handlers: classes
+                .map(|class| (class.metadata().name().into(), class.handler().into()))
+                .collect(),
             config_maps: of(ConfigMap::RESOURCE),
             secrets: of(Secret::RESOURCE),
             services,

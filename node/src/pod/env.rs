@@ -20,6 +20,8 @@ pub struct Sources {
     pub services: Vec<Arc<Value>>,
     /// The EndpointSlices of the Service `kubernetes`.
     pub api_slices: Vec<Arc<Value>>,
+    /// The handler of each RuntimeClass that a pod of this node names.
+    pub runtime_handlers: BTreeMap<String, String>,
     /// The layers of images that are mounted as volumes, top first, by the image's name.
     pub images: BTreeMap<String, Vec<std::path::PathBuf>>,
     /// For each of the pod's volumes that has a claim: the PersistentVolume, or why the pod cannot

@@ -10,12 +10,11 @@ use serde::forward_to_deserialize_any;
 use std::collections::BTreeSet;
 
 /// Fields that the node does not read, and the component that does.
-const ELSEWHERE: [(&str, &str); 17] = [
+const ELSEWHERE: [(&str, &str); 16] = [
     ("spec.affinity", "the scheduler"),
     ("spec.automountServiceAccountToken", "admission, which adds the volume"),
     ("spec.nodeSelector", "the scheduler"),
     ("spec.os", "validation; nodes are Linux"),
-    ("spec.overhead", "the scheduler and quotas"),
     ("spec.preemptionPolicy", "the scheduler"),
     ("spec.priority", "the scheduler"),
     ("spec.priorityClassName", "admission, which sets the priority"),
@@ -31,9 +30,8 @@ const ELSEWHERE: [(&str, &str); 17] = [
 ];
 
 /// Fields that the node reads only to refuse the pod. The client gets a warning on creation.
-const REFUSED: [&str; 5] = [
+const REFUSED: [&str; 4] = [
     "spec.hostUsers",
-    "spec.runtimeClassName",
     "spec.securityContext.seLinuxOptions",
     "spec.containers[].volumeDevices",
     "spec.containers[].securityContext.seLinuxOptions",

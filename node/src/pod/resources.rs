@@ -1,5 +1,5 @@
 //! Converts container resources into cgroup limits, and computes a pod's QoS class. Pure.
-use super::spec::{Pod, Quantity, Resources};
+use super::spec::{Container, Pod, Quantity, Resources};
 use serde::{Deserialize, Serialize};
 
 /// The quantity in thousandths, rounded up; `None` if it is invalid.
@@ -77,17 +77,77 @@ pub struct Limits {
     pub memory_bytes: Option<i64>,
 }
 
+impl Limits {
+    /// Whether there is an upper limit on CPU or memory.
+    #[must_use]
+    pub fn is_bounded(self) -> bool {
+        self.cpu_quota.is_some() || self.memory_bytes.is_some()
+    }
+
+    /// Combines each pair of amounts. The result is unlimited where one of them is.
+    fn combine(self, other: Self, with: fn(i64, i64) -> i64) -> Self {
+        let both = |a: Option<i64>, b: Option<i64>| Some(with(a?, b?));
+        let shares = with(self.cpu_shares.cast_signed(), other.cpu_shares.cast_signed());
+        Self {
+            cpu_shares: shares.cast_unsigned().min(262_144),
+            cpu_quota: both(self.cpu_quota, other.cpu_quota),
+            memory_bytes: both(self.memory_bytes, other.memory_bytes),
+        }
+    }
+}
+
 #[must_use]
 pub fn limits(resources: &Resources) -> Limits {
     let memory_bytes = memory_bytes(&resources.limits).and_then(|bytes| i64::try_from(bytes).ok());
     Limits { cpu_shares: shares(resources), cpu_quota: quota(resources), memory_bytes }
 }
 
-/// The limits from pod-level `resources`. Zero CPU shares mean the sum of the containers' shares.
+/// The limits from pod-level `resources`, with the overhead. Zero CPU shares mean the sum of the
+/// containers' shares.
 #[must_use]
-pub fn pod_limits(resources: &Resources) -> Limits {
+pub fn pod_limits(pod: &Pod) -> Limits {
+    let resources = &pod.spec.resources;
     let names_cpu = resources.requests.contains_key("cpu") || resources.limits.contains_key("cpu");
-    Limits { cpu_shares: if names_cpu { shares(resources) } else { 0 }, ..limits(resources) }
+    let all = limits(resources).combine(overhead(pod), i64::saturating_add);
+    Limits { cpu_shares: if names_cpu { all.cpu_shares } else { 0 }, ..all }
+}
+
+/// The pod's overhead (KEP-688). An amount that it does not name is zero.
+#[must_use]
+pub fn overhead(pod: &Pod) -> Limits {
+    let milli = millicores(&pod.spec.overhead).unwrap_or(0);
+    let signed = |amount: u64| Some(i64::try_from(amount).unwrap_or(i64::MAX));
+    Limits {
+        cpu_shares: milli.saturating_mul(1_024) / 1_000,
+        cpu_quota: signed(milli.saturating_mul(100)),
+        memory_bytes: signed(memory_bytes(&pod.spec.overhead).unwrap_or(0)),
+    }
+}
+
+/// The most that the pod may use, with its overhead: its pod-level limits, or else those of the
+/// containers that run at the same time (kubelet: `ResourceConfigForPod`).
+#[must_use]
+pub fn total_limits(pod: &Pod) -> Limits {
+    let add = |sum: Limits, container: &Container| {
+        sum.combine(limits(&container.resources), i64::saturating_add)
+    };
+    // Sidecars run beside all containers that follow them.
+    let (mut sidecars, mut peak) = (overhead(pod), overhead(pod));
+    for container in &pod.spec.init_containers {
+        let running = add(sidecars, container);
+        peak = peak.combine(running, i64::max);
+        if container.is_sidecar() {
+            sidecars = running;
+        }
+    }
+    let peak = peak.combine(pod.spec.containers.iter().fold(sidecars, add), i64::max);
+
+    let own = pod_limits(pod);
+    Limits {
+        cpu_shares: if own.cpu_shares == 0 { peak.cpu_shares } else { own.cpu_shares },
+        cpu_quota: own.cpu_quota.or(peak.cpu_quota),
+        memory_bytes: own.memory_bytes.or(peak.memory_bytes),
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

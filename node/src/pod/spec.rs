@@ -63,6 +63,7 @@ pub struct PodSpec {
     pub service_account_name: String,
     pub host_users: Option<bool>,
     pub runtime_class_name: String,
+    pub overhead: BTreeMap<String, Quantity>,
     pub enable_service_links: Option<bool>,
     pub readiness_gates: Vec<ReadinessGate>,
     pub image_pull_secrets: Vec<ObjectName>,

@@ -23,12 +23,6 @@ pub fn find_unsupported(
     let recursive = |mount: &&super::spec::VolumeMount| mount.recursive_read_only == "Enabled";
     let recursive =
         container.volume_mounts.iter().find(recursive).filter(|_| !features.recursive_read_only);
-    if !pod.spec.runtime_class_name.is_empty() {
-        return Some(format!(
-            "runtimeClassName {:?}: this node has no runtime handlers beside its own runtime",
-            pod.spec.runtime_class_name
-        ));
-    }
     if pod.spec.host_users == Some(false) {
         return Some("hostUsers false: this node has no user namespaces for pods".into());
     }
@@ -86,7 +80,6 @@ mod tests {
         };
         let table = [
             ("restartPolicy", json!("Never"), false, (false, false)),
-            ("runtimeClassName", json!("gvisor"), false, (true, true)),
             ("hostUsers", json!(false), false, (true, true)),
             ("hostUsers", json!(true), false, (false, false)),
             ("securityContext", profile("RuntimeDefault"), false, (true, true)),

@@ -99,7 +99,8 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
         "limits the objects that a node may write over its session"),
     ("control/src/operator/why.rs", "Pod", "selects the Events about the pod that it explains"),
     ("control/src/nodes/updates.rs",
-        "ConfigMap EndpointSlice Node PersistentVolume PersistentVolumeClaim Pod Secret Service",
+        "ConfigMap EndpointSlice Node PersistentVolume PersistentVolumeClaim Pod RuntimeClass \
+        Secret Service",
         "selects the objects that a node receives"),
     ("controllers/src/bootstrap.rs", "Namespace PriorityClass", WATCHES),
     ("controllers/src/certificate_cleaner.rs", "CertificateSigningRequest", WATCHES),

@@ -72,11 +72,10 @@ const PURE_CRATES: [(&str, &[&str]); 5] = [
 ];
 
 /// Each library that does I/O, and the one crate that imports it.
-const LIBRARY_OWNERS: [(&str, &[&str]); 8] = [
+const LIBRARY_OWNERS: [(&str, &[&str]); 7] = [
     ("openraft", &["consensus"]),
     ("rocksdb", &["store"]),
     ("quinn", &["lib/link"]),
-    ("libcontainer", &["node/linux"]),
     ("rtnetlink", &["node/linux"]),
     ("tonic", &["node", "node/linux"]),
     ("dashmap", &["apiserver"]),
@@ -180,11 +179,11 @@ fn each_io_library_has_one_crate() {
 
 /// Development dependencies count too, because they delay the simulation's tests.
 #[test]
-fn simulation_is_built_without_libcontainer_and_rtnetlink() {
+fn simulation_is_built_without_rtnetlink() {
     let own = dependency_lines(&root().join("simulation/Cargo.toml"), true);
     let mut pending: Vec<String> = own.into_iter().map(|(name, _)| name).collect();
     while let Some(name) = pending.pop() {
-        assert!(name != "libcontainer" && name != "rtnetlink", "simulation depends on {name}");
+        assert!(name != "rtnetlink", "simulation depends on {name}");
         pending.extend(folder_of(&name).into_iter().flat_map(dependencies));
     }
 }

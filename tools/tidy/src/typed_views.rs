@@ -19,6 +19,7 @@ const KINDS: &[(&str, &str)] = &[
     ("discovery_v1", "EndpointSlice"),
     ("flowcontrol_v1", "FlowSchema"),
     ("networking_v1", "Ingress IngressClass IPAddress"),
+    ("node_v1", "RuntimeClass"),
     ("policy_v1", "PodDisruptionBudget"),
     ("rbac_v1", "ClusterRole ClusterRoleBinding Role RoleBinding"),
     ("scheduling_v1", "PriorityClass"),

@@ -1,4 +1,5 @@
 //! Why an agent cannot be opened or purged. Each text tells the operator what to fix.
+use crate::runtime::handler::HandlerError;
 use link::error::LinkError;
 use node::dns::DnsError;
 use node::image::ImageError;
@@ -41,6 +42,13 @@ pub enum AgentError {
     CriUnreachable { socket: PathBuf, source: RuntimeError },
     #[error("--runtime oci needs root; run as root, or choose --runtime process")]
     OciNeedsRoot,
+    #[error(
+        "--runtime-handler needs root and --runtime oci; a CRI runtime has handlers in its own \
+         configuration"
+    )]
+    HandlerWithoutOci,
+    #[error(transparent)]
+    Handler(#[from] HandlerError),
     #[error(transparent)]
     RemovePods(node::agent::RemoveError),
 

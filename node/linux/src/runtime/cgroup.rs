@@ -3,6 +3,7 @@
 mod controllers;
 mod limit;
 
+pub(super) use limit::check_usage;
 pub use limit::limit;
 use node::pod::resources::Limits;
 use node::runtime::{ContainerView, SandboxSpec};
@@ -20,7 +21,7 @@ pub(crate) const CGROUPS: &str = "/sys/fs/cgroup";
 const VIEW: &str = "cgroup";
 /// The maximum of cgroup v1.
 const CPU_SHARES_MAX: u64 = 262_144;
-/// Controllers of v1 for which libcontainer makes a cgroup.
+/// Controllers of v1 for which runc makes a cgroup.
 const V1: [&str; 12] = [
     "blkio",
     "cpu",
@@ -59,14 +60,15 @@ pub(crate) fn of_pod(cgroup: &str) -> Option<String> {
     (!cgroup.is_empty()).then(|| format!("/{ROOT}/{cgroup}"))
 }
 
-/// Sets the limits of the pod's cgroup. CPU shares default to the sum over its containers;
-/// otherwise all pods would get equal CPU time on a busy host, whatever they request.
+/// Sets the limits of the pod's cgroup. CPU shares default to the sum over its containers and its
+/// overhead; otherwise all pods would get equal CPU time on a busy host, whatever they request.
 pub(super) fn limit_pod(pod: &SandboxSpec, containers: &[ContainerView]) {
     let there = containers
         .iter()
         .filter(|container| container.end.is_none())
         .filter_map(|container| container.limits);
     let together: u64 = there.map(|limits| limits.cpu_shares).sum();
+    let together = together + pod.overhead_cpu_shares;
     let shares = if pod.limits.cpu_shares == 0 { together } else { pod.limits.cpu_shares };
     let limits = Limits { cpu_shares: shares.min(CPU_SHARES_MAX), ..pod.limits };
     let dirs = of_pod(&pod.cgroup).map(|cgroup| dirs(&cgroup)).unwrap_or_default();
@@ -98,10 +100,9 @@ pub(super) fn prepare() {
 pub(super) fn view(bundle: &Path, cgroup: &str, privileged: bool) -> io::Result<Vec<Value>> {
     let access = if privileged { "rw" } else { "ro" };
     let mount = |target: &Path, kind: &str, source: &Path| {
-        json!({
-            "destination": target, "type": kind, "source": source,
-            "options": ["nosuid", "noexec", "nodev", access],
-        })
+        let mut options = vec!["nosuid", "noexec", "nodev", access];
+        options.extend((kind == "bind").then_some("bind"));
+        json!({"destination": target, "type": kind, "source": source, "options": options})
     };
     let root = Path::new(CGROUPS);
     if unified() {

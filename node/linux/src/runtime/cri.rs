@@ -90,6 +90,7 @@ impl Cri {
             plain_processes: false,
             recursive_read_only: false,
             groups_policy: false,
+            handlers: Vec::new(),
             se_linux: super::se_linux::is_enabled(),
             limitations,
         };
@@ -165,7 +166,10 @@ impl Cri {
             self.wait_for_network().await?;
         }
         std::fs::create_dir_all(&spec.log_dir).cannot("create the pod's log directory")?;
-        let request = cri::RunSandboxRequest { config: Some(spec::sandbox(&spec)) };
+        let request = cri::RunSandboxRequest {
+            config: Some(spec::sandbox(&spec)),
+            runtime_handler: spec.runtime_handler.clone().unwrap_or_default(),
+        };
         let response: cri::RunSandboxResponse =
             self.client.call(method!("RunPodSandbox"), request).await?;
         Ok(response.pod_sandbox_id)

@@ -9,7 +9,7 @@ use std::path::Path;
 const OWN: [&str; 6] = ["pts", "shm", "fd", "mqueue", "console", "ptmx"];
 
 /// The device rules. An ordinary container is denied all devices here; the few that every container
-/// may open are allowed by libcontainer on cgroup v1 and by `shim/device_filter.rs` on v2.
+/// may open are allowed by the runtime.
 pub(super) fn rules(privileged: bool) -> Value {
     json!([{"allow": privileged, "access": "rwm"}])
 }

@@ -4,22 +4,22 @@ use crate::context::Context as _;
 use crate::disk_usage;
 use crate::image::registry;
 use crate::image::store::ImageStore;
-use crate::limits::SHIM_WAIT;
-use crate::runtime::{cgroup, oci, process, stats, termination};
+use crate::limits::{SHIM_RUNTIME_WAIT, SHIM_WAIT};
+use crate::runtime::handler::{DEFAULT_HANDLER, Handler};
+use crate::runtime::{cgroup, container_view, gvisor, gvisor_root, oci, process, stats};
 use crate::shim::protocol::{
-    self, CONTAINER_FILE, CONTAINERS, ContainerRecord, Engine, LOST_FILE, ProcessSpec,
-    SANDBOX_FILE, STATE_FILE, SandboxRecord, ShimReply, ShimRequest, StateRecord,
+    self, CONTAINER_FILE, CONTAINERS, ContainerRecord, Engine, ProcessSpec, SANDBOX_FILE,
+    STATE_FILE, SandboxRecord, ShimReply, ShimRequest, StateRecord,
 };
 use model::backoff::doubling;
-use model::revision::Millis;
 use node::network::PodNetwork;
 use node::pod::resources::Limits;
 use node::runtime::container_log;
 use node::runtime::{
-    BoxDuplex, ContainerSpec, ContainerStats, ContainerView, Credentials, ExecSpec, ImageInfo,
-    Runtime, RuntimeError, RuntimeFuture, RuntimeInfo, SandboxSpec, SandboxView,
+    BoxDuplex, ContainerSpec, ContainerStats, ContainerView, Counters, Credentials, ExecSpec,
+    ImageInfo, Runtime, RuntimeError, RuntimeFuture, RuntimeInfo, SandboxSpec, SandboxView,
 };
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::sync::{Arc, Mutex};
@@ -33,6 +33,8 @@ pub struct Embedded {
     /// The binary that is executed as `pod-shim`.
     shim: PathBuf,
     engine: Engine,
+    /// By name.
+    handlers: BTreeMap<String, Handler>,
     images: Arc<ImageStore>,
     network: Arc<dyn PodNetwork>,
     changed: UnboundedSender<String>,
@@ -63,6 +65,7 @@ impl Embedded {
             dir,
             shim: shim.to_owned(),
             engine,
+            handlers: BTreeMap::new(),
             images,
             network,
             changed,
@@ -82,6 +85,30 @@ impl Embedded {
             }
         }
         Ok(runtime)
+    }
+
+    /// Sets the OCI runtime programs, without which the OCI engine can start no new sandbox.
+    #[must_use]
+    pub fn with_handlers(self, handlers: BTreeMap<String, Handler>) -> Self {
+        Self { handlers, ..self }
+    }
+
+    /// The handler that runs the pod; `None` for plain processes.
+    fn handler(&self, pod: &SandboxSpec) -> Result<Option<Handler>, RuntimeError> {
+        if self.engine == Engine::Process && pod.runtime_handler.is_none() {
+            return Ok(None);
+        }
+        let name = pod.runtime_handler.as_deref().unwrap_or(DEFAULT_HANDLER);
+        let handler = self.handlers.get(name).ok_or_else(|| {
+            RuntimeError::Config(format!(
+                "no runtime for {name:?} is configured: start the node as root with \
+                 --runtime-handler {name}=COMMAND"
+            ))
+        })?;
+        if handler.gvisor {
+            gvisor::check_pod(pod)?;
+        }
+        Ok(Some(handler.clone()))
     }
 
     fn ids(&self) -> Vec<String> {
@@ -153,7 +180,7 @@ impl Embedded {
         let mut child = command.spawn().cannot("start the pod's shim")?;
         let mut line = String::new();
         let out = child.stdout.take().expect("stdout is piped");
-        let read = rt::timeout(SHIM_WAIT, BufReader::new(out).read_line(&mut line)).await;
+        let read = rt::timeout(SHIM_RUNTIME_WAIT, BufReader::new(out).read_line(&mut line)).await;
         if line.trim() != "ready" {
             let _ = child.start_kill();
             let stderr = std::fs::read_to_string(dir.join("shim.log")).unwrap_or_default();
@@ -184,7 +211,13 @@ impl Embedded {
             let reply: ShimReply = serde_json::from_slice(&read_line(&mut stream).await?)?;
             Ok::<_, std::io::Error>((stream, reply))
         };
-        match rt::timeout(SHIM_WAIT, exchange).await {
+        let wait = match request {
+            ShimRequest::Start { .. } | ShimRequest::Exec { .. } | ShimRequest::Update { .. } => {
+                SHIM_RUNTIME_WAIT
+            }
+            _ => SHIM_WAIT,
+        };
+        match rt::timeout(wait, exchange).await {
             None => {
                 Err(RuntimeError::Failed(format!("the shim of sandbox {sandbox} does not respond")))
             }
@@ -220,6 +253,7 @@ impl Embedded {
             wait_for_exit(&dir).await;
             if !protocol::alive(&dir) {
                 // Kill its containers, because their exit can no longer be recorded.
+                gvisor::reclaim(&dir);
                 match engine {
                     Engine::Oci => oci::reclaim_sandbox(&cgroup, &id),
                     Engine::Process => process::reclaim(&dir),
@@ -230,6 +264,7 @@ impl Embedded {
     }
 
     async fn create_sandbox(&self, spec: SandboxSpec) -> Result<String, RuntimeError> {
+        let handler = self.handler(&spec)?;
         let id = format!("{}{:08x}", prefix(&spec.uid), rt::random() >> 32);
         let dir = self.sandbox_dir(&id);
         std::fs::create_dir_all(dir.join(CONTAINERS)).cannot("create the sandbox's directory")?;
@@ -244,6 +279,7 @@ impl Embedded {
             let record = SandboxRecord {
                 id: id.clone(),
                 engine: self.engine,
+                handler,
                 spec,
                 created: rt::wall(),
                 ips,
@@ -253,11 +289,18 @@ impl Embedded {
             if self.engine == Engine::Oci {
                 oci::write_pod_files(&dir, &record).map_err(RuntimeError::Failed)?;
             }
+            if record.is_gvisor() {
+                let image = registry::find(&self.images, gvisor_root::IMAGE).await?;
+                let image = image.expect("the built-in image is always present");
+                gvisor_root::write_bundle(&dir, &record, &image)?;
+            }
             protocol::write_file(&dir.join(SANDBOX_FILE), &record)
                 .cannot("save the sandbox's record")?;
             self.start_shim(&id).await
         };
         if let Err(error) = made.await {
+            gvisor::reclaim(&dir);
+            oci::reclaim_sandbox(&followed.cgroup, &id);
             self.network.detach(&id).await;
             let _ = std::fs::remove_dir_all(&dir);
             return Err(error);
@@ -278,6 +321,7 @@ impl Embedded {
                 )));
             }
         }
+        gvisor::reclaim(&dir);
         // The pod's cgroup may hold the containers of the sandbox that replaced this one.
         let replaced = self.ids().iter().any(|other| {
             other != id
@@ -323,6 +367,9 @@ impl Embedded {
         spec: ContainerSpec,
     ) -> Result<String, RuntimeError> {
         let record = self.sandbox(sandbox)?;
+        if record.is_gvisor() {
+            gvisor::check_container(&record.spec, &spec)?;
+        }
         let _store_lock = self.images.hold()?;
         let processes = self.target_pid_namespace(sandbox, &spec)?;
         let image = registry::find(&self.images, &spec.image)
@@ -416,8 +463,9 @@ impl Embedded {
         let dir = self.sandbox_dir(id);
         let alive = protocol::alive(&dir);
         let entries = std::fs::read_dir(dir.join(CONTAINERS)).into_iter().flatten().flatten();
-        let mut containers: Vec<ContainerView> =
-            entries.filter_map(|entry| view(&entry.path(), alive, self.engine)).collect();
+        let mut containers: Vec<ContainerView> = entries
+            .filter_map(|entry| container_view::read(&entry.path(), alive, self.engine))
+            .collect();
         containers.sort_by(|a, b| (&a.name, a.attempt).cmp(&(&b.name, b.attempt)));
         if self.engine == Engine::Process {
             containers.iter_mut().for_each(|container| container.limits = None);
@@ -457,9 +505,16 @@ impl Embedded {
         // The process engine starts each container as the leader of a session.
         let leaders: Vec<i32> = running.iter().map(|(_, _, pid)| *pid).collect();
         let sessions = std::cell::LazyCell::new(|| stats::of_sessions(&leaders));
+        let mut counted = BTreeSet::new();
         let measured =
             running.into_iter().filter_map(|(sandbox, ContainerRecord { id, spec, .. }, pid)| {
                 let counters = match self.engine {
+                    // gVisor has one cgroup for the pod. Its first container gets all usage.
+                    Engine::Oci if sandbox.is_gvisor() => {
+                        let root = oci::cgroup(sandbox, &gvisor::root_id(sandbox));
+                        let all = stats::of_cgroup(Path::new(cgroup::CGROUPS), &root)?;
+                        if counted.insert(&sandbox.id) { all } else { Counters::default() }
+                    }
                     Engine::Oci => {
                         stats::of_cgroup(Path::new(cgroup::CGROUPS), &oci::cgroup(sandbox, &id))?
                     }
@@ -480,13 +535,24 @@ impl Embedded {
         remove_tree(&self.sandbox_dir(id))
     }
 
-    fn update_limits(&self, id: &str, limits: Limits) -> Result<(), RuntimeError> {
+    async fn update_limits(&self, id: &str, limits: Limits) -> Result<(), RuntimeError> {
         let (sandbox, dir) = self.container(id)?;
         let path = dir.join(CONTAINER_FILE);
         let mut container: ContainerRecord = protocol::read_file(&path)
             .map_err(|error| RuntimeError::NotFound(error.to_string()))?;
-        if self.engine == Engine::Oci {
-            cgroup::limit(&cgroup::dirs(&oci::cgroup(&self.sandbox(&sandbox)?, id)), limits)?;
+        let record = self.sandbox(&sandbox)?;
+        let cgroups = cgroup::dirs(&oci::cgroup(&record, id));
+        if record.is_gvisor() {
+            return Err(gvisor::refusal("a resize"));
+        } else if record.has_earlier_shim() {
+            cgroup::limit(&cgroups, limits)?;
+        } else if self.engine == Engine::Oci {
+            cgroup::check_usage(&cgroups, limits)?;
+            match self.call_shim(&sandbox, &ShimRequest::Update { id: id.into(), limits }).await {
+                // A container that has exited has no limits to change.
+                Ok(_) | Err(RuntimeError::State(_)) => {}
+                Err(error) => return Err(error),
+            }
         }
         container.spec.set_limits(limits);
         protocol::write_file(&path, &container).cannot("save the container's record")?;
@@ -517,61 +583,6 @@ impl Embedded {
 
 fn prefix(uid: &str) -> String {
     format!("{}-", uid.replace('.', "_"))
-}
-
-fn view(dir: &Path, alive: bool, engine: Engine) -> Option<ContainerView> {
-    let record: ContainerRecord = protocol::read_file(&dir.join(CONTAINER_FILE)).ok()?;
-    let state: Option<StateRecord> = protocol::read_file(&dir.join(STATE_FILE)).ok();
-    let mut end = state.as_ref().and_then(|state| state.end.clone());
-    if let (Some(_), None, false) = (&state, &end, alive) {
-        // The shim was killed or the host rebooted, so the exit status is unknown.
-        let message = "The container's shim was lost before it recorded the exit status".into();
-        let finished = lost_since(dir);
-        end = Some(node::runtime::ContainerExit {
-            code: 137,
-            signal: 0,
-            reason: "ContainerStatusUnknown".into(),
-            message,
-            finished,
-        });
-    }
-    if let Some(end) = end.as_mut().filter(|end| end.message.is_empty()) {
-        let log =
-            Some(record.log.as_path()).filter(|_| record.spec.termination_log && end.code != 0);
-        end.message = termination::message(&dir.join(oci::TERMINATION_FILE), log);
-    }
-    let limits = Some(record.spec.limits());
-    Some(ContainerView {
-        id: record.id,
-        name: record.spec.name,
-        attempt: record.spec.attempt,
-        level: record.spec.level,
-        round: record.spec.round,
-        limits,
-        image: record.spec.image,
-        image_id: record.image_id,
-        log: record.log,
-        resources: record.spec.resources,
-        // The process engine cannot always switch to the requested user.
-        user: (engine == Engine::Oci).then(|| node::runtime::User {
-            uid: record.run.user.into(),
-            gid: record.run.group.into(),
-            groups: record.run.groups.iter().map(|&group| group.into()).collect(),
-        }),
-        started: state.map(|state| state.started),
-        end,
-    })
-}
-
-/// When the loss of the container's shim was first noticed: the time of a marker file.
-fn lost_since(dir: &Path) -> Millis {
-    let mark = dir.join(LOST_FILE);
-    // Fails on later calls, which keeps the first time.
-    let _ = std::fs::File::create_new(&mark);
-    let noticed = std::fs::metadata(mark).and_then(|meta| meta.modified()).ok();
-    noticed
-        .and_then(|time| time.duration_since(std::time::UNIX_EPOCH).ok())
-        .map_or(Millis::EPOCH, |since| Millis::EPOCH + since)
 }
 
 fn remove_tree(dir: &Path) -> Result<(), RuntimeError> {
@@ -620,6 +631,7 @@ impl Runtime for Embedded {
             plain_processes: self.engine == Engine::Process,
             recursive_read_only: true,
             groups_policy: self.engine == Engine::Oci,
+            handlers: self.handlers.keys().cloned().collect(),
             se_linux: super::se_linux::is_enabled(),
             limitations: self.limitations.clone(),
         }
@@ -687,7 +699,7 @@ impl Runtime for Embedded {
     }
 
     fn resize<'a>(&'a self, container: &'a str, limits: Limits) -> RuntimeFuture<'a, ()> {
-        Box::pin(async move { self.update_limits(container, limits) })
+        Box::pin(self.update_limits(container, limits))
     }
 
     fn remove<'a>(&'a self, container: &'a str) -> RuntimeFuture<'a, ()> {

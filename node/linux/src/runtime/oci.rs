@@ -1,14 +1,21 @@
 //! Prepares OCI containers for the shim: the bundle with its runtime spec, and the files that a
 //! pod's containers share. Also removes their cgroups.
 use super::cgroup::{self, ROOT};
-use super::{devices, seccomp, user};
+use super::{devices, gvisor, seccomp, user};
 use crate::image::Image;
 use crate::limits::CONTAINER_PROCESSES_MAX;
 use crate::shim::protocol::{ContainerRecord, ProcessSpec, SandboxRecord, write_private};
-use node::runtime::{ContainerSpec, RuntimeError};
+use node::pod::resources::Limits;
+use node::runtime::{ContainerSpec, Propagation, RuntimeError};
 use serde_json::{Value, json};
 use std::path::{Path, PathBuf};
 
+/// The version of the OCI runtime specification.
+pub(super) const VERSION: &str = "1.0.2";
+/// The runtime spec in the bundle directory.
+pub(crate) const CONFIG_FILE: &str = "config.json";
+/// The user and group `nobody`.
+pub(crate) const NOBODY: u32 = 65_534;
 /// The termination message file in the bundle directory.
 pub const TERMINATION_FILE: &str = "termination-log";
 /// Where the shim mounts the pod's shared PID namespace, relative to the sandbox's directory.
@@ -36,7 +43,7 @@ const CAPABILITIES: [&str; 14] = [
     "AUDIT_WRITE",
 ];
 /// Paths that are masked or read-only unless the container is privileged.
-pub(crate) const MASKED_PATHS: [&str; 12] = [
+const MASKED_PATHS: [&str; 12] = [
     "/proc/acpi",
     "/proc/asound",
     "/proc/interrupts",
@@ -177,6 +184,34 @@ pub fn cgroup(sandbox: &SandboxRecord, container: &str) -> String {
     format!("/{ROOT}/{}/{container}", sandbox.spec.cgroup)
 }
 
+/// The paths that a container cannot read unless it is privileged.
+pub(super) fn masked_paths() -> Vec<String> {
+    let fixed = MASKED_PATHS.iter().map(|&path| path.to_owned());
+    fixed.chain(thermal_throttle_paths(Path::new("/sys/devices/system/cpu"))).collect()
+}
+
+/// The counters of each CPU's throttling, which show the load of other pods (GHSA-6fw5-f8r9-fgfm).
+fn thermal_throttle_paths(cpus: &Path) -> Vec<String> {
+    let entries = std::fs::read_dir(cpus).into_iter().flatten().flatten();
+    let paths = entries.map(|entry| entry.path().join("thermal_throttle"));
+    paths.filter(|path| path.exists()).map(|path| path.display().to_string()).collect()
+}
+
+/// The limits as `linux.resources` of a runtime spec.
+pub(crate) fn resources(limits: Limits) -> Value {
+    let mut resources = json!({
+        "cpu": {"shares": limits.cpu_shares.max(2), "period": 100_000},
+        "pids": {"limit": CONTAINER_PROCESSES_MAX},
+    });
+    if let Some(quota) = limits.cpu_quota {
+        resources["cpu"]["quota"] = quota.into();
+    }
+    if let Some(bytes) = limits.memory_bytes {
+        resources["memory"] = json!({"limit": bytes});
+    }
+    resources
+}
+
 /// Builds the container's OCI runtime spec. `available` lists the capabilities that the host
 /// allows; `limits` has the mounts of the container's cgroup.
 ///
@@ -216,38 +251,40 @@ fn runtime_spec(
         },
     });
     if spec.no_new_privileges {
-        // Never set it to `false`: libcontainer would then load the seccomp filter after it has
-        // dropped the needed privileges.
         process["noNewPrivileges"] = true.into();
     }
-    let mut resources = json!({
-        "cpu": {"shares": spec.cpu_shares.max(2)},
-        "devices": devices::rules(spec.privileged),
-        "pids": {"limit": CONTAINER_PROCESSES_MAX},
-    });
-    if let Some(quota) = spec.cpu_quota {
-        resources["cpu"]["quota"] = quota.into();
-        resources["cpu"]["period"] = 100_000.into();
+    // Lowering the score needs a capability that many hosts do not grant. An earlier shim sets the
+    // score itself.
+    if spec.oom_score > own_oom_score().max(0) && !sandbox.has_earlier_shim() {
+        process["oomScoreAdj"] = spec.oom_score.into();
     }
-    if let Some(bytes) = spec.memory_bytes {
-        resources["memory"] = json!({"limit": bytes});
-    }
+    let mut resources = resources(spec.limits());
+    resources["devices"] = devices::rules(spec.privileged);
     let mut linux = json!({
         "namespaces": namespaces, "resources": resources,
-        "cgroupsPath": cgroup(sandbox, &container.id),
+        "cgroupsPath": cgroup(sandbox, &container.id), "rootfsPropagation": "slave",
     });
     if spec.privileged {
         linux["devices"] = devices::host_devices(Path::new("/dev")).into();
     } else {
-        linux["maskedPaths"] = json!(MASKED_PATHS);
+        linux["maskedPaths"] = masked_paths().into();
         linux["readonlyPaths"] = json!(READ_ONLY_PATHS);
     }
-    if let Some(filter) = seccomp::filter(spec, &capabilities)? {
+    if let Some(mut filter) = seccomp::filter(spec, &capabilities)? {
+        if sandbox.has_earlier_shim() {
+            seccomp::swap_masks(&mut filter);
+        }
         linux["seccomp"] = filter;
     }
-    Ok(json!({"ociVersion": "1.0.2", "process": process,
+    Ok(json!({"ociVersion": VERSION, "process": process,
         "root": {"path": dir.join("rootfs"), "readonly": spec.read_only_root},
         "mounts": mounts(pod_dir, dir, sandbox, spec, limits), "linux": linux}))
+}
+
+/// The agent's `oom_score_adj`, which its shims inherit.
+fn own_oom_score() -> i32 {
+    let text = std::fs::read_to_string("/proc/self/oom_score_adj").unwrap_or_default();
+    text.trim().parse().unwrap_or(0)
 }
 
 fn capabilities(spec: &ContainerSpec, available: &[String]) -> Vec<String> {
@@ -285,14 +322,14 @@ fn mounts(
             "destination": target, "type": kind, "source": kind, "options": options,
         })
     };
-    let bound = |target: &str, source: &Path, access: &str| {
+    let bound = |target: &str, source: &Path, access: &str, propagation: &str| {
         json!({
             "destination": target, "type": "bind", "source": source,
-            "options": ["rbind", access],
+            "options": ["rbind", access, propagation],
         })
     };
     let bind = |target: &str, source: PathBuf, read_only: bool| {
-        bound(target, &source, if read_only { "ro" } else { "rw" })
+        bound(target, &source, if read_only { "ro" } else { "rw" }, "rprivate")
     };
     let sys = if spec.privileged { "rw" } else { "ro" };
     let mut mounts = vec![
@@ -328,11 +365,15 @@ fn mounts(
     }
     mounts.extend(spec.mounts.iter().map(|mount| {
         let access = match (mount.read_only, mount.recursive_read_only) {
-            (true, true) => "rro",
-            (true, false) => "ro",
+            // In gVisor a volume is one mount, whatever the host has mounted below it.
+            (true, true) if !sandbox.is_gvisor() => "rro",
+            (true, _) => "ro",
             (false, _) => "rw",
         };
-        bound(&mount.target, &mount.source, access)
+        // The shim completes `Bidirectional`.
+        let propagation =
+            if mount.propagation == Propagation::None { "rprivate" } else { "rslave" };
+        bound(&mount.target, &mount.source, access, propagation)
     }));
     mounts
 }
@@ -409,9 +450,16 @@ pub fn write_bundle(
     let failed = |error: std::io::Error| {
         RuntimeError::Failed(format!("cannot write the container's bundle: {error}"))
     };
-    let limits = cgroup::view(dir, &cgroup(sandbox, &container.id), container.spec.privileged)
-        .map_err(failed)?;
-    let spec = runtime_spec(pod_dir, dir, sandbox, container, &bounding_set(), limits)?;
+    let limits = if sandbox.is_gvisor() {
+        Vec::new()
+    } else {
+        cgroup::view(dir, &cgroup(sandbox, &container.id), container.spec.privileged)
+            .map_err(failed)?
+    };
+    let mut spec = runtime_spec(pod_dir, dir, sandbox, container, &bounding_set(), limits)?;
+    if sandbox.is_gvisor() {
+        gvisor::join_sandbox(&mut spec, sandbox);
+    }
     let written = ["rootfs", "upper", "work"]
         .iter()
         .try_for_each(|part| std::fs::create_dir_all(dir.join(part)));
@@ -424,7 +472,7 @@ pub fn write_bundle(
             )
         });
     written
-        .and_then(|()| write_private(&dir.join("config.json"), spec.to_string().as_bytes()))
+        .and_then(|()| write_private(&dir.join(CONFIG_FILE), spec.to_string().as_bytes()))
         .map_err(failed)
 }
 
@@ -548,6 +596,16 @@ mod tests {
         );
         let machine = nix::unistd::gethostname().ok().and_then(|name| name.into_string().ok());
         assert_eq!(Some(hostname(&spec)), machine);
+    }
+
+    #[test]
+    fn the_thermal_throttle_of_each_cpu_is_masked() {
+        let cpus = tempfile::tempdir().expect("a directory");
+        for dir in ["cpu0/thermal_throttle", "cpu1/cache"] {
+            std::fs::create_dir_all(cpus.path().join(dir)).expect("creates");
+        }
+        let expected = cpus.path().join("cpu0/thermal_throttle").display().to_string();
+        assert_eq!(thermal_throttle_paths(cpus.path()), [expected]);
     }
 
     #[test]

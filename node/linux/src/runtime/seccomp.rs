@@ -27,14 +27,12 @@ pub(super) fn filter(
     spec: &ContainerSpec,
     capabilities: &[String],
 ) -> Result<Option<Value>, RuntimeError> {
-    let mut filter = match &spec.seccomp {
-        _ if spec.privileged => return Ok(None),
-        None | Some(SeccompProfile::Unconfined) => return Ok(None),
-        Some(SeccompProfile::RuntimeDefault) => default_profile(capabilities),
-        Some(SeccompProfile::Localhost(name)) => local_profile(name)?,
-    };
-    swap_masks(&mut filter);
-    Ok(Some(filter))
+    match &spec.seccomp {
+        _ if spec.privileged => Ok(None),
+        None | Some(SeccompProfile::Unconfined) => Ok(None),
+        Some(SeccompProfile::RuntimeDefault) => Ok(Some(default_profile(capabilities))),
+        Some(SeccompProfile::Localhost(name)) => local_profile(name).map(Some),
+    }
 }
 
 fn local_profile(name: &str) -> Result<Value, RuntimeError> {
@@ -91,9 +89,9 @@ fn architectures() -> &'static [&'static str] {
     }
 }
 
-/// The runtime spec has the mask in `value` and the result in `valueTwo`; libcontainer 0.7 reads
-/// them the other way round.
-fn swap_masks(filter: &mut Value) {
+/// The runtime spec has the mask in `value` and the result in `valueTwo`; the shim of an earlier
+/// version reads them the other way round.
+pub(super) fn swap_masks(filter: &mut Value) {
     let calls = filter["syscalls"].as_array_mut().into_iter().flatten();
     for rule in calls.filter_map(|call| call["args"].as_array_mut()).flatten() {
         if rule["op"] == "SCMP_CMP_MASKED_EQ" {

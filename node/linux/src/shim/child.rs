@@ -1,12 +1,64 @@
 //! A child process that an engine has started.
-use std::os::fd::OwnedFd;
+use nix::libc;
+use std::os::fd::{FromRawFd as _, OwnedFd};
 
 /// A running process and the shim's ends of its standard streams.
+#[derive(Default)]
 pub(super) struct ChildProcess {
     pub(super) pid: i32,
+    /// The pid of an exec inside a gVisor sandbox. `pid` then only waits for that process.
+    pub(super) inner_pid: Option<i32>,
     pub(super) stdin: Option<OwnedFd>,
     /// With a terminal: its master; `stderr` is absent then.
     pub(super) stdout: Option<OwnedFd>,
     pub(super) stderr: Option<OwnedFd>,
     pub(super) tty: bool,
+}
+
+/// How a child ended.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Exit {
+    /// 128 plus the signal if a signal ended it.
+    pub(super) code: i32,
+    pub(super) signal: i32,
+}
+
+/// Reaps one exited child, and returns its pid. `nix` does not support real-time signals.
+pub(super) fn reap_one() -> Option<(i32, Exit)> {
+    let mut status = 0;
+    // SAFETY: waitpid(2) writes one integer.
+    let pid = unsafe { libc::waitpid(-1, &raw mut status, libc::WNOHANG) };
+    let exit = if libc::WIFSIGNALED(status) {
+        Exit { code: 128 + libc::WTERMSIG(status), signal: libc::WTERMSIG(status) }
+    } else {
+        Exit { code: libc::WEXITSTATUS(status), signal: 0 }
+    };
+    (pid > 0).then_some((pid, exit))
+}
+
+/// Signals a process, or a process group if `pid` is negative. It may have exited already.
+pub(super) fn send_signal(pid: i32, signal: i32) {
+    // SAFETY: kill(2) takes only integers.
+    unsafe { libc::kill(pid, signal) };
+}
+
+/// Opens a pidfd, which becomes readable when the process exits. Without one, the next tick detects
+/// the exit.
+pub(super) fn open_pidfd(pid: i32) -> Option<OwnedFd> {
+    // SAFETY: pidfd_open takes a pid and flags and returns a new descriptor or -1.
+    let fd = unsafe { libc::syscall(libc::SYS_pidfd_open, pid, 0) };
+    // SAFETY: the descriptor is new and has no other owner.
+    i32::try_from(fd).ok().filter(|fd| *fd >= 0).map(|fd| unsafe { OwnedFd::from_raw_fd(fd) })
+}
+
+/// Restores the default action of each signal, between fork and exec. A container would otherwise
+/// ignore the signals that the agent ignores, such as SIGHUP under `nohup`.
+pub(super) fn reset_signals() {
+    // The kernel's `struct sigaction` with `SIG_DFL`. The C library refuses signals 32 and 33.
+    let default = [0_u64; 4];
+    for signal in 1..=64 {
+        let previous = std::ptr::null_mut::<u64>();
+        // SAFETY: the call reads at most 32 bytes. It fails harmlessly for SIGKILL and SIGSTOP.
+        unsafe { libc::syscall(libc::SYS_rt_sigaction, signal, default.as_ptr(), previous, 8) };
+    }
 }

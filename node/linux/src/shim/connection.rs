@@ -1,16 +1,19 @@
 //! The state and buffers of one connection to the shim. The event loop does its I/O.
-use super::protocol::ShimReply;
+use super::protocol::{SandboxRecord, ShimReply, frame};
 use crate::context::Context as _;
 use crate::limits::FORWARD_CONNECT_WAIT;
+use link::message::ExecExit;
 use nix::errno::Errno;
 use nix::sys::socket::{AddressFamily, SockFlag, SockType, SockaddrIn, connect, socket};
 use node::system_error::SystemError;
-use std::net::TcpStream;
+use std::net::{Ipv4Addr, SocketAddrV4, TcpStream};
 use std::os::fd::AsRawFd as _;
 use std::os::unix::net::UnixStream;
 
 pub(super) enum SessionState {
     AwaitingRequest,
+    /// The reply waits for the runtime.
+    Waiting,
     Exec {
         child: u64,
     },
@@ -58,11 +61,22 @@ impl Session {
     }
 
     /// Starts connecting to a port of the pod without blocking the shim's only thread.
-    pub(super) fn connect(&mut self, port: u16) -> Result<(), SystemError> {
+    pub(super) fn connect(
+        &mut self,
+        sandbox: &SandboxRecord,
+        port: u16,
+    ) -> Result<(), SystemError> {
         let operation = format!("connect to port {port} in the pod");
+        let address = if sandbox.is_gvisor() {
+            // The shim is in the host's network, and only gVisor has the pod's loopback interface.
+            let ip = sandbox.ips.first().and_then(|ip| ip.parse().ok());
+            ip.ok_or(Errno::EADDRNOTAVAIL).cannot(&operation)?
+        } else {
+            Ipv4Addr::LOCALHOST
+        };
         let flags = SockFlag::SOCK_NONBLOCK | SockFlag::SOCK_CLOEXEC;
         let peer = socket(AddressFamily::Inet, SockType::Stream, flags, None).cannot(&operation)?;
-        match connect(peer.as_raw_fd(), &SockaddrIn::new(127, 0, 0, 1, port)) {
+        match connect(peer.as_raw_fd(), &SockaddrIn::from(SocketAddrV4::new(address, port))) {
             Err(Errno::EINPROGRESS) => {}
             result => result.cannot(&operation)?,
         }
@@ -92,6 +106,17 @@ impl Session {
             },
             other => self.state = other,
         }
+    }
+
+    pub(super) fn is_attached_to(&self, id: &str) -> bool {
+        matches!(&self.state, SessionState::Attach { container, .. } if container == id)
+    }
+
+    /// Ends an exec or an attach with an exit code.
+    pub(super) fn finish(&mut self, code: i32) {
+        let exit = serde_json::to_vec(&ExecExit(Ok(code))).expect("an exit code is valid JSON");
+        self.output.extend_from_slice(&frame(3, &exit));
+        self.state = SessionState::Closing;
     }
 
     pub(super) fn send<T: serde::Serialize>(&mut self, value: &T) {

@@ -35,19 +35,17 @@ pub(super) fn resize(master: &OwnedFd, text: &[u8]) {
 pub(super) struct ConsoleSocket {
     pub(super) path: PathBuf,
     listener: UnixListener,
+    /// A socket's path has at most 107 bytes, so `path` goes through this open directory.
+    _dir: std::fs::File,
 }
 
 impl ConsoleSocket {
     pub(super) fn open(dir: &Path) -> Result<Self, SystemError> {
         const OPERATION: &str = "listen on the console socket";
-        let path = dir.join("console.sock");
-        let _ = std::fs::remove_file(&path);
-        // A socket's path has at most 107 bytes, so it is named through the open directory.
-        let open = std::fs::File::open(dir).cannot(OPERATION)?;
-        let listener =
-            UnixListener::bind(format!("/proc/self/fd/{}/console.sock", open.as_raw_fd()))
-                .cannot(OPERATION)?;
-        Ok(Self { path, listener })
+        let dir = std::fs::File::open(dir).cannot(OPERATION)?;
+        let path = format!("/proc/{}/fd/{}/console.sock", std::process::id(), dir.as_raw_fd());
+        let listener = UnixListener::bind(&path).cannot(OPERATION)?;
+        Ok(Self { path: path.into(), listener, _dir: dir })
     }
 
     pub(super) fn receive(self) -> Result<OwnedFd, SystemError> {
@@ -55,7 +53,7 @@ impl ConsoleSocket {
         self.listener.set_nonblocking(true).cannot(OPERATION)?;
         // The container has connected before its start returned; if not, it never will.
         let (stream, _) = self.listener.accept().cannot(OPERATION)?;
-        let _ = std::fs::remove_file(&self.path);
+        stream.set_nonblocking(true).cannot(OPERATION)?;
         let mut bytes = [0; 4096];
         let mut parts = [IoSliceMut::new(&mut bytes)];
         let mut space = nix::cmsg_space!([RawFd; 1]);

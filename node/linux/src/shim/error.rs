@@ -2,6 +2,7 @@
 use nix::errno::Errno;
 use node::system_error::SystemError;
 use std::io;
+use std::path::PathBuf;
 
 /// Why the shim cannot serve its pod or start a process.
 #[derive(Debug, thiserror::Error)]
@@ -16,7 +17,26 @@ pub(super) enum ShimError {
     ExecutableNotFound { program: String },
     #[error("exec {program:?} failed: {source}")]
     Exec { program: String, source: io::Error },
-    /// The message of the code that drives libcontainer.
+    #[error("the sandbox's record names no runtime handler")]
+    NoHandler,
+    /// The runtime's own message.
+    #[error("the OCI runtime failed: {0}")]
+    Runtime(String),
+    #[error("the OCI runtime did not finish in time")]
+    RuntimeTimeout,
+    #[error(
+        "the runtime handler {handler:?} uses no cgroups, so it cannot enforce resource limits: \
+         remove the pod's limits, or choose another runtimeClassName"
+    )]
+    NoCgroup { handler: String },
+    #[error("/dev in the image is not a directory: remove it from the image")]
+    DevIsNoDirectory,
+    #[error(
+        "the volume at {path} would replace {target} in the container: choose another mountPath, \
+         or set securityContext.privileged"
+    )]
+    MountReplacesDev { path: String, target: PathBuf },
+    /// The pod's sysctls or the container's root cannot be set up.
     #[error("{0}")]
     Oci(String),
     #[error(transparent)]

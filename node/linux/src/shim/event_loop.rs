@@ -1,29 +1,24 @@
 //! The shim's event loop: polls all pipes, sockets and processes of the pod, and copies bytes
 //! between them.
-use super::child::ChildProcess;
+mod processes;
+
+use super::child::{ChildProcess, Exit};
 use super::connection::{Session, SessionState};
 use super::console;
-use super::engine;
+use super::engine::ShimEngine;
 use super::error::ShimError;
 use super::log::LogWriter;
-use super::protocol::{
-    self, CONTAINER_FILE, CONTAINERS, ContainerRecord, Engine, STATE_FILE, SandboxRecord,
-    ShimReply, ShimRequest, StateRecord, frame, take_frame,
-};
-use crate::context::Context as _;
-use crate::limits::SHIM_REQUEST_MAX;
-use link::message::ExecExit;
+use super::oci_engine::Operation;
+use super::protocol::{ContainerRecord, SandboxRecord, ShimReply, ShimRequest, frame, take_frame};
+use crate::limits::{RUNTIME_CALLS_MAX, SHIM_REQUEST_MAX};
 use model::revision::Millis;
 use nix::errno::Errno;
-use nix::libc;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
-use nix::sys::wait::{WaitPidFlag, WaitStatus, waitpid};
-use nix::unistd::Pid;
 use node::limits::STREAM_FRAME_MAX;
 use node::runtime::ContainerExit;
 use std::collections::BTreeMap;
 use std::io::{ErrorKind, Read, Write};
-use std::os::fd::{AsFd, FromRawFd, OwnedFd};
+use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixListener;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -35,6 +30,8 @@ const PENDING_MAX: usize = 256 * 1024;
 const ATTACH_PENDING_MAX: usize = 4 * 1024 * 1024;
 /// Orphans are reaped at least this often.
 const TICK: Duration = Duration::from_secs(1);
+/// The tick during a call of the runtime, which may wait until an orphan is reaped.
+const CALL_TICK: Duration = Duration::from_millis(20);
 
 #[derive(Clone, Copy, Debug)]
 enum Token {
@@ -47,8 +44,14 @@ enum Token {
 }
 
 enum Role {
-    Container { record: Box<ContainerRecord>, dir: PathBuf, log: LogWriter, started: Millis },
-    Exec { session: u64 },
+    Container(Container),
+    Exec { session: u64, container: String },
+}
+
+struct Container {
+    record: Box<ContainerRecord>,
+    log: LogWriter,
+    started: Millis,
 }
 
 struct TrackedChild {
@@ -59,24 +62,70 @@ struct TrackedChild {
     close_stdin: bool,
 }
 
+/// An operation of the runtime that has not finished yet.
+struct Pending {
+    operation: Box<Operation>,
+    /// The id of the container.
+    id: String,
+    purpose: Purpose,
+}
+
+/// What follows an operation. `session` waits for the reply.
+enum Purpose {
+    Start {
+        session: u64,
+        container: Container,
+    },
+    Exec {
+        session: u64,
+    },
+    Update {
+        session: u64,
+    },
+    Signal {
+        signal: i32,
+    },
+    KillExec,
+    /// The exit is recorded afterwards, when no process of the container is left. `session` is that
+    /// of a failed start.
+    Delete {
+        session: Option<u64>,
+        started: Millis,
+        end: ContainerExit,
+    },
+}
+
 pub(super) struct EventLoop {
     dir: PathBuf,
     record: SandboxRecord,
+    engine: ShimEngine,
     listener: UnixListener,
     sessions: BTreeMap<u64, Session>,
     children: BTreeMap<u64, TrackedChild>,
+    /// By the pid of the running call.
+    pending: BTreeMap<i32, Pending>,
+    /// By pid. A process can exit before the call that has started it.
+    early_exits: BTreeMap<i32, Exit>,
     next: u64,
     ending: bool,
 }
 
 impl EventLoop {
-    pub(super) fn new(dir: PathBuf, record: SandboxRecord, listener: UnixListener) -> Self {
+    pub(super) fn new(
+        dir: PathBuf,
+        record: SandboxRecord,
+        engine: ShimEngine,
+        listener: UnixListener,
+    ) -> Self {
         Self {
             dir,
             record,
+            engine,
             listener,
             sessions: BTreeMap::new(),
             children: BTreeMap::new(),
+            pending: BTreeMap::new(),
+            early_exits: BTreeMap::new(),
             next: 1,
             ending: false,
         }
@@ -93,8 +142,12 @@ impl EventLoop {
             self.flush();
             if self.ending
                 && self.children.is_empty()
+                && self.pending.is_empty()
                 && self.sessions.values().all(|session| session.output.is_empty())
             {
+                if let Some(engine) = self.engine.oci() {
+                    engine.close();
+                }
                 return Ok(());
             }
         }
@@ -132,7 +185,7 @@ impl EventLoop {
             }
             let slow = matches!(
                 child.role,
-                Role::Exec { session } if self.sessions.get(&session).is_some_and(
+                Role::Exec { session, .. } if self.sessions.get(&session).is_some_and(
                     |s| s.output.len() >= PENDING_MAX
                 )
             );
@@ -148,12 +201,14 @@ impl EventLoop {
                     fds.push(PollFd::new(pipe.as_fd(), flags));
                 }
             }
-            if let Some(pidfd) = &child.pidfd {
-                tokens.push(Token::Exit);
-                fds.push(PollFd::new(pidfd.as_fd(), PollFlags::POLLIN));
-            }
         }
-        match poll(&mut fds, PollTimeout::try_from(TICK).unwrap_or(PollTimeout::MAX)) {
+        let calls = self.pending.values().map(|pending| &pending.operation.call.pidfd);
+        for pidfd in self.children.values().map(|child| &child.pidfd).chain(calls).flatten() {
+            tokens.push(Token::Exit);
+            fds.push(PollFd::new(pidfd.as_fd(), PollFlags::POLLIN));
+        }
+        let tick = if self.pending.is_empty() { TICK } else { CALL_TICK };
+        match poll(&mut fds, PollTimeout::try_from(tick).unwrap_or(PollTimeout::MAX)) {
             Ok(_) | Err(Errno::EINTR) => {}
             Err(error) => return Err(ShimError::Poll(error)),
         }
@@ -173,7 +228,9 @@ impl EventLoop {
             SessionState::Attach { container, .. } => {
                 self.child_of(container).is_some_and(|child| has_capacity(&child))
             }
-            SessionState::Connecting { .. } => session.input.len() < PENDING_MAX,
+            SessionState::Connecting { .. } | SessionState::Waiting => {
+                session.input.len() < PENDING_MAX
+            }
             SessionState::Forward { to_peer, .. } => to_peer.len() < PENDING_MAX,
             _ => true,
         }
@@ -224,8 +281,10 @@ impl EventLoop {
         let keys: Vec<u64> = self.sessions.keys().copied().collect();
         for key in keys {
             let Some(mut session) = self.sessions.remove(&key) else { continue };
+            let mut request = None;
             match &mut session.state {
-                SessionState::AwaitingRequest => self.read_request(key, &mut session),
+                SessionState::AwaitingRequest => request = self.read_request(&mut session),
+                SessionState::Waiting => {}
                 SessionState::Exec { child } => {
                     let child = *child;
                     self.forward_frames(&mut session, child, true);
@@ -254,11 +313,15 @@ impl EventLoop {
                 SessionState::Events | SessionState::Closing => session.input.clear(),
             }
             self.sessions.insert(key, session);
+            if let Some(Err(refusal)) = request.map(|request| self.handle_request(key, request)) {
+                self.reply(key, &refusal, SessionState::Closing);
+            }
         }
         let is_finished = |session: &Session| match session.state {
             _ if session.broken => true,
             SessionState::Closing => session.output.is_empty(),
             SessionState::AwaitingRequest
+            | SessionState::Waiting
             | SessionState::Events
             | SessionState::Attach { .. }
             | SessionState::Connecting { .. } => session.ended,
@@ -271,211 +334,88 @@ impl EventLoop {
             .map(|(key, _)| *key)
             .collect();
         for key in leaving {
-            self.sessions.remove(&key);
-            // Kill an exec whose client has disconnected.
-            for child in self
-                .children
-                .values()
-                .filter(|child| matches!(child.role, Role::Exec { session } if session == key))
+            if let Some(Session { state: SessionState::Exec { child }, .. }) =
+                self.sessions.remove(&key)
             {
-                let _ = nix::sys::signal::kill(
-                    Pid::from_raw(child.streams.pid),
-                    nix::sys::signal::Signal::SIGKILL,
-                );
+                self.kill_exec(child);
             }
         }
     }
 
-    fn read_request(&mut self, key: u64, session: &mut Session) {
+    /// Takes the session's request, if it is complete and can be served now.
+    fn read_request(&self, session: &mut Session) -> Option<ShimRequest> {
         let Some(end) = session.input.iter().position(|byte| *byte == b'\n') else {
             session.broken |= session.input.len() > SHIM_REQUEST_MAX;
-            return;
+            return None;
         };
-        let rest = session.input.split_off(end + 1);
-        let line = std::mem::replace(&mut session.input, rest);
-        let reply = match serde_json::from_slice(&line) {
-            Ok(ShimRequest::Forward { port }) => match session.connect(port) {
-                // The reply is sent when the connection attempt completes.
-                Ok(()) => return,
-                Err(error) => ShimReply::Failed(error.to_string()),
-            },
-            Ok(request) => self.handle_request(key, session, request),
-            Err(error) => ShimReply::Failed(format!("invalid request: {error}")),
-        };
-        session.send(&reply);
-        let stays = matches!(
-            session.state,
-            SessionState::Exec { .. } | SessionState::Attach { .. } | SessionState::Events
-        );
-        if !stays && reply != ShimReply::Done {
-            session.state = SessionState::Closing;
-        }
-    }
-
-    fn handle_request(
-        &mut self,
-        key: u64,
-        session: &mut Session,
-        request: ShimRequest,
-    ) -> ShimReply {
-        match request {
-            ShimRequest::Start { id } => self.start(&id),
-            ShimRequest::Signal { id, signal } => self.signal(&id, signal),
-            ShimRequest::Exec { id, exec } => {
-                let Some((record, dir)) = self.running(&id) else {
-                    return ShimReply::State(format!("container {id} is not running"));
-                };
-                match engine::exec(self.record.engine, &dir, &record, &exec) {
-                    Ok(streams) => {
-                        let child = self.adopt(Role::Exec { session: key }, streams);
-                        session.state = SessionState::Exec { child };
-                        ShimReply::Done
-                    }
-                    Err(error) => ShimReply::Failed(error.to_string()),
-                }
-            }
-            ShimRequest::Attach { id, stdin } => {
-                if self.running(&id).is_none() {
-                    return ShimReply::State(format!("container {id} is not running"));
-                }
-                session.state = SessionState::Attach { container: id, stdin };
-                ShimReply::Done
-            }
-            ShimRequest::Forward { port } => ShimReply::Failed(format!(
-                "internal error: the request to forward port {port} was not handled"
-            )),
-            ShimRequest::Events => {
-                session.state = SessionState::Events;
-                ShimReply::Done
-            }
-            ShimRequest::Discard { id } => {
-                if self.running(&id).is_some() {
-                    return ShimReply::State(format!("container {id} is still running"));
-                }
-                engine::discard(self.record.engine, &self.container_dir(&id));
-                ShimReply::Done
-            }
-            ShimRequest::End => {
-                self.ending = true;
-                for child in self.children.values() {
-                    send_signal(child.streams.pid, libc::SIGKILL, self.record.engine);
-                }
-                ShimReply::Done
-            }
-        }
-    }
-
-    fn container_dir(&self, id: &str) -> PathBuf {
-        self.dir.join(CONTAINERS).join(id)
-    }
-
-    fn child_of(&self, container: &str) -> Option<u64> {
-        self.children
-            .iter()
-            .find(|(_, child)| {
-                matches!(
-                    &child.role,
-                    Role::Container { record, .. } if record.id == container
-                )
-            })
-            .map(|(key, _)| *key)
-    }
-
-    fn running(&self, id: &str) -> Option<(ContainerRecord, PathBuf)> {
-        match &self.children.get(&self.child_of(id)?)?.role {
-            Role::Container { record, dir, .. } => Some(((**record).clone(), dir.clone())),
-            Role::Exec { .. } => None,
-        }
-    }
-
-    fn start(&mut self, id: &str) -> ShimReply {
-        let dir = self.container_dir(id);
-        if self.ending {
-            return ShimReply::State("the sandbox is stopping".into());
-        }
-        let record: ContainerRecord = match protocol::read_file(&dir.join(CONTAINER_FILE)) {
-            Ok(record) => record,
-            Err(error) => return ShimReply::NotFound(format!("container {id}: {error}")),
-        };
-        if dir.join(STATE_FILE).exists() {
-            return ShimReply::State(format!("container {id} was already started"));
-        }
-        let started = rt::wall();
-        let streams = LogWriter::open(&record.log)
-            .cannot("open the container's log")
-            .map_err(ShimError::from)
-            .and_then(|log| {
-                engine::start(self.record.engine, &dir, &record).map(|streams| (log, streams))
-            });
-        match streams {
-            Ok((log, streams)) => {
-                let state = StateRecord {
-                    pid: streams.pid,
-                    ticks: protocol::start_ticks(streams.pid),
-                    started,
-                    end: None,
-                };
-                let written = protocol::write_file(&dir.join(STATE_FILE), &state);
-                self.adopt(
-                    Role::Container { record: Box::new(record), dir, log, started },
-                    streams,
-                );
-                self.notify_change(id);
-                written.map_or_else(
-                    |error| {
-                        ShimReply::Failed(format!("cannot save the container's state: {error}"))
-                    },
-                    |()| ShimReply::Done,
-                )
+        match serde_json::from_slice(&session.input[..end]) {
+            Ok(ShimRequest::Exec { .. }) if self.pending.len() >= RUNTIME_CALLS_MAX => None,
+            Ok(request) => {
+                session.input.drain(..=end);
+                session.state = SessionState::Waiting;
+                Some(request)
             }
             Err(error) => {
-                engine::clean_up(self.record.engine, &dir, &record);
-                let end = ContainerExit {
-                    code: 128,
-                    signal: 0,
-                    reason: "StartError".into(),
-                    message: error.to_string(),
-                    finished: started,
-                };
-                let _ = protocol::write_file(
-                    &dir.join(STATE_FILE),
-                    &StateRecord { started, end: Some(end), ..StateRecord::default() },
-                );
-                self.notify_change(id);
-                ShimReply::Failed(error.to_string())
+                session.send(&ShimReply::Failed(format!("invalid request: {error}")));
+                session.state = SessionState::Closing;
+                None
             }
         }
     }
 
-    fn signal(&self, id: &str, signal: i32) -> ShimReply {
-        match self.child_of(id).and_then(|key| self.children.get(&key)) {
-            Some(child) => {
-                send_signal(child.streams.pid, signal, self.record.engine);
-                ShimReply::Done
+    /// Serves the request of the session `key`. The caller sends a refusal.
+    fn handle_request(&mut self, key: u64, request: ShimRequest) -> Result<(), ShimReply> {
+        let state = match request {
+            // The reply to these four follows when the runtime or the connection is ready.
+            ShimRequest::Start { id } => return self.start(key, &id),
+            ShimRequest::Exec { id, exec } => return self.exec(key, &id, &exec),
+            ShimRequest::Update { id, limits } => return self.update(key, &id, limits),
+            ShimRequest::Forward { port } => {
+                let Some(session) = self.sessions.get_mut(&key) else { return Ok(()) };
+                let connecting = session.connect(&self.record, port);
+                return connecting.map_err(|error| ShimReply::Failed(error.to_string()));
             }
-            None => ShimReply::State(format!("container {id} is not running")),
+            ShimRequest::Signal { id, signal } => {
+                self.signal(&id, signal)?;
+                SessionState::Closing
+            }
+            ShimRequest::Attach { id, stdin } => {
+                self.running(&id)?;
+                SessionState::Attach { container: id, stdin }
+            }
+            ShimRequest::Events => SessionState::Events,
+            ShimRequest::Discard { id } => {
+                self.discard(&id)?;
+                SessionState::Closing
+            }
+            ShimRequest::End => {
+                self.end();
+                SessionState::Closing
+            }
+        };
+        self.reply(key, &ShimReply::Done, state);
+        Ok(())
+    }
+
+    /// Answers the session `key`, unless its client has disconnected.
+    fn reply(&mut self, key: u64, reply: &ShimReply, next: SessionState) {
+        if let Some(session) = self.sessions.get_mut(&key) {
+            session.send(reply);
+            session.state = next;
         }
     }
 
-    fn adopt(&mut self, role: Role, streams: ChildProcess) -> u64 {
-        for pipe in [&streams.stdin, &streams.stdout, &streams.stderr].into_iter().flatten() {
-            let _ = nix::fcntl::fcntl(
-                pipe,
-                nix::fcntl::FcntlArg::F_SETFL(nix::fcntl::OFlag::O_NONBLOCK),
-            );
-        }
-        let pidfd = open_pidfd(streams.pid);
-        self.children.insert(
-            self.next,
-            TrackedChild { role, streams, pidfd, to_stdin: Vec::new(), close_stdin: false },
-        );
-        self.next += 1;
-        self.next - 1
+    fn child_of(&self, id: &str) -> Option<u64> {
+        self.children.iter().find_map(|(key, child)| match &child.role {
+            Role::Container(container) if container.record.id == id => Some(*key),
+            _ => None,
+        })
     }
 
     /// Passes the session's frames to the process.
     fn forward_frames(&mut self, session: &mut Session, key: u64, stdin: bool) {
         let Some(child) = self.children.get_mut(&key) else { return };
+        let mut input_ended = session.ended;
         loop {
             match take_frame(&mut session.input) {
                 Ok(Some((0, bytes))) if stdin => child.to_stdin.extend_from_slice(&bytes),
@@ -484,10 +424,7 @@ impl EventLoop {
                         console::resize(master, &bytes);
                     }
                 }
-                Ok(Some((255, _))) if stdin => {
-                    child.close_stdin |=
-                        matches!(child.role, Role::Exec { .. }) || stdin_once(child)
-                }
+                Ok(Some((255, _))) => input_ended = true,
                 Ok(Some(_)) => {}
                 Ok(None) => break,
                 Err(_) => {
@@ -496,9 +433,17 @@ impl EventLoop {
                 }
             }
         }
-        child.close_stdin |= session.ended
-            && stdin
-            && (matches!(child.role, Role::Exec { .. }) || stdin_once(child));
+        if stdin && input_ended {
+            match &child.role {
+                // As with containerd, the attach ends and the container's input stays open.
+                Role::Container(container)
+                    if !container.record.spec.stdin_once || child.streams.tty =>
+                {
+                    session.finish(0)
+                }
+                _ => child.close_stdin = true,
+            }
+        }
         self.write_stdin(key);
     }
 
@@ -534,7 +479,7 @@ impl EventLoop {
             // A terminal returns EIO when its other end is closed.
             Some(Ok(0) | Err(_)) => {
                 *pipe = None;
-                if let Role::Container { log, .. } = &mut child.role {
+                if let Role::Container(Container { log, .. }) = &mut child.role {
                     let _ = log.end(is_stderr);
                 }
                 return 0;
@@ -544,20 +489,17 @@ impl EventLoop {
         let channel = if is_stderr { 2 } else { 1 };
         let bytes = &buffer[..count];
         match &mut child.role {
-            Role::Container { log, record, .. } => {
+            Role::Container(Container { log, record, .. }) => {
                 // Drop output that cannot be written: a full disk must not stop the container.
                 let _ = log.take(is_stderr, bytes);
                 for session in self.sessions.values_mut() {
-                    if matches!(
-                        &session.state,
-                        SessionState::Attach { container, .. } if *container == record.id
-                    ) {
+                    if session.is_attached_to(&record.id) {
                         session.output.extend_from_slice(&frame(channel, bytes));
                         session.broken |= session.output.len() > ATTACH_PENDING_MAX;
                     }
                 }
             }
-            Role::Exec { session } => {
+            Role::Exec { session, .. } => {
                 if let Some(session) = self.sessions.get_mut(session) {
                     session.output.extend_from_slice(&frame(channel, bytes));
                 }
@@ -607,97 +549,6 @@ impl EventLoop {
         }
     }
 
-    /// Reaps exited children and records their exit.
-    fn reap(&mut self) {
-        loop {
-            let (pid, code, signal) = match waitpid(None::<Pid>, Some(WaitPidFlag::WNOHANG)) {
-                Ok(WaitStatus::Exited(pid, code)) => (pid, code, 0),
-                Ok(WaitStatus::Signaled(pid, signal, _)) => {
-                    (pid, 128 + signal as i32, signal as i32)
-                }
-                Ok(WaitStatus::StillAlive) | Err(_) => return,
-                Ok(_) => continue,
-            };
-            let Some(key) = self
-                .children
-                .iter()
-                .find(|(_, child)| child.streams.pid == pid.as_raw())
-                .map(|(key, _)| *key)
-            else {
-                continue;
-            };
-            if matches!(
-                self.children.get(&key),
-                Some(TrackedChild { role: Role::Container { .. }, .. })
-            ) && self.record.engine == Engine::Process
-            {
-                // Kill the remaining processes, as a PID namespace would.
-                let _ = nix::sys::signal::killpg(pid, nix::sys::signal::Signal::SIGKILL);
-            }
-            self.drain(key, false);
-            self.drain(key, true);
-            if let Some(child) = self.children.remove(&key) {
-                self.finish(child, code, signal);
-            }
-        }
-    }
-
-    fn finish(&mut self, child: TrackedChild, code: i32, signal: i32) {
-        match child.role {
-            Role::Exec { session } => {
-                if let Some(session) = self.sessions.get_mut(&session) {
-                    let exit = serde_json::to_vec(&ExecExit(Ok(code))).unwrap_or_default();
-                    session.output.extend_from_slice(&frame(3, &exit));
-                    session.state = SessionState::Closing;
-                }
-            }
-            Role::Container { record, dir, mut log, started } => {
-                let _ = log.end(false);
-                let _ = log.end(true);
-                let oom_killed = engine::clean_up(self.record.engine, &dir, &record);
-                let reason = if oom_killed {
-                    "OOMKilled"
-                } else if code == 0 {
-                    "Completed"
-                } else {
-                    "Error"
-                };
-                let end = ContainerExit {
-                    code,
-                    signal,
-                    reason: reason.into(),
-                    message: String::new(),
-                    finished: rt::wall(),
-                };
-                let _ = protocol::write_file(
-                    &dir.join(STATE_FILE),
-                    &StateRecord { started, end: Some(end), ..StateRecord::default() },
-                );
-                let exit = serde_json::to_vec(&ExecExit(Ok(code))).unwrap_or_default();
-                for session in self.sessions.values_mut() {
-                    if matches!(
-                        &session.state,
-                        SessionState::Attach { container, .. } if *container == record.id
-                    ) {
-                        session.output.extend_from_slice(&frame(3, &exit));
-                        session.state = SessionState::Closing;
-                    }
-                }
-                self.notify_change(&record.id);
-            }
-        }
-    }
-
-    fn notify_change(&mut self, id: &str) {
-        for session in self
-            .sessions
-            .values_mut()
-            .filter(|session| matches!(session.state, SessionState::Events))
-        {
-            session.send(&id);
-        }
-    }
-
     fn flush(&mut self) {
         for session in self.sessions.values_mut() {
             while !session.output.is_empty() {
@@ -724,25 +575,4 @@ impl EventLoop {
             }
         }
     }
-}
-
-fn stdin_once(child: &TrackedChild) -> bool {
-    matches!(&child.role, Role::Container { record, .. } if record.spec.stdin_once)
-}
-
-/// Opens a pidfd, which becomes readable when the process exits. Without one, the next tick detects
-/// the exit.
-fn open_pidfd(pid: i32) -> Option<OwnedFd> {
-    // SAFETY: pidfd_open takes a pid and flags and returns a new descriptor or -1.
-    let fd = unsafe { libc::syscall(libc::SYS_pidfd_open, pid, 0) };
-    // SAFETY: the descriptor is new and has no other owner.
-    i32::try_from(fd).ok().filter(|fd| *fd >= 0).map(|fd| unsafe { OwnedFd::from_raw_fd(fd) })
-}
-
-/// Signals a container's first process. The process engine has no PID namespace, so it signals the
-/// process group.
-fn send_signal(pid: i32, signal: i32, engine: Engine) {
-    let target = if engine == Engine::Process { -pid } else { pid };
-    // SAFETY: kill(2) takes only integers. `nix` does not support real-time signals.
-    unsafe { libc::kill(target, signal) };
 }

@@ -1,20 +1,52 @@
 //! The pause process: PID 1 of a pod with `shareProcessNamespace`. It keeps the PID namespace alive
 //! and reaps orphans.
+use super::mount_tree;
 use crate::context::Context as _;
+use crate::runtime::oci::NOBODY;
 use nix::libc;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use nix::sched::{CloneFlags, setns, unshare};
 use nix::sys::signal::{SigHandler, Signal, signal};
+use nix::sys::statvfs::{FsFlags, statvfs};
 use nix::unistd::{ForkResult, Gid, Uid};
 use node::system_error::SystemError;
 use std::fs::File;
+use std::os::fd::AsRawFd as _;
+use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 
-/// The user `nobody`.
-const NOBODY: u32 = 65_534;
+/// Executes the shim again from a read-only mount, unless it runs from one. The pause process is a
+/// fork of the shim, so a container with `SYS_PTRACE` reaches that file through `/proc/1/exe`.
+///
+/// # Errors
+/// If a system call fails.
+pub(super) fn protect_executable() -> Result<(), SystemError> {
+    const OPERATION: &str = "run the shim from a read-only mount";
+    let own = Path::new("/proc/self/exe");
+    if statvfs(own).cannot(OPERATION)?.flags().contains(FsFlags::ST_RDONLY) {
+        return Ok(());
+    }
+    let copy = mount_tree::copy(own).cannot(OPERATION)?;
+    mount_tree::make_read_only(&copy).cannot(OPERATION)?;
+
+    let mut arguments = std::env::args_os();
+    let mut command = std::process::Command::new(format!("/proc/self/fd/{}", copy.as_raw_fd()));
+    Err(command.arg0(arguments.next().unwrap_or_default()).args(arguments).exec()).cannot(OPERATION)
+}
+
+/// Reaps orphans until the process is killed. This is also `rutter pod-pause`, the first process of
+/// a gVisor sandbox.
+pub fn reap_forever() -> ! {
+    // Ignoring SIGCHLD makes the kernel reap the children.
+    // SAFETY: `SigIgn` runs no code of this process, and the previous handler is discarded.
+    unsafe { signal(Signal::SIGCHLD, SigHandler::SigIgn) }.expect("SIGCHLD can be ignored");
+    loop {
+        nix::unistd::pause();
+    }
+}
 
 /// Starts the process and mounts its PID namespace at `mount_point` for the containers. `empty` is
-/// any empty directory.
+/// the mount point of its empty root.
 ///
 /// # Errors
 /// If a system call fails.
@@ -56,12 +88,8 @@ fn confine(empty: &Path) -> nix::Result<std::convert::Infallible> {
     let (user, group) = (Uid::from_raw(NOBODY), Gid::from_raw(NOBODY));
     nix::unistd::setresgid(group, group, group)?;
     nix::unistd::setresuid(user, user, user)?;
+    nix::sys::prctl::set_dumpable(false)?;
     // Exit with the shim. That also kills all containers in the namespace.
     nix::sys::prctl::set_pdeathsig(Signal::SIGKILL)?;
-    // Ignoring SIGCHLD makes the kernel reap the children.
-    // SAFETY: `SigIgn` runs no code of this process, and the previous handler is discarded.
-    unsafe { signal(Signal::SIGCHLD, SigHandler::SigIgn) }?;
-    loop {
-        nix::unistd::pause();
-    }
+    reap_forever()
 }

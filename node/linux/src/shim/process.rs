@@ -1,10 +1,11 @@
 //! The process engine: runs each container as a plain child process in its own session. It does not
 //! need root.
-use super::child::ChildProcess;
+use super::child::{ChildProcess, reset_signals};
+use super::console;
 use super::error::ShimError;
 use super::protocol::ProcessSpec;
-use super::{console, working_directory};
 use crate::context::Context as _;
+use crate::volume::subpath;
 use nix::libc;
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::os::unix::process::CommandExt;
@@ -21,8 +22,11 @@ pub(super) fn start(run: &ProcessSpec, tty: bool, stdin: bool) -> Result<ChildPr
         .env_clear()
         .envs(run.env.iter().map(|(name, value)| (name, value)));
     let cwd = if run.cwd.is_empty() { "/" } else { &run.cwd };
-    if let Some(root) = &run.root {
-        working_directory::make(root, &[], cwd);
+    // If the directory is still missing, the start reports the error.
+    if let Some(root) = &run.root
+        && let Err(error) = subpath::open(root, cwd.trim_start_matches('/'), true)
+    {
+        eprintln!("cannot create the working directory {cwd}: {error}");
     }
     let root = run.root.clone().filter(|_| run.chroot);
     match (&run.root, run.chroot) {
@@ -31,8 +35,7 @@ pub(super) fn start(run: &ProcessSpec, tty: bool, stdin: bool) -> Result<ChildPr
         // The directory is changed later, after the chroot.
         (Some(_), true) => {}
     }
-    let (mut ours, mut slave) =
-        (ChildProcess { pid: 0, stdin: None, stdout: None, stderr: None, tty }, None);
+    let (mut ours, mut slave) = (ChildProcess { tty, ..ChildProcess::default() }, None);
     if tty {
         let (master, end) = console::open()?;
         let copy = || end.try_clone().cannot("share the terminal");
@@ -52,6 +55,7 @@ pub(super) fn start(run: &ProcessSpec, tty: bool, stdin: bool) -> Result<ChildPr
     // allocate. `master` is the child's own copy of the descriptor, which nothing uses before exec.
     unsafe {
         command.pre_exec(move || {
+            reset_signals();
             nix::unistd::setsid()?;
             if let Some(master) = master {
                 libc::close(master);

@@ -1,7 +1,9 @@
 //! The messages between agent and shim on the pod's socket, and the files that both use.
+use crate::runtime::handler::Handler;
 use model::revision::Millis;
 use nix::fcntl::{FcntlArg, fcntl};
 use nix::libc;
+use node::pod::resources::Limits;
 use node::runtime::{ContainerExit, ContainerSpec, ExecSpec, SandboxSpec};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -36,6 +38,9 @@ pub enum Engine {
 pub struct SandboxRecord {
     pub id: String,
     pub engine: Engine,
+    /// The OCI runtime. It is `None` for plain processes, and for a shim of an earlier version.
+    #[serde(default)]
+    pub handler: Option<Handler>,
     pub spec: SandboxSpec,
     pub created: Millis,
     pub ips: Vec<String>,
@@ -43,6 +48,17 @@ pub struct SandboxRecord {
     pub netns: Option<PathBuf>,
     /// The sandbox was stopped, and no container may start in it again.
     pub stopped: bool,
+}
+
+impl SandboxRecord {
+    pub(crate) fn is_gvisor(&self) -> bool {
+        self.handler.as_ref().is_some_and(|handler| handler.gvisor)
+    }
+
+    /// Whether the shim has outlived an upgrade from a version that had its runtime built in.
+    pub(crate) fn has_earlier_shim(&self) -> bool {
+        self.engine == Engine::Oci && self.handler.is_none()
+    }
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -95,6 +111,10 @@ pub enum ShimRequest {
     Signal {
         id: String,
         signal: i32,
+    },
+    Update {
+        id: String,
+        limits: Limits,
     },
     /// Channel frames follow the reply.
     Exec {

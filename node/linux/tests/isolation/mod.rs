@@ -1,4 +1,7 @@
 //! Tests container isolation through the `Runtime` interface.
+pub(crate) mod host_files;
+pub(crate) mod programs;
+
 use crate::runtime_contract::until;
 use crate::runtime_fixture::{RuntimeFixture, cgroup_file, cgroup_value};
 use crate::runtimes::{exec, sandbox, shell};

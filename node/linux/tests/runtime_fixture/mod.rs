@@ -10,6 +10,7 @@ use node_linux::image::store::ImageStore;
 use node_linux::network::bridge::Bridge;
 use node_linux::runtime::cri::Cri;
 use node_linux::runtime::embedded::Embedded;
+use node_linux::runtime::handler;
 use node_linux::shim::protocol::Engine;
 use serde_json::json;
 use std::path::{Path, PathBuf};
@@ -72,7 +73,17 @@ impl RuntimeFixture {
         matches!(self.kind, Kind::Embedded { .. })
     }
 
+    /// `OCI_RUNTIME` names another program than runc.
     pub(crate) async fn open(&self) -> Result<Box<dyn Runtime>, String> {
+        let program = std::env::var("OCI_RUNTIME").unwrap_or_else(|_| "runc".into());
+        self.open_with_handlers(&[&format!("runc={program}")]).await
+    }
+
+    /// `flags` are values of `--runtime-handler`. Only the OCI engine uses them.
+    pub(crate) async fn open_with_handlers(
+        &self,
+        flags: &[&str],
+    ) -> Result<Box<dyn Runtime>, String> {
         let (engine, network) = match &self.kind {
             Kind::Embedded { engine, network } => (*engine, network.clone()),
             Kind::Cri(containerd) => {
@@ -87,7 +98,13 @@ impl RuntimeFixture {
                 .map_err(|error| error.to_string())?,
         );
         let made = Embedded::open(self.dir.path(), &shim(), engine, images, network, vec![]).await;
-        made.map(|runtime| Box::new(runtime) as Box<dyn Runtime>).map_err(|error| error.to_string())
+        let made = made.map_err(|error| error.to_string())?;
+        if engine == Engine::Process {
+            return Ok(Box::new(made));
+        }
+        let flags = flags.iter().map(|flag| flag.parse()).collect::<Result<Vec<_>, _>>()?;
+        let handlers = handler::find_all(&flags).await.map_err(|error| error.to_string())?;
+        Ok(Box::new(made.with_handlers(handlers)))
     }
 
     pub(crate) async fn clean(self) {
@@ -146,7 +163,7 @@ pub(crate) fn kill_shim(sandbox: &str) {
     }
 }
 
-fn on_path(tool: &str) -> bool {
+pub(crate) fn on_path(tool: &str) -> bool {
     let path = std::env::var_os("PATH").unwrap_or_default();
     std::env::split_paths(&path).any(|dir| dir.join(tool).exists())
 }

@@ -2,7 +2,9 @@
 //! `kuberuntime`). Pure.
 use crate::agent::resolver::{self, PodDefaults};
 use crate::pod::plan::RunCounts;
-use crate::pod::resources::{Qos, memory_bytes, pod_limits, qos, quota, shares};
+use crate::pod::resources::{
+    Qos, memory_bytes, overhead, pod_limits, qos, quota, shares, total_limits,
+};
 use crate::pod::spec::{Container, Pod, SecurityProfile};
 use crate::pod::sysctl;
 use crate::runtime::{ContainerSpec, HostPort, Mount, SandboxSpec, SeccompProfile};
@@ -57,7 +59,10 @@ pub(crate) fn sandbox(
         log_dir: log_dir(logs, pod),
         dns: resolver::pod_dns(pod, defaults).0,
         cgroup: format!("pod{}", meta.uid),
-        limits: pod_limits(&spec.resources),
+        limits: pod_limits(pod),
+        overhead_cpu_shares: overhead(pod).cpu_shares,
+        total_limits: total_limits(pod),
+        runtime_handler: None,
         ports: if spec.host_network {
             Vec::new()
         } else {
@@ -249,6 +254,33 @@ mod tests {
             address: "127.0.0.1".into(),
         };
         assert_eq!(made.ports, [port(2), port(1)]);
+    }
+
+    #[test]
+    fn the_limits_of_a_sandbox_include_the_overhead() {
+        let limits = |spec| {
+            let made = sandbox(&pod(spec), 0, Path::new("/"), &PodDefaults::default());
+            let made = made.expect("a sandbox");
+            (made.limits.memory_bytes, made.total_limits.memory_bytes, made.overhead_cpu_shares)
+        };
+        let limited = |bytes: u32| {
+            json!({
+                "name": format!("c{bytes}"),
+                "resources": {"limits": {"memory": bytes}},
+            })
+        };
+        let mut spec = json!({
+            "overhead": {"cpu": "250m", "memory": 1},
+            "initContainers": [limited(20), limited(400)],
+            "containers": [limited(100), limited(200)],
+        });
+        assert_eq!(limits(spec.clone()), (None, Some(401), 256));
+        spec["initContainers"][0]["restartPolicy"] = "Always".into();
+        assert_eq!(limits(spec.clone()), (None, Some(421), 256));
+        spec["containers"][0] = json!({"name": "unlimited"});
+        assert_eq!(limits(spec.clone()), (None, None, 256));
+        spec["resources"] = json!({"limits": {"memory": 500}});
+        assert_eq!(limits(spec), (Some(501), Some(501), 256));
     }
 
     #[test]

@@ -1,5 +1,4 @@
-//! Changes the CPU and memory limits in a container's cgroups, of version 1 or 2. A new container
-//! gets its limits from libcontainer.
+//! Changes the CPU and memory limits in cgroups of version 1 or 2.
 use crate::context::Context as _;
 use node::pod::resources::Limits;
 use node::runtime::RuntimeError;
@@ -12,6 +11,20 @@ const PERIOD_MICROS: u64 = 100_000;
 /// # Errors
 /// `Failed` if memory usage exceeds the new limit, or a file cannot be written.
 pub fn limit(dirs: &[PathBuf], limits: Limits) -> Result<(), RuntimeError> {
+    check_usage(dirs, limits)?;
+    for (file, value) in files(limits) {
+        for dir in dirs.iter().filter(|dir| dir.join(file).exists()) {
+            write(&dir.join(file), &value)?;
+        }
+    }
+    Ok(())
+}
+
+/// Refuses a memory limit below the current usage.
+pub(in crate::runtime) fn check_usage(
+    dirs: &[PathBuf],
+    limits: Limits,
+) -> Result<(), RuntimeError> {
     let used = dirs.iter().find_map(|dir| std::fs::read_to_string(dir.join("memory.current")).ok());
     let used = used.and_then(|text| text.trim().parse::<i64>().ok());
     if let (Some(used), Some(most)) = (used, limits.memory_bytes)
@@ -21,11 +34,6 @@ pub fn limit(dirs: &[PathBuf], limits: Limits) -> Result<(), RuntimeError> {
         return Err(RuntimeError::Failed(format!(
             "the container uses {used} bytes of memory, more than the new limit of {most}"
         )));
-    }
-    for (file, value) in files(limits) {
-        for dir in dirs.iter().filter(|dir| dir.join(file).exists()) {
-            write(&dir.join(file), &value)?;
-        }
     }
     Ok(())
 }
@@ -37,7 +45,7 @@ fn files(limits: Limits) -> [(&'static str, String); 7] {
         ("cpu.cfs_period_us", PERIOD_MICROS.to_string()),
         ("cpu.cfs_quota_us", limits.cpu_quota.unwrap_or(-1).to_string()),
         ("memory.limit_in_bytes", limits.memory_bytes.unwrap_or(-1).to_string()),
-        // From [2, 262144] to [1, 10000], as libcontainer does it.
+        // From [2, 262144] to [1, 10000], as runc does it.
         ("cpu.weight", (1 + (limits.cpu_shares.max(2) - 2) * 9_999 / 262_142).to_string()),
         ("cpu.max", format!("{quota} {PERIOD_MICROS}")),
         (

@@ -172,6 +172,8 @@ pub(super) struct SandboxConfig {
 pub(super) struct RunSandboxRequest {
     #[prost(message, optional, tag = "1")]
     pub(super) config: Option<SandboxConfig>,
+    #[prost(string, tag = "2")]
+    pub(super) runtime_handler: String,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

@@ -216,7 +216,7 @@ fn linux(pod: &SandboxSpec, spec: &ContainerSpec) -> cri::LinuxContainerConfig {
             supplemental_groups: spec.groups.iter().map(|&group| group.into()).collect(),
             no_new_privs: spec.no_new_privileges,
             seccomp: Some(seccomp(spec)),
-            masked_paths: paths(&oci::MASKED_PATHS),
+            masked_paths: if spec.privileged { Vec::new() } else { oci::masked_paths() },
             readonly_paths: paths(&oci::READ_ONLY_PATHS),
         }),
     }

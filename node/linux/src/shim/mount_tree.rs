@@ -1,0 +1,54 @@
+//! Mounts that are attached nowhere: open_tree(2), mount_setattr(2) and move_mount(2), which `nix`
+//! does not have.
+use nix::errno::Errno;
+use nix::{NixPath as _, libc};
+use std::os::fd::{AsRawFd as _, FromRawFd as _, OwnedFd, RawFd};
+use std::path::Path;
+
+// linux/mount.h
+const MOVE_MOUNT_F_EMPTY_PATH: libc::c_uint = 0x04;
+const MOVE_MOUNT_T_SYMLINKS: libc::c_uint = 0x10;
+const MOUNT_ATTR_RDONLY: u64 = 1;
+
+/// Copies the mount of `path` and the mounts below it.
+pub(super) fn copy(path: &Path) -> nix::Result<OwnedFd> {
+    let flags =
+        libc::OPEN_TREE_CLOEXEC | libc::OPEN_TREE_CLONE | libc::AT_RECURSIVE.cast_unsigned();
+    // SAFETY: the call reads one C string.
+    let result = path.with_nix_path(|path| unsafe {
+        libc::syscall(libc::SYS_open_tree, libc::AT_FDCWD, path.as_ptr(), flags)
+    })?;
+    let fd = RawFd::try_from(Errno::result(result)?).or(Err(Errno::EBADF))?;
+    // SAFETY: the descriptor is new and has no other owner.
+    Ok(unsafe { OwnedFd::from_raw_fd(fd) })
+}
+
+/// Makes the top mount of a copy read-only. It needs Linux 5.12.
+pub(super) fn make_read_only(copy: &OwnedFd) -> nix::Result<()> {
+    // `struct mount_attr`, whose first field has the attributes to set.
+    let attributes = [MOUNT_ATTR_RDONLY, 0, 0, 0];
+    let (fd, size) = (copy.as_raw_fd(), size_of_val(&attributes));
+    // SAFETY: the call reads one C string and `size` bytes.
+    let result = unsafe {
+        let (path, flags) = (c"".as_ptr(), libc::AT_EMPTY_PATH);
+        libc::syscall(libc::SYS_mount_setattr, fd, path, flags, attributes.as_ptr(), size)
+    };
+    Errno::result(result).map(drop)
+}
+
+/// Mounts a copy at `target`.
+pub(super) fn attach(copy: &OwnedFd, target: &Path) -> nix::Result<()> {
+    let (fd, flags) = (copy.as_raw_fd(), MOVE_MOUNT_F_EMPTY_PATH | MOVE_MOUNT_T_SYMLINKS);
+    // SAFETY: the call reads two C strings.
+    let result = target.with_nix_path(|target| unsafe {
+        libc::syscall(
+            libc::SYS_move_mount,
+            fd,
+            c"".as_ptr(),
+            libc::AT_FDCWD,
+            target.as_ptr(),
+            flags,
+        )
+    })?;
+    Errno::result(result).map(drop)
+}
