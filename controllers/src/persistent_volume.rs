@@ -14,12 +14,15 @@ use crate::framework::writes::{begin_deletion, create};
 use api::admission::default_storage_class::default_class;
 use api::kinds::core::persistent_volume::CLAIM_FIELD;
 use api::kinds::core::pod::references::volume_claims;
-use api::kinds::storage::storage_class::{IS_DEFAULT, LOCAL_PATH_PROVISIONER};
+use api::kinds::storage::storage_class::{
+    IS_DEFAULT, LOCAL_PATH_PROVISIONER, MANAGED_BY, is_builtin,
+};
 use api::typed::ClaimPhase;
+use api::typed::apps_v1::Deployment;
 use api::typed::core_v1::{Node, Pod};
 use api::volume_binding::local_path;
 use api::volume_binding::objects::{
-    CLAIMS, CLASSES, Claim, VOLUMES, Volume, is_enabled, may_use_claims,
+    CLAIMS, CLASSES, Claim, RANCHER_DEPLOYMENT, VOLUMES, Volume, is_enabled, may_use_claims,
 };
 use model::command::Write;
 use model::decision::Decision;
@@ -32,7 +35,6 @@ use store::view::View;
 
 /// The name under which charts written for k3s ask for local storage.
 const CLASS: &str = "local-path";
-const MANAGED_BY: (&str, &str) = ("app.kubernetes.io/managed-by", "rutter");
 
 /// A key is a claim, a volume, or the class `local-path`.
 pub(crate) const CONTROLLER: Controller =
@@ -73,6 +75,12 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
         CLASSES => unbound_claims(view).chain([Key::new(CLASSES, "", CLASS)]).collect(),
         Node::RESOURCE if event.event_type != EventType::Modified => {
             released_volumes(view).chain(unbound_claims(view)).collect()
+        }
+        Deployment::RESOURCE
+            if event.event_type != EventType::Modified
+                && &*object.key.name == RANCHER_DEPLOYMENT =>
+        {
+            unbound_claims(view).collect()
         }
         _ if api::parts::is_key(&object.key) => all(view),
         _ => Vec::new(),
@@ -139,9 +147,7 @@ fn reconcile_class(
 ) -> Result<Option<Write>, EncodeError> {
     let (label, manager) = MANAGED_BY;
     Ok(match class {
-        Some(class) if !enabled && class.facet.label(label) == Some(manager) => {
-            begin_deletion(class, "", now)?
-        }
+        Some(class) if !enabled && is_builtin(&class.value()) => begin_deletion(class, "", now)?,
         None if enabled => {
             let class = json!({
                 "apiVersion": "storage.k8s.io/v1", "kind": "StorageClass",

@@ -403,3 +403,30 @@ fn an_external_provisioner_creates_and_deletes_its_volumes() {
     storage.delete(VOLUMES, "made");
     assert_eq!(storage.phase(VOLUMES, "made"), "gone");
 }
+
+#[test]
+fn the_class_of_k3s_is_served_unless_local_path_provisioner_is_installed() {
+    let mut storage = Storage::new();
+    let old = storage.0.get(CLASSES, "", "local-path").expect("the built-in class");
+    let new = with(old.clone(), &json!({"provisioner": "rancher.io/local-path"}));
+    let kind =
+        api::kinds::builtin().iter().find(|kind| &*kind.resource == CLASSES).expect("a kind");
+    assert!(api::validation::update(kind, &old, &new, "").is_ok());
+    assert!(api::validation::update(kind, &new, &old, "").is_err(), "only the built-in class");
+    storage.set(CLASSES, "local-path", &["provisioner"], "rancher.io/local-path");
+    assert_ne!(storage.provision("first"), "");
+
+    let mut provisioner = cluster::deployment("local-path-provisioner", 0);
+    provisioner["metadata"]["namespace"] = "kube-system".into();
+    storage.0.create("deployments.apps", provisioner);
+    assert_eq!(storage.provision("second"), "");
+    let annotation = "/metadata/annotations/volume.kubernetes.io~1storage-provisioner";
+    assert_eq!(storage.text(CLAIMS, "second", annotation), "rancher.io/local-path");
+
+    storage.0.delete("deployments.apps", "kube-system", "local-path-provisioner", "");
+    storage.0.settle();
+    assert_eq!(storage.phase(CLAIMS, "second"), "Bound");
+
+    storage.0.select_part("storage", "off");
+    assert!(storage.0.get(CLASSES, "", "local-path").is_some(), "the user's class stays");
+}

@@ -1,11 +1,12 @@
 //! Decoded claims, volumes and classes: which volume fits a claim, and the writes that bind the
 //! two.
 use crate::kinds::core::persistent_volume::{CLAIM_FIELD, RECLAIM_NODE, bound_claim};
-use crate::kinds::storage::storage_class::LOCAL_PATH_PROVISIONER;
+use crate::kinds::storage::storage_class::{LOCAL_PATH_PROVISIONER, RANCHER_PROVISIONER};
 use crate::parts::{self, Choice, Part};
 use crate::quantity::Quantity;
 use crate::scheduling::term_matches;
 use crate::selector::LabelSelector;
+use crate::typed::apps_v1::Deployment;
 use crate::unstructured::{annotation, at, list, set, text, unset};
 use model::command::{Change, Condition, Write};
 use model::object::Object;
@@ -70,11 +71,15 @@ fn quantity(object: &Value, pointer: &str) -> Quantity {
     Quantity::parse(text(object, pointer)).unwrap_or(Quantity::ZERO)
 }
 
+/// The Deployment of local-path-provisioner, and its namespaces in its own manifest and in k3s'.
+pub const RANCHER_DEPLOYMENT: &str = "local-path-provisioner";
+const RANCHER_NAMESPACES: [&str; 2] = ["local-path-storage", "kube-system"];
+
 /// A StorageClass.
 #[derive(Clone, Debug)]
 pub struct Class {
     pub value: Value,
-    /// Whether the class names the built-in provisioner, and that provisioner is on.
+    /// Whether the built-in provisioner serves the class, and is on.
     pub builtin: bool,
 }
 
@@ -82,10 +87,13 @@ impl Class {
     #[must_use]
     pub fn read(reader: &dyn ObjectReader, name: &str) -> Option<Self> {
         let value = reader.get(CLASSES, "", name)?.value();
-        Some(Self {
-            builtin: value["provisioner"] == LOCAL_PATH_PROVISIONER && is_enabled(reader),
-            value,
-        })
+        let is_installed =
+            |namespace| reader.get(Deployment::RESOURCE, namespace, RANCHER_DEPLOYMENT).is_some();
+        let builtin = match text(&value, "/provisioner") {
+            RANCHER_PROVISIONER => !RANCHER_NAMESPACES.into_iter().any(is_installed),
+            provisioner => provisioner == LOCAL_PATH_PROVISIONER,
+        };
+        Some(Self { builtin: builtin && is_enabled(reader), value })
     }
 
     #[must_use]

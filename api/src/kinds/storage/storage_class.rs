@@ -49,6 +49,11 @@ pub(crate) const PARAMETERS_BYTES_MAX: usize = 256 * 1024;
 
 /// The name of the built-in provisioner.
 pub const LOCAL_PATH_PROVISIONER: &str = "rutter.dev/local-path";
+/// The provisioner of k3s' class. The built-in one serves it, unless local-path-provisioner is
+/// installed.
+pub const RANCHER_PROVISIONER: &str = "rancher.io/local-path";
+/// The label of the class that Rutter creates.
+pub const MANAGED_BY: (&str, &str) = ("app.kubernetes.io/managed-by", "rutter");
 /// The annotation that marks the default class.
 pub const IS_DEFAULT: &str = "storageclass.kubernetes.io/is-default-class";
 const IS_DEFAULT_BETA: &str = "storageclass.beta.kubernetes.io/is-default-class";
@@ -61,13 +66,26 @@ pub fn is_default(class: &Value) -> bool {
         .any(|name| class["metadata"]["annotations"][name] == "true")
 }
 
+/// Whether this is the class that Rutter created, and no user has replaced it.
+#[must_use]
+pub fn is_builtin(class: &Value) -> bool {
+    class["metadata"]["labels"][MANAGED_BY.0] == MANAGED_BY.1
+        && class["provisioner"] == LOCAL_PATH_PROVISIONER
+}
+
 fn warnings(class: &Value) -> Vec<String> {
-    let ignored =
-        |field: &&str| class["provisioner"] == LOCAL_PATH_PROVISIONER && !class[*field].is_null();
-    let fields = ["mountOptions", "parameters"].into_iter().filter(ignored);
+    let condition = match text(class, "provisioner") {
+        LOCAL_PATH_PROVISIONER => "",
+        RANCHER_PROVISIONER => "; it serves this class unless local-path-provisioner is installed",
+        _ => return Vec::new(),
+    };
+    let fields =
+        ["mountOptions", "parameters"].into_iter().filter(|field| !class[*field].is_null());
     fields
         .map(|field| {
-            format!("{field}: the provisioner {LOCAL_PATH_PROVISIONER} ignores this field")
+            format!(
+                "{field}: the provisioner {LOCAL_PATH_PROVISIONER} ignores this field{condition}"
+            )
         })
         .collect()
 }
@@ -133,6 +151,10 @@ pub(crate) fn validate_parameters(value: &Value, optional: bool, errors: &mut Fi
 }
 
 fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
+    // A deleted built-in class returns at once, so another one can only take its name by an update.
+    if is_builtin(old) && old["provisioner"] != new["provisioner"] {
+        return;
+    }
     forbid_updates(old, new, &["parameters", "provisioner", "reclaimPolicy"], errors);
     immutable(&old["volumeBindingMode"], &new["volumeBindingMode"], "volumeBindingMode", errors);
 }
