@@ -15,6 +15,7 @@ use api::kinds::builtin;
 use api::kinds::conditions::is_true;
 use api::typed::ConcurrencyPolicy;
 use api::typed::batch_v1::{CronJob, Job};
+use api::unstructured::annotation;
 use model::command::Write;
 use model::decision::Decision;
 use model::object::Object;
@@ -22,6 +23,7 @@ use model::object::key::Key;
 use model::revision::Millis;
 use model::watch_event::WatchEvent;
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
 use store::context::Context;
 use store::view::View;
@@ -86,7 +88,10 @@ impl CronJobSync<'_> {
         let (done, active): (Vec<_>, Vec<_>) = jobs
             .into_iter()
             .partition(|(_, job)| is_true(job, "Complete") || is_true(job, "Failed"));
-        self.update_status(&done, &active);
+        let listed: BTreeSet<&str> =
+            self.cron_job.status().active().iter().map(|job| job.uid()).collect();
+        let mut active = self.without_unexpected(active, &listed);
+        self.report_ended_jobs(&done, &listed);
         let spec = self.cron_job.spec();
         self.prune_history(
             spec.successful_jobs_history_limit().unwrap_or(3),
@@ -97,26 +102,55 @@ impl CronJobSync<'_> {
             done.iter().filter(|(_, job)| is_true(job, "Failed")),
         )?;
         if spec.suspend() != Some(true) {
-            self.schedule(&active)?;
+            self.schedule(&mut active)?;
         }
+        self.update_status(&done, &active);
         self.writes.extend(replace(self.object, &self.next)?);
         Ok(Decision { wake_at: self.wake_at, ..Decision::one(self.writes, "") })
     }
 
-    /// Updates `status.active` and `status.lastSuccessfulTime`, and records an Event for each Job
-    /// that just finished.
-    fn update_status(&mut self, done: &[(Arc<Object>, Value)], active: &[(Arc<Object>, Value)]) {
-        let old = self.cron_job.status();
-        for (job, value) in done {
-            if old.active().iter().any(|active| active.uid() == job.uid.to_string()) {
-                let condition = if is_true(value, "Complete") { "Complete" } else { "Failed" };
-                self.record_event(
-                    false,
-                    "SawCompletedJob",
-                    &format!("Saw completed job: {}, condition: {condition}", job.key.name),
+    /// Returns the unfinished Jobs that this controller created and has not replaced. Other Jobs,
+    /// such as those of `kubectl create job --from`, do not count for the concurrency policy.
+    fn without_unexpected(
+        &mut self,
+        mut unfinished: Vec<(Arc<Object>, Value)>,
+        listed: &BTreeSet<&str>,
+    ) -> Vec<(Arc<Object>, Value)> {
+        unfinished.retain(|(job, value)| {
+            if listed.contains(&*job.uid.to_string()) {
+                return true;
+            }
+            let is_scheduled = !annotation(value, SCHEDULED_AT).is_empty();
+            if !is_scheduled {
+                let message = format!(
+                    "Saw a job that the controller did not create or forgot: {}",
+                    job.key.name
                 );
+                self.record_once(true, "UnexpectedJob", &message);
+            }
+            is_scheduled && job.facet.deleting.is_none()
+        });
+        unfinished
+    }
+
+    /// Records an Event for each Job of `status.active` that has finished or is deleted.
+    fn report_ended_jobs(&mut self, done: &[(Arc<Object>, Value)], listed: &BTreeSet<&str>) {
+        for (job, value) in done.iter().filter(|(job, _)| listed.contains(&*job.uid.to_string())) {
+            let condition = if is_true(value, "Complete") { "Complete" } else { "Failed" };
+            let message = format!("Saw completed job: {}, condition: {condition}", job.key.name);
+            self.record_event(false, "SawCompletedJob", &message);
+        }
+        let names = self.cron_job.status().active().iter().map(|job| job.name());
+        for name in names.collect::<BTreeSet<_>>() {
+            if self.view.get(Job::RESOURCE, &self.object.key.namespace, name).is_none() {
+                self.record_event(false, "MissingJob", &format!("Active job went missing: {name}"));
             }
         }
+    }
+
+    /// Updates `status.active` and `status.lastSuccessfulTime`.
+    fn update_status(&mut self, done: &[(Arc<Object>, Value)], active: &[(Arc<Object>, Value)]) {
+        let old = self.cron_job.status();
         let refer = |(job, _): &(Arc<Object>, Value)| {
             json!({
                 "apiVersion": "batch/v1", "kind": "Job", "name": &*job.key.name,
@@ -124,7 +158,7 @@ impl CronJobSync<'_> {
             })
         };
         let status = CronJob::FIELD.status();
-        if old.present().is_none() {
+        if CronJob::new(&self.next).status().present().is_none() {
             status.set(&mut self.next, json!({}));
         }
         status.active().set_items(&mut self.next, active.iter().map(refer).collect());
@@ -160,12 +194,14 @@ impl CronJobSync<'_> {
         Ok(())
     }
 
-    /// Creates the Job that is due, if any, and sets a timer for the next one.
-    fn schedule(&mut self, active: &[(Arc<Object>, Value)]) -> Result<(), EncodeError> {
+    /// Creates the Job that is due, if any, and sets a timer for the next one. Replaced Jobs leave
+    /// `active`.
+    fn schedule(&mut self, active: &mut Vec<(Arc<Object>, Value)>) -> Result<(), EncodeError> {
         let spec = self.cron_job.spec();
         let zone = spec.time_zone();
         let Some(zone) = schedule::zone(if zone.is_empty() { "UTC" } else { zone }) else {
-            self.warn_once(
+            self.record_once(
+                true,
                 "UnknownTimeZone",
                 &format!("invalid timezone: {zone:?}: unknown time zone {zone}"),
             );
@@ -175,7 +211,8 @@ impl CronJobSync<'_> {
         let schedule = match CronSchedule::parse(expression) {
             Ok(schedule) => schedule.in_zone(zone),
             Err(error) => {
-                self.warn_once(
+                self.record_once(
+                    true,
                     "UnparseableSchedule",
                     &format!("unparseable schedule: {expression:?} : {error}"),
                 );
@@ -191,10 +228,15 @@ impl CronJobSync<'_> {
             return Ok(());
         };
         match spec.concurrency_policy() {
-            ConcurrencyPolicy::Forbid if !active.is_empty() => return Ok(()),
+            ConcurrencyPolicy::Forbid if !active.is_empty() => {
+                let message = "Not starting job because prior execution is running and concurrency \
+                    policy is Forbid";
+                self.record_once(false, "JobAlreadyActive", message);
+                return Ok(());
+            }
             ConcurrencyPolicy::Replace => {
-                for (job, _) in active {
-                    self.delete_job(job)?;
+                for (job, _) in active.drain(..) {
+                    self.delete_job(&job)?;
                 }
             }
             _ => {}
@@ -247,10 +289,9 @@ impl CronJobSync<'_> {
         self.writes.extend(events::write(self.view, self.cron_job.json(), report, self.now));
     }
 
-    /// Records a warning Event unless it already exists.
-    fn warn_once(&mut self, reason: &str, message: &str) {
-        let report =
-            KubernetesEvent { component: "cronjob-controller", warning: true, reason, message };
+    /// Records an Event unless it already exists.
+    fn record_once(&mut self, warning: bool, reason: &str, message: &str) {
+        let report = KubernetesEvent { component: "cronjob-controller", warning, reason, message };
         self.writes.extend(events::write_once(self.view, self.cron_job.json(), report, self.now));
     }
 }

@@ -505,3 +505,40 @@ fn a_suspended_or_late_cron_job_creates_no_job() {
         );
     }
 }
+
+fn cron_job_events(cluster: &Cluster) -> Vec<String> {
+    let mut events = cluster.list("events", "default");
+    events.retain(|event| event["involvedObject"]["kind"] == "CronJob");
+    events.iter().filter_map(|event| event["reason"].as_str().map(str::to_owned)).collect()
+}
+
+#[test]
+fn a_cron_job_reports_a_deleted_active_job_but_not_a_replaced_one() {
+    let mut cluster = nightly(json!({"concurrencyPolicy": "Replace"}));
+    cluster.advance(10 * 60);
+    assert!(!cron_job_events(&cluster).contains(&"MissingJob".into()));
+
+    let active = name(&cluster.list(JOBS, "default")[0]);
+    cluster.delete(JOBS, "default", &active, "");
+    cluster.settle();
+    assert!(cron_job_events(&cluster).contains(&"MissingJob".into()));
+    assert_eq!(at_work(&cluster), 0);
+}
+
+#[test]
+fn only_a_scheduled_job_forbids_the_next_one() {
+    let mut cluster = nightly(json!({"concurrencyPolicy": "Forbid"}));
+    let uid = cluster.view().get("cronjobs.batch", "default", "n").expect("the CronJob").uid;
+    let mut manual = job(json!({}));
+    manual["metadata"]["ownerReferences"] = json!([{
+        "apiVersion": "batch/v1", "kind": "CronJob", "name": "n", "uid": uid.to_string(),
+        "controller": true,
+    }]);
+    cluster.create(JOBS, manual);
+    cluster.settle();
+    assert_eq!(cron_job_events(&cluster), ["UnexpectedJob"]);
+
+    cluster.advance(10 * 60);
+    assert_eq!((cluster.list(JOBS, "default").len(), at_work(&cluster)), (2, 1));
+    assert!(cron_job_events(&cluster).contains(&"JobAlreadyActive".into()));
+}
