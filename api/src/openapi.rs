@@ -68,13 +68,13 @@ pub fn hash(kinds: &KindRegistry, group: &str, version: &str) -> String {
     let mut hasher = blake3::Hasher::new();
     hasher.update(env!("CARGO_PKG_VERSION").as_bytes());
     for kind in kinds.by_group_version(group, version) {
-        for part in [&kind.group, &kind.version, &kind.kind, &kind.plural] {
+        for part in [&kind.group, &kind.version, &kind.kind, &kind.list_kind, &kind.plural] {
             hasher.update(part.as_bytes());
             hasher.update(&[0]);
         }
         match &kind.schema {
             Schema::Message(_) => hasher.update(crate::schema::structure::fingerprint().as_bytes()),
-            Schema::Custom(schema) => hasher.update(schema.source.to_string().as_bytes()),
+            Schema::Custom(schema) => hasher.update(schema.digest().as_bytes()),
         };
         for subresource in &kind.subresources {
             hasher.update(subresource.name.as_bytes());

@@ -45,6 +45,6 @@ pub fn kinds() -> Vec<Kind> {
         define("NodeMetrics", "nodes", "Cluster", "usage", usage),
         define("PodMetrics", "pods", "Namespaced", "containers", containers),
     ];
-    let kinds = definitions.iter().flat_map(|definition| from_crd(definition).unwrap_or_default());
+    let kinds = definitions.iter().flat_map(from_crd);
     kinds.map(|kind| Kind { verbs: vec!["get".into(), "list".into()], ..kind }).collect()
 }

@@ -79,7 +79,7 @@ fn custom() -> Shape {
             }],
         },
     });
-    let kind = api::kinds::custom::from_crd(&definition).expect("it is valid").remove(0);
+    let kind = api::kinds::custom::from_crd(&definition).remove(0);
     let (texts, one): (_, fn(&str) -> Value) = (["/spec/a", "/spec/b"], |text| json!(text));
     let (map, items, of_item) = ("/spec/m", "/spec/items", ["v", "w"]);
     Shape { kind, texts, map, items, of_item, set: "/spec/set", whole: "/spec/whole", one }

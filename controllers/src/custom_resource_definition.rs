@@ -9,6 +9,9 @@ use crate::framework::writes::{batch, begin_deletion, drop_finalizer, replace};
 use crate::limits::SWEEP_COMMANDS;
 use api::kinds::apiextensions::custom_resource_definition::FINALIZER;
 use api::kinds::apiextensions::custom_resource_definition::names::{self, AcceptedNames};
+use api::kinds::apiextensions::custom_resource_definition::outline::{
+    self, DEFINITIONS as RESOURCE,
+};
 use model::decision::Decision;
 use model::object::Object;
 use model::object::key::Key;
@@ -17,8 +20,6 @@ use model::watch_event::{EventType, WatchEvent};
 use std::sync::Arc;
 use store::context::Context;
 use store::view::View;
-
-const RESOURCE: &str = "customresourcedefinitions.apiextensions.k8s.io";
 
 pub(crate) const CONTROLLER: Controller = Controller { name: "definition", keys, all, decide };
 
@@ -36,10 +37,14 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
     let mut keys: Vec<Key> =
         definition.map(|definition| definition.key.clone()).into_iter().collect();
     if &*key.resource == RESOURCE {
-        // This change may have freed a name.
-        keys.extend(
-            view.list(RESOURCE, None).filter(waits_for_names).map(|other| other.key.clone()),
-        );
+        let frees_names = event.before.as_ref().is_some_and(|before| {
+            outline::accepted_names(before) != outline::accepted_names(&event.object)
+        }) || event.event_type == EventType::Deleted;
+        let affected = view.list(RESOURCE, None).filter(|other| {
+            other.key == *key
+                || frees_names && outline::group(other) == outline::group(&event.object)
+        });
+        keys.extend(affected.filter(waits_for_names).map(|other| other.key.clone()));
         keys.dedup();
     }
     keys
@@ -47,7 +52,7 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
 
 /// Whether some of the definition's names are not accepted yet.
 fn waits_for_names(definition: &&Arc<Object>) -> bool {
-    !names::accepted(&definition.value())
+    !names::accepted(&outline::names_and_status(definition))
 }
 
 fn all(view: &View) -> Vec<Key> {
@@ -89,14 +94,11 @@ fn accept_names(
     definition: &Arc<Object>,
     now: Millis,
 ) -> Result<Decision, EncodeError> {
-    let before = definition.value();
-    if names::accepted(&before) || definition.facet.deleting.is_some() {
+    if !waits_for_names(&definition) || definition.facet.deleting.is_some() {
         return Ok(Decision::idle());
     }
-    let (mut after, mut taken) = (before.clone(), AcceptedNames::default());
-    for other in view.list(RESOURCE, None) {
-        taken.add(&before, &other.value());
-    }
+    let before = definition.value();
+    let (mut after, taken) = (before.clone(), AcceptedNames::of_others(view, &before));
     names::update_status(&mut after, &taken, now);
     if before == after {
         return Ok(Decision::idle());

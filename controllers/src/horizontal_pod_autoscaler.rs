@@ -13,6 +13,7 @@ mod target;
 
 use crate::framework::controller::Controller;
 use crate::framework::objects::EncodeError;
+use api::kinds::apiextensions::custom_resource_definition::outline::{self, DEFINITIONS};
 use api::kinds::autoscaling::horizontal_pod_autoscaler::RESOURCE;
 use api::typed::autoscaling_v2::HorizontalPodAutoscaler;
 use model::decision::Decision;
@@ -54,7 +55,12 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
                 .collect()
         }
         RESOURCE => vec![key.clone()],
-        target::DEFINITIONS => all(view),
+        DEFINITIONS => {
+            let version = HorizontalPodAutoscaler::FIELD.spec().scale_target_ref().api_version();
+            let autoscalers = view.list(RESOURCE, None);
+            let of_group = autoscalers.filter(|one| one.mentions(&version, outline::group(object)));
+            of_group.map(|autoscaler| autoscaler.key.clone()).collect()
+        }
         _ if api::parts::is_key(key) => all(view),
         resource if spec_changed && target::may_have_scale(view, resource) => {
             naming(&key.name).collect()

@@ -2,7 +2,7 @@
 //! CustomResourceDefinition serves.
 use crate::admission::request::AdmissionRequest;
 use crate::kind::{DeleteReturns, Kind, PrinterColumn, ScalePaths, Schema, Subresource};
-use crate::kinds::names::builtin;
+use crate::kinds::apiextensions::custom_resource_definition::outline;
 use crate::kinds::strategy::{Strategy, SubresourceStrategy};
 use crate::kinds::version_order;
 use crate::schema::structural::Structural;
@@ -10,6 +10,8 @@ use crate::status::{Status, qualified};
 use crate::validation::checks::text;
 use crate::validation::errors::FieldErrors;
 use crate::validation::metadata;
+use bytes::Bytes;
+use model::object::Object;
 use serde_json::Value;
 use std::sync::Arc;
 
@@ -31,7 +33,6 @@ pub const STRATEGY: Strategy = Strategy {
 
 const VERBS: [&str; 8] =
     ["create", "delete", "deletecollection", "get", "list", "patch", "update", "watch"];
-const GROUP: &str = "apiextensions.k8s.io";
 
 fn default(kind: &Kind, object: &mut Value) {
     if let Schema::Custom(schema) = &kind.schema {
@@ -56,52 +57,47 @@ fn validate_update(kind: &Kind, old: &Value, new: &Value, errors: &mut FieldErro
     validate(kind, Some(old), new, errors);
 }
 
-/// Returns one kind for each served version, under the accepted names. It does not check that the
-/// definition is valid or established.
-///
-/// # Errors
-/// 422 if a schema cannot be read.
-pub fn from_crd(definition: &Value) -> Result<Vec<Kind>, Status> {
-    let mut errors = FieldErrors::default();
-    let spec = &definition["spec"];
-    let mut kinds = Vec::new();
-    for (at, version) in versions(spec).enumerate() {
-        if version["served"] == true {
-            kinds.push(read_kind(
-                definition,
-                version,
-                &format!("spec.versions[{at}]"),
-                &mut errors,
-            ));
-        }
-    }
-    if errors.causes.is_empty() {
-        return Ok(kinds);
-    }
-    let definition_kind = builtin()
-        .iter()
-        .find(|kind| &*kind.group == GROUP && &*kind.kind == "CustomResourceDefinition");
-    let definition_kind = definition_kind
-        .ok_or_else(|| Status::internal("the kind CustomResourceDefinition is not known"))?;
-    let name = definition["metadata"]["name"].as_str().unwrap_or_default();
-    errors.into_result(definition_kind, name).map(|()| Vec::new())
+/// Returns one kind for each served version of a stored definition, under the accepted names. It
+/// reads no schema, and does not check that the definition is established.
+#[must_use]
+pub fn from_object(definition: &Object) -> Vec<Kind> {
+    let (spec, accepted) =
+        (outline::field(definition, &["spec"]), outline::accepted_names(definition));
+    let kinds = read_kinds(&spec, &accepted, &definition.bytes);
+    kinds.map(|kind| Kind { defined: definition.revision.0, ..kind }).collect()
+}
+
+/// Like `from_object`, for a definition that is not stored. It does not check that it is valid.
+#[must_use]
+pub fn from_crd(definition: &Value) -> Vec<Kind> {
+    let json = definition.to_string().into();
+    read_kinds(&definition["spec"], &definition["status"]["acceptedNames"], &json).collect()
+}
+
+/// `json` is the whole definition, in which each kind finds its schema.
+fn read_kinds<'a>(
+    spec: &'a Value,
+    accepted: &'a Value,
+    json: &'a Bytes,
+) -> impl Iterator<Item = Kind> + 'a {
+    let names = if text(accepted, "plural").is_empty() { &spec["names"] } else { accepted };
+    let served = versions(spec).enumerate().filter(|(_, version)| version["served"] == true);
+    served.map(move |(at, version)| {
+        read_kind(spec, names, version, Structural::new(json.clone(), at))
+    })
 }
 
 fn versions(spec: &Value) -> impl Iterator<Item = &Value> {
     spec["versions"].as_array().into_iter().flatten()
 }
 
-fn read_kind(definition: &Value, version: &Value, path: &str, errors: &mut FieldErrors) -> Kind {
-    let (spec, accepted) = (&definition["spec"], &definition["status"]["acceptedNames"]);
-    let names = if text(accepted, "plural").is_empty() { &spec["names"] } else { accepted };
+fn read_kind(spec: &Value, names: &Value, version: &Value, schema: Structural) -> Kind {
     let group = text(spec, "group");
     let (name, plural, kind) = (text(version, "name"), text(names, "plural"), text(names, "kind"));
     let strings = |list: &Value| {
         list.as_array().into_iter().flatten().filter_map(Value::as_str).map(Into::into).collect()
     };
     let or = |text: &str, other: String| if text.is_empty() { other.into() } else { text.into() };
-    let schema_path = format!("{path}.schema.openAPIV3Schema");
-    let schema = Structural::read(&version["schema"]["openAPIV3Schema"], &schema_path, errors);
     let (subresources, scale) = read_subresources(&version["subresources"], (group, name, kind));
     Kind {
         group: group.into(),
@@ -130,7 +126,7 @@ fn read_kind(definition: &Value, version: &Value, path: &str, errors: &mut Field
         stored_in: versions(spec)
             .find(|one| one["storage"] == true && one["served"] == true)
             .map(|one| text(one, "name").into()),
-        defined: text(&definition["metadata"], "resourceVersion").parse().unwrap_or(0),
+        defined: 0,
     }
 }
 
@@ -202,13 +198,7 @@ fn read_columns(source: &Value) -> Vec<PrinterColumn> {
 
 /// Rejects a new object while its CustomResourceDefinition is being deleted.
 fn check_not_terminating(request: &AdmissionRequest<'_>) -> Result<(), Status> {
-    let definition = || {
-        request.cluster.get(
-            "customresourcedefinitions.apiextensions.k8s.io",
-            "",
-            &request.kind.resource,
-        )
-    };
+    let definition = || request.cluster.get(outline::DEFINITIONS, "", &request.kind.resource);
     if request.old.is_some()
         || definition().is_none_or(|definition| definition.facet.deleting.is_none())
     {
@@ -258,7 +248,7 @@ mod tests {
 
     #[test]
     fn a_definition_serves_its_versions() {
-        let kinds = from_crd(&boats()).expect("the definition is valid");
+        let kinds = from_crd(&boats());
         assert_eq!(kinds.len(), 1, "v2 is not served");
         let kind = &kinds[0];
         assert_eq!(
@@ -273,7 +263,7 @@ mod tests {
     fn a_deprecated_version_warns_and_names_its_replacement() {
         let mut definition = boats();
         let warning = |definition: &serde_json::Value| {
-            let kinds = from_crd(definition).expect("the definition is valid");
+            let kinds = from_crd(definition);
             kinds[0].deprecated.as_deref().map(str::to_owned)
         };
         assert_eq!(warning(&definition), None);

@@ -2,7 +2,7 @@
 use crate::kind::Kind;
 use crate::kinds::names::builtin;
 use crate::kinds::version_order;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 /// All served kinds. A registry is immutable: a new one is built when a CustomResourceDefinition
 /// changes.
@@ -18,7 +18,9 @@ impl KindRegistry {
     /// The built-in kinds and `custom`. A custom kind never hides a built-in one.
     #[must_use]
     pub fn new(custom: impl IntoIterator<Item = Arc<Kind>>) -> Self {
-        let mut all: Vec<Arc<Kind>> = builtin().iter().cloned().map(Arc::new).collect();
+        static BUILTIN: LazyLock<Vec<Arc<Kind>>> =
+            LazyLock::new(|| builtin().iter().cloned().map(Arc::new).collect());
+        let mut all = BUILTIN.clone();
         let builtin_count = all.len();
         for kind in custom {
             let taken = all[..builtin_count]

@@ -136,7 +136,7 @@ pub(super) fn collect(kinds: &[&Kind]) -> Map<String, Value> {
         match &kind.schema {
             Schema::Message(name) => add_reachable(name, &mut found),
             Schema::Custom(schema) => {
-                out.insert(name(kind), custom(&schema.source));
+                out.insert(name(kind), custom(&schema.source()));
             }
         }
     }

@@ -41,7 +41,7 @@ pub(super) fn from_v3(documents: impl Iterator<Item = Value>, kinds: &[&Kind]) -
         if let (Schema::Custom(schema), Some(known)) =
             (&kind.schema, definitions.get_mut(&name(kind)))
         {
-            let mut converted = custom(&schema.source, known["properties"].take());
+            let mut converted = custom(&schema.source(), known["properties"].take());
             converted["x-kubernetes-group-version-kind"] =
                 known["x-kubernetes-group-version-kind"].take();
             *known = converted;
@@ -199,8 +199,18 @@ fn custom(source: &Value, mut known: Value) -> Value {
 fn structural(source: &Value) -> Value {
     let flag = |name: &str| source[name] == true;
     let (nullable, open) = (flag("nullable"), flag("x-kubernetes-preserve-unknown-fields"));
-    let mut converted: Map<String, Value> = source.as_object().cloned().unwrap_or_default();
-    converted.retain(|name, _| !DROPPED_KEYWORDS.contains(&name.as_str()));
+    let mut converted = Map::new();
+    for (name, field) in source.as_object().into_iter().flatten() {
+        let field = match (name.as_str(), field) {
+            (name, _) if DROPPED_KEYWORDS.contains(&name) => continue,
+            ("properties", Value::Object(fields)) => {
+                fields.iter().map(|(name, inner)| (name.clone(), structural(inner))).collect()
+            }
+            ("items" | "additionalProperties", Value::Object(_)) => structural(field),
+            _ => field.clone(),
+        };
+        converted.insert(name.clone(), field);
+    }
     if nullable || open {
         converted.remove("items");
         converted.remove("properties");
@@ -210,15 +220,6 @@ fn structural(source: &Value) -> Value {
         converted.remove("type");
     }
     required(source, &mut converted);
-    for (name, field) in &mut converted {
-        match (name.as_str(), &mut *field) {
-            ("properties", Value::Object(fields)) => {
-                fields.values_mut().for_each(|inner| *inner = structural(inner))
-            }
-            ("items" | "additionalProperties", Value::Object(_)) => *field = structural(field),
-            _ => {}
-        }
-    }
     let mut converted = Value::Object(converted);
     if flag("x-kubernetes-embedded-resource") && !open {
         add_object_members(&mut converted);

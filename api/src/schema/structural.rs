@@ -1,5 +1,5 @@
 //! The structural schema of a CustomResourceDefinition (apiextensions.k8s.io/v1). It is parsed
-//! once, then used to prune, default and validate objects.
+//! at its first use, then used to prune, default and validate objects.
 mod all_of;
 mod check;
 mod default;
@@ -12,54 +12,77 @@ mod prune;
 pub use lint::lint;
 
 use crate::validation::errors::FieldErrors;
+use bytes::Bytes;
+use model::object::raw;
 use node::SchemaNode;
 use serde_json::Value;
+use std::sync::OnceLock;
 
-/// The schema of one version of a custom kind.
-#[derive(Clone, Debug, Default)]
+/// The schema of one version of a custom kind. Until its first use, it only shares the bytes of
+/// its definition.
+#[derive(Debug)]
 pub struct Structural {
-    /// `openAPIV3Schema` as it was written.
-    pub source: Value,
-    root: SchemaNode,
+    definition: Bytes,
+    /// The index in `spec.versions`.
+    version: usize,
+    root: OnceLock<SchemaNode>,
+    digest: OnceLock<blake3::Hash>,
 }
 
 impl Structural {
-    /// Parses `openAPIV3Schema`, and reports errors under `path`.
+    /// The schema of `spec.versions[version]` in the compact JSON of a definition.
     #[must_use]
-    pub fn read(source: &Value, path: &str, errors: &mut FieldErrors) -> Self {
-        Self { root: node::read(source, path, errors), source: source.clone() }
+    pub fn new(definition: Bytes, version: usize) -> Self {
+        Self { definition, version, root: OnceLock::new(), digest: OnceLock::new() }
+    }
+
+    /// Decodes `openAPIV3Schema` as it was written.
+    #[must_use]
+    pub fn source(&self) -> Value {
+        self.json().and_then(model::json::value).unwrap_or_default()
+    }
+
+    /// The hash of `openAPIV3Schema`.
+    pub(crate) fn digest(&self) -> &blake3::Hash {
+        self.digest.get_or_init(|| blake3::hash(self.json().unwrap_or_default()))
+    }
+
+    fn json(&self) -> Option<&[u8]> {
+        let versions = raw::get(&self.definition, &["spec", "versions"])?;
+        raw::get(raw::items(versions).nth(self.version)?, &["schema", "openAPIV3Schema"])
     }
 
     /// The schema of the object itself.
     #[must_use]
     pub fn root(&self) -> &SchemaNode {
-        &self.root
+        // `lint` refuses a definition with any of these errors, so a stored one has none.
+        self.root.get_or_init(|| node::read(&self.source(), "", &mut FieldErrors::default()))
     }
 
     /// Removes unknown fields and returns their paths. Also normalizes numbers as Go does.
     pub fn prune(&self, value: &mut Value) -> Vec<String> {
         let mut pruned = Vec::new();
         prune::normalize_numbers(value);
-        prune::root(&self.root, value, &mut pruned);
+        prune::root(self.root(), value, &mut pruned);
         pruned
     }
 
     /// Fills in the schema's `default`s.
     pub fn default(&self, value: &mut Value) {
-        default::root(&self.root, value);
+        default::root(self.root(), value);
     }
 
     /// Validates `value`. Parts that are unchanged from `old` are skipped (validation ratcheting,
     /// KEP-4008).
     pub fn check(&self, value: &Value, old: Option<&Value>, errors: &mut FieldErrors) {
-        check::root(&self.root, value, old, errors);
+        check::root(self.root(), value, old, errors);
     }
 
     /// Returns the embedded resources in `value`, with their paths.
     #[must_use]
     pub fn embedded<'v>(&self, value: &'v Value) -> Vec<(String, &'v Value)> {
         let mut found = Vec::new();
-        embedded::find(&self.root, value, "", &mut found);
+        embedded::find(self.root(), value, "", &mut found);
         found
     }
 }

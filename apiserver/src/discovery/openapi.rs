@@ -2,7 +2,7 @@
 //! ETags and hashes for caching.
 use crate::encoding::negotiation::preferred_of;
 use crate::http::request::{Content, JSON, Request, Response, TEXT};
-use crate::state::ServedKinds;
+use crate::state::served_kinds::ServedKinds;
 use api::openapi;
 use bytes::Bytes;
 use hyper::header::{
@@ -102,8 +102,7 @@ pub fn v3(served: &ServedKinds, request: &Request, name: &str, hash: Option<&str
     if preferred_of(request.header(hyper::header::ACCEPT), &["application/json"]).is_none() {
         return not_acceptable();
     }
-    let Some(document) = served.document(name, |kinds| openapi::document(kinds, group, version))
-    else {
+    let Some(document) = served.openapi_v3(group, version) else {
         return Response::page_not_found();
     };
     let tag = openapi::hash(&served.kinds, group, version);

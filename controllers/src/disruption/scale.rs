@@ -1,14 +1,15 @@
 //! Computes a budget's expected pod count from the scale of the pods' controllers.
 use crate::framework::owner_lookup::{OwnerLookup, find};
 use crate::framework::pods::PodSummary;
+use api::kinds::apiextensions::custom_resource_definition::outline::DEFINITIONS;
+use api::kinds::custom;
 use api::typed::apps_v1::{Deployment, ReplicaSet, StatefulSet};
 use api::typed::core_v1::ReplicationController;
 use api::typed::meta_v1::OwnerReference;
 use api::typed::{AnyObject, FromJson, List};
-use api::unstructured::{at, list, text};
+use api::unstructured::at;
 use model::object::Object;
-use serde_json::Value;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use store::view::View;
 
 /// The built-in resources that have a scale.
@@ -25,13 +26,12 @@ pub(super) const BUILT_IN: [&str; 4] = [
 /// A controller is missing or has no scale subresource.
 pub(super) fn expected(view: &View, pods: &[PodSummary]) -> Result<i64, String> {
     let mut scales: BTreeMap<u128, i64> = BTreeMap::new();
-    let mut seen = Vec::new();
+    let mut seen = BTreeSet::new();
     for pod in pods {
         let Some(controller) = pod.object.facet.controller() else { continue };
-        if seen.contains(&controller.uid) {
+        if !seen.insert(controller.uid) {
             continue;
         }
-        seen.push(controller.uid);
         let Some(object) = find_controller(view, &pod.object) else {
             return Err(format!("found no controllers for pod {:?}", &*pod.object.key.name));
         };
@@ -64,21 +64,17 @@ fn deployment_of<'a>(view: &'a View, object: &'a Object) -> &'a Object {
 
 fn replicas(view: &View, object: &Object) -> Result<i64, String> {
     let resource = &*object.key.resource;
-    let value = object.value();
     if BUILT_IN.contains(&resource) {
         // All these kinds have their scale in the same field.
-        return Ok(ReplicaSet::new(&value).spec().replicas().unwrap_or(1));
+        return Ok(ReplicaSet::FIELD.spec().replicas().decode(object).as_i64().unwrap_or(1));
     }
-    let definition = view.get("customresourcedefinitions.apiextensions.k8s.io", "", resource);
-    let definition = definition.map(|definition| definition.value()).unwrap_or_default();
-    let scaled = |version: &&Value| {
-        text(version, "/name")
-            == AnyObject::new(&value).api_version().rsplit('/').next().unwrap_or("")
-    };
-    let version = list(&definition, "/spec/versions").iter().find(scaled);
-    let path = version.map_or("", |version| text(version, "/subresources/scale/specReplicasPath"));
-    if path.is_empty() {
-        return Err(format!("{resource} does not implement the scale subresource"));
-    }
+    let value = object.value();
+    let kinds = view.get(DEFINITIONS, "", resource).map(|found| custom::from_object(found));
+    let scaled = kinds.into_iter().flatten().filter(|kind| kind.scale.is_some());
+    let stored = AnyObject::new(&value).api_version();
+    let paths = scaled.min_by_key(|kind| kind.api_version() != stored).and_then(|kind| kind.scale);
+    let path = paths
+        .ok_or_else(|| format!("{resource} does not implement the scale subresource"))?
+        .spec_replicas;
     Ok(at(&value, &path.replace('.', "/")).as_i64().unwrap_or(0))
 }

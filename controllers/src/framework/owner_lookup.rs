@@ -1,7 +1,8 @@
 //! Resolves owner references to objects, for built-in and custom kinds.
 use crate::limits::OWNER_NAMESPACES;
+use api::kinds::apiextensions::custom_resource_definition::names;
+use api::kinds::apiextensions::custom_resource_definition::outline::{self, DEFINITIONS};
 use api::typed::meta_v1::OwnerReference;
-use api::unstructured::text;
 use model::object::Object;
 use model::object::key::Key;
 use std::sync::Arc;
@@ -65,15 +66,10 @@ fn resource(view: &View, reference: OwnerReference<'_>) -> Option<(String, bool)
     {
         return Some((known.resource.to_string(), known.namespaced));
     }
-    let custom = view
-        .list("customresourcedefinitions.apiextensions.k8s.io", None)
-        .map(|definition| definition.value());
-    let mut named = custom.filter(|value| {
-        text(value, "/spec/group") == group && text(value, "/spec/names/kind") == kind
-    });
-    let value = named.next()?;
-    Some((
-        format!("{}.{group}", text(&value, "/spec/names/plural")),
-        text(&value, "/spec/scope") == "Namespaced",
-    ))
+    // Of two definitions with the same kind, only one is established.
+    let declares = |definition: &&Arc<Object>| outline::declares(definition, group, kind);
+    let definition = view.list(DEFINITIONS, None).filter(declares).reduce(|first, next| {
+        if names::established(&outline::names_and_status(first)) { first } else { next }
+    })?;
+    Some((definition.key.name.to_string(), outline::is_namespaced(definition)))
 }

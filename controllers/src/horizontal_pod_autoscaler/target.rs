@@ -3,6 +3,7 @@
 use crate::framework::writes::replace;
 use crate::framework::{owner_lookup, selectors};
 use api::kind::Kind;
+use api::kinds::apiextensions::custom_resource_definition::outline::DEFINITIONS;
 use api::kinds::autoscaling::horizontal_pod_autoscaler::RESOURCE;
 use api::selector::LabelSelector;
 use api::server_side_apply::schema_path::SchemaPath;
@@ -20,7 +21,6 @@ use serde_json::Value;
 use std::sync::Arc;
 use store::view::View;
 
-pub(super) const DEFINITIONS: &str = "customresourcedefinitions.apiextensions.k8s.io";
 /// The owner of the replicas field after a scaling. Tools such as Argo CD are configured to ignore
 /// this name.
 const FIELD_MANAGER: &str = "kube-controller-manager";
@@ -140,8 +140,7 @@ fn scalable_builtin(resource: &str) -> Option<&'static Kind> {
 /// Returns a version of `resource` that has a scale, preferably `api_version`.
 fn scalable_kind(view: &View, resource: &str, api_version: &str) -> Option<Kind> {
     scalable_builtin(resource).cloned().or_else(|| {
-        let versions =
-            api::kinds::custom::from_crd(&view.get(DEFINITIONS, "", resource)?.value()).ok()?;
+        let versions = api::kinds::custom::from_object(view.get(DEFINITIONS, "", resource)?);
         versions
             .into_iter()
             .filter(is_scalable)

@@ -3,6 +3,7 @@
 mod approval;
 mod conversion;
 pub mod names;
+pub mod outline;
 pub(crate) mod validation;
 mod version;
 
@@ -23,6 +24,7 @@ pub const STRATEGY: Strategy = Strategy {
     subresources: &[SubresourceStrategy::STATUS_WITHOUT_LABELS],
     prepare: establish,
     warnings,
+    internal_fields: &[outline::FIELD],
     delete: DeleteStrategy { mark_terminating: names::terminate, ..DeleteStrategy::NONE },
     ..Strategy::NONE
 };
@@ -46,11 +48,8 @@ fn default(spec: &mut Value) {
 fn establish(request: &AdmissionRequest<'_>, definition: &mut Value) -> Result<(), Status> {
     add_finalizer(definition);
     copy_field(request.old.unwrap_or(&Value::Null), definition, "status");
-    let mut accepted = names::AcceptedNames::default();
-    for other in request.cluster.list(&request.kind.resource, None) {
-        accepted.add(definition, &other.value());
-    }
-    names::update_status(definition, &accepted, request.now);
+    let taken = names::AcceptedNames::of_others(request.cluster, definition);
+    names::update_status(definition, &taken, request.now);
     Ok(())
 }
 

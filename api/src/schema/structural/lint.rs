@@ -17,21 +17,23 @@ use serde_json::Value;
 pub fn lint(schema: &Value, status: bool, path: &str, errors: &mut FieldErrors) {
     let before = errors.causes.len();
     root::check(schema, status, path, errors);
+    let mut unreadable = FieldErrors::default();
+    let read: SchemaNode = node::read(schema, path, &mut unreadable);
     let mut structural = FieldErrors::default();
+    structural
+        .causes
+        .extend(unreadable.causes.extract_if(.., |cause| cause.field.ends_with(".pattern")));
     invariants(schema, SchemaPosition::Root, path, &mut structural);
     complete::check(schema, path, &mut structural);
     structural.causes.sort_by(|a, b| (&a.field, &a.message).cmp(&(&b.field, &b.message)));
     structural.causes.dedup();
     let sound = structural.causes.is_empty();
     errors.causes.append(&mut structural.causes);
-    // Parse errors (a pattern too large, nesting too deep) are reported only if there are no other
-    // errors.
-    let mut unreadable = FieldErrors::default();
-    let read: SchemaNode = node::read(schema, path, &mut unreadable);
     if sound && unreadable.causes.is_empty() {
         defaults::check(&read, path, errors);
     }
     openapi::check(schema, path, errors);
+    // Nesting that is too deep is reported only if there are no other errors.
     if errors.causes.len() == before {
         errors.causes.append(&mut unreadable.causes);
     }

@@ -5,6 +5,7 @@ use crate::validation::errors::FieldErrors;
 use regex::Regex;
 use serde_json::Value;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 /// Deeper schemas are cut off here; Kubernetes' own limit comes from the size of a request.
 const DEPTH_MAX: usize = 64;
@@ -27,7 +28,8 @@ pub struct SchemaNode {
     pub additional: AdditionalProperties,
     pub items: Option<Box<SchemaNode>>,
     pub default: Option<Value>,
-    pub limits: Constraints,
+    /// Boxed, because each map of properties reserves space for eleven nodes.
+    pub limits: Box<Constraints>,
     /// `x-kubernetes-list-type: set`, or `map` with its keys.
     pub unique: Unique,
 }
@@ -60,7 +62,7 @@ pub struct Constraints {
     pub length: (Option<u64>, Option<u64>),
     pub items: (Option<u64>, Option<u64>),
     pub property_count: (Option<u64>, Option<u64>),
-    pub pattern: Option<(Box<str>, Regex)>,
+    pub pattern: Option<(Box<str>, Arc<Regex>)>,
     pub format: Box<str>,
     pub all_of: Vec<SchemaNode>,
     pub any_of: Vec<SchemaNode>,
@@ -71,13 +73,26 @@ pub struct Constraints {
 /// Parses the schema at `path` of a CRD. Only parse errors are reported; `lint` checks the rest.
 #[must_use]
 pub fn read(source: &Value, path: &str, errors: &mut FieldErrors) -> SchemaNode {
-    parse_node(source, path, errors, 0)
+    parse_node(source, path, &mut SchemaParser { errors, patterns: BTreeMap::new() }, 0)
 }
 
-fn parse_node(source: &Value, path: &str, errors: &mut FieldErrors, depth: usize) -> SchemaNode {
+struct SchemaParser<'a> {
+    errors: &'a mut FieldErrors,
+    /// Generated schemas repeat a few patterns hundreds of times, such as that of a quantity.
+    patterns: BTreeMap<Box<str>, Result<Arc<Regex>, String>>,
+}
+
+fn parse_node(
+    source: &Value,
+    path: &str,
+    parser: &mut SchemaParser<'_>,
+    depth: usize,
+) -> SchemaNode {
     let mut node = SchemaNode::default();
     if depth > DEPTH_MAX {
-        errors.forbidden(path, &format!("schemas may be nested at most {DEPTH_MAX} levels deep"));
+        parser
+            .errors
+            .forbidden(path, &format!("schemas may be nested at most {DEPTH_MAX} levels deep"));
         return node;
     }
     let flag = |name: &str| source[name].as_bool().unwrap_or(false);
@@ -89,19 +104,19 @@ fn parse_node(source: &Value, path: &str, errors: &mut FieldErrors, depth: usize
     node.int_or_string = flag("x-kubernetes-int-or-string");
     node.default = source.get("default").filter(|default| !default.is_null()).cloned();
     for (name, inner) in source["properties"].as_object().into_iter().flatten() {
-        let inner = parse_node(inner, &format!("{path}.properties[{name}]"), errors, depth + 1);
+        let inner = parse_node(inner, &format!("{path}.properties[{name}]"), parser, depth + 1);
         node.properties.insert(name.as_str().into(), inner);
     }
     node.additional = match &source["additionalProperties"] {
         Value::Bool(true) => AdditionalProperties::Any,
         inner @ Value::Object(_) => {
             let path = format!("{path}.additionalProperties");
-            AdditionalProperties::Of(Box::new(parse_node(inner, &path, errors, depth + 1)))
+            AdditionalProperties::Of(Box::new(parse_node(inner, &path, parser, depth + 1)))
         }
         _ => AdditionalProperties::None,
     };
     if source["items"].is_object() {
-        let inner = parse_node(&source["items"], &format!("{path}.items"), errors, depth + 1);
+        let inner = parse_node(&source["items"], &format!("{path}.items"), parser, depth + 1);
         node.items = Some(Box::new(inner));
     }
     node.unique = match source["x-kubernetes-list-type"].as_str() {
@@ -109,7 +124,7 @@ fn parse_node(source: &Value, path: &str, errors: &mut FieldErrors, depth: usize
         Some("map") => Unique::Keys(strings(&source["x-kubernetes-list-map-keys"])),
         _ => Unique::No,
     };
-    node.limits = limits(source, path, errors, depth);
+    node.limits = Box::new(limits(source, path, parser, depth));
     node
 }
 
@@ -117,18 +132,19 @@ fn strings(value: &Value) -> Vec<Box<str>> {
     value.as_array().into_iter().flatten().filter_map(Value::as_str).map(Into::into).collect()
 }
 
-fn limits(source: &Value, path: &str, errors: &mut FieldErrors, depth: usize) -> Constraints {
+fn limits(source: &Value, path: &str, parser: &mut SchemaParser<'_>, depth: usize) -> Constraints {
     let bound = |name: &str, exclusive: &str| {
         source[name].as_f64().map(|bound| (bound, source[exclusive].as_bool().unwrap_or(false)))
     };
     let pair = |least: &str, most: &str| (source[least].as_u64(), source[most].as_u64());
     let pattern =
         source["pattern"].as_str().filter(|pattern| !pattern.is_empty()).and_then(|pattern| {
-            match pattern::compile(pattern) {
-                Ok(compiled) => Some((pattern.into(), compiled)),
+            let compile = || pattern::compile(pattern).map(Arc::new);
+            match parser.patterns.entry(pattern.into()).or_insert_with(compile) {
+                Ok(compiled) => Some((pattern.into(), compiled.clone())),
                 Err(detail) => {
                     let detail = format!("must be a valid regular expression, but isn't: {detail}");
-                    errors.invalid_text(format!("{path}.pattern"), pattern, &detail);
+                    parser.errors.invalid_text(format!("{path}.pattern"), pattern, &detail);
                     None
                 }
             }
@@ -136,14 +152,14 @@ fn limits(source: &Value, path: &str, errors: &mut FieldErrors, depth: usize) ->
     let mut several = |name: &str| -> Vec<SchemaNode> {
         let list = source[name].as_array().into_iter().flatten().enumerate();
         list.map(|(at, inner)| {
-            parse_node(inner, &format!("{path}.{name}[{at}]"), errors, depth + 1)
+            parse_node(inner, &format!("{path}.{name}[{at}]"), parser, depth + 1)
         })
         .collect()
     };
     let (all_of, any_of, one_of) = (several("allOf"), several("anyOf"), several("oneOf"));
     let not = source["not"].is_object();
     let not = not
-        .then(|| Box::new(parse_node(&source["not"], &format!("{path}.not"), errors, depth + 1)));
+        .then(|| Box::new(parse_node(&source["not"], &format!("{path}.not"), parser, depth + 1)));
     Constraints {
         required: strings(&source["required"]),
         one_of_values: source["enum"].as_array().cloned().unwrap_or_default(),

@@ -40,10 +40,8 @@ fn schema() -> Structural {
             }
         },
     });
-    let mut errors = FieldErrors::default();
-    let schema = Structural::read(&source, "", &mut errors);
-    assert!(errors.causes.is_empty(), "{:?}", errors.causes);
-    schema
+    let definition = json!({"spec": {"versions": [{}, {"schema": {"openAPIV3Schema": source}}]}});
+    Structural::new(definition.to_string().into(), 1)
 }
 
 fn errors(value: &Value) -> Vec<String> {

@@ -1,9 +1,9 @@
 //! Detects when a CustomResourceDefinition is changed or deleted. As in Kubernetes, watches of its
 //! kind then end.
 use crate::request::resource::ResourceRequest;
-use crate::state::DEFINITIONS;
+use api::kinds::apiextensions::custom_resource_definition::outline::{self, DEFINITIONS};
 use consensus::Watch;
-use model::object::Object;
+use model::object::{Object, raw};
 use model::revision::Revision;
 use model::watch_event::{EventType, WatchEvent};
 use store::watch::WatchFilter;
@@ -64,13 +64,14 @@ impl DefinitionWatch {
 
 /// Whether the event deletes the definition or changes its spec or accepted names.
 fn changes_kind(event: &WatchEvent) -> bool {
-    let relevant = |object: &Object| {
-        let mut value = object.value();
-        (value["spec"].take(), value["status"]["acceptedNames"].take())
+    // Each watcher of the kind runs this, so it compares the schemas without decoding them.
+    let differs = |old: &Object, new: &Object| {
+        raw::get(&old.bytes, &["spec"]) != raw::get(&new.bytes, &["spec"])
+            || outline::accepted_names(old) != outline::accepted_names(new)
     };
     match (event.event_type, &event.before) {
         (EventType::Added, _) => false,
-        (EventType::Modified, Some(before)) => relevant(&event.object) != relevant(before),
+        (EventType::Modified, Some(before)) => differs(before, &event.object),
         (EventType::Modified | EventType::Deleted, _) => true,
     }
 }

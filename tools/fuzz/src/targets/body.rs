@@ -94,7 +94,7 @@ fn take(mut value: Value) {
 /// Builds the kinds of a CustomResourceDefinition, and uses the definition itself as an object of
 /// each.
 fn define(definition: &Value) {
-    for kind in api::kinds::custom::from_crd(definition).into_iter().flatten() {
+    for kind in api::kinds::custom::from_crd(definition) {
         let mut value = definition.clone();
         value["apiVersion"] = kind.api_version().into();
         value["kind"] = (*kind.kind).into();

@@ -1,7 +1,8 @@
 //! Computes the status of a CustomResourceDefinition from its spec and from the names that other
 //! definitions of its group use (Kubernetes: the naming and establishing controllers).
-use crate::kinds::apiextensions::custom_resource_definition::approval;
+use crate::kinds::apiextensions::custom_resource_definition::{approval, outline};
 use crate::kinds::conditions::{self, StatusCondition};
+use model::object::reader::ObjectReader;
 use model::revision::Millis;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -27,13 +28,26 @@ pub struct AcceptedNames {
 }
 
 impl AcceptedNames {
-    /// Adds the accepted names of `other`, if it is another definition of the same group.
-    pub fn add(&mut self, definition: &Value, other: &Value) {
-        let same = definition["metadata"]["name"] == other["metadata"]["name"];
-        if same || definition["spec"]["group"] != other["spec"]["group"] {
-            return;
+    /// Returns the names of the other definitions in the group of `definition`. A definition that
+    /// has all its names needs none of them.
+    #[must_use]
+    pub fn of_others(cluster: &dyn ObjectReader, definition: &Value) -> Self {
+        let mut taken = Self::default();
+        if accepted(definition) {
+            return taken;
         }
-        let names = &other["status"]["acceptedNames"];
+        for other in cluster.list(outline::DEFINITIONS, None) {
+            if definition["spec"]["group"] == outline::group(&other)
+                && definition["metadata"]["name"] != *other.key.name
+            {
+                taken.add(&outline::accepted_names(&other));
+            }
+        }
+        taken
+    }
+
+    /// Adds the `status.acceptedNames` of another definition.
+    fn add(&mut self, names: &Value) {
         let text = |field: &str| names[field].as_str().map(str::to_owned);
         let short = names["shortNames"]
             .as_array()
@@ -217,7 +231,7 @@ mod tests {
             (boats("ships", "BoatList", &[]), "False KindConflict \"BoatList\" is already in use"),
         ] {
             let mut taken = AcceptedNames::default();
-            taken.add(&other, &first);
+            taken.add(&first["status"]["acceptedNames"]);
             update_status(&mut other, &taken, Millis(2_000));
             // Only the last of several conflicts is reported.
             let messages = condition_summary(&other, "NamesAccepted");
@@ -233,7 +247,7 @@ mod tests {
         let mut second = boats("ships", "Ship", &[]);
         update_status(&mut second, &none, Millis(1_000));
         second["spec"]["names"]["shortNames"] = json!(["bt"]);
-        none.add(&second, &first);
+        none.add(&first["status"]["acceptedNames"]);
         update_status(&mut second, &none, Millis(2_000));
         assert!(established(&second) && !accepted(&second));
         assert_eq!(second["status"]["acceptedNames"]["shortNames"], json!([]));

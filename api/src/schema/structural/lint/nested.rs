@@ -1,6 +1,5 @@
 //! Checks that schemas inside `allOf`, `anyOf`, `oneOf` and `not` only constrain values and declare
 //! no structure.
-use crate::schema::structural::node::pattern;
 use crate::validation::errors::FieldErrors;
 use serde_json::{Value, json};
 
@@ -62,12 +61,6 @@ fn check_subschemas(schema: &Value, path: &str, pair: bool, first: bool, errors:
     }
     if schema["not"].is_object() {
         nested(&schema["not"], &format!("{path}.not"), false, errors);
-    }
-    if let Some(text) = schema["pattern"].as_str().filter(|text| !text.is_empty())
-        && let Err(detail) = pattern::compile(text)
-    {
-        let detail = format!("must be a valid regular expression, but isn't: {detail}");
-        errors.invalid_text(format!("{path}.pattern"), text, &detail);
     }
 }
 
