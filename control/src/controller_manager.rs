@@ -3,18 +3,24 @@
 //! It turns watch events into queued keys, asks for a decision on each key, and submits the
 //! resulting commands. The controllers choose all keys, writes and timers.
 pub mod reconciler;
+mod slow_lanes;
 pub mod timings;
 mod work_queue;
 
-use crate::limits::{CLOCK_POLL, DECISIONS_BURST, DECISIONS_IN_FLIGHT_MAX, RESTART_PAUSE};
+use crate::limits::{
+    CLOCK_POLL, DECISIONS_BURST, DECISIONS_IN_FLIGHT_MAX, RESTART_PAUSE, SLOW_WORK,
+};
 use crate::stop::Stop;
 use consensus::{Member, Watch};
 use futures::FutureExt;
 use model::command::{Command, CommandId, Outcome};
-use model::decision::ProposedCommand;
+use model::decision::{Decision, ProposedCommand};
 use model::injected_bugs::{Bug, injected};
+use model::object::key::Key;
 use model::revision::{Millis, Revision};
+use model::watch_event::WatchEvent;
 use reconciler::Reconciler;
+use slow_lanes::Work;
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::task::Poll;
@@ -90,17 +96,55 @@ async fn run_group(
     }
 }
 
-/// The result of submitting the commands of one decision.
-struct Completion {
+/// What a task of the loop reports back.
+enum Completion {
+    /// The commands of a decision were submitted.
+    Submitted {
+        item: ControllerKey,
+        wake_at: Option<Millis>,
+        result: SubmitResult,
+    },
+    Turn(Turn),
+}
+
+/// The results of one turn of a slow lane.
+struct Turn {
+    /// The key of its first piece of work, and how long all of them took.
+    first: Key,
+    took: Duration,
+    decisions: Vec<Decided>,
+    /// The keys that its events affect, each with the event's revision.
+    affected: Vec<(ControllerKey, Revision)>,
+    /// The work for which no time was left.
+    left: Vec<Work>,
+}
+
+/// A decision whose commands are not submitted yet.
+struct Decided {
     item: ControllerKey,
-    wake_at: Option<Millis>,
-    result: SubmitResult,
+    /// The revision that queued the key.
+    cause: Revision,
+    /// The revision of the view.
+    read: Revision,
+    /// `None` if the controller panicked.
+    decision: Option<Decision>,
+    span: tracing::Span,
 }
 
 enum LoopEvent {
     Events(Result<Batch, RevisionTooOld>),
     Completed(Completion),
     Timeout,
+}
+
+/// The state of the loop during one term.
+struct Manager<'a> {
+    member: &'a Member,
+    term: u64,
+    reconcilers: Vec<Reconciler>,
+    timings: &'a SchedulerTimings,
+    queue: WorkQueue,
+    completions: mpsc::UnboundedSender<Completion>,
 }
 
 /// Runs the controllers until this member is no longer the leader in `term`. Returns the reason for
@@ -122,34 +166,32 @@ async fn run_term(
     // Reading a large cluster can take longer than an election timeout, so it must not occupy a
     // thread that Raft needs.
     let prepared = rt::blocking("prepare controllers", move || prepare(reconcilers, &view)).await;
-    let Ok((mut reconcilers, mut queue)) = prepared else { return "the member is stopping" };
+    let Ok((reconcilers, queue)) = prepared else { return "the member is stopping" };
+    let mut manager = Manager { member, term, reconcilers, timings, queue, completions };
     let mut leadership = member.leadership();
     loop {
         if member.leading() != Some(term) {
             return "leadership was lost";
         }
         let now = rt::wall();
-        if queue.next_wake().is_some_and(|at| at <= now && at > member.view().time()) {
+        if manager.queue.next_wake().is_some_and(|at| at <= now && at > member.view().time()) {
             tick(member, term).await;
         }
-        queue.wake(now);
-        decide_batch(member, &mut reconcilers, timings, term, &mut queue, &completions);
+        manager.queue.wake(now);
+        manager.decide_batch();
+        manager.start_slow_work();
         // Let other tasks run, even if the queue is never empty.
         tokio::task::yield_now().await;
-        let busy = queue.has_ready() && queue.in_flight() < DECISIONS_IN_FLIGHT_MAX;
-        let pause = rt::timeout(pause(&queue, now), leadership.changed());
-        let first = match wait(&mut watch, &mut completed, busy, pause).await {
+        let busy = manager.queue.has_ready() && manager.queue.in_flight() < DECISIONS_IN_FLIGHT_MAX;
+        let pause = rt::timeout(pause(&manager.queue, now), leadership.changed());
+        match wait(&mut watch, &mut completed, busy, pause).await {
             LoopEvent::Events(Err(_)) => return "the watch fell behind the log",
-            LoopEvent::Events(Ok(batch)) => {
-                enqueue_affected(member, &reconcilers, &mut queue, &batch);
-                None
-            }
-            LoopEvent::Completed(completion) => Some(completion),
-            LoopEvent::Timeout => None,
-        };
-        for completion in first.into_iter().chain(std::iter::from_fn(|| completed.try_recv().ok()))
-        {
-            queue.finished(&completion.item, completion.wake_at, completion.result, rt::wall());
+            LoopEvent::Events(Ok(batch)) => manager.enqueue_affected(batch),
+            LoopEvent::Completed(completion) => manager.complete(completion),
+            LoopEvent::Timeout => {}
+        }
+        while let Ok(completion) = completed.try_recv() {
+            manager.complete(completion);
         }
     }
 }
@@ -185,81 +227,172 @@ fn empty_command(actor: Box<str>, agent: Box<str>) -> Command {
     Command { id, actor, agent, cause: none, read: none, note: "".into(), writes: Vec::new() }
 }
 
-fn enqueue_affected(
-    member: &Member,
-    reconcilers: &[Reconciler],
-    queue: &mut WorkQueue,
-    batch: &Batch,
-) {
-    // A view is published before its events, so this view includes all of them.
-    let view = member.view();
-    for event in &batch.events {
-        for (number, reconciler) in reconcilers.iter().enumerate() {
-            for key in catch_panic(reconciler.name(), &event.object.key, || {
-                reconciler.affected_keys(event, &view)
-            })
-            .unwrap_or_default()
-            {
-                queue.enqueue((number, key), event.revision);
+impl Manager<'_> {
+    fn enqueue_affected(&mut self, batch: Batch) {
+        // A view is published before its events, so this view includes all of them.
+        let (view, now) = (self.member.view(), rt::wall());
+        for event in batch.events {
+            let key = &event.object.key;
+            if self.queue.slow.takes_event(key, now) {
+                self.queue.slow.push(Work::FindKeys(event));
+                continue;
+            }
+            let (keys, took) = timed(|| affected_keys(&self.reconcilers, &event, &view));
+            // The scheduler has one key, and its cache cannot move to another thread.
+            if !self.reconcilers.iter().any(Reconciler::is_scheduler) {
+                self.queue.slow.record(key, took, now);
+            }
+            for item in keys {
+                self.queue.enqueue(item, event.revision);
             }
         }
+    }
+
+    /// Decides up to `DECISIONS_BURST` queued keys and submits their commands in the background.
+    fn decide_batch(&mut self) {
+        let now = rt::wall();
+        for _ in 0..DECISIONS_BURST {
+            if self.queue.in_flight() >= DECISIONS_IN_FLIGHT_MAX {
+                return;
+            }
+            let Some((item, cause)) = self.queue.next(now) else { return };
+            let (reconciler, view) = (&mut self.reconcilers[item.0], self.member.view());
+            let (decided, took) = timed(|| decide(reconciler, item, cause, &view));
+            if !reconciler.is_scheduler() {
+                self.queue.slow.record(&decided.item.1, took, rt::wall());
+            } else if let Some(decision) = &decided.decision {
+                self.timings.record(view.revision(), decision.commands.len(), took);
+                // All pods share the scheduler's key, so a high rate is not a loop while it makes
+                // progress.
+                if !decision.commands.is_empty() {
+                    self.queue.reset_rate(&decided.item);
+                }
+            }
+            self.submit(decided, now);
+        }
+    }
+
+    /// Starts turns of slow lanes on other threads.
+    fn start_slow_work(&mut self) {
+        while let Some(work) = self.queue.slow.next() {
+            let start = |work: Work| match &work {
+                Work::Decide(item) => (self.queue.start(item), work),
+                Work::FindKeys(event) => (event.revision, work),
+            };
+            let work = work.into_iter().map(start).collect();
+            let (reconcilers, view) = (self.reconcilers.clone(), self.member.view());
+            let completions = self.completions.clone();
+            rt::blocking("slow namespace", move || {
+                // The receiving loop may have ended with its term.
+                let _ = completions.send(Completion::Turn(run_turn(reconcilers, work, &view)));
+            });
+        }
+    }
+
+    fn complete(&mut self, completion: Completion) {
+        let now = rt::wall();
+        let turn = match completion {
+            Completion::Submitted { item, wake_at, result } => {
+                return self.queue.finished(&item, wake_at, result, now);
+            }
+            Completion::Turn(turn) => turn,
+        };
+        self.queue.slow.finished(&turn.first, turn.took, now);
+        for decided in turn.decisions {
+            self.submit(decided, now);
+        }
+        for (item, cause) in turn.affected {
+            self.queue.enqueue(item, cause);
+        }
+        for work in turn.left {
+            match work {
+                Work::Decide(item) => self.queue.postpone(item),
+                Work::FindKeys(_) => self.queue.slow.push(work),
+            }
+        }
+    }
+
+    /// Submits the commands of a decision in the background.
+    fn submit(&mut self, Decided { item, cause, read, decision, span }: Decided, now: Millis) {
+        let Some(Decision { commands, wake_at }) = decision else {
+            return self.queue.finished(&item, None, SubmitResult::Panicked, now);
+        };
+        if commands.is_empty() {
+            return self.queue.finished(&item, wake_at, SubmitResult::Applied, now);
+        }
+        let reconciler = &self.reconcilers[item.0];
+        let agent = format!("{} {}", reconciler.name(), item.1).into();
+        let origin = Command { cause, read, ..empty_command(reconciler.actor(), agent) };
+        let (member, term, completions) =
+            (self.member.clone(), self.term, self.completions.clone());
+        let submitting = async move {
+            let result = submit_all(&member, term, &origin, commands).await;
+            // The receiving loop may have ended with its term.
+            let _ = completions.send(Completion::Submitted { item, wake_at, result });
+        };
+        rt::spawn("decision", submitting.instrument(span));
     }
 }
 
-/// Decides up to `DECISIONS_BURST` queued keys and submits their commands in the background.
-fn decide_batch(
-    member: &Member,
-    reconcilers: &mut [Reconciler],
-    timings: &SchedulerTimings,
-    term: u64,
-    queue: &mut WorkQueue,
-    completions: &mpsc::UnboundedSender<Completion>,
-) {
-    let now = rt::wall();
-    for _ in 0..DECISIONS_BURST {
-        if queue.in_flight() >= DECISIONS_IN_FLIGHT_MAX {
-            return;
-        }
-        let Some((item, cause)) = queue.next(now) else { return };
-        let Some(reconciler) = reconcilers.get_mut(item.0) else { continue };
-        let view = member.view();
-        let name = reconciler.name();
-        let revision = view.revision().0;
-        let span = tracing::debug_span!("decision", controller = name, key = %item.1, revision);
-        let _entered = span.enter();
-
-        let began = reconciler.is_scheduler().then(rt::now);
-        let decide = || reconciler.decide(Context::of(&view), &item.1);
-        let Some(decision) = catch_panic(name, &item.1, decide) else {
-            queue.finished(&item, None, SubmitResult::Panicked, now);
-            continue;
-        };
-        if let Some(began) = began {
-            timings.record(view.revision(), decision.commands.len(), rt::now().since(began));
-            // All pods share the scheduler's key, so a high rate is not a loop while it makes
-            // progress.
-            if !decision.commands.is_empty() {
-                queue.reset_rate(&item);
+/// Does pieces of work, each with the revision that caused it, until they have taken `SLOW_WORK`.
+fn run_turn(mut reconcilers: Vec<Reconciler>, work: Vec<(Revision, Work)>, view: &View) -> Turn {
+    let first = work.first().expect("a turn has work").1.key().clone();
+    let (began, mut work) = (rt::now(), work.into_iter());
+    let (mut decisions, mut affected) = (Vec::new(), Vec::new());
+    for (cause, piece) in work.by_ref() {
+        match piece {
+            Work::Decide(item) => {
+                decisions.push(decide(&mut reconcilers[item.0], item, cause, view))
+            }
+            Work::FindKeys(event) => {
+                let keys = affected_keys(&reconcilers, &event, view);
+                affected.extend(keys.into_iter().map(|item| (item, cause)));
             }
         }
-        tracing::debug!(commands = decision.commands.len(), cause = cause.0, "decided");
-
-        let wake_at = decision.wake_at;
-        if decision.commands.is_empty() {
-            queue.finished(&item, wake_at, SubmitResult::Applied, now);
-            continue;
+        if rt::now().since(began) >= SLOW_WORK {
+            break;
         }
-        let agent = format!("{name} {}", item.1).into();
-        let origin =
-            Command { cause, read: view.revision(), ..empty_command(reconciler.actor(), agent) };
-        let (member, completions) = (member.clone(), completions.clone());
-        let submitting = async move {
-            let result = submit_all(&member, term, &origin, decision.commands).await;
-            // The receiving loop may have ended with its term.
-            let _ = completions.send(Completion { item, wake_at, result });
-        };
-        rt::spawn("decision", submitting.instrument(span.clone()));
     }
+    let left = work.map(|(_, piece)| piece).collect();
+    Turn { first, took: rt::now().since(began), decisions, affected, left }
+}
+
+fn affected_keys(
+    reconcilers: &[Reconciler],
+    event: &WatchEvent,
+    view: &View,
+) -> Vec<ControllerKey> {
+    let mut all = Vec::new();
+    for (number, reconciler) in reconcilers.iter().enumerate() {
+        let keys = catch_panic(reconciler.name(), &event.object.key, || {
+            reconciler.affected_keys(event, view)
+        });
+        all.extend(keys.into_iter().flatten().map(|key| (number, key)));
+    }
+    all
+}
+
+fn decide(
+    reconciler: &mut Reconciler,
+    item: ControllerKey,
+    cause: Revision,
+    view: &View,
+) -> Decided {
+    let (name, read) = (reconciler.name(), view.revision());
+    let span =
+        tracing::debug_span!("decision", controller = name, key = %item.1, revision = read.0);
+    let decision = span.in_scope(|| {
+        let decision =
+            catch_panic(name, &item.1, || reconciler.decide(Context::of(view), &item.1))?;
+        tracing::debug!(commands = decision.commands.len(), cause = cause.0, "decided");
+        Some(decision)
+    });
+    Decided { item, cause, read, decision, span }
+}
+
+fn timed<T>(run: impl FnOnce() -> T) -> (T, Duration) {
+    let began = rt::now();
+    (run(), rt::now().since(began))
 }
 
 /// Logs a panic of `run` and returns `None`, so that a bug in one controller does not stop the

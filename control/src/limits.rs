@@ -14,6 +14,14 @@ pub const RESTART_PAUSE: Duration = Duration::from_millis(50);
 pub const DECISIONS_IN_FLIGHT_MAX: usize = 256;
 /// Decisions in a row before the task yields.
 pub const DECISIONS_BURST: usize = 32;
+/// The duration of a decision, or of finding the keys of an event, that makes its namespace slow,
+/// and how long the namespace stays slow. The first also ends a turn of a slow lane.
+pub const SLOW_WORK: Duration = Duration::from_millis(100);
+pub const SLOW_FOR: Duration = Duration::from_secs(300);
+/// Threads that work for slow namespaces at once.
+pub const SLOW_THREADS_MAX: usize = 2;
+/// Waiting work of one slow namespace, beyond which its lane takes no more events.
+pub const SLOW_BACKLOG_MAX: usize = 10_000;
 /// Bounds of the exponential back-off after a refused or failed decision.
 pub const RETRY_MIN: Duration = Duration::from_millis(10);
 pub const RETRY_MAX: Duration = Duration::from_secs(10);

@@ -11,6 +11,8 @@ use model::object::key::Key;
 use model::revision::{Millis, Revision};
 use model::watch_event::WatchEvent;
 use serde_json::{Value, json};
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::time::Duration;
 use store::context::Context;
 use store::view::View;
@@ -238,5 +240,60 @@ async fn the_scheduler_does_not_wait_for_the_keys_of_controllers() {
             .await;
     let copies_before = schedule(&member, "second").await.0 - queued.0;
     assert!(copies_before < BACKLOG / 2, "the pod waited for {copies_before} other writes");
+    stop.stop();
+}
+
+/// Whether `of-slow` may finish its decision.
+static IS_RELEASED: AtomicBool = AtomicBool::new(false);
+static SLOW_DECISIONS: AtomicUsize = AtomicUsize::new(0);
+
+/// The key `of-slow` is in another namespace. Its first decision is long, and its second one lasts
+/// until the test releases it.
+const BLOCKING: Controller = Controller {
+    name: "blocking",
+    keys: |event, _| match &*event.object.key.name {
+        "slow" => vec![Key::new("configmaps", "tenant", "of-slow")],
+        _ => Vec::new(),
+    },
+    all: |_| vec![Key::new("configmaps", "tenant", "of-slow")],
+    decide: |_, _| {
+        let (began, is_first) = (rt::now(), SLOW_DECISIONS.fetch_add(1, SeqCst) == 0);
+        let longest = if is_first { control::limits::SLOW_WORK } else { Duration::from_secs(60) };
+        while rt::now().since(began) <= longest && !IS_RELEASED.load(SeqCst) {
+            std::thread::park_timeout(Duration::from_millis(5));
+        }
+        SLOW_DECISIONS.fetch_add(1, SeqCst);
+        Ok(Decision::idle())
+    },
+};
+
+#[tokio::test]
+async fn a_long_decision_does_not_delay_other_namespaces_again() {
+    let (member, stop) = (Member::standalone(), Stop::default());
+    let reconcilers = [BLOCKING, COPIER].map(Reconciler::Controller).into();
+    rt::spawn(
+        "decide",
+        controller_manager::run(member.clone(), reconcilers, Default::default(), stop.clone()),
+    );
+    // Each decision counts when it starts and when it ends.
+    let counted = async |count| {
+        let waiting = async {
+            while SLOW_DECISIONS.load(SeqCst) < count {
+                rt::sleep(Duration::from_millis(2)).await;
+            }
+        };
+        rt::timeout(Duration::from_secs(60), waiting).await.expect("the key is decided");
+    };
+    counted(2).await;
+    put(&member, "slow", json!({"x": "1"})).await;
+    counted(3).await;
+
+    put(&member, "slow", json!({"x": "2"})).await;
+    put(&member, "of-a", json!({"x": "1"})).await;
+    copied(&member, "copy-a", &json!({"x": "1"})).await;
+    assert_eq!(SLOW_DECISIONS.load(SeqCst), 3, "the second decision still runs");
+
+    IS_RELEASED.store(true, SeqCst);
+    counted(6).await;
     stop.stop();
 }

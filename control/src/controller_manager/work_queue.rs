@@ -3,6 +3,7 @@
 //!
 //! At most one decision for each controller and key is in flight. A key that is queued meanwhile is
 //! decided once more afterwards. The time is always an argument.
+use super::slow_lanes::{SlowLanes, Work};
 use crate::limits::{
     DECISIONS_PER_SECOND_MAX, DEFECT_REST_MAX, DEFECT_REST_MIN, RETRY_MAX, RETRY_MIN,
     THROTTLE_PAUSE_MS,
@@ -27,11 +28,13 @@ pub(crate) struct WorkQueue {
     /// The number of decisions for each key in the second that began at `window`.
     rates: BTreeMap<ControllerKey, u32>,
     window: Millis,
+    /// A key that waits here counts as queued.
+    pub(super) slow: SlowLanes,
 }
 
 #[derive(Debug, Default)]
 struct KeyState {
-    /// The key is in `ready`.
+    /// The key is in `ready`, or in a slow lane.
     queued: bool,
     running: bool,
     /// The key was queued while its decision was in flight.
@@ -76,6 +79,7 @@ impl WorkQueue {
     }
 
     /// Returns the next key and the revision that queued it. The key is in flight until `finished`.
+    /// Keys of slow namespaces move to their lanes.
     pub(crate) fn next(&mut self, now: Millis) -> Option<(ControllerKey, Revision)> {
         if now.0 >= self.window.0 + 1_000 {
             self.window = now;
@@ -99,13 +103,35 @@ impl WorkQueue {
                 self.set_timer(&item, Some(Millis(now.0 + THROTTLE_PAUSE_MS)));
                 continue;
             }
-            state.running = true;
-            let cause = state.cause;
-            self.in_flight += 1;
-            self.set_timer(&item, None);
+            if self.slow.is_slow(&item.1, now) {
+                state.queued = true;
+                self.slow.push(Work::Decide(item));
+                continue;
+            }
+            let cause = self.start(&item);
             return Some((item, cause));
         }
         None
+    }
+
+    /// Puts a key from `ready` or from a slow lane in flight. Returns the revision that queued it.
+    pub(super) fn start(&mut self, item: &ControllerKey) -> Revision {
+        self.in_flight += 1;
+        self.set_timer(item, None);
+        let state = self.items.get_mut(item).expect("a queued key has a state");
+        state.queued = false;
+        state.running = true;
+        state.cause
+    }
+
+    /// Returns a key that is in flight, but was not decided, to its slow lane.
+    pub(super) fn postpone(&mut self, item: ControllerKey) {
+        let state = self.items.get_mut(&item).expect("a key in flight has a state");
+        state.running = false;
+        state.dirty = false;
+        state.queued = true;
+        self.in_flight -= 1;
+        self.slow.push(Work::Decide(item));
     }
 
     /// Forgets the key's decisions of this second, so that they do not lead to throttling.
