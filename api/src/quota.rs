@@ -36,6 +36,8 @@ pub struct Quota {
     /// `status.used`, which may lack some names of `hard`.
     recorded: Amounts,
     scopes: Vec<Scope>,
+    /// The resources whose objects count under the names of `hard`.
+    resources: BTreeSet<String>,
 }
 
 /// Lists the objects of a resource in the quota's namespace.
@@ -44,9 +46,15 @@ pub type ListObjects<'a> = &'a dyn Fn(&str) -> Vec<Arc<Object>>;
 impl Quota {
     #[must_use]
     pub fn read(quota: &Value) -> Self {
+        let hard = amounts(&quota["spec"]["hard"]);
         Self {
+            resources: hard
+                .keys()
+                .filter_map(|name| usage::resource(name))
+                .map(Into::into)
+                .collect(),
             name: quota["metadata"]["name"].as_str().unwrap_or_default().to_owned(),
-            hard: amounts(&quota["spec"]["hard"]),
+            hard,
             recorded: amounts(&quota["status"]["used"]),
             scopes: scope::read(&quota["spec"]),
         }
@@ -58,7 +66,7 @@ impl Quota {
         (self.scopes.is_empty()
             || usage::evaluator(resource)
                 .is_some_and(|evaluator| evaluator.matches_scope.is_some()))
-            && self.hard.keys().any(|name| usage::resource(name) == Some(resource))
+            && self.resources.contains(resource)
     }
 
     /// Returns the usage of one object that this quota counts.
@@ -77,9 +85,7 @@ impl Quota {
     pub fn compute_usage(&self, list: ListObjects<'_>) -> Amounts {
         let mut used: Amounts =
             self.hard.keys().map(|name| (name.clone(), Quantity::ZERO)).collect();
-        let resources: BTreeSet<&str> =
-            self.hard.keys().filter_map(|name| usage::resource(name)).collect();
-        for resource in resources.into_iter().filter(|resource| self.counts(resource)) {
+        for resource in self.resources.iter().filter(|resource| self.counts(resource)) {
             // Decode the objects only if their content matters.
             let evaluator = usage::evaluator(resource);
             let from_facet = evaluator

@@ -1,5 +1,6 @@
 //! Scheduling constraints that several crates check: `nodeSelector`, required node affinity, taints
 //! and host ports. Resource fit and scoring are in the scheduler.
+use model::object::facet::label;
 use serde_json::Value;
 
 /// The labels of a facet.
@@ -23,12 +24,6 @@ fn text<'a>(value: &'a Value, field: &str) -> &'a str {
 
 fn list<'a>(value: &'a Value, field: &str) -> &'a [Value] {
     value.get(field).and_then(Value::as_array).map_or(&[], Vec::as_slice)
-}
-
-/// The value of the label `key`.
-#[must_use]
-pub fn label<'a>(labels: &'a Labels, key: &str) -> Option<&'a str> {
-    labels.iter().find(|(name, _)| &**name == key).map(|(_, value)| &**value)
 }
 
 /// Evaluates one `{key, operator, values}` requirement of a label or node selector. A malformed one
@@ -109,9 +104,9 @@ pub fn tolerated(tolerations: &[Value], taint: &Taint) -> bool {
 /// A port that a pod takes on its node's own address.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct HostPort {
+    pub port: i64,
     pub protocol: String,
     pub address: String,
-    pub port: i64,
 }
 
 impl HostPort {
@@ -122,6 +117,17 @@ impl HostPort {
         self.port == other.port
             && self.protocol == other.protocol
             && (all(self) || all(other) || self.address == other.address)
+    }
+
+    /// Like `clashes` for each of the `sorted` ports, in logarithmic time.
+    #[must_use]
+    pub fn clashes_with_any(&self, sorted: &[Self]) -> bool {
+        ["", "0.0.0.0", &self.address].into_iter().any(|address| {
+            let wanted = (self.port, &*self.protocol, address);
+            let first = sorted
+                .partition_point(|other| (other.port, &*other.protocol, &*other.address) < wanted);
+            sorted.get(first).is_some_and(|other| self.clashes(other))
+        })
     }
 }
 
@@ -230,5 +236,18 @@ mod tests {
         assert!(port("", 80).clashes(&port("10.0.0.1", 80)));
         assert!(!port("10.0.0.2", 80).clashes(&port("10.0.0.1", 80)));
         assert!(!port("", 80).clashes(&port("", 81)));
+
+        let addresses = ["", "0.0.0.0", "0.0.0.1", "10.0.0.1"];
+        let all = [80, 81].map(|number| addresses.map(|address| port(address, number))).concat();
+        for subset in 0..1 << all.len() {
+            let chosen = (0..all.len()).filter(|at| subset >> at & 1 == 1);
+            let taken: Vec<HostPort> = chosen.map(|at| all[at].clone()).collect();
+            for one in &all {
+                assert_eq!(
+                    one.clashes_with_any(&taken),
+                    taken.iter().any(|other| one.clashes(other))
+                );
+            }
+        }
     }
 }

@@ -10,6 +10,7 @@ use model::decision::Decision;
 use model::object::Object;
 use model::object::key::Key;
 use model::watch_event::WatchEvent;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use store::context::Context;
 use store::view::View;
@@ -34,9 +35,10 @@ fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Result<Decision, Enco
     let Some(selectors) = selectors(&value) else { return Ok(Decision::idle()) };
     let selected = selectors.iter().flat_map(|selector| {
         let others = view.list(CLUSTER_ROLES, None).filter(|other| other.key != *key);
-        others.filter(|other| selector.matches(&other.facet)).map(|other| other.value())
+        others.filter(|other| selector.matches(&other.facet))
     });
-    let rules = union(selected);
+    let mut seen = BTreeSet::new();
+    let rules = union(selected.filter(|other| seen.insert(other.uid)).map(|other| other.value()));
     if ClusterRole::new(&value).rules().as_slice() == rules {
         return Ok(Decision::idle());
     }

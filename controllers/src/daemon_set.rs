@@ -21,7 +21,7 @@ use crate::framework::owner_references::{
 use crate::framework::pods::{PodSummary, from_template, generate_name};
 use crate::framework::quota::allowed_count;
 use crate::framework::writes::{begin_deletion, create, replace};
-use crate::framework::{events, failure_backoff, retry_rejected};
+use crate::framework::{events, failure_backoff, retry_rejected, selectors};
 use crate::limits::{ADMISSION_RETRY_MILLIS, BURST_DAEMONS, COMMAND_BYTES, QUOTA_RETRY_MILLIS};
 use api::event_recorder::KubernetesEvent;
 use api::selector::LabelSelector;
@@ -95,10 +95,7 @@ fn adopters<'a>(view: &'a View, revision: &'a Object) -> impl Iterator<Item = Ke
     let sets = view
         .list(DaemonSet::RESOURCE, Some(&revision.key.namespace))
         .filter(|_| adoptable(revision));
-    let selects = |set: &&Arc<Object>| {
-        labels::selector(DaemonSet::new(&set.value())).is_some_and(|it| it.matches(&revision.facet))
-    };
-    sets.filter(selects).map(|set| set.key.clone())
+    sets.filter(|set| selectors::selects(set, revision)).map(|set| set.key.clone())
 }
 
 /// Whether the pod is an orphan with labels, in a namespace that has a DaemonSet.
@@ -162,11 +159,9 @@ fn adopt_one(view: &View, pod: &Arc<Object>) -> Result<Decision, EncodeError> {
     let sets = view
         .list(DaemonSet::RESOURCE, Some(&pod.key.namespace))
         .filter(|set| set.facet.deleting.is_none());
-    let selects = |set: &&Arc<Object>| {
-        labels::selector(DaemonSet::new(&set.value()))
-            .is_some_and(|selector| selector.matches(&pod.facet))
-    };
-    let oldest = sets.filter(selects).min_by_key(|set| (set.created, set.key.clone()));
+    let oldest = sets
+        .filter(|set| selectors::selects(set, pod))
+        .min_by_key(|set| (set.created, set.key.clone()));
     let Some(set) = oldest.filter(|_| adoptable(pod)) else { return Ok(Decision::idle()) };
     let write = replace(pod, &with_owner(pod, owner(set)))?;
     Ok(Decision::one(write.into_iter().collect(), format!("adopted by {}", set.key.name)))

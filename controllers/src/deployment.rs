@@ -28,6 +28,7 @@ use model::watch_event::{EventType, WatchEvent};
 use rollout::{RolloutLimits, SetSize};
 use serde_json::Value;
 use status::{DeploymentCounts, NewReplicaSet, complete, put_status};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use store::context::Context;
 use store::view::View;
@@ -59,12 +60,8 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
 
 /// The Deployments that would adopt this ReplicaSet.
 fn adopters(view: &View, set: &Object) -> Vec<Key> {
-    let claims = |deployment: &&Arc<Object>| {
-        selectors::read(Deployment::new(&deployment.value()).spec().selector())
-            .is_some_and(|selector| selector.matches(&set.facet))
-    };
     view.list(Deployment::RESOURCE, Some(&set.key.namespace))
-        .filter(claims)
+        .filter(|deployment| selectors::selects(deployment, set))
         .map(|object| object.key.clone())
         .collect()
 }
@@ -249,8 +246,13 @@ impl DeploymentSync<'_> {
         let replicas = rollout::initial_replicas(self.limits, &others);
         ReplicaSet::FIELD.spec().replicas().set(&mut new, replicas);
         history::record_size(&mut new, self.limits.desired, self.limits.max_pods());
-        let revision =
-            self.sets.iter().map(|set| history::revision(set.replica_set())).max().unwrap_or(0) + 1;
+        let revision = self
+            .sets
+            .iter()
+            .map(|set| history::revision(set.replica_set()))
+            .max()
+            .unwrap_or(0)
+            .saturating_add(1);
         history::set_revision(&mut new, revision);
         history::set_revision_of_deployment(&mut self.value, revision);
         self.writes.push(create(ReplicaSet::RESOURCE, &new)?);
@@ -267,7 +269,7 @@ impl DeploymentSync<'_> {
             others.map(|(_, set)| history::revision(set.replica_set())).max().unwrap_or(0);
         let deployment = Deployment::new(&self.value);
         let newest = &mut self.sets[new].value;
-        let revision = history::revision(ReplicaSet::new(newest)).max(highest + 1);
+        let revision = history::revision(ReplicaSet::new(newest)).max(highest.saturating_add(1));
         history::copy_annotations(deployment, newest);
         history::set_revision(newest, revision);
         let wait = deployment.spec().min_ready_seconds().unwrap_or(0);
@@ -361,6 +363,7 @@ impl DeploymentSync<'_> {
             (0..).zip(&self.sets).filter(|(at, _)| Some(*at) != new).map(|(_, set)| set).collect();
         old.sort_by_key(|set| history::revision(set.replica_set()));
         let surplus = old.len().saturating_sub(limit.unwrap_or(REVISION_HISTORY));
+        let written: BTreeSet<Key> = self.writes.iter().map(|write| write.key.clone()).collect();
         for set in old.into_iter().take(surplus) {
             let (spec, status) = (set.replica_set().spec(), set.replica_set().status());
             let empty = spec.replicas().unwrap_or(0) == 0 && status.replicas().unwrap_or(0) == 0;
@@ -368,8 +371,7 @@ impl DeploymentSync<'_> {
             let observed = generation <= status.observed_generation().unwrap_or(0);
             // A command may write each key only once, so a later decision deletes a set that is
             // written now.
-            let written = self.writes.iter().any(|write| write.key == set.object.key);
-            if empty && observed && !written {
+            if empty && observed && !written.contains(&set.object.key) {
                 self.writes.extend(begin_deletion(&set.object, "", self.now)?);
             }
         }

@@ -5,15 +5,14 @@ use crate::framework::objects::EncodeError;
 use crate::framework::owner_references::{controlled, controller_key, controller_reference};
 use crate::framework::pods::generate_name;
 use crate::framework::selectors::of_labels;
-use crate::framework::service_endpoints::{hostname, live_ip, target, target_ref};
-use crate::framework::writes::{create, remove, replace};
+use crate::framework::service_endpoints::{TargetPorts, hostname, live_ip, ports_json, target_ref};
+use crate::framework::writes::{Writes, create, remove, replace};
 use crate::limits::SLICE_ENDPOINTS;
 use api::kinds::conditions::is_true;
 use api::kinds::core::pod::conditions::POD_READY;
 use api::typed::core_v1::{Node, Pod, Service};
 use api::typed::discovery_v1::{Endpoint, EndpointSlice};
-use api::typed::{FromJson, Map, ServiceType};
-use model::command::Write;
+use api::typed::{FromJson, List, Map, ServiceType};
 use model::decision::Decision;
 use model::injected_bugs::{Bug, injected};
 use model::object::Object;
@@ -76,107 +75,116 @@ fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Result<Decision, Enco
     let pods =
         view.list(Pod::RESOURCE, Some(&key.namespace)).filter(|pod| selector.matches(&pod.facet));
     // A named target port can differ between pods. Each set of port numbers has its own slices.
-    let mut groups: BTreeMap<String, (Vec<Value>, Vec<Value>)> = BTreeMap::new();
+    let targets = TargetPorts::of(service);
+    let mut groups: BTreeMap<_, Vec<Value>> = BTreeMap::new();
     for pod in pods {
         let pod = pod.value();
         if let Some(endpoint) = endpoint(view, service, Pod::new(&pod)) {
-            let ports = ports(service, Pod::new(&pod));
-            let signature = Value::from(ports.clone()).to_string();
-            groups.entry(signature).or_insert_with(|| (ports, Vec::new())).1.push(endpoint);
+            groups.entry(targets.resolve(Pod::new(&pod))).or_default().push(endpoint);
         }
     }
+
+    let mut sync = SliceSync::new(view, object, service);
     if groups.is_empty() {
         // A Service without endpoints has an empty slice, so readers can see that it was
         // reconciled.
-        groups.insert(String::new(), (Vec::new(), Vec::new()));
+        sync.reconcile(&[], Vec::new())?;
     }
-    let slices: Vec<&Arc<Object>> = controlled(view, EndpointSlice::RESOURCE, object)
-        .into_iter()
-        .filter(|slice| {
-            slice.facet.label(MANAGER_LABEL) == Some(MANAGER) && slice.facet.deleting.is_none()
-        })
-        .collect();
-    let writes = reconcile(view, object, service, groups, &slices)?;
+    for (numbers, endpoints) in groups {
+        if sync.writes.is_full() {
+            return Ok(Decision::one(sync.writes.list, ""));
+        }
+        let named = numbers.into_iter().flat_map(|(name, number)| targets.named(name, number));
+        let mut ports: Vec<Value> = targets.numbered().chain(named).collect();
+        ports.sort_by_cached_key(Value::to_string);
+        sync.reconcile(&ports, endpoints)?;
+    }
+    let mut writes = sync.writes.list;
+    writes.extend(sync.spare.into_values().flatten().map(remove));
     Ok(Decision::one(writes, ""))
 }
 
-/// Puts each group's endpoints into slices of at most `SLICE_ENDPOINTS`, changing as few slices as
-/// it can: an endpoint stays where it is.
-fn reconcile(
-    view: &View,
-    object: &Arc<Object>,
-    service: Service<'_>,
-    groups: BTreeMap<String, (Vec<Value>, Vec<Value>)>,
-    slices: &[&Arc<Object>],
-) -> Result<Vec<Write>, EncodeError> {
-    let mut writes = Vec::new();
-    let mut spare: Vec<&Arc<Object>> = slices.to_vec();
-    let mut count = 0;
-    for (ports, endpoints) in groups.into_values() {
+/// One decision about the slices of one Service.
+struct SliceSync<'a> {
+    view: &'a View,
+    object: &'a Object,
+    service: Service<'a>,
+    /// The slices that no group of endpoints has taken yet, by the JSON of their ports.
+    spare: BTreeMap<&'a [u8], Vec<&'a Object>>,
+    writes: Writes,
+    /// The number of generated names.
+    count: u64,
+}
+
+impl<'a> SliceSync<'a> {
+    fn new(view: &'a View, object: &'a Object, service: Service<'a>) -> Self {
+        let mut spare: BTreeMap<_, Vec<&Object>> = BTreeMap::new();
+        for slice in controlled(view, EndpointSlice::RESOURCE, object) {
+            if slice.facet.label(MANAGER_LABEL) == Some(MANAGER) && slice.facet.deleting.is_none() {
+                spare.entry(ports_json(slice)).or_default().push(slice);
+            }
+        }
+        Self { view, object, service, spare, writes: Writes::default(), count: 0 }
+    }
+
+    /// Puts endpoints with the same ports into slices of at most `SLICE_ENDPOINTS`, changing as few
+    /// slices as it can: an endpoint stays where it is. It stops when the command is full.
+    fn reconcile(&mut self, ports: &[Value], endpoints: Vec<Value>) -> Result<(), EncodeError> {
+        let (object, service) = (self.object, self.service);
         let mut left: BTreeMap<String, Value> = endpoints
             .into_iter()
             .map(|endpoint| (Endpoint::new(&endpoint).target_ref().uid().to_owned(), endpoint))
             .collect();
-        let (own, others) = spare
-            .into_iter()
-            .partition(|slice| EndpointSlice::new(&slice.value()).ports().as_slice() == ports);
-        spare = others;
-        let own: Vec<&Arc<Object>> = own;
-        let mut kept: Vec<(&Arc<Object>, Vec<Value>)> = Vec::new();
+        let own = self.spare.remove(Value::from(ports).to_string().as_bytes()).unwrap_or_default();
+        let mut kept: Vec<(&Object, Vec<Value>)> = Vec::new();
         for slice in own {
-            let contents = EndpointSlice::new(&slice.value())
-                .endpoints()
-                .iter()
-                .filter_map(|old| {
-                    let stale = injected(Bug::EndpointsNotRemoved).then(|| old.json().clone());
-                    left.remove(old.target_ref().uid()).or(stale)
-                })
-                .collect();
-            kept.push((slice, contents));
+            let old = EndpointSlice::FIELD.endpoints().decode(slice);
+            let contents = List::<Endpoint<'_>>::from_json(&old).iter().filter_map(|old| {
+                let stale = injected(Bug::EndpointsNotRemoved).then(|| old.json().clone());
+                left.remove(old.target_ref().uid()).or(stale)
+            });
+            kept.push((slice, contents.collect()));
         }
         let mut new = left.into_values();
         for (_, contents) in &mut kept {
             let capacity = SLICE_ENDPOINTS.saturating_sub(contents.len());
             contents.extend(new.by_ref().take(capacity));
         }
+
         let all_empty = kept.iter().all(|(_, contents)| contents.is_empty());
         for (at, (slice, contents)) in kept.iter().enumerate() {
+            if self.writes.is_full() {
+                return Ok(());
+            }
             // Delete empty slices, but keep one if all are empty.
             if contents.is_empty() && !(all_empty && at == 0) {
-                writes.push(remove(slice));
+                self.writes.put(Some(remove(slice)));
             } else {
                 let (name, old) = (&slice.key.name, slice.value());
                 let old = Some(EndpointSlice::new(&old));
-                let new = slice_value(object, service, name, &ports, contents, old);
-                writes.extend(replace(slice, &new)?);
+                let new = slice_value(object, service, name, ports, contents, old);
+                self.writes.put(replace(slice, &new)?);
             }
         }
-        loop {
+
+        let mut has_slice = !kept.is_empty();
+        while (new.len() > 0 || !has_slice) && !self.writes.is_full() {
             let contents: Vec<Value> = new.by_ref().take(SLICE_ENDPOINTS).collect();
-            if contents.is_empty() && !kept.is_empty() {
-                break;
-            }
             let prefix = format!("{}-", object.key.name);
             let name = generate_name(
-                view,
+                self.view,
                 EndpointSlice::RESOURCE,
                 &object.key.namespace,
                 &prefix,
                 object.uid,
-                &mut count,
+                &mut self.count,
             );
-            let more = !contents.is_empty();
-            writes.push(create(
-                EndpointSlice::RESOURCE,
-                &slice_value(object, service, &name, &ports, &contents, None),
-            )?);
-            if !more || new.len() == 0 {
-                break;
-            }
+            let slice = slice_value(object, service, &name, ports, &contents, None);
+            self.writes.put(Some(create(EndpointSlice::RESOURCE, &slice)?));
+            has_slice = true;
         }
+        Ok(())
     }
-    writes.extend(spare.into_iter().map(|slice| remove(slice)));
-    Ok(writes)
 }
 
 fn slice_value(
@@ -230,12 +238,4 @@ fn endpoint(view: &View, service: Service<'_>, pod: Pod<'_>) -> Option<Value> {
     Endpoint::FIELD.zone().set_or_remove(&mut endpoint, zone);
     Endpoint::FIELD.hostname().set_or_remove(&mut endpoint, hostname(service, pod));
     Some(endpoint)
-}
-
-/// Resolves the Service's target ports for this pod, omitting named ports that the pod lacks.
-fn ports(service: Service<'_>, pod: Pod<'_>) -> Vec<Value> {
-    let mut ports: Vec<Value> =
-        service.spec().ports().iter().filter_map(|port| target(port, pod)).collect();
-    ports.sort_by_cached_key(Value::to_string);
-    ports
 }

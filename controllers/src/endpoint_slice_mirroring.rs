@@ -6,19 +6,19 @@ use crate::framework::fields;
 use crate::framework::objects::EncodeError;
 use crate::framework::owner_references::{controlled, controller_key, controller_reference};
 use crate::framework::pods::generate_name;
-use crate::framework::writes::{create, remove, replace};
+use crate::framework::service_endpoints::ports_json;
+use crate::framework::writes::{Writes, create, remove, replace};
 use crate::limits::ENDPOINTS_ADDRESSES;
-use api::typed::AddressType;
 use api::typed::core_v1::{EndpointAddress, EndpointPort, Endpoints, Service};
 use api::typed::discovery_v1::EndpointSlice;
+use api::typed::{AddressType, FromJson};
 use core::net::IpAddr;
 use model::decision::Decision;
 use model::object::Object;
 use model::object::key::Key;
 use model::watch_event::WatchEvent;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::collections::{BTreeMap, VecDeque};
 use store::context::Context;
 use store::view::View;
 
@@ -60,31 +60,30 @@ fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Result<Decision, Enco
     };
     let value = object.value();
     let source = Endpoints::new(&value);
-    let mut spare: Vec<&Arc<Object>> = controlled(view, EndpointSlice::RESOURCE, object)
-        .into_iter()
-        .filter(|slice| {
-            slice.facet.label(MANAGER_LABEL) == Some(MANAGER) && slice.facet.deleting.is_none()
-        })
-        .collect();
-    let (mut writes, mut count) = (Vec::new(), 0);
+    let mut spare: BTreeMap<_, VecDeque<&Object>> = BTreeMap::new();
+    for slice in controlled(view, EndpointSlice::RESOURCE, object) {
+        if slice.facet.label(MANAGER_LABEL) == Some(MANAGER) && slice.facet.deleting.is_none() {
+            let family = AddressType::from_json(&EndpointSlice::FIELD.address_type().decode(slice));
+            spare.entry((family, ports_json(slice).to_vec())).or_default().push_back(slice);
+        }
+    }
+    let (mut writes, mut count) = (Writes::default(), 0);
     let wanted = if is_mirrored(view, object, source) { groups(source) } else { BTreeMap::new() };
-    for ((family, _), (ports, endpoints)) in wanted {
-        let same = |slice: &&Arc<Object>| {
-            let slice = slice.value();
-            let slice = EndpointSlice::new(&slice);
-            slice.address_type() == family && slice.ports().as_slice() == ports
-        };
+    for (group, (ports, endpoints)) in wanted {
+        if writes.is_full() {
+            return Ok(Decision::one(writes.list, ""));
+        }
+        let family = group.0;
         let make = |name: &str, generation: i64| {
             slice(object, source, name, family, (&ports, &endpoints), generation)
         };
-        match spare.iter().position(same) {
-            Some(found) => {
-                let known = spare.remove(found);
+        match spare.get_mut(&group).and_then(VecDeque::pop_front) {
+            Some(known) => {
                 let old = known.value();
                 let old = EndpointSlice::new(&old);
                 let changed = old.endpoints().as_slice() != endpoints;
                 let generation = old.metadata().generation().unwrap_or(1) + i64::from(changed);
-                writes.extend(replace(known, &make(&known.key.name, generation))?);
+                writes.put(replace(known, &make(&known.key.name, generation))?);
             }
             None => {
                 let prefix = format!("{}-", key.name);
@@ -96,11 +95,12 @@ fn decide(Context { view, .. }: Context<'_>, key: &Key) -> Result<Decision, Enco
                     object.uid,
                     &mut count,
                 );
-                writes.push(create(EndpointSlice::RESOURCE, &make(&name, 1))?);
+                writes.put(Some(create(EndpointSlice::RESOURCE, &make(&name, 1))?));
             }
         }
     }
-    writes.extend(spare.into_iter().map(|slice| remove(slice)));
+    let mut writes = writes.list;
+    writes.extend(spare.into_values().flatten().map(remove));
     Ok(Decision::one(writes, ""))
 }
 
@@ -111,29 +111,27 @@ fn is_mirrored(view: &View, object: &Object, source: Endpoints<'_>) -> bool {
         && source.metadata().annotations().get(LEADER).is_none()
 }
 
-type Groups = BTreeMap<(AddressType, String), (Vec<Value>, Vec<Value>)>;
+type Groups = BTreeMap<(AddressType, Vec<u8>), (Vec<Value>, Vec<Value>)>;
 
 /// The addresses by family and ports.
 fn groups(source: Endpoints<'_>) -> Groups {
     let mut groups = Groups::new();
     for subset in source.subsets() {
         let ports: Vec<Value> = subset.ports().iter().map(port).collect();
-        let signature = Value::from(ports.clone()).to_string();
-        let mut capacity = ENDPOINTS_ADDRESSES;
-        for (addresses, ready) in
-            [(subset.addresses(), true), (subset.not_ready_addresses(), false)]
-        {
-            for address in addresses {
-                let Ok(ip) = address.ip().parse::<IpAddr>() else { continue };
-                if capacity == 0 {
-                    break;
-                }
-                capacity -= 1;
-                let family = if ip.is_ipv6() { AddressType::IPv6 } else { AddressType::IPv4 };
-                let group = groups
-                    .entry((family, signature.clone()))
-                    .or_insert_with(|| (ports.clone(), Vec::new()));
-                group.1.push(endpoint(address, ip, ready));
+        let (mut v4, mut v6) = (Vec::new(), Vec::new());
+        let ready = subset.addresses().iter().map(|address| (address, true));
+        let not_ready = subset.not_ready_addresses().iter().map(|address| (address, false));
+        let valid = ready.chain(not_ready).filter_map(|(address, ready)| {
+            Some((address, address.ip().parse::<IpAddr>().ok()?, ready))
+        });
+        for (address, ip, ready) in valid.take(ENDPOINTS_ADDRESSES) {
+            let family = if ip.is_ipv6() { &mut v6 } else { &mut v4 };
+            family.push(endpoint(address, ip, ready));
+        }
+        for (family, endpoints) in [(AddressType::IPv4, v4), (AddressType::IPv6, v6)] {
+            if !endpoints.is_empty() {
+                let group = groups.entry((family, Value::from(&*ports).to_string().into_bytes()));
+                group.or_insert_with(|| (ports.clone(), Vec::new())).1.extend(endpoints);
             }
         }
     }

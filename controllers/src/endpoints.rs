@@ -4,9 +4,9 @@ use crate::framework::controller::Controller;
 use crate::framework::objects::EncodeError;
 use crate::framework::owner_references::controller_key;
 use crate::framework::selectors::of_labels;
-use crate::framework::service_endpoints::{hostname, live_ip, target, target_ref};
+use crate::framework::service_endpoints::{TargetPorts, hostname, live_ip, target_ref};
 use crate::framework::writes::{create, remove, replace};
-use crate::limits::ENDPOINTS_ADDRESSES;
+use crate::limits::{ENDPOINTS_ADDRESSES, ENDPOINTS_PORTS};
 use api::kinds::conditions::{find, is_true};
 use api::kinds::core::pod::conditions::POD_READY;
 use api::typed::ServiceType;
@@ -101,8 +101,7 @@ fn reconcile(
     service: Service<'_>,
     pods: &[Pod<'_>],
 ) -> Result<Option<Write>, EncodeError> {
-    let mut subsets = subsets(service, pods);
-    let over = truncate(&mut subsets);
+    let (subsets, over) = subsets(service, pods);
     let labels = labels(service);
     let stored = known.map(|known| known.value());
     let old = stored.as_ref().map(Endpoints::new);
@@ -171,56 +170,70 @@ fn triggered<'a>(
     times.filter(|time| *time > previous).max()
 }
 
-/// An address and whether it is ready, by address and uid of its pod.
-type Addresses = BTreeMap<(String, String), (Value, bool)>;
-
-/// Groups the pods' addresses by their common ports.
-fn subsets(service: Service<'_>, pods: &[Pod<'_>]) -> Vec<Value> {
+/// Groups the pods' addresses by their common ports. It keeps at most `ENDPOINTS_ADDRESSES`
+/// addresses, ready ones first, and also returns whether it left out any.
+fn subsets(service: Service<'_>, pods: &[Pod<'_>]) -> (Vec<Value>, bool) {
     let publish = service.spec().publish_not_ready_addresses();
-    let mut by_port: BTreeMap<String, (Option<Value>, Addresses)> = BTreeMap::new();
-    for &pod in pods {
-        let Some(address) = address(service, pod, publish) else { continue };
-        let ready = publish || is_true(pod.json(), POD_READY);
-        let name = (pod.status().pod_ip().to_owned(), pod.metadata().uid().to_owned());
-        let wanted = service.spec().ports();
-        let mut ports: Vec<Option<Value>> =
-            wanted.iter().filter_map(|port| target(port, pod)).map(Some).collect();
-        if wanted.is_empty() && service.spec().cluster_ip() == "None" {
-            ports.push(None);
-        }
-        for mut port in ports {
-            if let Some(port) = &mut port
-                && EndpointPort::new(port).name().is_empty()
-            {
-                EndpointPort::FIELD.name().remove(port);
-            }
-            let signature = port
-                .as_ref()
-                .map(|port| format!("{} {port}", EndpointPort::new(port).name()))
-                .unwrap_or_default();
-            let group = by_port.entry(signature).or_insert_with(|| (port, Addresses::new()));
-            group.1.insert(name.clone(), (address.clone(), ready));
+    let mut listed: Vec<(Pod<'_>, Value)> =
+        pods.iter().filter_map(|&pod| Some((pod, address(service, pod, publish)?))).collect();
+    listed.sort_by_key(|(pod, _)| (pod.status().pod_ip(), pod.metadata().uid()));
+    let is_ready: Vec<bool> =
+        listed.iter().map(|(pod, _)| publish || is_true(pod.json(), POD_READY)).collect();
+
+    // Ports with the same pods share a subset. A pod is its position in `listed`.
+    let targets = TargetPorts::of(service);
+    let mut by_target: BTreeMap<_, Vec<usize>> = BTreeMap::new();
+    for (at, (pod, _)) in listed.iter().enumerate() {
+        for target in targets.resolve(*pod) {
+            by_target.entry(target).or_default().push(at);
         }
     }
-    // Ports with the same addresses share a subset.
-    let mut groups: BTreeMap<Vec<(String, String)>, (Vec<Value>, Addresses)> = BTreeMap::new();
-    for (port, addresses) in by_port.into_values() {
-        let names = addresses.keys().cloned().collect();
-        groups.entry(names).or_insert_with(|| (Vec::new(), addresses)).0.extend(port);
+    let mut groups: BTreeMap<Vec<usize>, Vec<_>> = BTreeMap::new();
+    for (target, members) in by_target {
+        groups.entry(members).or_default().push(target);
     }
-    groups.into_values().map(|(ports, addresses)| subset(ports, addresses)).collect()
+    let needs_no_port = service.spec().ports().is_empty() && service.spec().cluster_ip() == "None";
+    if needs_no_port || targets.numbered().next().is_some() {
+        groups.entry((0..listed.len()).collect()).or_default();
+    }
+
+    let mut subsets = vec![json!({}); groups.len()];
+    let mut capacity = ENDPOINTS_ADDRESSES;
+    let fields = EndpointSubset::FIELD;
+    for (field, ready) in [(fields.addresses(), true), (fields.not_ready_addresses(), false)] {
+        for (subset, members) in subsets.iter_mut().zip(groups.keys()) {
+            let kept = members.iter().filter(|at| is_ready[**at] == ready).take(capacity);
+            let addresses: Vec<Value> = kept.map(|at| listed[*at].1.clone()).collect();
+            capacity -= addresses.len();
+            field.set_items(subset, addresses);
+        }
+    }
+    let over = groups.keys().map(Vec::len).sum::<usize>() > ENDPOINTS_ADDRESSES;
+
+    let is_used = |subset: &Value| *subset != json!({});
+    let mut capacity = ENDPOINTS_PORTS;
+    let used = subsets.iter_mut().zip(groups).filter(|(subset, _)| is_used(subset));
+    for (subset, (members, named)) in used {
+        let numbered = (members.len() == listed.len()).then(|| targets.numbered());
+        let named = named.into_iter().flat_map(|(name, number)| targets.named(name, number));
+        let ports = sorted_ports(numbered.into_iter().flatten().chain(named).take(capacity));
+        capacity -= ports.len();
+        fields.ports().set_items(subset, ports);
+    }
+    subsets.retain(is_used);
+    (subsets, over)
 }
 
-fn subset(ports: Vec<Value>, addresses: Addresses) -> Value {
-    let with_readiness = |wanted: bool| {
-        let matching = addresses.values().filter(|(_, ready)| *ready == wanted);
-        matching.map(|(address, _)| address.clone()).collect()
-    };
-    let mut subset = json!({});
-    EndpointSubset::FIELD.addresses().set_items(&mut subset, with_readiness(true));
-    EndpointSubset::FIELD.not_ready_addresses().set_items(&mut subset, with_readiness(false));
-    EndpointSubset::FIELD.ports().set_items(&mut subset, ports);
-    subset
+/// Sorts ports by name. Unlike in a slice, an empty name is omitted.
+fn sorted_ports(ports: impl Iterator<Item = Value>) -> Vec<Value> {
+    let mut ports: Vec<Value> = ports.collect();
+    for port in &mut ports {
+        if EndpointPort::new(port).name().is_empty() {
+            EndpointPort::FIELD.name().remove(port);
+        }
+    }
+    ports.sort_by_cached_key(|port| EndpointPort::new(port).name().to_owned());
+    ports
 }
 
 /// Returns the pod's address. Returns `None` if it has no IP, has finished, or is terminating and
@@ -234,29 +247,4 @@ fn address(service: Service<'_>, pod: Pod<'_>, publish: bool) -> Option<Value> {
         json!({"ip": ip, "nodeName": pod.spec().node_name(), "targetRef": target_ref(pod)});
     EndpointAddress::FIELD.hostname().set_or_remove(&mut address, hostname(service, pod));
     Some(address)
-}
-
-/// Keeps at most `ENDPOINTS_ADDRESSES` addresses, ready ones first. Returns whether any was
-/// removed.
-fn truncate(subsets: &mut Vec<Value>) -> bool {
-    let mut capacity = ENDPOINTS_ADDRESSES;
-    let mut over = false;
-    for field in [EndpointSubset::FIELD.addresses(), EndpointSubset::FIELD.not_ready_addresses()] {
-        for subset in subsets.iter_mut() {
-            let Some(addresses) = field.json_mut(subset).and_then(Value::as_array_mut) else {
-                continue;
-            };
-            over |= addresses.len() > capacity;
-            addresses.truncate(capacity);
-            capacity -= addresses.len();
-            if addresses.is_empty() {
-                field.remove(subset);
-            }
-        }
-    }
-    subsets.retain(|subset| {
-        let subset = EndpointSubset::new(subset);
-        !subset.addresses().is_empty() || !subset.not_ready_addresses().is_empty()
-    });
-    over
 }

@@ -9,7 +9,7 @@ use crate::framework::objects::{EncodeError, or_warning};
 use crate::framework::owner_lookup::{self, OwnerLookup};
 use crate::framework::owner_references::without_owners;
 use crate::framework::writes::{batch, begin_deletion, drop_finalizer, has_finalizer, replace};
-use crate::limits::SWEEP_COMMANDS;
+use crate::limits::{OWNER_SEARCHES_MAX, SWEEP_COMMANDS};
 use api::event_recorder::KubernetesEvent;
 use api::typed::meta_v1::OwnerReference;
 use api::typed::{AnyObject, FromJson, List};
@@ -21,6 +21,7 @@ use model::object::key::Key;
 use model::revision::Millis;
 use model::watch_event::{EventType, WatchEvent};
 use serde_json::Value;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use store::context::Context;
 use store::view::View;
@@ -127,9 +128,10 @@ fn collect_dependent(
     now: Millis,
 ) -> Result<Decision, EncodeError> {
     let references = AnyObject::FIELD.metadata().owner_references().decode(object);
-    let (mut live, mut deleted, mut waiting, mut events) = (0, Vec::new(), Vec::new(), Vec::new());
+    let (mut live, mut deleted, mut waiting) = (0, BTreeSet::new(), BTreeSet::new());
+    let mut events = None;
     for reference in List::<OwnerReference<'_>>::from_json(&references) {
-        let uid = reference.uid().to_owned();
+        let uid = reference.uid();
         match owner_lookup::find(view, &object.key.namespace, reference) {
             OwnerLookup::Unknown => return Ok(Decision::idle()),
             OwnerLookup::Invalid => {
@@ -140,20 +142,23 @@ fn collect_dependent(
                 ));
             }
             OwnerLookup::NotFound => {
-                if owner_lookup::anywhere(view, reference) {
-                    events.extend(invalid_namespace(view, &object.value(), reference, now));
+                if deleted.insert(uid)
+                    && deleted.len() <= OWNER_SEARCHES_MAX
+                    && events.is_none()
+                    && owner_lookup::anywhere(view, reference)
+                {
+                    events = invalid_namespace(view, &object.value(), reference, now);
                 }
-                deleted.push(uid);
             }
             OwnerLookup::Found(owner)
                 if owner.facet.deleting.is_some() && has_finalizer(owner, FOREGROUND) =>
             {
-                waiting.push(uid)
+                waiting.insert(uid);
             }
             OwnerLookup::Found(owner)
                 if injected(Bug::NewOwnerIgnored) && owner.created.0 + 1_000 > now.0 =>
             {
-                deleted.push(uid)
+                deleted.insert(uid);
             }
             OwnerLookup::Found(_) => live += 1,
         }
@@ -162,9 +167,7 @@ fn collect_dependent(
         if deleted.is_empty() && waiting.is_empty() {
             return Ok(Decision::idle());
         }
-        let left = without_owners(object, |uid| {
-            deleted.iter().chain(&waiting).any(|deleted| deleted == uid)
-        });
+        let left = without_owners(object, |uid| deleted.contains(uid) || waiting.contains(uid));
         return Ok(Decision::one(
             replace(object, &left)?.into_iter().chain(events).collect(),
             "some owners were deleted",

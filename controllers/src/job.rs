@@ -121,7 +121,7 @@ fn adopt(view: &View, pod: &Arc<Object>) -> Result<Decision, EncodeError> {
     let jobs = view
         .list(Job::RESOURCE, Some(&pod.key.namespace))
         .filter(|job| job.facet.deleting.is_none());
-    let selects = |job: &&Arc<Object>| decide::would_adopt(Job::new(&job.value()), pod);
+    let selects = |job: &&Arc<Object>| decide::would_adopt(job, pod);
     let Some(job) = jobs.filter(selects).min_by_key(|job| (job.created, job.key.clone())) else {
         return Ok(Decision::idle());
     };

@@ -24,14 +24,24 @@ pub const SWEEP_WRITES: usize = 64;
 /// The size at which a command takes no more writes. It can exceed this by one object; a log entry
 /// may be several times larger.
 pub const COMMAND_BYTES: usize = 4 * 1024 * 1024;
+/// The size and the writes at which any command is cut off. The rest of a log entry's limits is
+/// left for quota charges and released allocations.
+pub const COMMAND_BYTES_MAX: usize = model::limits::ENTRY_BYTES_MAX / 4 * 3;
+pub const COMMAND_WRITES_MAX: usize = model::limits::COMMAND_WRITES_MAX / 2;
+/// Finalizers that the condition of a terminating namespace names.
+pub const NAMED_FINALIZERS_MAX: usize = 64;
 /// Commands in one decision of a sweep.
 pub const SWEEP_COMMANDS: usize = 32;
 /// Namespaces searched for a missing owner, for the Event `OwnerRefInvalidNamespace`.
 pub const OWNER_NAMESPACES: usize = 1_000;
+/// Missing owners of one object that are searched for in this way.
+pub const OWNER_SEARCHES_MAX: usize = 4;
 /// Endpoints in one EndpointSlice (KEP-752's default).
 pub const SLICE_ENDPOINTS: usize = 100;
 /// Addresses in one Endpoints object, as in Kubernetes; the rest is left out.
 pub const ENDPOINTS_ADDRESSES: usize = 1_000;
+/// Ports of one Endpoints object, beyond which it cannot be stored: each takes at least 28 bytes.
+pub const ENDPOINTS_PORTS: usize = model::limits::OBJECT_BYTES_MAX / 28;
 /// Milliseconds a Kubernetes Event is kept after it last happened (Kubernetes' `--event-ttl`).
 pub const EVENT_KEPT_MILLIS: u64 = 60 * 60 * 1_000;
 /// Milliseconds between two sweeps of Kubernetes Events, so that they are deleted in batches.

@@ -3,10 +3,10 @@
 use crate::framework::controller::Controller;
 use crate::framework::objects::{EncodeError, or_warning};
 use crate::framework::writes::{batch, begin_deletion, remove, replace};
-use crate::limits::{MISSING_NAMESPACE_MILLIS, SWEEP_COMMANDS};
+use crate::limits::{MISSING_NAMESPACE_MILLIS, NAMED_FINALIZERS_MAX, SWEEP_COMMANDS};
 use api::kinds::conditions::{StatusCondition, put};
-use api::typed::AnyObject;
 use api::typed::core_v1::{Namespace, Pod};
+use api::typed::{AnyObject, FromJson, List};
 use model::decision::Decision;
 use model::injected_bugs::{Bug, injected};
 use model::object::Object;
@@ -87,7 +87,7 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Result<Decision,
     let mut value = object.value();
     set_conditions(view, &mut value, name, &left, now);
     let mut decision = Decision::default();
-    decision.push(replace(object, &value)?.into_iter().collect(), "");
+    decision.push(or_warning(view, now, replace(object, &value)).into_iter().collect(), "");
     // Delete pods first, because the objects that they use must outlive them.
     let pods = view.count(Pod::RESOURCE, Some(name)) > 0;
     let resources = left
@@ -162,10 +162,10 @@ fn set_conditions(
     let content = left.iter().flat_map(|(resource, _)| view.list(resource, Some(name)));
     let mut names = BTreeSet::new();
     for object in content.filter(|object| object.facet.finalizers) {
-        let value = object.value();
-        names.extend(AnyObject::new(&value).metadata().finalizers().iter().map(str::to_owned));
+        let finalizers = AnyObject::FIELD.metadata().finalizers().decode(object);
+        names.extend(List::<&str>::from_json(&finalizers).iter().map(str::to_owned));
     }
-    let names = Vec::from_iter(names);
+    let names: Vec<String> = names.into_iter().take(NAMED_FINALIZERS_MAX).collect();
     let message =
         format!("Some content in the namespace has finalizers remaining: {}", names.join(", "));
     let finalizers = match names.is_empty() {

@@ -20,6 +20,7 @@ use model::object::key::Key;
 use model::revision::Millis;
 use model::watch_event::{EventType, WatchEvent};
 use serde_json::{Value, json};
+use std::cell::LazyCell;
 use std::sync::Arc;
 use store::context::Context;
 use store::view::View;
@@ -93,6 +94,7 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
     let taints = Node::new(&node).spec().taints();
     let execute: Vec<Taint<'_>> =
         taints.iter().filter(|taint| taint.effect() == NoExecute).collect();
+    let may_evict = LazyCell::new(|| may_evict(view, &execute));
     for pod in view.list_by_field(Pod::RESOURCE, "spec.nodeName", &object.key.name) {
         let phase = PodPhase::parse(pod.facet.field("status.phase").unwrap_or_default());
         if pod.facet.deleting.is_some() || phase.is_terminal() {
@@ -103,9 +105,7 @@ fn decide(Context { view, now, .. }: Context<'_>, key: &Key) -> Decision {
         }
         let value = pod.value();
         match eviction_time(Pod::new(&value), &execute) {
-            Some(due) if due <= now && may_evict(view, &execute) => {
-                evict(view, pod, &value, now, &mut decision)
-            }
+            Some(due) if due <= now && *may_evict => evict(view, pod, &value, now, &mut decision),
             due => {
                 if let Some(due) = due {
                     let paused = Millis(now.0.saturating_add(PAUSED_EVICTION_MILLIS));

@@ -9,21 +9,19 @@ use crate::framework::owner_references::{
 };
 use crate::framework::pods::{PodSummary, Prototype, from_template, generate_name};
 use crate::framework::quota::allowed_count;
-use crate::framework::writes::{begin_deletion, replace};
+use crate::framework::writes::{Writes, begin_deletion, replace};
 use crate::framework::{binds, events, failure_backoff, retry_rejected, selectors};
-use crate::limits::{BURST_PODS, COMMAND_BYTES};
+use crate::limits::BURST_PODS;
 use api::event_recorder::KubernetesEvent;
 use api::kinds::conditions::{self, StatusCondition, put};
 use api::selector::LabelSelector;
-use api::typed::PodPhase;
 use api::typed::apps_v1::ReplicaSet;
 use api::typed::core_v1::{Pod, PodTemplateSpec, ReplicationController};
-use model::command::Write;
+use api::typed::{FromJson, Map, PodPhase};
 use model::decision::Decision;
 use model::injected_bugs::{Bug, injected};
 use model::object::Object;
 use model::object::key::Key;
-use model::record::write_size;
 use model::revision::Millis;
 use model::watch_event::{EventType, WatchEvent};
 use serde_json::{Value, json};
@@ -39,7 +37,7 @@ struct SetKind {
     api_version: &'static str,
     /// The source component of Events.
     component: &'static str,
-    selector: fn(&Value) -> Option<LabelSelector>,
+    selector: fn(&Object) -> Option<LabelSelector>,
 }
 
 static REPLICA_SETS: SetKind = SetKind {
@@ -47,7 +45,7 @@ static REPLICA_SETS: SetKind = SetKind {
     kind: ReplicaSet::KIND,
     api_version: ReplicaSet::API_VERSION,
     component: "replicaset-controller",
-    selector: |set| selectors::read(ReplicaSet::new(set).spec().selector()),
+    selector: selectors::of_workload,
 };
 
 static REPLICATION_CONTROLLERS: SetKind = SetKind {
@@ -55,7 +53,10 @@ static REPLICATION_CONTROLLERS: SetKind = SetKind {
     kind: ReplicationController::KIND,
     api_version: ReplicationController::API_VERSION,
     component: "replication-controller",
-    selector: |set| selectors::of_labels(ReplicationController::new(set).spec().selector()),
+    selector: |set| {
+        let labels = ReplicationController::FIELD.spec().selector().decode(set);
+        selectors::of_labels(Map::from_json(&labels))
+    },
 };
 
 /// The condition of a set whose pods were rejected.
@@ -130,7 +131,7 @@ impl SetKind {
             return self.adopt_one(view, object);
         }
         let value = object.value();
-        let Some(selector) = (self.selector)(&value) else { return Ok(Decision::idle()) };
+        let Some(selector) = (self.selector)(object) else { return Ok(Decision::idle()) };
         ReplicaSetSync {
             sets: self,
             view,
@@ -138,8 +139,7 @@ impl SetKind {
             value,
             selector,
             now,
-            writes: Vec::new(),
-            bytes: 0,
+            writes: Writes::default(),
             rejection: None,
         }
         .decide()
@@ -154,7 +154,7 @@ impl SetKind {
             .list(self.resource, Some(&pod.key.namespace))
             .filter(|set| set.facet.deleting.is_none());
         let selects = |set: &&Arc<Object>| {
-            (self.selector)(&set.value()).is_some_and(|selector| selector.matches(&pod.facet))
+            (self.selector)(set).is_some_and(|selector| selector.matches(&pod.facet))
         };
         let Some(set) = sets.filter(selects).min_by_key(|set| (set.created, set.key.clone()))
         else {
@@ -172,7 +172,8 @@ impl SetKind {
 
 /// Whether the set has the condition `ReplicaFailure`.
 fn failed(set: &Arc<Object>) -> bool {
-    conditions::is_true(&set.value(), FAILED)
+    set.mentions(&ReplicaSet::FIELD.status().conditions(), FAILED)
+        && conditions::is_true(&set.value(), FAILED)
 }
 
 /// One decision about one set.
@@ -183,9 +184,7 @@ struct ReplicaSetSync<'a> {
     value: Value,
     selector: LabelSelector,
     now: Millis,
-    writes: Vec<Write>,
-    /// About how many bytes `writes` take.
-    bytes: usize,
+    writes: Writes,
     /// The message with which admission or a quota rejected a pod.
     rejection: Option<String>,
 }
@@ -196,18 +195,6 @@ impl ReplicaSetSync<'_> {
         ReplicaSet::new(&self.value)
     }
 
-    fn put(&mut self, write: Option<Write>) {
-        if let Some(write) = write {
-            self.bytes += write_size(&write);
-            self.writes.push(write);
-        }
-    }
-
-    /// Whether the command has reached its size limit. The next decision does the rest.
-    fn is_full(&self) -> bool {
-        self.bytes >= COMMAND_BYTES || self.writes.len() >= 2 * BURST_PODS
-    }
-
     fn decide(mut self) -> Result<Decision, EncodeError> {
         let mut pods = Vec::new();
         for pod in controlled(self.view, Pod::RESOURCE, self.object) {
@@ -215,18 +202,18 @@ impl ReplicaSetSync<'_> {
                 pods.push(PodSummary::read(pod));
             } else if pod.facet.deleting.is_none() {
                 let uid = self.object.uid.to_string();
-                self.put(replace(pod, &without_owners(pod, |owner| owner == uid))?);
+                self.writes.put(replace(pod, &without_owners(pod, |owner| owner == uid))?);
             }
-            if self.is_full() {
-                return Ok(Decision::one(self.writes, "release a batch of pods"));
+            if self.writes.is_full() {
+                return Ok(Decision::one(self.writes.list, "release a batch of pods"));
             }
         }
         let deleting = self.object.facet.deleting.is_some();
         if !deleting && self.set().status().observed_generation().is_none() {
             self.adopt(&mut pods)?;
-            if self.is_full() {
+            if self.writes.is_full() {
                 // Write no status yet: `observedGeneration` would end the initial adoption.
-                return Ok(Decision::one(self.writes, "adopt a batch of pods"));
+                return Ok(Decision::one(self.writes.list, "adopt a batch of pods"));
             }
         }
         let counts = |pod: &PodSummary| {
@@ -260,7 +247,7 @@ impl ReplicaSetSync<'_> {
             active.retain(|pod| !deleted.contains(&*pod.object.key.name));
         }
         let wake_at = self.update_status(&active)?.into_iter().chain(retry_at).min();
-        Ok(Decision { wake_at, ..Decision::one(self.writes, note) })
+        Ok(Decision { wake_at, ..Decision::one(self.writes.list, note) })
     }
 
     /// Adopts all matching orphans for a new set. Later orphans are adopted under their own keys.
@@ -268,10 +255,10 @@ impl ReplicaSetSync<'_> {
         for pod in orphans(self.view, Pod::RESOURCE, &self.object.key.namespace, &self.selector) {
             let seen = PodSummary::read(pod);
             if !seen.finished() {
-                self.put(replace(pod, &with_owner(pod, self.sets.owner(self.object)))?);
+                self.writes.put(replace(pod, &with_owner(pod, self.sets.owner(self.object)))?);
                 pods.push(seen);
             }
-            if self.is_full() {
+            if self.writes.is_full() {
                 return Ok(());
             }
         }
@@ -324,9 +311,9 @@ impl ReplicaSetSync<'_> {
         };
         let mut names = Vec::with_capacity(count);
         for name in unique.take(count) {
-            self.put(prototype.replica(&name));
+            self.writes.put(prototype.replica(&name));
             names.push(name);
-            if self.bytes >= COMMAND_BYTES {
+            if self.writes.is_full() {
                 break;
             }
         }
@@ -361,7 +348,7 @@ impl ReplicaSetSync<'_> {
                 reason: "FailedCreate",
                 message: &message,
             };
-            self.writes.extend(events::write(self.view, &self.value, report, self.now));
+            self.writes.put(events::write(self.view, &self.value, report, self.now));
         }
     }
 
@@ -373,9 +360,9 @@ impl ReplicaSetSync<'_> {
     ) -> Result<BTreeSet<String>, EncodeError> {
         let mut names = Vec::with_capacity(count);
         for pod in deletion_order(active, self.now).into_iter().take(count) {
-            self.put(begin_deletion(&pod.object, "", self.now)?);
+            self.writes.put(begin_deletion(&pod.object, "", self.now)?);
             names.push(pod.object.key.name.to_string());
-            if self.bytes >= COMMAND_BYTES {
+            if self.writes.is_full() {
                 break;
             }
         }
@@ -391,7 +378,7 @@ impl ReplicaSetSync<'_> {
                 reason,
                 message: &message,
             };
-            self.writes.extend(events::write(self.view, &self.value, report, self.now));
+            self.writes.put(events::write(self.view, &self.value, report, self.now));
         }
     }
 
@@ -417,7 +404,7 @@ impl ReplicaSetSync<'_> {
         let conditions = self.set().status().conditions().as_slice().to_vec();
         ReplicaSet::FIELD.status().conditions().set_items(&mut value, conditions);
         self.set_replica_failure(&mut value);
-        self.writes.extend(replace(self.object, &value)?);
+        self.writes.put(replace(self.object, &value)?);
         Ok(active.iter().filter_map(available_at).filter(|at| *at > self.now).min())
     }
 }

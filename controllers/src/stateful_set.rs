@@ -108,10 +108,7 @@ fn adopt_one(view: &View, pod: &Arc<Object>) -> Result<Decision, EncodeError> {
     let Some(set) = set.filter(|_| adoptable(pod) && !PodSummary::read(pod).finished()) else {
         return Ok(Decision::idle());
     };
-    let value = set.value();
-    if !selectors::read(StatefulSet::new(&value).spec().selector())
-        .is_some_and(|selector| selector.matches(&pod.facet))
-    {
+    if !selectors::selects(set, pod) {
         return Ok(Decision::idle());
     }
     let write = replace(pod, &with_owner(pod, identity::owner_reference(set)))?;
@@ -143,6 +140,8 @@ struct StatefulSetSync<'a> {
     notes: Vec<String>,
     /// When to retry a rejected or failed pod.
     retry_at: Option<Millis>,
+    /// Further pods and claims would fail like an earlier one, so this decision tries no more.
+    cannot_create: bool,
 }
 
 impl<'a> StatefulSetSync<'a> {
@@ -172,6 +171,7 @@ impl<'a> StatefulSetSync<'a> {
             bytes: 0,
             notes: Vec::new(),
             retry_at: None,
+            cannot_create: namespaces::is_terminating(view, &object.key.namespace),
         }
     }
 
@@ -277,9 +277,16 @@ impl<'a> StatefulSetSync<'a> {
 
     /// Creates missing pods and replaces finished ones. Returns true if the next step may run.
     fn create_missing(&mut self, history: &History) -> Result<bool, EncodeError> {
-        for ordinal in self.wanted_ordinals() {
+        let mut ordinals = self.wanted_ordinals();
+        while let Some(ordinal) = ordinals.next() {
             let Some(pod) = self.pods.get(&ordinal).cloned() else {
-                self.create_pod(ordinal, history);
+                if self.cannot_create {
+                    // There can be two billion missing pods before the next existing one.
+                    let next = self.pods.range(ordinal..).next();
+                    ordinals.start = next.map_or(ordinals.end, |(next, _)| *next);
+                } else {
+                    self.create_pod(ordinal, history);
+                }
                 if self.ordered || self.is_full() {
                     return Ok(false);
                 }
@@ -299,7 +306,7 @@ impl<'a> StatefulSetSync<'a> {
                 );
                 self.record_event(true, "RecreatingFailedPod", &message);
                 self.delete(&pod)?;
-                if self.ordered {
+                if self.ordered || self.is_full() {
                     return Ok(false);
                 }
                 continue;
@@ -335,41 +342,69 @@ impl<'a> StatefulSetSync<'a> {
 
     /// Repairs the labels and claims of an existing pod.
     fn repair(&mut self, ordinal: u64, pod: &PodSummary) -> Result<(), EncodeError> {
-        for claim in self.claims.wanted(self.object, self.set(), ordinal) {
-            let existing = self.view.get(
-                PersistentVolumeClaim::RESOURCE,
-                &self.object.key.namespace,
-                claims::name_of(&claim),
-            );
-            let write = match existing {
-                None => match claims::admit_and_create(self.view, claim) {
-                    Ok(write) => Some(write),
-                    Err(error) => {
-                        self.retry_later(&pod.object.key.name, &error);
-                        None
-                    }
-                },
-                Some(existing) => {
-                    self.claims.update_owners(existing, self.object, &pod.object, false)?
-                }
-            };
-            self.put(write);
-        }
+        self.create_claims(ordinal, &pod.object.key.name);
+        self.update_claim_owners(ordinal, pod)?;
         if let Some(repaired) = identity::repaired(&pod.object, ordinal) {
             self.put(replace(&pod.object, &repaired)?);
         }
         Ok(())
     }
 
+    fn claim(&self, name: &str) -> Option<&'a Arc<Object>> {
+        self.view.get(PersistentVolumeClaim::RESOURCE, &self.object.key.namespace, name)
+    }
+
+    /// Creates the missing claims of the pod `pod`. Returns false if some are left.
+    fn create_claims(&mut self, ordinal: u64, pod: &str) -> bool {
+        for (at, name) in self.claims.names(self.object, ordinal).iter().enumerate() {
+            if self.claim(name).is_some() {
+                continue;
+            }
+            if self.cannot_create || self.is_full() {
+                return false;
+            }
+            match self.claims.create(self.view, self.object, at, name) {
+                Ok(write) => {
+                    if self.put(Some(write)) {
+                        let message = format!("created claim {name} of pod {pod}");
+                        self.record_event(false, "SuccessfulCreate", &message);
+                    }
+                }
+                Err(error) => {
+                    self.retry_later(pod, &error);
+                    return false;
+                }
+            }
+        }
+        true
+    }
+
+    /// Applies the retention policy to the existing claims of a pod.
+    fn update_claim_owners(&mut self, ordinal: u64, pod: &PodSummary) -> Result<(), EncodeError> {
+        let condemned = !self.wanted_ordinals().contains(&ordinal);
+        for name in self.claims.names(self.object, ordinal) {
+            if self.is_full() {
+                break;
+            }
+            let Some(claim) = self.claim(&name) else { continue };
+            if self.claims.has_other_controller(claim, self.object, &pod.object) {
+                let message = format!(
+                    "PersistentVolumeClaim {name} has another controller, so the retention policy \
+                     is ignored for it"
+                );
+                self.warn_once("ConflictingController", &message);
+            }
+            self.put(self.claims.update_owners(claim, self.object, &pod.object, condemned)?);
+        }
+        Ok(())
+    }
+
     /// Creates the pod of this ordinal and its claims, if the name is free.
     fn create_pod(&mut self, ordinal: u64, history: &History) {
-        let (view, namespace) = (self.view, &*self.object.key.namespace);
-        if namespaces::is_terminating(view, namespace) {
-            return;
-        }
+        let view = self.view;
         let name = identity::name(self.object, ordinal);
         let revision = self.revision_for(ordinal, history);
-        if let Some(other) = view.get(Pod::RESOURCE, namespace, &name) {
+        if let Some(other) = view.get(Pod::RESOURCE, &self.object.key.namespace, &name) {
             let ours = adoptable(other) && self.selector.matches(&other.facet);
             if other.facet.deleting.is_none() && !ours {
                 self.record_failure(&name, "another pod has this name");
@@ -377,46 +412,33 @@ impl<'a> StatefulSetSync<'a> {
             return;
         }
         if name.len().max(revision.len()) > identity::LABEL_BYTES_MAX {
+            self.cannot_create = true;
             return self.record_failure(&name, "its name is too long for a label");
         }
-        let template = history.template(revision);
-        let mut pod = match identity::pod(
-            view,
-            self.object,
-            self.set(),
-            PodTemplateSpec::new(&template),
-            ordinal,
-            revision,
-        ) {
-            Ok(pod) => pod,
-            Err(error) => return self.retry_later(&name, &error),
-        };
-        self.claims.mount(&mut pod, self.object, ordinal);
-        let mut missing = Vec::new();
-        for claim in self.claims.wanted(self.object, self.set(), ordinal) {
-            match view.get(PersistentVolumeClaim::RESOURCE, namespace, claims::name_of(&claim)) {
-                // Wait until the previous pod's claim is deleted.
-                Some(existing) if claims::is_stale(existing, &name) => return,
-                Some(_) => {}
-                None => missing.push(claim),
-            }
+        // Wait until the previous pod's claims are deleted.
+        let names = self.claims.names(self.object, ordinal);
+        if names
+            .iter()
+            .filter_map(|claim| self.claim(claim))
+            .any(|claim| claims::is_stale(claim, &name))
+        {
+            return;
         }
-        for claim in missing {
-            let message = format!("created claim {} of pod {name}", claims::name_of(&claim));
-            let write = match claims::admit_and_create(view, claim) {
-                Ok(write) => write,
+
+        let template = history.template(revision);
+        let template = PodTemplateSpec::new(&template);
+        let mut pod =
+            match identity::pod(view, self.object, self.set(), template, ordinal, revision) {
+                Ok(pod) => pod,
                 Err(error) => return self.retry_later(&name, &error),
             };
-            if self.put(Some(write)) {
-                self.record_event(false, "SuccessfulCreate", &message);
-            }
-        }
+        self.claims.mount(&mut pod, self.object, ordinal);
         failure_backoff::record(&mut pod, failed::count(self.set(), ordinal));
         let write = match create(Pod::RESOURCE, &pod) {
             Ok(write) => write,
             Err(error) => return self.retry_later(&name, &error.to_string()),
         };
-        if self.put(Some(write)) {
+        if self.create_claims(ordinal, &name) && self.put(Some(write)) {
             failed::record(&mut self.value, ordinal, 0);
             self.record_event(false, "SuccessfulCreate", &format!("created pod {name}"));
             self.notes.push(format!("create {name}"));
@@ -455,6 +477,13 @@ impl<'a> StatefulSetSync<'a> {
             .filter(|(at, _)| !wanted.contains(at))
             .map(|(at, pod)| (*at, pod.clone()))
             .collect();
+        // This includes the pods that a user has already deleted.
+        for (ordinal, pod) in &condemned {
+            self.update_claim_owners(*ordinal, pod)?;
+            if self.is_full() {
+                return Ok(false);
+            }
+        }
         // Only one surplus pod may terminate at a time, even if a user deleted it.
         if self.ordered && condemned.iter().any(|(_, pod)| pod.object.facet.deleting.is_some()) {
             return Ok(false);
@@ -467,22 +496,6 @@ impl<'a> StatefulSetSync<'a> {
             if pod.object.facet.deleting.is_none()
                 && (!self.ordered || self.healthy(&pod) || unhealthy == Some(ordinal))
             {
-                for claim in self.claims.wanted(self.object, self.set(), ordinal) {
-                    let name = claims::name_of(&claim);
-                    let existing = self.view.get(
-                        PersistentVolumeClaim::RESOURCE,
-                        &self.object.key.namespace,
-                        name,
-                    );
-                    if let Some(existing) = existing {
-                        self.put(self.claims.update_owners(
-                            existing,
-                            self.object,
-                            &pod.object,
-                            true,
-                        )?);
-                    }
-                }
                 self.delete(&pod)?;
             }
             if self.ordered || self.is_full() {
@@ -523,19 +536,18 @@ impl<'a> StatefulSetSync<'a> {
 
     /// Records a `FailedCreate` Event only once, because every change causes a retry.
     fn record_failure(&mut self, name: &str, error: &str) {
-        let message = format!("cannot create pod {name}: {error}");
-        let report = KubernetesEvent {
-            component: COMPONENT,
-            warning: true,
-            reason: "FailedCreate",
-            message: &message,
-        };
+        self.warn_once("FailedCreate", &format!("cannot create pod {name}: {error}"));
+    }
+
+    fn warn_once(&mut self, reason: &str, message: &str) {
+        let report = KubernetesEvent { component: COMPONENT, warning: true, reason, message };
         self.put(events::write_once(self.view, &self.value, report, self.now));
     }
 
     /// Records a rejection by admission and schedules a retry.
     fn retry_later(&mut self, name: &str, error: &str) {
         self.retry_at = Some(Millis(self.now.0.saturating_add(ADMISSION_RETRY_MILLIS)));
+        self.cannot_create = true;
         self.record_failure(name, error);
     }
 

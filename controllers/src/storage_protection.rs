@@ -67,7 +67,12 @@ fn used(view: &View, claim: &Object) -> bool {
     // An unbound pod is never scheduled with a claim that is being deleted.
     let mut bound =
         pods.filter(|pod| pod.facet.field("spec.nodeName").is_some_and(|node| !node.is_empty()));
-    bound.any(|pod| pod_uses_claim(pod, claim))
+    // Decode only the pods that name the claim, or after which an ephemeral claim is named.
+    let may_use = |pod: &Object| {
+        claim.key.name.starts_with(&*pod.key.name)
+            || pod.mentions(&Pod::FIELD.spec().volumes(), &claim.key.name)
+    };
+    bound.any(|pod| may_use(pod) && pod_uses_claim(pod, claim))
 }
 
 /// An ephemeral claim counts only if the pod controls it and has not shut down. Otherwise, a

@@ -588,3 +588,46 @@ fn a_new_leader_continues_after_every_step() {
     assert_eq!(pods(&cluster), "db-0:three db-1:three db-2:three");
     assert!(rolled_out(&db(&cluster)));
 }
+
+fn claim_owners(cluster: &Cluster, name: &str) -> Value {
+    cluster.get(CLAIMS, "default", name).expect("the claim")["metadata"]["ownerReferences"].take()
+}
+
+#[test]
+fn a_set_controls_its_claims_unless_they_have_another_controller() {
+    let mut cluster = converged(|value| with_claims(value, "Delete", "Delete"));
+    cluster.settle();
+    let own = claim_owners(&cluster, "data-db-0");
+    assert!(own[0]["controller"] == true && own[0]["blockOwnerDeletion"] == true, "{own}");
+
+    // Earlier versions wrote references without `controller`.
+    let mut plain = own[0].clone();
+    plain["controller"] = false.into();
+    let other = json!({
+        "apiVersion": "v1", "kind": "Pod", "name": "db-0", "uid": uid(&cluster, "db-0"),
+        "controller": true,
+    });
+    for (name, owners) in [("data-db-0", json!([plain])), ("data-db-1", json!([plain, other]))] {
+        cluster
+            .update(CLAIMS, "default", name, |claim| claim["metadata"]["ownerReferences"] = owners);
+    }
+    cluster.settle();
+    assert_eq!(claim_owners(&cluster, "data-db-0"), own);
+    assert_eq!(claim_owners(&cluster, "data-db-1"), json!([other]));
+    let events = cluster.list("events", "default");
+    assert!(events.iter().any(|event| event["reason"] == "ConflictingController"));
+
+    cluster.delete(SETS, "default", "db", "foregroundDeletion");
+    cluster.settle();
+    assert!(names(&cluster, SETS).is_empty() && names(&cluster, CLAIMS).is_empty());
+}
+
+#[test]
+fn a_surplus_pod_that_is_already_terminating_takes_its_claim_with_it() {
+    let mut cluster = converged(|value| with_claims(value, "Retain", "Delete"));
+    cluster.settle();
+    cluster.delete("pods", "default", "db-1", "");
+    change(&mut cluster, |value| value["spec"]["replicas"] = 1.into());
+    cluster.settle();
+    assert_eq!(names(&cluster, CLAIMS), ["data-db-0"]);
+}

@@ -10,7 +10,7 @@ use crate::cache::queue::Queue;
 use crate::cluster::node::{NodeInfo, Presence};
 use crate::explanation::Explanation;
 use crate::id::Id;
-use crate::limits::NODE_VISITS_MAX;
+use crate::limits::{NODE_VISITS_MAX, VISIT_BYTES};
 use crate::pod::{PodInfo, obstacle};
 use crate::preemption::Plan;
 use crate::profile::configuration::Configuration;
@@ -157,7 +157,8 @@ impl<'a> Pass<'a> {
                 }
                 Progress::Wrote if searches => {
                     counted.insert(class.id);
-                    visits += class.node_count(self.planner.cluster);
+                    let weight = 1 + pod.object.bytes.len() / VISIT_BYTES;
+                    visits += weight * class.node_count(self.planner.cluster);
                 }
                 Progress::Idle | Progress::Wrote | Progress::Uncounted => {}
             }

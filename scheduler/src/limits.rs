@@ -17,6 +17,9 @@ pub const BACKLOG_PODS: u64 = 1_000;
 /// Node visits after which a decision starts no further class of pods. Each class counts all of its
 /// nodes once.
 pub const NODE_VISITS_MAX: usize = 10_000;
+/// Bytes of a pod that count as one more visit of each node, because its terms and tolerations are
+/// checked there.
+pub const VISIT_BYTES: usize = 16 * 1024;
 /// Encoded bytes of the writes in one command: half of a log entry.
 pub const COMMAND_BYTES_MAX: usize = model::limits::ENTRY_BYTES_MAX / 2;
 /// Encoded bytes of one pod's victims and their Events. The rest of the command is left for the pod

@@ -9,6 +9,7 @@ use crate::kinds::core::pod::resources::amounts;
 use crate::quantity::Amounts;
 use crate::status::Status;
 use amounts::{ResourceRequirements, of_claim, of_container, of_pod};
+use model::limits::OBJECT_BYTES_MAX;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
@@ -33,13 +34,22 @@ fn admit(request: &AdmissionRequest<'_>, pod: &mut Value) -> Result<(), Status> 
         return Ok(());
     }
     let ranges = ranges(request);
+    let mut added_bytes = 0;
     for range in &ranges {
-        let mut applied = Vec::new();
+        let mut applied: Vec<String> = Vec::new();
         for (list, what) in [("containers", "container"), ("initContainers", "init container")] {
             for container in
                 pod["spec"].get_mut(list).and_then(Value::as_array_mut).into_iter().flatten()
             {
+                let before = applied.len();
                 apply_defaults(range, container, what, &mut applied);
+                // Each of thousands of containers could get thousands of defaults.
+                added_bytes += applied[before..].iter().map(String::len).sum::<usize>();
+                if added_bytes > OBJECT_BYTES_MAX {
+                    let detail = "the defaults of the namespace's LimitRanges make the pod too \
+                        large to store";
+                    return Err(request.forbidden(pod, detail));
+                }
             }
         }
         if !applied.is_empty() {

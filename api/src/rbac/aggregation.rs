@@ -2,6 +2,7 @@
 //! `aggregationRule` selects. A controller keeps the stored role up to date.
 use crate::selector::LabelSelector;
 use serde_json::Value;
+use std::collections::BTreeSet;
 
 /// Returns the selectors of a role's `aggregationRule`, or `None` if it has no selectors or one is
 /// invalid.
@@ -16,11 +17,11 @@ pub fn selectors(role: &Value) -> Option<Vec<LabelSelector>> {
 /// Returns the rules of `roles` without duplicates. The caller orders `roles` by selector, then by
 /// name.
 pub fn union(roles: impl Iterator<Item = Value>) -> Vec<Value> {
-    let mut rules: Vec<Value> = Vec::new();
+    let (mut rules, mut seen) = (Vec::new(), BTreeSet::new());
     for mut role in roles {
         let Some(Value::Array(more)) = role.get_mut("rules").map(Value::take) else { continue };
         for rule in more {
-            if !rules.contains(&rule) {
+            if seen.insert(rule.to_string()) {
                 rules.push(rule);
             }
         }

@@ -48,15 +48,14 @@ pub(crate) fn set_revision(set: &mut Value, new: i64) {
         return;
     }
     if old > 0 {
-        let mut history: Vec<String> =
-            annotation(set, HISTORY).split(',').map(str::to_owned).collect();
-        history.retain(|revision| !revision.is_empty());
-        history.push(old.to_string());
-        while history.iter().map(|revision| revision.len() + 1).sum::<usize>()
-            > REVISION_HISTORY_BYTES
-        {
-            history.remove(0);
-        }
+        let (old, mut bytes) = (old.to_string(), 0);
+        let earlier = annotation(set, HISTORY).rsplit(',').filter(|revision| !revision.is_empty());
+        let newest = std::iter::once(&*old).chain(earlier).take_while(|revision| {
+            bytes += revision.len() + 1;
+            bytes <= REVISION_HISTORY_BYTES
+        });
+        let mut history: Vec<String> = newest.map(str::to_owned).collect();
+        history.reverse();
         ReplicaSet::FIELD.metadata().annotations().insert(set, HISTORY, history.join(","));
     }
     ReplicaSet::FIELD.metadata().annotations().insert(set, REVISION, new.to_string());

@@ -1,6 +1,6 @@
 //! The interface of a controller: a name and three pure functions.
 use crate::framework::objects::EncodeError;
-use crate::framework::{allocations, quota};
+use crate::framework::{allocations, quota, writes};
 use crate::limits::ENCODING_RETRY_MILLIS;
 use model::decision::Decision;
 use model::object::key::Key;
@@ -25,9 +25,10 @@ pub struct Controller {
 }
 
 impl Controller {
-    /// Calls `decide`, releases the allocations of deleted objects, and charges created objects to
-    /// their resource quotas. The result is ready to submit. If an object cannot be encoded, the
-    /// decision only records a Warning Event, once, and is retried later.
+    /// Calls `decide`, shortens commands that are too large, releases the allocations of deleted
+    /// objects, and charges created objects to their resource quotas. The result is ready to
+    /// submit. If an object cannot be encoded, the decision only records a Warning Event, once, and
+    /// is retried later.
     #[must_use]
     pub fn decision(&self, context: Context<'_>, key: &Key) -> Decision {
         let Context { view, now } = context;
@@ -35,6 +36,7 @@ impl Controller {
             wake_at: Some(Millis(now.0.saturating_add(ENCODING_RETRY_MILLIS))),
             ..Decision::one(error.warning(view, now).into_iter().collect(), error.to_string())
         });
-        quota::add_charges(context, key, allocations::add_releases(view, decision))
+        let decision = allocations::add_releases(view, writes::limit_commands(decision, now));
+        quota::add_charges(context, key, decision)
     }
 }

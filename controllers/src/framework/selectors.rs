@@ -1,11 +1,24 @@
 //! Parses selectors for controllers. An empty selector is rejected, because it would match every
 //! pod.
 use api::selector::LabelSelector;
+use api::typed::apps_v1::ReplicaSet;
 use api::typed::{Map, meta_v1};
+use model::object::Object;
 
 /// A `LabelSelector`; `None` if it is malformed, null or empty.
 pub(crate) fn read(selector: meta_v1::LabelSelector<'_>) -> Option<LabelSelector> {
     LabelSelector::of(selector.json()).ok().filter(|labels| !labels.requirements.is_empty())
+}
+
+/// Like `read`, for a stored workload of which it decodes nothing else. All workloads have their
+/// selector in the same field.
+pub(crate) fn of_workload(workload: &Object) -> Option<LabelSelector> {
+    read(meta_v1::LabelSelector::new(&ReplicaSet::FIELD.spec().selector().decode(workload)))
+}
+
+/// Whether the selector of a stored workload matches `dependent`.
+pub(crate) fn selects(workload: &Object, dependent: &Object) -> bool {
+    of_workload(workload).is_some_and(|selector| selector.matches(&dependent.facet))
 }
 
 /// A plain map of labels, as a Service has it; `None` if it is empty.

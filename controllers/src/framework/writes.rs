@@ -1,11 +1,15 @@
 //! Builds the writes of controllers. Each is conditional on the revision that was read. Deletions
 //! respect grace periods and finalizers, as in the API server.
 use crate::framework::objects::EncodeError;
-use crate::limits::{COMMAND_BYTES, SWEEP_WRITES};
+use crate::limits::{
+    BURST_PODS, COMMAND_BYTES, COMMAND_BYTES_MAX, COMMAND_WRITES_MAX, POD_EVENTS_MAX, SWEEP_WRITES,
+};
 use api::kinds::deletion::mark_deleted;
 use api::kinds::strategy::GraceSeconds;
+use api::typed::core_v1::Event;
 use api::typed::{AnyObject, FromJson, List};
 use model::command::{Change, Condition, Write};
+use model::decision::{Decision, ProposedCommand};
 use model::object::Object;
 use model::object::key::Key;
 use model::record::write_size;
@@ -41,6 +45,54 @@ pub(crate) fn batch(writes: &mut dyn Iterator<Item = Write>) -> Vec<Write> {
         taken.push(write);
     }
     taken
+}
+
+/// The writes of one command, for a controller that can leave the rest to its next decision.
+#[derive(Default)]
+pub(crate) struct Writes {
+    pub(crate) list: Vec<Write>,
+    bytes: usize,
+}
+
+impl Writes {
+    pub(crate) fn put(&mut self, write: Option<Write>) {
+        self.bytes += write.as_ref().map_or(0, write_size);
+        self.list.extend(write);
+    }
+
+    /// Whether the command has reached its size limit.
+    pub(crate) fn is_full(&self) -> bool {
+        self.bytes >= COMMAND_BYTES || self.list.len() >= 2 * BURST_PODS
+    }
+}
+
+/// Shortens each command that the log would refuse for its size, again and again. Most of its
+/// Events are dropped. If that is not enough, its last writes are left to the next decision.
+pub(super) fn limit_commands(mut decision: Decision, now: Millis) -> Decision {
+    let fitting = |writes: &[Write]| {
+        let mut bytes = 0;
+        let within = writes.iter().take(COMMAND_WRITES_MAX).take_while(|write| {
+            bytes += write_size(write);
+            bytes <= COMMAND_BYTES_MAX
+        });
+        within.count()
+    };
+    for ProposedCommand { writes, .. } in &mut decision.commands {
+        if fitting(writes) == writes.len() {
+            continue;
+        }
+        let is_event = |write: &mut Write| {
+            &*write.key.resource == Event::RESOURCE && write.change != Change::Delete
+        };
+        let mut events: Vec<Write> = writes.extract_if(.., is_event).collect();
+        if fitting(writes) < writes.len() {
+            decision.wake_at = Some(now);
+        }
+        events.truncate(POD_EVENTS_MAX);
+        writes.extend(events);
+        writes.truncate(fitting(writes));
+    }
+    decision
 }
 
 /// Removes `object` immediately, ignoring finalizers.

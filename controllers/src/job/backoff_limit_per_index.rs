@@ -4,6 +4,7 @@
 //! its finalizer until a replacement takes over the count.
 use super::backoff;
 use super::failure_policy::{FailureAction, action_for};
+use super::indexes::Indexes;
 use super::pods::JobPod;
 use super::spec::JobSpec;
 use api::typed::batch_v1::Job;
@@ -71,7 +72,7 @@ impl IndexFailures {
 #[derive(Debug, Default)]
 pub(super) struct IndexResults {
     /// All indexes that will not be retried, including earlier ones.
-    pub(super) failed: BTreeSet<usize>,
+    pub(super) failed: Indexes,
     /// Failed pods that keep their finalizer until they are replaced, one for each index.
     pub(super) kept: BTreeSet<Key>,
 }
@@ -82,22 +83,23 @@ pub(super) fn evaluate(
     job: Job<'_>,
     spec: &JobSpec,
     pods: &[JobPod],
-    done: &BTreeSet<usize>,
-    failed: BTreeSet<usize>,
+    done: &Indexes,
+    failed: Indexes,
 ) -> IndexResults {
     let mut results = IndexResults { failed, kept: BTreeSet::new() };
     let (Some(limit), Some(end)) = (spec.per_index, spec.completions) else { return results };
     let index = |job_pod: &JobPod| job_pod.index.filter(|index| *index < end);
     let succeeded =
         pods.iter().filter(|job_pod| job_pod.tracked && job_pod.succeeded()).filter_map(index);
-    let done: BTreeSet<usize> = done.iter().copied().chain(succeeded).collect();
+    let succeeded: BTreeSet<usize> = succeeded.collect();
     let active: BTreeSet<usize> =
         pods.iter().filter(|job_pod| job_pod.pod.active()).filter_map(index).collect();
     let ended = pods.iter().filter(|job_pod| job_pod.tracked && job_pod.failed(spec.only_failed));
     let ended: Vec<(usize, &JobPod, Value)> = ended
         .filter_map(|job_pod| {
             Some((
-                index(job_pod).filter(|index| !done.contains(index))?,
+                index(job_pod)
+                    .filter(|index| !done.contains(*index) && !succeeded.contains(index))?,
                 job_pod,
                 job_pod.pod.object.value(),
             ))
@@ -116,7 +118,7 @@ pub(super) fn evaluate(
     }
     let mut last: BTreeMap<usize, (u32, Millis, &Key)> = BTreeMap::new();
     for (index, job_pod, value) in &ended {
-        if results.failed.contains(index) || active.contains(index) {
+        if results.failed.contains(*index) || active.contains(index) {
             continue;
         }
         let object = &job_pod.pod.object;
@@ -194,9 +196,14 @@ mod tests {
             job_pod("outside", 9, "Failed", 9, true),
         ];
         let job = Job::new(&job);
-        let results =
-            evaluate(job, &JobSpec::read(job), &pods, &BTreeSet::from([0]), BTreeSet::from([3]));
-        assert_eq!(results.failed, BTreeSet::from([2, 3]));
+        let results = evaluate(
+            job,
+            &JobSpec::read(job),
+            &pods,
+            &Indexes::read("0", 9),
+            Indexes::read("3", 9),
+        );
+        assert_eq!(results.failed.to_string(), "2,3");
         assert_eq!(results.kept.iter().map(|key| &*key.name).collect::<Vec<_>>(), ["newer"]);
     }
 

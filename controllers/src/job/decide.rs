@@ -16,11 +16,11 @@ use std::sync::Arc;
 use store::view::View;
 
 /// Whether the Job would adopt this orphaned pod.
-pub(super) fn would_adopt(job: Job<'_>, pod: &Object) -> bool {
-    let selects = || {
-        selectors::read(job.spec().selector()).is_some_and(|selector| selector.matches(&pod.facet))
-    };
-    !managed_elsewhere(job) && !finish::finished(job) && selects()
+pub(super) fn would_adopt(job: &Object, pod: &Object) -> bool {
+    selectors::selects(job, pod) && {
+        let value = job.value();
+        !managed_elsewhere(Job::new(&value)) && !finish::finished(Job::new(&value))
+    }
 }
 
 pub(super) fn decide(

@@ -2,7 +2,7 @@
 use super::backoff;
 use super::backoff_limit_per_index;
 use super::failure_policy::{FailureAction, action_for};
-use super::indexes;
+use super::indexes::Indexes;
 use super::pods::{JobPod, TRACKING, tracked};
 use super::spec::JobSpec;
 use crate::framework::events;
@@ -10,9 +10,9 @@ use crate::framework::fields::set_nonzero;
 use crate::framework::objects::EncodeError;
 use crate::framework::owner_references::{controlled, without_owners};
 use crate::framework::writes::{
-    begin_deletion_without, drop_finalizer, replace, without_finalizer,
+    Writes, begin_deletion_without, drop_finalizer, replace, without_finalizer,
 };
-use crate::limits::{ADMISSION_RETRY_MILLIS, BURST_PODS, COMMAND_BYTES};
+use crate::limits::ADMISSION_RETRY_MILLIS;
 use api::event_recorder::KubernetesEvent;
 use api::selector::LabelSelector;
 use api::typed::batch_v1::Job;
@@ -20,10 +20,9 @@ use api::typed::core_v1::Pod;
 use model::command::{Change, Write};
 use model::decision::Decision;
 use model::object::Object;
-use model::record::write_size;
 use model::revision::Millis;
 use serde_json::{Value, json};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use store::view::View;
 
@@ -41,8 +40,8 @@ pub(super) struct JobSync<'a> {
     /// The index of each terminating pod.
     pub(super) terminating: Vec<Option<usize>>,
     /// The succeeded indexes. The next field has the indexes that finally failed.
-    pub(super) done: BTreeSet<usize>,
-    pub(super) failed_indexes: BTreeSet<usize>,
+    pub(super) done: Indexes,
+    pub(super) failed_indexes: Indexes,
     /// Failed pods by index, which stay uncounted until they are replaced.
     pub(super) waiting: BTreeMap<usize, JobPod>,
     pub(super) succeeded: usize,
@@ -52,9 +51,7 @@ pub(super) struct JobSync<'a> {
     /// The number of pods that this decision creates.
     pub(super) created: usize,
     pub(super) wake_at: Option<Millis>,
-    writes: Vec<Write>,
-    /// About how many bytes `writes` take.
-    bytes: usize,
+    writes: Writes,
 }
 
 impl<'a> JobSync<'a> {
@@ -63,8 +60,8 @@ impl<'a> JobSync<'a> {
         let (spec, status) = (JobSpec::read(Job::new(&next)), Job::new(&next).status());
         let count = |count: Option<i64>| usize::try_from(count.unwrap_or(0)).unwrap_or(0);
         let end = spec.completions.unwrap_or(0);
-        let done = indexes::read(status.completed_indexes(), end);
-        let failed_indexes = indexes::read(status.failed_indexes(), end);
+        let done = Indexes::read(status.completed_indexes(), end);
+        let failed_indexes = Indexes::read(status.failed_indexes(), end);
         let succeeded = if spec.indexed { done.len() } else { count(status.succeeded()) };
         let failed = count(status.failed());
         Self {
@@ -83,8 +80,7 @@ impl<'a> JobSync<'a> {
             terminating: Vec::new(),
             created: 0,
             wake_at: None,
-            writes: Vec::new(),
-            bytes: 0,
+            writes: Writes::default(),
         }
     }
 
@@ -94,24 +90,21 @@ impl<'a> JobSync<'a> {
     }
 
     pub(super) fn put(&mut self, write: Option<Write>) {
-        if let Some(write) = write {
-            self.bytes += write_size(&write);
-            self.writes.push(write);
-        }
+        self.writes.put(write);
     }
 
     /// Whether the command has reached its size limit. The next decision does the rest.
     pub(super) fn is_full(&self) -> bool {
-        self.bytes >= COMMAND_BYTES || self.writes.len() >= 2 * BURST_PODS
+        self.writes.is_full()
     }
 
     pub(super) fn has_writes(&self) -> bool {
-        !self.writes.is_empty()
+        !self.writes.list.is_empty()
     }
 
     /// Returns the writes so far, without a status update.
     pub(super) fn finish_without_status(self, note: &str) -> Decision {
-        Decision::one(self.writes, note)
+        Decision::one(self.writes.list, note)
     }
 
     pub(super) fn wake(&mut self, at: Millis) {
@@ -127,6 +120,8 @@ impl<'a> JobSync<'a> {
         for pod in controlled(self.view, Pod::RESOURCE, self.object) {
             if selector.matches(&pod.facet) {
                 pods.push(JobPod::read(pod));
+            } else if self.is_full() {
+                continue;
             } else if pod.facet.deleting.is_none() {
                 let uid = self.object.uid.to_string();
                 let value = without_finalizer(without_owners(pod, |owner| owner == uid), TRACKING);
@@ -235,12 +230,12 @@ impl<'a> JobSync<'a> {
             reason: "FailedCreate",
             message: &message,
         };
-        self.writes.extend(events::write_once(self.view, &self.object.value(), report, self.now));
+        self.writes.put(events::write_once(self.view, &self.next, report, self.now));
     }
 
     pub(super) fn record_event(&mut self, warning: bool, reason: &str, message: &str) {
         let report = KubernetesEvent { component: COMPONENT, warning, reason, message };
-        self.writes.extend(events::write(self.view, &self.object.value(), report, self.now));
+        self.writes.put(events::write(self.view, &self.next, report, self.now));
     }
 
     pub(super) fn record_pod_events(&mut self, reason: &str, action: &str, names: &[String]) {
@@ -252,9 +247,8 @@ impl<'a> JobSync<'a> {
     /// Writes the counts into the status and returns the decision.
     pub(super) fn finish(mut self, note: impl Into<String>) -> Result<Decision, EncodeError> {
         let ready = self.active.iter().filter(|job_pod| job_pod.pod.ready.is_some()).count();
-        let completed =
-            (self.spec.indexed && !self.done.is_empty()).then(|| indexes::write(&self.done));
-        let failed = self.spec.per_index.map(|_| indexes::write(&self.failed_indexes));
+        let completed = (self.spec.indexed && !self.done.is_empty()).then(|| self.done.to_string());
+        let failed = self.spec.per_index.map(|_| self.failed_indexes.to_string());
 
         let (status, job) = (Job::FIELD.status(), &mut self.next);
         set_nonzero(status.active(), job, self.active.len() + self.created);
@@ -266,7 +260,7 @@ impl<'a> JobSync<'a> {
         status.completed_indexes().set_or_remove(job, completed);
         status.failed_indexes().set_or_remove(job, failed);
 
-        self.writes.extend(replace(self.object, &self.next)?);
-        Ok(Decision { wake_at: self.wake_at, ..Decision::one(self.writes, note) })
+        self.writes.put(replace(self.object, &self.next)?);
+        Ok(Decision { wake_at: self.wake_at, ..Decision::one(self.writes.list, note) })
     }
 }

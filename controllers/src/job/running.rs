@@ -7,7 +7,7 @@ use super::pods::JobPod;
 use super::reconcile::JobSync;
 use crate::framework::namespaces;
 use crate::framework::objects::EncodeError;
-use crate::framework::writes::replace;
+use crate::framework::writes::{Writes, replace};
 use crate::limits::BURST_PODS;
 use api::kinds::conditions::{StatusCondition, is_true, put};
 use api::typed::batch_v1::Job;
@@ -88,16 +88,16 @@ pub(super) fn manage_pods(sync: &mut JobSync<'_>) -> Result<String, EncodeError>
 
 /// Records the failure time on newly failed pods, which starts the backoff of their indexes.
 fn record_failure_times(sync: &mut JobSync<'_>) -> Result<(), EncodeError> {
-    let mut writes = Vec::new();
+    let mut writes = Writes::default();
     for job_pod in sync.waiting.values() {
-        if writes.len() == BURST_PODS {
+        if writes.list.len() == BURST_PODS || writes.is_full() {
             break;
         }
         if let Some(value) = backoff_limit_per_index::with_failure_time(job_pod, sync.now) {
-            writes.extend(replace(&job_pod.pod.object, &value)?);
+            writes.put(replace(&job_pod.pod.object, &value)?);
         }
     }
-    for write in writes {
+    for write in writes.list {
         sync.put(Some(write));
     }
     Ok(())
@@ -135,7 +135,7 @@ fn useful(sync: &JobSync<'_>, job_pod: &JobPod) -> bool {
 
 /// Whether the index has succeeded or finally failed.
 fn is_finished(sync: &JobSync<'_>, index: usize) -> bool {
-    sync.done.contains(&index) || sync.failed_indexes.contains(&index)
+    sync.done.contains(index) || sync.failed_indexes.contains(index)
 }
 
 /// Creates up to `count` pods, limited by the size of a command. Returns the number created.
@@ -186,10 +186,9 @@ fn free_indexes(sync: &mut JobSync<'_>, count: usize) -> Vec<usize> {
     let terminating = sync.terminating.iter().filter(|_| sync.spec.only_failed).copied();
     let taken: BTreeSet<usize> =
         sync.active.iter().map(|job_pod| job_pod.index).chain(terminating).flatten().collect();
-    let mut free: Vec<usize> = (0..end)
-        .filter(|index| !is_finished(sync, *index) && !taken.contains(index))
-        .take(count)
-        .collect();
+    let finished = sync.done.clone().union(&sync.failed_indexes);
+    let mut free: Vec<usize> =
+        finished.missing(end).filter(|index| !taken.contains(index)).take(count).collect();
     free.retain(|index| {
         let due = sync
             .waiting

@@ -1,14 +1,13 @@
 //! Evaluates `spec.successPolicy` (KEP-3998), which lets a Job succeed before all its indexes have.
-use super::indexes;
+use super::indexes::Indexes;
 use api::typed::batch_v1::{Job, SuccessPolicyRule};
-use std::collections::BTreeSet;
 
 /// The condition reason of a Job that met its success policy.
 pub(super) const REASON: &str = "SuccessPolicy";
 
 /// Returns Kubernetes' message for the first rule that is met. `done` holds the succeeded indexes
 /// below `end`.
-pub(super) fn met(job: Job<'_>, done: &BTreeSet<usize>, end: usize) -> Option<String> {
+pub(super) fn met(job: Job<'_>, done: &Indexes, end: usize) -> Option<String> {
     if done.is_empty() {
         return None;
     }
@@ -21,8 +20,8 @@ pub(super) fn met(job: Job<'_>, done: &BTreeSet<usize>, end: usize) -> Option<St
         // An empty list differs from a missing one: it never matches.
         let named = SuccessPolicyRule::FIELD.succeeded_indexes().json(rule.json());
         let Some(named) = named.as_str() else { return enough(done.len()) };
-        let named = indexes::read(named, end);
-        let succeeded = named.intersection(done).count();
+        let named = Indexes::read(named, end);
+        let succeeded = named.len() + done.len() - named.clone().union(done).len();
         !named.is_empty() && (succeeded == named.len() || enough(succeeded))
     })?;
     Some(format!("Matched rules at index {index}"))
@@ -35,7 +34,7 @@ mod tests {
 
     #[test]
     fn rules_match_by_succeeded_indexes_and_succeeded_count() {
-        let done = BTreeSet::from([0, 2, 3]);
+        let done = Indexes::read("0,2,3", 5);
         for (rules, want) in [
             (json!([{"succeededCount": 3}]), Some(0)),
             (json!([{"succeededCount": 4}]), None),
@@ -54,6 +53,6 @@ mod tests {
             assert_eq!(met(Job::new(&job), &done, 5), want, "{job}");
         }
         let job = json!({"spec": {"successPolicy": {"rules": [{"succeededCount": 0}]}}});
-        assert_eq!(met(Job::new(&job), &BTreeSet::new(), 5), None);
+        assert_eq!(met(Job::new(&job), &Indexes::default(), 5), None);
     }
 }

@@ -2,23 +2,27 @@
 //!
 //! The retention policy determines their owner references. The garbage collector deletes them.
 
+use super::identity;
 use crate::framework::fields;
 use crate::framework::objects::{EncodeError, admit};
-use crate::framework::owner_references::owners_except;
+use crate::framework::owner_references::{controller_reference, owners_except};
 use crate::framework::writes::{create, replace};
-use api::typed::AnyObject;
 use api::typed::apps_v1::{StatefulSet, StatefulSetSpec};
 use api::typed::core_v1::{PersistentVolumeClaim, Pod};
+use api::typed::{AnyObject, FromJson, Map};
 use model::command::Write;
 use model::object::Object;
+use model::object::facet::Owner;
 use model::object::key::Key;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use store::view::View;
 
 /// A StatefulSet's claim templates and retention policy.
 pub(super) struct ClaimTemplates {
     templates: Vec<Value>,
+    /// The labels that the set selects, which each claim gets.
+    match_labels: Value,
     /// `whenDeleted: Delete`.
     delete_with_set: bool,
     /// `whenScaled: Delete`.
@@ -30,6 +34,7 @@ impl ClaimTemplates {
         let policy = spec.persistent_volume_claim_retention_policy();
         Self {
             templates: spec.volume_claim_templates().as_slice().to_vec(),
+            match_labels: spec.selector().match_labels().json().clone(),
             delete_with_set: policy.when_deleted() == "Delete",
             delete_with_pod: policy.when_scaled() == "Delete",
         }
@@ -39,35 +44,41 @@ impl ClaimTemplates {
         self.templates.iter().map(PersistentVolumeClaim::new)
     }
 
-    /// Builds the claims for the pod of this ordinal.
-    pub(super) fn wanted(&self, owner: &Object, set: StatefulSet<'_>, ordinal: u64) -> Vec<Value> {
-        let build = |template: PersistentVolumeClaim<'_>| {
-            let labels: BTreeMap<&str, &str> = template
-                .metadata()
-                .labels()
-                .iter()
-                .chain(set.spec().selector().match_labels().iter())
-                .collect();
-            let mut claim = json!({
-                "apiVersion": "v1", "kind": "PersistentVolumeClaim",
-                "metadata": {
-                    "name": name(template, owner, ordinal), "namespace": &*owner.key.namespace,
-                    "labels": labels,
-                },
-                "spec": template.spec().json(),
-                "status": {"phase": "Pending"},
-            });
-            let metadata = PersistentVolumeClaim::FIELD.metadata();
-            fields::copy(metadata.annotations(), template.json(), &mut claim);
-            if self.delete_with_set {
-                metadata.owner_references().push(
-                    &mut claim,
-                    reference(StatefulSet::API_VERSION, StatefulSet::KIND, owner),
-                );
-            }
-            claim
-        };
-        self.templates().map(build).collect()
+    /// Returns the names of the claims for the pod of this ordinal, in the order of the templates.
+    pub(super) fn names(&self, owner: &Object, ordinal: u64) -> Vec<String> {
+        self.templates().map(|template| name(template, owner, ordinal)).collect()
+    }
+
+    /// Runs admission on the claim `name` from the template `at`, and returns the write that
+    /// creates it.
+    ///
+    /// # Errors
+    /// Admission rejected the claim, or it cannot be encoded.
+    pub(super) fn create(
+        &self,
+        view: &View,
+        owner: &Object,
+        at: usize,
+        name: &str,
+    ) -> Result<Write, String> {
+        let template = PersistentVolumeClaim::new(&self.templates[at]);
+        let selected = Map::<&str>::from_json(&self.match_labels);
+        let labels: BTreeMap<&str, &str> =
+            template.metadata().labels().iter().chain(selected.iter()).collect();
+        let mut claim = json!({
+            "apiVersion": "v1", "kind": "PersistentVolumeClaim",
+            "metadata": {"name": name, "namespace": &*owner.key.namespace, "labels": labels},
+            "spec": template.spec().json(),
+            "status": {"phase": "Pending"},
+        });
+        let metadata = PersistentVolumeClaim::FIELD.metadata();
+        fields::copy(metadata.annotations(), template.json(), &mut claim);
+        if self.delete_with_set {
+            metadata.owner_references().push(&mut claim, identity::owner_reference(owner));
+        }
+
+        admit(view, PersistentVolumeClaim::RESOURCE, name, &mut claim)?;
+        create(PersistentVolumeClaim::RESOURCE, &claim).map_err(|error| error.to_string())
     }
 
     /// Adds the claims to the pod's volumes, replacing volumes with the same names.
@@ -81,16 +92,28 @@ impl ClaimTemplates {
                 "persistentVolumeClaim": {"claimName": name(template, owner, ordinal)},
             })
         });
-        let others = Pod::new(pod).spec().volumes().iter().filter(|volume| {
-            self.templates().all(|template| template.metadata().name() != volume.name())
-        });
+        let names: BTreeSet<&str> = self.templates().map(|claim| claim.metadata().name()).collect();
+        let others =
+            Pod::new(pod).spec().volumes().iter().filter(|volume| !names.contains(volume.name()));
         let volumes: Vec<Value> =
             claimed.chain(others.map(|volume| volume.json().clone())).collect();
         Pod::FIELD.spec().volumes().set(pod, volumes);
     }
 
-    /// Updates the claim's owners to match the retention policy. Returns `None` if no change is
-    /// needed.
+    /// Whether the retention policy would delete the claim, but something else controls it.
+    pub(super) fn has_other_controller(
+        &self,
+        claim: &Object,
+        owner: &Object,
+        pod: &Object,
+    ) -> bool {
+        let is_other = |controller: &Owner| ![owner.uid.0, pod.uid.0].contains(&controller.uid);
+        (self.delete_with_set || self.delete_with_pod)
+            && claim.facet.controller().is_some_and(is_other)
+    }
+
+    /// Makes the set or the pod the claim's controller, as the retention policy says. Returns
+    /// `None` if no change is needed.
     pub(super) fn update_owners(
         &self,
         claim: &Object,
@@ -98,54 +121,47 @@ impl ClaimTemplates {
         pod: &Object,
         condemned: bool,
     ) -> Result<Option<Write>, EncodeError> {
-        if claim.facet.deleting.is_some() {
+        let owners = &claim.facet.owners;
+        let has_earlier = |kind: &str, object: &Object| {
+            owners.iter().any(|known| {
+                (&*known.kind, &*known.name) == (kind, &*object.key.name)
+                    && known.uid != object.uid.0
+            })
+        };
+        // The garbage collector deletes the claim of an earlier set or pod with the same name.
+        if claim.facet.deleting.is_some()
+            || has_earlier(StatefulSet::KIND, owner)
+            || has_earlier(Pod::KIND, pod)
+        {
             return Ok(None);
         }
-        let to_pod = self.delete_with_pod && condemned;
-        let to_set = self.delete_with_set && !to_pod;
-        let has = |uid: u128| claim.facet.owners.iter().any(|owner| owner.uid == uid);
-        if has(owner.uid.0) == to_set && has(pod.uid.0) == to_pod {
+        let wanted = if self.has_other_controller(claim, owner, pod) {
+            None
+        } else if self.delete_with_pod && condemned {
+            Some((Pod::API_VERSION, Pod::KIND, pod))
+        } else {
+            self.delete_with_set.then_some((StatefulSet::API_VERSION, StatefulSet::KIND, owner))
+        };
+        let ours = owners.iter().filter(|known| [owner.uid.0, pod.uid.0].contains(&known.uid));
+        let ours = ours.map(|known| (known.uid, known.controller));
+        if ours.eq(wanted.map(|(_, _, object)| (object.uid.0, true))) {
             return Ok(None);
         }
+
         let mut value = claim.value();
         let ours = [owner.uid.to_string(), pod.uid.to_string()];
         let mut owners =
             owners_except(AnyObject::new(&value), |owner| ours.iter().any(|uid| uid == owner));
-        if to_set {
-            owners.push(reference(StatefulSet::API_VERSION, StatefulSet::KIND, owner));
-        }
-        if to_pod {
-            owners.push(reference(Pod::API_VERSION, Pod::KIND, pod));
-        }
+        owners.extend(
+            wanted.map(|(version, kind, object)| controller_reference(version, kind, object)),
+        );
         PersistentVolumeClaim::FIELD.metadata().owner_references().set_items(&mut value, owners);
         replace(claim, &value)
     }
 }
 
-/// Runs admission on a claim and returns the write that creates it.
-///
-/// # Errors
-/// Admission rejected the claim, or it cannot be encoded.
-pub(super) fn admit_and_create(view: &View, mut claim: Value) -> Result<Write, String> {
-    let name = name_of(&claim).to_owned();
-    admit(view, PersistentVolumeClaim::RESOURCE, &name, &mut claim)?;
-    create(PersistentVolumeClaim::RESOURCE, &claim).map_err(|error| error.to_string())
-}
-
-pub(super) fn name_of(claim: &Value) -> &str {
-    PersistentVolumeClaim::new(claim).metadata().name()
-}
-
 fn name(template: PersistentVolumeClaim<'_>, owner: &Object, ordinal: u64) -> String {
     format!("{}-{}-{ordinal}", template.metadata().name(), owner.key.name)
-}
-
-/// Returns an owner reference without `controller` and `blockOwnerDeletion`.
-fn reference(api_version: &str, kind: &str, owner: &Object) -> Value {
-    json!({
-        "apiVersion": api_version, "kind": kind, "name": &*owner.key.name,
-        "uid": owner.uid.to_string(),
-    })
 }
 
 /// Whether the claim is being deleted, or is owned by a previous pod named `pod`.

@@ -5,6 +5,7 @@
 #![allow(dead_code, reason = "each scenario file uses a part of it")]
 pub mod daemons;
 pub mod jobs;
+pub mod work;
 
 use controllers::framework::controller::Controller;
 use model::command::{Change, Command, CommandId, Condition, Entry, Outcome, Write};

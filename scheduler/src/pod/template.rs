@@ -30,6 +30,7 @@ pub(crate) struct Template {
     /// Like `scored_requests`, for the pod that is being scheduled. Kubernetes 1.36 ignores its
     /// pod-level requests there.
     pub(crate) incoming_requests: Resources,
+    /// Sorted, like `disks`.
     pub(crate) ports: Vec<HostPort>,
     pub(crate) disks: Vec<InlineDisk>,
     pub(crate) images: Vec<Id>,
@@ -44,7 +45,7 @@ pub(crate) struct Template {
 
 /// A network disk that a pod names without a claim. Pods on one node can share it only if all of
 /// them only read.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct InlineDisk {
     name: String,
     read_only: bool,
@@ -52,13 +53,20 @@ pub(crate) struct InlineDisk {
 
 impl Template {
     pub(crate) fn shares_port(&self, other: &Self) -> bool {
-        self.ports.iter().any(|port| other.ports.iter().any(|taken| port.clashes(taken)))
+        let (few, many) =
+            if self.ports.len() < other.ports.len() { (self, other) } else { (other, self) };
+        few.ports.iter().any(|port| port.clashes_with_any(&many.ports))
     }
 
     pub(crate) fn shares_disk(&self, other: &Self) -> bool {
-        let clash =
-            |a: &InlineDisk, b: &InlineDisk| a.name == b.name && !(a.read_only && b.read_only);
-        self.disks.iter().any(|disk| other.disks.iter().any(|taken| clash(disk, taken)))
+        let (few, many) =
+            if self.disks.len() < other.disks.len() { (self, other) } else { (other, self) };
+        few.disks.iter().any(|disk| {
+            // Of the disks with one name, a writable one comes first.
+            let first = many.disks.partition_point(|taken| taken.name < disk.name);
+            let taken = many.disks.get(first).filter(|taken| taken.name == disk.name);
+            taken.is_some_and(|taken| !(taken.read_only && disk.read_only))
+        })
     }
 
     fn read(id: Id, pod: Pod<'_>) -> Self {
@@ -94,8 +102,8 @@ impl Template {
             requests: with_overhead(resources::requests(spec.json()), spec),
             scored_requests: with_overhead(scored, spec),
             incoming_requests,
-            ports: host_ports(pod.json()),
-            disks: spec.volumes().iter().flat_map(inline_disks).collect(),
+            ports: sorted(host_ports(pod.json())),
+            disks: sorted(spec.volumes().iter().flat_map(inline_disks).collect()),
             images: images.filter(|image| !image.is_empty()).map(image_id).collect(),
             containers: containers().count(),
             reads_labels: !pod.metadata().labels().json().is_null(),
@@ -110,6 +118,11 @@ impl Template {
                 .collect(),
         }
     }
+}
+
+fn sorted<T: Ord>(mut items: Vec<T>) -> Vec<T> {
+    items.sort_unstable();
+    items
 }
 
 fn scored_container_requests(container: &Value) -> Amounts {

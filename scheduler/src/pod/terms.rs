@@ -27,6 +27,7 @@ pub(crate) type Namespaces = BTreeMap<Arc<str>, Arc<Object>>;
 pub(crate) struct PodSelector {
     pub(crate) id: Id,
     pub(crate) labels: LabelSelector,
+    /// Sorted.
     namespaces: Vec<String>,
     pub(crate) namespace_labels: Option<LabelSelector>,
 }
@@ -34,9 +35,10 @@ pub(crate) struct PodSelector {
 impl PodSelector {
     fn new(
         labels: LabelSelector,
-        namespaces: Vec<String>,
+        mut namespaces: Vec<String>,
         namespace_labels: Option<LabelSelector>,
     ) -> Arc<Self> {
+        namespaces.sort_unstable();
         let id = Id::of_text(format!("{labels:?}{namespaces:?}{namespace_labels:?}"));
         Arc::new(Self { id, labels, namespaces, namespace_labels })
     }
@@ -74,7 +76,8 @@ impl PodSelector {
             Some(namespace) => selector.matches(&namespace.facet),
             None => selector.matches(&Facet::default()),
         };
-        let named = self.namespaces.iter().any(|name| **name == *pod.key.namespace);
+        let named =
+            self.namespaces.binary_search_by(|name| (**name).cmp(&pod.key.namespace)).is_ok();
         (named || self.namespace_labels.as_ref().is_some_and(selected))
             && self.labels.matches(&pod.facet)
     }

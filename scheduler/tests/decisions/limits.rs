@@ -68,3 +68,16 @@ fn the_size_of_a_command_includes_the_facets() {
     }
     assert!(world.explain("a").message.ends_with("lower its minCount"));
 }
+
+#[test]
+fn a_large_pod_counts_as_more_visits_of_each_node() {
+    let mut world = TestCluster::new();
+    world.add("nodes", (0..120).map(|number| node(&format!("n{number}"), "4")));
+    world.put("pods", padded(pod("a", "1"), 10_000));
+    world.put("pods", pod("b", "2"));
+    let decision = world.decide();
+    world.apply(decision);
+    assert!(!world.node_of("a").is_empty() && world.node_of("b").is_empty());
+    world.settle();
+    assert!(!world.node_of("b").is_empty());
+}

@@ -88,6 +88,8 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
         "the handler of these reviews"),
     ("apiserver/src/read/list.rs", "Pod", "uses the store's index of pods by node"),
     ("apiserver/src/request/info.rs", "Namespace", "`namespaces` is part of the URL syntax"),
+    ("apiserver/src/state/served_kinds.rs", "CustomResourceDefinition",
+        "lists the resource that its cache depends on"),
     ("apiserver/src/streams.rs", "Node Pod Service",
         "routes the subresources that open a connection"),
     ("apiserver/src/streams/node_proxy.rs", "Pod", "`/pods` is a path of the kubelet API"),
@@ -121,6 +123,8 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("controllers/src/framework/retry_rejected.rs", "LimitRange Namespace PriorityClass \
         RuntimeClass ServiceAccount",
         "watches the objects that can make admission accept a rejected pod"),
+    ("controllers/src/framework/writes.rs", "Event",
+        "drops Events from a command that is too large"),
     ("controllers/src/horizontal_pod_autoscaler.rs", "CustomResourceDefinition", WATCHES),
     ("controllers/src/ingress.rs", "Event IngressClass Namespace Pod Secret Service", WATCHES),
     ("controllers/src/ingress/proxy.rs", "Service", "finds the kind whose allocator it calls"),
@@ -129,7 +133,8 @@ const EXCEPTIONS: &[(&str, &str, &str)] = &[
     ("controllers/src/node_ipam.rs", "ConfigMap Event Node", WATCHES),
     ("controllers/src/node_lease.rs", "Lease Namespace Node", WATCHES),
     ("controllers/src/node_lifecycle.rs", "Node Pod", WATCHES),
-    ("controllers/src/persistent_volume.rs", "Node PersistentVolumeClaim Pod StorageClass",
+    ("controllers/src/persistent_volume.rs", "Deployment Node PersistentVolumeClaim Pod \
+        StorageClass",
         WATCHES),
     ("controllers/src/pod_gc.rs", "Node Pod", WATCHES),
     ("controllers/src/replica_set.rs", "Pod ResourceQuota", WORKLOAD),

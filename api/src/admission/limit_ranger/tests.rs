@@ -151,3 +151,13 @@ fn claims_and_resizes_are_checked_but_other_updates_are_not() {
     );
     assert!(pods.admit_and_validate(&[&PLUGIN], "pods", "", Some(&big), &mut big.clone()).is_ok());
 }
+
+#[test]
+fn defaults_stop_when_the_pod_is_too_large_to_store() {
+    let defaults: Value = (0..1_000).map(|number| (format!("a.dev/r{number:060}"), "1")).collect();
+    let cluster = cluster(json!({"type": "Container", "default": defaults}));
+    let mut pod = pod(&json!({}));
+    pod["spec"]["containers"] = vec![json!({"name": "c"}); 100].into();
+    assert!(cluster.create(&[&PLUGIN], "pods", &mut pod).is_err());
+    assert_eq!(pod["spec"]["containers"][99], json!({"name": "c"}));
+}

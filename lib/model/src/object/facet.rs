@@ -64,7 +64,7 @@ impl Facet {
     /// Returns the label's value, or `None` if the object lacks the label.
     #[must_use]
     pub fn label(&self, key: &str) -> Option<&str> {
-        find(&self.labels, key)
+        label(&self.labels, key)
     }
 
     /// Returns the value of a selectable field such as `spec.nodeName`, if the facet has it.
@@ -90,6 +90,14 @@ impl Facet {
     pub fn deleting(&self) -> Option<Millis> {
         self.deleting.map(Millis)
     }
+}
+
+/// Returns the value of `key` in a sorted list of labels. A selector and an object can each have
+/// tens of thousands.
+#[must_use]
+pub fn label<'a>(labels: &'a [(Box<str>, Box<str>)], key: &str) -> Option<&'a str> {
+    let at = labels.binary_search_by(|(known, _)| (**known).cmp(key)).ok()?;
+    Some(&labels[at].1)
 }
 
 fn find<'a>(list: &'a [(Box<str>, Box<str>)], key: &str) -> Option<&'a str> {
