@@ -5,6 +5,7 @@
 pub mod default_ingress_class;
 pub mod default_storage_class;
 pub mod default_toleration_seconds;
+pub mod deny_service_external_ips;
 #[cfg(test)]
 mod fake_cluster;
 pub mod limit_ranger;

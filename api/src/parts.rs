@@ -1,5 +1,7 @@
 //! The ConfigMap `kube-system/parts`, which turns each interchangeable part on or off, or names
 //! another implementation.
+pub mod network;
+
 use crate::unstructured::text;
 use crate::validation::checks::entries;
 use crate::validation::errors::FieldErrors;
@@ -11,7 +13,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
-/// The one key that is not a part: the container image of the ingress proxy.
+/// The key for the container image of the ingress proxy.
 pub const INGRESS_IMAGE: &str = "ingress-image";
 /// Values that look like a switch or like the default. They would otherwise count as the names of
 /// other implementations.
@@ -155,6 +157,10 @@ pub(crate) fn validate(config_map: &Value, errors: &mut FieldErrors) {
         if name == INGRESS_IMAGE {
             if value.is_empty() || value.contains(char::is_whitespace) {
                 errors.invalid_text(path, value, "must be the name of a container image");
+            }
+        } else if let Some(checked) = network::check(name, value) {
+            if let Err(expected) = checked {
+                errors.invalid_text(path, value, expected);
             }
         } else if let Err(error) = name.parse::<Part>() {
             errors.invalid_text(path, name, &error);

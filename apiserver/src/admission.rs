@@ -10,9 +10,10 @@ use crate::request::metadata;
 use crate::request::resource::ResourceRequest;
 use api::admission::request::{AdmissionRequest, Operation, Plugin};
 use api::admission::{
-    default_ingress_class, default_storage_class, default_toleration_seconds, limit_ranger,
-    persistent_volume_claim_resize, pod_security, pod_topology_labels, priority, runtime_class,
-    service_account, storage_object_in_use_protection, taint_nodes_by_condition,
+    default_ingress_class, default_storage_class, default_toleration_seconds,
+    deny_service_external_ips, limit_ranger, persistent_volume_claim_resize, pod_security,
+    pod_topology_labels, priority, runtime_class, service_account,
+    storage_object_in_use_protection, taint_nodes_by_condition,
 };
 use api::authorization::AuthorizationAttributes;
 use api::status::Status;
@@ -20,9 +21,9 @@ use serde_json::Value;
 use store::view::View;
 
 /// The plug-ins that Kubernetes 1.35 enables, in its order (`kubeapiserver/options/plugins.go`),
-/// and NodeRestriction, which comes early so that it sees an object before any plug-in changes it.
-/// ResourceQuota runs last and is not listed, because its charges are part of the command
-/// (`write/quota.rs`). Policies and webhooks belong at the end of each pass.
+/// DenyServiceExternalIPs, and NodeRestriction, which comes early so that it sees an object before
+/// any plug-in changes it. ResourceQuota runs last and is not listed, because its charges are part
+/// of the command (`write/quota.rs`). Policies and webhooks belong at the end of each pass.
 const ORDER: &[&Plugin] = &[
     &namespace_lifecycle::PLUGIN,
     &node_restriction::PLUGIN,
@@ -40,6 +41,7 @@ const ORDER: &[&Plugin] = &[
     &certificates::SIGNING,
     &certificates::SUBJECT,
     &default_ingress_class::PLUGIN,
+    &deny_service_external_ips::PLUGIN,
     &pod_topology_labels::PLUGIN,
 ];
 

@@ -7,7 +7,7 @@ use crate::request::resource::MODIFIED;
 use crate::server::ApiServer;
 use crate::state::consistency;
 use crate::write::submit;
-use api::kinds::core::service::allocation::NETWORK;
+use api::kinds::core::service::cluster_ips::{DEFAULT_NAME, DEFAULT_RANGE};
 use api::rbac::{CLUSTER_ROLE_BINDINGS, GROUP, bootstrap_policy};
 use api::status::Status;
 use api::user::{ADMINISTRATORS, UserInfo};
@@ -151,7 +151,7 @@ fn objects(port: u16) -> Vec<(&'static str, Value)> {
         objects.push(("/apis/scheduling.k8s.io/v1/priorityclasses", class));
     }
     let network =
-        json!({"metadata": {"name": "kubernetes"}, "spec": {"cidrs": [format!("{NETWORK}/16")]}});
+        json!({"metadata": {"name": DEFAULT_NAME}, "spec": {"cidrs": [DEFAULT_RANGE.to_string()]}});
     objects.push(("/apis/networking.k8s.io/v1/servicecidrs", network));
     let labels = json!({"component": "apiserver", "provider": "kubernetes"});
     let ports = json!([{"name": "https", "port": 443, "protocol": "TCP", "targetPort": port}]);

@@ -5,6 +5,7 @@ use crate::serve::{ask, standalone};
 use serde_json::{Value, json};
 
 const SERVICES: &str = "/api/v1/namespaces/default/services";
+const MERGE: &[&str] = &["content-type: application/merge-patch+json"];
 
 /// A Service with a selector and one port, and the fields of `extra` in its spec.
 fn service(name: &str, extra: Value) -> Value {
@@ -120,4 +121,56 @@ async fn addresses_are_allocated_and_released_with_their_services() {
     )
     .await;
     assert_eq!(again.code, 201, "{}", again.body);
+}
+
+#[tokio::test]
+async fn addresses_come_from_every_service_cidr_that_is_not_being_deleted() {
+    const CIDRS: &str = "/apis/networking.k8s.io/v1/servicecidrs";
+    let server = standalone().await;
+    let extra = json!({"metadata": {"name": "extra"}, "spec": {"cidrs": ["203.0.113.0/30"]}});
+    assert_eq!(post(&server, CIDRS, &extra).await.code, 201);
+    let create = async |name: &str, address: &str| {
+        post(&server, SERVICES, &service(name, json!({"clusterIP": address}))).await
+    };
+    for (address, code) in [("203.0.113.0", 422), ("203.0.113.3", 422), ("203.0.113.1", 201)] {
+        assert_eq!(create("asked", address).await.code, code, "{address}");
+    }
+    let old = create("old", "").await.json();
+    let address = old["spec"]["clusterIP"].as_str().expect("an address");
+    assert!(address.starts_with("10.96."), "the default range comes first: {address}");
+
+    let default = format!("{CIDRS}/kubernetes");
+    let finalizer = json!({"metadata": {"finalizers": ["example.com/test"]}}).to_string();
+    assert_eq!(ask(&server, "PATCH", &default, MERGE, finalizer).await.code, 200);
+    ask(&server, "DELETE", &default, &[], "").await;
+    assert_eq!(create("late", "10.96.0.77").await.code, 422);
+    assert_eq!(create("drawn", "").await.json()["spec"]["clusterIP"], "203.0.113.2");
+    let full = create("full", "").await;
+    assert!(full.body.contains("no ServiceCIDR has a free address"), "{}", full.body);
+    let label = json!({"metadata": {"labels": {"a": "b"}}}).to_string();
+    assert_eq!(ask(&server, "PATCH", &format!("{SERVICES}/old"), MERGE, label).await.code, 200);
+}
+
+#[tokio::test]
+async fn a_new_external_ip_needs_a_listed_range_and_a_stored_one_does_not() {
+    const MAPS: &str = "/api/v1/namespaces/kube-system/configmaps";
+    let server = standalone().await;
+    let wanted = service("s", json!({"externalIPs": ["192.0.2.7"]}));
+    let refused = post(&server, SERVICES, &wanted).await;
+    assert!(refused.code == 403 && refused.body.contains("key external-ips"), "{}", refused.body);
+
+    let parts = |ranges| json!({"metadata": {"name": "parts"}, "data": {"external-ips": ranges}});
+    assert_eq!(post(&server, MAPS, &parts("192.0.2.7")).await.code, 422, "it is not a CIDR");
+    assert_eq!(post(&server, MAPS, &parts("fd00::/8, 192.0.2.0/29")).await.code, 201);
+    assert_eq!(post(&server, SERVICES, &wanted).await.code, 201);
+
+    let stored = format!("{SERVICES}/s");
+    let patch = async |addresses: Value| {
+        let patch = json!({"spec": {"externalIPs": addresses, "sessionAffinity": "ClientIP"}});
+        ask(&server, "PATCH", &stored, MERGE, patch.to_string()).await.code
+    };
+    assert_eq!(patch(json!(["192.0.2.7", "192.0.2.8"])).await, 403);
+    ask(&server, "DELETE", &format!("{MAPS}/parts"), &[], "").await;
+    assert_eq!(patch(json!(["192.0.2.7"])).await, 200);
+    assert_eq!(ask(&server, "DELETE", &stored, &[], "").await.code, 200);
 }

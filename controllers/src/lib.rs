@@ -33,6 +33,7 @@ mod replica_set;
 mod resource_quota;
 mod service_account;
 mod service_account_token_secret;
+mod service_cidr;
 pub mod service_load_balancer;
 mod stateful_set;
 mod storage_protection;
@@ -70,6 +71,7 @@ pub fn all() -> &'static [Controller] {
         endpoint_slice::CONTROLLER,
         endpoints::CONTROLLER,
         endpoint_slice_mirroring::CONTROLLER,
+        service_cidr::CONTROLLER,
         service_load_balancer::CONTROLLER,
         ingress::CONTROLLER,
         disruption::CONTROLLER,

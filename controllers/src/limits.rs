@@ -73,6 +73,9 @@ pub const JOB_WAIT_MAX: Duration = Duration::from_secs(6 * 60);
 pub const DISRUPTED_MILLIS: u64 = 2 * 60 * 1_000;
 /// The longest delay before retrying a create that exceeded a quota.
 pub const QUOTA_RETRY_MILLIS: u64 = 10 * 1_000;
+/// How long a deleted ServiceCIDR stays, because a member may still allocate from an older view
+/// (Kubernetes' `deletionGracePeriod`).
+pub const SERVICE_CIDR_GRACE_MILLIS: u64 = 10_000;
 /// The delay before a claim of an `Immediate` class looks for a ready node again.
 pub const PROVISION_RETRY_MILLIS: u64 = 15_000;
 /// The longest delay before retrying a pod that admission rejected.

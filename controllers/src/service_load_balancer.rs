@@ -16,7 +16,7 @@ use api::kinds::conditions::{self, StatusCondition};
 use api::kinds::core::service::allocation::PORTS;
 use api::parts::{self, Choice, Part};
 use api::typed::ServiceType;
-use api::typed::core_v1::{Endpoints, LoadBalancerIngress, Node, Service};
+use api::typed::core_v1::{Endpoints, LoadBalancerIngress, Namespace, Node, Service};
 use api::typed::discovery_v1::EndpointSlice;
 use api::typed::meta_v1::Condition;
 use model::command::Write;
@@ -73,6 +73,12 @@ fn keys(event: &WatchEvent, view: &View) -> Vec<Key> {
         Endpoints::RESOURCE if (&*key.namespace, &*key.name) == ("default", "kubernetes") => {
             load_balancers(view)
         }
+        // Its labels decide whether the ports of ingress are available.
+        Namespace::RESOURCE => view
+            .list(Service::RESOURCE, Some(&key.name))
+            .filter(|service| is_load_balancer(service))
+            .map(|service| service.key.clone())
+            .collect(),
         _ if parts::is_key(key) => load_balancers(view),
         _ => Vec::new(),
     }

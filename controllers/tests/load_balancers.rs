@@ -158,6 +158,29 @@ fn reserved_ports_and_node_ports_are_refused() {
 }
 
 #[test]
+fn the_ports_of_dns_and_ingress_need_a_listed_namespace_but_existing_claims_stay() {
+    let mut cluster = cluster();
+    create(&mut cluster, "early", &[(80, "TCP")]);
+    cluster.update("namespaces", "", "default", |namespace| {
+        namespace["metadata"]["labels"]["pod-security.kubernetes.io/enforce"] = "baseline".into()
+    });
+    create(&mut cluster, "dns", &[(53, "UDP")]);
+    create(&mut cluster, "tls", &[(443, "TCP")]);
+    assert_eq!(claims(&mut cluster), "80-tcp=early");
+    for name in ["dns", "tls"] {
+        let message = warning(&cluster, name);
+        assert!(message.contains("add default to the key load-balancer-namespaces"), "{message}");
+    }
+
+    cluster.update("namespaces", "", "default", |namespace| {
+        namespace["metadata"]["labels"] = json!({})
+    });
+    assert_eq!(claims(&mut cluster), "443-tcp=tls 80-tcp=early");
+    cluster.select_part("load-balancer-namespaces", "other, default");
+    assert_eq!(claims(&mut cluster), "443-tcp=tls 53-udp=dns 80-tcp=early");
+}
+
+#[test]
 fn the_addresses_follow_nodes_and_local_endpoints() {
     let mut cluster = cluster();
     create(&mut cluster, "web", &[(80, "TCP")]);

@@ -23,6 +23,7 @@ mod lifecycle;
 mod load_balancers;
 mod oversized_objects;
 mod quotas;
+mod service_cidrs;
 mod services;
 mod stateful_sets;
 mod volumes;

@@ -134,3 +134,24 @@ view! {
     name "name": &'a str,
     number "number": Option<i64>,
 }
+
+view! {
+    ServiceCIDR;
+    metadata "metadata": super::meta_v1::ObjectMeta<'a>,
+    spec "spec": ServiceCIDRSpec<'a>,
+    status "status": ServiceCIDRStatus<'a>,
+}
+kind! {
+    ServiceCIDR, "networking.k8s.io/v1",
+    "servicecidrs.networking.k8s.io"
+}
+
+view! {
+    ServiceCIDRSpec;
+    cidrs "cidrs": List<'a, &'a str>,
+}
+
+view! {
+    ServiceCIDRStatus;
+    conditions "conditions": List<'a, super::meta_v1::Condition<'a>>,
+}

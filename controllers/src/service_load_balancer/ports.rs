@@ -4,8 +4,10 @@ use crate::framework::service_endpoints::protocol_or_tcp;
 use crate::framework::writes::{create, remove};
 use crate::limits::LOAD_BALANCER_PORTS;
 use api::kinds::core::service::allocation::{self, NODE_PORTS, PORTS};
+use api::parts::network::{LOAD_BALANCER_NAMESPACES, NetworkSettings};
+use api::parts::{self, Choice, Part};
 use api::typed::AnyObject;
-use api::typed::core_v1::{Endpoints, PortStatus, Service};
+use api::typed::core_v1::{Endpoints, Namespace, PortStatus, Service};
 use api::typed::networking_v1::IPAddress;
 use model::command::Write;
 use model::object::Object;
@@ -19,6 +21,8 @@ pub const LINK_PORTS: &str = "rutter.dev/link-ports";
 /// The label of a claim, with the value `<namespace>.<name>` of its Service. Records of node ports
 /// do not have it.
 const HOLDER_LABEL: &str = "rutter.dev/load-balancer";
+/// The label of a namespace that names the level that Pod Security enforces.
+const POD_SECURITY_LABEL: &str = "pod-security.kubernetes.io/enforce";
 
 /// The ports that one Service gets.
 #[derive(Default)]
@@ -77,7 +81,10 @@ pub(super) fn assign(
             .or(in_range.then_some("node ports, unless nodePort is the same number"));
         let reserved =
             reserved.map(|purpose| format!("is reserved for {purpose}: choose another port"));
-        match reserved.or_else(|| claimed_by_other(view, &claim, key)) {
+        let refusal = reserved
+            .or_else(|| claimed_by_other(view, &claim, key))
+            .or_else(|| kept_for_cluster(view, &claim, &key.namespace));
+        match refusal {
             None => granted.push(claim),
             Some(reason) => {
                 PortStatus::FIELD.error().set(&mut status, "rutter.dev/PortUnavailable");
@@ -118,6 +125,37 @@ fn reserved_for(members: Endpoints<'_>, number: u64, protocol: &str) -> Option<&
         }
         _ => None,
     }
+}
+
+/// Refuses a new claim of a port that the cluster's operator will probably need. The ports of
+/// ingress are refused only where Pod Security forbids host ports too, because many charts use
+/// them.
+fn kept_for_cluster(view: &View, claim: &Key, namespace: &str) -> Option<String> {
+    if namespace == "kube-system" || view.get_key(claim).is_some() {
+        return None;
+    }
+    let settings = view.get_key(&parts::key());
+    let forbids_host_ports = || {
+        let namespace = view.get(Namespace::RESOURCE, "", namespace);
+        let level = namespace.and_then(|namespace| namespace.facet.label(POD_SECURITY_LABEL));
+        level.is_some_and(|level| level != "privileged")
+    };
+    let purpose = match &*claim.name {
+        "53-udp" | "53-tcp" => "DNS",
+        "80-tcp" | "443-tcp"
+            if forbids_host_ports() && Part::Ingress.choice(settings) != Choice::Off =>
+        {
+            "ingress"
+        }
+        _ => return None,
+    };
+    let settings = settings.map(|settings| settings.value());
+    (!NetworkSettings(settings.as_ref()).is_load_balancer_namespace(namespace)).then(|| {
+        format!(
+            "is reserved for {purpose}: choose another port, or add {namespace} to the key \
+             {LOAD_BALANCER_NAMESPACES} of the ConfigMap kube-system/parts"
+        )
+    })
 }
 
 fn claimed_by_other(view: &View, claim: &Key, service: &Key) -> Option<String> {

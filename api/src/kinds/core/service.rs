@@ -1,5 +1,6 @@
 //! Service: a stable address for a set of pods.
 pub mod allocation;
+pub mod cluster_ips;
 pub(crate) mod validation;
 
 use crate::admission::request::AdmissionRequest;

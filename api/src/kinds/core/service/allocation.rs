@@ -1,6 +1,7 @@
 //! Allocates the cluster IPs and node ports of Services. Each is recorded by an object of its own,
 //! which the Service's command creates on the condition that it does not exist. So concurrent
 //! requests cannot get the same address.
+use super::cluster_ips::{MEMBER_LOOPBACK, free_addresses, is_usable, ready_ranges};
 use crate::admission::request::AdmissionRequest;
 use crate::kinds::field_setters::object_mut;
 use crate::kinds::strategy::Allocation;
@@ -18,16 +19,15 @@ const ADDRESSES: &str = "ipaddresses.networking.k8s.io";
 /// The resource that records the ports that Services hold on nodes: node ports and the ports of the
 /// built-in load balancer. Kubernetes has no such kind, so clients cannot see it.
 pub const PORTS: &str = "nodeports.rutter.dev";
-/// The cluster's service network: 10.96.0.0/16.
-pub const NETWORK: Ipv4Addr = Ipv4Addr::new(10, 96, 0, 0);
-const NETWORK_SIZE: u32 = 1 << 16;
+/// The label, with its value, of the IPAddresses that record cluster IPs.
+pub const ALLOCATOR_LABEL: (&str, &str) =
+    ("ipaddress.kubernetes.io/managed-by", "ipallocator.k8s.io");
 /// The address of the Service `kubernetes`.
 const KUBERNETES: Ipv4Addr = Ipv4Addr::new(10, 96, 0, 1);
 /// The address of the Service `kube-system/kube-dns`, which a controller creates.
 const CLUSTER_DNS: Ipv4Addr = Ipv4Addr::new(10, 96, 0, 10);
-/// The number of addresses at the start of the network that are allocated only on request, as in
-/// Kubernetes.
-const STATIC_BAND: u32 = 256;
+/// The addresses that no other Service gets.
+const RESERVED: [Ipv4Addr; 3] = [KUBERNETES, CLUSTER_DNS, MEMBER_LOOPBACK];
 /// The range from which node ports are allocated.
 pub const NODE_PORTS: std::ops::Range<u16> = 30_000..32_768;
 /// The field that errors about an address name.
@@ -94,7 +94,7 @@ pub fn record(key: &Key, namespace: &str, name: &str) -> Value {
     if &*key.resource == ADDRESSES {
         let labels = json!({
             "ipaddress.kubernetes.io/ip-family": "IPv4",
-            "ipaddress.kubernetes.io/managed-by": "ipallocator.k8s.io",
+            (ALLOCATOR_LABEL.0): ALLOCATOR_LABEL.1,
         });
         json!({
             "apiVersion": "networking.k8s.io/v1", "kind": "IPAddress",
@@ -219,8 +219,6 @@ fn allocate_cluster_ip(
         ("kube-system", "kube-dns") => Some(CLUSTER_DNS),
         _ => None,
     };
-    let reserved =
-        |address: Ipv4Addr| name != Some(address) && [KUBERNETES, CLUSTER_DNS].contains(&address);
     if service_type(spec) == "ExternalName" {
         if let Some(spec) = spec.as_object_mut() {
             spec.remove("clusterIP");
@@ -244,29 +242,9 @@ fn allocate_cluster_ip(
             drawn.push(Key::new(ADDRESSES, "", &address));
             address
         }
-        text => match text.parse::<Ipv4Addr>() {
-            Ok(address)
-                if !reserved(address)
-                    && u32::from(address) & !(NETWORK_SIZE - 1) == u32::from(NETWORK) =>
-            {
-                address.to_string()
-            }
-            _ => {
-                let reason = if text.parse().is_ok_and(reserved) {
-                    "provided IP is already allocated".to_owned()
-                } else {
-                    format!(
-                        "the provided IP ({text}) is not in the valid range. The range of valid \
-                         IPs is {NETWORK}/16"
-                    )
-                };
-                let message =
-                    format!("Invalid value: [{text:?}]: failed to allocate IP {text}: {reason}");
-                let cause =
-                    Cause { reason: "FieldValueInvalid", message, field: ADDRESS_FIELD.into() };
-                return Err(invalid(request.kind, request.name, vec![cause]));
-            }
-        },
+        // A stored Service keeps its address, even if its ServiceCIDR is being deleted.
+        text if request.old.is_some_and(|old| old["spec"]["clusterIP"] == text) => text.to_owned(),
+        text => requested_address(request, text, name)?.to_string(),
     };
     spec["clusterIP"] = address.as_str().into();
     spec["clusterIPs"] = json!([address]);
@@ -280,20 +258,41 @@ fn allocate_cluster_ip(
     Ok(())
 }
 
+/// Checks an address that the client has chosen. `own` is the one reserved for this Service.
+fn requested_address(
+    request: &AdmissionRequest<'_>,
+    text: &str,
+    own: Option<Ipv4Addr>,
+) -> Result<Ipv4Addr, Status> {
+    let ranges = ready_ranges(request.cluster);
+    let reason = match text.parse::<Ipv4Addr>() {
+        Ok(address) if Some(address) == own => return Ok(address),
+        Ok(address) if RESERVED.contains(&address) => "provided IP is already allocated".to_owned(),
+        Ok(address) if ranges.iter().any(|range| is_usable(*range, address)) => return Ok(address),
+        _ => {
+            let ranges: Vec<String> = ranges.iter().map(ToString::to_string).collect();
+            format!(
+                "the provided IP ({text}) is not in the valid range. The range of valid IPs is {}",
+                ranges.join(", ")
+            )
+        }
+    };
+    let message = format!("Invalid value: [{text:?}]: failed to allocate IP {text}: {reason}");
+    let cause = Cause { reason: "FieldValueInvalid", message, field: ADDRESS_FIELD.into() };
+    Err(invalid(request.kind, request.name, vec![cause]))
+}
+
 fn free_address(cluster: &dyn ObjectReader, random: fn() -> u64) -> Result<String, Status> {
-    let span = NETWORK_SIZE - STATIC_BAND - 1;
-    let drawn = u32::try_from(random() % u64::from(span)).unwrap_or_default();
+    let drawn = random();
     let start = if injected(Bug::ClusterIpNotReserved) { 0 } else { drawn };
-    // A scan from a random start also detects a full network.
-    let candidates = (0..span)
-        .map(|step| STATIC_BAND + (start + step) % span)
-        .map(|host| Ipv4Addr::from(u32::from(NETWORK) + host).to_string());
-    let mut free = candidates.filter(|address| cluster.get(ADDRESSES, "", address).is_none());
-    free.next().ok_or_else(|| {
-        Status::internal(format!(
-            "the service network {NETWORK}/16 has no free address; delete unused Services"
-        ))
-    })
+    let ranges = ready_ranges(cluster).into_iter();
+    let mut free = ranges.flat_map(|range| free_addresses(cluster, range, start));
+    let address = free.find(|address| !RESERVED.contains(address)).ok_or_else(|| {
+        Status::internal(
+            "no ServiceCIDR has a free address; create another one, or delete unused Services",
+        )
+    })?;
+    Ok(address.to_string())
 }
 
 /// Fills in the missing node ports and the `healthCheckNodePort`.
