@@ -3,8 +3,12 @@
 use crate::controller_manager::MEMBER_ACTOR;
 use crate::limits::SETUP_RETRY_PAUSE;
 use crate::stop::Stop;
-use api::typed::core_v1::{ConfigMap, Endpoints, Namespace, Service};
+use api::kinds::core::service::cluster_ips::{
+    DEFAULT_NAME, LINK_ADDRESSES, MEMBER_LOOPBACK, MEMBERS_MANAGER,
+};
+use api::typed::core_v1::{ConfigMap, Endpoints, Namespace, Node, Service};
 use api::typed::discovery_v1::EndpointSlice;
+use api::typed::networking_v1::ServiceCIDR;
 use apiserver::server::ApiServer;
 use consensus::Member;
 use controllers::service_load_balancer::ports::LINK_PORTS;
@@ -13,14 +17,14 @@ use model::object::key::Key;
 use model::revision::Revision;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use store::view::View;
 
 /// The name of the API's Service, EndpointSlice and Endpoints.
 const API: &str = "kubernetes";
 const NAMESPACE: &str = "default";
-const MANAGER_LABEL: &str = "endpointslice.kubernetes.io/managed-by";
-const MANAGER: &str = "members.rutter.dev";
+const MANAGER_LABEL: &str = MEMBERS_MANAGER.0;
+const MANAGER: &str = MEMBERS_MANAGER.1;
 /// Prevents mirroring of Endpoints that already have slices.
 const SKIP_MIRROR: &str = "endpointslice.kubernetes.io/skip-mirror";
 
@@ -65,6 +69,7 @@ impl ClusterBootstrap {
             view.get(resource, namespace, name).is_some()
         };
         if exists(Service::RESOURCE, NAMESPACE, API)
+            && exists(ServiceCIDR::RESOURCE, "", DEFAULT_NAME)
             && exists(ConfigMap::RESOURCE, "kube-system", "cluster-ca")
         {
             return;
@@ -89,7 +94,9 @@ impl ClusterBootstrap {
         let view = self.member.view();
         let link_ports =
             members.iter().filter_map(|entry| Some(entry.info.link.rsplit_once(':')?.1)).collect();
-        let writes = reconcile(&view, &slices(addresses), &link_ports);
+        let links: Vec<&str> = members.iter().map(|entry| entry.info.link.as_str()).collect();
+        let addresses = addresses.map(|address| for_pods(&view, address));
+        let writes = reconcile(&view, &slices(addresses, &links.join(",")), &link_ports);
         if writes.is_empty() {
             return;
         }
@@ -110,8 +117,25 @@ impl ClusterBootstrap {
     }
 }
 
-/// One EndpointSlice for each address family and port. The first has the Service's name.
-fn slices(addresses: impl Iterator<Item = SocketAddr>) -> BTreeMap<String, Value> {
+/// The address at which pods reach a member. A pod has a loopback interface of its own, unless it
+/// runs as a plain process.
+fn for_pods(view: &View, address: SocketAddr) -> SocketAddr {
+    let runs_containers = || {
+        let runtime = Node::FIELD.status().node_info().container_runtime_version();
+        view.list(Node::RESOURCE, None).any(|node| {
+            runtime.decode(node).as_str().is_some_and(|name| !name.starts_with("process://"))
+        })
+    };
+    if address.ip() == Ipv4Addr::LOCALHOST && runs_containers() {
+        SocketAddr::new(MEMBER_LOOPBACK.into(), address.port())
+    } else {
+        address
+    }
+}
+
+/// One EndpointSlice for each address family and port. The first has the Service's name. `links` is
+/// the value of `LINK_ADDRESSES`.
+fn slices(addresses: impl Iterator<Item = SocketAddr>, links: &str) -> BTreeMap<String, Value> {
     let mut ports: BTreeMap<(bool, u16), BTreeSet<IpAddr>> = BTreeMap::new();
     for address in addresses.filter(|address| address.port() != 0 && !address.ip().is_unspecified())
     {
@@ -134,6 +158,7 @@ fn slices(addresses: impl Iterator<Item = SocketAddr>) -> BTreeMap<String, Value
         let slice = json!({
             "apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "addressType": family,
             "metadata": {"name": name, "namespace": NAMESPACE,
+                "annotations": {LINK_ADDRESSES: links},
                 "labels": {"kubernetes.io/service-name": API, MANAGER_LABEL: MANAGER}},
             "endpoints": addresses.into_iter().map(endpoint).collect::<Vec<_>>(),
             "ports": [{"name": "https", "port": port, "protocol": "TCP"}],
@@ -206,7 +231,29 @@ mod tests {
     }
 
     fn at(addresses: &[&str]) -> BTreeMap<String, Value> {
-        slices(addresses.iter().map(|address| address.parse().expect("an address")))
+        slices(addresses.iter().map(|address| address.parse().expect("an address")), "")
+    }
+
+    #[tokio::test]
+    async fn a_loopback_address_is_replaced_once_a_node_runs_containers() {
+        let member = Member::standalone();
+        for (name, runtime, expected) in
+            [("n1", "process://1", "127.0.0.1:6444"), ("n2", "oci://1", "10.96.255.255:6444")]
+        {
+            let node = json!({
+                "apiVersion": "v1", "kind": "Node",
+                "metadata": {"name": name},
+                "status": {"nodeInfo": {"containerRuntimeVersion": runtime}},
+            });
+            let change = Change::Put(api::kinds::body("nodes", &node).expect("a body"));
+            let key = Key::new("nodes", "", name);
+            write(&member, vec![Write { key, condition: Condition::Absent, change }]).await;
+            let published = |address: &str| {
+                for_pods(&member.view(), address.parse().expect("an address")).to_string()
+            };
+            assert_eq!(published("127.0.0.1:6444"), expected);
+            assert_eq!(published("192.0.2.1:6444"), "192.0.2.1:6444");
+        }
     }
 
     #[tokio::test]

@@ -9,6 +9,7 @@ use crate::limits::{HEALTH_POLL, KEPT_SEGMENTS_MIN, SEGMENT_BYTES_MIN, TRANSFER_
 use crate::operator::Operator;
 use crate::wait_for_release;
 use crate::wiring::{MemberParts, WiredMember, wire};
+use api::kinds::core::service::cluster_ips::MEMBER_LOOPBACK;
 use apiserver::http::{Server, ServerIdentity};
 use apiserver::server::ApiServer;
 use consensus::{Health, Member, MemberInfo, Tuning};
@@ -359,7 +360,8 @@ async fn serve_api(
     let host = |address: &str| {
         address.rsplit_once(':').map(|(host, _)| host.trim_matches(['[', ']']).to_owned())
     };
-    let names = [host(&info.api), Some(config.api.ip().to_string())];
+    let names =
+        [host(&info.api), Some(config.api.ip().to_string()), Some(MEMBER_LOOPBACK.to_string())];
     let names = names
         .into_iter()
         .flatten()

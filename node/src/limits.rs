@@ -117,6 +117,10 @@ pub const PROBE_REQUESTS_MAX: usize = 10;
 pub const MESSAGE_QUEUE_MAX: usize = 1_024;
 /// The default timeout of session affinity (Kubernetes: three hours).
 pub const SERVICE_AFFINITY_SECONDS: u64 = 10_800;
+/// A Service needs rules for each pair of a port and an endpoint or address. This many ports always
+/// get all pairs. The Services of a namespace that have more ports share the further pairs.
+pub const SERVICE_PORTS_COMPLETE: usize = 8;
+pub const SERVICE_PAIRS_SHARED: usize = 8_192;
 /// The interval between checks whether a process has taken or released the port of a load balancer.
 pub const SERVICE_PORTS_EVERY: Duration = Duration::from_secs(30);
 /// Concurrent streams from members. A session allows a few more, so that the agent can send a

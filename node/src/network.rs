@@ -14,6 +14,8 @@ use std::pin::Pin;
 
 /// The label that names the Service of an EndpointSlice.
 pub(crate) const SERVICE_NAME_LABEL: &str = "kubernetes.io/service-name";
+/// The UDP port of the tunnel between nodes. flannel uses the same.
+pub const VXLAN_PORT: u16 = 8472;
 
 pub type NetworkFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
@@ -40,6 +42,9 @@ pub trait PodNetwork: Send + Sync {
     ) -> NetworkFuture<'a, Result<Attachment, NetworkError>>;
     /// Undoes `attach`. Idempotent.
     fn detach<'a>(&'a self, id: &'a str) -> NetworkFuture<'a, ()>;
+    /// Sets whether a pod can send only with its own addresses, which is the default. Takes effect
+    /// with the next `restore`.
+    fn set_source_checks(&self, _enabled: bool) {}
     /// Restores rules that another program deleted, as a reload of the host's nftables rules does.
     fn restore(&self) -> NetworkFuture<'_, Result<(), NetworkError>> {
         Box::pin(async { Ok(()) })

@@ -32,7 +32,11 @@ pub(crate) fn route(pods: u8, machine: u8) -> Route {
 
 pub(crate) fn check(routes: &dyn RoutesFixture) {
     let apply = |others: &[Route]| {
-        routes.apply(&DesiredRoutes { own: Some(range(1)), others: others.to_vec() })
+        routes.apply(&DesiredRoutes {
+            own: Some(range(1)),
+            others: others.to_vec(),
+            ..DesiredRoutes::default()
+        })
     };
     let expect = |machines: [Option<u8>; 2], when: &str| {
         assert_eq!(
@@ -70,7 +74,9 @@ pub(crate) fn check(routes: &dyn RoutesFixture) {
         expect([None, None], "after the removal");
     }
     assert_eq!(
-        routes.apply(&DesiredRoutes { own: None, others: both.to_vec() }).expect("succeeds"),
+        routes
+            .apply(&DesiredRoutes { own: None, others: both.to_vec(), ..DesiredRoutes::default() })
+            .expect("succeeds"),
         None
     );
     expect([None, None], "without a pod range");

@@ -7,6 +7,7 @@ use api::typed::core_v1::{
     ConfigMap, Node, PersistentVolume, PersistentVolumeClaim, Pod, Secret, Service,
 };
 use api::typed::discovery_v1::EndpointSlice;
+use api::typed::networking_v1::ServiceCIDR;
 use api::typed::node_v1::RuntimeClass;
 use bytes::Bytes;
 use controllers::cluster_dns::is_slice_of_other_node;
@@ -23,7 +24,8 @@ pub(crate) const VOLUMES: &str = PersistentVolume::RESOURCE;
 const CLAIMS: &str = PersistentVolumeClaim::RESOURCE;
 /// Resources that every node receives in full. Of other Nodes it receives only routes, because
 /// sending all Nodes to all nodes is quadratic work.
-pub(crate) const SHARED: [&str; 2] = [Service::RESOURCE, EndpointSlice::RESOURCE];
+pub(crate) const SHARED: [&str; 3] =
+    [Service::RESOURCE, EndpointSlice::RESOURCE, ServiceCIDR::RESOURCE];
 /// Resources that a node receives only if one of its pods refers to them.
 pub(crate) const REFERENCED: [&str; 5] =
     [ConfigMap::RESOURCE, Secret::RESOURCE, CLAIMS, VOLUMES, RuntimeClass::RESOURCE];

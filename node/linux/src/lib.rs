@@ -1,6 +1,7 @@
 //! Implements the agent's interfaces on Linux: runtimes and their shim, images, the pod network,
 //! Service proxies, the DNS server and volumes. It takes no decisions about pods.
 pub mod agent;
+mod conntrack;
 mod context;
 mod disk_usage;
 pub mod dns;

@@ -67,9 +67,6 @@ pub const ROUTES_SILENT: Duration = Duration::from_secs(5);
 pub const SERVICE_CHOICES_BY_RULE: usize = 32;
 /// Characters of a Service's name in the names of its chains.
 pub const SERVICE_NAME_SHOWN: usize = 100;
-/// UDP conntrack flows that are deleted after one change of Services. Each deletion starts a
-/// process.
-pub const SERVICE_FLOWS_CUT_MAX: usize = 256;
 /// How long an endpoint may take to accept a forwarded connection before the next is tried.
 pub const SERVICE_CONNECT_WAIT: Duration = Duration::from_secs(3);
 /// The pause after `accept` failed, for example for lack of file descriptors.
@@ -85,10 +82,10 @@ pub const DNS_FRESH_MAX: Duration = Duration::from_secs(30);
 pub const DNS_STALE_MAX: Duration = Duration::from_secs(3_600);
 /// Upstream answers in the DNS cache.
 pub const DNS_KEPT_MAX: usize = 1_000;
-/// Concurrent forwarded DNS queries, of all clients and of one client.
-pub const DNS_ASKED_MAX: usize = 1_000;
-pub const DNS_ASKED_BY_ONE_MAX: usize = 200;
-/// Concurrent TCP connections to the DNS server, and their idle timeout.
+/// Concurrent forwarded DNS queries. Each needs a socket. Clients share them fairly.
+pub const DNS_ASKED_MAX: usize = 500;
+/// Concurrent TCP connections to the DNS server, which clients share fairly, and their idle
+/// timeout.
 pub const DNS_CONNECTIONS_MAX: usize = 200;
 pub const DNS_IDLE_MAX: Duration = Duration::from_secs(10);
 /// How often the agent checks that the host has the DNS server's address before it starts the

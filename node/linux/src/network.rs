@@ -1,9 +1,12 @@
 //! Pod networks on Linux: the bridge, CNI, and routes to other nodes.
 pub mod bridge;
 pub mod cni;
+mod forward_filter;
+mod host_ports;
 pub mod kernel;
 mod links;
 mod netns;
 mod ping;
 mod routing_table;
+mod source_checks;
 mod vxlan;

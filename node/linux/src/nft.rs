@@ -42,19 +42,27 @@ pub(crate) async fn apply(text: &str) -> Result<(), NftError> {
 }
 
 /// Whether the table exists. Returns true if nft fails: the next write reports that error.
-pub(crate) async fn table_exists(table: &str) -> bool {
+pub(crate) async fn table_exists(family: &str, table: &str) -> bool {
+    let output = list(&["list", "tables", family]).await;
+    output.is_none_or(|text| text.lines().any(|line| line.split(' ').next_back() == Some(table)))
+}
+
+/// The output of a command that lists something; `None` if it fails.
+pub(crate) async fn list(arguments: &[&str]) -> Option<String> {
     let mut command = tokio::process::Command::new("nft");
-    command
-        .args(["list", "tables", "ip"])
-        .stdin(Stdio::null())
-        .stderr(Stdio::null())
-        .kill_on_drop(true);
-    match rt::timeout(TIMEOUT, command.output()).await {
-        Some(Ok(output)) if output.status.success() => String::from_utf8_lossy(&output.stdout)
-            .lines()
-            .any(|line| line.split_whitespace().last() == Some(table)),
-        _ => true,
+    command.args(arguments).stdin(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true);
+    let output = rt::timeout(TIMEOUT, command.output()).await?.ok()?;
+    output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+/// The declaration of a set of IPv4 addresses or ranges, which may overlap.
+pub(crate) fn interval_set(ranges: impl IntoIterator<Item: ToString>) -> String {
+    const TYPE: &str = "type ipv4_addr; flags interval; auto-merge;";
+    let ranges: Vec<String> = ranges.into_iter().map(|range| range.to_string()).collect();
+    if ranges.is_empty() {
+        return TYPE.into();
     }
+    format!("{TYPE} elements = {{ {} }};", ranges.join(", "))
 }
 
 /// A table's name for an agent: letters, digits and `_` only.

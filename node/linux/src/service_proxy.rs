@@ -1,5 +1,4 @@
 //! The Service proxies: nftables, and a userspace proxy for nodes without root.
-mod conntrack;
 mod listeners;
 pub mod nftables;
 pub(crate) mod presence;

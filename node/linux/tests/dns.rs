@@ -10,6 +10,7 @@ use node::dns::DnsError;
 use node::dns::{ClusterDns as _, DnsInputs};
 use node::network::address::Cidr;
 use node_linux::dns::supervisor::DnsSupervisor;
+use node_linux::limits::DNS_CONNECTIONS_MAX;
 use node_linux::shim::protocol;
 use serde_json::{Value, json};
 use simple_dns::rdata::{A, RData};
@@ -239,6 +240,9 @@ fn pods_and_the_host_resolve_names_and_other_clients_do_not() {
             );
             assert_eq!(net.outside(|| ask(WEB)), None);
         }
+        let connect = |_| TcpStream::connect((OWN, 53)).expect("a connection");
+        let _idle: Vec<_> = net.in_node(|| (0..DNS_CONNECTIONS_MAX).map(connect).collect());
+        assert_eq!(net.in_pod(0, || tcp(WEB)), is("10.96.0.7"), "another client fills the limit");
         let (some, _, cut) =
             net.in_pod(0, || udp("many.shop.svc.cluster.local")).expect("an answer");
         assert!(some > 20 && cut, "{some}");
@@ -325,6 +329,9 @@ fn a_port_in_use_and_a_missing_address_are_reported() {
                 (is("10.96.0.7"), is("10.96.0.7"))
             );
         }
+        let kept = net.in_pod(0, || test_network::udp(OWN, 53));
+        let ask_again = || kept.send(&question(WEB)).and_then(|_| kept.recv(&mut [0; 512]));
+        ask_again().expect("the query is redirected");
         drop(others);
         assert_eq!(
             names.apply(&known("10.96.0.7", None)).await.expect("succeeds"),
@@ -332,6 +339,7 @@ fn a_port_in_use_and_a_missing_address_are_reported() {
             "the port is free again"
         );
         assert_eq!(net.in_pod(0, || udp(WEB)), is("10.96.0.7"));
+        ask_again().expect("a client that keeps its socket follows the server to port 53");
         assert!(!net.nft(&["list", "ruleset"]).contains("rutter_names"));
         names.remove().await.expect("ends it");
     });

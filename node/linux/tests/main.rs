@@ -8,6 +8,7 @@ mod dns;
 mod dns_contract;
 #[path = "../../../tools/fuzz/src/targets/dns.rs"]
 mod dns_fuzz_target;
+mod forged_traffic;
 mod gvisor;
 mod isolation;
 mod nested_volumes;

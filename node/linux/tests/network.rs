@@ -126,7 +126,11 @@ impl Host {
             Arc::new(NoRoutes),
         );
         cni.set_pod_cidr(self.range).expect("a range");
-        let reach = DesiredRoutes { own: Cidr::parse(self.range).ok(), others: Vec::new() };
+        let reach = DesiredRoutes {
+            own: Cidr::parse(self.range).ok(),
+            others: Vec::new(),
+            ..DesiredRoutes::default()
+        };
         assert_eq!(cni.apply(&reach).await.expect("succeeds"), None);
         let uid = spec.uid.clone();
         let id = runtime.run_sandbox(spec).await.expect("a sandbox");

@@ -1,19 +1,25 @@
 //! Tests routing between nodes, each a network namespace on one switch: reachability, source
 //! addresses and cleanup. Needs root, nft and ip.
 #![allow(clippy::disallowed_methods, reason = "a test of real packets waits in real time")]
+use crate::forged_traffic::Receiver;
 use crate::routes_contract::{self, RoutesFixture, address, range, route};
 use crate::test_network::netns::{NetworkNamespace, is_supported, must};
 use crate::test_network::{Answer, ask_tcp, ask_udp, listen, thread, wait};
 use node::network::PodNetwork as _;
+use node::network::address::Cidr;
 use node::network::routes::RoutesError;
-use node::network::routes::{DesiredRoutes, Routes as _};
+use node::network::routes::{DesiredRoutes, ForwardFilter, Routes as _};
 use node::runtime::SandboxSpec;
+use node::service_proxy::ServiceProxy as _;
+use node::service_proxy::table::service_ports;
 use node_linux::limits::ROUTES_SILENT;
 use node_linux::network::bridge::Bridge;
 use node_linux::network::kernel::{KernelRoutes, RoutingMode, mtu};
+use node_linux::service_proxy::nftables::Nftables;
+use serde_json::json;
 use std::fs::File;
 use std::io::{Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
+use std::net::{TcpListener, TcpStream, UdpSocket};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -37,7 +43,7 @@ fn pod(number: u8) -> String {
 fn reach(own: u8, others: &[u8]) -> DesiredRoutes {
     let others =
         others.iter().filter(|number| **number != own).map(|number| route(*number, *number));
-    DesiredRoutes { own: Some(range(own)), others: others.collect() }
+    DesiredRoutes { own: Some(range(own)), others: others.collect(), ..DesiredRoutes::default() }
 }
 
 fn routes(number: u8, mode: RoutingMode) -> KernelRoutes {
@@ -265,11 +271,19 @@ fn agents_of_one_host_share_the_tunnel_and_keep_separate_routes() {
     // A second agent on the first machine, without pods yet.
     let second =
         KernelRoutes::new("test", "second", &address(1), RoutingMode::Vxlan, Some("others".into()));
-    let desired = DesiredRoutes { own: Some(range(9)), others: vec![route(1, 1), route(2, 2)] };
+    let desired = DesiredRoutes {
+        own: Some(range(9)),
+        others: vec![route(1, 1), route(2, 2)],
+        ..DesiredRoutes::default()
+    };
     assert_eq!(one.namespace.run(|| wait(second.apply(&desired))).expect("succeeds"), None);
     assert_eq!(
-        one.apply(&DesiredRoutes { own: Some(range(1)), others: vec![route(9, 1)] })
-            .expect("succeeds"),
+        one.apply(&DesiredRoutes {
+            own: Some(range(1)),
+            others: vec![route(9, 1)],
+            ..DesiredRoutes::default()
+        })
+        .expect("succeeds"),
         None
     );
     assert!(one.in_pod(|| ask_tcp(&pod(2), 8080)).is_ok(), "the second agent keeps its route");
@@ -277,4 +291,92 @@ fn agents_of_one_host_share_the_tunnel_and_keep_separate_routes() {
     one.namespace.run(|| wait(second.remove())).expect("removes");
     assert_eq!(one.in_pod(|| ask_tcp(&pod(2), 8080)), sees(2, &pod(1)));
     assert_eq!(two.in_pod(|| ask_tcp(&pod(1), 8080)), sees(1, &pod(2)));
+}
+
+#[test]
+fn a_pod_cannot_send_into_the_tunnel_of_another_node() {
+    let Some((_switch, hosts)) = hosts(2, RoutingMode::Vxlan) else { return };
+    let (one, two) = (&hosts[0], &hosts[1]);
+    // The second machine has another address, which the first does not know.
+    two.namespace.run(|| must(&format!("ip address add {}/24 dev eth0", address(77))));
+    let link = one.ip("-details link show type vxlan");
+    let vni = link.split(" id ").nth(1).and_then(|rest| rest.split(' ').next()?.parse().ok());
+    let vni: u32 = vni.expect("the tunnel has an identifier");
+    let receiver = two.in_pod(Receiver::new);
+    let send = |text: &str, to: &str| {
+        let datagram = crate::forged_traffic::ip_packet("10.244.1.99", &pod(2), text);
+        let peer: std::net::Ipv4Addr = address(2).parse().expect("an address");
+        let ethernet = [&[2, b'r'][..], &peer.octets(), &[2, 0, 0, 0, 0, 1, 8, 0]].concat();
+        let packet = [&[8, 0, 0, 0], &(vni << 8).to_be_bytes()[..], &ethernet, &datagram].concat();
+        let socket = UdpSocket::bind("0.0.0.0:0").expect("a socket");
+        socket.send_to(&packet, (to, 8472)).expect("sends");
+    };
+    for to in [address(2), address(77)] {
+        one.in_pod(|| send("pod", &to));
+        one.namespace.run(|| send("end", &to));
+        assert_eq!(receiver.before_end(), [""; 0], "{to}");
+    }
+}
+
+#[test]
+fn a_neighbour_cannot_route_through_a_node_unless_its_network_is_listed() {
+    for mode in [RoutingMode::Vxlan, RoutingMode::Direct] {
+        let Some((switch, hosts)) = hosts(1, mode) else { return };
+        let (node, neighbour) = (&hosts[0], address(9));
+        switch.run(|| {
+            must(&format!("ip address add {neighbour}/24 dev lan"));
+            must("ip address add 10.244.1.99/32 dev lan");
+            must(&format!("ip route add default via {}", address(1)));
+        });
+        // A network behind the node that does not belong to the cluster.
+        let behind = NetworkNamespace::new();
+        node.namespace.run(|| {
+            must(&format!("ip link add other type veth peer name eth0 netns {}", behind.path()));
+            must("ip address add 172.30.0.1/24 dev other");
+            must("ip link set other up");
+            let service = json!({"metadata": {"name": "s"}, "spec": {
+                "type": "NodePort", "clusterIP": "10.96.0.7",
+                "ports": [{"port": Receiver::PORT, "nodePort": 30_000, "protocol": "UDP"}],
+            }});
+            let slice = json!({
+                "metadata": {"labels": {"kubernetes.io/service-name": "s"}},
+                "ports": [{"port": Receiver::PORT, "protocol": "UDP"}],
+                "endpoints": [{"addresses": [pod(1)]}],
+            });
+            let table = service_ports(&[service], &[slice], "n1");
+            wait(Nftables::new("test").apply(&table)).expect("applies");
+        });
+        let other = behind.run(|| {
+            must("ip address add 172.30.0.2/24 dev eth0");
+            must("ip link set eth0 up");
+            must("ip route add default via 172.30.0.1");
+            Receiver::new()
+        });
+        let inside = node.in_pod(Receiver::new);
+
+        let range = |text| Cidr::parse(text).expect("a range");
+        let listed = vec![Cidr::around(neighbour.parse().expect("an address"), 32)];
+        for (routed, expected) in [(vec![], &[][..]), (listed, &[pod(1), "10.96.0.7".into()][..])] {
+            let filter = ForwardFilter {
+                services: vec![range("10.96.0.0/16")],
+                routed,
+                any_pod_source: false,
+            };
+            node.apply(&DesiredRoutes { filter, ..reach(1, &[]) }).expect("applies");
+            let send = |from: &str, to: &str, port: u16, text: &str| {
+                let socket = UdpSocket::bind((from, 0)).expect("a socket");
+                socket.send_to(text.as_bytes(), (to, port)).expect("sends");
+            };
+            switch.run(|| {
+                for to in [&pod(1), "10.96.0.7", "172.30.0.2"] {
+                    send(&neighbour, to, Receiver::PORT, to);
+                }
+                send("10.244.1.99", &pod(1), Receiver::PORT, "forged");
+                send(&neighbour, &address(1), 30_000, "end");
+            });
+            assert_eq!(inside.before_end(), expected, "{mode}");
+            node.in_pod(|| send("0.0.0.0", "172.30.0.2", Receiver::PORT, "end"));
+            assert_eq!(other.before_end().len(), expected.len().min(1), "{mode}");
+        }
+    }
 }

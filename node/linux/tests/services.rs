@@ -4,6 +4,7 @@
 use crate::service_contract::{self, Client, ProxyFixture};
 use crate::test_network;
 use crate::test_network::{TestNetwork, answers, ask_tcp, ask_udp, count};
+use api::kinds::core::service::cluster_ips::{MEMBER_LOOPBACK, MEMBERS_MANAGER};
 use node::runtime::{HostPort, SandboxSpec};
 use node::service_proxy::table::{ServicePort, service_ports};
 use node::service_proxy::{ServiceProxy, UnservedPort};
@@ -11,8 +12,8 @@ use node_linux::service_proxy::nftables::Nftables;
 use node_linux::service_proxy::userspace::Userspace;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use std::io::{Read as _, Write as _};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::io::{ErrorKind, Read as _, Write as _};
+use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::time::Duration;
 
 const CLUSTER: &str = "10.96.0.10";
@@ -90,11 +91,7 @@ fn connections_are_spread_over_the_endpoints_and_follow_them() {
         answers(20, || net.in_pod(0, || ask_tcp(CLUSTER, 80))).into_keys().collect::<Vec<_>>(),
         ["pod-2"]
     );
-    if test_network::has("conntrack") {
-        assert_eq!(test_network::again(&socket).map(|answer| answer.0), Ok("pod-2".into()));
-    } else {
-        eprintln!("SKIPPED existing UDP flows: needs conntrack");
-    }
+    assert_eq!(test_network::again(&socket).map(|answer| answer.0), Ok("pod-2".into()));
     // Without ready endpoints, the terminating one still serves.
     draining["endpoints"][1]["conditions"] = json!({"ready": false, "serving": false});
     net.apply(&services, &[draining]);
@@ -302,6 +299,107 @@ fn host_ports_are_open_on_their_own_address_only() {
             "no address means all"
         );
     }
+}
+
+/// The name of the server that answers on an existing socket.
+fn server_of(socket: &UdpSocket) -> Option<String> {
+    // A datagram that was sent to provoke an entry may have left an error or a response.
+    socket.set_nonblocking(true).expect("a socket");
+    while !socket.recv(&mut [0; 64]).is_err_and(|error| error.kind() == ErrorKind::WouldBlock) {}
+    socket.set_nonblocking(false).expect("a socket");
+    test_network::again(socket).ok().map(|answer| answer.0)
+}
+
+#[test]
+fn udp_clients_that_keep_their_socket_follow_a_host_port() {
+    let Some(mut net) = TestNetwork::open(0) else { return };
+    let port =
+        HostPort { host: 5353, container: 5353, protocol: "udp".into(), address: String::new() };
+    let spec = SandboxSpec { ports: vec![port], ..SandboxSpec::default() };
+    net.start(&SandboxSpec::default());
+    net.in_node(|| test_network::listen("node"));
+    let connect = || test_network::udp(test_network::NODE, 5353);
+    let sockets = [net.outside(connect), net.in_node(connect), net.in_pod(0, connect)];
+    let reach = |name: &str| {
+        // The node answers a pod from the bridge's address, which that socket does not accept.
+        for socket in &sockets[..if name == "node" { 2 } else { 3 }] {
+            assert_eq!(server_of(socket).as_deref(), Some(name), "{socket:?}");
+        }
+    };
+    reach("node");
+    net.start(&spec);
+    reach("pod-1");
+    net.stop(1);
+    reach("node");
+    net.start(&spec);
+    reach("pod-2");
+
+    // Another table keeps conntrack active while the rules are missing.
+    net.nft(&[
+        "flush ruleset; table ip t { chain c { type filter hook input priority 0; ct state \
+        new; }; }",
+    ]);
+    let late = net.outside(connect);
+    assert_eq!(server_of(&late).as_deref(), Some("node"));
+    net.restart_agent();
+    net.restore();
+    assert_eq!(server_of(&late).as_deref(), Some("pod-2"));
+}
+
+#[test]
+fn udp_clients_that_keep_their_socket_follow_the_changes_that_an_agent_has_missed() {
+    let Some(mut net) = TestNetwork::open(3) else { return };
+    net.outside(|| test_network::listen("outside"));
+    let ports = json!([{"name": "dns", "port": 5353, "nodePort": 30053, "protocol": "UDP"}]);
+    let extra = json!({"ports": ports, "externalIPs": [test_network::EXTERNAL]});
+    let services = [service("web", spec(CLUSTER, extra))];
+    let to = |net: &TestNetwork, pod: usize| [slice("web", &[(&net.pod(pod), "here")])];
+    let sockets = [
+        net.in_pod(0, || test_network::udp(CLUSTER, 5353)),
+        net.outside(|| test_network::udp(test_network::NODE, 30053)),
+        net.in_node(|| test_network::udp(test_network::EXTERNAL, 5353)),
+    ];
+    let reach = |name: &str| {
+        for socket in &sockets {
+            assert_eq!(server_of(socket).as_deref(), Some(name), "{socket:?}");
+        }
+    };
+    // These flows are older than the Service.
+    for socket in &sockets {
+        socket.send(b"early").expect("sends");
+    }
+    assert!(sockets[2].recv(&mut [0; 64]).is_ok());
+    net.apply(&services, &to(&net, 1));
+    reach("pod-1");
+
+    net.restart_agent();
+    net.apply(&services, &to(&net, 2));
+    reach("pod-2");
+
+    net.restart_agent();
+    net.apply(&[], &[]);
+    assert_eq!(server_of(&sockets[1]), None);
+    assert_eq!(server_of(&sockets[2]).as_deref(), Some("outside"));
+}
+
+#[test]
+fn pods_reach_a_member_on_loopback_at_its_published_address() {
+    let Some(net) = TestNetwork::open(1) else { return };
+    let port = net.in_node(|| listener("member 127.0.0.1"));
+    let slice = json!({
+        "metadata": {
+            "namespace": "default",
+            "labels": {
+                "kubernetes.io/service-name": "kubernetes",
+                (MEMBERS_MANAGER.0): MEMBERS_MANAGER.1,
+            },
+        },
+        "ports": [{"port": port}],
+        "endpoints": [{"addresses": [MEMBER_LOOPBACK]}],
+    });
+    net.apply(&[], &[slice]);
+    let ask = || ask_tcp(&MEMBER_LOOPBACK.to_string(), port).map(|answer| answer.0);
+    assert_eq!([net.in_pod(0, ask), net.in_node(ask)], [Ok("member".into()), Ok("member".into())]);
 }
 
 /// Answers every connection with its name; ends with the test.

@@ -9,13 +9,18 @@ use crate::limits::{
 };
 use crate::network::PodNetwork;
 use crate::network::address::Cidr;
-use crate::network::routes::{DesiredRoutes, Route, Routes};
-use crate::service_proxy::table::{Host, service_ports};
+use crate::network::routes::{DesiredRoutes, ForwardFilter, Route, Routes};
+use crate::service_proxy::protected::ClusterAddresses;
+use crate::service_proxy::table::{Host, ServiceTable, service_table};
 use crate::service_proxy::{ServiceProxy, UnservedPort};
+use api::kinds::core::service::cluster_ips::ipv4_range;
+use api::parts::network::NetworkSettings;
 use api::parts::{Choice, Part};
 use api::typed::core_v1::{ConfigMap, Service};
 use api::typed::discovery_v1::EndpointSlice;
+use api::typed::networking_v1::ServiceCIDR;
 use futures::future::BoxFuture;
+use ipnet::IpNet;
 use model::backoff::doubling;
 use model::revision::Millis;
 use serde_json::Value;
@@ -103,54 +108,8 @@ impl NetworkSync {
         let interfaces = self.interfaces.clone();
         let dns_is_off = cache.choice(Part::Dns) != Choice::Builtin;
         match part {
-            NetworkPart::Routes => {
-                let others: Vec<Route> = cache.routes().collect();
-                let on_host = others
-                    .iter()
-                    .filter(|route| Some(route.address) == self.host_ip)
-                    .cloned()
-                    .collect();
-                if std::mem::replace(&mut self.neighbours, on_host) != self.neighbours {
-                    self.schedules[NetworkPart::Services as usize].plan(Millis::EPOCH);
-                }
-                Box::pin(async move {
-                    // Another program may have flushed the nftables rules.
-                    interfaces.services.restore().await.map_err(|error| error.to_string())?;
-                    if let Some(network) = &interfaces.network {
-                        network.restore().await.map_err(|error| error.to_string())?;
-                    }
-                    interfaces
-                        .routes
-                        .apply(&DesiredRoutes { own: range, others })
-                        .await
-                        .map(Applied::Warning)
-                        .map_err(|error| error.to_string())
-                })
-            }
-            NetworkPart::Services => {
-                let (services, slices) = (list(Service::RESOURCE), list(EndpointSlice::RESOURCE));
-                let (node, address, others) =
-                    (self.node.clone(), self.host_ip, self.neighbours.clone());
-                Box::pin(async move {
-                    let ranges: Vec<Cidr> =
-                        range.into_iter().chain(others.iter().map(|route| route.range)).collect();
-                    let mut neighbours: Vec<&str> =
-                        others.iter().map(|route| route.node.as_str()).collect();
-                    // Leave the machine's ports only to an agent that really runs here.
-                    neighbours.retain(|other| {
-                        node.as_str() < *other || interfaces.services.shares_machine_with(other)
-                    });
-                    let dns_address = range.filter(|_| dns_is_off).map(|range| range.gateway());
-                    let host = Host { node: &node, address, neighbours: &neighbours, dns_address };
-                    interfaces.services.set_pod_ranges(&ranges);
-                    interfaces
-                        .services
-                        .apply(&service_ports(&services, &slices, host))
-                        .await
-                        .map(Applied::Unserved)
-                        .map_err(|error| error.to_string())
-                })
-            }
+            NetworkPart::Routes => self.update_routes(cache, range),
+            NetworkPart::Services => self.update_services(cache, range),
             NetworkPart::Dns if dns_is_off => Box::pin(async move {
                 interfaces
                     .names
@@ -174,6 +133,71 @@ impl NetworkSync {
                 })
             }
         }
+    }
+
+    fn update_routes(
+        &mut self,
+        cache: &ObjectCache,
+        own: Option<Cidr>,
+    ) -> BoxFuture<'static, Result<Applied, String>> {
+        let others: Vec<Route> = cache.routes().collect();
+        let on_host = others.iter().filter(|route| Some(route.address) == self.host_ip);
+        if std::mem::replace(&mut self.neighbours, on_host.cloned().collect()) != self.neighbours {
+            self.schedules[NetworkPart::Services as usize].plan(Millis::EPOCH);
+        }
+
+        let settings = NetworkSettings(cache.get(&ObjectKey::parts()));
+        let ipv4 =
+            |range| if let IpNet::V4(range) = range { Some(Cidr::from(range)) } else { None };
+        let filter = ForwardFilter {
+            services: service_ranges(cache).collect(),
+            routed: settings.routed_networks().into_iter().filter_map(ipv4).collect(),
+            any_pod_source: !settings.checks_pod_sources(),
+        };
+        let interfaces = self.interfaces.clone();
+        Box::pin(async move {
+            // Another program may have flushed the nftables rules.
+            interfaces.services.restore().await.map_err(|error| error.to_string())?;
+            if let Some(network) = &interfaces.network {
+                network.set_source_checks(!filter.any_pod_source);
+                network.restore().await.map_err(|error| error.to_string())?;
+            }
+            let applied = interfaces.routes.apply(&DesiredRoutes { own, others, filter }).await;
+            applied.map(Applied::Warning).map_err(|error| error.to_string())
+        })
+    }
+
+    fn update_services(
+        &self,
+        cache: &ObjectCache,
+        own: Option<Cidr>,
+    ) -> BoxFuture<'static, Result<Applied, String>> {
+        let list = |resource| -> Vec<Value> { cache.list(resource).cloned().collect() };
+        let (services, slices) = (list(Service::RESOURCE), list(EndpointSlice::RESOURCE));
+        let (pods, nodes) = cache.routes().map(|route| (route.range, route.address)).unzip();
+        let mut cluster =
+            ClusterAddresses { pods, nodes, services: service_ranges(cache).collect() };
+        cluster.pods.extend(own);
+
+        let dns_is_off = cache.choice(Part::Dns) != Choice::Builtin;
+        let dns_address = if dns_is_off { own.map(Cidr::gateway) } else { None };
+        let (node, address, others) = (self.node.clone(), self.host_ip, self.neighbours.clone());
+        let proxy = self.interfaces.services.clone();
+        Box::pin(async move {
+            let ranges: Vec<Cidr> =
+                own.into_iter().chain(others.iter().map(|route| route.range)).collect();
+            let mut neighbours: Vec<&str> =
+                others.iter().map(|route| route.node.as_str()).collect();
+            // Leave the machine's ports only to an agent that really runs here.
+            neighbours.retain(|other| node.as_str() < *other || proxy.shares_machine_with(other));
+            let host = Host { node: &node, address, neighbours: &neighbours, dns_address };
+            let ServiceTable { ports, mut unserved } =
+                service_table(&services, &slices, host, &cluster);
+
+            proxy.set_pod_ranges(&ranges);
+            unserved.extend(proxy.apply(&ports).await.map_err(|error| error.to_string())?);
+            Ok(Applied::Unserved(unserved))
+        })
     }
 
     /// Records the result of an update. Returns whether the part's problem has changed.
@@ -264,6 +288,10 @@ impl NetworkSync {
     pub(crate) fn problem(&self, part: NetworkPart) -> Option<&NetworkProblem> {
         self.schedules[part as usize].problem.as_ref()
     }
+}
+
+fn service_ranges(cache: &ObjectCache) -> impl Iterator<Item = Cidr> {
+    cache.list(ServiceCIDR::RESOURCE).map(ServiceCIDR::new).filter_map(ipv4_range).map(Cidr::from)
 }
 
 /// The ConfigMap with stub domains and upstream DNS servers.

@@ -32,6 +32,7 @@ use api::parts::{Choice, Part};
 use api::typed::AnyObject;
 use api::typed::core_v1::{ConfigMap, Node, PersistentVolume, Pod, Secret, Service};
 use api::typed::discovery_v1::EndpointSlice;
+use api::typed::networking_v1::ServiceCIDR;
 use link::message::{FromNode, IssuedToken, ToNode};
 use model::injected_bugs::{Bug, injected};
 use model::revision::Millis;
@@ -314,6 +315,7 @@ impl SyncLoop {
             Service::RESOURCE | EndpointSlice::RESOURCE => {
                 self.network.schedule(SERVICES_AND_DNS, now);
             }
+            ServiceCIDR::RESOURCE => self.network.schedule(&NetworkPart::ALL, now),
             ROUTES => self.network.schedule_routes(&context.cache, now),
             Node::RESOURCE if key.name == context.interfaces.node => {
                 self.network.schedule(&NetworkPart::ALL, now);
@@ -324,7 +326,7 @@ impl SyncLoop {
             }
             ConfigMap::RESOURCE | Secret::RESOURCE => {
                 if *key == dns_config_key() || *key == ObjectKey::parts() {
-                    self.network.schedule(SERVICES_AND_DNS, now);
+                    self.network.schedule(&NetworkPart::ALL, now);
                 }
                 volume_manager::handle_source_change(key, &mut self.pods, context);
             }

@@ -104,6 +104,12 @@ impl Cidr {
     }
 }
 
+impl From<Ipv4Net> for Cidr {
+    fn from(range: Ipv4Net) -> Self {
+        Self(range.trunc())
+    }
+}
+
 impl fmt::Display for Cidr {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.0.fmt(f)

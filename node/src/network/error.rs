@@ -16,6 +16,11 @@ pub enum NetworkError {
     LinkNotFound { name: String },
     #[error("the thread in the pod's network namespace died")]
     NamespaceThreadDied,
+    #[error(
+        "cannot check the source addresses of pods: {0}; if this kernel lacks nftables for \
+         bridges, set pod-source-checks to \"off\" in the ConfigMap kube-system/parts"
+    )]
+    SourceChecks(#[source] NftError),
     #[error(transparent)]
     Nft(#[from] NftError),
     #[error(transparent)]

@@ -55,6 +55,18 @@ pub struct DesiredRoutes {
     pub own: Option<Cidr>,
     /// All other nodes, by name.
     pub others: Vec<Route>,
+    pub filter: ForwardFilter,
+}
+
+/// Decides which packets the node forwards.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ForwardFilter {
+    /// The ranges of all ServiceCIDRs.
+    pub services: Vec<Cidr>,
+    /// The networks whose hosts may use the node as a router.
+    pub routed: Vec<Cidr>,
+    /// Whether pods may send with any source address.
+    pub any_pod_source: bool,
 }
 
 /// Routes pod traffic between nodes.

@@ -1,4 +1,5 @@
 //! Tells a pod where the API servers are if cluster IPs do not work on its node.
+use crate::service_proxy::members::on_machine;
 use api::typed::discovery_v1::EndpointSlice;
 use serde_json::Value;
 use std::sync::Arc;
@@ -10,7 +11,11 @@ pub(crate) fn api_servers(slices: &[Arc<Value>]) -> String {
         let slice = EndpointSlice::new(slice);
         let port = Value::from(slice.ports().first().and_then(|port| port.port()));
         slice.endpoints().iter().map(move |endpoint| {
-            format!("{}:{port}", endpoint.addresses().first().unwrap_or_default())
+            let address = endpoint.addresses().first().unwrap_or_default();
+            match address.parse() {
+                Ok(ip) => format!("{}:{port}", on_machine(ip)),
+                Err(_) => format!("{address}:{port}"),
+            }
         })
     });
     servers.collect::<Vec<_>>().join(",")

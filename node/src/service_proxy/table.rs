@@ -1,16 +1,22 @@
 //! Builds the table of Service ports from Services and EndpointSlices. Pure; invalid input is
 //! skipped.
+use super::UnservedPort;
+use super::endpoints::ServiceEndpoints;
+use super::members::Members;
+use super::protected::{ClusterAddresses, Protected};
 use crate::dns::config::{self, is_cluster_dns};
-use crate::limits::SERVICE_AFFINITY_SECONDS;
+use crate::limits::{SERVICE_AFFINITY_SECONDS, SERVICE_PAIRS_SHARED, SERVICE_PORTS_COMPLETE};
 use crate::network::SERVICE_NAME_LABEL;
 use crate::network::address::Cidr;
-use api::typed::core_v1::{self, LoadBalancerIngress, PortStatus, Service};
-use api::typed::discovery_v1::{EndpointConditions, EndpointSlice};
+use api::kinds::core::service::cluster_ips::MEMBER_LOOPBACK;
+use api::typed::core_v1::{self, PortStatus, Service};
+use api::typed::discovery_v1::EndpointSlice;
 use api::typed::meta_v1::ObjectMeta;
 use api::typed::{self, AddressType, List, ServiceType};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddrV4};
+use std::sync::Arc;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Protocol {
@@ -20,7 +26,7 @@ pub enum Protocol {
 }
 
 impl Protocol {
-    fn parse(name: &str) -> Option<Self> {
+    pub(super) fn parse(name: &str) -> Option<Self> {
         match name {
             "" | "TCP" => Some(Self::Tcp),
             "UDP" => Some(Self::Udp),
@@ -69,8 +75,9 @@ pub struct ServicePort {
     pub external_addresses: BTreeSet<Ipv4Addr>,
     pub balancer_addresses: BTreeSet<Ipv4Addr>,
     pub node_port: Option<u16>,
-    /// The sources that may use the load balancer addresses; `None` allows all.
-    pub sources: Option<BTreeSet<SourceRange>>,
+    /// The sources that may use the load balancer addresses; `None` allows all. The ports of a
+    /// Service share them.
+    pub sources: Option<Arc<BTreeSet<SourceRange>>>,
     /// The session affinity timeout in seconds.
     pub affinity: Option<u64>,
     /// `internalTrafficPolicy`.
@@ -136,22 +143,33 @@ impl Host<'_> {
     }
 }
 
-/// Only the endpoints with the highest available preference get connections (KEP-1669).
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum EndpointPreference {
-    /// Terminating, but still serving.
-    Draining,
-    Ready,
+/// What a node serves, and what it leaves out.
+#[derive(Debug, Default)]
+pub struct ServiceTable {
+    /// Ordered by namespace and name.
+    pub ports: Vec<ServicePort>,
+    /// At most one for each Service.
+    pub unserved: Vec<UnservedPort>,
 }
 
-/// All Service ports, ordered by namespace and name.
+/// The ports of [`service_table`] for a cluster of which only the members' addresses are known.
 #[must_use]
 pub fn service_ports<'a>(
     services: &[Value],
     slices: &[Value],
     host: impl Into<Host<'a>>,
 ) -> Vec<ServicePort> {
-    let host = host.into();
+    service_table(services, slices, host.into(), &ClusterAddresses::default()).ports
+}
+
+/// Builds the table. Its size and its cost grow linearly with the objects.
+#[must_use]
+pub fn service_table(
+    services: &[Value],
+    slices: &[Value],
+    host: Host<'_>,
+    cluster: &ClusterAddresses,
+) -> ServiceTable {
     let mut slices_of: BTreeMap<(&str, &str), Vec<EndpointSlice<'_>>> = BTreeMap::new();
     for slice in slices.iter().map(EndpointSlice::new) {
         let metadata = slice.metadata();
@@ -161,6 +179,9 @@ pub fn service_ports<'a>(
             slices_of.entry((metadata.namespace(), owner)).or_default().push(slice);
         }
     }
+    let members = slices_of.get(&("default", "kubernetes")).into_iter().flatten();
+    let protected =
+        Protected { cluster, members: Members::new(members.copied()), own: host.address };
 
     let services: BTreeMap<_, _> = services
         .iter()
@@ -168,13 +189,45 @@ pub fn service_ports<'a>(
         .filter(|service| is_proxied(*service))
         .map(|service| ((service.metadata().namespace(), service.metadata().name()), service))
         .collect();
-    let mut table = Vec::new();
+    let mut wide_services: BTreeMap<&str, usize> = BTreeMap::new();
+    for ((namespace, _), service) in &services {
+        if service.spec().ports().len() > SERVICE_PORTS_COMPLETE {
+            *wide_services.entry(namespace).or_default() += 1;
+        }
+    }
+
+    let mut table = ServiceTable { ports: loopback_ports(&protected.members), unserved: vec![] };
     for (key, service) in services {
         let slices = slices_of.get(&key).map_or(&[][..], Vec::as_slice);
-        let ports = service.spec().ports().iter();
-        table.extend(ports.filter_map(|port| parse_port(service, port, slices, &host)));
+        let share = SERVICE_PAIRS_SHARED / wide_services.get(key.0).copied().unwrap_or(1);
+        let mut builder = PortBuilder::new(service, slices, host, &protected, share);
+        table.ports.extend(service.spec().ports().iter().filter_map(|port| builder.build(port)));
+        let PortBuilder { name, problem, .. } = builder;
+        table.unserved.extend(problem.map(|message| UnservedPort { service: name, message }));
     }
     table
+}
+
+/// Leads the published address of each member that listens on loopback to that member.
+fn loopback_ports(members: &Members) -> Vec<ServicePort> {
+    let port = |address: &SocketAddrV4| ServicePort {
+        service: "default/kubernetes".into(),
+        port_name: "member".into(),
+        protocol: Protocol::Tcp,
+        port: address.port(),
+        cluster_addresses: [MEMBER_LOOPBACK].into(),
+        external_addresses: BTreeSet::new(),
+        balancer_addresses: BTreeSet::new(),
+        node_port: None,
+        sources: None,
+        affinity: None,
+        internal_policy: TrafficPolicy::Cluster,
+        external_policy: TrafficPolicy::Cluster,
+        endpoints: vec![Endpoint { ip: Ipv4Addr::LOCALHOST, port: address.port() }],
+        local_endpoints: Vec::new(),
+        health_check: None,
+    };
+    members.api.iter().filter(|address| *address.ip() == MEMBER_LOOPBACK).map(port).collect()
 }
 
 /// kube-proxy ignores both Services and EndpointSlices with this label.
@@ -190,138 +243,189 @@ fn is_proxied(service: Service<'_>) -> bool {
         && service.metadata().labels().get("service.kubernetes.io/service-proxy-name").is_none()
 }
 
-fn parse_port(
-    service: Service<'_>,
-    port: core_v1::ServicePort<'_>,
-    slices: &[EndpointSlice<'_>],
-    host: &Host<'_>,
-) -> Option<ServicePort> {
-    let protocol = Protocol::parse(port.protocol())?;
-    let port_name = port.name();
-    let (node_port, port) = (port_number(port.node_port()), port_number(port.port())?);
-    let internal_policy = policy(service.spec().internal_traffic_policy());
-    // External clients cannot tell the nodes of one machine apart.
-    let is_local = |node: &str| {
-        node == host.node
-            || (internal_policy == TrafficPolicy::Cluster && host.neighbours.contains(&node))
-    };
-    let found = usable_endpoints(slices, port_name, protocol, is_local);
-    let ready =
-        found.values().filter(|endpoint| **endpoint == (EndpointPreference::Ready, true)).count();
-    let mut external_addresses = addresses(service.spec().external_ips());
-    external_addresses
-        .extend(host.dns_address.filter(|_| port == config::PORT && is_cluster_dns(service)));
-    let kind = service.spec().r#type();
-    let balanced = kind == ServiceType::LoadBalancer;
-    Some(ServicePort {
-        service: format!("{}/{}", service.metadata().namespace(), service.metadata().name()),
-        port_name: port_name.to_owned(),
-        protocol,
-        port,
-        cluster_addresses: cluster_addresses(service),
-        external_addresses,
-        balancer_addresses: if balanced {
-            balancer_addresses(service, protocol, port, host)
-        } else {
-            BTreeSet::new()
-        },
-        node_port: node_port
-            .filter(|_| (balanced || kind == ServiceType::NodePort) && host.opens_ports()),
-        sources: if balanced { sources(service) } else { None },
-        affinity: affinity(service),
-        internal_policy,
-        external_policy: policy(service.spec().external_traffic_policy()),
-        endpoints: preferred_endpoints(&found, false),
-        local_endpoints: preferred_endpoints(&found, true),
-        health_check: port_number(service.spec().health_check_node_port())
-            .filter(|_| host.opens_ports())
-            .map(|port| HealthCheck { port, ready }),
-    })
+/// Holds what the ports of one Service have in common, so that it is read only once.
+struct PortBuilder<'a> {
+    service: Service<'a>,
+    /// Namespace and name.
+    name: String,
+    host: Host<'a>,
+    protected: &'a Protected<'a>,
+    /// The Service's part of `SERVICE_PAIRS_SHARED`.
+    share: usize,
+    endpoints: ServiceEndpoints<'a>,
+    endpoint_count: usize,
+    cluster_addresses: BTreeSet<Ipv4Addr>,
+    external_addresses: BTreeSet<Ipv4Addr>,
+    balancer: Balancer,
+    sources: Option<Arc<BTreeSet<SourceRange>>>,
+    /// The first thing that was left out.
+    problem: Option<String>,
 }
 
-/// The usable endpoints of a port, each with its preference and whether it is on this node.
-fn usable_endpoints(
-    slices: &[EndpointSlice<'_>],
-    port_name: &str,
-    protocol: Protocol,
-    is_local: impl Fn(&str) -> bool,
-) -> BTreeMap<Endpoint, (EndpointPreference, bool)> {
-    let mut found = BTreeMap::new();
-    for slice in slices {
-        let mut matching = slice.ports().iter().filter(|port| {
-            port.name() == port_name && Protocol::parse(port.protocol()) == Some(protocol)
+impl<'a> PortBuilder<'a> {
+    fn new(
+        service: Service<'a>,
+        slices: &[EndpointSlice<'a>],
+        host: Host<'a>,
+        protected: &'a Protected<'a>,
+        share: usize,
+    ) -> Self {
+        let (metadata, spec) = (service.metadata(), service.spec());
+        // External clients cannot tell the nodes of one machine apart.
+        let shares_endpoints = policy(spec.internal_traffic_policy()) == TrafficPolicy::Cluster;
+        let is_local =
+            |node: &str| node == host.node || (shares_endpoints && host.neighbours.contains(&node));
+        let rotation = crc32c::crc32c(host.node.as_bytes()) as usize;
+        let endpoints = ServiceEndpoints::new(slices, is_local, rotation);
+
+        let mut problem = None;
+        let mut cluster_addresses = cluster_addresses(service);
+        cluster_addresses.retain(|ip| {
+            let Some(owner) = protected.owner_of_address(*ip) else { return true };
+            problem = Some(format!(
+                "does not serve the cluster IP {ip}, which belongs to {owner}; choose another one"
+            ));
+            false
         });
-        let Some(port) = matching.find_map(|port| port_number(port.port())) else { continue };
-        for endpoint in slice.endpoints() {
-            // All addresses of an endpoint lead to the same pod.
-            let ip = endpoint.addresses().first().and_then(|ip| ip.parse().ok());
-            let (Some(ip), Some(preference)) = (ip, preference(endpoint.conditions())) else {
-                continue;
-            };
-            let local = !endpoint.node_name().is_empty() && is_local(endpoint.node_name());
-            let known = found.entry(Endpoint { ip, port }).or_insert((preference, local));
-            *known = (known.0.max(preference), known.1 || local);
+        let balanced = spec.r#type() == ServiceType::LoadBalancer;
+        Self {
+            service,
+            name: format!("{}/{}", metadata.namespace(), metadata.name()),
+            host,
+            protected,
+            share,
+            endpoint_count: endpoints.count(),
+            endpoints,
+            cluster_addresses,
+            external_addresses: addresses(spec.external_ips()),
+            balancer: if balanced { Balancer::new(service, host) } else { Balancer::default() },
+            sources: if balanced { sources(service).map(Arc::new) } else { None },
+            problem,
         }
     }
-    found
-}
 
-fn preference(conditions: EndpointConditions<'_>) -> Option<EndpointPreference> {
-    // `ready` defaults to true, `terminating` to false.
-    let ready = conditions.ready().unwrap_or(true);
-    let serving = conditions.serving().unwrap_or(ready);
-    let terminating = conditions.terminating().unwrap_or(false);
-    if ready {
-        Some(EndpointPreference::Ready)
-    } else if serving && terminating {
-        Some(EndpointPreference::Draining)
-    } else {
-        None
+    fn build(&mut self, spec_port: core_v1::ServicePort<'a>) -> Option<ServicePort> {
+        let spec = self.service.spec();
+        let protocol = Protocol::parse(spec_port.protocol())?;
+        let port = port_number(spec_port.port())?;
+        let limit = self.limit(self.endpoint_count);
+        let endpoints = self.endpoints.of_port(spec_port.name(), protocol, limit.max(1));
+        if endpoints.is_partial {
+            self.problem.get_or_insert_with(|| too_many_ports(limit.max(1), "endpoints"));
+        }
+
+        let mut problem = self.problem.take();
+        let mut external_addresses =
+            self.allowed(&self.external_addresses, protocol, port, &mut problem);
+        if port == config::PORT && is_cluster_dns(self.service) {
+            external_addresses.extend(self.host.dns_address);
+        }
+        let mut balancer_addresses =
+            self.allowed(&self.balancer.virtual_ips, protocol, port, &mut problem);
+        if self.balancer.claimed.contains(&(protocol, port)) {
+            let own = self.host.address.into_iter().collect();
+            balancer_addresses.extend(self.allowed(&own, protocol, port, &mut problem));
+        }
+        self.problem = problem;
+
+        let opens_ports = self.host.opens_ports();
+        let has_node_ports =
+            matches!(spec.r#type(), ServiceType::LoadBalancer | ServiceType::NodePort);
+        Some(ServicePort {
+            service: self.name.clone(),
+            port_name: spec_port.name().to_owned(),
+            protocol,
+            port,
+            cluster_addresses: self.cluster_addresses.clone(),
+            external_addresses,
+            balancer_addresses,
+            node_port: port_number(spec_port.node_port()).filter(|_| has_node_ports && opens_ports),
+            sources: self.sources.clone(),
+            // The single endpoint of a Service beyond its limit needs no record of its clients.
+            affinity: if limit > 0 { affinity(self.service) } else { None },
+            internal_policy: policy(spec.internal_traffic_policy()),
+            external_policy: policy(spec.external_traffic_policy()),
+            endpoints: endpoints.all,
+            local_endpoints: endpoints.local,
+            health_check: port_number(spec.health_check_node_port())
+                .filter(|_| opens_ports)
+                .map(|port| HealthCheck { port, ready: endpoints.local_ready }),
+        })
+    }
+
+    /// How many of `count` endpoints or addresses each port may have.
+    fn limit(&self, count: usize) -> usize {
+        (count * SERVICE_PORTS_COMPLETE + self.share) / self.service.spec().ports().len().max(1)
+    }
+
+    /// The addresses on which the port may be served. Records the first one that is left out.
+    fn allowed(
+        &self,
+        addresses: &BTreeSet<Ipv4Addr>,
+        protocol: Protocol,
+        port: u16,
+        problem: &mut Option<String>,
+    ) -> BTreeSet<Ipv4Addr> {
+        let limit = self.limit(addresses.len()).max(1);
+        if addresses.len() > limit {
+            problem.get_or_insert_with(|| too_many_ports(limit, "addresses"));
+        }
+        let is_allowed = |ip: &Ipv4Addr| {
+            let address = SocketAddrV4::new(*ip, port);
+            let Some(owner) = self.protected.owner_of_port(address, protocol) else { return true };
+            problem.get_or_insert_with(|| {
+                format!(
+                    "does not serve {address}, which belongs to {owner}; choose another address"
+                )
+            });
+            false
+        };
+        addresses.iter().copied().take(limit).filter(is_allowed).collect()
     }
 }
 
-fn preferred_endpoints(
-    found: &BTreeMap<Endpoint, (EndpointPreference, bool)>,
-    only_local: bool,
-) -> Vec<Endpoint> {
-    let allowed = |local: bool| local || !only_local;
-    let most = found
-        .values()
-        .filter(|(_, local)| allowed(*local))
-        .map(|(preference, _)| *preference)
-        .max();
-    let chosen = found
-        .iter()
-        .filter(|(_, (preference, local))| allowed(*local) && Some(*preference) == most);
-    chosen.map(|(endpoint, _)| *endpoint).collect()
+fn too_many_ports(limit: usize, items: &str) -> String {
+    format!(
+        "serves each port with only {limit} of the {items}; split the Service, so that each part \
+         has at most {SERVICE_PORTS_COMPLETE} ports"
+    )
+}
+
+/// What the status of a load balancer asks of this node.
+#[derive(Default)]
+struct Balancer {
+    /// The addresses whose traffic every node handles.
+    virtual_ips: BTreeSet<Ipv4Addr>,
+    /// The ports to serve on the machine's own address. A port that a user has just added to the
+    /// spec is not claimed until the status lists it.
+    claimed: BTreeSet<(Protocol, u16)>,
+}
+
+impl Balancer {
+    fn new(service: Service<'_>, host: Host<'_>) -> Self {
+        let claim = |status: PortStatus<'_>| {
+            if !PortStatus::FIELD.error().json(status.json()).is_null() {
+                return None;
+            }
+            Some((Protocol::parse(status.protocol())?, port_number(status.port())?))
+        };
+        let mut balancer = Self::default();
+        for entry in service.status().load_balancer().ingress() {
+            let Ok(ip) = entry.ip().parse() else { continue };
+            if entry.ip_mode() != "Proxy" {
+                balancer.virtual_ips.insert(ip);
+            } else if Some(ip) == host.address && host.opens_ports() {
+                balancer.claimed.extend(entry.ports().iter().filter_map(claim));
+            }
+        }
+        balancer
+    }
 }
 
 fn cluster_addresses(service: Service<'_>) -> BTreeSet<Ipv4Addr> {
     let mut all = addresses(service.spec().cluster_ips());
     all.extend(service.spec().cluster_ip().parse::<Ipv4Addr>());
     all
-}
-
-fn balancer_addresses(
-    service: Service<'_>,
-    protocol: Protocol,
-    port: u16,
-    host: &Host<'_>,
-) -> BTreeSet<Ipv4Addr> {
-    // A port that a user has just added to the spec is not claimed until the status lists it.
-    let claimed = |status: PortStatus<'_>| {
-        let same = port_number(status.port()) == Some(port)
-            && Protocol::parse(status.protocol()) == Some(protocol);
-        same && PortStatus::FIELD.error().json(status.json()).is_null()
-    };
-    let served = |entry: LoadBalancerIngress<'_>| {
-        let ip = entry.ip().parse().ok()?;
-        let own =
-            Some(ip) == host.address && host.opens_ports() && entry.ports().iter().any(claimed);
-        // With `ipMode: Proxy`, only the machine that has the address handles its traffic.
-        (own || entry.ip_mode() != "Proxy").then_some(ip)
-    };
-    service.status().load_balancer().ingress().iter().filter_map(served).collect()
 }
 
 fn sources(service: Service<'_>) -> Option<BTreeSet<SourceRange>> {
@@ -361,7 +465,7 @@ fn addresses<'a>(addresses: List<'a, &'a str>) -> BTreeSet<Ipv4Addr> {
     addresses.iter().filter_map(|ip| ip.parse().ok()).collect()
 }
 
-fn port_number(number: Option<i64>) -> Option<u16> {
+pub(super) fn port_number(number: Option<i64>) -> Option<u16> {
     u16::try_from(number?).ok().filter(|port| *port != 0)
 }
 

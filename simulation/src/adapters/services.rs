@@ -193,7 +193,11 @@ impl Routes for Applied<DesiredRoutes> {
             } else {
                 valid_routes(own, &routes.others)
             };
-            self.set(Some(DesiredRoutes { own: routes.own, others }))?;
+            self.set(Some(DesiredRoutes {
+                own: routes.own,
+                others,
+                filter: routes.filter.clone(),
+            }))?;
             Ok(warning)
         })
     }

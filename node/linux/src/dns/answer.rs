@@ -1,26 +1,34 @@
 //! Turns a DNS query into a response, or decides to forward it. Pure, and takes bounded time for
-//! any input.
+//! any input. Codes, flags and records are those of CoreDNS; docs/parts/dns.md lists the
+//! exceptions.
 use node::dns::zone::{Lookup, RecordData, Zone};
-use simple_dns::rdata::{A, AAAA, CNAME, NS, OPT, PTR, RData, SOA, SRV, TXT};
+use simple_dns::rdata::{A, AAAA, CNAME, NS, PTR, RData, SOA, SRV, TXT};
 use simple_dns::{
     CLASS, Label, Name, Packet, PacketFlag, QCLASS, QTYPE, Question, RCODE, ResourceRecord, TYPE,
 };
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-/// Seconds for which clients may cache a response.
+/// Seconds for which clients may cache a response, and the version of the specification.
 const TTL: u32 = 5;
-/// Size limits of a UDP response in bytes: without EDNS (RFC 1035, 4.2.1), and the largest size
-/// that avoids fragmentation (DNS flag day 2020).
+const VERSION_TTL: u32 = 28_800;
+/// Size limits of a UDP response in bytes: without EDNS (RFC 1035, 4.2.1), and with it (RFC 6891,
+/// 6.2.5). The clients are on this machine, so fragments are not lost.
 const UDP_MIN: usize = 512;
-const UDP_MAX: u16 = 1232;
+const UDP_MAX: usize = 4_096;
 const TCP_MAX: usize = 65_535;
 const HEADER_BYTES: usize = 12;
+const OPT_BYTES: usize = 11;
 /// The smallest size of a record in bytes.
 const RECORD_MIN: usize = 16;
 /// The longest CNAME chain that is followed.
 const ALIASES_MAX: usize = 8;
-/// The most SRV targets whose addresses go into the additional section.
-const HOSTS_MAX: usize = 16;
+/// The flag "checking disabled" in the header, and "DNSSEC OK" in an OPT record.
+const FLAG_CD: u16 = 0x10;
+const FLAG_DO: u16 = 0x8000;
+
+/// A record with the name that it belongs to.
+type Record = (String, RecordData);
 
 /// How the server handles a query.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,16 +49,39 @@ pub enum QueryAction {
 /// A parsed query.
 struct Query<'a> {
     id: u16,
-    recursive: bool,
+    flags: u16,
     labels: Vec<&'a [u8]>,
     /// In lower case.
     name: String,
-    kind: u16,
+    kind: TYPE,
     class: u16,
     /// Offset of the end of the question section.
     end: usize,
-    /// The client's UDP payload size, if it uses EDNS (RFC 6891).
-    size: Option<u16>,
+    edns: Option<Edns>,
+}
+
+/// The OPT record of a query (RFC 6891).
+#[derive(Clone, Copy)]
+struct Edns {
+    /// The client's UDP payload size.
+    size: u16,
+    version: u8,
+    flags: u16,
+}
+
+impl Edns {
+    /// Appends the OPT record of the response, which repeats the size and the flag DO.
+    fn append_to(self, message: &mut Vec<u8>) {
+        // The upper bits of the code BADVERS.
+        let code = u8::from(self.version != 0);
+        let count = read_u16(message, 10).unwrap_or(0) + 1;
+        message[10..HEADER_BYTES].copy_from_slice(&count.to_be_bytes());
+        message.extend([0, 0, 41]);
+        message.extend(self.size.to_be_bytes());
+        message.extend([code, 0]);
+        message.extend((self.flags & FLAG_DO).to_be_bytes());
+        message.extend([0, 0]);
+    }
 }
 
 fn read_u16(bytes: &[u8], at: usize) -> Option<u16> {
@@ -93,20 +124,13 @@ fn parse_query(bytes: &[u8]) -> Result<Query<'_>, Option<RCODE>> {
     let class = read_u16(bytes, at + 2).ok_or_else(format_error)?;
     let end = at + 4;
     // The root name, then the type OPT. Clients send no record before it.
-    let edns = read_u16(bytes, 10) != Some(0)
-        && bytes.get(end) == Some(&0)
-        && read_u16(bytes, end + 1) == Some(41);
-    let size = if edns { read_u16(bytes, end + 3) } else { None };
-    Ok(Query {
-        id,
-        recursive: flags & 0x100 != 0,
-        name: join_labels(&labels),
-        labels,
-        kind,
-        class,
-        end,
-        size,
-    })
+    let has_opt = read_u16(bytes, 10) != Some(0) && bytes.get(end..end + 3) == Some(&[0, 0, 41]);
+    let read_opt = || {
+        let (size, flags) = (read_u16(bytes, end + 3)?, read_u16(bytes, end + 7)?);
+        Some(Edns { size, version: *bytes.get(end + 6)?, flags })
+    };
+    let edns = if has_opt { read_opt() } else { None };
+    Ok(Query { id, flags, name: join_labels(&labels), labels, kind: kind.into(), class, end, edns })
 }
 
 /// Joins labels into a name. A dot inside a label is replaced, so that the name matches no record.
@@ -131,87 +155,99 @@ pub fn answer(zone: &Zone, bytes: &[u8], tcp: bool, rotation: usize) -> QueryAct
         Err(None) => return QueryAction::Ignore,
         Err(Some(code)) => return QueryAction::Reply(header_only(bytes, code)),
     };
-    let reply = |code, records, additional| {
-        QueryAction::Reply(encode_response(zone, &query, code, records, additional, tcp))
+    let reply = |code, answers: &[Record], additional: &[Record]| {
+        let packet = zone_response(zone, &query, code, answers, additional);
+        QueryAction::Reply(encode(packet, &query, tcp).unwrap_or_else(|| server_failure(bytes)))
     };
-    if !matches!(query.class, 1 | 255) || matches!(query.kind, 251 | 252) {
-        return reply(RCODE::Refused, Vec::new(), Vec::new());
+    if query.edns.is_some_and(|edns| edns.version != 0) {
+        return QueryAction::Reply(without_records(bytes, &query, RCODE::NoError));
     }
-    let (mut name, mut records) = (query.name.clone(), Vec::new());
+    // IXFR and AXFR.
+    if query.class != CLASS::IN as u16 || matches!(u16::from(query.kind), 251 | 252) {
+        return QueryAction::Reply(without_records(bytes, &query, RCODE::Refused));
+    }
+
+    // Further records would be truncated anyway.
+    let limit = size_limit(&query, tcp) / RECORD_MIN + 1;
+    let (mut name, mut answers) = (query.name.clone(), Vec::new());
     for _ in 0..ALIASES_MAX {
-        let data = match zone.find(&name) {
-            Lookup::Records(data) => data,
-            Lookup::Missing => return reply(RCODE::NameError, records, Vec::new()),
-            Lookup::OutsideZone if records.is_empty() => return QueryAction::Forward(name),
-            Lookup::OutsideZone => return QueryAction::Follow { aliases: records, target: name },
+        let mut found = match find(zone, &name, query.kind, rotation, limit) {
+            Lookup::Records(found) => found,
+            Lookup::Missing if answers.is_empty() => return reply(RCODE::NameError, &[], &[]),
+            Lookup::Missing => break,
+            Lookup::OutsideZone if answers.is_empty() => return QueryAction::Forward(name),
+            Lookup::OutsideZone => return QueryAction::Follow { aliases: answers, target: name },
         };
-        let alias = data.iter().find_map(|data| {
-            if let RecordData::Alias(target) = data { Some(target) } else { None }
-        });
-        if let Some(target) = alias.filter(|_| !matches!(query.kind, 5 | 255)) {
-            records.push((
-                std::mem::replace(&mut name, target.clone()),
-                RecordData::Alias(target.clone()),
-            ));
+        if let [RecordData::Alias(target)] = &found[..]
+            && matches!(query.kind, TYPE::A | TYPE::AAAA)
+        {
+            answers.push((std::mem::replace(&mut name, target.clone()), found[0].clone()));
             continue;
         }
-        let matching =
-            data.iter().filter(|data| query.kind == 255 || record_type(data) == query.kind);
-        let count = matching.clone().count();
-        // Further records would be truncated anyway.
-        let most = count.min(size_limit(&query, tcp) / RECORD_MIN + 1);
-        let found: Vec<RecordData> =
-            matching.cycle().skip(rotation % count.max(1)).take(most).cloned().collect();
-        let hosts = target_addresses(zone, &found);
-        records.extend(found.into_iter().map(|data| (name.clone(), data)));
-        return reply(RCODE::NoError, records, hosts);
+
+        found.retain(|data| record_type(data) == query.kind);
+        let Some(first) = rotation.checked_rem(found.len()) else { break };
+        found.rotate_left(first);
+        found.truncate(limit);
+        let additional = target_addresses(zone, &found, limit);
+        answers.extend(found.into_iter().map(|data| (name.clone(), data)));
+        return reply(RCODE::NoError, &answers, &additional);
     }
-    reply(RCODE::ServerFailure, Vec::new(), Vec::new())
+    // As in CoreDNS, aliases that lead to no record are left out.
+    reply(RCODE::NoError, &[], &[])
 }
 
-/// The address records of SRV targets, for the additional section.
-fn target_addresses(zone: &Zone, found: &[RecordData]) -> Vec<(String, RecordData)> {
-    let mut hosts: Vec<&String> = found
-        .iter()
-        .filter_map(
-            |data| if let RecordData::Service { host, .. } = data { Some(host) } else { None },
-        )
-        .collect();
-    hosts.sort();
-    hosts.dedup();
-    let of = |host: &String| match zone.find(host) {
-        Lookup::Records(data) => data.iter().map(|data| (host.clone(), data.clone())).collect(),
+/// The records of a name, among them those of the type.
+fn find(zone: &Zone, name: &str, kind: TYPE, rotation: usize, limit: usize) -> Lookup {
+    let derived = match kind {
+        TYPE::SRV => zone.service_records(name, rotation, limit),
+        TYPE::PTR => zone.pointer_records(name),
         _ => Vec::new(),
     };
-    hosts.into_iter().take(HOSTS_MAX).flat_map(of).collect()
+    if derived.is_empty() { zone.find(name) } else { Lookup::Records(derived) }
 }
 
-fn record_type(data: &RecordData) -> u16 {
+/// At most `limit` address records of the targets of SRV and NS records.
+fn target_addresses(zone: &Zone, found: &[RecordData], limit: usize) -> Vec<Record> {
+    let hosts = found.iter().filter_map(|data| match data {
+        RecordData::Service { host, .. } | RecordData::Server(host) => Some(host),
+        _ => None,
+    });
+    let addresses = |host: &String| match zone.find(host) {
+        Lookup::Records(data) => data.into_iter().map(|data| (host.clone(), data)).collect(),
+        _ => Vec::new(),
+    };
+    hosts.collect::<BTreeSet<_>>().into_iter().flat_map(addresses).take(limit).collect()
+}
+
+fn record_type(data: &RecordData) -> TYPE {
     match data {
-        RecordData::Address(IpAddr::V4(_)) => 1,
-        RecordData::Server(_) => 2,
-        RecordData::Alias(_) => 5,
-        RecordData::Pointer(_) => 12,
-        RecordData::Text(_) => 16,
-        RecordData::Address(IpAddr::V6(_)) => 28,
-        RecordData::Service { .. } => 33,
+        RecordData::Address(IpAddr::V4(_)) => TYPE::A,
+        RecordData::Address(IpAddr::V6(_)) => TYPE::AAAA,
+        RecordData::Server(_) => TYPE::NS,
+        RecordData::Alias(_) => TYPE::CNAME,
+        RecordData::Pointer(_) => TYPE::PTR,
+        RecordData::Text(_) => TYPE::TXT,
+        RecordData::Service { .. } => TYPE::SRV,
     }
 }
 
 /// Returns `None` if the data cannot be encoded.
-fn record<'a>(name: Name<'a>, data: &'a RecordData) -> Option<ResourceRecord<'a>> {
-    let data = match data {
-        RecordData::Address(IpAddr::V4(address)) => RData::A(A::from(*address)),
-        RecordData::Address(IpAddr::V6(address)) => RData::AAAA(AAAA::from(*address)),
-        RecordData::Alias(target) => RData::CNAME(CNAME(Name::new(target).ok()?)),
-        RecordData::Pointer(target) => RData::PTR(PTR(Name::new(target).ok()?)),
-        RecordData::Server(target) => RData::NS(NS(Name::new(target).ok()?)),
-        RecordData::Text(text) => RData::TXT(TXT::new().with_string(text).ok()?),
-        RecordData::Service { port, host } => {
-            RData::SRV(SRV { priority: 0, weight: 100, port: *port, target: Name::new(host).ok()? })
+fn record<'a>(query: &Query<'a>, (owner, data): &'a Record) -> Option<ResourceRecord<'a>> {
+    let owner = if *owner == query.name { query_name(query) } else { Name::new(owner).ok()? };
+    let ttl = if matches!(data, RecordData::Text(_)) { VERSION_TTL } else { TTL };
+    let data = match *data {
+        RecordData::Address(IpAddr::V4(address)) => RData::A(A::from(address)),
+        RecordData::Address(IpAddr::V6(address)) => RData::AAAA(AAAA::from(address)),
+        RecordData::Alias(ref target) => RData::CNAME(CNAME(Name::new(target).ok()?)),
+        RecordData::Pointer(ref target) => RData::PTR(PTR(Name::new(target).ok()?)),
+        RecordData::Server(ref target) => RData::NS(NS(Name::new(target).ok()?)),
+        RecordData::Text(ref text) => RData::TXT(TXT::new().with_string(text).ok()?),
+        RecordData::Service { weight, port, ref host } => {
+            RData::SRV(SRV { priority: 0, weight, port, target: Name::new(host).ok()? })
         }
     };
-    Some(ResourceRecord::new(name, CLASS::IN, TTL, data))
+    Some(ResourceRecord::new(owner, CLASS::IN, ttl, data))
 }
 
 /// The SOA record, which gives a negative response its cache time (RFC 2308, 2).
@@ -227,21 +263,16 @@ fn soa_record(domain: &str) -> Option<ResourceRecord<'_>> {
     Some(ResourceRecord::new(name, CLASS::IN, TTL, RData::SOA(soa)))
 }
 
-fn empty_response<'a>(query: &Query<'a>, code: RCODE) -> Packet<'a> {
+/// An authoritative response with these answers.
+fn response<'a>(query: &Query<'a>, code: RCODE, answers: &'a [Record]) -> Packet<'a> {
     let mut packet = Packet::new_reply(query.id);
-    packet.set_flags(PacketFlag::RECURSION_AVAILABLE);
-    if query.recursive {
-        packet.set_flags(PacketFlag::RECURSION_DESIRED);
-    }
+    let copied = PacketFlag::RECURSION_DESIRED | PacketFlag::CHECKING_DISABLED;
+    packet.set_flags(PacketFlag::from_bits_truncate(query.flags) & copied);
+    packet.set_flags(PacketFlag::AUTHORITATIVE_ANSWER);
     *packet.rcode_mut() = code;
-    packet.questions.push(Question::new(
-        query_name(query),
-        QTYPE::TYPE(TYPE::from(query.kind)),
-        QCLASS::CLASS(CLASS::IN),
-        false,
-    ));
-    *packet.opt_mut() =
-        query.size.map(|_| OPT { opt_codes: Vec::new(), udp_packet_size: UDP_MAX, version: 0 });
+    let (kind, class) = (QTYPE::TYPE(query.kind), QCLASS::CLASS(CLASS::IN));
+    packet.questions.push(Question::new(query_name(query), kind, class, false));
+    packet.answers = answers.iter().filter_map(|answer| record(query, answer)).collect();
     packet
 }
 
@@ -252,87 +283,81 @@ fn query_name<'a>(query: &Query<'a>) -> Name<'a> {
     )
 }
 
-fn encode_response(
-    zone: &Zone,
-    query: &Query<'_>,
+fn zone_response<'a>(
+    zone: &'a Zone,
+    query: &Query<'a>,
     code: RCODE,
-    records: Vec<(String, RecordData)>,
-    additional: Vec<(String, RecordData)>,
-    tcp: bool,
-) -> Vec<u8> {
-    let mut packet = empty_response(query, code);
-    let name = |text: &'_ String| if *text == query.name { Some(query_name(query)) } else { None };
-    let authoritative = matches!(code, RCODE::NoError | RCODE::NameError);
-    if authoritative {
-        packet.set_flags(PacketFlag::AUTHORITATIVE_ANSWER);
+    answers: &'a [Record],
+    additional: &'a [Record],
+) -> Packet<'a> {
+    let mut packet = response(query, code, answers);
+    packet.additional_records = additional.iter().filter_map(|one| record(query, one)).collect();
+    if query.kind == TYPE::SOA && query.name == zone.domain() {
+        packet.answers.extend(soa_record(zone.domain()));
+    } else if packet.answers.is_empty() {
+        packet.name_servers.extend(soa_record(zone.domain()));
     }
-    let size_max = size_limit(query, tcp);
-    let written = |(text, data)| record(name(text).or_else(|| Name::new(text).ok())?, data);
-    packet.answers = records.iter().map(|(text, data)| (text, data)).filter_map(written).collect();
-    packet.additional_records =
-        additional.iter().map(|(text, data)| (text, data)).filter_map(written).collect();
-    let soa = soa_record(zone.domain()).filter(|_| authoritative);
-    if query.kind == 6 && query.name == zone.domain() {
-        packet.answers.extend(soa);
-    } else if !packet
-        .answers
-        .iter()
-        .any(|record| !matches!(record.rdata, RData::CNAME(_)) || query.kind == 5)
-    {
-        packet.name_servers.extend(soa);
-    }
-    encode_truncated(packet, size_max)
-        .unwrap_or_else(|| header_only(&query.id.to_be_bytes(), RCODE::ServerFailure))
+    packet
 }
 
 fn size_limit(query: &Query<'_>, tcp: bool) -> usize {
     if tcp {
         TCP_MAX
     } else {
-        query.size.map_or(UDP_MIN, |size| usize::from(size.min(UDP_MAX)).max(UDP_MIN))
+        query.edns.map_or(UDP_MIN, |edns| usize::from(edns.size).clamp(UDP_MIN, UDP_MAX))
     }
 }
 
-/// Encodes the packet within the size limit, and sets TC if it drops records. Returns `None` if it
-/// cannot be encoded.
-fn encode_truncated(mut packet: Packet<'_>, size_max: usize) -> Option<Vec<u8>> {
+/// Encodes the response within the size limit, and sets TC if it drops records from its end.
+/// Returns `None` if it cannot be encoded.
+fn encode(mut packet: Packet<'_>, query: &Query<'_>, tcp: bool) -> Option<Vec<u8>> {
+    let size_max = size_limit(query, tcp) - query.edns.map_or(0, |_| OPT_BYTES);
     loop {
-        let bytes = packet.build_bytes_vec_compressed().ok()?;
+        let mut bytes = packet.build_bytes_vec_compressed().ok()?;
         if bytes.len() <= size_max {
+            if let Some(edns) = query.edns {
+                edns.append_to(&mut bytes);
+            }
             return Some(bytes);
         }
-        // Additional records are optional, so dropping them needs no TC flag.
-        if !packet.additional_records.is_empty() {
-            packet.additional_records.clear();
+
+        packet.set_flags(PacketFlag::TRUNCATION);
+        let sections = [&mut packet.additional_records, &mut packet.name_servers];
+        if let Some(section) = sections.into_iter().find(|section| !section.is_empty()) {
+            section.clear();
             continue;
         }
-        packet.set_flags(PacketFlag::TRUNCATION);
-        match packet.answers.len() {
-            0 if packet.name_servers.is_empty() => return None,
-            0 => packet.name_servers.clear(),
-            count => packet.answers.truncate((count * size_max / bytes.len()).min(count - 1)),
-        }
+        let count = packet.answers.len();
+        packet.answers.truncate((count * size_max / bytes.len()).min(count.checked_sub(1)?));
     }
 }
 
 /// A response that consists of a header only.
 fn header_only(bytes: &[u8], code: RCODE) -> Vec<u8> {
     let (id, flags) = (read_u16(bytes, 0).unwrap_or(0), read_u16(bytes, 2).unwrap_or(0));
-    let flags = 0x8000 | flags & 0x7900 | code as u16;
+    let flags = 0x8000 | flags & (0x7900 | FLAG_CD) | code as u16;
     [id, flags, 0, 0, 0, 0].into_iter().flat_map(u16::to_be_bytes).collect()
 }
 
-/// A SERVFAIL response. It repeats the question byte for byte, because clients match responses by
-/// it.
-#[must_use]
-pub fn server_failure(bytes: &[u8]) -> Vec<u8> {
-    let mut reply = header_only(bytes, RCODE::ServerFailure);
-    if let Ok(query) = parse_query(bytes) {
-        // Set RA (recursion available) and a question count of 1.
-        (reply[3], reply[5]) = (reply[3] | 0x80, 1);
-        reply.extend_from_slice(&bytes[HEADER_BYTES..query.end]);
+/// A response that repeats the question byte for byte, because clients match responses by it.
+fn without_records(bytes: &[u8], query: &Query<'_>, code: RCODE) -> Vec<u8> {
+    let mut reply = header_only(bytes, code);
+    // The number of questions.
+    reply[5] = 1;
+    reply.extend_from_slice(&bytes[HEADER_BYTES..query.end]);
+    if let Some(edns) = query.edns {
+        edns.append_to(&mut reply);
     }
     reply
+}
+
+/// A SERVFAIL response.
+#[must_use]
+pub fn server_failure(bytes: &[u8]) -> Vec<u8> {
+    match parse_query(bytes) {
+        Ok(query) => without_records(bytes, &query, RCODE::ServerFailure),
+        Err(_) => header_only(bytes, RCODE::ServerFailure),
+    }
 }
 
 /// The query in `bytes` with its name replaced by `target`.
@@ -341,14 +366,13 @@ pub fn query_for_target(bytes: &[u8], target: &str) -> Option<Vec<u8>> {
     let query = parse_query(bytes).ok()?;
     let mut packet = Packet::new_query(query.id);
     packet.set_flags(PacketFlag::RECURSION_DESIRED);
-    let kind = QTYPE::TYPE(TYPE::from(query.kind));
-    packet.questions.push(Question::new(
-        Name::new(target).ok()?,
-        kind,
-        QCLASS::CLASS(CLASS::IN),
-        false,
-    ));
-    packet.build_bytes_vec().ok()
+    let (kind, class) = (QTYPE::TYPE(query.kind), QCLASS::CLASS(CLASS::IN));
+    packet.questions.push(Question::new(Name::new(target).ok()?, kind, class, false));
+    let mut message = packet.build_bytes_vec().ok()?;
+    if let Some(edns) = query.edns {
+        edns.append_to(&mut message);
+    }
+    Some(message)
 }
 
 /// Builds the response to the query in `bytes` from the CNAME chain and the upstream response for
@@ -360,17 +384,17 @@ pub fn merge_response(
     upstream: &[u8],
     tcp: bool,
 ) -> Vec<u8> {
-    let (Ok(query), Ok(upstream)) = (parse_query(bytes), Packet::parse(upstream)) else {
+    let (Ok(query), Ok(upstream), true) =
+        (parse_query(bytes), Packet::parse(upstream), is_conclusive(upstream))
+    else {
         return server_failure(bytes);
     };
-    let mut packet = empty_response(&query, upstream.rcode());
-    for (at, (name, data)) in aliases.iter().enumerate() {
-        let name = if at == 0 { Some(query_name(&query)) } else { Name::new(name).ok() };
-        packet.answers.extend(name.and_then(|name| record(name, data)));
+    let mut packet = response(&query, RCODE::NoError, aliases);
+    if upstream.has_flags(PacketFlag::TRUNCATION) {
+        packet.set_flags(PacketFlag::TRUNCATION);
     }
     packet.answers.extend(upstream.answers);
-    packet.name_servers = upstream.name_servers;
-    encode_truncated(packet, size_limit(&query, tcp)).unwrap_or_else(|| server_failure(bytes))
+    encode(packet, &query, tcp).unwrap_or_else(|| server_failure(bytes))
 }
 
 /// Whether `reply` has the ID and the question of the query.

@@ -1,11 +1,11 @@
 //! Forwards queries to upstream DNS servers, coalesces identical queries and caches the responses.
 //! The caller chooses the servers.
 use super::answer::{cache_ttl, is_conclusive, is_response_to, server_failure};
-use crate::limits::{
-    DNS_ASKED_BY_ONE_MAX, DNS_ASKED_MAX, DNS_FRESH_MAX, DNS_KEPT_MAX, DNS_STALE_MAX,
-    DNS_UPSTREAM_WAIT,
-};
+use crate::limits::{DNS_ASKED_MAX, DNS_FRESH_MAX, DNS_KEPT_MAX, DNS_STALE_MAX, DNS_UPSTREAM_WAIT};
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, WeakShared};
 use node::dns::config::parse_nameservers;
+use rt::fair::Slots;
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{Error, Result};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -15,11 +15,12 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpStream, UdpSocket};
-use tokio::sync::oneshot;
 
 pub(super) struct Forwarder {
     /// The machine's `resolv.conf`.
     file: PathBuf,
+    /// One for each query that waits for an upstream server.
+    slots: Slots,
     state: Mutex<ForwarderState>,
 }
 
@@ -32,10 +33,9 @@ struct ForwarderState {
     cached: BTreeMap<Vec<u8>, CachedResponse>,
     /// Cache keys, oldest first.
     order: VecDeque<Vec<u8>>,
-    /// The clients that wait for each query in flight. Coalescing also ends a loop in which an
-    /// upstream server forwards the query back to this one.
-    in_flight: BTreeMap<Vec<u8>, Vec<oneshot::Sender<Vec<u8>>>>,
-    clients: BTreeMap<IpAddr, usize>,
+    /// The queries in flight. Each ends when its last client leaves. Coalescing also ends a loop in
+    /// which an upstream server forwards the query back to this one.
+    in_flight: BTreeMap<Vec<u8>, WeakShared<BoxFuture<'static, Option<Vec<u8>>>>>,
 }
 
 struct CachedResponse {
@@ -46,7 +46,7 @@ struct CachedResponse {
 
 impl Forwarder {
     pub(super) fn new(file: PathBuf) -> Self {
-        Self { file, state: Mutex::default() }
+        Self { file, slots: Slots::new(DNS_ASKED_MAX), state: Mutex::default() }
     }
 
     fn state(&self) -> MutexGuard<'_, ForwarderState> {
@@ -81,75 +81,53 @@ impl Forwarder {
     ) -> Vec<u8> {
         let key: Vec<u8> =
             [u8::from(tcp)].iter().chain(bytes.get(2..).unwrap_or_default()).copied().collect();
-        let waiting = {
-            let mut state = self.state();
-            if let Some(cached) =
-                state.cached.get(&key).filter(|cached| rt::now().since(cached.since) < cached.fresh)
-            {
-                return with_id(&cached.reply, bytes);
-            }
-            let busy = state.clients.get(&client).copied().unwrap_or(0);
-            if busy >= DNS_ASKED_BY_ONE_MAX
-                || state.clients.values().sum::<usize>() >= DNS_ASKED_MAX
-            {
-                return server_failure(bytes);
-            }
-            *state.clients.entry(client).or_default() += 1;
-            match state.in_flight.get_mut(&key) {
-                Some(others) => {
-                    let (sender, receiver) = oneshot::channel();
-                    others.push(sender);
-                    Some(receiver)
-                }
-                None => {
-                    state.in_flight.insert(key.clone(), Vec::new());
-                    None
-                }
-            }
+        let cached = |age_max: fn(&CachedResponse) -> Duration| {
+            let state = self.state();
+            let cached = state.cached.get(&key)?;
+            (rt::now().since(cached.since) < age_max(cached)).then(|| with_id(&cached.reply, bytes))
         };
-        let reply = match waiting {
-            Some(receiver) => receiver.await.unwrap_or_else(|_| server_failure(bytes)),
-            None => self.resolve_upstream(key, servers, bytes, tcp).await,
-        };
-        let mut state = self.state();
-        if let Some(busy) = state.clients.get_mut(&client) {
-            *busy -= 1;
-            if *busy == 0 {
-                state.clients.remove(&client);
-            }
+        if let Some(reply) = cached(|cached| cached.fresh) {
+            return reply;
         }
-        with_id(&reply, bytes)
+
+        let reply = match self.slots.acquire_busy(client) {
+            Some(slot) => slot.run(self.ask(&key, servers, bytes, tcp)).await.flatten(),
+            None => None,
+        };
+        // A stale response is better than none.
+        let reply = reply.map(|reply| with_id(&reply, bytes)).or_else(|| cached(|_| DNS_STALE_MAX));
+        reply.unwrap_or_else(|| server_failure(bytes))
     }
 
-    async fn resolve_upstream(
+    /// Joins the query in flight with this key, or starts one.
+    async fn ask(
         &self,
-        key: Vec<u8>,
+        key: &[u8],
         servers: &[SocketAddr],
         bytes: &[u8],
         tcp: bool,
-    ) -> Vec<u8> {
-        let response = try_servers(servers, bytes, tcp).await;
-        let (mut state, now) = (self.state(), rt::now());
-        let reply = match response {
-            Some(reply) => {
-                state.cache_response(&key, &reply, now);
-                reply
+    ) -> Option<Vec<u8>> {
+        let query = {
+            let mut state = self.state();
+            // Queries whose clients were evicted have left their keys.
+            if state.in_flight.len() >= 2 * DNS_ASKED_MAX {
+                state.in_flight.retain(|_, query| query.upgrade().is_some());
             }
-            // A stale response is better than none.
-            None => {
-                match state
-                    .cached
-                    .get(&key)
-                    .filter(|cached| now.since(cached.since) < DNS_STALE_MAX)
-                {
-                    Some(cached) => cached.reply.clone(),
-                    None => server_failure(bytes),
-                }
-            }
+            state.in_flight.get(key).and_then(WeakShared::upgrade).unwrap_or_else(|| {
+                let (servers, bytes) = (servers.to_vec(), bytes.to_vec());
+                let query =
+                    async move { try_servers(&servers, &bytes, tcp).await }.boxed().shared();
+                state.in_flight.extend(query.downgrade().map(|weak| (key.to_vec(), weak)));
+                query
+            })
         };
-        for one in state.in_flight.remove(&key).into_iter().flatten() {
-            // The client may have stopped waiting.
-            let _ = one.send(reply.clone());
+        let reply = query.await;
+
+        let mut state = self.state();
+        if state.in_flight.remove(key).is_some()
+            && let Some(reply) = &reply
+        {
+            state.cache_response(key, reply, rt::now());
         }
         reply
     }
@@ -247,4 +225,44 @@ pub(super) async fn write(stream: &mut TcpStream, message: &[u8]) -> Result<()> 
     let length = u16::try_from(message.len()).map_err(Error::other)?;
     let whole: Vec<u8> = length.to_be_bytes().iter().chain(message).copied().collect();
     stream.write_all(&whole).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::Arc;
+
+    /// A query for the name `label`.
+    fn query(label: &str) -> Vec<u8> {
+        let header = [0, 7, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0, label.len() as u8];
+        [&header, label.as_bytes(), &[0, 0, 1, 0, 1]].concat()
+    }
+
+    #[tokio::test]
+    async fn clients_that_fill_all_slots_do_not_block_another() {
+        let bind = async || UdpSocket::bind("127.0.0.1:0").await.expect("a port");
+        let (silent, upstream) = (bind().await, bind().await);
+        let address = |socket: &UdpSocket| [socket.local_addr().expect("an address")];
+        let (silent_address, upstream_address) = (address(&silent), address(&upstream));
+        let forwarder = Arc::new(Forwarder::new(PathBuf::new()));
+        for number in 0..2 * DNS_ASKED_MAX {
+            let (forwarder, client) = (forwarder.clone(), [10, 0, 0, number as u8 % 5]);
+            rt::spawn("flood", async move {
+                forwarder.resolve(client.into(), &silent_address, &query("slow"), false).await
+            });
+        }
+        while forwarder.slots.taken() < DNS_ASKED_MAX {
+            tokio::task::yield_now().await;
+        }
+
+        rt::spawn("upstream", async move {
+            let mut buffer = [0; 64];
+            let (length, client) = upstream.recv_from(&mut buffer).await.expect("a query");
+            buffer[2] |= 0x80;
+            upstream.send_to(&buffer[..length], client).await.expect("sends");
+        });
+        let query = query("fast");
+        let reply = forwarder.resolve([10, 0, 0, 9].into(), &upstream_address, &query, false).await;
+        assert!(is_response_to(&query, &reply) && is_conclusive(&reply), "{reply:?}");
+    }
 }

@@ -12,6 +12,7 @@ use nix::sys::socket::{
 use nix::unistd::{Gid, Uid};
 use node::dns::config::{PORT, ServerConfig};
 use node::system_error::SystemError;
+use rt::fair::{Slot, Slots};
 use serde::{Deserialize, Serialize};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4, TcpListener, UdpSocket};
 use std::os::fd::{AsRawFd as _, OwnedFd};
@@ -94,7 +95,6 @@ fn run(dir: &Path, resolver: PathBuf) -> Result<(), ServerError> {
         config: Mutex::new(Arc::new(config)),
         forward: Forwarder::new(resolver),
         rotation: AtomicUsize::new(0),
-        connections: AtomicUsize::new(0),
     });
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -183,7 +183,6 @@ struct DnsServer {
     config: Mutex<Arc<ServerConfig>>,
     forward: Forwarder,
     rotation: AtomicUsize,
-    connections: AtomicUsize,
 }
 
 impl DnsServer {
@@ -258,29 +257,28 @@ impl DnsServer {
     }
 
     async fn serve_tcp(self: Arc<Self>, listener: tokio::net::TcpListener) {
+        let connections = Slots::new(DNS_CONNECTIONS_MAX);
         loop {
             let Ok((stream, client)) = listener.accept().await else {
                 rt::sleep(Duration::from_millis(50)).await;
                 continue;
             };
-            if self.connections.load(Ordering::Relaxed) >= DNS_CONNECTIONS_MAX
-                || !is_allowed_client(&self.config(), client.ip())
-            {
+            if !is_allowed_client(&self.config(), client.ip()) {
                 continue;
             }
-            self.connections.fetch_add(1, Ordering::Relaxed);
+            let Some(slot) = connections.acquire(client.ip()) else { continue };
             let server = self.clone();
             rt::spawn("connection", async move {
-                server.serve_connection(stream, client).await;
-                server.connections.fetch_sub(1, Ordering::Relaxed);
+                slot.run(server.serve_connection(stream, client, &slot)).await
             });
         }
     }
 
     /// Serves queries in order until the client closes the connection or is idle.
-    async fn serve_connection(&self, mut stream: TcpStream, client: SocketAddr) {
+    async fn serve_connection(&self, mut stream: TcpStream, client: SocketAddr, slot: &Slot) {
         let idle = DNS_IDLE_MAX;
         while let Some(Ok(Some(question))) = rt::timeout(idle, read(&mut stream)).await {
+            let _busy = slot.busy();
             let config = self.config();
             let step = answer(
                 &config.zone,

@@ -5,13 +5,14 @@ use crate::context::Context as _;
 use crate::limits::{
     DNS_ADDRESS_EVERY, DNS_ADDRESS_LOOKS, DNS_START_WAIT_FIRST, DNS_START_WAIT_MAX, SHIM_WAIT,
 };
-use crate::nft;
 use crate::shim::protocol;
+use crate::{conntrack, nft};
 use model::backoff::doubling;
 use node::dns::DnsError;
 use node::dns::config::{PORT, ServerConfig};
 use node::dns::{ClusterDns, DnsInputs};
 use node::network::NetworkFuture;
+use std::net::Ipv4Addr;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -181,6 +182,7 @@ impl ServerProcess {
                     source,
                 })?;
             }
+            delete_flows_to_other_ports(at.address, at.port).await;
             last.port = Some(at.port);
         }
         last.config = Some(config);
@@ -256,6 +258,7 @@ impl ServerProcess {
         if !self.dir.exists() {
             return Ok(());
         }
+        let saved = protocol::read_file::<ServerConfig>(&self.dir.join(CONFIG_FILE));
         // Remove the file first, so that the server is not restarted.
         match std::fs::remove_file(self.dir.join(CONFIG_FILE)) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => {}
@@ -273,6 +276,9 @@ impl ServerProcess {
         if std::mem::take(&mut *last).port != Some(PORT) {
             // A machine without nft has no rules.
             let _ = nft::apply(&delete_table(&self.table)).await;
+            if let Ok(config) = saved {
+                delete_flows_to_other_ports(config.address, PORT).await;
+            }
         }
         let _ = std::fs::remove_dir_all(&self.dir);
         Ok(())
@@ -283,6 +289,18 @@ async fn send(stream: &mut UnixStream, request: &ControlRequest) -> std::io::Res
     let mut line = serde_json::to_vec(request)?;
     line.push(b'\n');
     stream.write_all(&line).await
+}
+
+/// Deletes the flows of queries that arrive at another port of `address` than `port`.
+async fn delete_flows_to_other_ports(address: Ipv4Addr, port: u16) {
+    let deleted = conntrack::delete_flows(move |flow| {
+        flow.destination.port() == PORT
+            && *flow.target.ip() == address
+            && flow.target.port() != port
+    });
+    if let Err(error) = deleted.await {
+        tracing::warn!(%error, "DNS clients that keep their socket may miss the server");
+    }
 }
 
 fn delete_table(table: &str) -> String {

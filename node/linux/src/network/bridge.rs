@@ -1,17 +1,21 @@
 //! The pod network on a Linux bridge: a network namespace and a veth pair for each pod, with an
 //! address from the pod CIDR. Allocations are on disk and survive a restart of the agent.
-use super::{links, netns};
+use super::host_ports::{self, UdpPorts};
+use super::{links, netns, source_checks};
 use crate::context::Context as _;
-use crate::nft;
+use crate::{conntrack, nft};
 use node::network::NetworkError;
 use node::network::address::Cidr;
 use node::network::nft::NftError;
 use node::network::{Attachment, NetworkFuture, PodNetwork};
-use node::runtime::{HostPort, SandboxSpec};
+use node::runtime::SandboxSpec;
+use node::system_error::SystemError;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::sync::PoisonError;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 pub struct Bridge {
     dir: PathBuf,
@@ -20,8 +24,20 @@ pub struct Bridge {
     /// The pods' MTU, if it is not the default.
     mtu: Option<u32>,
     range: Mutex<Option<Cidr>>,
-    /// The CIDR for which bridge and rules are set up. The lock serializes attachments.
-    ready: tokio::sync::Mutex<Option<Cidr>>,
+    checks_sources: AtomicBool,
+    /// The lock serializes changes.
+    state: tokio::sync::Mutex<State>,
+}
+
+/// What this process has set up.
+#[derive(Default)]
+struct State {
+    /// The CIDR of the bridge and its rules.
+    ready: Option<Cidr>,
+    /// The blocks of addresses whose sources are checked; `None` if that is unknown.
+    checked: Option<BTreeSet<Cidr>>,
+    /// Whether the UDP flows of host ports are known to follow the rules.
+    flows_match: bool,
 }
 
 impl Bridge {
@@ -35,7 +51,8 @@ impl Bridge {
             table: nft::table("rutter_pods", agent),
             mtu: None,
             range: Mutex::new(None),
-            ready: tokio::sync::Mutex::new(None),
+            checks_sources: AtomicBool::new(true),
+            state: tokio::sync::Mutex::default(),
         }
     }
 
@@ -57,9 +74,9 @@ impl Bridge {
     /// If the pod CIDR is unknown or the kernel returns an error.
     pub async fn ensure(&self) -> Result<(), NetworkError> {
         let range = self.range()?;
-        let mut ready = self.ready.lock().await;
+        let mut state = self.state.lock().await;
         self.prepare(range).await?;
-        *ready = Some(range);
+        state.ready = Some(range);
         Ok(())
     }
 
@@ -74,22 +91,25 @@ impl Bridge {
 
     async fn attach_pod(&self, id: &str, spec: &SandboxSpec) -> Result<Attachment, NetworkError> {
         let range = self.range()?;
-        let mut ready = self.ready.lock().await;
-        if *ready != Some(range) {
+        let mut state = self.state.lock().await;
+        if state.ready != Some(range) {
             self.prepare(range).await?;
-            *ready = Some(range);
+            state.ready = Some(range);
         }
         let ip = self.allocate(id, range, spec.address)?;
+        self.write_source_checks(&mut state, range).await?;
+
         let netns = self.dir.join("netns").join(id);
         netns::make(&netns).await?;
         let (host, inside) = veth_names(id);
         let pod = links::PodInterface { ip, range, mtu: self.mtu };
         links::join(&self.bridge, &host, &inside, &netns, pod).await?;
         if !spec.ports.is_empty() {
-            let rules = self.port_rules(id, ip, &spec.ports);
+            let rules = host_ports::rules(&self.table, &port_chains(id), ip, &spec.ports);
             std::fs::write(self.dir.join("ports").join(id), &rules)
                 .cannot("save the hostPort rules")?;
             nft::apply(&rules).await?;
+            state.flows_match &= delete_flows(&rules, PortRules::Added).await;
         }
         Ok(Attachment { netns, ips: vec![ip.to_string()] })
     }
@@ -106,45 +126,111 @@ impl Bridge {
             tracing::debug!(id, %error, "cannot remove the veth pair of a sandbox");
         }
         netns::remove(&netns);
-        let _ = std::fs::remove_file(self.dir.join("ports").join(id));
-        if allocation.is_some_and(|(_, ports)| ports) {
+
+        let saved = self.dir.join("ports").join(id);
+        if let Ok(rules) = std::fs::read_to_string(&saved) {
+            let _lock = self.state.lock().await;
             let table = &self.table;
-            let drop: String = port_chains(id)
-                .iter()
-                .map(|chain| {
-                    format!("add chain ip {table} {chain}\ndelete chain ip {table} {chain}\n")
-                })
-                .collect();
-            let drop = format!("add table ip {table}\n{drop}");
-            if let Err(error) = nft::apply(&drop).await {
+            let delete =
+                |chain| format!("add chain ip {table} {chain}\ndelete chain ip {table} {chain}\n");
+            let script = format!("add table ip {table}\n{}", port_chains(id).map(delete).concat());
+            if let Err(error) = nft::apply(&script).await {
                 tracing::debug!(id, %error, "cannot remove the hostPort rules of a sandbox");
             }
+            delete_flows(&rules, PortRules::Removed).await;
+            // Last, so that an agent that stops before this repeats the steps above.
+            let _ = std::fs::remove_file(saved);
         }
-        if let Some((path, _)) = self.allocation(id) {
-            let _ = std::fs::remove_file(path);
+        if let Some(ip) = allocation {
+            let _ = std::fs::remove_file(self.dir.join("addresses").join(ip.to_string()));
         }
     }
 
-    /// Restores the bridge and hostPort rules if their table was deleted.
+    /// Restores the rules if a table was deleted, and brings the pods that an earlier process has
+    /// attached up to date.
     async fn restore_rules(&self) -> Result<(), NetworkError> {
-        let _lock = self.ready.lock().await;
-        if !self.dir.join("netns").exists() || nft::table_exists(&self.table).await {
+        let mut state = self.state.lock().await;
+        if !self.dir.join("netns").exists() {
             return Ok(());
         }
-        tracing::warn!(
-            "a reboot or another program deleted the nftables table of the pod network; restoring \
-             it"
-        );
-        self.write_rules().await?;
+        if !nft::table_exists("ip", &self.table).await {
+            tracing::warn!(
+                "a reboot or another program deleted the nftables table of the pod network; \
+                 restoring it"
+            );
+            state.flows_match = false;
+            self.write_rules().await?;
+            nft::apply(&self.saved_port_rules()?).await?;
+        }
+        if !state.flows_match {
+            state.flows_match = delete_flows(&self.saved_port_rules()?, PortRules::Added).await;
+        }
+
+        let has_checks = state.checked.as_ref().is_some_and(|blocks| !blocks.is_empty());
+        if has_checks && !nft::table_exists("bridge", &self.table).await {
+            state.checked = None;
+        }
+        match self.range() {
+            Ok(range) => self.write_source_checks(&mut state, range).await,
+            // The next call after the node has got its range writes them.
+            Err(_) => Ok(()),
+        }
+    }
+
+    /// The hostPort rules of all pods.
+    fn saved_port_rules(&self) -> Result<String, SystemError> {
         let files = std::fs::read_dir(self.dir.join("ports")).into_iter().flatten().flatten();
         // After a reboot, the files belong to sandboxes that no longer run.
-        for file in
-            files.filter(|file| netns::is_namespace(&self.dir.join("netns").join(file.file_name())))
-        {
-            let rules =
-                std::fs::read_to_string(file.path()).cannot("read the saved hostPort rules")?;
-            nft::apply(&rules).await?;
+        let current = files
+            .filter(|file| netns::is_namespace(&self.dir.join("netns").join(file.file_name())));
+        current
+            .map(|file| {
+                std::fs::read_to_string(file.path()).cannot("read the saved hostPort rules")
+            })
+            .collect()
+    }
+
+    /// Makes the source checks cover every allocated address, or removes them if they are off.
+    async fn write_source_checks(
+        &self,
+        state: &mut State,
+        range: Cidr,
+    ) -> Result<(), NetworkError> {
+        let enabled = self.checks_sources.load(Ordering::Relaxed);
+        let addresses = if enabled { self.addresses()? } else { BTreeSet::new() };
+        let blocks: BTreeSet<Cidr> =
+            addresses.iter().map(|ip| source_checks::block(*ip, range)).collect();
+        let is_current = |checked: &BTreeSet<Cidr>| {
+            if enabled { checked.is_superset(&blocks) } else { checked.is_empty() }
+        };
+        if state.checked.as_ref().is_some_and(is_current) {
+            return Ok(());
         }
+
+        links::ignore_router_advertisements(&self.bridge)?;
+        if blocks.is_empty() {
+            // A kernel that cannot filter on bridges has no table to remove.
+            let _ = nft::apply(&source_checks::delete_table(&self.table)).await;
+        } else {
+            let mut running = BTreeMap::new();
+            for (ip, id) in self.allocations() {
+                let netns = self.dir.join("netns").join(&id);
+                if netns::is_namespace(&netns) {
+                    match links::adopt(&veth_names(&id).0, &netns, ip).await {
+                        Ok(mac) => running.extend(mac.map(|mac| (ip, mac))),
+                        // The pod is being detached.
+                        Err(_)
+                            if links::index(&links::open()?, &veth_names(&id).0)
+                                .await
+                                .is_none() => {}
+                        Err(error) => return Err(error),
+                    }
+                }
+            }
+            let rules = source_checks::rules(&self.table, &blocks, &running);
+            nft::apply(&rules).await.map_err(NetworkError::SourceChecks)?;
+        }
+        state.checked = Some(blocks);
         Ok(())
     }
 
@@ -156,6 +242,8 @@ impl Bridge {
         }
         let _ = links::remove(&self.bridge).await;
         let _ = nft::apply(&format!("add table ip {0}\ndelete table ip {0}\n", self.table)).await;
+        let _ = nft::apply(&source_checks::delete_table(&self.table)).await;
+        *self.state.lock().await = State::default();
         let _ = std::fs::remove_dir_all(&self.dir);
     }
 
@@ -207,51 +295,23 @@ impl Bridge {
         .await
     }
 
-    /// The hostPort rules of a pod in two chains: one for incoming connections, one for local
-    /// processes.
-    fn port_rules(&self, id: &str, ip: Ipv4Addr, ports: &[HostPort]) -> String {
-        use std::fmt::Write as _;
-        let table = &self.table;
-        let mut text = format!("add table ip {table}\n");
-        // These chains precede those of Services, so that a load balancer does not take the port
-        // from the pod.
-        for (chain, hook) in
-            port_chains(id).iter().zip(["prerouting priority -101", "output priority -101"])
-        {
-            let _ = writeln!(text, "add chain ip {table} {chain} {{ type nat hook {hook}; }}");
-            for port in ports {
-                let address = match port.address.as_str() {
-                    "" | "0.0.0.0" => String::new(),
-                    address if address.parse::<Ipv4Addr>().is_ok() => {
-                        format!("ip daddr {address} ")
-                    }
-                    // The pod has an IPv4 address only.
-                    _ => continue,
-                };
-                let protocol = match port.protocol.as_str() {
-                    protocol @ ("udp" | "sctp") => protocol,
-                    _ => "tcp",
-                };
-                let to = format!("fib daddr type local {address}{protocol} dport {}", port.host);
-                // Hairpin traffic must be masqueraded.
-                let _ =
-                    writeln!(text, "add rule ip {table} {chain} ip saddr {ip} {to} {}", nft::MARK);
-                let _ = writeln!(
-                    text,
-                    "add rule ip {table} {chain} {to} dnat to {ip}:{}",
-                    port.container
-                );
-            }
-        }
-        text
+    fn addresses(&self) -> Result<BTreeSet<Ipv4Addr>, SystemError> {
+        let entries = std::fs::read_dir(self.dir.join("addresses"));
+        let entries = entries.cannot("read the pod IP allocations")?.flatten();
+        Ok(entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect())
     }
 
-    fn allocation(&self, id: &str) -> Option<(PathBuf, bool)> {
+    /// Each allocated address with the id of its sandbox.
+    fn allocations(&self) -> impl Iterator<Item = (Ipv4Addr, String)> {
         let entries = std::fs::read_dir(self.dir.join("addresses")).into_iter().flatten().flatten();
-        entries
-            .map(|entry| entry.path())
-            .find(|path| std::fs::read_to_string(path).is_ok_and(|owner| owner == id))
-            .map(|path| (path, true))
+        entries.filter_map(|entry| {
+            let ip = entry.file_name().to_str()?.parse().ok()?;
+            Some((ip, std::fs::read_to_string(entry.path()).ok()?))
+        })
+    }
+
+    fn allocation(&self, id: &str) -> Option<Ipv4Addr> {
+        self.allocations().find(|(_, owner)| owner == id).map(|(ip, _)| ip)
     }
 
     fn allocate(
@@ -261,14 +321,10 @@ impl Bridge {
         wanted: Option<Ipv4Addr>,
     ) -> Result<Ipv4Addr, NetworkError> {
         let dir = self.dir.join("addresses");
-        if let Some((path, _)) = self.allocation(id)
-            && let Some(ip) =
-                path.file_name().and_then(|name| name.to_str()).and_then(|name| name.parse().ok())
-        {
+        if let Some(ip) = self.allocation(id) {
             return Ok(ip);
         }
-        let entries = std::fs::read_dir(&dir).cannot("read the pod IP allocations")?.flatten();
-        let used = entries.filter_map(|entry| entry.file_name().to_str()?.parse().ok()).collect();
+        let used = self.addresses()?;
         let last =
             std::fs::read_to_string(self.dir.join("last")).ok().and_then(|text| text.parse().ok());
         let wanted = wanted.filter(|ip| range.is_free(*ip, &used));
@@ -307,6 +363,10 @@ impl PodNetwork for Bridge {
         Box::pin(self.detach_pod(id))
     }
 
+    fn set_source_checks(&self, enabled: bool) {
+        self.checks_sources.store(enabled, Ordering::Relaxed);
+    }
+
     fn restore(&self) -> NetworkFuture<'_, Result<(), NetworkError>> {
         Box::pin(self.restore_rules())
     }
@@ -314,6 +374,36 @@ impl PodNetwork for Bridge {
     fn purge(&self) -> NetworkFuture<'_, ()> {
         Box::pin(self.clear())
     }
+}
+
+/// What has happened to some hostPort rules.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum PortRules {
+    Added,
+    Removed,
+}
+
+/// Deletes the UDP flows that bypass added rules, or that follow removed ones. Returns whether it
+/// has succeeded.
+async fn delete_flows(rules: &str, change: PortRules) -> bool {
+    let ports = UdpPorts::parse(rules);
+    if ports.is_empty() {
+        return true;
+    }
+    let deleted = async {
+        let local = conntrack::local_addresses()?;
+        conntrack::delete_flows(move |flow| {
+            ports.target(flow, &local).is_some_and(|target| match change {
+                PortRules::Added => flow.target != target,
+                PortRules::Removed => flow.target == target,
+            })
+        })
+        .await
+    };
+    deleted
+        .await
+        .inspect_err(|error| tracing::warn!(%error, "UDP flows may miss a host port"))
+        .is_ok()
 }
 
 /// Ten hex digits of a hash, because link names have at most 15 characters.

@@ -1,6 +1,7 @@
 //! Kernel routes to the pods of other nodes, through a VXLAN tunnel or directly. Each update reads
 //! the kernel's state and changes only the difference, so a restart of the agent does not disturb
 //! traffic. Agents on one host share the tunnel; each has its own routes, rules and address.
+use super::forward_filter::{self, Machine};
 use super::routing_table::{PodRoute, RoutingTable, TUNNEL};
 use super::vxlan::{self, Device, OVERHEAD, PORT};
 use super::{links, ping};
@@ -10,9 +11,9 @@ use node::network::NetworkFuture;
 use node::network::address::Cidr;
 use node::network::plan::{RoutePlan, own_cidr_conflict, plan};
 use node::network::routes::RoutesError;
-use node::network::routes::{DesiredRoutes, Routes};
+use node::network::routes::{DesiredRoutes, ForwardFilter, Routes};
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::{self, Write as _};
+use std::fmt;
 use std::net::Ipv4Addr;
 
 /// How many peers each connectivity check samples.
@@ -109,7 +110,8 @@ impl KernelRoutes {
         let plan = plan(own, &desired.others, self.ip, &networks);
         // Add the address first: cleanup uses it to detect that this agent has changed anything.
         table.address(&self.label, Some(own.gateway()), self.bridge.as_deref()).await?;
-        nft::apply(&self.rules(&plan)).await?;
+        let uplink = self.ip.filter(|ip| !ip.is_loopback()).and_then(|ip| table.link_name(ip));
+        nft::apply(&self.rules(&plan, &desired.filter, uplink)).await?;
         let device = self.ensure_tunnel(&table, &plan).await?;
         let pod_route = |(range, (_, via)): (&Cidr, &(String, Ipv4Addr))| PodRoute {
             range: *range,
@@ -158,31 +160,42 @@ impl KernelRoutes {
         }
     }
 
-    /// The nftables table: masquerades traffic that leaves the pod network, and drops VXLAN packets
-    /// from unknown hosts.
-    fn rules(&self, plan: &RoutePlan) -> String {
-        let (Self { table, vni, .. }, own) = (self, plan.own);
-        let pods: Vec<String> = plan.pods.iter().map(Cidr::to_string).collect();
-        let mut text = format!(
-            "add table ip {table}\ndelete table ip {table}\nadd table ip {table}\n\
-             add set ip {table} pods {{ type ipv4_addr; flags interval; elements = {{ {} }}; }}\n\
-             add chain ip {table} post {{ type nat hook postrouting priority srcnat; }}\n\
-             add rule ip {table} post ip saddr {own} ip daddr != @pods masquerade\n",
-            pods.join(", ")
-        );
-        let machines: BTreeSet<String> =
-            plan.routes.values().map(|(_, address)| address.to_string()).collect();
-        if self.mode == RoutingMode::Vxlan && !machines.is_empty() {
-            let machines = machines.into_iter().collect::<Vec<_>>().join(", ");
-            let _ = write!(
-                text,
-                "add set ip {table} machines {{ type ipv4_addr; elements = {{ {machines} }}; }}\n\
-                 add chain ip {table} tunnel {{ type filter hook input priority filter; }}\n\
-                 add rule ip {table} tunnel udp dport {PORT} @th,96,24 {vni} ip saddr != @machines \
-                 drop\n"
-            );
-        }
-        text
+    /// The nftables table: masquerades traffic that leaves the pod network, drops VXLAN packets
+    /// from unknown hosts, and limits forwarding.
+    fn rules(&self, plan: &RoutePlan, filter: &ForwardFilter, uplink: Option<&str>) -> String {
+        let (Self { table, vni, mode, .. }, own) = (self, plan.own);
+        let pods = nft::interval_set(&plan.pods);
+        let machines: BTreeSet<_> = plan.routes.values().map(|(_, address)| address).collect();
+        let tunnel = if *mode == RoutingMode::Vxlan && !machines.is_empty() {
+            format!("udp dport {PORT} @th,96,24 {vni} ip saddr != @machines drop")
+        } else {
+            String::new()
+        };
+        let machines = nft::interval_set(machines);
+        let machine = |vni| Machine { vni, uplink, bridge: self.bridge.as_deref() };
+        let filter = match mode {
+            RoutingMode::Vxlan => forward_filter::rules(&machine(Some(*vni)), plan, filter),
+            RoutingMode::Direct => forward_filter::rules(&machine(None), plan, filter),
+            // Another program routes the pods, so only it knows which packets are legitimate.
+            RoutingMode::None => String::new(),
+        };
+        format!(
+            "add table ip {table}
+            delete table ip {table}
+            table ip {table} {{
+                set pods {{ {pods} }}
+                set machines {{ {machines} }}
+                chain post {{
+                    type nat hook postrouting priority srcnat;
+                    ip saddr {own} ip daddr != @pods masquerade
+                }}
+                chain tunnel {{
+                    type filter hook input priority filter;
+                    {tunnel}
+                }}
+                {filter}
+            }}\n"
+        )
     }
 
     /// Pings some peers, and returns a warning for each whose host responds while its pod gateway

@@ -1,17 +1,19 @@
 //! Creates the bridge and the pods' veth pairs, addresses and routes with rtnetlink.
 use super::netns;
+use super::source_checks::{link_group, mac_address};
 use crate::context::Context as _;
 use futures::TryStreamExt as _;
 use node::network::NetworkError;
 use node::network::address::Cidr;
 use node::system_error::SystemError;
+use rtnetlink::packet_route::link::LinkAttribute;
 use rtnetlink::{
     Handle, LinkBridge, LinkBridgePort, LinkMessageBuilder, LinkUnspec, LinkVeth,
     RouteMessageBuilder,
 };
 use std::net::{IpAddr, Ipv4Addr};
 use std::os::fd::AsRawFd as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 pub(super) fn open() -> Result<Handle, SystemError> {
     let (connection, handle, _) = rtnetlink::new_connection().cannot("open netlink")?;
@@ -40,6 +42,7 @@ pub(super) async fn bridge(name: &str, range: Cidr) -> Result<(), NetworkError> 
             .cannot("create the bridge")?;
     }
     let index = require_index(&handle, name).await?;
+    ignore_router_advertisements(name)?;
     let gateway = IpAddr::V4(range.gateway());
     handle
         .address()
@@ -93,6 +96,7 @@ pub(super) async fn join(
         require_index(&handle, host).await?,
         require_index(&handle, inside).await?,
     );
+    close_port(host)?;
     let file = std::fs::File::open(netns).cannot("open the pod's network namespace")?;
     handle
         .link()
@@ -100,9 +104,10 @@ pub(super) async fn join(
         .execute()
         .await
         .cannot("move the veth into the pod's network namespace")?;
+    let port = with_mtu(LinkUnspec::new_with_index(outer), pod.mtu);
     handle
         .link()
-        .set(with_mtu(LinkUnspec::new_with_index(outer), pod.mtu).controller(bridge).up().build())
+        .set(port.link_group(link_group(pod.ip)).controller(bridge).up().build())
         .execute()
         .await
         .cannot("attach the veth to the bridge")?;
@@ -136,9 +141,11 @@ async fn configure(
         .await
         .cannot("bring up the pod's loopback interface")?;
     let index = require_index(&handle, name).await?;
+    ignore_router_advertisements(name)?;
+    let link = with_mtu(LinkUnspec::new_with_index(index), mtu).address(mac_address(ip));
     handle
         .link()
-        .set(with_mtu(LinkUnspec::new_with_index(index), mtu).name("eth0").up().build())
+        .set(link.name("eth0").up().build())
         .execute()
         .await
         .cannot("set up the pod's eth0")?;
@@ -151,6 +158,54 @@ async fn configure(
     let route = RouteMessageBuilder::<Ipv4Addr>::new().gateway(range.gateway()).build();
     handle.route().add(route).execute().await.cannot("add the pod's default route")?;
     Ok(())
+}
+
+/// Prepares a running pod for the source checks, as `join` does for a new one, and returns its MAC
+/// address. `None` if the pod has no link.
+pub(super) async fn adopt(
+    host: &str,
+    netns: &Path,
+    ip: Ipv4Addr,
+) -> Result<Option<Vec<u8>>, NetworkError> {
+    let handle = open()?;
+    let Some(outer) = index(&handle, host).await else { return Ok(None) };
+    close_port(host)?;
+    let port = LinkUnspec::new_with_index(outer).link_group(link_group(ip)).build();
+    handle.link().set(port).execute().await.cannot("set the link group of a pod")?;
+
+    netns::inside(Some(netns), || async {
+        ignore_router_advertisements("eth0")?;
+        let mut found = open()?.link().get().match_name("eth0".to_owned()).execute();
+        // A privileged pod may have renamed its link.
+        let attributes = found.try_next().await.ok().flatten().map(|link| link.attributes);
+        Ok(attributes.into_iter().flatten().find_map(|attribute| match attribute {
+            LinkAttribute::Address(address) => Some(address),
+            _ => None,
+        }))
+    })
+    .await
+}
+
+/// Otherwise a pod could make itself the IPv6 router of the host or of other pods (CVE-2020-10749).
+pub(super) fn ignore_router_advertisements(link: &str) -> Result<(), SystemError> {
+    set_parameter("ipv6", link, "accept_ra", "0")
+}
+
+/// Keeps the host from receiving packets on its end of a veth pair. The bridge and its rules do not
+/// see frames for link-local multicast addresses, which the kernel delivers there.
+fn close_port(link: &str) -> Result<(), SystemError> {
+    // No route leads through the link, so the filter passes no source.
+    set_parameter("ipv4", link, "rp_filter", "1")?;
+    set_parameter("ipv6", link, "disable_ipv6", "1")
+}
+
+fn set_parameter(family: &str, link: &str, name: &str, value: &str) -> Result<(), SystemError> {
+    let path = PathBuf::from(format!("/proc/sys/net/{family}/conf/{link}/{name}"));
+    match std::fs::write(&path, value) {
+        // The link does not exist, or has no IPv6.
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
+        result => result.cannot_on("write", &path),
+    }
 }
 
 /// Removes a link if it exists.

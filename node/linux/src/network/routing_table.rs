@@ -127,8 +127,17 @@ impl RoutingTable {
 
     /// The MTU of the link with this address.
     pub(super) fn mtu(&self, ip: Ipv4Addr) -> Option<u32> {
+        self.link_with(ip).map(|link| link.mtu)
+    }
+
+    /// The name of the link with this address.
+    pub(super) fn link_name(&self, ip: Ipv4Addr) -> Option<&str> {
+        self.link_with(ip).map(|link| link.name.as_str())
+    }
+
+    fn link_with(&self, ip: Ipv4Addr) -> Option<&Link> {
         let one = self.addresses.iter().find(|one| local(one) == Some(ip))?;
-        self.links.get(&one.header.index).map(|link| link.mtu)
+        self.links.get(&one.header.index)
     }
 
     /// Replaces the routes of `agent`.

@@ -16,8 +16,7 @@ use rtnetlink::{Handle, LinkVxlan};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
 
-/// The same port as flannel uses.
-pub(super) const PORT: u16 = 8472;
+pub(super) const PORT: u16 = node::network::VXLAN_PORT;
 /// Bytes of encapsulation: Ethernet, IP, UDP and VXLAN headers.
 pub(super) const OVERHEAD: u32 = 50;
 

@@ -2,8 +2,6 @@
 //! with the test. The machine's own network is not changed.
 pub(crate) mod netns;
 
-#[allow(unused_imports, reason = "each test file uses its part")]
-pub(crate) use netns::has;
 use netns::{NetworkNamespace, is_supported, must};
 use node::network::PodNetwork;
 use node::network::address::Cidr;
@@ -38,6 +36,8 @@ pub(crate) fn thread(body: impl FnOnce() + Send + 'static) {
 
 pub(crate) struct TestNetwork {
     dir: tempfile::TempDir,
+    /// The id in the names of the pod network's tables.
+    agent: String,
     network: Bridge,
     services: Nftables,
     node: NetworkNamespace,
@@ -69,16 +69,24 @@ impl TestNetwork {
             must(&format!("ip route add 192.0.2.64/26 via {NODE}"));
         });
         node.run(|| must(&format!("ip route add default via {EXTERNAL}")));
-        let network = Bridge::new(dir.path(), &format!("test{number}"), "test");
-        network.set_pod_cidr(RANGE).expect("a range");
-        let services = Nftables::new("test");
-        services.set_pod_ranges(&[Cidr::parse(RANGE).expect("a range")]);
-        let mut net = Self { dir, network, services, node, outside, pods: Vec::new() };
+        let agent = format!("test{number}");
+        let (network, services) = interfaces(dir.path(), &agent);
+        let mut net = Self { dir, agent, network, services, node, outside, pods: Vec::new() };
         net.show_bridge("1");
         for _ in 0..pods {
             net.start(&SandboxSpec::default());
         }
         Some(net)
+    }
+
+    /// Forgets all that is not on the machine, as a restart of the agent does.
+    pub(crate) fn restart_agent(&mut self) {
+        (self.network, self.services) = interfaces(self.dir.path(), &self.agent);
+    }
+
+    pub(crate) fn set_source_checks(&self, enabled: bool) {
+        self.network.set_source_checks(enabled);
+        self.restore();
     }
 
     /// Adds the pod `pod-N`.
@@ -152,6 +160,14 @@ impl TestNetwork {
             }
         });
     }
+}
+
+fn interfaces(dir: &Path, agent: &str) -> (Bridge, Nftables) {
+    let network = Bridge::new(dir, agent, "test");
+    network.set_pod_cidr(RANGE).expect("a range");
+    let services = Nftables::new("test");
+    services.set_pod_ranges(&[Cidr::parse(RANGE).expect("a range")]);
+    (network, services)
 }
 
 impl Drop for TestNetwork {

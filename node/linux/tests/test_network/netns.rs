@@ -53,7 +53,7 @@ pub(crate) fn is_supported() -> bool {
     is_supported
 }
 
-pub(crate) fn has(tool: &str) -> bool {
+fn has(tool: &str) -> bool {
     Command::new(tool).arg("--version").output().is_ok()
 }
 

@@ -203,7 +203,7 @@ fn the_table_has_a_services_addresses_policies_and_affinity() {
     assert_eq!(service_port.external_addresses, [Ipv4Addr::new(192, 0, 2, 7)].into());
     assert_eq!(service_port.balancer_addresses, [Ipv4Addr::new(192, 0, 2, 8)].into());
     assert_eq!(service_port.node_port, Some(30080));
-    assert_eq!(service_port.sources, Some([(Ipv4Addr::new(198, 51, 100, 0), 24)].into()));
+    assert_eq!(service_port.sources, Some(Arc::new([(Ipv4Addr::new(198, 51, 100, 0), 24)].into())));
     assert_eq!(service_port.affinity, Some(SERVICE_AFFINITY_SECONDS));
     assert_eq!(
         (service_port.internal_policy, service_port.external_policy),
@@ -244,4 +244,116 @@ fn the_first_node_of_a_machine_opens_its_ports_for_all_its_endpoints() {
         ([address].into(), Some(30_080), Some(HealthCheck { port: 31_000, ready: 1 }))
     );
     assert_eq!(opened("n2", "n1"), (BTreeSet::new(), None, None));
+}
+
+/// The slice of the Service `kubernetes`, as the leader writes it.
+fn members(addresses: &[&str], links: &str) -> Value {
+    let endpoints: Value = addresses.iter().map(|ip| json!({"addresses": [ip]})).collect();
+    let mut slice = slice(json!([{"name": "https", "port": 6443}]), endpoints);
+    slice["metadata"] = json!({
+        "namespace": "default",
+        "annotations": {"rutter.dev/link-addresses": links},
+        "labels": {
+            "kubernetes.io/service-name": "kubernetes",
+            "endpointslice.kubernetes.io/managed-by": "members.rutter.dev",
+        },
+    });
+    slice
+}
+
+#[test]
+fn no_service_takes_an_address_of_pods_members_or_other_services() {
+    let range = |text| Cidr::parse(text).expect("a range");
+    let cluster = ClusterAddresses {
+        pods: [range("10.244.1.0/24"), range("10.244.2.0/24")].into(),
+        services: [range("10.96.0.0/16")].into(),
+        nodes: [Ipv4Addr::new(192, 0, 2, 1)].into(),
+    };
+    let slices =
+        [members(&["192.0.2.1", "192.0.2.2"], "192.0.2.1:7443,192.0.2.3:7443,m.test:7444")];
+    for (ip, port, protocol, owner) in [
+        ("10.244.2.7", 80, "TCP", Some("the pod network")),
+        ("10.244.1.1", 53, "UDP", Some("the pod network")),
+        ("10.96.0.10", 53, "UDP", Some("a ServiceCIDR")),
+        ("192.0.2.2", 80, "TCP", Some("a member")),
+        ("192.0.2.3", 80, "TCP", Some("a member")),
+        ("192.0.2.1", 6443, "TCP", Some("a member")),
+        ("192.0.2.1", 7443, "UDP", Some("a member")),
+        ("192.0.2.9", 7444, "UDP", Some("a member")),
+        ("192.0.2.1", 8472, "UDP", Some("the pod network")),
+        ("192.0.2.1", 80, "TCP", None),
+        ("192.0.2.9", 7443, "UDP", None),
+    ] {
+        let mut object = service(json!({
+            "type": "LoadBalancer", "clusterIP": "10.96.0.7", "externalIPs": [ip],
+            "ports": [{"port": port, "protocol": protocol}],
+        }));
+        object["status"] = json!({"loadBalancer": {"ingress": [{"ip": ip}]}});
+        let ServiceTable { ports, unserved } =
+            service_table(&[object], &slices, "here".into(), &cluster);
+        let served = ports[0].external_addresses.len() + ports[0].balancer_addresses.len();
+        assert_eq!((served, unserved.len()), if owner.is_some() { (0, 1) } else { (2, 0) }, "{ip}");
+        assert!(owner.is_none_or(|owner| unserved[0].message.contains(owner)), "{unserved:?}");
+    }
+
+    // A wide ServiceCIDR allows these as cluster IPs.
+    let host = Host { address: Some(Ipv4Addr::new(192, 0, 2, 5)), ..Host::from("here") };
+    for ip in ["10.244.2.7", "192.0.2.5", "192.0.2.2"] {
+        let object = service(json!({"clusterIP": ip, "ports": [{"port": 80}]}));
+        let table = service_table(&[object], &slices, host, &cluster);
+        assert_eq!((table.ports[0].cluster_addresses.len(), table.unserved.len()), (0, 1), "{ip}");
+    }
+}
+
+#[test]
+fn only_the_members_published_address_leads_to_loopback() {
+    let spec = json!({"clusterIP": "10.96.0.1", "ports": [{"name": "https", "port": 443}]});
+    let api = json!({"metadata": {"namespace": "default", "name": "kubernetes"}, "spec": spec});
+    let published = members(&["10.96.255.255"], "");
+    let copy = slice(json!([{"name": "https", "port": 22}]), published["endpoints"].clone());
+    let found: Vec<String> = service_ports(&[api, service(spec)], &[published, copy], "here")
+        .iter()
+        .map(|port| {
+            format!("{:?}:{} {:?}", port.cluster_addresses, port.port, shown(&port.endpoints))
+        })
+        .collect();
+    let expected = [
+        r#"{10.96.255.255}:6443 ["127.0.0.1:6443"]"#,
+        r#"{10.96.0.1}:443 ["127.0.0.1:6443"]"#,
+        r#"{10.96.0.1}:443 ["10.96.255.255:22"]"#,
+    ];
+    assert_eq!(found, expected);
+}
+
+#[test]
+fn the_table_grows_with_the_sum_of_ports_endpoints_and_addresses() {
+    let table = |services: usize, ports: usize, count: usize, node: &str| {
+        let ports: Value =
+            (1..=ports).map(|port| json!({"name": format!("p{port}"), "port": port})).collect();
+        let ips: Vec<String> =
+            (0..count).map(|n| format!("10.1.{}.{}", n / 256, n % 256)).collect();
+        let endpoints: Value = ips.iter().map(|ip| json!({"addresses": [ip]})).collect();
+        let objects = |number: usize| {
+            let spec = json!({"clusterIP": "10.96.0.7", "externalIPs": ips, "ports": ports});
+            let (mut service, mut slice) = (service(spec), slice(ports.clone(), endpoints.clone()));
+            service["metadata"]["name"] = number.to_string().into();
+            slice["metadata"]["labels"][SERVICE_NAME_LABEL] = number.to_string().into();
+            (service, slice)
+        };
+        let (services, slices): (Vec<_>, Vec<_>) = (0..services).map(objects).unzip();
+        service_table(&services, &slices, node.into(), &ClusterAddresses::default())
+    };
+    for (services, ports, count) in [(1, 1_000, 1_000), (20, 100, 100)] {
+        let ServiceTable { ports: served, unserved } = table(services, ports, count, "n1");
+        let limit = SERVICE_PAIRS_SHARED + services * count * SERVICE_PORTS_COMPLETE;
+        assert!(served.iter().map(|port| port.endpoints.len()).sum::<usize>() <= limit);
+        assert!(served.iter().map(|port| port.external_addresses.len()).sum::<usize>() <= limit);
+        assert!(served.iter().all(|port| !port.endpoints.is_empty()));
+        assert_eq!((served.len(), unserved.len()), (services * ports, services));
+    }
+    let first = |node| table(1, 100, 200, node).ports.remove(0).endpoints;
+    assert_ne!(first("n1"), first("n2"), "each node uses other endpoints");
+    for (ports, count) in [(SERVICE_PORTS_COMPLETE, 2_000), (100, 80)] {
+        assert_eq!(table(1, ports, count, "n1").unserved, []);
+    }
 }

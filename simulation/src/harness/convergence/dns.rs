@@ -64,8 +64,11 @@ fn check_service(view: &View, zone: &Zone, service: &Object) -> Result<(), Strin
 }
 
 fn check_addresses(zone: &Zone, name: &str, wanted: &BTreeSet<String>) -> Result<(), String> {
-    let Lookup::Records(data) = zone.find(name) else {
-        return Err(format!("the name {name} does not exist"));
+    let data = match zone.find(name) {
+        Lookup::Records(data) => data,
+        // A headless Service without ready pods has no name.
+        Lookup::Missing if wanted.is_empty() => Vec::new(),
+        _ => return Err(format!("the name {name} does not exist")),
     };
     let address = |data: &RecordData| match data {
         RecordData::Address(address) => Some(address.to_string()),

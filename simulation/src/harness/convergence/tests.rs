@@ -60,7 +60,10 @@ fn a_missing_route_a_stale_route_and_a_pod_outside_its_range_are_found() {
             "spec": {"nodeName": "n2"},
             "status": {"phase": "Running", "podIP": address},
         });
-        let machines = [("n1".into(), Some(DesiredRoutes { own: Some(route(1).range), others }))];
+        let machines = [(
+            "n1".into(),
+            Some(DesiredRoutes { own: Some(route(1).range), others, ..DesiredRoutes::default() }),
+        )];
         check_routes(&view(&[node(1), node(2), ("pods", pod)]), &machines.into())
     };
     assert_eq!(check("10.244.2.5", vec![route(2)]), Ok(()));

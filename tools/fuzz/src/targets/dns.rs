@@ -41,7 +41,7 @@ static ZONE: LazyLock<Zone> = LazyLock::new(|| {
 });
 
 pub fn run(bytes: &[u8]) {
-    for (tcp, most) in [(false, 1_232), (true, 65_535)] {
+    for (tcp, most) in [(false, 4_096), (true, 65_535)] {
         match answer(&ZONE, bytes, tcp, bytes.len()) {
             QueryAction::Reply(reply) => {
                 assert!(reply.len() <= most, "an answer of {} bytes", reply.len());

@@ -3,6 +3,7 @@ use super::*;
 use node::dns::DnsInputs;
 use proptest::prelude::*;
 use serde_json::{Value, json};
+use simple_dns::rdata::OPT;
 
 fn zone(endpoints: usize) -> Zone {
     let service = |name: &str, spec: Value| {
@@ -66,13 +67,13 @@ fn queries_get_records_by_name_and_type_or_a_negative_response() {
         ("web.d.svc.cluster.local", 28, RCODE::NoError, 0, 1),
         ("nobody.d.svc.cluster.local", 1, RCODE::NameError, 0, 1),
         ("near.d.svc.cluster.local", 1, RCODE::NoError, 2, 0),
-        ("near.d.svc.cluster.local", 28, RCODE::NoError, 1, 1),
+        ("near.d.svc.cluster.local", 28, RCODE::NoError, 0, 1),
         ("near.d.svc.cluster.local", 5, RCODE::NoError, 1, 0),
         ("_web._tcp.many.d.svc.cluster.local", 33, RCODE::NoError, 2, 0),
         ("7.0.96.10.in-addr.arpa", 12, RCODE::NoError, 1, 0),
         ("cluster.local", 6, RCODE::NoError, 1, 0),
         ("cluster.local", 252, RCODE::Refused, 0, 0),
-        ("self.d.svc.cluster.local", 1, RCODE::ServerFailure, 0, 0),
+        ("self.d.svc.cluster.local", 1, RCODE::NoError, 0, 1),
         ("web.d.svc.cluster.local", 65, RCODE::NoError, 0, 1),
     ];
     for (name, kind, code, answers, authorities) in table {
@@ -103,7 +104,7 @@ fn long_responses_are_truncated_to_the_size_limit_of_the_client() {
     let zone = zone(1_000);
     let name = "many.d.svc.cluster.local";
     for (size, tcp, size_max, whole) in
-        [(None, false, 512, false), (Some(4_096), false, 1_232, false), (None, true, 65_535, true)]
+        [(None, false, 512, false), (Some(9_000), false, 4_096, false), (None, true, 65_535, true)]
     {
         let QueryAction::Reply(bytes) = answer(&zone, &question(name, 1, size), tcp, 0) else {
             panic!("no answer")
@@ -227,7 +228,7 @@ proptest! {
     ) {
         let query = question(&name, kind, size);
         if let QueryAction::Reply(reply) = answer(&zone(40), &query, false, 0) {
-            prop_assert!(reply.len() <= usize::from(size.unwrap_or(512).clamp(512, 1_232)));
+            prop_assert!(reply.len() <= usize::from(size.unwrap_or(512).clamp(512, 4_096)));
             prop_assert!(is_response_to(&query, &reply));
         }
     }

@@ -2,8 +2,9 @@
 //! before it enters a rule, to prevent injection.
 use super::ruleset::{Chain, Ruleset};
 use crate::limits::{SERVICE_CHOICES_BY_RULE, SERVICE_NAME_SHOWN};
-use crate::nft::MARK;
+use crate::nft::{MARK, interval_set};
 use node::service_proxy::table::{Endpoint, ServicePort, TrafficPolicy};
+use std::collections::BTreeMap;
 
 /// The properties of the host's network that affect the rules.
 #[derive(Clone, Debug, Default)]
@@ -15,17 +16,18 @@ pub struct NodeNetwork {
     pub bridge_netfilter: bool,
 }
 
-const SERVERS: &str = "servers";
-const NODE_PORTS: &str = "node_ports";
+pub(super) const SERVERS: &str = "servers";
+pub(super) const NODE_PORTS: &str = "node_ports";
 const CLUSTER_ADDRESSES: &str = "cluster_addresses";
 const REFUSE: &str = "goto refuse";
 
 #[must_use]
 pub fn render(servers: &[ServicePort], node_network: &NodeNetwork) -> Ruleset {
     let mut ruleset = base_ruleset(node_network);
+    let sources = add_source_sets(&mut ruleset, servers);
     let verdicts: Vec<_> = servers
         .iter()
-        .map(|service_port| add_chains(&mut ruleset, service_port, node_network))
+        .map(|port| add_chains(&mut ruleset, port, node_network, sources.get(&*port.service)))
         .collect();
     // Cluster IPs come first, so that no Service can capture one by listing it as an external IP.
     for (service_port, verdict) in servers.iter().zip(&verdicts) {
@@ -51,6 +53,26 @@ pub fn render(servers: &[ServicePort], node_network: &NodeNetwork) -> Ruleset {
         }
     }
     ruleset
+}
+
+/// Adds one set for the `loadBalancerSourceRanges` of each Service, and returns the names. A set is
+/// named after its elements, so it never changes.
+fn add_source_sets<'a>(
+    ruleset: &mut Ruleset,
+    servers: &'a [ServicePort],
+) -> BTreeMap<&'a str, String> {
+    let mut names = BTreeMap::new();
+    for port in servers.iter().filter(|port| !port.balancer_addresses.is_empty()) {
+        let Some(sources) = &port.sources else { continue };
+        names.entry(port.service.as_str()).or_insert_with(|| {
+            let set = interval_set(sources.iter().map(|(ip, length)| format!("{ip}/{length}")));
+            let digest = node::image::digest_of(set.as_bytes());
+            let name = format!("sources-{}", digest.trim_start_matches("sha256:"));
+            ruleset.sets.insert(name.clone(), ("set", set));
+            name
+        });
+    }
+    names
 }
 
 fn add_address(ruleset: &mut Ruleset, service_port: &ServicePort, ip: String, verdict: &str) {
@@ -121,6 +143,7 @@ fn add_chains(
     ruleset: &mut Ruleset,
     service_port: &ServicePort,
     node_network: &NodeNetwork,
+    sources: Option<&String>,
 ) -> Verdicts {
     if service_port.endpoints.is_empty() {
         return Verdicts {
@@ -163,16 +186,11 @@ fn add_chains(
         return Verdicts { cluster, external: String::new(), balancer: String::new() };
     }
     let external = chain(ruleset, "external", external);
-    let balancer = match &service_port.sources {
-        Some(sources) if !service_port.balancer_addresses.is_empty() => {
-            let mut rules: Vec<String> = sources
-                .iter()
-                .map(|(ip, length)| format!("ip saddr {ip}/{length} {external}"))
-                .collect();
-            rules.push("drop".into());
-            chain(ruleset, "balancer", rules)
+    let balancer = match sources {
+        Some(set) => {
+            chain(ruleset, "balancer", vec![format!("ip saddr @{set} {external}"), "drop".into()])
         }
-        _ => external.clone(),
+        None => external.clone(),
     };
     Verdicts { cluster, external, balancer }
 }

@@ -188,3 +188,16 @@ fn an_incremental_update_touches_only_changed_rules() {
         "{text}"
     );
 }
+
+#[test]
+fn the_ports_of_a_service_share_its_source_ranges() {
+    let spec = json!({
+        "type": "LoadBalancer", "clusterIP": "10.96.0.1",
+        "loadBalancerSourceRanges": ["198.51.100.0/24"],
+        "ports": [{"name": "a", "port": 80}, {"name": "b", "port": 81}],
+    });
+    let (mut service, slice) = objects("web", spec, &["10.1.0.1"]);
+    service["status"] = json!({"loadBalancer": {"ingress": [{"ip": "192.0.2.8"}]}});
+    let text = ruleset(&[(service, slice)]).replace_script("t");
+    assert_eq!(["198.51.100.0/24", "@sources-"].map(|part| text.matches(part).count()), [1, 2]);
+}

@@ -1,0 +1,149 @@
+//! Sends forged frames from a pod, as its default capability `NET_RAW` allows. A last, legitimate
+//! datagram marks the end of each attempt, so no test waits for silence. Needs root, nft and ip.
+use crate::test_network::TestNetwork;
+use crate::test_network::netns::must;
+use nix::sys::socket::{AddressFamily, MsgFlags, SockFlag, SockType, sendto, socket};
+use std::net::{Ipv4Addr, Ipv6Addr, UdpSocket};
+use std::os::fd::AsRawFd as _;
+use std::process::Command;
+use std::time::Duration;
+
+const GATEWAY: &str = "10.244.201.1";
+const BROADCAST: [u8; 6] = [0xff; 6];
+/// A bridge passes frames for this address to the host without applying its rules.
+const LINK_LOCAL: [u8; 6] = [0x01, 0x80, 0xc2, 0, 0, 0x0e];
+const IPV4: [u8; 2] = [0x08, 0x00];
+const ARP: [u8; 2] = [0x08, 0x06];
+const IPV6: [u8; 2] = [0x86, 0xdd];
+
+/// Collects the texts of datagrams.
+pub(crate) struct Receiver(UdpSocket);
+
+impl Receiver {
+    pub(crate) const PORT: u16 = 7000;
+
+    pub(crate) fn new() -> Self {
+        let socket = UdpSocket::bind(("0.0.0.0", Self::PORT)).expect("a port");
+        socket.set_read_timeout(Some(Duration::from_secs(30))).expect("a timeout");
+        Self(socket)
+    }
+
+    /// The texts that arrive before the text `end`.
+    pub(crate) fn before_end(&self) -> Vec<String> {
+        let next = || {
+            let mut buffer = [0; 64];
+            let length = self.0.recv(&mut buffer).expect("the last datagram arrives");
+            String::from_utf8_lossy(&buffer[..length]).into_owned()
+        };
+        std::iter::repeat_with(next).take_while(|text| text != "end").collect()
+    }
+}
+
+/// An IPv4 packet with a datagram for a [`Receiver`].
+pub(crate) fn ip_packet(from: &str, to: &str, text: &str) -> Vec<u8> {
+    let length = text.len() as u8;
+    let start = [0x45, 0, 0, 28 + length, 0, 0, 0, 0, 64, 17, 0, 0];
+    let mut header = [&start[..], &octets(from), &octets(to)].concat();
+    let sum = checksum(&header);
+    header[10..12].copy_from_slice(&sum);
+    let port = Receiver::PORT.to_be_bytes();
+    [&header[..], &port, &port, &[0, 8 + length, 0, 0], text.as_bytes()].concat()
+}
+
+fn octets(ip: &str) -> [u8; 4] {
+    ip.parse::<Ipv4Addr>().expect("an address").octets()
+}
+
+/// The checksum of RFC 1071, for an even number of bytes.
+fn checksum(bytes: &[u8]) -> [u8; 2] {
+    let sum: u32 = bytes.chunks(2).map(|pair| u32::from(pair[0]) << 8 | u32::from(pair[1])).sum();
+    (!((sum % 0xffff) as u16)).to_be_bytes()
+}
+
+/// An IPv6 packet that announces a default router to all hosts (RFC 4861, 4.2).
+fn router_advertisement() -> Vec<u8> {
+    let address = |text: &str| text.parse::<Ipv6Addr>().expect("an address").octets();
+    let addresses = [address("fe80::bad"), address("ff02::1")].concat();
+    let mut message = [134, 0, 0, 0, 64, 0, 7, 8, 0, 0, 0, 0, 0, 0, 0, 0];
+    let sum = checksum(&[&addresses[..], &[0, 16, 0, 58], &message].concat());
+    message[2..4].copy_from_slice(&sum);
+    [&[0x60, 0, 0, 0, 0, 16, 58, 255], &addresses[..], &message].concat()
+}
+
+/// The link `eth0` of the current namespace.
+fn eth0() -> nix::sys::socket::LinkAddr {
+    let all = nix::ifaddrs::getifaddrs().expect("the addresses");
+    let mut own = all.filter(|one| one.interface_name == "eth0");
+    own.find_map(|one| one.address?.as_link_addr().copied()).expect("the link")
+}
+
+fn send_frame(to: [u8; 6], from: [u8; 6], kind: [u8; 2], payload: &[u8]) {
+    let raw = socket(AddressFamily::Packet, SockType::Raw, SockFlag::SOCK_CLOEXEC, None);
+    let frame = [&to[..], &from, &kind, payload].concat();
+    sendto(raw.expect("a socket").as_raw_fd(), &frame, &eth0(), MsgFlags::empty()).expect("sends");
+}
+
+fn ip(arguments: &str) -> String {
+    let output = Command::new("ip").args(arguments.split(' ')).output().expect("ip runs");
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+/// Sends every forgery from the first pod, and names those that reach the second pod or the node.
+fn forgeries_that_arrive(net: &TestNetwork) -> Vec<String> {
+    let (own, victim) = (net.pod(0), net.pod(1));
+    let (pod, node) = (net.in_pod(1, Receiver::new), net.in_node(Receiver::new));
+    net.in_pod(1, || must("ip neighbour flush all"));
+    net.in_pod(0, || {
+        let mac = eth0().addr().expect("a MAC address");
+        for to in [victim.as_str(), GATEWAY] {
+            send_frame(BROADCAST, mac, IPV4, &ip_packet("10.244.201.77", to, "ip"));
+            send_frame(BROADCAST, [2, 0, 0, 0, 0, 7], IPV4, &ip_packet(&own, to, "mac"));
+        }
+        send_frame(LINK_LOCAL, mac, IPV4, &ip_packet("10.244.201.77", GATEWAY, "link-local"));
+        let (start, claimed) = ([0, 1, 8, 0, 6, 4, 0, 1], octets("10.244.201.78"));
+        let request = [&start[..], &mac, &claimed, &[0; 6], &octets(&victim)].concat();
+        send_frame(BROADCAST, mac, ARP, &request);
+        for to in [[0x33, 0x33, 0, 0, 0, 1], LINK_LOCAL] {
+            send_frame(to, mac, IPV6, &router_advertisement());
+        }
+        for to in [victim.as_str(), GATEWAY] {
+            send_frame(BROADCAST, mac, IPV4, &ip_packet(&own, to, "end"));
+        }
+    });
+
+    let mut arrived = [pod.before_end(), node.before_end()].concat();
+    if net.in_pod(1, || ip("neighbour")).contains("10.244.201.78") {
+        arrived.push("arp".into());
+    }
+    let routes = || ip("-6 route");
+    if (net.in_pod(1, routes) + &net.in_node(routes)).contains("fe80::bad") {
+        arrived.push("router".into());
+    }
+    arrived.sort();
+    arrived.dedup();
+    arrived
+}
+
+#[test]
+fn a_pod_sends_only_with_its_own_addresses_unless_the_checks_are_off() {
+    let Some(mut net) = TestNetwork::open(2) else { return };
+    assert_eq!(forgeries_that_arrive(&net), [""; 0]);
+
+    net.set_source_checks(false);
+    assert_eq!(forgeries_that_arrive(&net), ["arp", "ip", "mac"], "the others never arrive");
+
+    // An earlier version left pods with a random MAC address, and without a link group.
+    net.in_pod(0, || must("ip link set eth0 address 06:00:00:00:00:01"));
+    let group = u32::from_be_bytes(octets(&net.pod(0)));
+    net.in_node(|| {
+        let link = ip(&format!("-brief link show group {group}"));
+        must(&format!("ip link set {} group 0", link.split('@').next().expect("a name")));
+    });
+    net.restart_agent();
+    net.restore();
+    assert_eq!(forgeries_that_arrive(&net), [""; 0]);
+
+    net.nft(&["flush", "ruleset"]);
+    net.restore();
+    assert_eq!(forgeries_that_arrive(&net), [""; 0]);
+}

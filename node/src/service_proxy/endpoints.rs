@@ -1,0 +1,124 @@
+//! Chooses the endpoints of each port of a Service. Every slice is read once, and a port costs no
+//! more than the endpoints that it gets. Pure.
+use super::members::{is_slice_of_members, on_machine};
+use super::table::{Endpoint, Protocol, port_number};
+use api::typed::discovery_v1::{EndpointConditions, EndpointSlice};
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::Ipv4Addr;
+
+/// The usable endpoints of one Service.
+pub(super) struct ServiceEndpoints<'a> {
+    slices: Vec<SliceAddresses>,
+    /// For each port name and protocol: the slices that have it, by index, with its number there.
+    ports: BTreeMap<(&'a str, Protocol), Vec<(usize, u16)>>,
+}
+
+/// The endpoints of one port.
+pub(super) struct PortEndpoints {
+    pub(super) all: Vec<Endpoint>,
+    pub(super) local: Vec<Endpoint>,
+    /// The number of ready endpoints on this node.
+    pub(super) local_ready: usize,
+    /// Whether the limit has left endpoints out.
+    pub(super) is_partial: bool,
+}
+
+#[derive(Default)]
+struct SliceAddresses {
+    all: Addresses,
+    local: Addresses,
+}
+
+/// Terminating endpoints that still serve get connections only if none is ready (KEP-1669).
+#[derive(Default)]
+struct Addresses {
+    ready: Vec<Ipv4Addr>,
+    draining: Vec<Ipv4Addr>,
+}
+
+impl<'a> ServiceEndpoints<'a> {
+    /// `is_local` gets the name of a node. `rotation` decides which endpoints a limit leaves out.
+    pub(super) fn new(
+        slices: &[EndpointSlice<'a>],
+        is_local: impl Fn(&str) -> bool,
+        rotation: usize,
+    ) -> Self {
+        let mut endpoints = Self { slices: Vec::new(), ports: BTreeMap::new() };
+        for (index, slice) in rotated(slices, rotation).enumerate() {
+            endpoints.slices.push(SliceAddresses::new(*slice, &is_local, rotation));
+            for port in slice.ports() {
+                let protocol = Protocol::parse(port.protocol());
+                if let (Some(protocol), Some(number)) = (protocol, port_number(port.port())) {
+                    let slices = endpoints.ports.entry((port.name(), protocol)).or_default();
+                    slices.push((index, number));
+                }
+            }
+        }
+        endpoints
+    }
+
+    /// The number of usable endpoints.
+    pub(super) fn count(&self) -> usize {
+        self.slices.iter().map(|slice| slice.all.ready.len() + slice.all.draining.len()).sum()
+    }
+
+    /// At most `limit` endpoints of a port on all nodes, and as many on this node, in order.
+    pub(super) fn of_port(&self, name: &'a str, protocol: Protocol, limit: usize) -> PortEndpoints {
+        let slices = self.ports.get(&(name, protocol)).map_or(&[][..], Vec::as_slice);
+        let mut is_partial = false;
+        let mut select = |list: fn(&SliceAddresses) -> &[Ipv4Addr]| -> Vec<Endpoint> {
+            let mut found = slices.iter().flat_map(|&(index, port)| {
+                list(&self.slices[index]).iter().map(move |&ip| Endpoint { ip, port })
+            });
+            let chosen: BTreeSet<Endpoint> = found.by_ref().take(limit).collect();
+            is_partial |= found.next().is_some();
+            chosen.into_iter().collect()
+        };
+
+        let mut all = select(|slice| &slice.all.ready);
+        if all.is_empty() {
+            all = select(|slice| &slice.all.draining);
+        }
+        let mut local = select(|slice| &slice.local.ready);
+        let local_ready = local.len();
+        if local.is_empty() {
+            local = select(|slice| &slice.local.draining);
+        }
+        PortEndpoints { all, local, local_ready, is_partial }
+    }
+}
+
+impl SliceAddresses {
+    fn new(slice: EndpointSlice<'_>, is_local: impl Fn(&str) -> bool, rotation: usize) -> Self {
+        let of_members = is_slice_of_members(slice);
+        let endpoints: Vec<_> = slice.endpoints().iter().collect();
+        let mut addresses = Self::default();
+        for endpoint in rotated(&endpoints, rotation) {
+            // All addresses of an endpoint lead to the same pod.
+            let Some(ip) = endpoint.addresses().first().and_then(|ip| ip.parse().ok()) else {
+                continue;
+            };
+            let ip = if of_members { on_machine(ip) } else { ip };
+            addresses.all.add(ip, endpoint.conditions());
+            if !endpoint.node_name().is_empty() && is_local(endpoint.node_name()) {
+                addresses.local.add(ip, endpoint.conditions());
+            }
+        }
+        addresses
+    }
+}
+
+impl Addresses {
+    fn add(&mut self, ip: Ipv4Addr, conditions: EndpointConditions<'_>) {
+        if conditions.ready() != Some(false) {
+            self.ready.push(ip);
+        } else if conditions.serving() == Some(true) && conditions.terminating() == Some(true) {
+            self.draining.push(ip);
+        }
+    }
+}
+
+fn rotated<T>(items: &[T], rotation: usize) -> impl Iterator<Item = &T> {
+    let (last, first) = items.split_at(rotation.checked_rem(items.len()).unwrap_or(0));
+    first.iter().chain(last)
+}

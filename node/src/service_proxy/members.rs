@@ -1,0 +1,51 @@
+//! Reads the members' addresses from the EndpointSlices of the Service `kubernetes`. Pure.
+use api::kinds::core::service::cluster_ips::{LINK_ADDRESSES, MEMBER_LOOPBACK, MEMBERS_MANAGER};
+use api::typed::discovery_v1::EndpointSlice;
+use std::collections::BTreeSet;
+use std::net::{Ipv4Addr, SocketAddrV4};
+
+/// Where the members listen.
+#[derive(Debug, Default)]
+pub(super) struct Members {
+    /// The API addresses (TCP), as the slices list them.
+    pub(super) api: BTreeSet<SocketAddrV4>,
+    /// The link addresses (UDP). The IP is unspecified if the member advertises a host name.
+    pub(super) link: BTreeSet<SocketAddrV4>,
+}
+
+impl Members {
+    pub(super) fn new<'a>(slices: impl Iterator<Item = EndpointSlice<'a>>) -> Self {
+        let mut members = Self::default();
+        for slice in slices.filter(|slice| is_slice_of_members(*slice)) {
+            let port = slice.ports().first().and_then(|port| port.port()?.try_into().ok());
+            members.api.extend(slice.endpoints().iter().filter_map(|endpoint| {
+                Some(SocketAddrV4::new(endpoint.addresses().first()?.parse().ok()?, port?))
+            }));
+
+            let links = slice.metadata().annotations().get(LINK_ADDRESSES).unwrap_or_default();
+            members.link.extend(links.split(',').filter_map(|link| {
+                let (host, port) = link.rsplit_once(':')?;
+                let ip = host.parse().unwrap_or(Ipv4Addr::UNSPECIFIED);
+                Some(SocketAddrV4::new(ip, port.parse().ok()?))
+            }));
+        }
+        members
+    }
+
+    /// Whether a member has this address.
+    pub(super) fn has(&self, ip: Ipv4Addr) -> bool {
+        self.api.iter().chain(&self.link).any(|address| *address.ip() == ip)
+    }
+}
+
+/// Whether the leader has written the slice. It deletes any other with the same label.
+pub(super) fn is_slice_of_members(slice: EndpointSlice<'_>) -> bool {
+    let (label, manager) = MEMBERS_MANAGER;
+    slice.metadata().namespace() == "default"
+        && slice.metadata().labels().get(label) == Some(manager)
+}
+
+/// The address at which the node's machine reaches a member that is listed with `ip`.
+pub(crate) fn on_machine(ip: Ipv4Addr) -> Ipv4Addr {
+    if ip == MEMBER_LOOPBACK { Ipv4Addr::LOCALHOST } else { ip }
+}
