@@ -26,6 +26,7 @@ SUITES = {
     "schedulers": [PYTHON, str(HERE / "python/schedulers.py")],
     "node": ["node", str(HERE / "node/run.mjs")],
     "kube-rs": [str(WORK / "kube-rs/debug/compat-kube-rs")],
+    "coredns": [sys.executable, str(HERE / "coredns/run.py")],
     "application": [sys.executable, str(HERE / "application/run.py")],
 }
 # Timeouts in seconds.
