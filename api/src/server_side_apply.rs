@@ -20,8 +20,8 @@ use schema_path::SchemaPath;
 use serde_json::{Value, json};
 use unowned::{UNOWNED, strip};
 
-/// Applies `config` to `live` and returns the result with updated managed fields. The caller sets
-/// defaults.
+/// Applies `config` to `live` and returns the result with updated managed fields. `config` must
+/// keep its zeros and nulls; the caller normalizes the result and sets defaults.
 ///
 /// # Errors
 /// 409 listing each changed field that another manager owns, unless the apply is forced.

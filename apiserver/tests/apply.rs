@@ -294,3 +294,43 @@ async fn concurrent_unconditional_writes_all_succeed() {
     let data = ask(&server, "GET", MAP, &[], "").await.json()["data"].clone();
     assert_eq!(data.as_object().map(serde_json::Map::len), Some(65), "{data}");
 }
+
+#[tokio::test]
+async fn an_applied_zero_conflicts_with_another_manager_and_resets_the_field_with_force() {
+    let server = serve::standalone().await;
+    assert_eq!(apply(&server, WEB, "first", &web(&json!([]))).await.code, 201);
+    let pod = "/spec/template/spec";
+    for (parent, field, zero, other) in [
+        ("/spec", "paused", json!(false), json!(true)),
+        ("/spec", "minReadySeconds", json!(0), json!(5)),
+        (pod, "hostPID", json!(false), json!(true)),
+        (pod, "hostname", json!(""), json!("h")),
+        (pod, "subdomain", Value::Null, json!("s")),
+        (pod, "tolerations", json!([]), json!([{"key": "k"}])),
+    ] {
+        let path = format!("{parent}/{field}");
+        let patch = json!([{"op": "add", "path": path, "value": other}]).to_string();
+        let headers = ["Content-Type: application/json-patch+json"];
+        assert_eq!(ask(&server, "PATCH", WEB, &headers, patch).await.code, 200, "{field}");
+
+        let mut applied = web(&json!([]));
+        applied.pointer_mut(parent).expect("present")[field] = zero;
+        assert_eq!(apply(&server, WEB, "first", &applied).await.code, 409, "{field}");
+        let forced = apply(&server, WEB, "first&force=true", &applied).await.json();
+        assert_eq!(forced.pointer(&path), None, "{field}");
+        let owned = forced["metadata"]["managedFields"][0]["fieldsV1"].to_string();
+        assert!(owned.contains(&format!("f:{field}")), "{owned}");
+        assert!(!owned.contains("f:env"), "an empty list with keys has no owner: {owned}");
+        assert_eq!(apply(&server, WEB, "first", &applied).await.json(), forced, "{field}");
+    }
+}
+
+#[tokio::test]
+async fn an_applied_null_keeps_the_map_entries_of_other_managers() {
+    let server = serve::standalone().await;
+    let map = |data: Value| json!({"apiVersion": "v1", "kind": "ConfigMap", "data": data});
+    apply(&server, MAP, "first", &map(json!({"a": "1"}))).await;
+    apply(&server, MAP, "second", &map(json!({"b": "2"}))).await;
+    let applied = apply(&server, MAP, "first", &map(Value::Null)).await.json();
+    assert_eq!(applied["data"], json!({"b": "2"}));
+}

@@ -98,11 +98,13 @@ pub(super) fn collect_fields(schema: SchemaPath<'_>, value: &Value, set: &mut Fi
         TypedValue::Members(fields) => {
             for (name, value) in fields {
                 let (inner, named) = schema.field(name);
-                let below = set.at(PathElement::Field(name.clone()));
-                collect_fields(inner, value, below);
-                let empty = value.as_object().is_some_and(Map::is_empty)
-                    || value.as_array().is_some_and(Vec::is_empty);
-                below.member |= !named || value.is_null() || empty;
+                let member = !named || value.as_object().is_some_and(Map::is_empty);
+                let mut below = FieldSet { member, ..FieldSet::default() };
+                collect_fields(inner, value, &mut below);
+                // An empty list that is not atomic has no paths.
+                if !below.is_empty() {
+                    set.below.insert(PathElement::Field(name.clone()), below);
+                }
             }
         }
         TypedValue::Items(items) => {
@@ -141,6 +143,9 @@ pub(super) fn merge(schema: SchemaPath<'_>, live: &Value, config: &Value) -> Val
             });
             Value::Array(items.collect())
         }
+        // Null has no fields or items to merge, so those of other managers stay.
+        (TypedValue::Members(fields), _) if config.is_null() && !fields.is_empty() => live.clone(),
+        (TypedValue::Items(items), _) if config.is_null() && !items.is_empty() => live.clone(),
         _ => config.clone(),
     }
 }

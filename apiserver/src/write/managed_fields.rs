@@ -7,8 +7,8 @@ use api::server_side_apply::schema_path::SchemaPath;
 use api::status::Status;
 use serde_json::Value;
 
-/// Merges the applied configuration `requested` into `old`. `/status` applies only the status; the
-/// main resource applies everything else.
+/// Merges the applied configuration `requested` into `old`, and normalizes the result. `/status`
+/// applies only the status; the main resource applies everything else.
 ///
 /// # Errors
 /// 409 that names the fields of other managers.
@@ -33,12 +33,14 @@ pub fn apply(
     {
         meta.remove("labels");
     }
-    api::server_side_apply::apply(
+    let mut merged = api::server_side_apply::apply(
         SchemaPath::of(&request.kind),
         old,
         &requested,
         field_manager(request, options, &request.kind.api_version(), &now()),
-    )
+    )?;
+    api::schema::unknown_fields(&request.kind, &mut merged)?;
+    Ok(merged)
 }
 
 /// Records in `new` the fields that a write other than apply has set.

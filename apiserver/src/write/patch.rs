@@ -84,7 +84,8 @@ impl PatchRequest {
         }
         meta.entry("name").or_insert_with(|| request.target.name.as_str().into());
         metadata::check_name(request, configuration)?;
-        let unknown = schema::unknown_fields(&request.kind, configuration)?;
+        // The check normalizes its argument, but the applier also owns its zeros and nulls.
+        let unknown = schema::unknown_fields(&request.kind, &mut configuration.clone())?;
         if !unknown.is_empty() {
             return Err(undeclared_fields(request, &unknown));
         }
