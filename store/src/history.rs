@@ -171,19 +171,32 @@ impl History {
         position.map(|position| base_snapshot::read(&self.reader.disk, position)).transpose()
     }
 
-    /// Returns the view after the entry that created `revision`, or `None` for a future revision.
+    /// Returns the view at exactly `revision`, or `None` for a future revision. Its index and time
+    /// are those of the entry that created the revision, which may have made later ones too.
     ///
     /// # Errors
     /// `NotRetained` if the revision is too old.
     pub fn view_at(&self, revision: Revision) -> Result<Option<View>, HistoryError> {
         let mut replay = self.replay_from(&|view| view.revision <= revision)?;
+        let mut events = Vec::new();
         while replay.state().view.revision < revision {
-            if replay.step()?.is_none() {
-                return Ok(None);
-            }
+            let Some(entry) = replay.step()? else { return Ok(None) };
+            events = entry.events;
         }
         self.rebuilt(replay.state());
-        Ok(Some(replay.state().view()))
+
+        let mut state = replay.state().clone();
+        for event in events.iter().rev().take_while(|event| event.revision > revision) {
+            match &event.before {
+                Some(before) => {
+                    let current = state.view.get_key(&before.key).cloned();
+                    state.insert(before.clone(), current.as_ref());
+                }
+                None => state.remove(&event.object),
+            }
+        }
+        state.view.revision = revision;
+        Ok(Some(state.view()))
     }
 
     /// Returns the view after the last entry whose timestamp is not after `time`. The time must be

@@ -195,13 +195,15 @@ proptest! {
         fresh.note(&state, &[]);
         for history in [&history, &fresh] {
             for revision in 0..=state.view().revision().0 {
-                let wanted = views.iter().find(|view| view.revision().0 >= revision);
-                let wanted = wanted.expect("an entry made the revision");
+                let mut wanted = std::collections::BTreeMap::new();
+                for event in events.iter().filter(|event| event.revision.0 <= revision) {
+                    let exists = event.event_type != model::watch_event::EventType::Deleted;
+                    wanted.insert(&event.object.key, exists.then_some(&event.object));
+                }
                 let found = history.view_at(Revision(revision)).expect("reads").expect("is there");
-                prop_assert_eq!(
-                    (found.revision(), found.hash()),
-                    (wanted.revision(), wanted.hash())
-                );
+                prop_assert_eq!((found.revision().0, found.hash()), (revision, found.rehash()));
+                prop_assert_eq!(found.all().count(), wanted.values().flatten().count());
+                prop_assert!(wanted.iter().all(|(key, object)| found.get_key(key) == *object));
                 let mut walk = history.replay_after(Revision(revision)).expect("reads");
                 let mut replayed = Vec::new();
                 loop {

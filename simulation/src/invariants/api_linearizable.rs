@@ -146,8 +146,6 @@ impl RevisionTimeline {
 /// All versions of each object, as revision and event.
 struct ObjectVersions<'a> {
     all: BTreeMap<&'a Key, Vec<(u64, &'a Arc<WatchEvent>)>>,
-    /// The last revision of each entry, in order.
-    entries: Vec<u64>,
 }
 
 impl<'a> ObjectVersions<'a> {
@@ -156,21 +154,12 @@ impl<'a> ObjectVersions<'a> {
         for event in &reference.events {
             all.entry(&event.object.key).or_default().push((event.revision.0, event));
         }
-        let entries = (0..=reference.last).map(|index| reference.at(index).revision().0).collect();
-        Self { all, entries }
-    }
-
-    /// Rounds `then` up to the last revision of its entry, because an entry becomes visible
-    /// atomically.
-    fn end_of_entry(&self, then: u64) -> u64 {
-        let at = self.entries.partition_point(|last| *last < then);
-        self.entries.get(at).copied().unwrap_or(then)
+        Self { all }
     }
 
     fn check_call(&self, one: &ApiCall, within: (u64, u64)) -> Result<(), String> {
         if let Some((then, path)) = as_of(&one.path) {
             let PathTarget::All { resource, namespace } = parse_path(path) else { return Ok(()) };
-            let then = self.end_of_entry(then);
             return if one.code == 200 {
                 self.list(one, (&resource, namespace.as_deref()), (then, then))
             } else {
@@ -185,7 +174,6 @@ impl<'a> ObjectVersions<'a> {
         if let (Some(then), PathTarget::All { resource, namespace }, 200) =
             (exactly(&one.path), parse_path(&one.path), one.code)
         {
-            let then = self.end_of_entry(then);
             return self.list(one, (&resource, namespace.as_deref()), (then, then));
         }
         match (parse_path(&one.path), one.method.as_str(), one.code) {
