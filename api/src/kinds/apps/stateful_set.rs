@@ -57,8 +57,11 @@ fn default(spec: &mut Value) {
     set(spec, "replicas", json!(1));
     set(spec, "revisionHistoryLimit", json!(10));
     let strategy = object_mut(spec, "updateStrategy");
-    set(strategy, "type", json!("RollingUpdate"));
-    if strategy["type"] == "RollingUpdate" {
+    if text(strategy, "type").is_empty() {
+        set(strategy, "type", json!("RollingUpdate"));
+        set(strategy, "rollingUpdate", json!({}));
+    }
+    if strategy["type"] == "RollingUpdate" && strategy["rollingUpdate"].is_object() {
         set(object_mut(strategy, "rollingUpdate"), "partition", json!(0));
     }
     let retention = object_mut(spec, "persistentVolumeClaimRetentionPolicy");

@@ -163,3 +163,26 @@ fn malformed_objects_are_left_unchanged() {
         }
     }
 }
+
+#[test]
+fn host_ports_are_defaulted_in_pods_but_not_in_templates() {
+    let spec = json!({"hostNetwork": true, "containers": [{"ports": [{"containerPort": 80}]}]});
+    let host_port = "/spec/containers/0/ports/0/hostPort";
+    let pod = filled("v1", "Pod", json!({"spec": spec}));
+    assert_eq!(pod.pointer(host_port), Some(&json!(80)));
+    let set = filled("apps/v1", "DaemonSet", json!({"spec": {"template": {"spec": spec}}}));
+    assert_eq!(set["spec"]["template"].pointer(host_port), None);
+}
+
+#[test]
+fn a_stateful_set_gets_a_partition_only_without_a_type_or_with_rolling_update() {
+    let partitioned = json!({"type": "RollingUpdate", "rollingUpdate": {"partition": 0}});
+    for (given, wanted) in [
+        (json!({}), &partitioned),
+        (json!({"type": "RollingUpdate", "rollingUpdate": {}}), &partitioned),
+        (json!({"type": "RollingUpdate"}), &json!({"type": "RollingUpdate"})),
+    ] {
+        let set = filled("apps/v1", "StatefulSet", json!({"spec": {"updateStrategy": given}}));
+        assert_eq!(&set["spec"]["updateStrategy"], wanted);
+    }
+}

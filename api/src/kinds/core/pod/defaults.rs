@@ -10,9 +10,13 @@ const CONTAINERS: [&str; 3] = ["containers", "initContainers", "ephemeralContain
 pub(crate) fn default(value: &mut Value) {
     let pod_spec = object_mut(value, "spec");
     set(pod_spec, "enableServiceLinks", json!(true));
+    let host_network = pod_spec["hostNetwork"] == true;
     for list in ["containers", "initContainers"] {
         for container in items_mut(pod_spec, list) {
             default_container_requests(container);
+            if host_network {
+                default_host_ports(container);
+            }
         }
     }
     default_pod_requests(pod_spec);
@@ -43,10 +47,9 @@ fn default_spec(spec: &mut Value) {
         let name = spec["serviceAccountName"].clone();
         spec["serviceAccount"] = name;
     }
-    let host_network = spec["hostNetwork"] == true;
     for list in CONTAINERS {
         for container in items_mut(spec, list) {
-            default_container(container, host_network);
+            default_container(container);
         }
     }
     for volume in items_mut(spec, "volumes") {
@@ -54,7 +57,7 @@ fn default_spec(spec: &mut Value) {
     }
 }
 
-fn default_container(container: &mut Value, host_network: bool) {
+fn default_container(container: &mut Value) {
     set(container, "terminationMessagePath", json!("/dev/termination-log"));
     set(container, "terminationMessagePolicy", json!("File"));
     set(container, "resources", json!({}));
@@ -68,12 +71,6 @@ fn default_container(container: &mut Value, host_network: bool) {
     }
     for port in items_mut(container, "ports") {
         set(port, "protocol", json!("TCP"));
-        if host_network
-            && (is_missing(port, "hostPort") || port["hostPort"] == 0)
-            && port["containerPort"].is_number()
-        {
-            port["hostPort"] = port["containerPort"].clone();
-        }
     }
     for variable in items_mut(container, "env") {
         if let Some(field) = variable.pointer_mut("/valueFrom/fieldRef") {
@@ -88,6 +85,17 @@ fn default_container(container: &mut Value, host_network: bool) {
     for hook in ["postStart", "preStop"] {
         if let Some(get) = container.pointer_mut(&format!("/lifecycle/{hook}/httpGet")) {
             default_http_get(get);
+        }
+    }
+}
+
+/// Only pods get this default. In a template it would outlast a change of `hostNetwork`.
+fn default_host_ports(container: &mut Value) {
+    for port in items_mut(container, "ports") {
+        if (is_missing(port, "hostPort") || port["hostPort"] == 0)
+            && port["containerPort"].is_number()
+        {
+            port["hostPort"] = port["containerPort"].clone();
         }
     }
 }
