@@ -266,3 +266,23 @@ async fn watches_end_cleanly_with_the_server() {
         assert!(next(&mut chunks).await.is_none(), "it ends, and no frame is cut");
     }
 }
+
+#[tokio::test]
+async fn the_closing_bookmark_of_a_table_watch_has_a_marked_row_in_the_requested_version() {
+    let api = standalone().await;
+    let options = "watch=true&sendInitialEvents=true&resourceVersionMatch=NotOlderThan&\
+        allowWatchBookmarks=true&includeObject=None&labelSelector=none";
+    for version in ["v1", "v1beta1"] {
+        let accept = format!("application/json;as=Table;v={version};g=meta.k8s.io");
+        let mut chunks = open(&api, &format!("{MAPS}?{options}"), &accept).await;
+        let frame = next(&mut chunks).await.expect("the bookmark");
+        let event: Value = serde_json::from_slice(&frame).expect("one event");
+        let (table, version) = (&event["object"], format!("meta.k8s.io/{version}"));
+        let shown = &table["rows"][0]["object"];
+        assert_eq!(shown["metadata"]["annotations"]["k8s.io/initial-events-end"], "true");
+        assert!(table["apiVersion"] == version && shown["apiVersion"] == version, "{table}");
+
+        let list = ask(&api, "GET", MAPS, &[&format!("Accept: {accept}")], "").await.json();
+        assert_eq!(list["apiVersion"], version);
+    }
+}

@@ -62,7 +62,9 @@ fn insert(
         item.insert((*method).to_owned(), operation(kind, verb, None, ""));
     }
     if !item.is_empty() {
-        item.insert("parameters".into(), path_parameters(kind, named));
+        if named || kind.namespaced {
+            item.insert("parameters".into(), path_parameters(kind, named));
+        }
         paths.insert(path.to_owned(), Value::Object(item));
     }
 }

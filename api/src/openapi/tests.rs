@@ -243,3 +243,14 @@ fn v2_in_protobuf_has_the_numbers_of_gnostic() {
     let query = below(&below(&below(&parts(query.1), 1), 2), 3);
     assert!(query.contains(&(4, &b"dryRun"[..])) && query.contains(&(6, &b"string"[..])));
 }
+
+#[test]
+fn no_document_has_an_empty_list_that_go_would_omit() {
+    let kinds = KindRegistry::new([]);
+    for group in kinds.groups() {
+        for version in kinds.versions(group) {
+            let text = document(&kinds, group, version).expect("served").to_string();
+            assert!(!text.contains("\":[]"), "{group}/{version}");
+        }
+    }
+}

@@ -6,10 +6,28 @@ pub enum ResponseFormat {
     Json,
     Yaml,
     Protobuf,
-    Table,
+    Table(MetaVersion),
     /// One object's metadata, or a list of them.
-    Metadata,
+    Metadata(MetaVersion),
     MetadataProtobuf,
+}
+
+/// A version of the group `meta.k8s.io`. Both have the same JSON.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MetaVersion {
+    V1,
+    V1Beta1,
+}
+
+impl MetaVersion {
+    /// The `apiVersion` of a Table or of metadata.
+    #[must_use]
+    pub fn api_version(self) -> &'static str {
+        match self {
+            Self::V1 => "meta.k8s.io/v1",
+            Self::V1Beta1 => "meta.k8s.io/v1beta1",
+        }
+    }
 }
 
 /// The formats that an endpoint supports besides JSON and YAML.
@@ -176,20 +194,24 @@ impl<'a> Clause<'a> {
                 _ => {}
             }
         }
-        let converted = supported.converted && (version, group) == ("v1", "meta.k8s.io");
-        match (kind, media) {
-            _ if !converts => match media {
+        if !converts {
+            return match media {
                 "json" => Some(ResponseFormat::Json),
                 "yaml" => Some(ResponseFormat::Yaml),
                 _ => supported.protobuf.then_some(ResponseFormat::Protobuf),
-            },
-            ("Table", "json") if converted => Some(ResponseFormat::Table),
-            ("PartialObjectMetadata" | "PartialObjectMetadataList", "json") if converted => {
-                Some(ResponseFormat::Metadata)
-            }
-            ("PartialObjectMetadata" | "PartialObjectMetadataList", "vnd.kubernetes.protobuf")
-                if converted =>
-            {
+            };
+        }
+
+        let version = match (supported.converted, group, version) {
+            (true, "meta.k8s.io", "v1") => MetaVersion::V1,
+            (true, "meta.k8s.io", "v1beta1") => MetaVersion::V1Beta1,
+            _ => return None,
+        };
+        let metadata = matches!(kind, "PartialObjectMetadata" | "PartialObjectMetadataList");
+        match media {
+            "json" if kind == "Table" => Some(ResponseFormat::Table(version)),
+            "json" if metadata => Some(ResponseFormat::Metadata(version)),
+            "vnd.kubernetes.protobuf" if metadata && version == MetaVersion::V1 => {
                 Some(ResponseFormat::MetadataProtobuf)
             }
             _ => None,
@@ -280,22 +302,22 @@ mod tests {
             ),
             (
                 Some("application/json;as=Table;v=v1;g=meta.k8s.io,application/json"),
-                Some(ResponseFormat::Table),
+                Some(ResponseFormat::Table(MetaVersion::V1)),
             ),
             (
                 Some("application/json;as=Table;v=v1beta1;g=meta.k8s.io,application/json"),
-                Some(ResponseFormat::Json),
+                Some(ResponseFormat::Table(MetaVersion::V1Beta1)),
             ),
             (
                 Some(
                     "application/vnd.kubernetes.protobuf;as=Table;g=meta.k8s.io;v=v1,\
                      application/json;as=Table;g=meta.k8s.io;v=v1",
                 ),
-                Some(ResponseFormat::Table),
+                Some(ResponseFormat::Table(MetaVersion::V1)),
             ),
             (
                 Some("application/json;as=PartialObjectMetadataList;v=v1;g=meta.k8s.io"),
-                Some(ResponseFormat::Metadata),
+                Some(ResponseFormat::Metadata(MetaVersion::V1)),
             ),
             (
                 Some(

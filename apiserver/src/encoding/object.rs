@@ -1,6 +1,6 @@
 //! Encodes objects in the requested version and format: JSON, YAML, protobuf, Table or metadata
 //! only. Stored JSON is sent unchanged when possible.
-use crate::encoding::negotiation::{ResponseFormat, error_format};
+use crate::encoding::negotiation::{MetaVersion, ResponseFormat, error_format};
 use crate::http::request::{Content, Response};
 use crate::request::resource::ResourceRequest;
 use api::codec::protobuf::encode::Encoder;
@@ -76,15 +76,15 @@ pub fn value(request: &ResourceRequest, object: &Object) -> Value {
 
 /// `PartialObjectMetadata`.
 #[must_use]
-pub fn metadata(object: &Object) -> Value {
-    partial_metadata(&object.value())
+pub fn metadata(meta_version: MetaVersion, object: &Object) -> Value {
+    partial_metadata(meta_version, &object.value())
 }
 
 /// `PartialObjectMetadata` of a decoded object.
 #[must_use]
-pub fn partial_metadata(object: &Value) -> Value {
+pub fn partial_metadata(meta_version: MetaVersion, object: &Value) -> Value {
     let meta = object.get("metadata").cloned().unwrap_or_else(|| json!({}));
-    json!({"kind": PARTIAL, "apiVersion": META_VERSION, "metadata": meta})
+    json!({"kind": PARTIAL, "apiVersion": meta_version.api_version(), "metadata": meta})
 }
 
 /// A response with one object.
@@ -102,10 +102,11 @@ pub fn respond(
         ResponseFormat::Protobuf | ResponseFormat::MetadataProtobuf => {
             Ok(Response::protobuf(code, ProtobufEncoder::of(request)?.object(object)?))
         }
-        ResponseFormat::Metadata => Ok(Response::value(code, &metadata(object))),
-        ResponseFormat::Table => {
+        ResponseFormat::Metadata(version) => Ok(Response::value(code, &metadata(version, object))),
+        ResponseFormat::Table(version) => {
             let mut response = table(
                 request,
+                version,
                 json!({"resourceVersion": object.revision.to_string()}),
                 std::slice::from_ref(object),
             )?;
@@ -137,7 +138,9 @@ pub fn respond_value_in(
     value: &Value,
 ) -> Result<Response, Status> {
     match format {
-        ResponseFormat::Metadata => Ok(Response::value(code, &partial_metadata(value))),
+        ResponseFormat::Metadata(version) => {
+            Ok(Response::value(code, &partial_metadata(version, value)))
+        }
         ResponseFormat::MetadataProtobuf => {
             let json = serde_json::to_vec(value).unwrap_or_default();
             Ok(Response::protobuf(code, Encoder::metadata().object(META_VERSION, PARTIAL, &json)?))
@@ -256,6 +259,7 @@ pub fn yaml(code: u16, value: &Value) -> Result<Response, Status> {
 /// 400 for an unknown `includeObject`.
 pub fn table(
     request: &ResourceRequest,
+    meta_version: MetaVersion,
     meta: Value,
     objects: &[Arc<Object>],
 ) -> Result<Response, Status> {
@@ -265,9 +269,9 @@ pub fn table(
     let now = request.past.as_ref().map_or_else(rt::wall, |past| past.time());
     let version = VersionEncoder::of(request);
     let rows: Vec<Value> =
-        objects.iter().map(|object| row(&version, include, object, now)).collect();
+        objects.iter().map(|object| row(&version, meta_version, include, object, now)).collect();
     let table = json!({
-        "kind": "Table", "apiVersion": "meta.k8s.io/v1", "metadata": meta,
+        "kind": "Table", "apiVersion": meta_version.api_version(), "metadata": meta,
         "columnDefinitions": columns, "rows": rows,
     });
     Ok(Response::value(200, &table))
@@ -300,6 +304,7 @@ impl IncludeObject {
 #[must_use]
 pub fn row(
     version: &VersionEncoder,
+    meta_version: MetaVersion,
     include: IncludeObject,
     object: &Object,
     now: Millis,
@@ -308,7 +313,7 @@ pub fn row(
     let cells = api::table::cells(&version.kind, &value, now);
     let shown = match include {
         IncludeObject::Nothing => return json!({"cells": cells}),
-        IncludeObject::Metadata => partial_metadata(&value),
+        IncludeObject::Metadata => partial_metadata(meta_version, &value),
         IncludeObject::Object => value,
     };
     json!({"cells": cells, "object": shown})

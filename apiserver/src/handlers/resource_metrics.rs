@@ -90,7 +90,7 @@ fn metrics(
             .collect();
     }
     // PodMetrics has no total, but its columns show one.
-    if !request.kind.namespaced || request.format == ResponseFormat::Table {
+    if !request.kind.namespaced || matches!(request.format, ResponseFormat::Table(_)) {
         value["usage"] = sample.total.quantities();
     }
     let (key, bytes) = (of.key.clone(), value.to_string().into());

@@ -123,9 +123,9 @@ fn to_scale(request: &ResourceRequest, object: &Value) -> Value {
 
 /// Encodes a Scale in the negotiated format.
 fn respond(form: ResponseFormat, code: u16, scale: &Value) -> Result<Response, Status> {
-    if !matches!(form, ResponseFormat::Table) {
+    let ResponseFormat::Table(version) = form else {
         return object::respond_value_in(form, code, scale);
-    }
+    };
     let columns =
         [("Name", "string"), ("Desired", "integer"), ("Available", "integer"), ("Age", "string")];
     let columns: Vec<Value> = columns
@@ -138,9 +138,9 @@ fn respond(form: ResponseFormat, code: u16, scale: &Value) -> Result<Response, S
     let meta = &scale["metadata"];
     let age = cells::since(&meta["creationTimestamp"], rt::wall());
     let row = [meta["name"].clone(), count(&scale["spec"]), count(&scale["status"]), age.into()];
-    let rows = [json!({"cells": row, "object": object::partial_metadata(scale)})];
+    let rows = [json!({"cells": row, "object": object::partial_metadata(version, scale)})];
     let table = json!({
-        "kind": "Table", "apiVersion": "meta.k8s.io/v1",
+        "kind": "Table", "apiVersion": version.api_version(),
         "metadata": {"resourceVersion": meta["resourceVersion"]},
         "columnDefinitions": columns, "rows": rows,
     });

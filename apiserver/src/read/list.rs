@@ -67,11 +67,12 @@ pub async fn respond(
             })?;
             Ok(Response::protobuf(200, encoded))
         }
-        ResponseFormat::Table => object::table(request, meta, &objects),
-        ResponseFormat::Metadata => {
-            let items: Vec<Value> = objects.iter().map(|object| object::metadata(object)).collect();
+        ResponseFormat::Table(version) => object::table(request, version, meta, &objects),
+        ResponseFormat::Metadata(version) => {
+            let items: Vec<Value> =
+                objects.iter().map(|object| object::metadata(version, object)).collect();
             let list = json!({
-                "kind": "PartialObjectMetadataList", "apiVersion": "meta.k8s.io/v1",
+                "kind": "PartialObjectMetadataList", "apiVersion": version.api_version(),
                 "metadata": meta, "items": items,
             });
             Ok(Response::value(200, &list))

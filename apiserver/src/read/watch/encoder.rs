@@ -1,6 +1,6 @@
 //! Encodes watch events as JSON lines or length-prefixed protobuf. Watchers with the same format
 //! share the result through `encoded_events`.
-use crate::encoding::negotiation::ResponseFormat;
+use crate::encoding::negotiation::{MetaVersion, ResponseFormat};
 use crate::encoding::object::{
     IncludeObject, ProtobufEncoder, VersionEncoder, partial_metadata, row,
 };
@@ -77,8 +77,8 @@ impl EventEncoder {
             Bytes::from(buffer)
         };
         match self.format {
-            ResponseFormat::Table if !columns_sent => make(false),
-            ResponseFormat::Table => {
+            ResponseFormat::Table(_) if !columns_sent => make(false),
+            ResponseFormat::Table(_) => {
                 self.cache.get((object.revision, event_type, rt::wall().0 / 1_000), || make(true))
             }
             _ => self.cache.get((object.revision, event_type, 0), || make(columns_sent)),
@@ -93,13 +93,14 @@ impl EventEncoder {
         buffer.extend_from_slice(event_type.as_bytes());
         buffer.extend_from_slice(b"\",\"object\":");
         match self.format {
-            ResponseFormat::Metadata => {
-                buffer.extend_from_slice(&json_line(&partial_metadata(&object.value())))
+            ResponseFormat::Metadata(version) => {
+                buffer.extend_from_slice(&json_line(&partial_metadata(version, &object.value())))
             }
-            ResponseFormat::Table => {
+            ResponseFormat::Table(version) => {
                 let now = self.moment.unwrap_or_else(rt::wall);
-                let rows = vec![row(&self.version, self.include, object, now)];
-                self.table(buffer, object.revision, rows, columns_sent);
+                let row = row(&self.version, version, self.include, object, now);
+                let table = self.table(version, object.revision, &row, columns_sent);
+                buffer.extend_from_slice(&json_line(&table));
             }
             _ => buffer.extend_from_slice(&self.version.bytes(object)),
         }
@@ -111,18 +112,17 @@ impl EventEncoder {
 
     fn table(
         &self,
-        buffer: &mut Vec<u8>,
+        version: MetaVersion,
         revision: Revision,
-        rows: Vec<Value>,
+        row: &Value,
         columns_sent: bool,
-    ) {
+    ) -> Value {
         let columns = if columns_sent { Value::Null } else { api::table::columns(&self.kind) };
-        let table = json!({
-            "kind": "Table", "apiVersion": "meta.k8s.io/v1",
+        json!({
+            "kind": "Table", "apiVersion": version.api_version(),
             "metadata": {"resourceVersion": revision.to_string()},
-            "columnDefinitions": columns, "rows": rows,
-        });
-        buffer.extend_from_slice(&json_line(&table));
+            "columnDefinitions": columns, "rows": [row],
+        })
     }
 
     pub(super) fn bookmark(&self, buffer: &mut Vec<u8>, revision: Revision, initial: bool) {
@@ -137,24 +137,25 @@ impl EventEncoder {
                 protobuf.json(json!({ "metadata": meta }).to_string().as_bytes()),
             );
         }
+        let whole = json!({
+            "kind": &*self.kind.kind, "apiVersion": self.kind.api_version(), "metadata": meta,
+        });
         let object = match self.format {
-            ResponseFormat::Metadata => {
-                json!({
-                    "kind": "PartialObjectMetadata", "apiVersion": "meta.k8s.io/v1",
-                    "metadata": meta,
-                })
+            ResponseFormat::Metadata(version) => partial_metadata(version, &whole),
+            // A Table has no annotations, so a row carries the mark, whatever `includeObject` says.
+            ResponseFormat::Table(version) if initial => {
+                let cells = api::table::cells(&self.kind, &whole, rt::wall());
+                let shown = match self.include {
+                    IncludeObject::Object => whole,
+                    _ => partial_metadata(version, &whole),
+                };
+                let row = json!({"cells": cells, "object": shown});
+                self.table(version, revision, &row, self.columns_sent)
             }
-            ResponseFormat::Table => {
-                json!({
-                    "kind": "Table", "apiVersion": "meta.k8s.io/v1", "metadata": meta, "rows": [],
-                })
-            }
-            _ => {
-                json!({
-                    "kind": &*self.kind.kind, "apiVersion": self.kind.api_version(),
-                    "metadata": meta,
-                })
-            }
+            ResponseFormat::Table(version) => json!({
+                "kind": "Table", "apiVersion": version.api_version(), "metadata": meta, "rows": [],
+            }),
+            _ => whole,
         };
         buffer.extend_from_slice(&json_line(&json!({"type": "BOOKMARK", "object": object})));
     }
