@@ -15,6 +15,7 @@ pub mod strategy;
 pub mod version_order;
 
 pub mod admissionregistration {
+    pub mod mutating_admission_policy;
     pub mod validating_admission_policy;
     pub mod validating_admission_policy_binding;
     pub mod webhook_configuration;
@@ -121,6 +122,8 @@ use strategy::{Conversion, Strategy};
 
 /// One strategy for each built-in storage resource.
 pub(crate) static STRATEGIES: &[&Strategy] = &[
+    &crate::kinds::admissionregistration::mutating_admission_policy::BINDING_STRATEGY,
+    &crate::kinds::admissionregistration::mutating_admission_policy::STRATEGY,
     &crate::kinds::admissionregistration::validating_admission_policy::STRATEGY,
     &crate::kinds::admissionregistration::validating_admission_policy_binding::STRATEGY,
     &crate::kinds::admissionregistration::webhook_configuration::MUTATING_STRATEGY,

@@ -39,7 +39,7 @@ pub fn document(kinds: &KindRegistry, group: &str, version: &str) -> Option<Valu
     }
     Some(json!({
         "openapi": "3.0.0",
-        "info": {"title": "Kubernetes", "version": "v1.35.0"},
+        "info": {"title": "Kubernetes", "version": "v1.36.0"},
         "paths": paths,
         "components": {"schemas": schemas::collect(&own)},
     }))

@@ -340,7 +340,7 @@ async fn component_statuses_are_listed() {
     assert_eq!(table["rows"][0]["cells"], json!(["controller-manager", "Healthy", "ok"]));
 }
 
-/// Compares with a table of Kubernetes 1.35. Its tab-separated columns: group, version, kind, list
+/// Compares with a table of Kubernetes 1.36. Its tab-separated columns: group, version, kind, list
 /// kind, plural, singular, short names, categories, namespaced, verbs, subresources with their
 /// verbs, response of DELETE.
 #[test]

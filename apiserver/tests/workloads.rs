@@ -345,7 +345,7 @@ async fn discovery_is_served_in_both_forms_with_an_etag() {
         .filter_map(|r| r["name"].as_str())
         .collect();
     assert!(names.contains(&"deployments") && names.contains(&"deployments/scale"), "{names:?}");
-    assert_eq!(get(&server, "/version").await["minor"], "35");
+    assert_eq!(get(&server, "/version").await["minor"], "36");
 }
 
 #[tokio::test]

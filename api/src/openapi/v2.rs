@@ -59,7 +59,7 @@ pub(super) fn from_v3(documents: impl Iterator<Item = Value>, kinds: &[&Kind]) -
     }
     json!({
         "swagger": "2.0",
-        "info": {"title": "Kubernetes", "version": "v1.35.0"},
+        "info": {"title": "Kubernetes", "version": "v1.36.0"},
         "paths": paths,
         "definitions": definitions,
     })

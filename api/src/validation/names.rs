@@ -72,7 +72,7 @@ pub fn label(name: &str) -> Vec<String> {
     problems
 }
 
-/// Validates a DNS label that starts with a letter (RFC 1035), as used for Services.
+/// Validates a DNS label that starts with a letter (RFC 1035).
 #[must_use]
 pub fn label_1035(name: &str) -> Vec<String> {
     let mut problems = too_long(name, 63);

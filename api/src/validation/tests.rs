@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 
 mod jobs;
 mod kinds;
+mod mutating_policies;
 mod pod_groups;
 mod pods;
 mod statuses;
@@ -501,4 +502,13 @@ fn a_status_update_skips_the_validation_of_the_spec() {
     let mut new = deployment();
     new["spec"]["replicas"] = (-1).into();
     assert!(update(kind("Deployment"), &deployment(), &new, "status").is_ok());
+}
+
+#[test]
+fn the_name_of_a_service_may_start_with_a_digit() {
+    let service = json!({"metadata": {"name": "1a"}, "spec": {"ports": [{"port": 80}]}});
+    assert_eq!(message(created("Service", service)), "");
+    let backend = json!({"service": {"name": "1a", "port": {"number": 80}}});
+    let ingress = json!({"metadata": {"name": "i"}, "spec": {"defaultBackend": backend}});
+    assert_eq!(message(created("Ingress", ingress)), "");
 }

@@ -201,11 +201,11 @@ fn root(kinds: &KindRegistry) -> Value {
 /// Clients parse `gitVersion` as a semantic version.
 fn version() -> Value {
     json!({
-        "major": "1", "minor": "35",
-        "gitVersion": concat!("v1.35.0+rutter-", env!("CARGO_PKG_VERSION")), "gitCommit": "",
+        "major": "1", "minor": "36",
+        "gitVersion": concat!("v1.36.0+rutter-", env!("CARGO_PKG_VERSION")), "gitCommit": "",
         "gitTreeState": "clean", "buildDate": "1970-01-01T00:00:00Z", "goVersion": "none",
         "compiler": "rustc", "platform": "linux/amd64", "emulationMajor": "1",
-        "emulationMinor": "35", "minCompatibilityMajor": "1", "minCompatibilityMinor": "34",
+        "emulationMinor": "36", "minCompatibilityMajor": "1", "minCompatibilityMinor": "35",
     })
 }
 

@@ -80,7 +80,7 @@ pub(crate) fn build(facts: &NodeFacts<'_>, before: Option<Node<'_>>, now: Millis
                 "machineID": machine.machine_id, "systemUUID": machine.machine_id,
                 "bootID": machine.boot_id,
                 "containerRuntimeVersion": format!("{}://{}", runtime.name, runtime.version),
-                "kubeletVersion": "v1.35.0-rutter", "kubeProxyVersion": "",
+                "kubeletVersion": "v1.36.0-rutter", "kubeProxyVersion": "",
             },
             "images": images,
             // The agent has no port of its own: members reach it over its session.

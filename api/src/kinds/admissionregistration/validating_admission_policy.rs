@@ -23,7 +23,8 @@ pub const STRATEGY: Strategy = Strategy {
 
 const AUDIT_ANNOTATIONS_MAX: usize = 20;
 
-fn default(spec: &mut Value) {
+/// Sets the defaults of a validating or mutating policy.
+pub(crate) fn default(spec: &mut Value) {
     set(spec, "failurePolicy", json!("Fail"));
     if !is_missing(spec, "matchConstraints") {
         default_match_resources(object_mut(spec, "matchConstraints"));
@@ -42,8 +43,9 @@ pub(crate) fn default_match_resources(matched: &mut Value) {
     }
 }
 
-fn validate(value: &Value, errors: &mut FieldErrors) {
-    let (spec, path) = (&value["spec"], "spec");
+/// Validates the fields that validating and mutating policies share.
+pub(crate) fn validate_shared(spec: &Value, errors: &mut FieldErrors) {
+    let path = "spec";
     let failure = require_text(spec, "failurePolicy", path, errors);
     if !failure.is_empty() {
         one_of("spec.failurePolicy", failure, &FAILURE_POLICIES, errors);
@@ -77,6 +79,11 @@ fn validate(value: &Value, errors: &mut FieldErrors) {
             errors.required(child_path(&path, "expression"), "expression is not specified");
         }
     }
+}
+
+fn validate(value: &Value, errors: &mut FieldErrors) {
+    let (spec, path) = (&value["spec"], "spec");
+    validate_shared(spec, errors);
     let (checks, notes) = (items(spec, "validations"), items(spec, "auditAnnotations"));
     if checks.is_empty() && notes.is_empty() {
         for field in ["validations", "auditAnnotations"] {

@@ -20,7 +20,8 @@ pub const STRATEGY: Strategy = Strategy {
     ..Strategy::NONE
 };
 
-fn default(spec: &mut Value) {
+/// Sets the defaults of a validating or mutating binding.
+pub(crate) fn default(spec: &mut Value) {
     if !is_missing(spec, "matchResources") {
         default_match_resources(object_mut(spec, "matchResources"));
     }
@@ -57,7 +58,8 @@ fn validate(spec: &Value, errors: &mut FieldErrors) {
     }
 }
 
-fn validate_param_ref(parameters: &Value, errors: &mut FieldErrors) {
+/// Validates `spec.paramRef`.
+pub(crate) fn validate_param_ref(parameters: &Value, errors: &mut FieldErrors) {
     let (path, name) = ("spec.paramRef", text(parameters, "name"));
     let both = !name.is_empty() && parameters["selector"].is_object();
     if !name.is_empty() {

@@ -24,7 +24,7 @@ pub const STRATEGY: Strategy = Strategy {
     default: |_, object| default(object_mut(object, "spec")),
     validate: |_, object, errors| validate_spec(&object["spec"], "spec", errors),
     validate_create: |_, object, errors| validate_create(object, errors),
-    validate_update: |_, old, new, errors| validate_update(&old["spec"], &new["spec"], errors),
+    validate_update: |_, old, new, errors| validate_update(old, &new["spec"], errors),
     subresources: &[SubresourceStrategy {
         validate_update: |_, old, new, errors| status::validate_update(old, new, errors),
         ..SubresourceStrategy::STATUS
@@ -62,7 +62,7 @@ const COLUMNS: &[Column] = &[
     workload::SELECTOR_COLUMN,
 ];
 
-/// Scheduling fields of the pod template that may change before the Job has started.
+/// Scheduling fields of the pod template that may change while the Job is suspended.
 const MUTABLE_SCHEDULING_FIELDS: [&str; 3] = ["nodeSelector", "tolerations", "schedulingGates"];
 /// The maximum `parallelism` and `maxFailedIndexes` of an indexed Job.
 const INDEXED_MAX: i64 = 100_000;
@@ -223,7 +223,9 @@ fn validate_create(value: &Value, errors: &mut FieldErrors) {
     }
 }
 
-fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
+/// Validates the change from the Job `old_job` to the spec `new`.
+fn validate_update(old_job: &Value, new: &Value, errors: &mut FieldErrors) {
+    let old = &old_job["spec"];
     if text(new, "completionMode") != "Indexed" {
         immutable(&old["completions"], &new["completions"], "spec.completions", errors);
     } else if old["completions"] != new["completions"]
@@ -235,7 +237,10 @@ fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
     }
     immutable(&old["selector"], &new["selector"], "spec.selector", errors);
     let (before, after) = (&old["template"], &new["template"]);
-    if old["suspend"] != true || without_mutable_fields(before) != without_mutable_fields(after) {
+    if is_template_mutable(old_job) {
+        let (before, after) = (without_mutable_fields(before), without_mutable_fields(after));
+        immutable(&before, &after, "spec.template.spec", errors);
+    } else {
         immutable(before, after, "spec.template", errors);
     }
     for field in
@@ -245,13 +250,23 @@ fn validate_update(old: &Value, new: &Value, errors: &mut FieldErrors) {
     }
 }
 
-/// Returns the parts of a pod template that are immutable even before the Job has started.
+/// Whether the Job is suspended and has no active pods (KEP-5440).
+fn is_template_mutable(job: &Value) -> bool {
+    let status = &job["status"];
+    job["spec"]["suspend"] == true
+        && (status["startTime"].is_null() || conditions::is_true(job, "Suspended"))
+        && number(status, "active") == 0
+}
+
+/// Returns the parts of a template's pod spec that are immutable even in a suspended Job.
 fn without_mutable_fields(template: &Value) -> Value {
-    let mut template = template.clone();
-    if let Some(meta) = template["metadata"].as_object_mut() {
-        meta.retain(|field, _| !matches!(field.as_str(), "labels" | "annotations"));
+    let mut spec = template["spec"].clone();
+    for list in ["containers", "initContainers"] {
+        for container in items_mut(&mut spec, list).filter_map(Value::as_object_mut) {
+            container.remove("resources");
+        }
     }
-    if let Some(spec) = template["spec"].as_object_mut() {
+    if let Some(spec) = spec.as_object_mut() {
         spec.retain(|field, _| !MUTABLE_SCHEDULING_FIELDS.contains(&field.as_str()));
         let affinity = spec.get_mut("affinity").and_then(Value::as_object_mut);
         if affinity.is_some_and(|affinity| {
@@ -261,12 +276,7 @@ fn without_mutable_fields(template: &Value) -> Value {
             spec.remove("affinity");
         }
     }
-    for field in ["metadata", "spec"] {
-        if template[field].as_object().is_none_or(serde_json::Map::is_empty) {
-            template[field] = Value::Null;
-        }
-    }
-    template
+    spec
 }
 
 fn status_cell(job: &Value) -> String {

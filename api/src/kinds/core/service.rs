@@ -18,7 +18,7 @@ pub const STRATEGY: Strategy = Strategy {
     resource: "services",
     default: |_, object| default(object),
     default_status: |_| json!({"loadBalancer": {}}),
-    validate_name: |_, name| names::label_1035(name),
+    validate_name: |_, name| names::label(name),
     validate: |_, object, errors| validation::validate(&object["spec"], errors),
     validate_create: |_, object, errors| validation::validate_create(&object["spec"], errors),
     validate_update: |_, old, new, errors| {

@@ -141,7 +141,7 @@ fn validate_backend(backend: &Value, path: &str, errors: &mut FieldErrors) {
         (false, false) => errors.invalid_text(path, "", "resource or service backend is required"),
         (false, true) => validate_reference(resource, &format!("{path}.resource"), errors),
         (true, false) => {
-            require_name(service, "name", &format!("{path}.service"), names::label_1035, errors);
+            require_name(service, "name", &format!("{path}.service"), names::label, errors);
             let (name, number) =
                 (text(&service["port"], "name"), number(&service["port"], "number"));
             if !name.is_empty() && number != 0 {

@@ -236,9 +236,13 @@ fn job_updates_may_change_only_mutable_fields() {
     let mut moved = waits.clone();
     moved["spec"]["template"]["metadata"] = json!({"labels": {"a": "b"}});
     moved["spec"]["template"]["spec"]["nodeSelector"] = json!({"a": "b"});
+    moved["spec"]["template"]["spec"]["containers"][0]["resources"] = json!({"limits": {"cpu": 1}});
     assert_eq!(message(changed("Job", &waits, &moved)), "");
+    let mut stopping = waits.clone();
+    stopping["status"] = json!({"active": 1});
+    assert_eq!(fields(changed("Job", &stopping, &moved)), ["spec.template"]);
     moved["spec"]["template"]["spec"]["containers"][0]["image"] = "j".into();
-    assert_eq!(fields(changed("Job", &waits, &moved)), ["spec.template"]);
+    assert_eq!(fields(changed("Job", &waits, &moved)), ["spec.template.spec"]);
     let long = "j".repeat(62);
     let mut named = indexed(11, 1);
     named["metadata"]["name"] = long.as_str().into();

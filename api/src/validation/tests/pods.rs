@@ -439,3 +439,19 @@ fn label_keys_and_the_number_of_affinity_terms_are_validated() {
         assert_eq!(fields(created("Pod", pod)), Vec::from_iter(wanted));
     }
 }
+
+#[test]
+fn a_hostname_override_is_a_short_subdomain_and_excludes_other_host_names() {
+    for (name, other, errors) in [
+        ("a.b", "hostPID", 0),
+        ("a.b", "hostNetwork", 1),
+        ("a.b", "setHostnameAsFQDN", 1),
+        ("A_", "hostPID", 1),
+        (&"a".repeat(65), "hostPID", 1),
+    ] {
+        let mut one = pod(json!({}), json!({}));
+        one["spec"]["hostnameOverride"] = name.into();
+        one["spec"][other] = true.into();
+        assert_eq!(fields(created("Pod", one)), vec!["spec.hostnameOverride"; errors], "{name}");
+    }
+}

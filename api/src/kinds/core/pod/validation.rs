@@ -9,6 +9,7 @@ use crate::validation::{ip, labels, names, resources};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
+const HOSTNAME_BYTES_MAX: usize = 64;
 const NAMESERVERS_MAX: usize = 3;
 const SEARCHES_MAX: usize = 32;
 const SEARCH_BYTES_MAX: usize = 2_048;
@@ -77,6 +78,7 @@ pub(crate) fn validate_spec(spec: &Value, path: &str, errors: &mut FieldErrors) 
     ] {
         optional_name(spec, field, path, check, errors);
     }
+    validate_hostname_override(spec, path, errors);
     let deadline = &spec["activeDeadlineSeconds"];
     if deadline.as_i64().is_some_and(|seconds| !(1..=i64::from(i32::MAX)).contains(&seconds)) {
         errors.invalid(
@@ -112,6 +114,20 @@ pub(crate) fn validate_spec(spec: &Value, path: &str, errors: &mut FieldErrors) 
             None => errors.invalid(path, name, "must specify one of: `podGroupName`"),
         }
     }
+}
+
+fn validate_hostname_override(spec: &Value, path: &str, errors: &mut FieldErrors) {
+    let Some(name) = spec["hostnameOverride"].as_str() else { return };
+    let path = child_path(path, "hostnameOverride");
+    for other in ["setHostnameAsFQDN", "hostNetwork"] {
+        if spec[other] == true {
+            errors.forbidden(&path, &format!("may not be specified when {other} is true"));
+        }
+    }
+    if name.len() > HOSTNAME_BYTES_MAX {
+        errors.too_long(&path, HOSTNAME_BYTES_MAX);
+    }
+    invalid_each(&path, name, names::subdomain(name), errors);
 }
 
 /// Validates `spec.resourceClaims` and returns their names.
